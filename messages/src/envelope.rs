@@ -46,6 +46,9 @@ pub enum Content {
     Introduction(Introduction),
     /// Answers an introduction, when the present start of the other node is remembered durably.
     Recognition(Recognition),
+    /// The sender's log is committed, and durable on its disk, up to here. Exists from
+    /// [`Level::SIXTH`](crate::Level::SIXTH) on.
+    Kept(LogPosition),
 }
 
 /// The newest starts of a node that its data folder knows, in order; the present one is the last.
@@ -189,7 +192,8 @@ impl Content {
             | Content::SnapshotPart(_)
             | Content::SnapshotPartReply(_)
             | Content::Introduction(_)
-            | Content::Recognition(_) => 0,
+            | Content::Recognition(_)
+            | Content::Kept(_) => 0,
         }
     }
 
@@ -202,7 +206,8 @@ impl Content {
             Content::Raft { .. }
             | Content::ForwardReplyAck(_)
             | Content::SnapshotPartReply(_)
-            | Content::Recognition(_) => 0,
+            | Content::Recognition(_)
+            | Content::Kept(_) => 0,
             Content::Introduction(introduction) => 8 * introduction.starts.len(),
             Content::SnapshotPart(part) => part.meta.membership.size() + part.bytes.len(),
             Content::Forward(forward) => {

@@ -440,6 +440,7 @@ kinds! { Content {
     7 [number, taken] (ForwardReplyAck(ForwardReplyAck { number, taken }))
     8 [starts, forgotten] (Introduction(Introduction { starts, forgotten }))
     9 [boot, missing, kept] (Recognition(Recognition { boot, missing, kept }))
+    10 [position] (Kept(position))
 } }
 
 kinds! { Operation {

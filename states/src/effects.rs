@@ -176,6 +176,11 @@ pub enum Refusal {
     Forgetful,
 }
 
+impl Decision {
+    /// The reason in [`Decision::Impossible`] if the sender's log lacks entries that are committed here.
+    pub const TWO_PASTS: &'static str = "committed entries are never replaced";
+}
+
 impl Role {
     /// The role's name, as logs, scripts and clients see it.
     pub fn name(self) -> &'static str {

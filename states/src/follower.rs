@@ -93,9 +93,12 @@ impl Follower {
                     self.put_off_election(replica);
                 }
             }
+            Message::AskForEntries(_) if self.hears_leader(replica) => {} // the leader sends them
             Message::AskForEntries(after) => lending::lend(replica, from, after),
             Message::LentEntries(lent) => {
-                if self.leader.is_none() && lending::borrow(replica, from, lent) {
+                let is_complete = self.leader.is_none() && lending::borrow(replica, from, lent);
+                // A node that has just started waits for its timeout: a third one may have more.
+                if is_complete && replica.heard_time.is_some() {
                     return PreCandidate::probe(replica);
                 }
             }
@@ -283,7 +286,7 @@ pub(crate) fn splice(
             // terms), delete the existing entry and all that follow it". Never because a message is
             // merely shorter than the log.
             if first.position.index <= replica.commit_index {
-                replica.decide(Decision::Impossible(from, "committed entries are never replaced"));
+                replica.decide(Decision::Impossible(from, Decision::TWO_PASTS));
                 return None;
             }
             replica.decide(Decision::Truncated(first.position));

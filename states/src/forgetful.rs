@@ -48,6 +48,14 @@ impl Replica {
         self.set_forgetful(true);
     }
 
+    /// Begins as a node that knows this entry to be committed, if it has it. So it keeps the entry even from a
+    /// leader that an older copy has elected. Must be called before the first turn.
+    pub fn begin_committed(&mut self, position: LogPosition) {
+        if self.log.holds(position) {
+            self.commit_index = self.commit_index.max(position.index);
+        }
+    }
+
     /// Handles the leader's claim that this node has acknowledged everything up to `promised`. If that is
     /// not there, the disk holds an older copy.
     pub(crate) fn on_reminded(&mut self, promised: LogPosition) {

@@ -48,6 +48,8 @@ pub enum Input {
     Space(Space),
     /// Another node remembers this one.
     Recognized {
+        /// The other node.
+        by: NodeId,
         /// It knows of a later start than this node's disk, which holds an older copy.
         is_older: bool,
         /// This node's log reached at least up to here, and all of that was committed.

@@ -9,6 +9,9 @@
 //!
 //! Other entries may go although the leader of this term knows that this node had them. So the node leaves that
 //! term, and what it has acknowledged there says nothing any more.
+//!
+//! Nodes also compare their logs when they meet while none leads. So whoever is elected after a stop of all has what
+//! any running node has, even if its disk is an older copy that nobody recognizes.
 
 use messages::{
     AppendEntries, AppendOutcome, LentEntries, Level, LogIndex, LogPosition, Message, NodeId,
@@ -17,9 +20,19 @@ use messages::{
 use crate::follower::splice;
 use crate::{Decision, Replica};
 
+/// Asks a node for the entries that this one lacks, if there are any.
+pub(crate) fn ask(replica: &mut Replica, node: NodeId) {
+    if replica.log.level() >= Level::SEVENTH && replica.may_stand() {
+        replica.send(node, Message::AskForEntries(replica.log.last()));
+    }
+}
+
 /// Sends what follows this position, or the last one before it that this log may share, to a member that lacks it.
-/// If a snapshot covers that, the member has to wait for a leader.
+/// If a snapshot covers that, the member has to wait for a leader. If the member has more, it is asked in turn.
 pub(crate) fn lend(replica: &mut Replica, to: NodeId, after: LogPosition) {
+    if after > replica.log.last() {
+        return ask(replica, to);
+    }
     let previous = replica.log.last_not_above(after);
     if replica.log.level() < Level::SEVENTH
         || !replica.membership().is_member(to)
@@ -32,7 +45,7 @@ pub(crate) fn lend(replica: &mut Replica, to: NodeId, after: LogPosition) {
     replica.send(to, Message::LentEntries(LentEntries { last, previous, entries }));
 }
 
-/// Takes entries from a node that has refused its vote. Returns whether this log is complete now.
+/// Takes entries from a node that does not lead. Returns whether this log is complete now.
 pub(crate) fn borrow(replica: &mut Replica, from: NodeId, lent: LentEntries) -> bool {
     let LentEntries { last, previous, entries } = lent;
     let before = replica.log.last();

@@ -9,7 +9,7 @@ use messages::{
 
 use crate::{
     Answer, Candidate, Decision, Follower, Input, Leader, PreCandidate, Refusal, Replica,
-    RequestId, Role, Time, WriteId, voting,
+    RequestId, Role, Time, WriteId, lending, voting,
 };
 
 /// Maximum difference between the term of a message and that of this node. Terms rise by one with
@@ -48,7 +48,13 @@ impl State {
                 replica.space = space;
                 self
             }
-            Input::Recognized { is_older, kept } => self.on_recognized(replica, is_older, kept),
+            Input::Recognized { by, is_older, kept } => {
+                let state = self.on_recognized(replica, is_older, kept);
+                if !state.hears_leader(replica) {
+                    lending::ask(replica, by);
+                }
+                state
+            }
             Input::PeerLost(peer) => self.on_peer_lost(replica, peer),
             Input::SnapshotTaken(meta) => {
                 replica.on_snapshot_taken(meta);

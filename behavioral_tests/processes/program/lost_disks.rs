@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use rustix::process::Signal;
+use servers::storage::{FolderDisk, Superblock};
 
 use crate::common::cluster::{CALM, Cluster, ask, await_some, builder, bulk, ok};
 use crate::common::{Ports, Process, raft};
@@ -24,8 +25,16 @@ fn copy(from: &Path, to: &Path) {
     assert!(copied.success());
 }
 
-/// Stops a node, copies its folder, and starts it again. Returns the folder and the copy.
-fn copy_folder(cluster: &mut Cluster, node: usize) -> (PathBuf, PathBuf) {
+/// A node's folder, and a copy of it.
+type Folders = (PathBuf, PathBuf);
+
+fn put_back((data, copied): &Folders) {
+    fs::remove_dir_all(data).expect("a folder");
+    copy(copied, data);
+}
+
+/// Stops a node, copies its folder, and starts it again.
+fn copy_folder(cluster: &mut Cluster, node: usize) -> Folders {
     let (data, copied) = (cluster.data(node), cluster.folder().join("yesterday"));
     cluster.kill(node);
     copy(&data, &copied);
@@ -67,16 +76,12 @@ fn a_node_whose_folder_was_removed_gets_everything_again() {
 
 #[test]
 fn a_node_with_an_older_folder_gets_what_it_lacks() {
-    let mut cluster = Cluster::start_new(3, &CALM);
-    fill(&cluster, 0..10);
-    cluster.caught_up();
-    let old = cluster.leader() % 3 + 1;
-    let (data, copied) = copy_folder(&mut cluster, old);
+    let (mut cluster, [_, old, _]) = filled();
+    let folders = copy_folder(&mut cluster, old);
     fill(&cluster, 10..300);
     cluster.caught_up();
     cluster.kill(old);
-    fs::remove_dir_all(&data).expect("a folder");
-    copy(&copied, &data);
+    put_back(&folders);
     cluster.start(old);
     votes_again(&mut cluster, old);
     assert_eq!(cluster.ask(old, &["GET", "key299"]), bulk("299"));
@@ -87,18 +92,13 @@ fn a_node_with_an_older_folder_gets_what_it_lacks() {
 /// that lacks it, too.
 #[test]
 fn a_node_with_an_older_folder_elects_nobody() {
-    let mut cluster = Cluster::start_new(3, &CALM);
-    fill(&cluster, 0..10);
-    cluster.caught_up();
-    let leader = cluster.leader();
-    let (old, other) = (leader % 3 + 1, (leader + 1) % 3 + 1);
-    let (data, copied) = copy_folder(&mut cluster, old);
+    let (mut cluster, [leader, old, other]) = filled();
+    let folders = copy_folder(&mut cluster, old);
     fill(&cluster, 10..20);
-    cluster.caught_up();
+    remembered(&cluster, other, old);
     cluster.kill(old);
     cluster.kill(leader);
-    fs::remove_dir_all(&data).expect("a folder");
-    copy(&copied, &data);
+    put_back(&folders);
     cluster.start(old);
     let older = |line: &String| line.contains("is older than what this node had when it last ran");
     assert!(cluster.log(old).iter().any(older));
@@ -109,30 +109,107 @@ fn a_node_with_an_older_folder_elects_nobody() {
     assert_eq!(cluster.ask(old, &["GET", "key19"]), bulk("19"));
 }
 
-/// All nodes were stopped, so nobody has seen a later start of this one but on its disk. The third node
-/// lacks what the older folder lacks, too.
-#[test]
-fn an_older_folder_is_noticed_though_all_nodes_had_stopped() {
-    let mut cluster = Cluster::start_new(3, &CALM);
+/// A cluster that has answered ten writes, with its leader and the two others.
+fn filled() -> (Cluster, [usize; 3]) {
+    let cluster = Cluster::start_new(3, &CALM);
     fill(&cluster, 0..10);
     cluster.caught_up();
     let leader = cluster.leader();
-    let (old, other) = (leader % 3 + 1, (leader + 1) % 3 + 1);
-    let (data, copied) = copy_folder(&mut cluster, old);
-    cluster.caught_up();
+    (cluster, [leader, leader % 3 + 1, (leader + 1) % 3 + 1])
+}
+
+/// Copies the folder of a node that runs.
+fn copy_running(cluster: &mut Cluster, node: usize) -> Folders {
+    let (data, copied) = (cluster.data(node), cluster.folder().join("yesterday"));
+    cluster.pause(node);
+    copy(&data, &copied);
+    cluster.resume(node);
+    (data, copied)
+}
+
+/// Waits until the disk of `witness` knows that `node` has all entries so far.
+fn remembered(cluster: &Cluster, witness: usize, node: usize) {
+    let last = cluster.caught_up();
+    // The folders themselves are locked.
+    let beside = tempfile::tempdir().expect("a folder");
+    let read = |node| {
+        fs::copy(cluster.data(node).join("superblock"), beside.path().join("superblock")).ok()?;
+        Superblock::read(&FolderDisk::open_read_only(beside.path()).ok()?).ok()
+    };
+    await_some("a disk that remembers another", || {
+        let (own, other) = (read(node)?, read(witness)?);
+        let known = other.lineage.of(own.identity.node);
+        (known.boot == own.boot && known.kept.index.0 >= last).then_some(())
+    });
+}
+
+/// Writes without `other`, kills all, and starts `other` beside an older copy of `old`: together they lack
+/// the last writes, and must elect nobody.
+fn is_noticed_after_a_stop(mut cluster: Cluster, [old, other]: [usize; 2], folders: &Folders) {
+    remembered(&cluster, other, old);
     cluster.kill(other);
-    fill(&cluster, 10..20);
+    fill(&cluster, 20..30);
     cluster.kill_all();
-    fs::remove_dir_all(&data).expect("a folder");
-    copy(&copied, &data);
+    put_back(folders);
     cluster.start(old);
     cluster.start(other);
     cluster.log_where(old, |line| line.contains("lacks what it had acknowledged"));
-    let reply = cluster.client(other).call(&["GET", "key19"]).expect("an answer");
+    let reply = cluster.client(other).call(&["GET", "key29"]).expect("an answer");
     assert!(reply.is_unavailable(), "{reply:?}");
-    cluster.start(leader);
+    cluster.start_all();
     votes_again(&mut cluster, old);
-    assert_eq!(cluster.ask(old, &["GET", "key19"]), bulk("19"));
+    assert_eq!(cluster.ask(old, &["GET", "key29"]), bulk("29"));
+}
+
+#[test]
+fn an_older_folder_is_noticed_though_all_nodes_had_stopped() {
+    let (mut cluster, [_, old, other]) = filled();
+    let folders = copy_folder(&mut cluster, old);
+    is_noticed_after_a_stop(cluster, [old, other], &folders);
+}
+
+#[test]
+fn a_copy_of_a_running_leader_is_noticed_though_all_nodes_had_stopped() {
+    let (mut cluster, [old, other, _]) = filled();
+    let folders = copy_running(&mut cluster, old);
+    fill(&cluster, 10..20);
+    is_noticed_after_a_stop(cluster, [old, other], &folders);
+}
+
+/// Nobody has had the time to remember anything. The node with the last writes is too slow to be elected.
+#[test]
+fn a_copy_that_nobody_notices_loses_nothing_if_all_nodes_start() {
+    let (mut cluster, [old, other, complete]) = filled();
+    let folders = copy_running(&mut cluster, old);
+    cluster.kill(other);
+    fill(&cluster, 10..12);
+    cluster.kill_all();
+    put_back(&folders);
+    cluster.set(complete, "RAFT_ELECTION", "2s");
+    cluster.start(complete);
+    cluster.start_all();
+    assert_eq!(cluster.ask(cluster.leader(), &["GET", "key11"]), bulk("11"));
+}
+
+/// The only node that could have noticed the copy comes too late.
+#[test]
+fn a_node_keeps_answered_writes_from_a_leader_that_a_copy_has_elected() {
+    let (mut cluster, [old, other, complete]) = filled();
+    let folders = copy_running(&mut cluster, old);
+    cluster.kill(other);
+    fill(&cluster, 10..20);
+    remembered(&cluster, complete, old);
+    cluster.kill_all();
+    put_back(&folders);
+    cluster.set(old, "RAFT_ELECTION", "2s");
+    cluster.start(other);
+    cluster.start(old);
+    fill(&cluster, 20..21);
+    cluster.start(complete);
+    cluster.log_where(complete, |line| line.contains("answered writes that this node has"));
+    let mut client = cluster.client(complete);
+    assert_eq!(ask(&mut client, &["READONLY"]), ok());
+    assert_eq!(ask(&mut client, &["GET", "key19"]), bulk("19"));
 }
 
 #[test]

@@ -193,6 +193,9 @@ impl Promises {
             Content::Raft { term, message } => (term, self.keeps(from, to, *term, message)),
             // Only a leader sends this, like an append.
             Content::SnapshotPart(part) => (&part.term, self.keeps_vote(part.term, from)),
+            Content::Kept(kept) => {
+                (&kept.term, self.covers(kept.index) || self.term_at(kept.index) == Some(kept.term))
+            }
             Content::SnapshotPartReply(_)
             | Content::Introduction(_)
             | Content::Recognition(_)

@@ -32,6 +32,9 @@ impl<W: Workload> World<W> {
             return self.put_older_disk_back(node, ends);
         }
         let node = self.thief.random_range(0..self.nodes.len());
+        if self.trouble.older_disks {
+            self.nodes.iter_mut().for_each(Node::copy_disk);
+        }
         if !self.may_lose_disk(node) {
             return Ok(());
         }

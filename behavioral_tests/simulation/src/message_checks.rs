@@ -355,7 +355,10 @@ pub fn check_turn(
     for (place, said) in said.iter().enumerate() {
         let asked = taken.requests[place];
         let said_often = said.appends > 1 || said.heartbeats > 1 || said.elections > 2;
-        if said.replies.max(said.lent) > asked || said_often || said.reminders > 1 + taken.replies {
+        if said.replies.max(said.lent) > asked
+            || said_often
+            || said.reminders > 1 + asked + taken.replies
+        {
             return Err(format!("storm: asked {asked} things, one turn says {said:?}"));
         }
     }

@@ -55,12 +55,14 @@ impl Cluster {
     }
 }
 
-/// A copy of a disk that was made when its node started.
+/// A copy of a disk that was made while its node ran.
 struct OlderDisk {
     disk: SimulatedDisk,
     held: Kept,
-    /// The node asks others, who can tell that the disk is older, before it does anything.
-    asks: bool,
+    /// The newest start that it knows.
+    boot: Boot,
+    /// The end of its log.
+    last: messages::LogIndex,
 }
 
 /// A node, running or not.
@@ -74,10 +76,8 @@ pub struct Node<M> {
     promises: Promises,
     /// Changes of what is durable since the last `take_change`.
     change: durable_state::Change,
-    /// A copy of its disk from its last start but one, or before, if others can tell that it is older.
+    /// An older copy of its disk.
     older: Option<OlderDisk>,
-    /// A copy of its disk from its last start.
-    copied: Option<OlderDisk>,
     /// The batches written to its log; kept only if its disk is to be damaged.
     ledger: Option<Ledger>,
     /// Its newest boot so far.

@@ -138,6 +138,7 @@ impl<W: Workload> World<W> {
                             Content::Raft { .. } | Content::SnapshotPart(_)
                                 if !listens(*from) && !recognized.contains(from) => {}
                             Content::Recognition(answer) => {
+                                seen.lines.taken.replies += 1;
                                 if answer.missing == Boot(0)
                                     && answer.boot == self.nodes[node].boot()
                                 {
@@ -177,7 +178,8 @@ impl<W: Workload> World<W> {
                             }
                             Content::SnapshotPartReply(_)
                             | Content::ForwardReplyAck(_)
-                            | Content::Introduction(_) => {}
+                            | Content::Introduction(_)
+                            | Content::Kept(_) => {}
                             Content::ForwardReply(reply) => {
                                 let done = matches!(reply.outcome, ForwardOutcome::Done(_));
                                 seen.lines.taken.copies_done += u64::from(done);
@@ -396,7 +398,8 @@ impl<W: Workload> World<W> {
                     | Content::ForwardReplyAck(_)
                     | Content::SnapshotPartReply(_)
                     | Content::Introduction(_)
-                    | Content::Recognition(_) => {}
+                    | Content::Recognition(_)
+                    | Content::Kept(_) => {}
                 }
             }
         }

@@ -78,7 +78,8 @@ fn sent(to: NodeId, envelope: &Envelope) -> String {
         | Content::SnapshotPart(_)
         | Content::SnapshotPartReply(_)
         | Content::Introduction(_)
-        | Content::Recognition(_) => format!(" → n{to}{}", content(envelope)),
+        | Content::Recognition(_)
+        | Content::Kept(_) => format!(" → n{to}{}", content(envelope)),
     }
 }
 
@@ -131,6 +132,7 @@ fn content(envelope: &Envelope) -> String {
             format!(" SnapshotPartReply {} wanted={}", reply.position, reply.wanted)
         }
         Content::Introduction(introduction) => format!(" {introduction:?}"),
+        Content::Kept(position) => format!(" Kept {position}"),
         Content::Recognition(answer) => format!(" {answer:?}"),
     }
 }

@@ -306,6 +306,7 @@ impl<W: Workload> World<W> {
                     | Content::ForwardReplyAck(_)
                     | Content::Introduction(_)
                     | Content::Recognition(_)
+                    | Content::Kept(_)
             )
         };
         self.report.frames += u64::from(!envelopes.iter().all(parts));

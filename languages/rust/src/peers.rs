@@ -266,6 +266,7 @@ impl Peers {
             Content::Forward(_)
             | Content::Introduction(_)
             | Content::Recognition(_)
+            | Content::Kept(_)
             | Content::ForwardReply(_)
             | Content::ForwardReplyPart(_)
             | Content::ForwardReplyAck(_) => Sent::Dropped,

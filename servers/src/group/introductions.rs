@@ -2,15 +2,22 @@
 //! the whole cluster was stopped meanwhile. Must never let a message of the rules in whose sender does not
 //! remember the present start of this node: with whom it votes and stores entries, that one must be able to
 //! say so later, when the folder was replaced.
+//!
+//! A copy that was made while its node ran knows the newest start. So nodes also remember how far each other's
+//! logs reach.
 
 use std::collections::BTreeMap;
 
 use messages::{Boot, Content, Introduction, Level, LogPosition, NodeId, Recognition};
-use states::{Input, Replica, Role, Time};
+use states::{Input, Micros, Replica, Time};
 
 use crate::group::server::Server;
 use crate::machine::StateMachine;
 use crate::storage::Lineage;
+
+/// Interval at which a node tells how far its log reaches, and writes down what the others have told. That
+/// costs two syncs, for which entries wait.
+const EXCHANGE_EVERY: Micros = Micros(1_000_000);
 
 /// What a server has told other nodes of its starts, and they to it.
 #[derive(Debug)]
@@ -18,6 +25,11 @@ pub(crate) struct Introductions {
     lineage: Lineage,
     /// The lineage has changed since it was last written.
     is_changed: bool,
+    /// The logs of others reach further than is written down.
+    has_news: bool,
+    /// How far this node's log reaches, as each of the others was last told.
+    told: BTreeMap<NodeId, LogPosition>,
+    next_exchange: Time,
     /// Whether others must remember this start before they are listened to. A node whose log was at a
     /// lower level when it started may have heard them before.
     is_strict: bool,
@@ -35,6 +47,9 @@ impl Introductions {
             is_strict: lineage.introduction().is_some() && replica.log().level() >= Level::SIXTH,
             lineage,
             is_changed: false,
+            has_news: false,
+            told: BTreeMap::new(),
+            next_exchange: Time(0),
             known_to: BTreeMap::new(),
             asked: BTreeMap::new(),
             promises: Vec::new(),
@@ -44,6 +59,16 @@ impl Introductions {
     /// Returns whether a node may be listened to.
     pub fn admits(&self, node: NodeId) -> bool {
         !self.is_strict || self.known_to.contains_key(&node)
+    }
+
+    /// Notes how far the log of another node reaches.
+    pub fn on_kept(&mut self, node: NodeId, kept: LogPosition) {
+        self.has_news |= self.lineage.note_kept(node, kept);
+    }
+
+    /// Returns whether something waits to be written or told.
+    pub fn has_more(&self) -> bool {
+        self.is_changed || !self.promises.is_empty()
     }
 
     /// Returns the lineage if it must be written, after what else is to be written now.
@@ -95,26 +120,42 @@ impl<M: StateMachine> Server<M> {
         let is_known = missing == Boot(0);
         if is_known {
             self.introductions.known_to.insert(from, its_boot);
+            self.introductions.told.remove(&from); // it may have been down
         }
         // A node that was forgetful in this start has told that, or will.
         if !self.introductions.lineage.is_forgetful() {
-            self.step(Input::Recognized { is_older: !is_known, kept });
+            self.step(Input::Recognized { by: from, is_older: !is_known, kept });
         }
     }
 
-    /// Remembers how far the logs of the others reach, if this node leads.
-    pub(crate) fn note_kept(&mut self) {
-        let replica = &self.raft.replica;
-        if self.raft.state().role() != Role::Leader || replica.log().level() < Level::SIXTH {
-            return;
+    /// Calls [`exchange_kept`](Server::exchange_kept) at intervals. Heartbeats bring enough turns for that.
+    pub(crate) fn exchange_kept_if_due(&mut self) {
+        if self.now >= self.introductions.next_exchange {
+            self.introductions.next_exchange = self.now + EXCHANGE_EVERY;
+            self.exchange_kept();
         }
-        for node in replica.membership().others(replica.id) {
-            let matched = self.raft.state().matched(node).unwrap_or_default();
-            let index = matched.min(replica.commit_index());
-            if let Some(term) = replica.log().term_at(index) {
-                self.introductions.lineage.note_kept(node, LogPosition { term, index });
+    }
+
+    /// Tells the others how far this node's log reaches, and writes down how far theirs do.
+    pub(crate) fn exchange_kept(&mut self) {
+        let (replica, introductions) = (&self.raft.replica, &mut self.introductions);
+        let commit = replica.commit_index();
+        let position = |index| Some(LogPosition { term: replica.log().term_at(index)?, index });
+        for node in replica.membership().followers(replica.id) {
+            if !introductions.known_to.contains_key(&node) {
+                continue;
+            }
+            // A leader knows it sooner than the follower itself.
+            let matched = self.raft.state().matched(node);
+            if let Some(kept) = matched.and_then(|matched| position(matched.min(commit))) {
+                introductions.on_kept(node, kept);
+            }
+            if let Some(own) = position(commit)
+                && introductions.told.insert(node, own) != Some(own)
+            {
+                introductions.promises.push((node, Content::Kept(own)));
             }
         }
-        self.introductions.is_changed = true;
+        introductions.is_changed |= std::mem::take(&mut introductions.has_news);
     }
 }

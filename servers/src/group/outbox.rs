@@ -98,6 +98,7 @@ fn lane_of(content: &Content) -> Lane {
         | Content::ForwardReplyAck(_)
         | Content::SnapshotPartReply(_)
         | Content::Introduction(_)
-        | Content::Recognition(_) => Lane::Control,
+        | Content::Recognition(_)
+        | Content::Kept(_) => Lane::Control,
     }
 }

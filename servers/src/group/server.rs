@@ -201,6 +201,7 @@ impl<M: StateMachine> Server<M> {
         self.propose_no_op();
         self.raise_level();
         self.place_orders();
+        self.exchange_kept_if_due();
         let effects = self.raft.finish();
         self.perform(effects);
         self.send_answers();
@@ -257,6 +258,7 @@ impl<M: StateMachine> Server<M> {
     pub fn has_more(&self) -> bool {
         self.place_again
             || self.snapshots.sending.has_more()
+            || self.introductions.has_more()
             || !self.held.is_empty()
             || self.has_more_to_apply()
     }
@@ -269,7 +271,7 @@ impl<M: StateMachine> Server<M> {
     /// Hands over if this node leads, since it is about to stop. Until then it serves on.
     pub fn retire(&mut self) {
         if !std::mem::replace(&mut self.retiring, true) && self.state().role() == Role::Leader {
-            self.note_kept();
+            self.exchange_kept(); // while it knows what the others have
             self.order(Order::HandOver(None));
         }
     }
@@ -278,7 +280,9 @@ impl<M: StateMachine> Server<M> {
     /// over.
     pub fn stop(&mut self) {
         self.retire();
-        self.stopping = true;
+        if !std::mem::replace(&mut self.stopping, true) {
+            self.exchange_kept();
+        }
         for id in self.requests.of_clients() {
             if self.stage(id).is_some_and(|stage| matches!(stage, Stage::Unplaced { .. })) {
                 self.refuse(id, Outcome::Stopped);
@@ -286,10 +290,13 @@ impl<M: StateMachine> Server<M> {
         }
     }
 
-    /// Returns whether no client of this node waits, nor another node for a reply, and no other node is
-    /// taking the leadership over.
+    /// Returns whether no client of this node waits, nor another node for a reply, no other node is
+    /// taking the leadership over, and nothing is left to tell the others.
     pub fn is_idle(&self) -> bool {
-        self.requests.count() == 0 && self.answers.count() == 0 && !self.is_handing_over()
+        self.requests.count() == 0
+            && self.answers.count() == 0
+            && !self.is_handing_over()
+            && !self.introductions.has_more()
     }
 
     /// Returns the number of requests that wait.
@@ -363,6 +370,7 @@ impl<M: StateMachine> Server<M> {
                 self.on_introduction(from, boot, &introduction);
             }
             Content::Recognition(recognition) => self.on_recognition(from, boot, recognition),
+            Content::Kept(kept) => self.introductions.on_kept(from, kept),
             Content::Raft { .. } | Content::SnapshotPart(_) if !self.introductions.admits(from) => {
             }
             Content::Raft { term, message } => self.step(Input::Message { from, term, message }),

@@ -230,7 +230,6 @@ impl<M: StateMachine> Server<M> {
                     self.snapshots.newest = Some((whole.meta.clone(), whole.size));
                     self.bound_log();
                 }
-                self.note_kept();
                 self.step(Input::SnapshotTaken(whole.meta));
             }
             SnapshotEvent::Stored { from, term, meta, stored } => {

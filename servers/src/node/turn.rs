@@ -121,6 +121,7 @@ pub fn start<M: StateMachine, D: Disk>(
     if is_older || (is_remade && is_blank) {
         replica.begin_forgetful();
     }
+    lineage.committed().for_each(|position| replica.begin_committed(position));
     let settings = Settings { boot, lineage, ..settings };
     let server = Server::new(settings, replica, replicated, size, now, wall);
     let started =

@@ -84,11 +84,16 @@ impl Lineage {
         is_news
     }
 
-    /// Remembers how far the log of another node reaches, if a start of it is known.
-    pub fn note_kept(&mut self, node: NodeId, kept: LogPosition) {
-        if let Some(last) = self.others.get_mut(&node) {
-            last.kept = last.kept.max(kept);
-        }
+    /// Remembers how far the log of another node reaches, if a start of it is known. Returns whether that
+    /// is news.
+    pub fn note_kept(&mut self, node: NodeId, kept: LogPosition) -> bool {
+        let last = self.others.get_mut(&node).filter(|last| last.kept < kept);
+        last.map(|last| last.kept = kept).is_some()
+    }
+
+    /// Returns positions that are known to be committed.
+    pub fn committed(&self) -> impl Iterator<Item = LogPosition> {
+        self.others.values().map(|last| last.kept)
     }
 
     /// Encodes as much as fits into so many numbers: all own starts or nothing, and the newest starts of

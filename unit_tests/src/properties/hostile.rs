@@ -67,6 +67,7 @@ pub fn envelope(choices: &mut Choices, near: &Near) -> Envelope {
             starts: vec![Boot(number(choices, 1 << 32))],
             forgotten: Boot(number(choices, 0)),
         }),
+        11 if choices.one_in(2) => Content::Kept(position(choices, near.last)),
         11 => Content::Recognition(Recognition {
             boot: Boot(number(choices, 0)),
             missing: Boot(number(choices, 0)),

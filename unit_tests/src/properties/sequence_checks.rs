@@ -53,7 +53,8 @@ impl Turned {
                         | Content::ForwardReplyAck(_)
                         | Content::SnapshotPartReply(_)
                         | Content::Introduction(_)
-                        | Content::Recognition(_) => false,
+                        | Content::Recognition(_)
+                        | Content::Kept(_) => false,
                     };
                     let requests = envelopes.iter().filter(is_request).count();
                     *turned.requests.entry(*from).or_default() += requests;
@@ -80,7 +81,8 @@ impl Turned {
             | Content::SnapshotPart(_)
             | Content::SnapshotPartReply(_)
             | Content::Introduction(_)
-            | Content::Recognition(_) => false,
+            | Content::Recognition(_)
+            | Content::Kept(_) => false,
         };
         self.sends.iter().chain(&self.promises).any(asks)
     }
@@ -104,7 +106,8 @@ fn told(content: &Content) -> u64 {
         | Content::ForwardReplyAck(_)
         | Content::SnapshotPartReply(_)
         | Content::Introduction(_)
-        | Content::Recognition(_) => 0,
+        | Content::Recognition(_)
+        | Content::Kept(_) => 0,
     }
 }
 

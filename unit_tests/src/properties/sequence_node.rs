@@ -231,7 +231,8 @@ impl Node {
             | Said::ForwardReplyAck(_)
             | Said::SnapshotPartReply(_)
             | Said::Introduction(_)
-            | Said::Recognition(_) => false,
+            | Said::Recognition(_)
+            | Said::Kept(_) => false,
         };
         if !envelopes.is_empty() && envelopes.iter().all(is_reply) {
             self.replies = Some(frame);
@@ -414,7 +415,8 @@ impl Node {
                 | Said::ForwardReplyAck(_)
                 | Said::SnapshotPart(_)
                 | Said::Introduction(_)
-                | Said::Recognition(_) => {}
+                | Said::Recognition(_)
+                | Said::Kept(_) => {}
             }
         }
         self.left.extend(sends);
@@ -451,7 +453,8 @@ fn answer(envelope: &Envelope, wall: u64, choices: &mut Choices) -> Option<Envel
         | Said::SnapshotPart(_)
         | Said::SnapshotPartReply(_)
         | Said::Introduction(_)
-        | Said::Recognition(_) => return None,
+        | Said::Recognition(_)
+        | Said::Kept(_) => return None,
     };
     let granted = true;
     let reply = match message {

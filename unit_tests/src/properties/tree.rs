@@ -237,6 +237,7 @@ fn envelope(envelope: &Envelope) -> Tree {
             let starts = starts.iter().map(|boot| Number(boot.0)).collect();
             kind(8, [List(starts), Number(forgotten.0)])
         }
+        Content::Kept(kept) => kind(10, [position(*kept)]),
         Content::Recognition(Recognition { boot, missing, kept }) => {
             kind(9, [Number(boot.0), Number(missing.0), position(*kept)])
         }

@@ -133,6 +133,7 @@ VALUES = {
     "content/forward_reply_taken": (7, 12, 131_072),
     "content/introduction": (8, [300, 70_000], 9),
     "content/recognition": (9, 70_000, 300, position(70_000, 300)),
+    "content/kept": (10, position(70_000, 300)),
     "envelope/raft": envelope(raft(PRE_VOTE)),
     "envelope/forward": envelope(FORWARD),
     "envelope/forward_reply": envelope((3, 12, (2, (2,))), group=3),

@@ -311,6 +311,10 @@ fn server_cases() -> Vec<Case> {
         case("content/forward_reply_taken", forward_reply_taken()),
         case("content/introduction", introduction()),
         case("content/recognition", recognition()),
+        case(
+            "content/kept",
+            Content::Kept(LogPosition { term: Term(300), index: LogIndex(70_000) }),
+        ),
         case("envelope/raft", envelope(0, raft(pre_vote(99)))),
         case("envelope/forward", envelope(0, forward(11, true))),
         case("envelope/snapshot_part", envelope(0, snapshot_part(65_536, blob()))),

@@ -452,7 +452,8 @@ impl Bench {
                 | Content::SnapshotPart(_)
                 | Content::SnapshotPartReply(_)
                 | Content::Introduction(_)
-                | Content::Recognition(_) => {}
+                | Content::Recognition(_)
+                | Content::Kept(_) => {}
             }
         }
         if self.refusing.contains(&(from, to)) {

@@ -9,7 +9,7 @@ use servers::node::founding;
 use servers::node::turn::{self, Started};
 use servers::storage::{self, Expected, Identity, OpenError, Options, Superblock};
 use states::random::SplitMix64;
-use states::{Config, Micros, Replica};
+use states::{Config, Micros};
 
 use super::{Cluster, Node, OlderDisk, Up};
 use crate::checks::Violation;
@@ -69,7 +69,6 @@ impl<M: StateMachine> Node<M> {
             promises: Promises::default(),
             change: Change::default(),
             older: None,
-            copied: None,
             ledger: watched.then(Ledger::default),
             boot: Boot(0),
             drift,
@@ -89,7 +88,7 @@ impl<M: StateMachine> Node<M> {
         self.disk = SimulatedDisk::new();
         self.promises.on_lost(Kept::default());
         self.change = Change::default();
-        (self.older, self.copied) = (None, None);
+        self.older = None;
         self.boot = Boot(((self.boot.0 >> 32) + 1) << 32);
         let identity = identity(cluster, self.id);
         founding::remake(&mut self.disk, &identity, &OPTIONS, self.boot.0, self.boot)
@@ -102,22 +101,28 @@ impl<M: StateMachine> Node<M> {
         self.disk = disk;
         self.promises.on_lost(held);
         self.change = Change::default();
-        self.copied = None;
     }
 
     /// Whether there is an older copy of its disk, and another node, whose disk is this, can tell.
     pub fn has_older_disk_for(&self, other: &Node<M>) -> bool {
-        let remembers = |superblock: Superblock| superblock.lineage.of(self.id).boot == self.boot;
-        self.older.is_some() && Superblock::read(&other.disk).is_ok_and(remembers)
+        let Some(older) = &self.older else { return false };
+        Superblock::read(&other.disk).is_ok_and(|superblock| {
+            let known = superblock.lineage.of(self.id);
+            known.boot == self.boot && (known.boot != older.boot || known.kept.index > older.last)
+        })
     }
 
-    /// Copies the disk with which the node has started, if others will be able to tell that it is older.
-    fn copy_disk(&mut self, replica: &Replica) {
+    /// Copies the disk while nothing is being written, unless there is a copy, or a node that starts with it would
+    /// ask nobody.
+    pub fn copy_disk(&mut self) {
+        let Some(up) = self.up.as_ref().filter(|_| self.older.is_none()) else { return };
+        let (replica, log) = (up.server.replica(), up.server.replica().log());
         let is_alone = replica.membership().others(self.id).next().is_none();
-        let asks = replica.log().level() >= Level::SIXTH && !is_alone;
-        let copy = OlderDisk { disk: self.disk.fork(), held: self.promises.durable(), asks };
-        let copied = self.copied.replace(copy).filter(|copy| copy.asks);
-        self.older = copied.or(self.older.take());
+        let rests = !up.syncing && up.queued.is_empty() && up.undone.is_empty();
+        if rests && log.level() >= Level::SIXTH && !is_alone && !self.promises.forgets() {
+            let (disk, held) = (self.disk.fork(), self.promises.durable());
+            self.older = Some(OlderDisk { disk, held, boot: self.boot, last: log.last().index });
+        }
     }
 
     /// Starts the node, and checks that it finds on its disk what must be there.
@@ -175,9 +180,6 @@ impl<M: StateMachine> Node<M> {
         let Started { server, gate, boot, wal, .. } =
             started.map_err(|error| format!("node {} cannot start: {error}", self.id))?;
         let committed = server.replica().commit_index();
-        if trouble.older_disks {
-            self.copy_disk(server.replica());
-        }
         self.up = Some(Up {
             boot,
             server,
@@ -201,6 +203,9 @@ impl<M: StateMachine> Node<M> {
             next_token: 0,
             committed,
         });
+        if trouble.older_disks {
+            self.copy_disk();
+        }
         Ok(Beginning::Started { cut, snapshot })
     }
 

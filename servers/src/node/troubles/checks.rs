@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use messages::{NodeId, Term};
-use states::{Micros, Role, Time};
+use states::{Decision, Micros, Role, Time};
 
 use super::pace::Pace;
 use super::spells::Finding;
@@ -318,6 +318,16 @@ fn lacking(view: &View<'_>) -> Vec<Finding> {
 fn impossible(view: &View<'_>) -> Vec<Finding> {
     let finding = |(from, why): (&NodeId, &&str)| {
         let node = view.node(*from);
+        if *why == Decision::TWO_PASTS {
+            return Finding {
+                what: format!("{node} has lacked answered writes that this node has"),
+                why: "an older copy of a folder has elected it. Stop all nodes; `raft recover` \
+                      from this node's folder alone keeps those writes"
+                    .to_owned(),
+                over: format!("{node} no longer asks this node to give up answered writes"),
+                ..Finding::new("two-pasts", Some(*from), AT_ONCE)
+            };
+        }
         Finding {
             what: format!("{node} has sent what no node should"),
             why: (*why).to_owned(),
