@@ -137,6 +137,8 @@ pub enum Decision {
     MadeWay(NodeId),
     /// The disk is full, so a leader steps down or a follower does not append.
     NoSpace,
+    /// This node has begun, or has ceased, to leave the lead to others because its disk is slow.
+    SlowDisk(bool),
     /// This node leads and raises the log's level.
     Raises(Level),
     /// This node asks that voter to stand for election at once, and to lead in its place.

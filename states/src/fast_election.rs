@@ -105,6 +105,9 @@ impl Follower {
         replica.decide(Decision::Suspects(peer));
         let usual_deadline = self.deadline;
         self.hints.suspicion = Some(Suspicion { usual_deadline, has_yielded: false });
+        if replica.slow_disk {
+            return; // it votes for another node at once, but does not stand sooner
+        }
         let soon = hinted_deadline(replica, peer);
         self.deadline = self.deadline.map(|usual| usual.min(soon));
     }

@@ -46,6 +46,8 @@ pub enum Input {
     Written(WriteId),
     /// The space for the log has changed.
     Space(Space),
+    /// This node's disk has begun, or has ceased, to lag behind those of a majority.
+    SlowDisk(bool),
     /// Another node remembers this one.
     Recognized {
         /// The other node.

@@ -50,6 +50,8 @@ pub struct Replica {
     snapshot: Option<SnapshotMeta>,
     /// Space that the disk has for the log.
     pub(crate) space: Space,
+    /// The disk lags behind those of a majority.
+    pub(crate) slow_disk: bool,
     /// Index up to which a snapshot covers the entries, which stay in memory only for other nodes.
     covered: LogIndex,
     /// Position after which the log begins, if the next write has to record it.
@@ -87,6 +89,7 @@ impl Replica {
             wrong_clocks: Vec::new(),
             snapshot,
             space: Space::Enough,
+            slow_disk: false,
             covered: log.base().index,
             reset: None,
             log,
@@ -185,6 +188,11 @@ impl Replica {
     /// Returns the space that the disk has for the log.
     pub fn space(&self) -> Space {
         self.space
+    }
+
+    /// Returns whether the disk lags behind those of a majority.
+    pub fn has_slow_disk(&self) -> bool {
+        self.slow_disk
     }
 
     /// Returns whether the disk has space for an entry with this payload.
@@ -314,18 +322,15 @@ impl Replica {
     }
 
     /// Returns when to start an election if no leader is heard: `[election, 1.5 × election)` from
-    /// now. A node with a full disk waits two election timeouts longer, so that others go first.
+    /// now. A node with a full or slow disk waits two election timeouts longer, so that others go
+    /// first. It does stand then, as the others may be no better.
     pub(crate) fn election_deadline(&mut self) -> Time {
         if self.is_quorum_alone() {
             return self.now; // nobody to wait for
         }
         let election = self.config.election.0;
-        let from = match self.space {
-            Space::Enough => self.now,
-            Space::Full | Space::Exhausted => {
-                self.now + self.config.election + self.config.election
-            }
-        };
+        let is_unfit = self.space != Space::Enough || self.slow_disk;
+        let from = self.now + Micros(if is_unfit { 2 * election } else { 0 });
         from + Micros(self.random.random_range(election..election + (election / 2).max(1)))
     }
 

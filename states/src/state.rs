@@ -48,6 +48,11 @@ impl State {
                 replica.space = space;
                 self
             }
+            Input::SlowDisk(is_slow) => {
+                replica.slow_disk = is_slow;
+                replica.decide(Decision::SlowDisk(is_slow));
+                self
+            }
             Input::Recognized { by, is_older, kept } => {
                 let state = self.on_recognized(replica, is_older, kept);
                 if !state.hears_leader(replica) {

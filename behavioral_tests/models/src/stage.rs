@@ -352,6 +352,7 @@ impl<'a> Stage<'a> {
                 | Decision::Raises(_)
                 | Decision::HandsOver(_)
                 | Decision::Defers(_)
+                | Decision::SlowDisk(_)
                 | Decision::ChangesVoters(_)
                 | Decision::ChangedVoters(_)
                 | Decision::TakesChangeBack(_)

@@ -49,6 +49,8 @@ named! {
         HandedOver = "leadership handed over",
         /// A new leader committed nothing while an earlier one could hold a lease.
         Deferred = "commits deferred for an earlier lease",
+        /// A node left the lead to others, since its disk lagged.
+        SlowDisk = "slow disk noticed",
         // Members.
         /// The voters were changed.
         VotersChanged = "voters changed",
@@ -239,6 +241,7 @@ impl Coverage {
                 Decision::ChangedVoters(_) => self.add(Mark::VotersChanged),
                 Decision::TakesChangeBack(_) => self.add(Mark::ChangeTakenBack),
                 Decision::Defers(_) => self.add(Mark::Deferred),
+                Decision::SlowDisk(true) => self.add(Mark::SlowDisk),
                 Decision::Trusted => self.add(Mark::TakenInAgain),
                 Decision::Forgetful => self.add(Mark::OlderRecognized),
                 Decision::HeardAgain(_) => self.add(Mark::FalseHint),
@@ -254,6 +257,7 @@ impl Coverage {
                 | Decision::NewTerm(_)
                 | Decision::HandsOver(_)
                 | Decision::LeadsOn(_)
+                | Decision::SlowDisk(false)
                 | Decision::ChangesVoters(_)
                 | Decision::Snapshotted(..)
                 | Decision::Unpinned(_)

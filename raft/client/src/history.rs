@@ -58,6 +58,10 @@ pub enum What {
     HandsOver,
     /// The node's disk was full.
     NoSpace,
+    /// The node's disk began to lag behind the others.
+    SlowDisk,
+    /// The node's disk kept up again.
+    QuickDisk,
     /// Something that only a newer program knows.
     #[serde(other)]
     Unknown,
@@ -98,6 +102,8 @@ fn past(event: &Event, name: impl Fn(NodeId) -> Option<String>) -> Option<Past> 
         Decision::Suspects(leader) => (What::LostLeader, Some(*leader)),
         Decision::HandsOver(to) => (What::HandsOver, Some(*to)),
         Decision::NoSpace => (What::NoSpace, None),
+        Decision::SlowDisk(true) => (What::SlowDisk, None),
+        Decision::SlowDisk(false) => (What::QuickDisk, None),
         Decision::Forgetful => (What::Forgetful, None),
         _ => return None,
     };

@@ -24,6 +24,7 @@ use crate::group::peers::Peers;
 use crate::group::read_index::Questions;
 use crate::group::requests::{Request, Requester, Requests, Stage};
 use crate::group::sessions::{Limits, Sessions};
+use crate::group::slow_disk::SlowDisk;
 use crate::group::snapshots::{Replicated, SnapshotEvent, Snapshots};
 use crate::group::trace;
 use crate::machine::StateMachine;
@@ -134,6 +135,7 @@ pub struct Server<M> {
     pub(crate) log_time: Option<LogTime>,
     pub(crate) raising: Raising,
     pub(crate) orders: Orders,
+    pub(crate) slow_disk: SlowDisk,
     /// The node will stop, and no longer leads if another can.
     pub(crate) retiring: bool,
     pub(crate) stopping: bool,
@@ -173,6 +175,7 @@ impl<M: StateMachine> Server<M> {
             log_time: None,
             raising: Raising::Idle,
             orders: Orders::default(),
+            slow_disk: SlowDisk::default(),
             settings,
             retiring: false,
             stopping: false,
@@ -200,6 +203,7 @@ impl<M: StateMachine> Server<M> {
         self.tend_transfer();
         self.propose_no_op();
         self.raise_level();
+        self.mind_the_disk();
         self.place_orders();
         self.exchange_kept_if_due();
         let effects = self.raft.finish();

@@ -41,6 +41,7 @@ impl Display for InputLine<'_> {
             Input::HandOver(_, Some(to)) => write!(f, "hand over to n{to}"),
             Input::HandOver(_, None) => write!(f, "hand over"),
             Input::Change(_, wanted) => write!(f, "change the members to {wanted:?}"),
+            Input::SlowDisk(is_slow) => write!(f, "slow disk: {is_slow}"),
             Input::Space(space) => write!(f, "space for the log: {space:?}"),
             Input::Recognized { is_older: true, .. } => f.write_str("known by a later start"),
             Input::Recognized { kept, .. } => write!(f, "known to have kept {kept}"),

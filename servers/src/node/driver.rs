@@ -12,11 +12,11 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use log::{Level, debug, info, log, warn};
 use messages::{Boot, LogIndex, Membership, NodeId};
 use rustix::time::{ClockId, clock_gettime};
-use states::{Role, Space, Time, WallTime};
+use states::{Space, Time, WallTime};
 use tokio::sync::oneshot;
 
 use crate::group::api::{Outcome, Status, Token};
-use crate::group::orders::{Done, NotDone, Order};
+use crate::group::orders::{Done, NotDone};
 use crate::group::outbox::Parcel;
 use crate::group::server::{Event, Server};
 use crate::group::snapshots::SnapshotEvent;
@@ -29,7 +29,6 @@ use crate::node::history::{self, Happened};
 use crate::node::mailbox::{LevelQuestion, Mailbox, SnapshotQuestion};
 use crate::node::notices::{self, Notices};
 use crate::node::polling::{self, Polling};
-use crate::node::slow_disk::SlowDisk;
 use crate::node::snapshot_thread::{Report, SnapshotThread};
 use crate::node::troubles::{Facts, Names, Notice, Troubles};
 use crate::node::turn::{self, Edges, Moment};
@@ -101,7 +100,6 @@ pub struct Driver<M> {
     notices: Notices,
     troubles: Troubles,
     polling: Polling,
-    slow_disk: SlowDisk,
 }
 
 impl<M: StateMachine + 'static> Driver<M> {
@@ -123,7 +121,6 @@ impl<M: StateMachine + 'static> Driver<M> {
             notices: Notices::default(),
             troubles,
             polling: Polling::default(),
-            slow_disk: SlowDisk::default(),
         }
     }
 
@@ -221,7 +218,6 @@ impl<M: StateMachine + 'static> Driver<M> {
         self.take_level_questions();
         self.take_orders();
         self.apply()?;
-        self.mind_the_disk();
         self.publish(); // before the replies: a client with a reply can see its effects
         self.deliver();
         self.answer_tail_questions();
@@ -308,17 +304,6 @@ impl<M: StateMachine + 'static> Driver<M> {
             (self.parts.on_leadership)(leadership);
             self.log_change(leadership);
             self.leadership = leadership;
-        }
-    }
-
-    /// Lets another node lead if this one's disk is too slow.
-    fn mind_the_disk(&mut self) {
-        let server = &mut self.parts.server;
-        let (commit, durable) = (server.replica().commit_index(), server.replica().log().durable());
-        if self.leadership.role == Role::Leader && self.slow_disk.look(server.now, commit, durable)
-        {
-            warn!("this node's disk is much slower than the others': another node is to lead");
-            server.order(Order::HandOver(None));
         }
     }
 

@@ -64,6 +64,7 @@ fn matters(decision: &Decision) -> bool {
             | Decision::Suspects(_)
             | Decision::HandsOver(_)
             | Decision::NoSpace
+            | Decision::SlowDisk(_)
             | Decision::Forgetful
     )
 }

@@ -6,7 +6,6 @@
 //! - [`turn`]: the order in which every driver runs a server; [`driver`]: the driver of real nodes,
 //!   [`alarm`]: its timer, [`polling`]: when it does not sleep, [`ending`]: its end;
 //!   [`snapshot_thread`]: reads and writes snapshots beside it;
-//! - [`slow_disk`]: when another node is to lead;
 //! - [`notices`] and [`troubles`]: log lines for people; [`history`]: what the node remembers of
 //!   elections.
 
@@ -20,7 +19,6 @@ pub mod mailbox;
 pub mod notices;
 mod polling;
 mod questions;
-mod slow_disk;
 pub mod snapshot_thread;
 pub mod start;
 pub mod survivor;

@@ -66,6 +66,7 @@ impl Notices {
             | Decision::HandsOver(_)
             | Decision::LeadsOn(_)
             | Decision::Defers(_)
+            | Decision::SlowDisk(_)
             | Decision::ChangesVoters(_)
             | Decision::ChangedVoters(_)
             | Decision::TakesChangeBack(_)
@@ -81,6 +82,10 @@ pub fn tell(decision: &Decision, name: impl Fn(NodeId) -> String) {
     match decision {
         Decision::HandsOver(to) => info!("hands over to {}", name(*to)),
         Decision::LeadsOn(to) => warn!("leads on: {} did not take over in time", name(*to)),
+        Decision::SlowDisk(true) => {
+            warn!("this node's disk is much slower than the others': another node is to lead")
+        }
+        Decision::SlowDisk(false) => info!("this node's disk keeps up again"),
         Decision::Distrusts(who) => warn!(
             "{} may have forgotten what it had acknowledged: its folder was empty or is an older \
              copy. It does not count until it has everything",

@@ -20,4 +20,5 @@ mod node;
 mod own_snapshots;
 mod requests;
 mod sessions;
+mod slow_disks;
 mod snapshot_sending;

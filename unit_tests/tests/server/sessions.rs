@@ -145,13 +145,13 @@ fn a_batch_that_is_sent_again_keeps_its_answers() {
                 *session = SessionId(id);
             }
         }
-        bench.slow_disks(true);
+        bench.slow_disks(&[1, 2, 3]);
         let token = bench.submit(2, batch.clone());
         bench.run_for(100);
         bench.lose_next_forward();
         bench.run_for(1_400);
         assert_eq!(bench.forwards_sent(), 3, "case {case}: the second copy was lost");
-        bench.slow_disks(false);
+        bench.slow_disks(&[]);
         bench.run_for(300);
         let answers = answers(&bench, token);
         match case {
@@ -176,10 +176,10 @@ fn a_batch_whose_answers_would_differ_is_sent_once() {
             Operation::CloseSession(_) => Operation::CloseSession(SessionId(id)),
             _ => once(id, 2, "b"),
         };
-        bench.slow_disks(true);
+        bench.slow_disks(&[1, 2, 3]);
         let token = bench.submit(2, vec![once(id, 1, "a"), query("x"), last]);
         bench.run_for(1_500);
-        bench.slow_disks(false);
+        bench.slow_disks(&[]);
         bench.run_for(300);
         assert_eq!(answers(&bench, token), ["a#1", "x=1", answer]);
         assert_eq!(bench.forwards_sent(), sent + 1);

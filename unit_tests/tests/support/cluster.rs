@@ -117,7 +117,7 @@ pub struct Bench {
     reply_parts: Vec<(u64, u64, usize)>,
     /// How many more parts arrive; later ones are lost.
     parts_to_pass: usize,
-    slow_disks: bool,
+    slow_disks: BTreeSet<u64>,
 }
 
 impl Bench {
@@ -190,7 +190,7 @@ impl Bench {
             forward_replies: Vec::new(),
             reply_parts: Vec::new(),
             parts_to_pass: usize::MAX,
-            slow_disks: false,
+            slow_disks: BTreeSet::new(),
         };
         for id in 1..=count {
             let boot = Boot(1 << 32);
@@ -315,11 +315,11 @@ impl Bench {
             for id in &ids {
                 let node = &self.nodes[id];
                 let due = node.server.deadline().is_some_and(|deadline| deadline <= self.now);
-                let writes = !node.jobs.is_empty() && !self.slow_disks;
+                let writes = !node.jobs.is_empty() && !self.slow_disks.contains(id);
                 if node.running && (due || !node.inbox.is_empty() || writes) {
                     quiet = false;
                     self.turn(*id);
-                    if !self.slow_disks {
+                    if !self.slow_disks.contains(id) {
                         self.complete_writes(*id);
                     }
                 }
@@ -352,9 +352,9 @@ impl Bench {
         }
     }
 
-    /// While `slow` is set, no disk finishes a write.
-    pub fn slow_disks(&mut self, slow: bool) {
-        self.slow_disks = slow;
+    /// From now on, the disks of these nodes, and no others, finish no write.
+    pub fn slow_disks(&mut self, nodes: &[u64]) {
+        self.slow_disks = nodes.iter().copied().collect();
     }
 
     /// The disk of a server finishes all its writes.

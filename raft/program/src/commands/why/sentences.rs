@@ -48,8 +48,15 @@ fn end_of(old: &str, began: u64, accounts: &[Account], status: &ClusterStatus) -
         .filter(|(_, past)| past.about.as_deref() == Some(old))
         .map(|(node, _)| node)
         .collect();
+    let disk = events(accounts)
+        .filter(|(node, past)| *node == old && past.term <= began)
+        .map(|(_, past)| past.what)
+        .filter(|what| matches!(what, What::SlowDisk | What::QuickDisk))
+        .last();
     if old == leader {
         format!("it had led before, in term {began}")
+    } else if own(What::HandsOver) && disk == Some(What::SlowDisk) {
+        format!("node {old} let it lead, as its own disk was much slower than the others")
     } else if own(What::HandsOver) {
         format!(
             "node {old} let it lead: it was asked to, was stopped, or was to be no member any more"
@@ -198,6 +205,16 @@ mod tests {
         assert!(lines[1].starts_with("node 1 let it lead"), "{lines:?}");
         assert_eq!(lines[2], "node 3 does not answer now");
         assert_eq!(why_leader(&accounts, &status(None, 2)), None);
+    }
+
+    #[test]
+    fn a_slow_disk_is_the_reason_only_while_it_is_slow() {
+        for (disk, is_reason) in [(What::SlowDisk, true), (What::QuickDisk, false)] {
+            let events = [What::Leads, What::SlowDisk, disk, What::HandsOver];
+            let accounts = [account("1", &events.map(|what| (1, what, None)))];
+            let lines = why_leader(&accounts, &status(Some("2"), 2)).expect("a leader");
+            assert_eq!(lines[1].contains("disk was much slower"), is_reason, "{lines:?}");
+        }
     }
 
     #[test]

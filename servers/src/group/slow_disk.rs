@@ -1,12 +1,16 @@
-//! Notices that this node's disk lags behind those of a majority, so that a leader can let another node
-//! lead. A leader's own disk is not needed to commit, but all others wait for it when they lack entries,
-//! and its log fills the memory meanwhile.
+//! Notices that this node's disk lags behind those of a majority, so that a leader lets another node
+//! lead, and a follower stands for election later than others. A leader's own disk is not needed to commit,
+//! but all others wait for it when they lack entries, and its log fills the memory meanwhile.
 //!
 //! The disk is compared with the others only: if all are slow, as on a busy machine, nothing is gained
 //! by another leader. Must never make the leadership go to and fro.
 
 use messages::LogIndex;
-use states::{Micros, Time};
+use states::{Input, Micros, Role, Time};
+
+use crate::group::orders::Order;
+use crate::group::server::Server;
+use crate::machine::StateMachine;
 
 /// An entry that a majority has stored this long before this node's disk makes the disk slow.
 const SLOW: Micros = Micros(100_000);
@@ -27,10 +31,23 @@ pub struct SlowDisk {
     rests_until: Time,
 }
 
+impl<M: StateMachine> Server<M> {
+    /// Tells the rules whether this node's disk lags, and hands over if it leads with such a disk.
+    pub(crate) fn mind_the_disk(&mut self) {
+        let replica = &self.raft.replica;
+        self.slow_disk.look(self.now, replica.commit_index(), replica.log().durable());
+        if self.slow_disk.lags() != replica.has_slow_disk() {
+            self.step(Input::SlowDisk(self.slow_disk.lags()));
+        }
+        if self.state().role() == Role::Leader && self.slow_disk.hands_over(self.now) {
+            self.order(Order::HandOver(None));
+        }
+    }
+}
+
 impl SlowDisk {
-    /// Looks at how far the log is committed, and how far it is on this node's disk. Returns whether
-    /// another node is to lead.
-    pub fn look(&mut self, now: Time, commit: LogIndex, durable: LogIndex) -> bool {
+    /// Looks at how far the log is committed, and how far it is on this node's disk.
+    fn look(&mut self, now: Time, commit: LogIndex, durable: LogIndex) {
         match self.awaited {
             Some((index, since)) if durable < index => {
                 if now - since >= SLOW {
@@ -41,8 +58,15 @@ impl SlowDisk {
             _ => self.awaited = (commit > durable).then_some((commit, now)),
         }
         self.slow.take_if(|(_, seen)| now - *seen > HEALTHY);
-        let is_due = self.slow.is_some_and(|(began, seen)| seen == now && now - began >= PATIENCE);
-        if is_due && now >= self.rests_until {
+    }
+
+    fn lags(&self) -> bool {
+        self.slow.is_some_and(|(began, seen)| seen - began >= PATIENCE)
+    }
+
+    /// Returns whether another node is to lead now.
+    fn hands_over(&mut self, now: Time) -> bool {
+        if self.lags() && now >= self.rests_until {
             self.rests_until = now + REST;
             return true;
         }
@@ -60,7 +84,8 @@ mod tests {
         let due = |at: &u64| {
             // A sync ends every `lag` milliseconds.
             let durable = (at - 1) / lag.max(1) * lag.max(1);
-            disk.look(Time(at * 1_000), LogIndex(*at), LogIndex(durable.min(*at)))
+            disk.look(Time(at * 1_000), LogIndex(*at), LogIndex(durable.min(*at)));
+            disk.hands_over(Time(at * 1_000))
         };
         (from..from + millis).step_by(10).filter(due).collect()
     }
