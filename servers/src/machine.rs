@@ -94,6 +94,12 @@ pub trait StateMachine: Send {
         self.next_due().is_some_and(|due| due <= now)
     }
 
+    /// Returns whether a command could change the reply to a query, in any state. If none could that
+    /// a new leader has not committed yet, the query need not wait for the old leader's lease.
+    fn may_change(&self, _command: &[u8], _query: &[u8]) -> bool {
+        true
+    }
+
     /// Answers a query and changes nothing; appends the reply to `reply`.
     fn query(&self, query: &[u8], reply: &mut Vec<u8>);
 

@@ -38,7 +38,7 @@ impl Raft {
     }
 
     /// Returns the log time that an entry would get if it were appended now; `None` unless this
-    /// node leads.
+    /// node leads. Only within a turn.
     pub fn log_time(&self) -> Option<LogTime> {
         self.state().log_time(&self.replica)
     }

@@ -141,6 +141,8 @@ named! {
         ReadWaited = "read waited for the term's no-op entry",
         /// A leader answered a read before any other node could have answered the leader.
         ReadByLease = "read answered by a lease",
+        /// A read was answered before its new leader had committed anything.
+        ReadInherited = "read inherited after an election",
         /// A read depended on something that is due by the leader's time, but not by the log's, and
         /// waited for a no-op entry.
         ReadHeld = "read waited for the time to be told",

@@ -1,6 +1,7 @@
 //! All commands of the store, and the lookup by name. It is built at compile time, as each request
 //! needs it.
 
+use std::collections::BTreeSet;
 use std::sync::LazyLock;
 
 use super::arguments::Arguments;
@@ -57,6 +58,12 @@ pub fn keys_of(query: &[u8]) -> Option<impl Iterator<Item = &[u8]>> {
     let mut arguments = Arguments::decode(query)?;
     let command = find(arguments.shift())?;
     command.keys.of(arguments)
+}
+
+/// Returns false if both requests name keys, and none of them the same.
+pub fn may_share_keys(one: &[u8], other: &[u8]) -> bool {
+    let named = |request| keys_of(request).map(BTreeSet::from_iter).filter(|keys| !keys.is_empty());
+    named(one).zip(named(other)).is_none_or(|(one, other)| !one.is_disjoint(&other))
 }
 
 /// All commands.

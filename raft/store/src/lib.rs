@@ -291,6 +291,10 @@ impl StateMachine for Store {
         })
     }
 
+    fn may_change(&self, command: &[u8], query: &[u8]) -> bool {
+        commands::may_share_keys(command, query)
+    }
+
     fn fresh(&self) -> Store {
         Store::new()
     }

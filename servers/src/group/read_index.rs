@@ -70,11 +70,19 @@ impl<M: StateMachine> Server<M> {
             Some(Request { requester: Requester::Peer { copy, .. }, operations, .. })
                 if operations.is_empty() =>
             {
-                let (copy, time) = (*copy, self.raft.log_time().unwrap_or_default());
+                let (copy, time) = (*copy, self.log_time.unwrap_or_default());
                 self.release(id);
                 self.reply_to_peer(copy, ForwardOutcome::ReadAt(index, time));
             }
-            _ => self.read_at(id, index, AsOf::Now, NEVER),
+            _ if index <= self.replica().commit_index() => {
+                self.read_at(id, index, AsOf::Now, NEVER)
+            }
+            _ => {
+                // If this node is deposed meanwhile, the log may never reach that index.
+                if !self.inherit_read(id, index, self.log_time.unwrap_or_default()) {
+                    self.read_at(id, index, AsOf::Now, self.end_of_patience());
+                }
+            }
         }
     }
 
@@ -84,13 +92,16 @@ impl<M: StateMachine> Server<M> {
         let asked = self.release(question).map(|question| question.arrived);
         self.questions.answered = self.questions.answered.max(asked.map(|asked| (asked, index)));
         self.place_again = true; // others have waited for a question to end
-        let heartbeat = self.raft.replica.config.heartbeat;
-        let until = self.now + Micros(PATIENCE * heartbeat.0);
+        let until = self.end_of_patience();
         for read in reads {
-            if self.stage(read) == Some(&Stage::Asked) {
+            if self.stage(read) == Some(&Stage::Asked) && !self.inherit_read(read, index, time) {
                 self.read_at(read, index, AsOf::Then(time), until);
             }
         }
+    }
+
+    fn end_of_patience(&self) -> Time {
+        self.now + Micros(PATIENCE * self.replica().config.heartbeat.0)
     }
 
     /// Places the reads of a question again that has ended without an answer.
@@ -109,8 +120,7 @@ impl<M: StateMachine> Server<M> {
             self.applier.forget_read(*index, read);
         }
         self.requests.set_for_leader(read);
-        self.requests.set(read, Stage::Unplaced { avoid: None });
-        self.place_again = true;
+        self.not_appended(read);
     }
 }
 

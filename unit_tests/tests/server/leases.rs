@@ -74,3 +74,97 @@ fn a_new_leader_waits_for_the_longest_lease_that_may_be_in_force() {
     bench.run_for(60);
     assert!(is_done(&bench, write));
 }
+
+fn reply(bench: &Bench, token: Token) -> Option<&str> {
+    let Outcome::Done { replies, .. } = bench.outcome(token)? else { return None };
+    str::from_utf8(&replies[0]).ok()
+}
+
+/// Node 1 answers a command and dies. Node 2 leads since a moment, and does not know that it was committed.
+fn fail_over(bench: &mut Bench, last: &str) {
+    let write = bench.submit(1, vec![command(last)]);
+    bench.run_for(0);
+    assert!(is_done(bench, write));
+    bench.stop(1);
+    bench.close_connections(1);
+    bench.run_for(20);
+    assert_eq!(bench.leader_among(&[2, 3]), Some(2));
+}
+
+#[test]
+fn after_an_election_only_reads_of_what_is_in_doubt_wait_for_the_old_lease() {
+    for node in [2, 3] {
+        let mut bench = leased();
+        fail_over(&mut bench, "a");
+        let [other, doubtful] = ["alarms", "all"].map(|text| bench.submit(node, vec![query(text)]));
+        bench.run_for(1);
+        assert_eq!((reply(&bench, other), reply(&bench, doubtful)), (Some("alarms=0"), None));
+        bench.run_for(150);
+        assert_eq!(reply(&bench, doubtful), Some("all=1"));
+    }
+}
+
+/// Another node may have been elected since.
+#[test]
+fn a_new_leader_that_nobody_hears_inherits_no_reads() {
+    let mut bench = leased();
+    fail_over(&mut bench, "a");
+    bench.isolate(2);
+    let read = bench.submit(2, vec![query("alarms")]);
+    bench.run_for(50);
+    assert_eq!(bench.outcome(read), None);
+}
+
+#[test]
+fn an_inherited_read_sees_nothing_that_is_due() {
+    for node in [2, 3] {
+        let mut bench = leased();
+        bench.submit(1, vec![command("alarm 10")]);
+        bench.run_for(0);
+        fail_over(&mut bench, "a");
+        let read = bench.submit(node, vec![query("alarms")]);
+        bench.run_for(200);
+        assert_eq!(reply(&bench, read), Some("alarms=0"));
+    }
+}
+
+/// The vote is on its way for longer than a lease, and the voter could have renewed one meanwhile.
+#[test]
+fn a_new_leader_waits_from_its_election_on_and_allows_for_a_quick_clock() {
+    let mut bench = leased();
+    bench.stop(1);
+    bench.close_connections(1);
+    bench.slow_disks(&[3]);
+    bench.run_for(150);
+    bench.slow_disks(&[]);
+    let write = bench.submit(2, vec![command("a")]);
+    bench.run_for(100);
+    assert_eq!(bench.outcome(write), None);
+    bench.run_for(1);
+    assert!(is_done(&bench, write));
+}
+
+/// The successor's first election fails. A leader of that term might hold a lease.
+#[test]
+fn a_hand_over_spares_only_the_next_term_the_wait() {
+    let mut bench = leased();
+    let term = bench.server(1).replica().term();
+    bench.server_mut(1).order(Order::HandOver(Some(NodeId(2))));
+    bench.turn(1);
+    bench.stop(1);
+    bench.isolate(2);
+    bench.run_for(1);
+    assert_eq!(bench.server(2).replica().term(), term.next());
+    // A node that has just started lets node 2 go first.
+    bench.run_for(290);
+    bench.restart(3);
+    bench.heal();
+    let is_elected = (0..1_000).any(|_| {
+        bench.run_for(1);
+        bench.leader_among(&[2]).is_some()
+    });
+    assert!(is_elected);
+    let write = bench.submit(2, vec![command("a")]);
+    bench.run_for(90);
+    assert_eq!(bench.outcome(write), None);
+}

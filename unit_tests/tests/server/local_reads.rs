@@ -76,3 +76,14 @@ fn age_counts_from_the_question() {
     bench.run_for(50);
     assert_eq!(done(bench.outcome(read)), ["x=1"]);
 }
+
+/// The leader has not added an entry since, so only its clock tells.
+#[test]
+fn a_read_at_a_follower_sees_nothing_that_is_due() {
+    let mut bench = Bench::newest(3);
+    bench.submit(1, vec![command("alarm 200")]);
+    bench.run_for(210);
+    let read = bench.submit(2, vec![query("alarms")]);
+    bench.run_for(10);
+    assert_eq!(done(bench.outcome(read)), ["alarms=0"]);
+}
