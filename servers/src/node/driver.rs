@@ -10,13 +10,12 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use log::{Level, debug, info, log, warn};
-use messages::{Boot, LogIndex, Membership, NodeId};
+use messages::{Boot, Membership, NodeId};
 use rustix::time::{ClockId, clock_gettime};
 use states::{Space, Time, WallTime};
 use tokio::sync::oneshot;
 
 use crate::group::api::{Outcome, Status, Token};
-use crate::group::orders::{Done, NotDone};
 use crate::group::outbox::Parcel;
 use crate::group::server::{Event, Server};
 use crate::group::snapshots::SnapshotEvent;
@@ -26,9 +25,10 @@ use crate::node::alarm::Alarm;
 use crate::node::ending::Ending;
 use crate::node::gate::Gate;
 use crate::node::history::{self, Happened};
-use crate::node::mailbox::{LevelQuestion, Mailbox, SnapshotQuestion};
+use crate::node::mailbox::Mailbox;
 use crate::node::notices::{self, Notices};
 use crate::node::polling::{self, Polling};
+use crate::node::questions::OpenQuestions;
 use crate::node::snapshot_thread::{Report, SnapshotThread};
 use crate::node::troubles::{Facts, Names, Notice, Troubles};
 use crate::node::turn::{self, Edges, Moment};
@@ -84,17 +84,12 @@ pub struct Parts<M> {
 
 /// Drives a server.
 pub struct Driver<M> {
-    pub(super) parts: Parts<M>,
+    parts: Parts<M>,
     alarm: Alarm,
     waiting: Waiting,
     events: Vec<Event>,
     leadership: Leadership,
-    /// Requests for a snapshot, with the index that each must cover.
-    pub(super) wishes: Vec<(LogIndex, SnapshotQuestion)>,
-    /// Requests for the newest level.
-    pub(super) level_questions: Vec<LevelQuestion>,
-    /// Who waits for the result of each order.
-    pub(super) orders: BTreeMap<u64, oneshot::Sender<Result<Done, NotDone>>>,
+    questions: OpenQuestions,
     /// The members to which there are connections.
     members: Arc<Membership>,
     notices: Notices,
@@ -114,9 +109,7 @@ impl<M: StateMachine + 'static> Driver<M> {
             waiting: Waiting::default(),
             events: Vec::new(),
             leadership,
-            wishes: Vec::new(),
-            level_questions: Vec::new(),
-            orders: BTreeMap::new(),
+            questions: OpenQuestions::default(),
             members: Arc::default(),
             notices: Notices::default(),
             troubles,
@@ -211,19 +204,13 @@ impl<M: StateMachine + 'static> Driver<M> {
         turn::take(server, &mut edges, &mut self.events)?;
         self.follow_members();
         self.deliver(); // messages leave before commands are applied
-        self.take_wishes();
-        for question in self.parts.mailbox.take_part_questions() {
-            self.parts.snapshot_thread.read(question);
+        for question in self.parts.mailbox.take_questions() {
+            self.questions.add(question, &mut self.parts.server, &self.parts.snapshot_thread);
         }
-        self.take_level_questions();
-        self.take_orders();
         self.apply()?;
         self.publish(); // before the replies: a client with a reply can see its effects
         self.deliver();
-        self.answer_tail_questions();
-        self.answer_wishes();
-        self.answer_level_questions();
-        self.answer_orders();
+        self.questions.answer(&mut self.parts.server);
         Ok(())
     }
 

@@ -13,6 +13,7 @@ use crate::group::levels::NotRaised;
 use crate::group::orders::{Done, NotDone, Order};
 use crate::group::status::Leadership;
 use crate::node::history::History;
+use crate::node::questions::Question;
 
 /// A handle to a running server. Clones share one queue.
 #[derive(Clone, Debug)]
@@ -22,12 +23,6 @@ pub struct Mailbox {
 
 /// A batch, and the channel for its outcome.
 pub type Letter = (Batch, oneshot::Sender<Outcome>);
-
-/// The number of the log's last entries that are asked for, and the channel for their positions.
-pub type TailQuestion = (usize, oneshot::Sender<Vec<LogPosition>>);
-
-/// The channel for the result of a requested snapshot.
-pub type SnapshotQuestion = oneshot::Sender<Result<Snapshot, NoSnapshot>>;
 
 /// A snapshot in place that is not removed as long as this or a clone exists.
 #[derive(Clone, Debug)]
@@ -57,12 +52,6 @@ pub struct PartQuestion {
     pub(crate) bytes: oneshot::Sender<Option<Vec<u8>>>,
 }
 
-/// The channel for the result of raising the level.
-pub type LevelQuestion = oneshot::Sender<Result<Level, NotRaised>>;
-
-/// An order to the leader, and the channel for its result.
-pub type GivenOrder = (Order, oneshot::Sender<Result<Done, NotDone>>);
-
 #[derive(Debug)]
 struct Shared {
     queue: Mutex<Queue>,
@@ -77,11 +66,7 @@ struct Shared {
 #[derive(Debug, Default)]
 struct Queue {
     letters: Vec<Letter>,
-    tail_questions: Vec<TailQuestion>,
-    snapshot_questions: Vec<SnapshotQuestion>,
-    part_questions: Vec<PartQuestion>,
-    level_questions: Vec<LevelQuestion>,
-    orders: Vec<GivenOrder>,
+    questions: Vec<Question>,
     /// All clients' connections have ended.
     is_left: bool,
     closed: bool,
@@ -131,16 +116,7 @@ impl Mailbox {
     /// Returns the positions of the last `count` entries in the node's log, oldest first, or
     /// nothing if the server has ended.
     pub async fn log_tail(&self, count: usize) -> Vec<LogPosition> {
-        let (sender, positions) = oneshot::channel();
-        {
-            let mut queue = lock(&self.shared.queue);
-            if queue.closed {
-                return Vec::new();
-            }
-            queue.tail_questions.push((count, sender));
-        }
-        self.wake();
-        positions.await.unwrap_or_default()
+        self.ask(|answer| Question::Tail(count, answer)).await.unwrap_or_default()
     }
 
     /// Requests a snapshot of what the node has applied now, unless there is one already, and waits
@@ -149,16 +125,7 @@ impl Mailbox {
     /// # Errors
     /// If nothing was applied yet, the disk is full, or the node stops.
     pub async fn snapshot(&self) -> Result<Snapshot, NoSnapshot> {
-        let (sender, answer) = oneshot::channel();
-        {
-            let mut queue = lock(&self.shared.queue);
-            if queue.closed {
-                return Err(NoSnapshot::Stopped);
-            }
-            queue.snapshot_questions.push(sender);
-        }
-        self.wake();
-        answer.await.unwrap_or(Err(NoSnapshot::Stopped))
+        self.ask(Question::Snapshot).await.unwrap_or(Err(NoSnapshot::Stopped))
     }
 
     /// Reads at most `length` bytes at `offset` of a snapshot's file, on the snapshot thread. Returns
@@ -169,17 +136,8 @@ impl Mailbox {
         offset: u64,
         length: usize,
     ) -> Option<Vec<u8>> {
-        let (sender, bytes) = oneshot::channel();
-        {
-            let mut queue = lock(&self.shared.queue);
-            if queue.closed {
-                return None;
-            }
-            let held = held.clone();
-            queue.part_questions.push(PartQuestion { held, offset, length, bytes: sender });
-        }
-        self.wake();
-        bytes.await.ok()?
+        let held = held.clone();
+        self.ask(|bytes| Question::Part(PartQuestion { held, offset, length, bytes })).await?
     }
 
     /// Raises the log's level to the newest that this program knows, and waits until that is done.
@@ -189,16 +147,7 @@ impl Mailbox {
     /// If this node does not lead, or a member is not heard or runs an older program; see
     /// [`NotRaised`] for the others.
     pub async fn raise_level(&self) -> Result<Level, NotRaised> {
-        let (sender, answer) = oneshot::channel();
-        {
-            let mut queue = lock(&self.shared.queue);
-            if queue.closed {
-                return Err(NotRaised::Stopped);
-            }
-            queue.level_questions.push(sender);
-        }
-        self.wake();
-        answer.await.unwrap_or(Err(NotRaised::Stopped))
+        self.ask(Question::Level).await.unwrap_or(Err(NotRaised::Stopped))
     }
 
     /// Gives an order to the leader, which this node must be, and waits for the result.
@@ -206,16 +155,7 @@ impl Mailbox {
     /// # Errors
     /// If the order was not carried out, or it is not known whether it will be.
     pub async fn order(&self, order: Order) -> Result<Done, NotDone> {
-        let (sender, answer) = oneshot::channel();
-        {
-            let mut queue = lock(&self.shared.queue);
-            if queue.closed {
-                return Err(NotDone::Stopped);
-            }
-            queue.orders.push((order, sender));
-        }
-        self.wake();
-        answer.await.unwrap_or(Err(NotDone::Stopped))
+        self.ask(|answer| Question::Order(order, answer)).await.unwrap_or(Err(NotDone::Stopped))
     }
 
     /// Returns a receiver that is notified when the leader, the term or the role changes, as this
@@ -269,29 +209,9 @@ impl Mailbox {
         mem::take(&mut lock(&self.shared.queue).letters)
     }
 
-    /// Takes all questions about the end of the log. Only for the server.
-    pub fn take_tail_questions(&self) -> Vec<TailQuestion> {
-        mem::take(&mut lock(&self.shared.queue).tail_questions)
-    }
-
-    /// Takes all requests for a snapshot. Only for the server.
-    pub fn take_snapshot_questions(&self) -> Vec<SnapshotQuestion> {
-        mem::take(&mut lock(&self.shared.queue).snapshot_questions)
-    }
-
-    /// Takes all questions for parts of snapshots. Only for the server.
-    pub fn take_part_questions(&self) -> Vec<PartQuestion> {
-        mem::take(&mut lock(&self.shared.queue).part_questions)
-    }
-
-    /// Takes all requests for the newest level. Only for the server.
-    pub fn take_level_questions(&self) -> Vec<LevelQuestion> {
-        mem::take(&mut lock(&self.shared.queue).level_questions)
-    }
-
-    /// Takes all orders. Only for the server.
-    pub fn take_orders(&self) -> Vec<GivenOrder> {
-        mem::take(&mut lock(&self.shared.queue).orders)
+    /// Takes all questions.
+    pub(super) fn take_questions(&self) -> Vec<Question> {
+        mem::take(&mut lock(&self.shared.queue).questions)
     }
 
     /// Publishes the server's status. Only for the server.
@@ -309,15 +229,25 @@ impl Mailbox {
         let mut queue = lock(&self.shared.queue);
         queue.closed = true;
         let letters = mem::take(&mut queue.letters);
-        queue.snapshot_questions.clear();
-        queue.part_questions.clear();
-        queue.level_questions.clear();
-        queue.orders.clear();
-        queue.tail_questions.clear(); // dropping the channels tells those who wait
+        queue.questions.clear(); // dropping the channels tells those who wait
         drop(queue);
         for (_, sender) in letters {
             let _ = sender.send(Outcome::Stopped); // the receiver may be gone
         }
+    }
+
+    /// Adds a question, and waits for the answer. Returns `None` if the server has ended.
+    async fn ask<T>(&self, question: impl FnOnce(oneshot::Sender<T>) -> Question) -> Option<T> {
+        let (sender, answer) = oneshot::channel();
+        {
+            let mut queue = lock(&self.shared.queue);
+            if queue.closed {
+                return None;
+            }
+            queue.questions.push(question(sender));
+        }
+        self.wake();
+        answer.await.ok()
     }
 
     /// Adds a batch. Returns false if the mailbox is closed.

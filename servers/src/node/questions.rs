@@ -1,79 +1,96 @@
 //! What others ask of a node besides batches: snapshots, the newest level, the end of the log, and
 //! orders to the leader. The driver passes them to the server, and returns the results.
 
-use messages::LogIndex;
+use std::collections::BTreeMap;
 
-use crate::group::api::NoSnapshot;
+use messages::{Level, LogIndex, LogPosition};
+use states::Log;
+use tokio::sync::oneshot::Sender;
+
+use crate::group::api::{NoSnapshot, Snapshot};
+use crate::group::levels::NotRaised;
+use crate::group::orders::{Done, NotDone, Order};
+use crate::group::server::Server;
 use crate::machine::StateMachine;
-use crate::node::driver::Driver;
+use crate::node::mailbox::PartQuestion;
+use crate::node::snapshot_thread::SnapshotThread;
 
-impl<M: StateMachine + 'static> Driver<M> {
-    /// Passes new requests for a snapshot to the server.
-    pub(super) fn take_wishes(&mut self) {
-        for sender in self.parts.mailbox.take_snapshot_questions() {
-            match self.parts.server.want_snapshot() {
-                Some(index) => self.wishes.push((index, sender)),
-                // The receiver may be gone.
-                None => drop(sender.send(Err(NoSnapshot::NothingApplied))),
+/// A question, with the channel for its answer.
+#[derive(Debug)]
+pub enum Question {
+    /// The positions of this number of the log's last entries.
+    Tail(usize, Sender<Vec<LogPosition>>),
+    /// A snapshot of what is applied now.
+    Snapshot(Sender<Result<Snapshot, NoSnapshot>>),
+    /// A part of a snapshot's file.
+    Part(PartQuestion),
+    /// The newest level.
+    Level(Sender<Result<Level, NotRaised>>),
+    /// An order to the leader.
+    Order(Order, Sender<Result<Done, NotDone>>),
+}
+
+/// The questions that wait for the server.
+#[derive(Default)]
+pub struct OpenQuestions {
+    /// Each with the index that its snapshot must cover.
+    snapshots: Vec<(LogIndex, Sender<Result<Snapshot, NoSnapshot>>)>,
+    levels: Vec<Sender<Result<Level, NotRaised>>>,
+    /// By the number of the order.
+    orders: BTreeMap<u64, Sender<Result<Done, NotDone>>>,
+}
+
+impl OpenQuestions {
+    /// Answers a question, or passes it on.
+    pub fn add<M: StateMachine + 'static>(
+        &mut self,
+        question: Question,
+        server: &mut Server<M>,
+        snapshot_thread: &SnapshotThread<M>,
+    ) {
+        match question {
+            Question::Tail(count, to) => send(to, tail(server.replica().log(), count)),
+            Question::Snapshot(to) => match server.want_snapshot() {
+                Some(index) => self.snapshots.push((index, to)),
+                None => send(to, Err(NoSnapshot::NothingApplied)),
+            },
+            Question::Part(part) => snapshot_thread.read(part),
+            Question::Level(to) => {
+                server.want_newest_level();
+                self.levels.push(to);
+            }
+            Question::Order(order, to) => drop(self.orders.insert(server.order(order), to)),
+        }
+    }
+
+    /// Answers the questions for which the server has results.
+    pub fn answer<M: StateMachine>(&mut self, server: &mut Server<M>) {
+        if server.take_found_no_room() {
+            self.snapshots.drain(..).for_each(|(_, to)| send(to, Err(NoSnapshot::NoSpace)));
+        }
+        if let Some(snapshot) = server.snapshot() {
+            let done =
+                self.snapshots.extract_if(.., |(index, _)| *index <= snapshot.position.index);
+            done.for_each(|(_, to)| send(to, Ok(snapshot)));
+        }
+        if let Some(result) = server.raised() {
+            self.levels.drain(..).for_each(|to| send(to, result));
+        }
+        for (number, result) in server.finished_orders() {
+            if let Some(to) = self.orders.remove(&number) {
+                send(to, result);
             }
         }
     }
+}
 
-    /// Replies to requests for a snapshot if one is in place or the disk had no space.
-    pub(super) fn answer_wishes(&mut self) {
-        if self.parts.server.take_found_no_room() {
-            for (_, sender) in self.wishes.drain(..) {
-                let _ = sender.send(Err(NoSnapshot::NoSpace)); // the receiver may be gone
-            }
-        }
-        let Some(snapshot) = self.parts.server.snapshot() else { return };
-        let done = self.wishes.extract_if(.., |(index, _)| *index <= snapshot.position.index);
-        for (_, sender) in done {
-            let _ = sender.send(Ok(snapshot)); // the receiver may be gone
-        }
-    }
+fn tail(log: &Log, count: usize) -> Vec<LogPosition> {
+    let last = log.last().index.0;
+    let first = last.saturating_sub(count as u64) + 1;
+    let entries = (first..=last).filter_map(|index| log.entry(LogIndex(index)));
+    entries.map(|entry| entry.position).collect()
+}
 
-    /// Passes new requests for the newest level to the server.
-    pub(super) fn take_level_questions(&mut self) {
-        let new = self.parts.mailbox.take_level_questions();
-        if !new.is_empty() {
-            self.parts.server.want_newest_level();
-            self.level_questions.extend(new);
-        }
-    }
-
-    pub(super) fn answer_level_questions(&mut self) {
-        if let Some(outcome) = self.parts.server.raised() {
-            for sender in self.level_questions.drain(..) {
-                let _ = sender.send(outcome); // the receiver may be gone
-            }
-        }
-    }
-
-    /// Passes new orders to the server.
-    pub(super) fn take_orders(&mut self) {
-        for (order, sender) in self.parts.mailbox.take_orders() {
-            let number = self.parts.server.order(order);
-            self.orders.insert(number, sender);
-        }
-    }
-
-    pub(super) fn answer_orders(&mut self) {
-        for (number, result) in self.parts.server.finished_orders() {
-            if let Some(sender) = self.orders.remove(&number) {
-                let _ = sender.send(result); // the receiver may be gone
-            }
-        }
-    }
-
-    pub(super) fn answer_tail_questions(&self) {
-        for (count, sender) in self.parts.mailbox.take_tail_questions() {
-            let log = self.parts.server.replica().log();
-            let last = log.last().index.0;
-            let first = last.saturating_sub(count as u64) + 1;
-            let entries = (first..=last).filter_map(|index| log.entry(LogIndex(index)));
-            let positions = entries.map(|entry| entry.position).collect();
-            let _ = sender.send(positions); // the receiver may be gone
-        }
-    }
+fn send<T>(to: Sender<T>, answer: T) {
+    let _ = to.send(answer); // the receiver may be gone
 }
