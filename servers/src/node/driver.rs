@@ -4,13 +4,12 @@
 
 #![allow(clippy::disallowed_methods, reason = "the clock is read here")]
 
-use std::collections::BTreeMap;
 use std::future::pending;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use log::{Level, debug, info, log, warn};
-use messages::{Boot, Membership, NodeId};
+use messages::{Boot, Membership};
 use rustix::time::{ClockId, clock_gettime};
 use states::{Space, Time, WallTime};
 use tokio::sync::oneshot;
@@ -30,7 +29,7 @@ use crate::node::notices::{self, Notices};
 use crate::node::polling::{self, Polling};
 use crate::node::questions::OpenQuestions;
 use crate::node::snapshot_thread::{Report, SnapshotThread};
-use crate::node::troubles::{Facts, Names, Notice, Troubles};
+use crate::node::troubles::{Facts, Notice, Troubles};
 use crate::node::turn::{self, Edges, Moment};
 use crate::storage::{WalError, Writer};
 use crate::transport::{Change, Lane, Sent, Transport, readable};
@@ -76,8 +75,6 @@ pub struct Parts<M> {
     pub snapshot_thread: SnapshotThread<M>,
     /// The queue for requests.
     pub mailbox: Mailbox,
-    /// The names that people use for the nodes.
-    pub names: BTreeMap<NodeId, String>,
     /// Called with each change of role, term or leader, before it is logged.
     pub on_leadership: OnLeadership,
 }
@@ -101,8 +98,7 @@ impl<M: StateMachine + 'static> Driver<M> {
     /// Creates a driver from its parts.
     pub fn new(parts: Parts<M>) -> Driver<M> {
         let leadership = parts.server.leadership();
-        let troubles =
-            Troubles::new(Names(parts.names.clone()), parts.server.replica().config.election);
+        let troubles = Troubles::new(parts.server.replica().config.election);
         Driver {
             parts,
             alarm: Alarm::default(),
@@ -236,12 +232,13 @@ impl<M: StateMachine + 'static> Driver<M> {
             return;
         }
         self.members = Arc::clone(members);
-        self.troubles.learn_names(members);
         for contact in &members.contacts {
-            self.parts.transport.connect(contact.node, &contact.peer);
+            if self.parts.gate.directory.learn(contact) {
+                self.parts.transport.connect(contact.node, &contact.peer);
+            }
         }
         if members.version > 0 {
-            info!("{}", self.troubles.names().members(members));
+            info!("{}", self.parts.gate.directory.members(members));
         }
     }
 
@@ -270,9 +267,9 @@ impl<M: StateMachine + 'static> Driver<M> {
             debug!("decided {decision:?}");
             self.parts.mailbox.remember(|history| history.note(wall(), term, &decision));
             self.troubles.note(&decision);
-            let names = self.troubles.names();
-            notices::tell(&decision, |id| names.node(id));
-            if let Some(warning) = self.notices.warning(&decision, |id| names.node(id)) {
+            let directory = &self.parts.gate.directory;
+            notices::tell(&decision, |id| directory.node(id));
+            if let Some(warning) = self.notices.warning(&decision, |id| directory.node(id)) {
                 warn!("{warning}");
             }
         }
@@ -301,7 +298,7 @@ impl<M: StateMachine + 'static> Driver<M> {
             return self.troubles.complete(status);
         }
         let facts = Facts::gather(server, transport.as_ref(), gate, writer);
-        for notice in self.troubles.look(server.now, status, &facts) {
+        for notice in self.troubles.look(server.now, status, &facts, &gate.directory) {
             match notice {
                 Notice::Wrong(text) => warn!("{text}"),
                 Notice::Over(text) => info!("{text}"),
@@ -322,7 +319,7 @@ impl<M: StateMachine + 'static> Driver<M> {
         if let Some(leader) = follows {
             let (at, term, what) = (wall(), new.term, Happened::Follows(leader));
             self.parts.mailbox.remember(|history| history.add(history::Event { at, term, what }));
-            log!(level, "follows {} in term {}", self.troubles.names().node(leader), new.term);
+            log!(level, "follows {} in term {}", self.parts.gate.directory.node(leader), new.term);
         }
     }
 

@@ -2,16 +2,14 @@
 //! sender's newest boot may pass. Must never judge the content of a frame, nor whether its sender
 //! is a member: that is up to the rules.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use messages::{Boot, ClusterId, DecodeError, Envelope, NodeId, frame};
 
+use crate::node::directory::Directory;
 use crate::transport::Lane;
 
-/// Maximum number of senders whose boot is remembered. A cluster has a handful of nodes in its
-/// life; the limit prevents invented ones from filling the memory.
-const MAX_SENDERS: usize = 4096;
 /// Maximum number of different refusals that are kept for warnings.
 const MAX_TOLD: usize = 64;
 
@@ -20,7 +18,7 @@ const MAX_TOLD: usize = 64;
 pub struct Gate {
     cluster: ClusterId,
     own: NodeId,
-    newest: BTreeMap<NodeId, Boot>,
+    pub(super) directory: Directory,
     refused: Refused,
     /// Refusals since they were last taken.
     refusals: BTreeSet<Refusal>,
@@ -121,7 +119,7 @@ impl Gate {
         Gate {
             cluster,
             own,
-            newest: BTreeMap::new(),
+            directory: Directory::default(),
             refused: Refused::default(),
             refusals: BTreeSet::new(),
         }
@@ -183,13 +181,10 @@ impl Gate {
     /// Remembers the newest boot of a sender, and refuses older ones. Must only see undamaged
     /// frames: a flipped bit in a boot would lock its sender out for good.
     fn remember(&mut self, from: NodeId, boot: Boot) -> Result<(), Refusal> {
-        match self.newest.get(&from) {
-            Some(newest) if boot < *newest => return Err(Refusal::OlderBoot(from)),
-            None if self.newest.len() >= MAX_SENDERS => {
-                return Err(Refusal::TooManySenders);
-            }
-            Some(_) | None => self.newest.insert(from, boot),
-        };
+        let newest = self.directory.note_boot(from, boot).ok_or(Refusal::TooManySenders)?;
+        if boot < newest {
+            return Err(Refusal::OlderBoot(from));
+        }
         Ok(())
     }
 }

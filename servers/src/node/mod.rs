@@ -2,7 +2,8 @@
 //!
 //! In reading order:
 //! - [`founding`]: creates a cluster's data folders; [`start`]: opens one and starts the threads;
-//! - [`mailbox`]: takes clients' requests; [`gate`]: checks frames of other nodes;
+//! - [`mailbox`]: takes clients' requests, and other `questions`;
+//! - [`directory`]: the other nodes; [`gate`]: checks their frames;
 //! - [`turn`]: the order in which every driver runs a server; [`driver`]: the driver of real nodes,
 //!   [`alarm`]: its timer, [`polling`]: when it does not sleep, [`ending`]: its end;
 //!   [`snapshot_thread`]: reads and writes snapshots beside it;
@@ -10,6 +11,7 @@
 //!   elections.
 
 pub mod alarm;
+pub mod directory;
 pub mod driver;
 mod ending;
 pub mod founding;

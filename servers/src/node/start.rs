@@ -289,7 +289,6 @@ where
         writer: Writer::start(wal, move || waker.wake()),
         snapshot_thread: snapshot_thread.map_err(StartError::System)?,
         mailbox: mailbox.clone(),
-        names: identity.members.clone(),
         on_leadership,
     });
     let _ = started.send(Ok((mailbox.clone(), identity, boot))); // the handle may be gone already

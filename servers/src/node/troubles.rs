@@ -15,7 +15,7 @@ mod tests;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
-use messages::{LogIndex, LogPosition, Membership, NodeId};
+use messages::{LogIndex, LogPosition, NodeId};
 use states::{Decision, Micros, Time};
 
 use self::checks::View;
@@ -25,6 +25,7 @@ use crate::group::api::Status;
 use crate::group::server::Server;
 use crate::group::status::survives;
 use crate::machine::StateMachine;
+use crate::node::directory::Directory;
 use crate::node::gate::{Gate, Refusal};
 use crate::storage::Writer;
 use crate::transport::{self, Transport};
@@ -83,14 +84,9 @@ pub struct Peer {
     pub is_full: bool,
 }
 
-/// The names that people use for the nodes.
-#[derive(Clone, Debug, Default)]
-pub struct Names(pub BTreeMap<NodeId, String>);
-
 /// The problems at one node.
 #[derive(Debug)]
 pub struct Troubles {
-    names: Names,
     /// The election timeout.
     election: Micros,
     next_look: Time,
@@ -149,26 +145,10 @@ impl Facts {
     }
 }
 
-impl Names {
-    /// Returns the name that people use for a node, or its id if it is no member.
-    pub fn node(&self, id: NodeId) -> String {
-        match self.0.get(&id) {
-            Some(name) => format!("node {name}"),
-            None => format!("node {:016x}", id.0),
-        }
-    }
-
-    /// Describes the members of the cluster.
-    pub fn members(&self, members: &Membership) -> String {
-        members.describe(|id| self.0.get(&id).cloned().unwrap_or_else(|| format!("{:016x}", id.0)))
-    }
-}
-
 impl Troubles {
     /// Creates the state of a node without known problems. `election` is its election timeout.
-    pub fn new(names: Names, election: Micros) -> Troubles {
+    pub fn new(election: Micros) -> Troubles {
         Troubles {
-            names,
             election,
             next_look: Time(0),
             pace: Pace::default(),
@@ -180,17 +160,6 @@ impl Troubles {
             spells: Spells::default(),
             present: Arc::default(),
         }
-    }
-
-    /// Returns the names that people use for the nodes.
-    pub fn names(&self) -> &Names {
-        &self.names
-    }
-
-    /// Learns the names that the members state.
-    pub fn learn_names(&mut self, members: &Membership) {
-        let stated = members.contacts.iter().map(|contact| (contact.node, contact.name.clone()));
-        self.names.0.extend(stated);
     }
 
     /// Returns when the next look is due.
@@ -218,7 +187,13 @@ impl Troubles {
     }
 
     /// Looks for problems and completes the status. Returns the lines to log.
-    pub fn look(&mut self, now: Time, status: &mut Status, facts: &Facts) -> Vec<Notice> {
+    pub fn look(
+        &mut self,
+        now: Time,
+        status: &mut Status,
+        facts: &Facts,
+        directory: &Directory,
+    ) -> Vec<Notice> {
         self.next_look = now + LOOK;
         let cannot = |id: &NodeId| {
             self.signs.forgetful.contains_key(id)
@@ -235,7 +210,7 @@ impl Troubles {
             facts,
             silence: SILENCE.max(Micros(3 * self.election.0)),
             heard_before: &self.heard,
-            names: &self.names,
+            directory,
             pace: &self.pace,
             signs: &self.signs,
             log_rests: std::mem::replace(&mut self.end, status.last) == status.last,

@@ -13,6 +13,7 @@ use crate::group::server::{Event, Server, Settings};
 use crate::group::sessions::Sessions;
 use crate::group::snapshots::restore;
 use crate::machine::StateMachine;
+use crate::node::directory::Directory;
 use crate::node::gate::Gate;
 use crate::storage::{Disk, Identity, OpenError, Opened, Wal};
 use crate::transport::Change;
@@ -124,7 +125,7 @@ pub fn start<M: StateMachine, D: Disk>(
     lineage.committed().for_each(|position| replica.begin_committed(position));
     let settings = Settings { boot, lineage, ..settings };
     let server = Server::new(settings, replica, replicated, size, now, wall);
-    let started =
-        Started { server, gate: Gate::new(identity.cluster, identity.node), boot, wal, identity };
-    Ok(started)
+    let mut gate = Gate::new(identity.cluster, identity.node);
+    gate.directory = Directory::of(identity.members.clone());
+    Ok(Started { server, gate, boot, wal, identity })
 }

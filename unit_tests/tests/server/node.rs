@@ -496,7 +496,6 @@ fn the_clock_is_read_after_what_waits_was_gathered() {
         writer: Writer::start(opened.wal, move || waker.wake()),
         snapshot_thread,
         mailbox,
-        names: BTreeMap::new(),
         on_leadership: Box::new(|_| {}),
     });
     block_on(driver.run()).unwrap();

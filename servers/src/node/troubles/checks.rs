@@ -10,8 +10,9 @@ use states::{Decision, Micros, Role, Time};
 
 use super::pace::Pace;
 use super::spells::Finding;
-use super::{Facts, Names, Signs};
+use super::{Facts, Signs};
 use crate::group::api::{PeerStatus, Status, WrongClock};
+use crate::node::directory::Directory;
 use crate::node::gate::Refusal;
 use crate::transport::Trouble;
 
@@ -36,7 +37,7 @@ pub(super) struct View<'a> {
     pub silence: Micros,
     /// Peers that were heard at the previous look.
     pub heard_before: &'a BTreeSet<NodeId>,
-    pub names: &'a Names,
+    pub directory: &'a Directory,
     pub pace: &'a Pace,
     pub signs: &'a Signs,
     /// Time that the writer thread has spent in its present round.
@@ -93,7 +94,7 @@ impl View<'_> {
     }
 
     fn node(&self, id: NodeId) -> String {
-        self.names.node(id)
+        self.directory.node(id)
     }
 
     /// Returns the reason why a peer cannot be reached, if that is known.

@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{Facts, Names, Notice, Peer, Troubles};
+use super::{Directory, Facts, Notice, Peer, Troubles};
 use crate::group::api::{PeerStatus, Status, Usage, WrongClock};
 use crate::node::gate::Refusal;
 use crate::transport;
@@ -18,6 +18,7 @@ const STEP: u64 = 500_000;
 
 /// A node in a cluster of three, and the state that it observes.
 struct Scene {
+    directory: Directory,
     troubles: Troubles,
     now: Time,
     status: Status,
@@ -70,7 +71,8 @@ impl Scene {
         };
         let peers = [(SECOND, Peer::default()), (THIRD, Peer::default())].into();
         Scene {
-            troubles: Troubles::new(Names(names), Micros(300_000)),
+            directory: Directory::of(names),
+            troubles: Troubles::new(Micros(300_000)),
             now: Time(1_000_000_000),
             status,
             facts: Facts { peers, refused: BTreeSet::new(), disk_round: None },
@@ -114,7 +116,7 @@ impl Scene {
             peer.heard_ago = Some(since.map_or(0, |since| self.now.0 - since.0));
         }
         self.decisions.iter().for_each(|decision| self.troubles.note(decision));
-        self.troubles.look(self.now, &mut self.status, &self.facts)
+        self.troubles.look(self.now, &mut self.status, &self.facts, &self.directory)
     }
 
     /// Lets this time pass; returns all notices, with `! ` before a trouble and `. ` before its
@@ -516,7 +518,7 @@ fn a_restless_node_is_told_of_once_instead_of_each_change() {
 fn what_comes_from_outside_stays_on_its_line() {
     let names = BTreeMap::from([(SECOND, "2\n\u{1b}[31m".to_owned())]);
     let mut scene = Scene::leader();
-    scene.troubles = Troubles::new(Names(names), Micros(300_000));
+    scene.directory = Directory::of(names);
     scene.falls_silent(SECOND);
     let told = scene.tells(10);
     assert!(told.starts_with("! node 2\\n\\u{1b}[31m has been silent"), "{told}");
