@@ -56,7 +56,7 @@ pub mod leader;
 mod lending;
 pub mod log;
 pub mod pre_candidate;
-mod quorum;
+pub mod quorum;
 pub mod raft;
 pub mod random;
 pub mod replica;

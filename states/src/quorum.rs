@@ -30,6 +30,20 @@ pub fn is_majority(voters: &BTreeSet<NodeId>, agrees: impl Fn(NodeId) -> bool) -
     voters.iter().filter(|voter| agrees(**voter)).count() >= majority(voters.len())
 }
 
+/// Returns how many more of the voters that are well may fail while a quorum remains; negative if there is none.
+pub fn spare(membership: &Membership, is_well: impl Fn(NodeId) -> bool) -> i64 {
+    let of = |voters: &BTreeSet<NodeId>| {
+        more_failures(voters.iter().filter(|voter| is_well(**voter)).count(), voters.len())
+    };
+    let present = of(&membership.voters);
+    if membership.is_joint() { present.min(of(&membership.next_voters)) } else { present }
+}
+
+/// Returns how many of `alive` nodes may fail while a majority of `members` remains.
+pub fn more_failures(alive: usize, members: usize) -> i64 {
+    alive as i64 - majority(members) as i64
+}
+
 fn reached_by<V: Ord + Copy + Default>(
     voters: &BTreeSet<NodeId>,
     value_of: impl Fn(NodeId) -> V,

@@ -1,10 +1,10 @@
 //! A server's view of itself and its peers, for people and for clients. Must never change anything.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use messages::{NodeId, Term};
-use states::{Micros, Role};
+pub use states::quorum::more_failures;
+use states::{Micros, Role, quorum};
 
 use crate::group::api::{Filled, PeerStatus, Snapshot, Status, Usage};
 use crate::group::server::Server;
@@ -49,23 +49,13 @@ pub fn survives(status: &Status, silence: Micros) -> Option<i64> {
         return None;
     }
     let keeps_up = |replicates: Option<bool>| replicates != Some(false);
-    let is_well = |voter: &&NodeId| match status.peers.iter().find(|peer| peer.id == **voter) {
+    let is_well = |voter: NodeId| match status.peers.iter().find(|peer| peer.id == voter) {
         Some(peer) => {
             peer.heard_ago.is_some_and(|ago| ago < silence.0) && keeps_up(peer.replicates)
         }
         None => keeps_up(status.replicates),
     };
-    let spare = |voters: &BTreeSet<NodeId>| {
-        more_failures(voters.iter().filter(is_well).count(), voters.len())
-    };
-    let members = &status.membership;
-    let halves = [&members.voters, &members.next_voters].into_iter();
-    halves.filter(|half| !half.is_empty()).map(spare).min()
-}
-
-/// Returns how many of `alive` nodes may fail while a majority of `members` remains.
-pub fn more_failures(alive: usize, members: usize) -> i64 {
-    alive as i64 - (members / 2 + 1) as i64
+    Some(quorum::spare(&status.membership, is_well))
 }
 
 impl<M: StateMachine> Server<M> {
