@@ -113,14 +113,14 @@ impl Keys {
     /// Encodes `words`, which may add a time to live to `command`: one that outlasts the run, or
     /// any on a fleeting key.
     fn encode_as(&mut self, command: Command, words: &[Vec<u8>]) -> Bytes {
-        let spelling = Bytes::from(arguments::encode(words.iter().map(Vec::as_slice)));
-        self.drawn.insert(spelling.clone(), command);
-        spelling
+        let encoding = Bytes::from(arguments::encode(words.iter().map(Vec::as_slice)));
+        self.drawn.insert(encoding.clone(), command);
+        encoding
     }
 
     fn meaning(&self, request: &Request) -> Command {
-        let (Request::Command(spelling) | Request::Query(spelling)) = request;
-        self.drawn[spelling].clone()
+        let (Request::Command(encoding) | Request::Query(encoding)) = request;
+        self.drawn[encoding].clone()
     }
 }
 
@@ -268,8 +268,8 @@ mod tests {
         reply: &str,
     ) -> Result<(), Violation> {
         let write = command.is_write();
-        let spelling = keys.encode(command);
-        let request = if write { Request::Command(spelling) } else { Request::Query(spelling) };
+        let encoding = keys.encode(command);
+        let request = if write { Request::Command(encoding) } else { Request::Query(encoding) };
         keys.on_end(Exchange {
             client: 0,
             asked,
@@ -286,8 +286,8 @@ mod tests {
     fn verdict(place: u64, reply: &str) -> Result<Judged, Violation> {
         let mut keys = Keys::default();
         let set = Command::Set(b"a".into(), b"1".into());
-        let spelling = keys.encode(set.clone());
-        keys.on_commit(spelling);
+        let encoding = keys.encode(set.clone());
+        keys.on_commit(encoding);
         tell(&mut keys, set, 1, 1, "+OK\r\n")?;
         tell(&mut keys, Command::Get(b"a".into()), 3, place, reply)?;
         keys.finish()
@@ -311,8 +311,8 @@ mod tests {
     fn a_command_is_answered_at_its_own_place() {
         let mut keys = Keys::default();
         let (one, other) = (Command::Incr(b"i".into()), Command::Incr(b"j".into()));
-        let spelling = keys.encode(other);
-        keys.on_commit(spelling);
+        let encoding = keys.encode(other);
+        keys.on_commit(encoding);
         tell(&mut keys, one, 1, 1, ":1\r\n").expect("replies are only checked at the end");
         let violation = keys.finish().expect_err("another command has that place");
         assert!(violation.contains("not its own"), "{violation}");

@@ -108,7 +108,7 @@ impl Candidate {
             self.ballot.record(replica.id, true, replica.wall);
             self.retry_sooner_if_lost(replica);
         }
-        self.judge(replica)
+        self.count(replica)
     }
 
     /// Forgets the level of a peer whose connection was lost, since the peer may come back with
@@ -132,7 +132,7 @@ impl Candidate {
         if !lost_before {
             self.retry_sooner_if_lost(replica);
         }
-        self.judge(replica)
+        self.count(replica)
     }
 
     fn retry_sooner_if_lost(&mut self, replica: &mut Replica) {
@@ -143,7 +143,7 @@ impl Candidate {
         }
     }
 
-    fn judge(self, replica: &mut Replica) -> State {
+    fn count(self, replica: &mut Replica) -> State {
         match self.own_vote {
             OwnVote::Durable { .. } if self.ballot.is_won(replica) => {
                 State::Leader(self.into_leader(replica))

@@ -53,7 +53,7 @@ fn an_answer_to_a_heartbeat_of_an_older_term_confirms_no_read() {
     assert_eq!(cluster.node(2).term(), 2);
 
     cluster.input(2, Input::Message { from: late.from, term: late.term, message: late.message });
-    assert_eq!(cluster.queue.len(), 1, "an older heartbeat is answered (rule 5c)");
+    assert_eq!(cluster.queue.len(), 1, "an older heartbeat is answered (the term rule)");
     let answer = cluster.queue.remove(0);
     let read = cluster.read(1);
     assert_eq!(rounds_sent(&read), [2], "the read asks round 2 of term 2");

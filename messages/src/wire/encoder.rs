@@ -43,9 +43,9 @@ pub fn bytes(out: &mut Vec<u8>, bytes: &[u8]) {
 /// Appends a marker and its number at once.
 #[inline]
 fn marked<const N: usize>(out: &mut Vec<u8>, marker: u8, number: [u8; N]) {
-    let mut piece = [marker; 9];
-    piece[1..=N].copy_from_slice(&number);
-    out.extend_from_slice(&piece[..=N]);
+    let mut bytes = [marker; 9];
+    bytes[1..=N].copy_from_slice(&number);
+    out.extend_from_slice(&bytes[..=N]);
 }
 
 /// Limits a length to 32 bits. One that exceeds them is far above the limits of frames and

@@ -3,12 +3,12 @@
 //! nor log a problem again and again because it comes and goes.
 //!
 //! In reading order: [`checks`], a function for each kind of problem; [`pace`], which followers
-//! keep up with their leader; [`spells`], when a problem is logged and when it is over.
+//! keep up with their leader; [`episodes`], when a problem is logged and when it is over.
 //! `docs/troubles.md` explains the log lines to users.
 
 mod checks;
+mod episodes;
 mod pace;
-mod spells;
 #[cfg(test)]
 mod tests;
 
@@ -19,8 +19,8 @@ use messages::{LogIndex, LogPosition, NodeId};
 use states::{Decision, Micros, Time};
 
 use self::checks::View;
+use self::episodes::Episodes;
 use self::pace::Pace;
-use self::spells::Spells;
 use crate::group::api::Status;
 use crate::group::server::Server;
 use crate::group::status::survives;
@@ -99,7 +99,7 @@ pub struct Troubles {
     signs: Signs,
     /// Number of changes of role at each look.
     changes: VecDeque<usize>,
-    spells: Spells,
+    episodes: Episodes,
     present: Arc<[Trouble]>,
 }
 
@@ -157,7 +157,7 @@ impl Troubles {
             end: LogPosition::ZERO,
             signs: Signs::default(),
             changes: VecDeque::from([0]),
-            spells: Spells::default(),
+            episodes: Episodes::default(),
             present: Arc::default(),
         }
     }
@@ -219,8 +219,8 @@ impl Troubles {
         };
         let findings = checks::all(&view);
         let heard = view.peers(true).map(|peer| peer.id).collect();
-        let notices = self.spells.look(now, view.office(), findings);
-        self.present = self.spells.present().into();
+        let notices = self.episodes.look(now, view.office(), findings);
+        self.present = self.episodes.present().into();
         status.troubles = Arc::clone(&self.present);
         (self.signs, self.heard) = (Signs::default(), heard);
         self.changes.push_back(0);

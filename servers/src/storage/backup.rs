@@ -8,7 +8,7 @@ use messages::{ClusterId, SnapshotMeta};
 use crate::machine::Chunks;
 use crate::storage::OpenError;
 use crate::storage::files::disk::Source;
-use crate::storage::format::snapshot::{Reader, Spelling};
+use crate::storage::format::snapshot::{Encoder, Reader};
 
 pub use crate::storage::files::loose::LooseFile;
 
@@ -38,16 +38,16 @@ pub fn write(
     meta: &SnapshotMeta,
     mut chunks: Box<dyn Chunks>,
 ) -> io::Result<u64> {
-    let mut spelling = Spelling::default();
-    let mut bytes = spelling.head(cluster, meta);
+    let mut encoder = Encoder::default();
+    let mut bytes = encoder.head(cluster, meta);
     let mut size = 0;
     while let Some(chunk) = chunks.next() {
-        spelling.chunk(&chunk, &mut bytes);
+        encoder.chunk(&chunk, &mut bytes);
         out.write_all(&bytes)?;
         size += bytes.len() as u64;
         bytes.clear();
     }
-    spelling.end(&mut bytes);
+    encoder.end(&mut bytes);
     out.write_all(&bytes)?;
     Ok(size + bytes.len() as u64)
 }

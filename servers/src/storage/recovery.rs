@@ -213,7 +213,7 @@ fn examine_log(disk: &impl Disk) -> Result<Examined, OpenError> {
         }
         reader.hear(&ids, &bytes, unread);
     }
-    Ok(reader.judge(broken))
+    Ok(reader.conclude(broken))
 }
 
 fn segment_ids(disk: &impl Disk) -> Result<Vec<SegmentId>, OpenError> {
@@ -430,7 +430,7 @@ impl Reader {
     }
 
     /// Decides between cutting off and damage ("The log's tail" in `docs/design.md`).
-    fn judge(mut self, broken: Option<Break>) -> Examined {
+    fn conclude(mut self, broken: Option<Break>) -> Examined {
         if self.log.proven > self.log.end {
             let at = broken.or(self.stopped).expect("a first segment was read");
             self.log.damage = Some(Damage { file: at.file, offset: at.offset, what: at.what });

@@ -9,7 +9,7 @@ use messages::{ClusterId, LogPosition, NodeId, SnapshotMeta, SnapshotPart};
 
 use crate::machine::Chunks;
 use crate::storage::files::disk::UNFINISHED;
-use crate::storage::format::snapshot::{self, Reader, Spelling};
+use crate::storage::format::snapshot::{self, Encoder, Reader};
 use crate::storage::{Disk, OpenError, WalError};
 
 /// Maximum number of bytes that are written before a sync, so that the log's own syncs never wait
@@ -87,7 +87,7 @@ pub struct SnapshotFiles<D> {
 
 struct Taking {
     draft: Draft,
-    spelling: Spelling,
+    encoder: Encoder,
     chunks: Box<dyn Chunks>,
 }
 
@@ -141,14 +141,14 @@ pub(crate) fn put<D: Disk>(
     mut chunks: Box<dyn Chunks>,
 ) -> Result<(), WalError> {
     let mut draft = Draft::begin(disk, "restored", meta)?;
-    let mut spelling = Spelling::default();
-    let mut bytes = spelling.head(cluster, meta);
+    let mut encoder = Encoder::default();
+    let mut bytes = encoder.head(cluster, meta);
     while let Some(chunk) = chunks.next() {
-        spelling.chunk(&chunk, &mut bytes);
+        encoder.chunk(&chunk, &mut bytes);
         draft.write(disk, &bytes)?;
         bytes.clear();
     }
-    spelling.end(&mut bytes);
+    encoder.end(&mut bytes);
     draft.write(disk, &bytes)?;
     draft.sync(disk)?;
     let name = snapshot::name(meta.position);
@@ -174,9 +174,9 @@ impl<D: Disk> SnapshotFiles<D> {
         chunks: Box<dyn Chunks>,
     ) -> Result<Option<Taken>, WalError> {
         let begun = self.begin("taken", meta).and_then(|draft| {
-            let spelling = Spelling::default();
-            let head = spelling.head(self.cluster, meta);
-            let taking = self.taking.insert(Taking { draft, spelling, chunks });
+            let encoder = Encoder::default();
+            let head = encoder.head(self.cluster, meta);
+            let taking = self.taking.insert(Taking { draft, encoder, chunks });
             taking.draft.write(&mut self.disk, &head)
         });
         self.or_no_space(begun.map(|()| None))
@@ -222,11 +222,11 @@ impl<D: Disk> SnapshotFiles<D> {
         let Some(taking) = &mut self.taking else { return Ok(None) };
         let mut bytes = Vec::new();
         if let Some(chunk) = taking.chunks.next() {
-            taking.spelling.chunk(&chunk, &mut bytes);
+            taking.encoder.chunk(&chunk, &mut bytes);
             taking.draft.write(&mut self.disk, &bytes)?;
             return Ok(None);
         }
-        taking.spelling.end(&mut bytes);
+        taking.encoder.end(&mut bytes);
         taking.draft.write(&mut self.disk, &bytes)?;
         taking.draft.sync(&mut self.disk)?;
         self.disk = self.disk.another(); // closes all files, as this one will be renamed

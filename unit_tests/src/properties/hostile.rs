@@ -249,14 +249,14 @@ fn session(choices: &mut Choices) -> SessionId {
 
 /// A request as the store encodes it, or any bytes.
 pub fn request(choices: &mut Choices) -> Bytes {
-    let spelt =
+    let encoded =
         |arguments: &[&[u8]]| Bytes::from(store::arguments::encode(arguments.iter().copied()));
     match choices.below(6) {
-        0 => spelt(&[b"incr", b"n"]),
-        1 => spelt(&[b"set", b"k", choices.bytes(30)]),
-        2 => spelt(&[b"append", b"n", b"1"]),
-        3 => spelt(&[b"get", b"n"]),
-        4 => spelt(&[choices.bytes(8), b"n"]),
+        0 => encoded(&[b"incr", b"n"]),
+        1 => encoded(&[b"set", b"k", choices.bytes(30)]),
+        2 => encoded(&[b"append", b"n", b"1"]),
+        3 => encoded(&[b"get", b"n"]),
+        4 => encoded(&[choices.bytes(8), b"n"]),
         _ => Bytes::copy_from_slice(choices.bytes(30)),
     }
 }

@@ -62,7 +62,7 @@ fn decoded<T: Decode + Encode + PartialEq + std::fmt::Debug>(
     let value: T = within(allowed(bytes.len()), || wire::decode(bytes))?;
     let mut again = Vec::new();
     wire::encode(&value, &mut again);
-    assert_eq!(wire::decode::<T>(&again).as_ref(), Ok(&value), "spelt and read again");
+    assert_eq!(wire::decode::<T>(&again).as_ref(), Ok(&value), "encoded and read again");
     Ok(value)
 }
 
@@ -137,8 +137,8 @@ fn envelopes(choices: &mut Choices) -> Vec<Envelope> {
 fn every_form(choices: &mut Choices, marks: &mut Marks) {
     let envelopes = envelopes(choices);
     let tree = Tree::body(&envelopes);
-    let spelt = frame::encode(&header(), &envelopes);
-    assert_eq!(spelt, framed(&tree.spelt()), "the shortest form is what is sent");
+    let encoded = frame::encode(&header(), &envelopes);
+    assert_eq!(encoded, framed(&tree.encoded()), "the shortest form is what is sent");
     let (mut grown, mut deepest) = (tree, 0);
     let mut has_grown = false;
     grown.visit(&mut |fields| {
@@ -278,6 +278,6 @@ fn without_commit(envelopes: &mut [Envelope], marks: &mut Marks) {
         });
         marks.insert("a commit index is missing");
     }
-    let read = wire::decode::<Vec<Envelope>>(&tree.spelt());
+    let read = wire::decode::<Vec<Envelope>>(&tree.encoded());
     assert_eq!(read.as_deref(), Ok(&*envelopes), "a commit index that is not told is zero");
 }

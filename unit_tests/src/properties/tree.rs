@@ -57,7 +57,7 @@ impl Tree {
     }
 
     /// The shortest encoding.
-    pub fn spelt(&self) -> Vec<u8> {
+    pub fn encoded(&self) -> Vec<u8> {
         let mut out = Vec::new();
         self.write(&mut out, &mut || 0);
         out

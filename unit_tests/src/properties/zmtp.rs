@@ -51,9 +51,9 @@ fn check(bytes: &[u8]) -> Marks {
     // The limit leaves little room beyond the copies that this test makes itself.
     within(256 << 10, || match choices.below(4) {
         0 => any_hello(choices.rest(), &mut marks),
-        1 => spelt_hello(&mut choices, &mut marks),
+        1 => encoded_hello(&mut choices, &mut marks),
         2 => any_stream(choices.rest(), &mut marks),
-        _ => spelt_stream(&mut choices, &mut marks),
+        _ => encoded_stream(&mut choices, &mut marks),
     });
     marks
 }
@@ -92,7 +92,7 @@ fn any_hello(bytes: &[u8], marks: &mut Marks) {
     }
 }
 
-fn spelt_hello(choices: &mut Choices<'_>, marks: &mut Marks) {
+fn encoded_hello(choices: &mut Choices<'_>, marks: &mut Marks) {
     let preamble = Preamble {
         lane: choices.one_of(&[Lane::Control, Lane::Log, Lane::Bulk]),
         from: NodeId(choices.number()),
@@ -122,14 +122,14 @@ fn spelt_hello(choices: &mut Choices<'_>, marks: &mut Marks) {
     }
     let mut bytes = Zmtp::GREETING.to_vec();
     bytes[11] = choices.byte(); // the minor version
-    bytes.extend(spelt(4, &body, choices.one_in(2)));
+    bytes.extend(encoded(4, &body, choices.one_in(2)));
     let of_somebody = Said::Whole(Hello { name, preamble: None });
     assert_eq!(hear(&bytes, Zmtp::hear_hello), Some(of_somebody));
     marks.insert("a hello of somebody");
 }
 
 /// Encodes a frame by the grammar: in the long form if `long` is set or the body needs it.
-fn spelt(flags: u8, body: &[u8], long: bool) -> Vec<u8> {
+fn encoded(flags: u8, body: &[u8], long: bool) -> Vec<u8> {
     match u8::try_from(body.len()) {
         Ok(length) if !long => [&[flags, length], body].concat(),
         _ => [&[flags | 2], &(body.len() as u64).to_be_bytes()[..], body].concat(),
@@ -192,40 +192,40 @@ fn any_stream(bytes: &[u8], marks: &mut Marks) {
     }
 }
 
-fn spelt_stream(choices: &mut Choices<'_>, marks: &mut Marks) {
+fn encoded_stream(choices: &mut Choices<'_>, marks: &mut Marks) {
     let (mut bytes, mut expected) = (Vec::new(), Vec::new());
     for _ in 0..8 {
         let long = choices.one_in(3);
         let (mark, event) = match choices.below(5) {
             0 => {
                 let body = choices.bytes(60).to_vec();
-                bytes.extend(spelt(0, &body, long));
+                bytes.extend(encoded(0, &body, long));
                 ("a frame", Event::Frame(body))
             }
             1 => {
                 let body = vec![choices.byte(); 250 + choices.below(300)];
-                bytes.extend(spelt(0, &body, long));
+                bytes.extend(encoded(0, &body, long));
                 ("a long frame", Event::Frame(body))
             }
             2 => {
                 let parts = 2 + choices.below(3);
                 for part in 1..=parts {
-                    bytes.extend(spelt(u8::from(part < parts), choices.bytes(9), long));
+                    bytes.extend(encoded(u8::from(part < parts), choices.bytes(9), long));
                 }
                 ("a message of parts", Event::Parts(parts))
             }
             3 => {
                 let silence = [choices.byte(), choices.byte()];
                 let context = choices.bytes(24);
-                bytes.extend(spelt(4, &[b"\x04PING", &silence[..], context].concat(), long));
+                bytes.extend(encoded(4, &[b"\x04PING", &silence[..], context].concat(), long));
                 let echoed = &context[..context.len().min(16)];
-                let pong = spelt(4, &[b"\x04PONG", echoed].concat(), false);
+                let pong = encoded(4, &[b"\x04PONG", echoed].concat(), false);
                 let mark =
                     if context.len() > 16 { "a ping with too much context" } else { "a ping" };
                 (mark, Event::Ping(u128::from(u16::from_be_bytes(silence)) * 100, pong))
             }
             _ => {
-                bytes.extend(spelt(4, &[b"\x04WHAT", choices.bytes(9)].concat(), long));
+                bytes.extend(encoded(4, &[b"\x04WHAT", choices.bytes(9)].concat(), long));
                 ("another command", Event::Command)
             }
         };

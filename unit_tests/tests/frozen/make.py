@@ -6,7 +6,7 @@
 
 writes, as lines of `name: hex`:
     values.txt   one value of each kind of everything
-    older.txt    kinds that have grown since, as they were spelt before: read, never written again
+    older.txt    kinds that have grown since, as they were encoded before: read, never written again
     frames.txt   whole frames
     grown.txt    the same, as a newer version might spell them: with fields that we do not know
     refused.txt  frames of which only the body is wrong

@@ -1,4 +1,4 @@
-//! The values whose spelling is frozen: all of `values.txt`, `older.txt` and `frames.txt`, as Rust
+//! The values whose encoding is frozen: all of `values.txt`, `older.txt` and `frames.txt`, as Rust
 //! has them.
 
 use std::fmt::Debug;
@@ -16,15 +16,15 @@ use messages::{
     SnapshotReply, Term, Trust, WrongClock,
 };
 
-/// A value with a frozen spelling, its type forgotten.
+/// A value with a frozen encoding, its type forgotten.
 pub struct Case {
     /// Its name in `values.txt`.
     pub name: &'static str,
     /// As we spell it.
-    pub spelt: Vec<u8>,
+    pub encoded: Vec<u8>,
     /// Whether bytes are read as this value.
     pub reads: Box<Reads>,
-    /// Whether what bytes are read as, if they can be, survives being spelt and read again.
+    /// Whether what bytes are read as, if they can be, survives being encoded and read again.
     pub survives: Box<Survives>,
 }
 
@@ -32,10 +32,10 @@ type Reads = dyn Fn(&[u8]) -> Result<bool, DecodeError>;
 type Survives = dyn Fn(&[u8]) -> bool;
 
 fn case<T: Encode + Decode + Debug + PartialEq + 'static>(name: &'static str, value: T) -> Case {
-    let spelt = spell(&value);
+    let encoded = spell(&value);
     Case {
         name,
-        spelt,
+        encoded,
         reads: Box::new(move |bytes| wire::decode::<T>(bytes).map(|read| read == value)),
         survives: Box::new(|bytes| {
             wire::decode::<T>(bytes).is_ok_and(|read| wire::decode(&spell(&read)) == Ok(read))

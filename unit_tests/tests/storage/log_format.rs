@@ -53,9 +53,9 @@ fn the_bytes_are_the_documented_ones() {
     assert_eq!(u32_at(512 + 68), 1, "there is a vote");
     let length = u32_at(512 + 72) as usize;
     assert_eq!(u32_at(512 + 56) as usize, 8 + length.next_multiple_of(8));
-    let spelt = &batch[80..80 + length];
-    assert_eq!(u32_at(512 + 76), crc32c(spelt));
-    assert_eq!(messages::wire::decode_entry(spelt), Ok(entry));
+    let encoded = &batch[80..80 + length];
+    assert_eq!(u32_at(512 + 76), crc32c(encoded));
+    assert_eq!(messages::wire::decode_entry(encoded), Ok(entry));
     assert!(batch[80 + length..].iter().all(|byte| *byte == 0));
 }
 
@@ -101,7 +101,7 @@ fn a_reset_is_the_first_record_of_its_batch() {
     let (_, bytes) = fixture.disk.contents().pop_first().expect("a segment");
     let u32_at = |at: usize| u32::from_le_bytes(bytes[at..at + 4].try_into().expect("four"));
     assert_eq!((u32_at(512 + 60), u32_at(512 + 68)), (2, 2), "two records, the first a reset");
-    let spelt = [0x92, 3, 20]; // a position as in docs/wire.md: term, index
-    assert_eq!((u32_at(512 + 72), u32_at(512 + 76)), (3, crc32c(&spelt)));
-    assert_eq!(bytes[512 + 80..512 + 83], spelt);
+    let encoded = [0x92, 3, 20]; // a position as in docs/wire.md: term, index
+    assert_eq!((u32_at(512 + 72), u32_at(512 + 76)), (3, crc32c(&encoded)));
+    assert_eq!(bytes[512 + 80..512 + 83], encoded);
 }

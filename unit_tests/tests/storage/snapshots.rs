@@ -89,13 +89,13 @@ fn the_same_on_real_files() {
 fn the_file_is_laid_out_as_is_written_down() {
     let folder = Folder::with_snapshot(vec![b"abc".to_vec(), Vec::new()]);
     let file = &folder.disk.contents()[&name(at(3, 1))];
-    let mut spelt_meta = Vec::new();
-    messages::wire::encode(&meta(at(3, 1)), &mut spelt_meta);
+    let mut encoded_meta = Vec::new();
+    messages::wire::encode(&meta(at(3, 1)), &mut encoded_meta);
     let mut vouched = Vec::new();
     vouched.extend_from_slice(&1u32.to_le_bytes());
-    vouched.extend_from_slice(&(spelt_meta.len() as u32).to_le_bytes());
+    vouched.extend_from_slice(&(encoded_meta.len() as u32).to_le_bytes());
     vouched.extend_from_slice(&OWNER.cluster.0.to_le_bytes());
-    vouched.extend_from_slice(&spelt_meta);
+    vouched.extend_from_slice(&encoded_meta);
     let mut heads = Vec::new();
     let mut chunks = Vec::new();
     for chunk in [&b"abc"[..], b""] {

@@ -464,7 +464,7 @@ fn damaged_chunks_are_refused() {
 }
 
 #[test]
-fn answers_are_read_as_they_are_spelt() {
+fn answers_are_read_as_they_are_encoded() {
     let all = [
         Answer::Opened(SessionId(1 << 40)),
         Answer::Reply(b"+OK\r\n"),

@@ -16,32 +16,32 @@ use messages::{
 use crate::values::{cases, entry_blank, entry_command, envelope, frames, older_cases};
 
 #[test]
-fn all_is_spelt_and_read_as_frozen() {
+fn all_is_encoded_and_read_as_frozen() {
     let frozen = crate::frozen::read(include_str!("../frozen/values.txt"));
     let cases = cases();
     let names: BTreeSet<_> = cases.iter().map(|case| case.name).collect();
     assert_eq!(names, frozen.keys().copied().collect(), "each frozen value is tested");
     for case in cases {
-        assert_eq!(case.spelt, frozen[case.name], "spelling {}", case.name);
+        assert_eq!(case.encoded, frozen[case.name], "encoding {}", case.name);
         assert_eq!((case.reads)(&frozen[case.name]), Ok(true), "reading {}", case.name);
     }
 }
 
 #[test]
-fn what_has_grown_is_read_as_it_was_spelt_before() {
+fn what_has_grown_is_read_as_it_was_encoded_before() {
     let frozen = crate::frozen::read(include_str!("../frozen/older.txt"));
-    assert_eq!(older_cases().len(), frozen.len(), "each older spelling is tested");
+    assert_eq!(older_cases().len(), frozen.len(), "each older encoding is tested");
     for case in older_cases() {
         assert_eq!((case.reads)(&frozen[case.name]), Ok(true), "reading {}", case.name);
     }
 }
 
 #[test]
-fn frames_are_spelt_and_read_as_frozen() {
+fn frames_are_encoded_and_read_as_frozen() {
     let frozen = crate::frozen::read(include_str!("../frozen/frames.txt"));
     assert_eq!(frames().len(), frozen.len(), "each frozen frame is tested");
     for (name, header, envelopes) in frames() {
-        assert_eq!(frame::encode(&header, &envelopes), frozen[name], "spelling {name}");
+        assert_eq!(frame::encode(&header, &envelopes), frozen[name], "encoding {name}");
         assert_eq!(frame::header(&frozen[name]), Ok(header), "the header of {name}");
         assert_eq!(frame::decode(&frozen[name]), Ok((header, envelopes)), "reading {name}");
     }
@@ -49,13 +49,13 @@ fn frames_are_spelt_and_read_as_frozen() {
 
 /// Values on both sides of each border between two forms (MessagePack's specification, "Formats").
 #[test]
-fn everything_is_spelt_in_the_shortest_form() {
+fn everything_is_encoded_in_the_shortest_form() {
     fn begins<T: Encode>(value: T, head: &[u8]) {
         let mut bytes = Vec::new();
         wire::encode(&value, &mut bytes);
         assert_eq!(bytes[..head.len()], *head, "{head:x?}");
     }
-    for (number, spelt) in [
+    for (number, encoded) in [
         (0, &b"\x00"[..]),
         (0x7f, b"\x7f"),
         (0x80, b"\xcc\x80"),
@@ -69,7 +69,7 @@ fn everything_is_spelt_in_the_shortest_form() {
     ] {
         let mut bytes = Vec::new();
         wire::encode(&Term(number), &mut bytes);
-        assert_eq!((&bytes[..], wire::decode(&bytes)), (spelt, Ok(Term(number))));
+        assert_eq!((&bytes[..], wire::decode(&bytes)), (encoded, Ok(Term(number))));
     }
     for (length, head) in [
         (0, &b"\x90"[..]),
@@ -228,8 +228,8 @@ fn commands_are_parts_of_their_frame_unless_that_is_much_larger() {
 #[test]
 fn every_truncation_is_an_error() {
     for case in cases() {
-        for length in 0..case.spelt.len() {
-            let error = (case.reads)(&case.spelt[..length]).expect_err(case.name);
+        for length in 0..case.encoded.len() {
+            let error = (case.reads)(&case.encoded[..length]).expect_err(case.name);
             assert!(matches!(error, DecodeError::Body(_)), "{} of {length}: {error:?}", case.name);
         }
     }
@@ -249,7 +249,7 @@ fn trailing_bytes_are_an_error() {
     // Including an invalid marker and markers without the bytes that must follow them.
     for trailing in [&b"\x00"[..], b"\xc1", b"\x90", b"\x91", b"\xc0", b"\xcc", b"\xdf", b"abc"] {
         for case in cases() {
-            let bytes = [&case.spelt[..], trailing].concat();
+            let bytes = [&case.encoded[..], trailing].concat();
             assert_eq!((case.reads)(&bytes), Err(DecodeError::Trailing), "{}", case.name);
         }
         for (name, header, envelopes) in frames() {
@@ -410,8 +410,8 @@ fn nesting_has_an_end() {
 fn no_changed_byte_makes_a_panic_or_a_value_that_does_not_survive() {
     let mut read = 0;
     for case in cases() {
-        for at in 0..case.spelt.len() {
-            let mut changed = case.spelt.clone();
+        for at in 0..case.encoded.len() {
+            let mut changed = case.encoded.clone();
             for byte in 0..=255 {
                 changed[at] = byte;
                 if (case.reads)(&changed).is_ok() {

@@ -8,7 +8,7 @@ use messages::{ClusterId, SnapshotMeta};
 use crate::group::sessions::Sessions;
 use crate::machine::{Chunks, StateMachine, Unreadable};
 use crate::storage::files::disk::Source;
-use crate::storage::format::snapshot::{Reader, Spelling};
+use crate::storage::format::snapshot::{Encoder, Reader};
 use crate::storage::{OpenError, format};
 
 /// The replicated state: the state machine and the clients' sessions.
@@ -55,10 +55,10 @@ pub fn file(
     meta: &SnapshotMeta,
     machine: impl Iterator<Item = Vec<u8>>,
 ) -> Vec<u8> {
-    let mut spelling = Spelling::default();
-    let mut file = spelling.head(cluster, meta);
-    machine.for_each(|chunk| spelling.chunk(&[&[MACHINE], &chunk[..]].concat(), &mut file));
-    spelling.end(&mut file);
+    let mut encoder = Encoder::default();
+    let mut file = encoder.head(cluster, meta);
+    machine.for_each(|chunk| encoder.chunk(&[&[MACHINE], &chunk[..]].concat(), &mut file));
+    encoder.end(&mut file);
     file
 }
 

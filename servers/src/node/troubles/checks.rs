@@ -1,5 +1,5 @@
 //! All kinds of problems, a function in [`CHECKS`] for each, based on what is known at one look.
-//! Must never remember anything, nor wait: [`spells`](super::spells) judges how long a problem
+//! Must never remember anything, nor wait: [`episodes`](super::episodes) judges how long a problem
 //! lasts.
 
 use std::collections::BTreeSet;
@@ -8,8 +8,8 @@ use std::time::Duration;
 use messages::{NodeId, Term};
 use states::{Decision, Micros, Role, Time};
 
+use super::episodes::Finding;
 use super::pace::Pace;
-use super::spells::Finding;
 use super::{Facts, Signs};
 use crate::group::api::{PeerStatus, Status, WrongClock};
 use crate::node::directory::Directory;

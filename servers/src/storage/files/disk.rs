@@ -10,7 +10,7 @@ use std::sync::Arc;
 use rustix::fs::statvfs;
 
 use crate::storage::files::direct_io::Output;
-use crate::storage::files::spare_files::{self, Freeing, HASTY_PIECE, Preparation};
+use crate::storage::files::spare_files::{self, Freeing, HASTY_CHUNK, Preparation};
 use crate::storage::files::{folder, in_place};
 use crate::storage::{OpenError, WalError};
 
@@ -328,7 +328,7 @@ impl Disk for FolderDisk {
         self.forget_handle(name);
         let path = self.folder.join(name);
         let length = fs::metadata(&path)?.len();
-        if length <= HASTY_PIECE {
+        if length <= HASTY_CHUNK {
             return fs::remove_file(path);
         }
         let gone = self.folder.join(format!("gone-{name}{UNFINISHED}"));

@@ -20,7 +20,7 @@ const ELSEWHERE: [(u32, &str); 4] =
 /// The flag that forbids compression (`FS_NOCOMP_FL`).
 const UNCOMPRESSED: IFlags = IFlags::from_bits_retain(0x400);
 /// Number of bytes that are copied at once.
-const PIECE: usize = 1 << 20;
+const CHUNK: usize = 1 << 20;
 
 /// Asks the file system to overwrite a file in place, which is only possible while the file is
 /// empty. btrfs then keeps no checksums of the file; the log and the superblock have their own.
@@ -94,7 +94,7 @@ fn copy_to(path: &Path, copy: &Path) -> io::Result<()> {
     let mut to = File::create(copy)?;
     ask(&to);
     to.set_permissions(from.metadata()?.permissions())?;
-    let mut bytes = vec![0; PIECE];
+    let mut bytes = vec![0; CHUNK];
     loop {
         match from.read(&mut bytes)? {
             0 => return to.sync_all(),

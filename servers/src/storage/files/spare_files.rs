@@ -14,9 +14,9 @@ use crate::storage::files::direct_io::Output;
 
 /// Number of bytes that are filled or freed at once. Filled bytes are synced as often, so that the
 /// log's own syncs never wait for more.
-const PIECE: u64 = 256 << 10;
+const CHUNK: u64 = 256 << 10;
 /// The same number if somebody waits for the work. Only larger files are freed in steps.
-pub(in crate::storage) const HASTY_PIECE: u64 = 1 << 20;
+pub(in crate::storage) const HASTY_CHUNK: u64 = 1 << 20;
 /// Pause after each step, since all nodes of a machine do this at about the same time. Filling a
 /// segment takes half a second, less than the log needs to use one up.
 const REST: Duration = Duration::from_millis(1);
@@ -101,15 +101,15 @@ pub(in crate::storage) fn fill(path: &Path, length: u64) -> io::Result<()> {
 /// as much memory for nothing.
 fn fill_at(path: &Path, length: u64, pace: &Pace) -> io::Result<()> {
     let mut file = Output::create(path, length)?;
-    let zeros = vec![0; HASTY_PIECE as usize];
+    let zeros = vec![0; HASTY_CHUNK as usize];
     let mut filled = 0;
     while filled < length {
-        let piece = match pace.get() {
+        let most = match pace.get() {
             Pace::STOP => return Err(io::ErrorKind::Interrupted.into()),
-            Pace::GENTLE => PIECE,
-            _ => HASTY_PIECE,
+            Pace::GENTLE => CHUNK,
+            _ => HASTY_CHUNK,
         };
-        let chunk = (length - filled).min(piece);
+        let chunk = (length - filled).min(most);
         file.write_at(filled, &zeros[..chunk as usize])?;
         file.sync()?;
         filled += chunk;
@@ -223,8 +223,8 @@ impl Freer {
 fn free(path: &Path, pace: &Pace) -> io::Result<()> {
     let file = OpenOptions::new().write(true).open(path)?;
     let mut length = file.metadata()?.len();
-    while length > PIECE && pace.get() == Pace::GENTLE {
-        length -= PIECE;
+    while length > CHUNK && pace.get() == Pace::GENTLE {
+        length -= CHUNK;
         file.set_len(length)?;
         pace.rest();
     }

@@ -140,10 +140,10 @@ pub(crate) fn encode_records(
 }
 
 /// Appends one record. Returns the checksum over all heads including this one.
-fn encode_record(buffer: &mut Vec<u8>, checksum: u32, spell: impl FnOnce(&mut Vec<u8>)) -> u32 {
+fn encode_record(buffer: &mut Vec<u8>, checksum: u32, encode: impl FnOnce(&mut Vec<u8>)) -> u32 {
     let head = buffer.len();
     buffer.extend_from_slice(&[0; RECORD_HEAD]);
-    spell(buffer);
+    encode(buffer);
     let bytes = &buffer[head + RECORD_HEAD..];
     let length = u32::try_from(bytes.len()).expect("an entry is below 4 GiB");
     let own_checksum = crc32c(bytes);
@@ -170,19 +170,19 @@ pub(crate) fn decode_records(
     records: Records,
 ) -> Result<(Option<LogPosition>, Vec<Entry>), RecordFault> {
     let bytes = bytes.get(..records.length as usize).ok_or(RecordFault::Changed)?;
-    let mut spelt = split_records(bytes, records).ok_or(RecordFault::Changed)?.into_iter();
+    let mut encoded = split_records(bytes, records).ok_or(RecordFault::Changed)?.into_iter();
     let mut reset = None;
     if records.resets {
-        let position = spelt.next().ok_or(RecordFault::Unknown)?;
+        let position = encoded.next().ok_or(RecordFault::Unknown)?;
         reset = Some(decode(position).map_err(|_| RecordFault::Unknown)?);
     }
-    let entries = spelt.map(|entry| decode_entry(entry).map_err(|_| RecordFault::Unknown));
+    let entries = encoded.map(|entry| decode_entry(entry).map_err(|_| RecordFault::Unknown));
     Ok((reset, entries.collect::<Result<_, _>>()?))
 }
 
 /// Verifies all checksums, and returns the encoded entries.
 fn split_records(mut bytes: &[u8], records: Records) -> Option<Vec<&[u8]>> {
-    let mut spelt = Vec::new();
+    let mut encoded = Vec::new();
     let mut checksum = 0;
     while !bytes.is_empty() {
         let (head, rest) = bytes.split_at_checked(RECORD_HEAD)?;
@@ -193,10 +193,10 @@ fn split_records(mut bytes: &[u8], records: Records) -> Option<Vec<&[u8]>> {
             return None;
         }
         checksum = crc32c_append(checksum, head);
-        spelt.push(entry);
+        encoded.push(entry);
         bytes = rest;
     }
-    (checksum == records.checksum && spelt.len() == records.count as usize).then_some(spelt)
+    (checksum == records.checksum && encoded.len() == records.count as usize).then_some(encoded)
 }
 
 /// Returns the CRC32C of the bytes with a segment's salt. So bytes of another segment, or older

@@ -58,12 +58,12 @@ pub(crate) fn all(disk: &impl Disk) -> Result<Vec<LogPosition>, WalError> {
 
 /// Encodes a snapshot: head, chunks, end.
 #[derive(Debug, Default)]
-pub(crate) struct Spelling {
+pub(crate) struct Encoder {
     checksum: u32,
     chunks: u64,
 }
 
-impl Spelling {
+impl Encoder {
     /// Returns the encoded head.
     pub(crate) fn head(&self, cluster: ClusterId, meta: &SnapshotMeta) -> Vec<u8> {
         let mut bytes = vec![0; FIXED];
@@ -108,12 +108,12 @@ pub(crate) fn chunks(file: &[u8]) -> Option<Vec<&[u8]>> {
     if head[..4] != MAGIC || crc32c(&head[8..]) != get_u32(head, 4) {
         return None;
     }
-    let (mut spelling, mut chunks) = (Spelling::default(), Vec::new());
+    let (mut encoder, mut chunks) = (Encoder::default(), Vec::new());
     while get_u32(rest.get(..CHUNK_HEAD)?, 0) != END_MARK {
         let length = get_u32(rest, 0) as usize;
         let (chunk, after) = rest[CHUNK_HEAD..].split_at_checked(length)?;
         let mut again = Vec::new();
-        spelling.chunk(chunk, &mut again);
+        encoder.chunk(chunk, &mut again);
         if again[..CHUNK_HEAD] != rest[..CHUNK_HEAD] {
             return None;
         }
@@ -121,7 +121,7 @@ pub(crate) fn chunks(file: &[u8]) -> Option<Vec<&[u8]>> {
         rest = after;
     }
     let mut end = Vec::new();
-    spelling.end(&mut end);
+    encoder.end(&mut end);
     (rest == end).then_some(chunks)
 }
 
@@ -133,7 +133,7 @@ pub struct Reader<'a, D> {
     meta: SnapshotMeta,
     /// Offset of the next chunk.
     at: u64,
-    spelling: Spelling,
+    encoder: Encoder,
     /// Bytes that were read ahead; those after `used` begin at offset `at`.
     ahead: Vec<u8>,
     used: usize,
@@ -190,7 +190,7 @@ impl<'a, D: Source> Reader<'a, D> {
             cluster: found,
             meta,
             at: head.len() as u64,
-            spelling: Spelling::default(),
+            encoder: Encoder::default(),
             ahead: Vec::new(),
             used: 0,
         })
@@ -226,8 +226,8 @@ impl<'a, D: Source> Reader<'a, D> {
         if crc32c(&chunk) != get_u32(&head, 4) {
             return Err(self.damage("a chunk of the snapshot is not what was written"));
         }
-        self.spelling.checksum = crc32c_append(self.spelling.checksum, &head);
-        self.spelling.chunks += 1;
+        self.encoder.checksum = crc32c_append(self.encoder.checksum, &head);
+        self.encoder.chunks += 1;
         self.used += CHUNK_HEAD + length;
         self.at += (CHUNK_HEAD + length) as u64;
         Ok(Some(chunk))
@@ -235,7 +235,7 @@ impl<'a, D: Source> Reader<'a, D> {
 
     fn end(&mut self) -> Result<(), OpenError> {
         let mut expected = Vec::new();
-        self.spelling.end(&mut expected);
+        self.encoder.end(&mut expected);
         let whole = self.peek(END)? == expected;
         let beyond = self.disk.read_part(&self.name, self.at + END as u64, 1);
         let beyond = beyond.map_err(|error| self.error(error))?;

@@ -39,13 +39,13 @@ pub(super) struct Finding {
 
 /// All recent problems.
 #[derive(Debug, Default)]
-pub(super) struct Spells {
+pub(super) struct Episodes {
     now: Time,
-    spells: BTreeMap<(&'static str, Option<NodeId>), Spell>,
+    episodes: BTreeMap<(&'static str, Option<NodeId>), Episode>,
 }
 
 #[derive(Debug)]
-struct Spell {
+struct Episode {
     /// The finding at the last look that had it.
     finding: Finding,
     first: Time,
@@ -59,42 +59,42 @@ struct Spell {
 enum Stage {
     /// The problem was seen, but has not lasted long enough.
     Begun,
-    SnapshotEvent,
+    Logged,
     /// The problem is over. It is kept because of the number of times that it was logged.
     Over,
 }
 
-impl Spells {
+impl Episodes {
     /// Updates the problems after a look. `office` is the term that the node leads, if it does.
     pub fn look(&mut self, now: Time, office: Option<Term>, findings: Vec<Finding>) -> Vec<Notice> {
         self.now = now;
         let mut notices = Vec::new();
         for finding in findings {
             let key = (finding.kind, finding.about);
-            let spell = self.spells.entry(key).or_insert_with(|| Spell::new(&finding));
-            notices.extend(spell.see(now, finding));
+            let episode = self.episodes.entry(key).or_insert_with(|| Episode::new(&finding));
+            notices.extend(episode.see(now, finding));
         }
-        for spell in self.spells.values_mut().filter(|spell| spell.seen != now) {
-            notices.extend(spell.miss(now, office));
+        for episode in self.episodes.values_mut().filter(|episode| episode.seen != now) {
+            notices.extend(episode.miss(now, office));
         }
-        self.spells.retain(|_, spell| !spell.is_forgotten(now));
+        self.episodes.retain(|_, episode| !episode.is_forgotten(now));
         notices
     }
 
     /// Returns the problems that were logged and are still present.
     pub fn present(&self) -> Vec<Trouble> {
-        let is_present = |spell: &&Spell| {
-            spell.stage == Stage::SnapshotEvent && self.now - spell.seen < spell.finding.calm
+        let is_present = |episode: &&Episode| {
+            episode.stage == Stage::Logged && self.now - episode.seen < episode.finding.calm
         };
-        self.spells.values().filter(is_present).map(Spell::trouble).collect()
+        self.episodes.values().filter(is_present).map(Episode::trouble).collect()
     }
 }
 
-impl Spell {
+impl Episode {
     /// Creates the state of a problem before it is first seen.
-    fn new(finding: &Finding) -> Spell {
+    fn new(finding: &Finding) -> Episode {
         let (finding, stage) = (finding.clone(), Stage::Over);
-        Spell { finding, first: Time(0), seen: Time(0), stage, times: 0 }
+        Episode { finding, first: Time(0), seen: Time(0), stage, times: 0 }
     }
 
     fn see(&mut self, now: Time, finding: Finding) -> Option<Notice> {
@@ -102,10 +102,10 @@ impl Spell {
             (self.stage, self.first) = (Stage::Begun, now);
         }
         (self.seen, self.finding) = (now, finding);
-        if self.stage == Stage::SnapshotEvent || now - self.first < self.finding.patience {
+        if self.stage == Stage::Logged || now - self.first < self.finding.patience {
             return None;
         }
-        self.stage = Stage::SnapshotEvent;
+        self.stage = Stage::Logged;
         self.times += 1;
         Some(Notice::Wrong(self.text()))
     }
@@ -120,8 +120,8 @@ impl Spell {
             Stage::Begun if gone >= self.finding.calm || is_out_of_sight => {
                 self.stage = Stage::Over
             }
-            Stage::SnapshotEvent if is_out_of_sight => self.stage = Stage::Over,
-            Stage::SnapshotEvent if gone >= calm => {
+            Stage::Logged if is_out_of_sight => self.stage = Stage::Over,
+            Stage::Logged if gone >= calm => {
                 self.stage = Stage::Over;
                 let lasted = span(self.lasts());
                 return Some(Notice::Over(plain(&format!(
@@ -129,7 +129,7 @@ impl Spell {
                     self.finding.over
                 ))));
             }
-            Stage::Begun | Stage::SnapshotEvent | Stage::Over => {}
+            Stage::Begun | Stage::Logged | Stage::Over => {}
         }
         None
     }
