@@ -64,3 +64,17 @@ fn a_deposed_leader_hands_its_clients_batches_on() {
     assert!(is_first(&bench, token));
     assert_eq!(bench.history(3), ["a"]);
 }
+
+#[test]
+fn a_batch_that_a_later_one_has_overtaken_still_takes_effect() {
+    let mut bench = Bench::newest(3);
+    bench.lose_next_forward();
+    for text in ["a", "b"] {
+        bench.submit(2, vec![command(text)]);
+        bench.run_for(5);
+    }
+    bench.stop(1);
+    bench.close_connections(1);
+    bench.run_for(200);
+    assert_eq!(bench.history(2), ["b", "a"]);
+}
