@@ -226,7 +226,8 @@ pub fn time(bed: &mut Bed<'_>, _: u64) -> anyhow::Result<()> {
         let load = Load { pipeline: DEPTH, time, warm_up, seed, ..load.clone() };
         let sample = samples::sample(&load, &bed.hosted.description())?;
         let memory = bed.hosted.processes().into_iter().filter_map(machine::resident).max();
-        let disks = bed.hosted.cluster.nodes.iter().map(serving::on_disk);
+        let cluster = &bed.hosted.cluster;
+        let disks = cluster.nodes.iter().map(|node| serving::on_disk(&cluster.data(node.number)));
         let disk = disks.collect::<Result<Vec<u64>, _>>()?.into_iter().max();
         let views = bed.hosted.cluster.views().into_iter().flatten();
         let snapshot = views.map(|view| view.snapshot_bytes).max().unwrap_or_default();

@@ -5,13 +5,12 @@
 use std::fs;
 use std::io;
 use std::os::unix::fs::MetadataExt;
-use std::path::PathBuf;
+use std::path::Path;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, ensure};
 use client::{Client, Reply};
 use testbed::cluster::Cluster;
-use testbed::node::Node;
 use testbed::view::View;
 
 use crate::hosted::{Hosted, PATIENCE};
@@ -96,14 +95,9 @@ pub fn check_keys(hosted: &mut Hosted, number: usize, keys: u64) -> anyhow::Resu
     Ok(())
 }
 
-/// Returns the folder of a node's data, which is beside its configuration file.
-pub fn data_folder(node: &Node) -> PathBuf {
-    node.config.with_extension("")
-}
-
 /// Returns how many bytes of the disk a node's data folder takes. A file that is removed meanwhile
 /// is not counted.
-pub fn on_disk(node: &Node) -> io::Result<u64> {
-    let files = fs::read_dir(data_folder(node))?.flatten();
+pub fn on_disk(folder: &Path) -> io::Result<u64> {
+    let files = fs::read_dir(folder)?.flatten();
     Ok(files.filter_map(|file| file.metadata().ok()).map(|file| file.blocks() * 512).sum())
 }

@@ -44,9 +44,8 @@ pub fn restart(bed: &mut Bed<'_>, entries: u64) -> anyhow::Result<()> {
     let last = grow(bed, entries)?;
     bed.hosted.cluster.wait_until_applied(last)?;
     let starts = Starts::of(&mut bed.hosted, bed.follower, bed.quick)?;
-    let node = bed.hosted.cluster.node(bed.follower);
-    node.kill()?;
-    let disk = FolderDisk::open_read_only(&serving::data_folder(node))?;
+    bed.hosted.cluster.node(bed.follower).kill()?;
+    let disk = FolderDisk::open_read_only(&bed.hosted.cluster.data(bed.follower))?;
     let log = storage::inspect(&disk)?;
     let writes = log.entries.iter().map(|entry| match &entry.payload {
         Payload::NoOp | Payload::Level(_) | Payload::Clock(_) | Payload::Members(_) => 0,
@@ -109,7 +108,7 @@ pub fn snapshot(bed: &mut Bed<'_>, keys: u64) -> anyhow::Result<()> {
     let after = bed.hosted.view(bed.leader)?.snapshot;
     ensure!(before == after, "another snapshot was taken while none should be");
     let snapshot_bytes = bed.hosted.view(bed.follower)?.snapshot_bytes;
-    let disk_bytes = serving::on_disk(bed.hosted.cluster.node(bed.follower))?;
+    let disk_bytes = serving::on_disk(&bed.hosted.cluster.data(bed.follower))?;
     let mut figures = Starts::of(&mut bed.hosted, bed.follower, bed.quick)?.figures();
     serving::check_keys(&mut bed.hosted, bed.follower, keys)?;
     figures.extend([("longest", found.longest), ("seconds", found.time.as_secs_f64())]);
