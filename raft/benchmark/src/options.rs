@@ -206,19 +206,7 @@ pub struct Load {
 impl Default for Load {
     /// Returns the load that the command line describes without flags, but without addresses.
     fn default() -> Load {
-        Load {
-            addresses: Vec::new(),
-            processes: Processes::default(),
-            operation: Operation::Set,
-            clients: 50,
-            pipeline: 1,
-            size: 64,
-            keys: 10_000,
-            time: Duration::from_secs(10),
-            warm_up: None,
-            rate: None,
-            seed: 1,
-        }
+        Load::from_iter(["bench"])
     }
 }
 
