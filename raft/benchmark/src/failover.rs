@@ -95,7 +95,7 @@ pub fn failover(options: Failover) -> anyhow::Result<()> {
         };
         options.output.print(text, &json)?;
     }
-    Box::new(hosted).end()?;
+    hosted.cluster.end()?;
     ended
 }
 

@@ -101,7 +101,7 @@ fn measure(
             let (leader, follower) = hosted.roles()?;
             let mut bed = Bed { hosted, leader, follower, quick: options.quick, series };
             (case.measure)(&mut bed, cause)?;
-            Box::new(bed.hosted).end()?;
+            bed.hosted.cluster.end()?;
             if series.ended.is_some() {
                 return Ok(());
             }

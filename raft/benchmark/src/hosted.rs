@@ -75,12 +75,6 @@ impl Hosted {
         Ok((leader, if leader == 1 { 2 } else { 1 }))
     }
 
-    /// Waits for a leader, and returns its address for clients.
-    pub fn leader(&mut self) -> anyhow::Result<SocketAddr> {
-        let (leader, _) = self.roles()?;
-        self.address(leader)
-    }
-
     /// Returns a node's address for clients.
     pub fn address(&self, number: usize) -> anyhow::Result<SocketAddr> {
         Ok(self.cluster.nodes[number - 1].address.parse()?)
@@ -134,7 +128,11 @@ impl Server for Hosted {
     }
 
     fn addresses(&mut self) -> anyhow::Result<Vec<SocketAddr>> {
-        if self.spread { self.all() } else { Ok(vec![self.leader()?]) }
+        if self.spread {
+            return self.all();
+        }
+        let (leader, _) = self.roles()?;
+        Ok(vec![self.address(leader)?])
     }
 
     fn processes(&self) -> Vec<u32> {

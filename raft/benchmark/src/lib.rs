@@ -97,7 +97,7 @@ fn own_cluster(options: &Bench, nodes: u16) -> anyhow::Result<()> {
     }
     let load = Load { addresses, processes: hosted.measured(), ..options.load.clone() };
     let measured = measure(options, load, Some(&hosted.description()));
-    Box::new(hosted).end()?;
+    hosted.cluster.end()?;
     measured
 }
 
