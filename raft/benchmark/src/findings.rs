@@ -37,6 +37,7 @@ pub struct Findings {
     pub longest_wait: u64,
     /// Number of error replies, by first word.
     pub errors: BTreeMap<String, u64>,
+    /// Text of the first error reply, with control characters escaped.
     pub first_error: Option<String>,
     /// Number of requests that had no answer when the load ended or their connection was lost.
     pub unanswered: u64,

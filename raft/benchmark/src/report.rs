@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use comfy_table::{CellAlignment, Table, presets};
-use console::text;
 use serde_json::{Value, json};
 
 use crate::findings::Findings;
@@ -115,7 +114,7 @@ fn headline(load: &Load, findings: &Findings) -> String {
 fn errors(findings: &Findings) -> String {
     let Some(first) = &findings.first_error else { return "none".to_owned() };
     let words = findings.errors.iter().map(|(word, count)| format!("{word} {count}"));
-    format!("{}; the first: {}", words.collect::<Vec<_>>().join(" · "), text::plain(first))
+    format!("{}; the first: {first}", words.collect::<Vec<_>>().join(" · "))
 }
 
 /// Returns the lines of a table. The first `names` columns are aligned to the left. The others
