@@ -111,13 +111,20 @@ fn the_script_of_the_issue() {
 
 #[test]
 fn a_failed_line_makes_the_exit_code_1_and_the_rest_runs() {
-    let played = play("set a\nset a 1\nwhy\nget a\n", &["--nodes", "1"]);
+    let played = play("set a\nset a 1\nwhy not\nget a\n", &["--nodes", "1"]);
     assert_eq!(played.code, Some(1), "{played:?}");
     let answers = answers(&played);
     assert_eq!(answers[0], "(error) ERR wrong number of arguments for 'set' command");
     assert_eq!(answers[1], "OK");
     assert_eq!(answers.last().map(String::as_str), Some("\"1\""));
-    assert!(played.errors[0].starts_with("why: planned and not there yet"), "{played:?}");
+    assert!(played.errors[0].contains("expected nothing more"), "{played:?}");
+}
+
+#[test]
+fn why_tells_of_the_election() {
+    let played = play("why\n", &[]);
+    assert_eq!(played.code, Some(0), "{played:?}");
+    assert!(answers(&played).join(" ").contains("term"), "{played:?}");
 }
 
 #[test]

@@ -21,7 +21,7 @@ const PATIENCE: Duration = Duration::from_secs(1);
 
 /// Runs `raft why-leader`.
 pub fn leader(options: options::Why) -> anyhow::Result<()> {
-    let (status, accounts) = ask(&options)?;
+    let (status, accounts) = ask(options.at.as_deref())?;
     let Some(lines) = why_leader(&accounts, &status) else {
         return Err(Failure::new(exit::UNAVAILABLE, "no leader; see `raft why-no-leader`").into());
     };
@@ -31,7 +31,7 @@ pub fn leader(options: options::Why) -> anyhow::Result<()> {
 
 /// Runs `raft why-no-leader`.
 pub fn no_leader(options: options::Why) -> anyhow::Result<()> {
-    let (status, accounts) = ask(&options)?;
+    let (status, accounts) = ask(options.at.as_deref())?;
     if let Some(leader) = &status.leader {
         return Ok(print::line(format!("node {leader} leads, in term {}", status.term))?);
     }
@@ -39,10 +39,17 @@ pub fn no_leader(options: options::Why) -> anyhow::Result<()> {
     Ok(())
 }
 
+/// Tells why the cluster of the node at this address has its leader, or why it has none.
+pub fn explain(address: &str) -> anyhow::Result<String> {
+    let (status, accounts) = ask(Some(address))?;
+    let lines = why_leader(&accounts, &status).unwrap_or_else(|| why_no_leader(&accounts, &status));
+    Ok(lines.join("\n"))
+}
+
 /// Asks all members. Returns the status of one that knows the leader, if any does, and what each that
 /// answers remembers.
-fn ask(options: &options::Why) -> anyhow::Result<(ClusterStatus, Vec<Account>)> {
-    let first = status::ask(&mut Cluster::new(options.at.as_deref())?)?;
+fn ask(at: Option<&str>) -> anyhow::Result<(ClusterStatus, Vec<Account>)> {
+    let first = status::ask(&mut Cluster::new(at)?)?;
     let answers: Vec<Option<(ClusterStatus, Account)>> = thread::scope(|scope| {
         let asked: Vec<_> =
             first.members.iter().map(|member| scope.spawn(|| ask_one(&member.address))).collect();

@@ -17,6 +17,8 @@ pub enum Line {
     At(usize, Vec<Vec<u8>>),
     /// Shows the table of nodes.
     Status,
+    /// Tells why the leader was elected, or why there is none.
+    Why,
     /// Shows this many of each node's last log entries.
     Log(usize),
     /// Kills a node with SIGKILL.
@@ -57,7 +59,7 @@ pub enum Target {
 }
 
 /// First words of all lines that are not commands for the cluster. The prompt completes them.
-pub const WORDS: [&str; 16] = [
+pub const WORDS: [&str; 17] = [
     "at",
     "chaos",
     "heal",
@@ -74,10 +76,8 @@ pub const WORDS: [&str; 16] = [
     "slow",
     "status",
     "verify",
+    "why",
 ];
-
-/// First words of lines that are planned but not implemented yet.
-const PLANNED: [&str; 1] = ["why"];
 
 /// Maximum delay of a link.
 const SLOWEST: Duration = Duration::from_secs(60);
@@ -92,6 +92,7 @@ pub const HELP: &str = "\
 any command      incr hits · set a 1 · get a: to the cluster, as with redis-cli
 at N COMMAND     asks node N
 status           every node: role, term, commit, applied, last, process id
+why              why the leader was elected, or why there is none
 log [N]          every node's last N entries (10), committed ones marked with *
 kill N|leader    SIGKILL; then how long there was no leader, and who leads
 restart N        starts it again with its data
@@ -119,6 +120,7 @@ impl Line {
         match first.as_str() {
             "at" => at(rest, nodes),
             "status" => alone(rest, Line::Status),
+            "why" => alone(rest, Line::Why),
             "log" => log(rest),
             "kill" => Ok(Line::Kill(target(rest, nodes)?)),
             "pause" => Ok(Line::Pause(target(rest, nodes)?)),
@@ -133,9 +135,6 @@ impl Line {
             "verify" => alone(rest, Line::Verify),
             "help" => alone(rest, Line::Help),
             "quit" | "exit" => alone(rest, Line::Quit),
-            planned if PLANNED.contains(&planned) => {
-                Err("planned and not there yet; 'help' lists what is".to_owned())
-            }
             _ => Ok(Line::Client(words(line)?)),
         }
     }
@@ -251,6 +250,7 @@ mod tests {
             ("set a \"two words\"", client(&["set", "a", "two words"])),
             ("at 2 get a", Line::At(2, vec![b"get".to_vec(), b"a".to_vec()])),
             ("status", Line::Status),
+            ("why", Line::Why),
             ("log", Line::Log(10)),
             ("log 3", Line::Log(3)),
             ("kill 3", Line::Kill(Target::Node(3))),
@@ -313,11 +313,5 @@ mod tests {
             let error = Line::parse(text, 3).expect_err(text);
             assert!(error.contains(part), "{text:?}: {error}");
         }
-    }
-
-    #[test]
-    fn says_that_planned_lines_are_not_there_yet() {
-        let error = Line::parse("why", 3).expect_err("planned");
-        assert!(error.contains("not there yet"), "{error}");
     }
 }

@@ -15,7 +15,7 @@ use testbed::load::Load;
 
 use super::line::{HELP, Line, Target};
 use super::show;
-use crate::commands::screen;
+use crate::commands::{screen, why};
 
 /// Result of a line.
 #[derive(Debug)]
@@ -78,6 +78,7 @@ impl Session {
             Line::At(number, words) => return self.at(number, &words).map(Answer::Text),
             Line::Verify => return Ok(self.verify()),
             Line::Status => self.status(),
+            Line::Why => self.why()?,
             Line::Log(count) => self.log(count)?,
             Line::Kill(target) => self.kill(target)?,
             Line::Restart(number) => self.restart(number)?,
@@ -237,6 +238,13 @@ impl Session {
     fn status(&mut self) -> String {
         let views = self.cluster.views();
         show::status(&self.cluster.nodes, &views, &self.cluster.links)
+    }
+
+    fn why(&mut self) -> anyhow::Result<String> {
+        let Some(&number) = self.order().first() else {
+            bail!("no node runs; 'restart 1' starts one");
+        };
+        why::explain(&self.cluster.node(number).address)
     }
 
     fn log(&mut self, count: usize) -> anyhow::Result<String> {
