@@ -265,6 +265,9 @@ fn two_emptied_folders_of_three_elect_nobody() {
         recover.output().expect("it runs")
     };
     assert!(done(&recover(&["--plan"])).ends_with("nothing was changed\n"));
+    let mut mistyped = raft();
+    mistyped.arg("recover").arg(&new).arg("--from").arg(left.join("missing")).arg("--plan");
+    failed(&mistyped.output().expect("it runs"), 65, "--from expects");
     assert!(!new.exists());
     let address = cluster.address(1);
     let said = done(&recover(&["--members", &address]));

@@ -7,7 +7,7 @@ use console::exit::{self, Failure};
 use console::print;
 use messages::{ClusterId, LogPosition};
 use servers::node::survivor;
-use servers::storage::{self, FolderDisk, Identity};
+use servers::storage::{self, FolderDisk, Identity, OpenError};
 use store::Store;
 
 use super::backup::content::Content;
@@ -24,8 +24,8 @@ struct Left<'a> {
 /// Runs the subcommand.
 pub fn recover(options: options::Recover) -> anyhow::Result<()> {
     let mut left: Vec<Left> =
-        options.from.iter().map(|path| look(path)).collect::<Result<_, _>>()?;
-    // As voters judge: the later term first, then the longer log (paper, section 5.4.1).
+        options.from.iter().map(|path| look(path).map_err(advise)).collect::<Result<_, _>>()?;
+    // As voters compare logs: the later term first, then the longer log (paper, section 5.4.1).
     left.sort_by_key(|node| std::cmp::Reverse(node.last));
     let newest = &left[0];
     let cluster = newest.identity.cluster;
@@ -46,11 +46,21 @@ pub fn recover(options: options::Recover) -> anyhow::Result<()> {
     restore::begin(content, &done, &folder, &members, transport)
 }
 
-fn look(folder: &Path) -> anyhow::Result<Left<'_>> {
+fn look(folder: &Path) -> Result<Left<'_>, OpenError> {
     let found = storage::inspect(&FolderDisk::open_read_only(folder)?)?;
     let covered = found.snapshot.map_or(LogPosition::ZERO, |meta| meta.position);
     let last = found.entries.last().map_or(covered, |entry| entry.position);
     Ok(Left { folder, identity: found.superblock?.identity, last })
+}
+
+/// Replaces the advice for a missing folder, which is meant for a node that starts.
+fn advise(error: OpenError) -> Failure {
+    let OpenError::Empty { file } = error else { return error.into() };
+    let text = format!(
+        "{file} does not exist: --from expects the data folders of nodes that are left; nothing was \
+         changed"
+    );
+    Failure::new(exit::DATA, text)
 }
 
 fn content(folder: &Path, cluster: ClusterId) -> anyhow::Result<Content> {
