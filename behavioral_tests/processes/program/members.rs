@@ -201,6 +201,7 @@ fn bad_input_changes_no_member() {
     failed(&member(&["add", &club.address(2)]), 1, "is a member already");
     failed(&member(&["remove", "7"]), 1, "no member called 7");
     failed(&member(&["remove", "1", "2", "3"]), 1, "needs a voter");
+    failed(&run(&["member", "remove", "1", "2", "3", "--plan", "--at", &all]), 1, "needs a voter");
     failed(&member(&["promote", "2"]), 1, "votes already");
     failed(&run(&["member", "remove", "1", "--at", &all]), 2, "--yes");
     done(&run(&["member", "remove", "1", "--plan", "--at", &all]));

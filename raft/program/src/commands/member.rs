@@ -189,6 +189,9 @@ fn begin(
         return Err(Failure::new(exit::FAILED, text));
     }
     let plan = Plan::new(&status, edit);
+    if !plan.leaves_a_voter() {
+        return Err(Failure::new(exit::FAILED, "a cluster needs a voter; nothing was changed"));
+    }
     Ok((status, plan))
 }
 

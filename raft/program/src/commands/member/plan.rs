@@ -30,6 +30,11 @@ impl Plan {
         Plan { before, after, silent, version }
     }
 
+    /// Whether any node votes after the change.
+    pub fn leaves_a_voter(&self) -> bool {
+        !self.after.is_empty()
+    }
+
     /// Describes the plan in a few lines.
     pub fn text(&self) -> String {
         let mut text = format!("now:    {}\n", self.half(&self.before));
