@@ -1,6 +1,7 @@
 //! Formats replies as redis-cli does, and splits lines into words as it does. Control characters
 //! are escaped, since they could control the terminal, except in [`raw`], which is for programs.
 
+use console::split;
 use console::text::{plain, quoted};
 
 use crate::Reply;
@@ -69,79 +70,6 @@ fn write_array(text: &mut String, replies: &[Reply], indent: usize) {
 /// Splits a line into words. The escapes are `\n \r \t \a \b \xHH` within `"..."`, and `\'` within
 /// `'...'`. A closing quote must be followed by a space or the end.
 pub fn words(line: &str) -> Result<Vec<Vec<u8>>, String> {
-    let mut words = Vec::new();
-    let mut rest = line.as_bytes().trim_ascii();
-    while !rest.is_empty() {
-        let (word, after) = next_word(rest)?;
-        words.push(word);
-        rest = after.trim_ascii_start();
-    }
-    Ok(words)
-}
-
-fn next_word(line: &[u8]) -> Result<(Vec<u8>, &[u8]), String> {
-    let mut word = Vec::new();
-    let mut rest = line;
-    while let Some((&byte, after)) = rest.split_first() {
-        match byte {
-            b'"' | b'\'' => {
-                let (quoted, after) = quoted_word(after, byte)?;
-                word.extend(quoted);
-                return Ok((word, after));
-            }
-            _ if byte.is_ascii_whitespace() => return Ok((word, rest)),
-            _ => word.push(byte),
-        }
-        rest = after;
-    }
-    Ok((word, rest))
-}
-
-fn quoted_word(line: &[u8], quote: u8) -> Result<(Vec<u8>, &[u8]), String> {
-    let mut word = Vec::new();
-    let mut rest = line;
-    loop {
-        match rest {
-            [byte, after @ ..] if *byte == quote => {
-                if after.first().is_some_and(|next| !next.is_ascii_whitespace()) {
-                    return Err("a space is missing after a closing quote".into());
-                }
-                return Ok((word, after));
-            }
-            [b'\\', b'\'', after @ ..] if quote == b'\'' => {
-                word.push(b'\'');
-                rest = after;
-            }
-            [b'\\', b'x', high, low, after @ ..]
-                if quote == b'"' && high.is_ascii_hexdigit() && low.is_ascii_hexdigit() =>
-            {
-                word.push(hex(*high) << 4 | hex(*low));
-                rest = after;
-            }
-            [b'\\', escaped, after @ ..] if quote == b'"' => {
-                word.push(unescaped(*escaped));
-                rest = after;
-            }
-            [byte, after @ ..] => {
-                word.push(*byte);
-                rest = after;
-            }
-            [] => return Err("a closing quote is missing".into()),
-        }
-    }
-}
-
-fn hex(digit: u8) -> u8 {
-    char::from(digit).to_digit(16).map_or(0, |value| value as u8)
-}
-
-fn unescaped(byte: u8) -> u8 {
-    match byte {
-        b'n' => b'\n',
-        b'r' => b'\r',
-        b't' => b'\t',
-        b'a' => 0x07,
-        b'b' => 0x08,
-        other => other,
-    }
+    let is_space = |byte: u8| byte.is_ascii_whitespace();
+    Ok(split::words(line.as_bytes(), is_space, is_space)?)
 }

@@ -6,6 +6,7 @@ pub mod logging;
 pub mod outlet;
 pub mod print;
 pub mod signals;
+pub mod split;
 pub mod text;
 pub mod units;
 pub mod words;
