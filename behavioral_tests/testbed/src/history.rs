@@ -31,7 +31,7 @@ pub struct History {
     kept: Mutex<Kept>,
     /// Result for the operations that [`History::settle`] has checked. Locked before `kept`, and
     /// for as long as a check takes.
-    judged: Mutex<Checked>,
+    checked_before: Mutex<Checked>,
 }
 
 #[derive(Debug, Default)]
@@ -80,7 +80,7 @@ impl History {
             start: Instant::now(),
             processes: AtomicU64::new(1),
             kept: Mutex::default(),
-            judged: Mutex::new(nothing),
+            checked_before: Mutex::new(nothing),
         })
     }
 
@@ -118,9 +118,9 @@ impl History {
     /// Checks all operations up to now.
     pub fn verify(&self) -> Findings {
         let start = Instant::now();
-        let judged = locked(&self.judged);
+        let checked_before = locked(&self.checked_before);
         let (events, unchecked_keys) = checkable(&self.kept());
-        let checked = both(&judged, kv::check(&events));
+        let checked = both(&checked_before, kv::check(&events));
         Findings { checked, unchecked_keys, took: start.elapsed() }
     }
 
@@ -129,13 +129,13 @@ impl History {
     /// checked separately. Meant for keys that no client uses any more: later operations on them
     /// are not checked.
     pub fn settle(&self, prefix: &[u8]) {
-        let mut judged = locked(&self.judged);
+        let mut checked_before = locked(&self.checked_before);
         let Some(events) = self.take(prefix) else { return };
         let checked = kv::check(&events);
         if checked.verdict != Verdict::Linearizable {
             self.kept().unexplained.extend(events);
         }
-        *judged = both(&judged, checked);
+        *checked_before = both(&checked_before, checked);
     }
 
     /// Removes the operations on keys with this prefix from the history and returns them; `None` if

@@ -186,8 +186,8 @@ impl Load {
             thread::spawn(move || Worker::new(&shared, number).work())
         });
         let mut threads: Vec<JoinHandle<()>> = threads.collect();
-        let judge = Arc::clone(&shared);
-        threads.push(thread::spawn(move || judge.settle()));
+        let checker = Arc::clone(&shared);
+        threads.push(thread::spawn(move || checker.settle()));
         Load { shared, threads }
     }
 

@@ -146,7 +146,7 @@ impl StoreClients {
         let versions: Vec<Bytes> = versions.into_iter().flatten().collect();
         let watched = watched.iter().zip(&versions).flat_map(|(key, version)| [*key, &version[..]]);
         let transaction =
-            transactions::spell(watched.collect(), writes.iter().map(|write| &write[..]));
+            transactions::encode(watched.collect(), writes.iter().map(|write| &write[..]));
         let done = self.submit(vec![Operation::Command(transaction.into())]).await?;
         Ok((*done[0] != *transactions::CHANGED).then_some(replies))
     }

@@ -60,7 +60,7 @@ fn nearest(name: &str) -> String {
     let keys =
         KEYS.iter().flat_map(|key| [(key.short, key.variable()), (key.name, key.variable())]);
     let known = keys.chain([("at", AT.to_owned())]);
-    let nearest = known.min_by_key(|(spelled, _)| distance(&name, &words(spelled)));
+    let nearest = known.min_by_key(|(variable, _)| distance(&name, &words(variable)));
     nearest.map(|(_, variable)| variable).unwrap_or_default()
 }
 

@@ -64,11 +64,11 @@ pub struct Connection<B> {
 /// Bytes that arrived before they could be parsed, in chunks by time of arrival.
 #[derive(Default)]
 struct Ahead {
-    pieces: VecDeque<Piece>,
+    chunks: VecDeque<Chunk>,
     bytes: usize,
 }
 
-struct Piece {
+struct Chunk {
     at: Time,
     bytes: Vec<u8>,
     read: usize,
@@ -77,23 +77,23 @@ struct Piece {
 impl Ahead {
     fn push(&mut self, at: Time, bytes: &[u8]) {
         self.bytes += bytes.len();
-        match self.pieces.back_mut() {
+        match self.chunks.back_mut() {
             Some(last) if at - last.at < SAME_ARRIVAL => last.bytes.extend_from_slice(bytes),
-            _ => self.pieces.push_back(Piece { at, bytes: bytes.to_vec(), read: 0 }),
+            _ => self.chunks.push_back(Chunk { at, bytes: bytes.to_vec(), read: 0 }),
         }
     }
 
     /// Moves requests into `requests` until that is full or nothing is left.
     fn read(&mut self, requests: &mut Requests) {
         while !requests.is_full() {
-            let Some(piece) = self.pieces.front_mut() else { return };
-            let mut rest = &piece.bytes[piece.read..];
+            let Some(chunk) = self.chunks.front_mut() else { return };
+            let mut rest = &chunk.bytes[chunk.read..];
             let before = rest.len();
-            requests.read(&mut rest, piece.at);
+            requests.read(&mut rest, chunk.at);
             self.bytes -= before - rest.len();
-            piece.read = piece.bytes.len() - rest.len();
+            chunk.read = chunk.bytes.len() - rest.len();
             if rest.is_empty() {
-                self.pieces.pop_front();
+                self.chunks.pop_front();
             }
         }
     }

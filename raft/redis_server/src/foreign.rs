@@ -70,7 +70,7 @@ fn is_request_line(words: &[&[u8]]) -> bool {
     let versioned = version.get(..5).is_some_and(|begin| begin.eq_ignore_ascii_case(b"HTTP/"))
         && version.get(5).is_some_and(u8::is_ascii_digit);
     let is_target = matches!(target.first(), Some(b'/' | b'*'))
-        || target.windows(3).any(|piece| piece == b"://");
+        || target.windows(3).any(|bytes| bytes == b"://");
     versioned && (is_target || !is_command(method))
 }
 

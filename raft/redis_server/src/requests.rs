@@ -231,7 +231,7 @@ impl Requests {
     pub fn batch(&self, stale: Option<Micros>) -> Option<Batch> {
         // Commands and queries get an allocation each, of exactly the size needed: the log keeps
         // the commands for long, and must not keep other memory with them.
-        let (commands, queries) = (Pieces::new(self, true), Pieces::new(self, false));
+        let (commands, queries) = (Chunks::new(self, true), Chunks::new(self, false));
         let operations = self.operations(commands, queries);
         let arrived = self.held.first()?.at;
         let watches = self.slots().any(|(slot, _)| matches!(slot, Slot::Watch));
@@ -239,7 +239,7 @@ impl Requests {
         (!operations.is_empty()).then_some(Batch { arrived, operations, stale })
     }
 
-    fn operations(&self, mut commands: Pieces, mut queries: Pieces) -> Vec<Operation> {
+    fn operations(&self, mut commands: Chunks, mut queries: Chunks) -> Vec<Operation> {
         let mut operations = Vec::with_capacity(self.batch);
         let mut executed = self.executed();
         for (slot, bytes) in self.slots() {
@@ -306,16 +306,16 @@ fn for_store(slot: Slot, request: &[u8]) -> Option<(Arguments<'_>, bool)> {
 }
 
 /// Allocation that is divided among requests.
-struct Pieces(Bytes);
+struct Chunks(Bytes);
 
-impl Pieces {
+impl Chunks {
     /// Encodes all commands for the store, or all queries.
-    fn new(requests: &Requests, commands: bool) -> Pieces {
+    fn new(requests: &Requests, commands: bool) -> Chunks {
         let parts = requests.slots().filter_map(|(slot, request)| for_store(slot, request));
         let parts = parts.filter(|(_, command)| *command == commands);
         let mut bytes = Vec::with_capacity(parts.clone().map(|(part, _)| part.size()).sum());
-        parts.for_each(|(part, _)| part.spell(&mut bytes));
-        Pieces(Bytes::from(bytes))
+        parts.for_each(|(part, _)| part.encode(&mut bytes));
+        Chunks(Bytes::from(bytes))
     }
 
     /// Returns the part that belongs to this request, which must be the next one.

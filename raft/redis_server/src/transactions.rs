@@ -252,8 +252,8 @@ impl Transaction {
         let versions = self.watched.versions.iter();
         let watched = versions.flat_map(|(key, version)| [&key[..], version]).collect();
         let commands = self.commands().map(|(_, request)| request);
-        let spelt = Bytes::from(transactions::spell(watched, commands));
-        Some(if self.is_write() { Operation::Command(spelt) } else { Operation::Query(spelt) })
+        let encoded = Bytes::from(transactions::encode(watched, commands));
+        Some(if self.is_write() { Operation::Command(encoded) } else { Operation::Query(encoded) })
     }
 
     /// Appends the reply to `EXEC`: one error for the whole transaction, or the replies of the

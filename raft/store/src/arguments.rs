@@ -70,9 +70,15 @@ impl<'a> Arguments<'a> {
     }
 
     /// Appends the remaining arguments to `out`, encoded as a request of their own.
-    pub fn spell(&self, out: &mut Vec<u8>) {
+    pub fn encode(&self, out: &mut Vec<u8>) {
         put_number(out, self.left);
         out.extend_from_slice(self.rest);
+    }
+
+    /// Old name of [`encode`](Self::encode).
+    #[deprecated(note = "call `encode`")]
+    pub fn spell(&self, out: &mut Vec<u8>) {
+        self.encode(out);
     }
 
     /// Returns the next argument, or an empty one if there is none because the arity was not

@@ -31,7 +31,7 @@ impl StoreChunks {
     /// Copies the store as it is at this moment.
     pub fn of(store: &mut Store) -> StoreChunks {
         let (time, revision) = (store.now.time.0.to_le_bytes(), store.revision.to_le_bytes());
-        let removals = store.removals.spell();
+        let removals = store.removals.encode();
         let mut first = vec![FIRST, &time, &revision, &removals];
         let ahead = store.now.ahead.map(|ahead| [ahead, store.logged_ahead].map(i64::to_le_bytes));
         first.extend(ahead.iter().flatten().map(|bytes| &bytes[..]));

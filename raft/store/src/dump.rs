@@ -8,7 +8,7 @@ use super::pair::Pair;
 use super::{Store, reply};
 
 /// Maximum size of a string in one request, in bytes. The rest of a longer one is appended.
-const PIECE: usize = 512 << 10;
+const CHUNK: usize = 512 << 10;
 
 /// Writes the keys in order, without those that have expired. Returns their number.
 ///
@@ -29,8 +29,8 @@ fn put_pair(store: &Store, pair: &Pair, out: &mut Vec<u8>) {
     let (key, string) = (pair.key(), pair.string());
     let until = pair.deadline.map(|deadline| deadline.moment().on_wall(store.now).to_string());
     // A long key leaves less room for the string.
-    let piece = PIECE.saturating_sub(key.len()).max(1 << 10);
-    let Some((first, rest)) = string.split_at_checked(piece).filter(|(_, rest)| !rest.is_empty())
+    let chunk = CHUNK.saturating_sub(key.len()).max(1 << 10);
+    let Some((first, rest)) = string.split_at_checked(chunk).filter(|(_, rest)| !rest.is_empty())
     else {
         return match &until {
             Some(until) => put(&[b"SET", key, string, b"PXAT", until.as_bytes()], out),
@@ -38,7 +38,7 @@ fn put_pair(store: &Store, pair: &Pair, out: &mut Vec<u8>) {
         };
     };
     put(&[b"SET", key, first], out);
-    rest.chunks(piece).for_each(|more| put(&[b"APPEND", key, more], out));
+    rest.chunks(chunk).for_each(|more| put(&[b"APPEND", key, more], out));
     // Last, since to append to a key that has expired meanwhile would make it anew, with a part.
     if let Some(until) = until {
         put(&[b"PEXPIREAT", key, until.as_bytes()], out);

@@ -8,7 +8,7 @@ use super::pair::{self, Pair};
 const BUCKETS: usize = 4096;
 
 /// Size of a bucket in a snapshot, in bytes: its number, then its version, both little-endian.
-const SPELT: usize = 2 + 8;
+const ENCODED_SIZE: usize = 2 + 8;
 
 /// For each bucket, the highest version of a key that was removed from it. A key that was absent at
 /// some revision, and was created and removed since, had a higher version than that.
@@ -55,7 +55,7 @@ impl Removals {
     }
 
     /// Encodes the buckets that were used, for a snapshot.
-    pub fn spell(&self) -> Vec<u8> {
+    pub fn encode(&self) -> Vec<u8> {
         let used = self.versions.iter().enumerate().filter(|(_, version)| **version > 0);
         let bytes = |(bucket, version): (usize, &u64)| {
             let bucket = (bucket as u16).to_le_bytes();
@@ -64,12 +64,12 @@ impl Removals {
         used.flat_map(bytes).collect()
     }
 
-    /// Restores the buckets that [`spell`](Removals::spell) encoded; `None` if the bytes are
+    /// Restores the buckets that [`encode`](Removals::encode) wrote; `None` if the bytes are
     /// invalid.
-    pub fn read(&mut self, spelt: &[u8]) -> Option<()> {
-        let (buckets, []) = spelt.as_chunks::<SPELT>() else { return None };
-        for spelt in buckets {
-            let (bucket, version) = spelt.split_first_chunk::<2>()?;
+    pub fn read(&mut self, encoded: &[u8]) -> Option<()> {
+        let (buckets, []) = encoded.as_chunks::<ENCODED_SIZE>() else { return None };
+        for encoded in buckets {
+            let (bucket, version) = encoded.split_first_chunk::<2>()?;
             let bucket = usize::from(u16::from_le_bytes(*bucket));
             let version = u64::from_le_bytes(version.try_into().ok()?);
             (bucket < BUCKETS).then(|| self.raise(bucket, version))?;

@@ -19,7 +19,7 @@ pub const CHANGED: &[u8] = b"*-1\r\n";
 /// Encodes a transaction: the watched keys, each followed by its version, and the commands, encoded
 /// as in the log. Without watched keys and writing commands, it may be executed as a query. Its
 /// reply is an array of the commands' replies, or [`CHANGED`].
-pub fn spell<'a>(watched: Vec<&'a [u8]>, commands: impl Iterator<Item = &'a [u8]>) -> Vec<u8> {
+pub fn encode<'a>(watched: Vec<&'a [u8]>, commands: impl Iterator<Item = &'a [u8]>) -> Vec<u8> {
     let watched = if watched.is_empty() { Vec::new() } else { arguments::encode(watched) };
     let mut parts = vec![EXEC, &watched];
     for command in commands {
@@ -94,7 +94,7 @@ pub fn revision_of_absent(version: &[u8]) -> Option<u64> {
     str::from_utf8(version.strip_prefix(&[ABSENT])?).ok()?.parse().ok()
 }
 
-/// Replies with an array of the keys' versions, as [`spell`] expects them.
+/// Replies with an array of the keys' versions, as [`encode`] expects them.
 pub fn put_versions(view: View, keys: Arguments, reply: &mut Vec<u8>) {
     reply::array(reply, keys.len());
     for key in keys {
@@ -143,4 +143,10 @@ fn named<'a>(bytes: &'a [u8], name: &[u8]) -> Option<Arguments<'a>> {
     let mut arguments = Arguments::are_named(bytes, name).then(|| Arguments::decode(bytes))??;
     arguments.next();
     Some(arguments)
+}
+
+/// Old name of [`encode`].
+#[deprecated(note = "call `encode`")]
+pub fn spell<'a>(watched: Vec<&'a [u8]>, commands: impl Iterator<Item = &'a [u8]>) -> Vec<u8> {
+    encode(watched, commands)
 }

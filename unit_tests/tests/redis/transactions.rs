@@ -23,7 +23,7 @@ fn words(line: &str) -> Vec<u8> {
 fn spell(watched: &[(&str, &str)], commands: &[&str]) -> Vec<u8> {
     let watched = watched.iter().flat_map(|(key, version)| [key.as_bytes(), version.as_bytes()]);
     let commands: Vec<Vec<u8>> = commands.iter().map(|command| words(command)).collect();
-    transactions::spell(watched.collect(), commands.iter().map(|command| &command[..]))
+    transactions::encode(watched.collect(), commands.iter().map(|command| &command[..]))
 }
 
 /// A store, and the index of the last entry applied to it.
@@ -279,7 +279,7 @@ fn any_bytes_that_begin_as_a_transaction_get_one_reply_and_no_panic() {
     let mut machine = Machine::new();
     let whole = spell(&[("a", "1"), ("b", "!7")], &["set a 1", "get a"]);
     let inner = spell(&[], &["set inner 1"]);
-    let nested = transactions::spell(Vec::new(), [&inner[..], b"", b"\xff"].into_iter());
+    let nested = transactions::encode(Vec::new(), [&inner[..], b"", b"\xff"].into_iter());
     let odd = arguments::encode([b"exec", &arguments::encode([&b"a"[..]])[..]]);
     assert!(machine.apply(&nested).starts_with("*3|-ERR unknown command 'exec'"));
     assert!(machine.apply(&odd).starts_with("-ERR what is watched"));

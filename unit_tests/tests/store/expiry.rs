@@ -369,7 +369,7 @@ fn what_is_left_of_a_time_is_less_at_each_look() {
     for (passed, pttl, ttl) in [(0, 10_000, 10), (4_000, 6_000, 6), (9_999, 1, 0)] {
         assert_eq!(look("pttl a", passed), format!(":{pttl}"));
         assert_eq!(look("ttl a", passed), format!(":{ttl}"));
-        let transaction = transactions::spell(Vec::new(), [&request("pttl a")[..]].into_iter());
+        let transaction = transactions::encode(Vec::new(), [&request("pttl a")[..]].into_iter());
         let mut reply = Vec::new();
         log.store.query_at(&transaction, LogTime((BEGIN + passed) * 1000), &mut reply);
         assert_eq!(text(reply), format!("*1|:{pttl}"));

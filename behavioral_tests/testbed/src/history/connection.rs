@@ -183,33 +183,35 @@ impl Connection {
     }
 
     fn note(&self, number: u64, reply: Reply) -> Outcome {
-        match judge(&reply) {
-            Judged::Answer(answer) => {
+        match classify(&reply) {
+            ReplyKind::Answer(answer) => {
                 self.history.answer(number, answer);
                 Outcome::Answered(reply)
             }
-            Judged::NoEffect => {
+            ReplyKind::NoEffect => {
                 self.history.forget(number);
                 Outcome::Refused(text(reply))
             }
-            Judged::Unknown => Outcome::Unknown(text(reply)),
+            ReplyKind::Unknown => Outcome::Unknown(text(reply)),
         }
     }
 }
 
 fn has_no_effect(called: &Result<Reply, CallError>) -> bool {
     match called {
-        Ok(reply) => matches!(judge(reply), Judged::NoEffect | Judged::Answer(kv::Reply::Error)),
+        Ok(reply) => {
+            matches!(classify(reply), ReplyKind::NoEffect | ReplyKind::Answer(kv::Reply::Error))
+        }
         Err(error) => matches!(error, CallError::NotSent(_)),
     }
 }
 
 fn is_answer(reply: &Reply) -> bool {
-    matches!(judge(reply), Judged::Answer(_))
+    matches!(classify(reply), ReplyKind::Answer(_))
 }
 
 /// The meaning of a reply for the checker.
-pub enum Judged {
+pub enum ReplyKind {
     /// The command was executed, with this reply.
     Answer(kv::Reply),
     /// The command certainly has no effect.
@@ -219,13 +221,13 @@ pub enum Judged {
 }
 
 /// Interprets a reply.
-pub fn judge(reply: &Reply) -> Judged {
+pub fn classify(reply: &Reply) -> ReplyKind {
     let answer = match reply {
         Reply::Status(status) if status == "OK" => kv::Reply::Ok,
         Reply::Nil => kv::Reply::Nil,
         Reply::Integer(number) => kv::Reply::Integer(*number),
         Reply::Bulk(value) => kv::Reply::Value(value.clone()),
-        Reply::Error(error) => return judge_error(error),
+        Reply::Error(error) => return classify_error(error),
         Reply::Array(values) => match values.iter().map(value).collect() {
             Some(values) => kv::Reply::Values(values),
             None => kv::Reply::Error,
@@ -233,18 +235,18 @@ pub fn judge(reply: &Reply) -> Judged {
         // No command that is checked has such a reply, so the checker will report it.
         Reply::Status(_) => kv::Reply::Error,
     };
-    Judged::Answer(answer)
+    ReplyKind::Answer(answer)
 }
 
 /// Interprets an error by its first word, whose meaning is guaranteed (docs/guarantees.md).
-fn judge_error(error: &str) -> Judged {
+fn classify_error(error: &str) -> ReplyKind {
     match error.split(' ').next().unwrap_or_default() {
-        "ERR" if error.starts_with("ERR max number of clients") => Judged::NoEffect,
-        "ERR" | "WRONGTYPE" => Judged::Answer(kv::Reply::Error),
+        "ERR" if error.starts_with("ERR max number of clients") => ReplyKind::NoEffect,
+        "ERR" | "WRONGTYPE" => ReplyKind::Answer(kv::Reply::Error),
         "CLUSTERDOWN" | "TRYAGAIN" | "LOADING" | "READONLY" | "MOVED" | "OOM" | "EXECABORT" => {
-            Judged::NoEffect
+            ReplyKind::NoEffect
         }
-        _ => Judged::Unknown,
+        _ => ReplyKind::Unknown,
     }
 }
 

@@ -15,7 +15,7 @@ use client::{CallError, Client, Reply};
 use linearizability::kv::{Bytes, Command};
 use rand::RngExt;
 
-use super::connection::{Judged, judge};
+use super::connection::{ReplyKind, classify};
 use super::{History, Outcome};
 
 /// Time to wait after a failed connection or a temporary error.
@@ -80,7 +80,7 @@ impl Session<'_> {
         let words = command.arguments();
         match self.resolve(&words) {
             Some(Fate::Applied(reply)) => {
-                if let Judged::Answer(answer) = judge(&reply) {
+                if let ReplyKind::Answer(answer) = classify(&reply) {
                     self.history.answer(noted, answer);
                 }
                 if rand::rng().random_range(0..AGAIN) == 0 {

@@ -251,7 +251,7 @@ fn what_a_transaction_may_have_changed_is_left_out_and_nothing_else() {
 }
 
 #[test]
-fn after_a_flush_only_other_keys_are_judged() {
+fn after_a_flush_only_other_keys_are_checked() {
     let (history, store) = (History::new(), honest());
     let mut connection = open(&history, store);
     for line in ["SET a 1", "FLUSHALL", "GET a", "SET b 2", "GET b"] {

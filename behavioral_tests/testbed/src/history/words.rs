@@ -59,7 +59,7 @@ fn command(name: &str, arguments: &[Bytes]) -> Option<Command> {
     })
 }
 
-/// Parses a number in its usual spelling. Returns `None` for others such as `007`, which the store
+/// Parses a number in its usual form. Returns `None` for others such as `007`, which the store
 /// may or may not accept.
 fn number(text: &Bytes) -> Option<i64> {
     let number: i64 = std::str::from_utf8(text).ok()?.parse().ok()?;
@@ -81,7 +81,7 @@ mod tests {
     }
 
     #[test]
-    fn what_the_judge_knows_is_sent_as_it_was_typed() {
+    fn what_the_checker_knows_is_sent_as_it_was_typed() {
         for line in ["GET a", "SET a 1", "INCRBY a -5", "MSET a 1 b 2", "DEL a b", "MGET a a"] {
             let Meaning::Known(command) = of(line) else { panic!("{line}") };
             assert_eq!(command.arguments().join(&b' '), line.as_bytes());

@@ -15,12 +15,12 @@ use tokio::time::{Instant, sleep, sleep_until};
 use super::{Condition, Cut};
 
 /// Maximum number of bytes that are read at once.
-const PIECE: usize = 64 << 10;
+const CHUNK: usize = 64 << 10;
 /// Number of bytes waiting in a slow link above which no more are read, so that the sender has to
 /// wait.
 const MOST_WAITING: usize = 16 << 20;
 /// Number of chunks per second in which a throttled link passes its bytes.
-const PIECES_A_SECOND: u64 = 50;
+const CHUNKS_A_SECOND: u64 = 50;
 /// Maximum time to keep a connection over a silent link. If the opener's end is not seen within
 /// this time, it is hidden behind bytes that fill the buffers. Nodes give up far earlier.
 const LONGEST_SILENCE: Duration = Duration::from_secs(60);
@@ -85,8 +85,8 @@ async fn forward(
         tokio::select! {
             changed = conditions.changed() => changed.map_err(io::Error::other)?,
             () = until(due) => {}
-            piece = read(from), if open && waiting.bytes < MOST_WAITING => match piece? {
-                Some(piece) => waiting.put(piece),
+            chunk = read(from), if open && waiting.bytes < MOST_WAITING => match chunk? {
+                Some(chunk) => waiting.put(chunk),
                 None => open = false,
             },
         }
@@ -99,11 +99,11 @@ async fn backward(
     to: &TcpStream,
     conditions: Receiver<Condition>,
 ) -> io::Result<()> {
-    while let Some(piece) = read(from).await? {
+    while let Some(chunk) = read(from).await? {
         if conditions.borrow().cut.is_some() {
             return pending().await;
         }
-        write(to, &piece).await?;
+        write(to, &chunk).await?;
     }
     Ok(())
 }
@@ -112,7 +112,7 @@ async fn backward(
 #[derive(Debug)]
 struct Waiting {
     /// Chunks in order, each with the time when it was read.
-    pieces: VecDeque<(Instant, Bytes)>,
+    chunks: VecDeque<(Instant, Bytes)>,
     bytes: usize,
     /// Time when the throttle lets the next chunk pass.
     free_at: Instant,
@@ -120,30 +120,30 @@ struct Waiting {
 
 impl Default for Waiting {
     fn default() -> Waiting {
-        Waiting { pieces: VecDeque::new(), bytes: 0, free_at: Instant::now() }
+        Waiting { chunks: VecDeque::new(), bytes: 0, free_at: Instant::now() }
     }
 }
 
 impl Waiting {
-    fn put(&mut self, piece: Bytes) {
-        self.bytes += piece.len();
-        self.pieces.push_back((Instant::now(), piece));
+    fn put(&mut self, chunk: Bytes) {
+        self.bytes += chunk.len();
+        self.chunks.push_back((Instant::now(), chunk));
     }
 
     /// Returns when the next chunk is to pass, if there is one.
     fn due(&self, condition: Condition) -> Option<Instant> {
-        let (read, _) = self.pieces.front()?;
+        let (read, _) = self.chunks.front()?;
         let arrives = *read + condition.delay;
         Some(if condition.rate.is_some() { arrives.max(self.free_at) } else { arrives })
     }
 
     /// Removes and returns the next chunk, or the part of it that the throttle lets pass at once.
     fn take(&mut self, condition: Condition) -> Bytes {
-        let Some((_, piece)) = self.pieces.front_mut() else { return Bytes::new() };
-        let most = condition.rate.map_or(u64::MAX, |rate| (rate / PIECES_A_SECOND).max(1));
-        let part = piece.split_to(piece.len().min(usize::try_from(most).unwrap_or(usize::MAX)));
-        if !piece.has_remaining() {
-            self.pieces.pop_front();
+        let Some((_, chunk)) = self.chunks.front_mut() else { return Bytes::new() };
+        let most = condition.rate.map_or(u64::MAX, |rate| (rate / CHUNKS_A_SECOND).max(1));
+        let part = chunk.split_to(chunk.len().min(usize::try_from(most).unwrap_or(usize::MAX)));
+        if !chunk.has_remaining() {
+            self.chunks.pop_front();
         }
         self.bytes -= part.len();
         if let Some(rate) = condition.rate {
@@ -166,10 +166,10 @@ async fn read(from: &TcpStream) -> io::Result<Option<Bytes>> {
     loop {
         from.readable().await?;
         // Allocated only when there are bytes, so that idle connections need no buffer.
-        let mut piece = BytesMut::with_capacity(PIECE);
-        match from.try_read_buf(&mut piece) {
+        let mut chunk = BytesMut::with_capacity(CHUNK);
+        match from.try_read_buf(&mut chunk) {
             Ok(0) => return Ok(None),
-            Ok(_) => return Ok(Some(piece.freeze())),
+            Ok(_) => return Ok(Some(chunk.freeze())),
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
             Err(error) => return Err(error),
         }

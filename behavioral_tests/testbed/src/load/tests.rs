@@ -152,7 +152,7 @@ fn a_full_history_slows_clients_down_and_takes_no_more_than_it_may() {
 }
 
 #[test]
-fn keys_that_clients_are_done_with_are_judged_and_forgotten() {
+fn keys_that_clients_are_done_with_are_checked_and_forgotten() {
     let history = History::new();
     let plan = Plan { rate: Some(2_000), ..plan(Mix::Counts) };
     let load = Load::start(&history, vec![server(true)], plan);

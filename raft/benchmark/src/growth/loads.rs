@@ -40,17 +40,17 @@ pub fn size(bed: &mut Bed<'_>, size: u64) -> anyhow::Result<()> {
 /// Returns how many bytes per second a file in this folder takes, if they are appended in chunks of
 /// 1 MiB that are each synced.
 fn disk_rate(folder: &Path, time: Duration) -> io::Result<f64> {
-    let piece: Vec<u8> = (0..1 << 20).map(|number| (number % 251) as u8).collect();
+    let chunk: Vec<u8> = (0..1 << 20).map(|number| (number % 251) as u8).collect();
     let mut file = tempfile::tempfile_in(folder)?;
-    let mut write = || file.write_all(&piece).and_then(|()| file.sync_data());
+    let mut write = || file.write_all(&chunk).and_then(|()| file.sync_data());
     write()?; // not measured, as the first sync also stores the new file's metadata
     let begin = Instant::now();
-    let mut pieces = 0;
-    while pieces == 0 || (begin.elapsed() < time && pieces < 256) {
+    let mut chunks = 0;
+    while chunks == 0 || (begin.elapsed() < time && chunks < 256) {
         write()?;
-        pieces += 1;
+        chunks += 1;
     }
-    Ok(f64::from(pieces << 20) / begin.elapsed().as_secs_f64())
+    Ok(f64::from(chunks << 20) / begin.elapsed().as_secs_f64())
 }
 
 /// Measures a point of the series `nodes`: writes to the leader of a cluster of this size.

@@ -10,12 +10,12 @@ const LIMIT: usize = 1 << 20;
 type Request = Vec<Vec<u8>>;
 
 /// The requests in these chunks, up to the first error.
-fn parse(pieces: &[&[u8]], limit: usize) -> (Vec<Request>, Option<ProtocolError>) {
+fn parse(chunks: &[&[u8]], limit: usize) -> (Vec<Request>, Option<ProtocolError>) {
     let mut parser = Parser::new(limit);
     let (mut requests, mut output) = (Vec::new(), Vec::new());
-    for mut piece in pieces.iter().copied() {
+    for mut chunk in chunks.iter().copied() {
         loop {
-            match parser.read(&mut piece, &mut output) {
+            match parser.read(&mut chunk, &mut output) {
                 Ok(Progress::Request) => {
                     let arguments = Arguments::decode(&output).expect("a whole request");
                     requests.push(arguments.map(<[u8]>::to_vec).collect());

@@ -47,7 +47,7 @@ pub async fn make_anew(config: &Config) -> anyhow::Result<()> {
     loop {
         let others = standing::ask(config);
         let later = match &others.leader {
-            Some(leader) => match judge(config, leader) {
+            Some(leader) => match check(config, leader) {
                 Verdict::Back(identity) => return remake(config, &identity),
                 Verdict::Later(why) => why,
                 Verdict::Never(why) => return Err(Failure::new(exit::DATA, why).into()),
@@ -85,7 +85,7 @@ fn nobody(config: &Config) -> String {
     )
 }
 
-fn judge(config: &Config, leader: &ClusterStatus) -> Verdict {
+fn check(config: &Config, leader: &ClusterStatus) -> Verdict {
     let Config { name, data, .. } = config;
     let members = init::members(leader).unwrap_or_default();
     let Some((node, _)) = members.iter().find(|(_, member)| member.name == *name) else {
