@@ -97,7 +97,7 @@ pub fn on_begin(state: &mut ConnectionState, call: Call) {
         }
         Err(NoBackup::Unread(outcome)) => {
             let asked = Asked { name: "raft.backup", writes: false };
-            Replies::new(Some(outcome), call.node.server.settings.unavailable)
+            Replies::with(Some(outcome), call.node.server.settings.unavailable)
                 .next(asked, call.out);
         }
     }

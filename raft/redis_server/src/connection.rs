@@ -254,7 +254,7 @@ impl<B: Backend> Connection<B> {
         let history = || self.backend.history();
         let node =
             Node { server, status: &status, describe: &describe, history: &history, fetched };
-        let mut replies = Replies::new(outcome, server.settings.unavailable);
+        let mut replies = Replies::with(outcome, server.settings.unavailable);
         let mut executed = self.requests.executed();
         let mut watched = None;
         for (slot, request) in self.requests.slots() {

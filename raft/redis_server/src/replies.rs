@@ -32,7 +32,12 @@ pub enum Next<'a> {
 
 impl<'a> Replies<'a> {
     /// Begins with the reply to the first operation.
-    pub fn new(outcome: Option<&'a Outcome>, unavailable: Unavailable) -> Replies<'a> {
+    pub fn new(outcome: Option<&'a Outcome>) -> Replies<'a> {
+        Replies::with(outcome, Unavailable::default())
+    }
+
+    /// Like [`new`](Self::new), with the first word of errors while no node leads.
+    pub fn with(outcome: Option<&'a Outcome>, unavailable: Unavailable) -> Replies<'a> {
         let done = match outcome {
             Some(Outcome::Done { replies, .. }) => replies.iter(),
             _ => [].iter(),

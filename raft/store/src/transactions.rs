@@ -60,7 +60,11 @@ impl<'a> Transaction<'a> {
     }
 
     /// Executes a transaction that only reads.
-    pub fn query(self, view: View, reply: &mut Vec<u8>) {
+    pub fn query(self, store: &Store, reply: &mut Vec<u8>) {
+        self.query_in(store.view(), reply);
+    }
+
+    pub(crate) fn query_in(self, view: View, reply: &mut Vec<u8>) {
         if self.begin(view, reply) {
             self.commands.for_each(|command| view.execute(command, reply));
         }
@@ -95,7 +99,11 @@ pub fn revision_of_absent(version: &[u8]) -> Option<u64> {
 }
 
 /// Replies with an array of the keys' versions, as [`encode`] expects them.
-pub fn put_versions(view: View, keys: Arguments, reply: &mut Vec<u8>) {
+pub fn put_versions(store: &Store, keys: Arguments, reply: &mut Vec<u8>) {
+    put_versions_in(store.view(), keys, reply);
+}
+
+pub(crate) fn put_versions_in(view: View, keys: Arguments, reply: &mut Vec<u8>) {
     reply::array(reply, keys.len());
     for key in keys {
         let version = match view.pair(key) {

@@ -41,9 +41,9 @@ impl<'a> View<'a> {
     /// Answers a query.
     pub fn ask(self, query: &[u8], reply: &mut Vec<u8>) {
         if let Some(transaction) = Transaction::decode(query) {
-            transaction.query(self, reply);
+            transaction.query_in(self, reply);
         } else if let Some(keys) = transactions::watched_keys(query) {
-            transactions::put_versions(self, keys, reply);
+            transactions::put_versions_in(self, keys, reply);
         } else {
             self.execute(query, reply);
         }
