@@ -59,8 +59,9 @@ fn failed(error: io::Error) -> Failure {
 }
 
 /// A load with open connections.
-pub struct Generator<'a> {
-    load: &'a Load,
+#[derive(Debug)]
+pub struct Generator {
+    load: Load,
     began: Instant,
     requests: Requests,
     /// The connections. `None` if one was lost.
@@ -82,9 +83,9 @@ pub struct Generator<'a> {
     findings: Findings,
 }
 
-impl<'a> Generator<'a> {
+impl Generator {
     /// Opens the connections, distributed evenly over the addresses.
-    pub fn new(load: &'a Load) -> Result<Generator<'a>, Failure> {
+    pub fn new(load: &Load) -> Result<Generator, Failure> {
         descriptors::allow(load.clients, || format!("--clients {}", load.clients))?;
         let requests = Requests::new(load);
         let poll = Poll::new().map_err(failed)?;
@@ -103,7 +104,7 @@ impl<'a> Generator<'a> {
         let mut source = SourceFd(&timer.as_raw_fd());
         poll.registry().register(&mut source, TIMER, Interest::READABLE).map_err(failed)?;
         Ok(Generator {
-            load,
+            load: load.clone(),
             began: Instant::now(),
             requests,
             connections,
@@ -143,8 +144,17 @@ impl<'a> Generator<'a> {
         Ok((succeeded, self.findings))
     }
 
+    /// Keeps up the load until a request succeeds. Returns when that was, or `None` if none does
+    /// within `patience`.
+    pub fn first_success(mut self, patience: Duration) -> io::Result<Option<Instant>> {
+        self.began = Instant::now();
+        self.findings.window = 0..nanos(patience);
+        self.keep_up(self.findings.window.end, |findings| findings.operations > 0)?;
+        Ok((self.findings.operations > 0).then(Instant::now))
+    }
+
     fn run(&mut self, stop: &AtomicBool) -> io::Result<()> {
-        let processes = &self.load.processes;
+        let processes = &self.load.processes.clone();
         let is_stopped = |_: &Findings| stop.load(Ordering::Relaxed);
         self.began = Instant::now();
         self.keep_up(nanos(self.load.warm_up()), is_stopped)?;
@@ -183,7 +193,7 @@ impl<'a> Generator<'a> {
     /// Gives up what is still unanswered after [`GRACE`].
     fn finish(&mut self) -> io::Result<()> {
         let end = self.findings.window.end;
-        let is_owed = |generator: &Generator<'_>| generator.next_due(end) < end;
+        let is_owed = |generator: &Generator| generator.next_due(end) < end;
         let mut events = Events::with_capacity(1_024);
         loop {
             let now = self.now();

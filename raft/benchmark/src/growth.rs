@@ -3,7 +3,7 @@
 //! measurements is in its log and memory.
 
 mod cases;
-mod loads;
+pub mod loads;
 mod serving;
 mod snapshots;
 

@@ -14,23 +14,23 @@
 //!   their output.
 
 mod compare;
-mod connection;
+pub mod connection;
 mod descriptors;
 mod failover;
 pub mod fill;
-mod findings;
+pub mod findings;
 mod folder;
-mod generator;
+pub mod generator;
 mod growth;
 mod hosted;
-mod machine;
+pub mod machine;
 mod options;
 mod plots;
 mod redis;
-mod replies;
+pub mod replies;
 mod report;
-mod requests;
-mod rounds;
+pub mod requests;
+pub mod rounds;
 mod samples;
 mod series;
 
@@ -43,12 +43,14 @@ use console::exit::{self, Failure};
 use console::signals;
 use servers::net::names;
 
-pub use self::options::Bench;
+pub use self::growth::loads::{disk_rate, idle_connections};
+pub use self::options::{Bench, Load};
+pub use self::samples::Sample;
 
 use self::folder::Place;
 use self::hosted::{Hosted, Server};
 use self::machine::Processes;
-use self::options::{Kind, Load};
+use self::options::Kind;
 use self::requests::Operation;
 
 /// Time limit for resolving a name, and for connecting to each of its addresses.

@@ -9,9 +9,9 @@ use rustix::param::{clock_ticks_per_second, page_size};
 use rustix::time::{ClockId, clock_gettime};
 
 /// Share of a core above which other work makes a measurement noisy.
-const MOST_FOREIGN: f64 = 0.15;
+pub const MOST_FOREIGN: f64 = 0.15;
 /// Share of the machine above which the time taken by a hypervisor makes a measurement noisy.
-const MOST_STOLEN: f64 = 0.04;
+pub const MOST_STOLEN: f64 = 0.04;
 
 /// Processes that belong to a measurement, besides this one, which is the generator.
 #[derive(Clone, Debug, Default)]
@@ -23,8 +23,9 @@ pub struct Processes {
 }
 
 /// Use of the machine between two readings. Shares are of one core: two busy cores are 2.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Usage {
+    /// Share of a core used by the generator.
     pub generator: f64,
     /// Use by all servers together. `None` if none were named or one of them has ended.
     pub servers: Option<Servers>,
@@ -34,10 +35,12 @@ pub struct Usage {
     pub stolen: f64,
 }
 
-/// Use by servers: user and system time, and resident memory at the end, in bytes.
-#[derive(Clone, Copy, Debug)]
+/// Use by servers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Servers {
+    /// User and system time.
     pub cpu: Duration,
+    /// Resident memory at the end, in bytes.
     pub memory: u64,
 }
 
@@ -113,13 +116,13 @@ pub struct Others {
 }
 
 /// CPU time of other processes, as shares of a core.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub struct Shares {
     /// Share of ordinary processes, which is foreign work.
-    processes: f64,
+    pub processes: f64,
     /// Share of kernel threads. They work for the processes that write and send most, which are
     /// ours, or others that are counted themselves.
-    kernel: f64,
+    pub kernel: f64,
 }
 
 impl Others {

@@ -167,6 +167,7 @@ pub struct Hosting {
 
 // The requests of a load, and the servers that they are sent to.
 #[derive(Clone, Debug, StructOpt)]
+#[allow(missing_docs, reason = "they would replace the help")]
 pub struct Load {
     // Connections are distributed evenly over these.
     #[structopt(skip)]
@@ -296,13 +297,8 @@ fn expected_time(text: &str) -> String {
 }
 
 fn operation(text: &str) -> Result<Operation, String> {
-    match text.to_lowercase().as_str() {
-        "set" => Ok(Operation::Set),
-        "incr" => Ok(Operation::Incr),
-        "get" => Ok(Operation::Get),
-        "do" => Ok(Operation::Do),
-        _ => Err(format!("'{text}': expected set, incr, get or do")),
-    }
+    let named = Operation::ALL.into_iter().find(|one| one.word().eq_ignore_ascii_case(text));
+    named.ok_or_else(|| format!("'{text}': expected set, incr, get or do"))
 }
 
 fn fault(text: &str) -> Result<Fault, String> {

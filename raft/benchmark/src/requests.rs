@@ -34,6 +34,20 @@ pub enum Operation {
 }
 
 impl Operation {
+    /// All operations.
+    pub const ALL: [Operation; 4] =
+        [Operation::Set, Operation::Incr, Operation::Get, Operation::Do];
+
+    /// Returns the operation's name on the command line.
+    pub fn word(self) -> &'static str {
+        match self {
+            Operation::Set => "set",
+            Operation::Incr => "incr",
+            Operation::Get => "get",
+            Operation::Do => "do",
+        }
+    }
+
     /// Returns whether the command writes values whose size can be chosen.
     pub fn has_value(self) -> bool {
         matches!(self, Operation::Set | Operation::Do)

@@ -5,15 +5,18 @@ use serde::Serialize;
 
 use crate::samples::Sample;
 
-/// Samples of both servers in one round. `theirs` is `None` if the other server is not installed.
+/// Samples of both servers in one round.
 #[derive(Clone, Copy, Debug, Serialize)]
 pub struct Round {
+    /// Sample of our server.
     pub ours: Sample,
+    /// Sample of the other server; `None` if it is not installed.
     pub theirs: Option<Sample>,
 }
 
 impl Round {
-    fn is_clean(&self) -> bool {
+    /// Returns whether neither sample is noisy.
+    pub fn is_clean(&self) -> bool {
         !self.ours.noisy && !self.theirs.is_some_and(|theirs| theirs.noisy)
     }
 
@@ -26,8 +29,11 @@ impl Round {
 /// Median, minimum and maximum of some numbers.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize)]
 pub struct Spread {
+    /// The median.
     pub median: f64,
+    /// The lowest number.
     pub min: f64,
+    /// The highest number.
     pub max: f64,
 }
 
@@ -50,12 +56,15 @@ pub struct Verdict {
     pub ratio: Option<Spread>,
     /// Our CPU time per operation divided by theirs in the same round. `None` as for `ratio`.
     pub cpu: Option<Spread>,
+    /// Number of rounds in which the machine did no other work.
     pub clean: usize,
+    /// Number of all rounds.
     pub rounds: usize,
     /// Whether too few rounds were clean.
     pub noisy: bool,
     /// Medians of our samples in the clean rounds, or in all rounds if too few were clean.
     pub ours: Sample,
+    /// The same medians for the other server.
     pub theirs: Option<Sample>,
 }
 

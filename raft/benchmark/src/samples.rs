@@ -44,7 +44,8 @@ pub struct Sample {
 }
 
 impl Sample {
-    fn of(findings: &Findings) -> Option<Sample> {
+    /// Returns the figures of a load, or `None` if the servers' CPU time is not known.
+    pub fn of(findings: &Findings) -> Option<Sample> {
         let usage = findings.usage?;
         let Usage { generator, foreign, stolen, .. } = usage;
         Some(Sample {

@@ -39,7 +39,7 @@ pub fn size(bed: &mut Bed<'_>, size: u64) -> anyhow::Result<()> {
 
 /// Returns how many bytes per second a file in this folder takes, if they are appended in chunks of
 /// 1 MiB that are each synced.
-fn disk_rate(folder: &Path, time: Duration) -> io::Result<f64> {
+pub fn disk_rate(folder: &Path, time: Duration) -> io::Result<f64> {
     let chunk: Vec<u8> = (0..1 << 20).map(|number| (number % 251) as u8).collect();
     let mut file = tempfile::tempfile_in(folder)?;
     let mut write = || file.write_all(&chunk).and_then(|()| file.sync_data());
@@ -87,16 +87,7 @@ pub fn places(bed: &mut Bed<'_>, _: u64) -> anyhow::Result<()> {
 pub fn idle(bed: &mut Bed<'_>, count: u64) -> anyhow::Result<()> {
     let load = bed.load()?;
     let before = bed.memory();
-    let text = || format!("a load beside {count} idle connections");
-    descriptors::allow(count as usize + load.clients, text)?;
-    let idle = (1..=count).map(|number| {
-        served(load.addresses[0]).map_err(|why| {
-            let address = load.addresses[0];
-            let text = format!("{address}: idle connection {number} of {count}: {why}");
-            Failure::new(exit::UNAVAILABLE, text)
-        })
-    });
-    let idle: Vec<Client> = idle.collect::<Result<_, _>>()?;
+    let idle = idle_connections(load.addresses[0], count as usize, load.clients)?;
     let after = bed.memory();
     let sample = bed.sample(&load)?;
     drop(idle);
@@ -105,6 +96,23 @@ pub fn idle(bed: &mut Bed<'_>, count: u64) -> anyhow::Result<()> {
     let known = if count == 0 { 1 } else { 2 };
     bed.add(grouped(count as f64), Some(count), Some((load.name(), sample)), &figures[..known]);
     Ok(())
+}
+
+/// Opens `count` connections that the server has answered once, and makes sure that this process
+/// can open `others` more.
+pub fn idle_connections(
+    address: SocketAddr,
+    count: usize,
+    others: usize,
+) -> Result<Vec<Client>, Failure> {
+    descriptors::allow(count + others, || format!("a load beside {count} idle connections"))?;
+    let idle = (1..=count).map(|number| {
+        served(address).map_err(|why| {
+            let text = format!("{address}: idle connection {number} of {count}: {why}");
+            Failure::new(exit::UNAVAILABLE, text)
+        })
+    });
+    idle.collect()
 }
 
 /// Opens a connection, and makes sure that the server has not refused it.
