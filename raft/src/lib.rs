@@ -52,7 +52,7 @@
 //! - `simulation`: your machine in clusters that crash, lose and forget, from seeds;
 //! - [`store`]: the key-value machine.
 //!
-//! This crate only names what others hold, so that it can be used without knowing where things are:
+//! This crate names what others hold, so that it can be used without knowing where things are:
 //! `library`, `store`, and with the feature `program` all that the program is made of.
 
 pub use library::*;

@@ -1,20 +1,14 @@
-//! What the program is made of, by the names that it has here.
+//! What the program is made of, by the names that it has here. Where a package has changed since
+//! version 63a381b, a module below adapts it, so that code for that version still compiles.
 
-pub use benchmark as bench;
-pub use client::{self, cluster, numbered, status};
+pub mod bench;
+pub mod chaos;
+pub mod doors;
+pub mod status;
+
+pub use client::{self, cluster, numbered};
 pub use config::{self, limits};
 pub use console::{exit, logging, outlet, print, units};
-pub use testbed as chaos;
-
-/// Servers for clients.
-pub mod doors {
-    /// Redis's protocol.
-    pub mod resp {
-        pub use redis_server::RedisServer as Door;
-        pub use redis_server::parameters as config;
-        pub use redis_server::*;
-    }
-}
 
 /// Replies and bytes as people read them.
 pub mod render {

@@ -156,7 +156,8 @@ impl Load {
     ///
     /// # Panics
     /// If there are no addresses, clients or keys, or if the system has no thread left.
-    pub fn start(history: &Arc<History>, addresses: Vec<String>, plan: Plan) -> Load {
+    pub fn start(history: &Arc<History>, addresses: Vec<String>, plan: impl Into<Plan>) -> Load {
+        let plan: Plan = plan.into();
         assert!(!addresses.is_empty() && plan.clients > 0 && plan.pipeline > 0, "{plan:?}");
         assert!(plan.keys.groups > 0 && plan.keys.fresh_after > 0, "{plan:?}");
         let start = Instant::now();

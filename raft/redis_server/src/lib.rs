@@ -202,7 +202,8 @@ pub struct RedisServer {
 
 impl RedisServer {
     /// Creates a server without connections.
-    pub fn new(settings: Settings) -> RedisServer {
+    pub fn new(settings: impl Into<Settings>) -> RedisServer {
+        let settings: Settings = settings.into();
         RedisServer {
             started: (settings.clock)(),
             settings,

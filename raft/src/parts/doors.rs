@@ -1,0 +1,3 @@
+//! Servers for clients.
+
+pub mod resp;
