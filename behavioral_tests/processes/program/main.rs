@@ -15,6 +15,7 @@ mod members;
 mod output;
 mod prompts;
 mod released;
+mod released_names;
 mod serve;
 mod snapshot_command;
 mod three_terminals;
