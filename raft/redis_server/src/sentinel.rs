@@ -1,6 +1,7 @@
 //! Answers what clients ask of Redis Sentinel, so that they find the leader when their node has died.
 //! Each node does so at a port of its own, since some clients tell a sentinel from a server by its
-//! answers. Must never name a node that has not led.
+//! answers. Must never name a leader that its node has given up: a client asks the next sentinel only
+//! if this one names none, and would else come back to a node that is cut off.
 //!
 //! The replies follow Redis's documentation of Sentinel, as far as clients read them. Some clients take
 //! the fields of a master by their place: name, ip and port come first.
@@ -8,6 +9,7 @@
 use std::cell::Cell;
 use std::io;
 use std::rc::Rc;
+use std::time::Duration;
 
 use config::create::SENTINEL_PORT_OFFSET;
 use messages::NodeId;
@@ -19,6 +21,7 @@ use store::{glob, reply};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::sync::watch;
+use tokio::time::Instant;
 
 use super::parser::{Parser, Progress};
 use super::protocol::{Protocol, REDIS_VERSION};
@@ -27,6 +30,10 @@ use super::{ACCEPT_PAUSE, Backend, Place, RedisServer};
 
 /// Maximum size of a request, in bytes.
 const MOST: usize = 16 << 10;
+
+/// How long answers are held back for an election. Most take some milliseconds, and a client that
+/// hears of no leader from any sentinel fails its command.
+const ELECTION_WAIT: Duration = Duration::from_millis(200);
 
 /// The channel on which a new leader is announced.
 const SWITCH: &str = "+switch-master";
@@ -39,8 +46,9 @@ pub struct Sentinel<B> {
     name: String,
     server: Rc<RedisServer>,
     backend: Rc<B>,
-    /// The leader that was known last. It is named while there is none.
-    last: Cell<Option<NodeId>>,
+    /// Until when answers wait for a leader. Set by the first request that finds none, so that a
+    /// node that stays without one holds up nobody after that.
+    waits_until: Cell<Option<Instant>>,
 }
 
 /// One client's connection.
@@ -57,17 +65,27 @@ struct Talk<B> {
 impl<B: Backend> Sentinel<B> {
     /// Creates the sentinel of a node, for the cluster that clients call `name`.
     pub fn new(name: String, server: Rc<RedisServer>, backend: Rc<B>) -> Sentinel<B> {
-        Sentinel { name, server, backend, last: Cell::new(None) }
+        Sentinel { name, server, backend, waits_until: Cell::new(None) }
     }
 
     /// Answers clients until the server stops. Must run where local tasks can be spawned.
-    pub async fn serve(self, mut listeners: Listeners, leadership: watch::Receiver<Leadership>) {
+    pub async fn serve(
+        self,
+        mut listeners: Listeners,
+        mut leadership: watch::Receiver<Leadership>,
+    ) {
         let server = Rc::clone(&self.server);
         let sentinel = Rc::new(self);
         loop {
             let accepted = tokio::select! {
                 accepted = listeners.accept() => accepted,
                 () = server.stopped() => return,
+                Ok(()) = leadership.changed() => {
+                    if leadership.borrow_and_update().leader.is_some() {
+                        sentinel.waits_until.set(None);
+                    }
+                    continue;
+                }
             };
             let Ok(stream) = accepted else {
                 tokio::time::sleep(ACCEPT_PAUSE).await;
@@ -80,11 +98,16 @@ impl<B: Backend> Sentinel<B> {
         }
     }
 
-    /// Returns the leader, or the last one while there is none.
-    fn leader(&self, status: &Status) -> Option<NodeId> {
-        let known = status.leader.or(self.last.get());
-        self.last.set(known);
-        known
+    /// Waits for a moment if the node has only just lost its leader.
+    async fn await_leader(&self, mut leadership: watch::Receiver<Leadership>) {
+        if leadership.borrow().leader.is_some() {
+            return;
+        }
+        let until = self.waits_until.get().unwrap_or_else(|| Instant::now() + ELECTION_WAIT);
+        self.waits_until.set(Some(until));
+        let elected = leadership.wait_for(|now| now.leader.is_some());
+        // If nobody is elected in time, the answer says so.
+        let _ = tokio::time::timeout_at(until, elected).await;
     }
 
     fn address(&self, status: &Status, node: Option<NodeId>) -> Option<(String, u16)> {
@@ -139,6 +162,7 @@ impl<B: Backend> Talk<B> {
                 read = stream.read(&mut buffer) => {
                     let count = read?;
                     self.ends = count == 0;
+                    self.sentinel.await_leader(leadership.clone()).await;
                     self.read(&mut parser, &mut request, &buffer[..count]);
                 }
             }
@@ -230,7 +254,7 @@ impl<B: Backend> Talk<B> {
         let (question, name) = (arguments.shift().to_ascii_lowercase(), arguments.next());
         let is_ours = name == Some(self.sentinel.name.as_bytes());
         let status = self.sentinel.backend.status();
-        let leader = self.sentinel.leader(&status);
+        let leader = status.leader;
         match &*question {
             b"get-master-addr-by-name" => {
                 match self.sentinel.address(&status, leader).filter(|_| is_ours) {
@@ -360,7 +384,10 @@ impl<B: Backend> Talk<B> {
         }
         let status = self.sentinel.backend.status();
         let name = self.sentinel.name.clone();
-        let Some((host, port)) = self.sentinel.address(&status, before) else { return };
+        // A client that came while nobody led must hear of the new leader too: Jedis does not ask
+        // again. The new address then stands in for the old one.
+        let old = [before, now].into_iter().find_map(|node| self.sentinel.address(&status, node));
+        let Some((host, port)) = old else { return };
         match self.sentinel.address(&status, now) {
             None => self.publish(DOWN, &format!("master {name} {host} {port}")),
             Some((new_host, new_port)) => {
