@@ -23,6 +23,11 @@ def check_operations(entry: messages.Entry) -> None:
         raise Stop(f"entry {entry.index} has an operation that this version does not know")
 
 
+def has_gaps(request: messages.AppendEntries) -> bool:
+    expected = enumerate(request.entries, request.previous_index + 1)
+    return any(entry.index != index for index, entry in expected)
+
+
 class Log:
     def __init__(self, entries: Entries) -> None:
         # The first one stands for all that were removed. Only its position counts, at first 0.
@@ -41,7 +46,7 @@ class Log:
 
     def has(self, index: int, term: int) -> bool:
         """Whether the log has this position. What was removed is committed, so all have it."""
-        return index <= self.base or (index <= self.last.index and self[index].term == term)
+        return index < self.base or (index <= self.last.index and self[index].term == term)
 
     def last_not_above(self, index: int, term: int) -> int:
         """The last index that is not above this one and has no higher term."""

@@ -31,8 +31,12 @@ class Network:
             stream = stub.Connect()
             try:
                 await stream.write(self.hello)
-                if await stream.read() is not grpc.aio.EOF:
-                    await self.use(stream, member)
+                if (answer := await stream.read()) is not grpc.aio.EOF:
+                    if problem := self.misfit(answer.hello, [member]):
+                        self.report(member, problem)
+                        stream.cancel()
+                    else:
+                        await self.use(stream, member)
             except grpc.aio.AioRpcError as error:
                 if error.code() != grpc.StatusCode.UNAVAILABLE:
                     self.report(member, error.details())
@@ -42,18 +46,28 @@ class Network:
 
     async def Connect(self, _: Any, stream: Any) -> None:
         """Is called by a member whose address comes before this one's."""
-        hello, ours, problem = (await stream.read()).hello, self.hello.hello, ""
-        if hello.node not in self.node.others:
-            problem = f"not a member: {hello.node}"
-        elif hello.members != ours.members:
-            problem = f"members differ: {list(hello.members)} and {list(ours.members)}"
-        elif hello.machine != ours.machine:
-            problem = f"another machine: {hello.machine} and {ours.machine}"
+        first = await stream.read()
+        hello = messages.Hello() if first is grpc.aio.EOF else first.hello
+        problem = self.misfit(hello, self.node.others)
+        if not problem and hello.node > self.node.address:
+            problem = f"wrong caller: {self.node.address} calls {hello.node}"
         if problem:
             self.report(hello.node, problem)
             await stream.abort(grpc.StatusCode.FAILED_PRECONDITION, problem)
         await stream.write(self.hello)
         await self.use(stream, hello.node)
+
+    def misfit(self, hello: messages.Hello, expected: list[str]) -> str:
+        """What is wrong with a first message, if anything. If that is no Hello, `hello` is empty."""
+        if not hello.node:
+            return "a stream begins with a Hello that names its sender"
+        if hello.node not in self.node.others:
+            return f"not a member: {hello.node}"
+        if hello.members != self.node.members:
+            return f"members differ: {list(hello.members)} and {self.node.members}"
+        if hello.machine != NAME:
+            return f"another machine: {hello.machine} and {NAME}"
+        return "" if hello.node in expected else f"it says that it is {hello.node}"
 
     def report(self, member: str, problem: str) -> None:
         if self.problems.get(member) != problem:  # Once, not at each attempt.
@@ -65,6 +79,8 @@ class Network:
         queue = self.node.streams[member] = asyncio.Queue(100)
         writer = asyncio.create_task(write(stream, queue))
         say(f"{member} is connected")
+        if member == self.node.leader:  # What was heard on an older stream counts no more.
+            self.node.heard_leader = 0.0
         try:
             while (message := await stream.read()) is not grpc.aio.EOF:
                 self.node.events.put_nowait(partial(self.node.receive, member, message))

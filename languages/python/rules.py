@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Any
 
-from log import Disk, Entries, Log, Stop, check_operations
+from log import Disk, Entries, Log, Stop, check_operations, has_gaps
 from machine import Machine
 from protocol import grpc, messages, say
 
@@ -112,6 +112,8 @@ class Node:
                 self.vote, reply.granted = sender, True
                 self.restart_election_timer()
             self.promise(sender, request_vote_reply=reply)
+        elif kind == "append_entries" and current and has_gaps(body):
+            say(f"ignores entries from {sender}: they have a gap, or are out of order")
         elif kind == "append_entries":
             reply = self.append_entries(body) if current else messages.AppendEntriesReply()
             self.promise(sender, append_entries_reply=reply)
@@ -175,12 +177,10 @@ class Node:
     def append_entries(self, request: messages.AppendEntries) -> messages.AppendEntriesReply:
         previous, last = request.previous_index, request.previous_index + len(request.entries)
         if not self.log.has(previous, request.previous_term):
-            index = self.log.last_not_above(previous, request.previous_term)
+            index = max(self.log.base, self.log.last_not_above(previous, request.previous_term))
             term = self.log[index].term
             return messages.AppendEntriesReply(index=previous, try_index=index, try_term=term)
         for index, entry in enumerate(request.entries, previous + 1):
-            if entry.index != index:
-                raise Stop(f"the leader sent entry {entry.index} in the place of entry {index}")
             check_operations(entry)
             if not self.log.has(index, entry.term):
                 if index <= self.commit:
@@ -191,7 +191,7 @@ class Node:
         return messages.AppendEntriesReply(matched=True, index=last)
 
     def install_snapshot(self, snapshot: messages.Snapshot) -> None:
-        if not self.log.has(snapshot.index, snapshot.term):
+        if snapshot.index > self.commit and not self.log.has(snapshot.index, snapshot.term):
             say(f"takes over a snapshot of {snapshot.index} entries")
             last = messages.Entry(index=snapshot.index, term=snapshot.term, time=snapshot.time)
             self.log, self.machine = Log([last]), Machine(snapshot)

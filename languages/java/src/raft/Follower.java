@@ -28,6 +28,12 @@ final class Follower extends Role {
     private void append(String from, AppendEntries request) {
         var reply = AppendEntriesReply.newBuilder();
         long previous = request.getPreviousIndex();
+        for (int i = 0; i < request.getEntriesCount(); i++) {
+            if (request.getEntries(i).getIndex() != previous + 1 + i) {
+                Terminal.say("ignores entries from " + from + ": they have a gap, or are out of order");
+                return;
+            }
+        }
         if (raft.log.has(previous, request.getPreviousTerm())) {
             for (Entry entry : request.getEntriesList()) {
                 if (raft.log.has(entry.getIndex(), entry.getTerm())) continue;
@@ -41,7 +47,7 @@ final class Follower extends Role {
             raft.commitUpTo(Math.min(request.getCommit(), proven));
             reply.setMatched(true).setIndex(proven);
         } else {
-            long last = raft.log.lastNotAbove(previous, request.getPreviousTerm());
+            long last = Math.max(raft.log.base().getIndex(), raft.log.lastNotAbove(previous, request.getPreviousTerm()));
             reply.setIndex(previous).setTryIndex(last).setTryTerm(raft.log.get(last).getTerm());
         }
         raft.sendWhenDurable(from, PeerMessage.newBuilder().setAppendEntriesReply(reply));

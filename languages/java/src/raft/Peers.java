@@ -95,7 +95,7 @@ final class Peers extends PeerGrpc.PeerImplBase implements Raft.Network {
         private void meet(Hello other) {
             String problem = problem(other);
             if (problem != null) {
-                sayOnce("refuses " + other.getNode() + ": " + problem);
+                sayOnce("refuses " + (other.getNode().isEmpty() ? otherSide : other.getNode()) + ": " + problem);
                 ended = true;
                 out.onError(Status.FAILED_PRECONDITION.withDescription(problem).asRuntimeException());
                 return;
@@ -109,11 +109,15 @@ final class Peers extends PeerGrpc.PeerImplBase implements Raft.Network {
         }
 
         private String problem(Hello other) {
+            String node = other.getNode(); // empty if it is another message
+            if (node.isEmpty()) return "a stream begins with a Hello that names its sender";
             boolean sameMembers = other.getMembersList().equals(own.getMembersList());
             if (!sameMembers) return "members differ: " + members(other) + ", and " + members(own);
             boolean sameMachine = other.getMachine().equals(own.getMachine());
             if (!sameMachine) return "another machine: " + other.getMachine() + ", and not " + own.getMachine();
-            return raft.peers.contains(other.getNode()) ? null : "not a member: " + other.getNode();
+            if (!raft.peers.contains(node)) return "not a member: " + node;
+            if (greeted) return node.equals(otherSide) ? null : "it answers in the place of " + otherSide;
+            return node.compareTo(raft.self) < 0 ? null : "wrong caller: " + raft.self + " calls " + node;
         }
 
         private static String members(Hello node) {

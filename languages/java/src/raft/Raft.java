@@ -94,10 +94,7 @@ final class Raft {
     }
 
     void receive(String from, PeerMessage message) {
-        if (from.equals(leader)) {
-            if (message.hasPreVote() || message.hasRequestVote()) leader = ""; // it leads no more
-            else hearLeader();
-        }
+        if (from.equals(leader) && (message.hasPreVote() || message.hasRequestVote())) leader = ""; // it leads no more
         switch (message.getKindCase()) {
             case HELLO, KIND_NOT_SET -> { }
             case DIGEST -> compareDigests(from, message.getDigest());
@@ -136,10 +133,8 @@ final class Raft {
                 if (role instanceof Leader) {
                     throw new IllegalStateException(from + " leads term " + term + ", too: a member forgot its vote");
                 }
-                if (!leader.equals(from)) {
-                    become(new Follower(this), from);
-                    hearLeader();
-                }
+                if (!leader.equals(from)) become(new Follower(this), from);
+                hearLeader();
                 role.receive(from, message);
             }
             default -> role.receive(from, message);
