@@ -28,10 +28,11 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, bail, ensure};
 use prost::Message;
 use tokio::sync::mpsc::unbounded_channel;
+use tokio::sync::watch;
 use tonic::transport::server::TcpIncoming;
 use tonic::transport::{Channel, Endpoint, Server};
 
-use self::kit::{Checked, Kit, Played, Process, Wrong};
+use self::kit::{B, Checked, Kit, Played, Process, Wrong};
 use self::streams::{Side, Wire};
 use crate::MACHINE;
 use crate::proto::clients_client::ClientsClient;
@@ -58,12 +59,31 @@ impl Check {
     }
 }
 
-/// All checks in their order, and whether they need to start the node again.
-fn checks() -> impl Iterator<Item = (&'static Check, bool)> {
-    let first = [greeting::CHECKS, following::CHECKS, voting::CHECKS, standing::CHECKS];
-    let then = [leading::CHECKS, strings::CHECKS, leading::LATE, following::SNAPSHOTS];
-    let others = first.into_iter().chain(then).flatten().map(|check| (check, false));
-    others.chain(restarting::CHECKS.iter().map(|check| (check, true)))
+/// What a check cannot do without.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Needs {
+    Nothing,
+    /// A member that the node calls: B, if any.
+    Called,
+    /// A way to start the node again.
+    Start,
+}
+
+/// All checks in their order.
+fn checks() -> impl Iterator<Item = (&'static Check, Needs)> {
+    let groups = [
+        (greeting::CHECKS, Needs::Nothing),
+        (greeting::OF_CALLERS, Needs::Called),
+        (following::CHECKS, Needs::Nothing),
+        (voting::CHECKS, Needs::Nothing),
+        (standing::CHECKS, Needs::Nothing),
+        (leading::CHECKS, Needs::Nothing),
+        (strings::CHECKS, Needs::Nothing),
+        (leading::LATE, Needs::Nothing),
+        (following::SNAPSHOTS, Needs::Nothing),
+        (restarting::CHECKS, Needs::Start),
+    ];
+    groups.into_iter().flat_map(|(checks, needs)| checks.iter().map(move |check| (check, needs)))
 }
 
 /// What a check found.
@@ -130,10 +150,12 @@ pub fn check(
     let mut kit = start(node, process)?;
     let mut passed = true;
     let mut lost = false;
-    for (check, restarts) in checks() {
+    for (check, needs) in checks() {
         let outcome = if lost {
             Outcome::NotChecked("the node answers no more")
-        } else if restarts && kit.process.is_none() {
+        } else if needs == Needs::Called && kit.node > kit.played[B].address {
+            Outcome::NotChecked("needs a member whose address comes after the node's")
+        } else if needs == Needs::Start && kit.process.is_none() {
             Outcome::NotChecked("needs --start")
         } else {
             kit.begin();
@@ -179,17 +201,18 @@ fn start(node: &str, mut process: Option<Box<dyn Process>>) -> anyhow::Result<Ki
     ensure!(last == 0, "the node has {last} entries: start it with an empty data folder");
     let others: Vec<&String> = members.iter().filter(|member| **member != name).collect();
     let (sender, events) = unbounded_channel();
-    for (member, address) in others.iter().enumerate() {
-        let hello = Wire(hello(address, &members).encode_to_vec());
-        let side = Side { member, hello, events: sender.clone() };
+    let played = [others[0], others[1]].map(|address| {
+        let greeting = watch::Sender::new(Wire(hello(address, &members).encode_to_vec()));
+        Played { address: address.clone(), greeting, ..Played::default() }
+    });
+    for (member, Played { address, greeting, .. }) in played.iter().enumerate() {
+        let side = Side { member, hello: greeting.subscribe(), events: sender.clone() };
         let listener = listen(address)?;
         runtime.spawn(serve(listener, side.clone()));
-        if ***address < *name {
+        if *address < name {
             runtime.spawn(side.call(channel.clone()));
         }
     }
-    let played = |place: usize| Played { address: others[place].clone(), ..Played::default() };
-    let played = [played(0), played(1)];
     drop(_inside);
     Ok(Kit {
         node: name,

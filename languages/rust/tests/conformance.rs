@@ -52,7 +52,9 @@ impl Drop for Node {
 fn node() -> Node {
     let free = || TcpListener::bind("127.0.0.1:0").expect("a free port");
     let ports = [free(), free(), free()];
-    let [own, first, second] = ports.map(|port| port.local_addr().expect("it listens").to_string());
+    let mut members = ports.map(|port| port.local_addr().expect("it listens").to_string());
+    members.sort_unstable();
+    let [first, own, second] = members; // it calls one, and is called by the other
     let data = std::env::temp_dir().join(format!("conformance-{own}"));
     Node { settings: Settings { own, peers: vec![first, second], data }, running: None }
 }
@@ -92,5 +94,5 @@ fn a_node_that_somebody_else_has_started_is_checked_too() {
     node.kill();
     std::fs::remove_dir_all(&node.settings.data).expect("the node's folder");
     assert_eq!(broken, Vec::<String>::new());
-    assert_eq!(open, ["needs --start"; 4]);
+    assert_eq!(open, ["needs --start"; 5]);
 }

@@ -1,15 +1,19 @@
 //! How a follower's log becomes the leader's. A leads; positions are those behind what is committed.
 
+use std::time::{Duration, Instant};
+
 use prost::Message;
 
 use super::Check;
-use super::kit::{A, B, Checked, Kit, wrong};
-use super::log::at;
+use super::kit::{A, B, Checked, Kit, PATIENCE, Wrong, wrong};
+use super::log::{Log, Position, at};
 use super::words::{
-    append, harmless, heartbeat, heartbeat_reply, matched, mismatched, request_vote, vote_reply,
+    append, append_commands, append_entries, entry, harmless, heartbeat, heartbeat_reply, matched,
+    mismatched, pre_vote, request_vote, vote_reply,
 };
+use crate::proto::command::Operation;
 use crate::proto::peer_message::Kind;
-use crate::proto::{Digest, Pair, PeerMessage, Snapshot, SnapshotReply};
+use crate::proto::{Command, Digest, Increment, Pair, PeerMessage, Snapshot, SnapshotReply};
 
 /// The checks of this file.
 pub const CHECKS: &[Check] = &[
@@ -61,6 +65,17 @@ pub const CHECKS: &[Check] = &[
         late_messages,
     ),
     Check::new("Unknown fields and unknown kinds are ignored", "UNKNOWN FIELDS", unknown),
+    Check::new(
+        "An unknown kind brings no term, and puts off no election",
+        "does not count as hearing the sender",
+        unknown_is_silence,
+    ),
+    Check::new("Entries with a gap or out of order are ignored", "If they have a gap", gaps),
+    Check::new(
+        "A leader that asks for votes is not named as the leader of a higher term",
+        "It must forget it when",
+        leader_asks,
+    ),
     Check::new(
         "Clients hear from a follower who leads",
         "The address of the leader of the node's term",
@@ -216,12 +231,10 @@ fn late_messages(kit: &mut Kit) -> Checked {
 }
 
 fn unknown(kit: &mut Kit) -> Checked {
-    /// The field 1,000 with the number 7, and the field 99 with two bytes.
+    /// The field 1,000 with the number 7.
     const FIELD: [u8; 3] = [0xc0, 0x3e, 7];
-    const KIND: [u8; 5] = [0x9a, 0x06, 2, 1, 2];
     let term = kit.follow(&[1])?.term;
-    let only_term = PeerMessage { term, kind: None }.encode_to_vec();
-    kit.send_bytes(A, [&only_term[..], &KIND].concat(), "a message of an unknown kind");
+    send_unknown_kind(kit, term);
     let known = PeerMessage { term, kind: Some(heartbeat(5, 0)) }.encode_to_vec();
     kit.send_bytes(
         A,
@@ -229,6 +242,56 @@ fn unknown(kit: &mut Kit) -> Checked {
         "Heartbeat { round: 5 } with an unknown field",
     );
     kit.expect(A, term, heartbeat_reply(5))
+}
+
+fn send_unknown_kind(kit: &mut Kit, term: u64) {
+    /// The field 99 with two bytes.
+    const KIND: [u8; 5] = [0x9a, 0x06, 2, 1, 2];
+    let only_term = PeerMessage { term, kind: None }.encode_to_vec();
+    let what = format!("a message of an unknown kind, term {term}");
+    kit.send_bytes(A, [&only_term[..], &KIND].concat(), &what);
+}
+
+fn unknown_is_silence(kit: &mut Kit) -> Checked {
+    let term = kit.follow(&[1])?.term;
+    send_unknown_kind(kit, term + 5);
+    kit.beat(term, 1, 0)?;
+    // By a pre-vote, so that a node that never stands for election can pass.
+    let begin = Instant::now();
+    while begin.elapsed() < PATIENCE {
+        send_unknown_kind(kit, term);
+        kit.pause(Duration::from_millis(100));
+        kit.send(B, term, pre_vote(term + 1, kit.last(), 1));
+        let answer = kit.next(B, "PreVoteReply", "PreVoteReply", &[])?;
+        if matches!(answer.kind, Some(Kind::PreVoteReply(it)) if it.granted) {
+            return Ok(());
+        }
+    }
+    wrong("a pre-vote, as no leader is heard", format!("only refusals for {PATIENCE:?}"))
+}
+
+fn gaps(kit: &mut Kit) -> Checked {
+    let scene = kit.follow(&[1])?;
+    let (last, term) = (kit.last(), scene.term);
+    for steps in [[1, 1], [1, 3], [2, 3], [2, 1]] {
+        let entries = steps.map(|step| entry(last.index + step, term));
+        kit.send(A, term, append_entries(last, entries.into(), last.index));
+        // The next answer is the one to this message, and tells where the log ends.
+        kit.send(A, term, append(at(last.index + 9, term), &[], 0));
+        kit.expect(A, term, mismatched(last.index + 9, last))?;
+    }
+    commits(kit, scene.committed.index)
+}
+
+fn leader_asks(kit: &mut Kit) -> Checked {
+    let old = kit.follow(&[1])?.term;
+    kit.send(A, old + 1, request_vote(kit.last()));
+    let term = kit.next(A, "RequestVoteReply", "RequestVoteReply", &[])?.term;
+    let leader = kit.status_with(&format!("term {term}"), |it| it.term == term)?.leader;
+    match leader.is_empty() || (term == old && leader == kit.played[A].address) {
+        true => Ok(()),
+        false => wrong(format!("no leader of term {term}"), leader),
+    }
 }
 
 fn names_leader(kit: &mut Kit) -> Checked {
@@ -259,11 +322,41 @@ fn digest(kit: &mut Kit) -> Checked {
 }
 
 /// The checks of snapshots. They come last, as they replace what the machine holds.
-pub const SNAPSHOTS: &[Check] = &[Check::new(
-    "A snapshot replaces log and machine",
-    "It replaces the follower's log up to this",
-    takes_snapshot,
-)];
+pub const SNAPSHOTS: &[Check] = &[
+    Check::new(
+        "A snapshot replaces log and machine",
+        "It replaces the follower's log up to this",
+        takes_snapshot,
+    ),
+    Check::new(
+        "A snapshot of a position in the log commits it, and keeps what follows",
+        "- The follower's log has that very position",
+        snapshot_in_log,
+    ),
+    Check::new(
+        "No snapshot replaces what is committed",
+        "- The index is committed at the follower",
+        snapshot_of_committed,
+    ),
+    Check::new(
+        "The position to try next is never inside a snapshot",
+        "If the search gets to entries",
+        try_at_snapshot,
+    ),
+    Check::new(
+        "Nothing is appended to another term than the snapshot's",
+        "If it is `previous` that differs",
+        other_term_at_snapshot,
+    ),
+    Check::new(
+        "In the log, a client's number 0 is like any other",
+        "In the log it is a number like any other",
+        number_zero,
+    ),
+];
+
+/// The digest of a machine with only the key `a` and its value `1`, as `machine.txt` has it.
+const A_IS_1: u64 = 0x82ff_9761_81cd_5b35;
 
 fn takes_snapshot(kit: &mut Kit) -> Checked {
     let scene = kit.follow(&[1, 1])?;
@@ -273,11 +366,93 @@ fn takes_snapshot(kit: &mut Kit) -> Checked {
         Snapshot { index: covered.index, term: covered.term, time: 1, pairs, clients: vec![] };
     kit.send(A, scene.term, Kind::Snapshot(snapshot));
     kit.expect(A, scene.term, Kind::SnapshotReply(SnapshotReply { index: covered.index }))?;
-    kit.played[B].log = super::log::Log::behind(covered);
-    // `machine.txt` has this digest.
-    let digest = 0x82ff_9761_81cd_5b35;
-    let expected = format!("applied {}, digest {digest:016x}", covered.index);
-    kit.status_with(&expected, |it| it.applied == covered.index && it.digest == digest)?;
+    kit.played[B].log = Log::behind(covered);
+    holds(kit, covered.index, A_IS_1)?;
     kit.send(A, scene.term, append(covered, &[scene.term], 0));
     kit.expect(A, scene.term, matched(covered.index + 1))
+}
+
+/// Expects that the node applies up to an index, and then has this digest.
+fn holds(kit: &mut Kit, index: u64, digest: u64) -> Checked {
+    let expected = format!("applied {index}, digest {digest:016x}");
+    kit.status_with(&expected, |it| it.applied == index && it.digest == digest).map(drop)
+}
+
+/// Sends a snapshot without keys, and expects the answer.
+fn send_snapshot(kit: &mut Kit, term: u64, covered: Position) -> Checked {
+    kit.send(A, term, snapshot(covered.index, covered.term));
+    kit.expect(A, term, Kind::SnapshotReply(SnapshotReply { index: covered.index }))
+}
+
+/// Leaves the node with only a snapshot without keys. Returns A's term, and the position, of the term before.
+fn emptied(kit: &mut Kit) -> Result<(u64, Position), Wrong> {
+    let term = kit.follow(&[1])?.term;
+    let covered = at(kit.last().index + 50, term - 1);
+    send_snapshot(kit, term, covered)?;
+    kit.played[B].log = Log::behind(covered);
+    holds(kit, covered.index, 0)?;
+    Ok((term, covered))
+}
+
+fn snapshot_in_log(kit: &mut Kit) -> Checked {
+    emptied(kit)?;
+    let scene = kit.follow(&[1, 1, 2])?;
+    send_snapshot(kit, scene.term, scene.entry(2, 1))?;
+    commits(kit, scene.entry(2, 1).index)?;
+    kit.send(A, scene.term, append(kit.last(), &[], 0));
+    kit.expect(A, scene.term, matched(kit.last().index))
+}
+
+fn snapshot_of_committed(kit: &mut Kit) -> Checked {
+    let scene = kit.follow(&[1, 1])?;
+    let (last, other) = (kit.last(), scene.entry(1, 2));
+    kit.beat(scene.term, 1, last.index)?;
+    commits(kit, last.index)?;
+    send_snapshot(kit, scene.term, other)?;
+    kit.send(A, scene.term, append(last, &[], 0));
+    // If the node has taken the snapshot, the next check begins there.
+    let kept = kit.expect(A, scene.term, matched(last.index));
+    kept.inspect_err(|_| kit.played[B].log = Log::behind(other))?;
+    commits(kit, last.index)
+}
+
+fn try_at_snapshot(kit: &mut Kit) -> Checked {
+    let (term, covered) = emptied(kit)?;
+    for previous_term in [term, covered.term - 1] {
+        kit.send(A, term, append(at(covered.index + 1, previous_term), &[], 0));
+        kit.expect(A, term, mismatched(covered.index + 1, covered))?;
+    }
+    // What lies inside matches.
+    kit.send(A, term, append(at(covered.index - 5, covered.term), &[], 0));
+    kit.expect(A, term, matched(covered.index - 5))
+}
+
+fn other_term_at_snapshot(kit: &mut Kit) -> Checked {
+    let (term, covered) = emptied(kit)?;
+    kit.send(A, term, append(at(covered.index, covered.term - 1), &[term], 0));
+    // That need not be answered. The answer to this tells where the log ends.
+    kit.send(A, term, append(at(covered.index + 9, term), &[], 0));
+    let unchanged = mismatched(covered.index + 9, covered);
+    let first = kit.next(A, "AppendEntriesReply", "AppendEntriesReply", &[])?;
+    match &first.kind {
+        Some(kind) if *kind == unchanged => Ok(()),
+        Some(Kind::AppendEntriesReply(it)) if !it.matched && it.index == covered.index => {
+            kit.expect(A, term, unchanged)
+        }
+        _ => wrong("matched: false or no answer, and no new entry", super::words::shown(&first)),
+    }
+}
+
+fn number_zero(kit: &mut Kit) -> Checked {
+    let (term, covered) = emptied(kit)?;
+    let increment = |(number, by)| {
+        let operation = Some(Operation::Increment(Increment { key: "a".into(), by }));
+        Command { client: 5, number, operation }
+    };
+    // Executed, repeated, executed, old.
+    let commands = [(0, 3), (0, 10), (1, -2), (0, 100)].map(increment);
+    kit.send(A, term, append_commands(covered, term, commands.into(), covered.index + 1));
+    kit.played[B].log.push(term);
+    kit.expect(A, term, matched(covered.index + 1))?;
+    holds(kit, covered.index + 1, A_IS_1)
 }

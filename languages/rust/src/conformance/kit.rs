@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 use prost::Message;
 use tokio::runtime::Runtime;
 use tokio::sync::mpsc::UnboundedReceiver;
+use tokio::sync::watch;
 use tonic::Status;
 use tonic::transport::Channel;
 
@@ -84,6 +85,8 @@ pub struct Played {
     pub log: Log,
     /// What the node sent, since the check began.
     pub inbox: VecDeque<PeerMessage>,
+    /// What it says first on a new stream.
+    pub greeting: watch::Sender<Wire>,
     /// The first message of the newest stream.
     pub hello: Option<PeerMessage>,
     /// The newest stream, unless it is broken.

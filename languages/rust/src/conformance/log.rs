@@ -64,7 +64,7 @@ impl Log {
         let previous = at(request.previous_index, request.previous_term);
         if !self.has(previous) {
             let mut found = self.near(previous.index);
-            while found.term > previous.term {
+            while found.term > previous.term && found != self.base {
                 found = self.near(found.index - 1);
             }
             return AppendEntriesReply {

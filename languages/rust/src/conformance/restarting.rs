@@ -5,9 +5,8 @@ use std::time::{Duration, Instant};
 
 use super::Check;
 use super::kit::{A, B, Checked, Kit, wrong};
-use super::words::{append, matched, request_vote, vote_reply};
-use crate::proto::peer_message::Kind;
-use crate::proto::{AppendEntries, Command, Entry};
+use super::words::{append, append_commands, matched, mismatched, request_vote, vote_reply};
+use crate::proto::Command;
 
 /// The checks of this file.
 pub const CHECKS: &[Check] = &[
@@ -25,6 +24,11 @@ pub const CHECKS: &[Check] = &[
         "A node ends at an entry with an unknown operation",
         "A node that finds an operation it does not know",
         unknown_operation,
+    ),
+    Check::new(
+        "An unknown operation behind a mismatch ends the node, or is not taken",
+        "If the node would not take the entry anyway",
+        unknown_behind_mismatch,
     ),
     Check::new(
         "No other entry replaces a committed one",
@@ -72,13 +76,19 @@ fn log_survives(kit: &mut Kit) -> Checked {
 fn unknown_operation(kit: &mut Kit) -> Checked {
     let scene = kit.follow(&[1])?;
     let (last, term) = (kit.last(), scene.term);
-    let commands = vec![Command::default()];
-    let entry = Entry { index: last.index + 1, term, time: 1, commands };
-    let (previous_index, previous_term) = (last.index, last.term);
-    let entries = vec![entry];
-    let request = AppendEntries { previous_index, previous_term, entries, commit: 0 };
-    kit.send(A, term, Kind::AppendEntries(request));
+    kit.send(A, term, append_commands(last, term, vec![Command::default()], 0));
     ends(kit)
+}
+
+fn unknown_behind_mismatch(kit: &mut Kit) -> Checked {
+    let scene = kit.follow(&[1])?;
+    let (last, term) = (kit.last(), scene.term);
+    kit.send(A, term, append_commands(scene.entry(1, 2), term, vec![Command::default()], 0));
+    match has_ended(kit) {
+        true => ended(kit)?,
+        false => kit.expect(A, term, mismatched(last.index, last))?,
+    }
+    kit.status_with(&format!("last {}", last.index), |it| it.last == last.index).map(drop)
 }
 
 fn other_committed(kit: &mut Kit) -> Checked {

@@ -11,7 +11,7 @@ use bytes::{Buf, BufMut};
 use prost::encoding::{DecodeContext, WireType};
 use prost::{DecodeError, Message};
 use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
-use tokio::sync::oneshot;
+use tokio::sync::{oneshot, watch};
 use tokio::task::JoinHandle;
 use tokio_stream::wrappers::UnboundedReceiverStream;
 use tokio_stream::{Stream, StreamExt};
@@ -97,7 +97,7 @@ pub struct Side {
     /// The member, as an index.
     pub member: usize,
     /// The member's first message.
-    pub hello: Wire,
+    pub hello: watch::Receiver<Wire>,
     /// Gets what happens.
     pub events: UnboundedSender<Event>,
 }
@@ -107,7 +107,7 @@ impl Side {
     pub async fn call(self, node: Channel) {
         loop {
             let (sender, receiver) = unbounded_channel();
-            drop(sender.send(self.hello.clone())); // the receiver is here
+            drop(sender.send(self.hello.borrow().clone())); // the receiver is here
             if let Ok(mut stream) = call(node.clone(), UnboundedReceiverStream::new(receiver)).await
                 && let Ok(Some(first)) = stream.message().await
             {
@@ -201,7 +201,7 @@ impl StreamingService<PeerMessage> for Side {
                 return Err(Status::invalid_argument("a stream begins with a hello"));
             };
             let (sender, receiver) = unbounded_channel();
-            drop(sender.send(side.hello.clone())); // the receiver is here
+            drop(sender.send(side.hello.borrow().clone())); // the receiver is here
             drop(side.begin(first, sender, stream, true));
             let messages = UnboundedReceiverStream::new(receiver).map(Ok);
             Ok(Response::new(Box::pin(messages) as Self::ResponseStream))

@@ -37,15 +37,22 @@ pub fn vote_reply(request_term: u64, granted: bool) -> Kind {
 /// Sends entries of these terms, without commands.
 pub fn append(previous: Position, terms: &[u64], commit: u64) -> Kind {
     let entries = (previous.index + 1..).zip(terms).map(|(index, term)| entry(index, *term));
-    Kind::AppendEntries(AppendEntries {
-        previous_index: previous.index,
-        previous_term: previous.term,
-        entries: entries.collect(),
-        commit,
-    })
+    append_entries(previous, entries.collect(), commit)
 }
 
-fn entry(index: u64, term: u64) -> Entry {
+/// Sends one entry with these commands.
+pub fn append_commands(previous: Position, term: u64, commands: Vec<Command>, commit: u64) -> Kind {
+    append_entries(previous, vec![Entry { commands, ..entry(previous.index + 1, term) }], commit)
+}
+
+/// Sends any entries.
+pub fn append_entries(previous: Position, entries: Vec<Entry>, commit: u64) -> Kind {
+    let (previous_index, previous_term) = (previous.index, previous.term);
+    Kind::AppendEntries(AppendEntries { previous_index, previous_term, entries, commit })
+}
+
+/// Returns an entry without commands.
+pub fn entry(index: u64, term: u64) -> Entry {
     let time = UNIX_EPOCH.elapsed().map_or(0, |time| time.as_micros() as u64);
     Entry { index, term, time, commands: Vec::new() }
 }
