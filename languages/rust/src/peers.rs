@@ -411,9 +411,16 @@ impl proto::peer_server::Peer for Peers {
         let mut stream = request.into_inner();
         let first = tokio::time::timeout(PATIENCE, stream.message()).await;
         let Ok(Ok(Some(PeerMessage { kind: Some(Kind::Hello(hello)), .. }))) = first else {
-            return Err(Status::invalid_argument("a stream begins with a hello"));
+            let why = "a stream begins with a Hello";
+            warn!("refuses a caller: {why}");
+            return Err(Status::failed_precondition(why));
         };
-        let peer = self.check(&hello).map_err(|why| {
+        let own = self.0.identity.name();
+        let peer = self.check(&hello).and_then(|peer| match hello.node.as_str() < own {
+            true => Ok(peer),
+            false => Err(format!("wrong caller: {own} calls {}", hello.node)),
+        });
+        let peer = peer.map_err(|why| {
             warn!("refuses {}: {why}", hello.node.escape_debug());
             Status::failed_precondition(why)
         })?;
