@@ -280,27 +280,3 @@ fn hello(node: &str, members: &[String]) -> PeerMessage {
     let (node, members, machine) = (node.to_owned(), members.to_vec(), MACHINE.to_owned());
     PeerMessage { term: 0, kind: Some(Kind::Hello(Hello { node, members, machine })) }
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_port_alone_is_on_this_machine() {
-        assert_eq!(address("5001"), Ok("127.0.0.1:5001".to_owned()));
-        assert_eq!(address("LocalHost:5001"), Ok("localhost:5001".to_owned()));
-        assert_eq!(address("[::1]:5001"), Ok("[::1]:5001".to_owned()));
-        for text in
-            ["", ":5001", "host", "host:", "host:0", "host:65536", "host:+1", "a/b:1", "a@b:1"]
-        {
-            assert!(address(text).is_err(), "{text}");
-        }
-    }
-
-    #[test]
-    fn each_rule_stands_in_the_specification() {
-        for (check, _) in checks() {
-            assert_ne!(check.line(), 0, "{}: {}", check.rule, check.place);
-        }
-    }
-}

@@ -97,22 +97,3 @@ impl Known {
         self.others.values().any(|digest| *digest != own && count(digest) > members / 2)
     }
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[tokio::test]
-    async fn only_a_majority_with_another_digest_counts() {
-        let digests = Digests::default();
-        digests.note(999, 1);
-        digests.note(2_000, 7);
-        assert_eq!(digests.news(5).await, (vec![(2_000, 7)], None));
-        for (node, digest, differs) in
-            [(2, 8, None), (3, 9, None), (4, 8, None), (5, 8, Some(2_000))]
-        {
-            digests.hear(NodeId(node), 2_000, digest);
-            assert_eq!(digests.news(5).await, (vec![], differs), "after node {node}");
-        }
-    }
-}

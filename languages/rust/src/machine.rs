@@ -248,6 +248,3 @@ fn hash(key: &[u8], value: &[u8]) -> u64 {
     let hash = Sha256::new().chain_update(length).chain_update(key).chain_update(value).finalize();
     u64::from_be_bytes(*hash.first_chunk().expect("32 bytes"))
 }
-
-#[cfg(test)]
-mod tests;

@@ -2,6 +2,8 @@
 
 #![cfg(feature = "grpc")]
 
+mod parts;
+
 use std::net::TcpListener;
 use std::thread::{self, JoinHandle};
 
@@ -63,6 +65,7 @@ fn node() -> Node {
 fn check(own: &str, process: Option<Box<dyn Process>>) -> (Vec<String>, Vec<&'static str>) {
     let (mut broken, mut open) = (Vec::new(), Vec::new());
     let told = conformance::check(own, process, |row| {
+        assert_ne!(row.line, 0, "not in raft.proto: {}", row.rule);
         match &row.outcome {
             Outcome::Failed(wrong, exchanged) => {
                 broken.push(format!("{}: {wrong:?}\n{}", row.rule, exchanged.join("\n")));

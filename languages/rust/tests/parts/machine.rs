@@ -1,7 +1,11 @@
 //! The machine against `languages/machine.txt`, line by line.
 
-use super::*;
-use crate::table::{self, Request};
+use grpc::digests::Digests;
+use grpc::machine::Strings;
+use grpc::proto::Reply;
+use grpc::table::{self, Request};
+use prost::Message;
+use servers::machine::StateMachine;
 
 fn answer(machine: &mut Strings, words: &str) -> String {
     match table::request(words) {
