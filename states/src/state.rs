@@ -2,9 +2,11 @@
 //! and applies what holds in every role: which messages are ignored, and the rule of terms. Must
 //! never contain a rule of a single role.
 
+mod leading;
+
 use messages::{
-    AppendEntriesReply, AppendOutcome, HeartbeatReply, Level, LogIndex, LogPosition, LogTime,
-    Message, NodeId, Payload, Round, SnapshotMeta, Term,
+    AppendEntriesReply, AppendOutcome, HeartbeatReply, Level, LogIndex, LogPosition, Message,
+    NodeId, Payload, Round, SnapshotMeta, Term,
 };
 
 use crate::{
@@ -158,85 +160,6 @@ impl State {
             State::Follower(follower) => follower.leader(),
             State::PreCandidate(_) | State::Candidate(_) => None,
             State::Leader(_) => Some(replica.id),
-        }
-    }
-
-    /// Returns the node to which this one hands its leadership over at present.
-    pub fn successor(&self) -> Option<NodeId> {
-        match self {
-            State::Leader(leader) => leader.successor(),
-            State::Follower(_) | State::PreCandidate(_) | State::Candidate(_) => None,
-        }
-    }
-
-    /// Returns the log time that an entry would get if it were appended now; `None` unless this
-    /// node leads.
-    pub fn log_time(&self, replica: &Replica) -> Option<LogTime> {
-        match self {
-            State::Leader(leader) => Some(leader.log_time(replica)),
-            State::Follower(_) | State::PreCandidate(_) | State::Candidate(_) => None,
-        }
-    }
-
-    /// Returns the index up to which a follower's log is known to match; `None` unless this node
-    /// leads.
-    pub fn matched(&self, follower: NodeId) -> Option<LogIndex> {
-        match self {
-            State::Leader(leader) => leader.matched(follower),
-            State::Follower(_) | State::PreCandidate(_) | State::Candidate(_) => None,
-        }
-    }
-
-    /// Returns whether a follower's disk was full by its latest heartbeat reply; false unless this
-    /// node leads.
-    pub fn is_full(&self, follower: NodeId) -> bool {
-        match self {
-            State::Leader(leader) => leader.is_full(follower),
-            State::Follower(_) | State::PreCandidate(_) | State::Candidate(_) => false,
-        }
-    }
-
-    /// Returns whether a follower waits for a snapshot; false unless this node leads.
-    pub fn needs_snapshot(&self, follower: NodeId) -> bool {
-        match self {
-            State::Leader(leader) => leader.needs_snapshot(follower),
-            State::Follower(_) | State::PreCandidate(_) | State::Candidate(_) => false,
-        }
-    }
-
-    /// Returns by how many microseconds a node's wall clock is ahead of the median of all; `None`
-    /// if that is not known, or this node does not lead.
-    pub fn clock_ahead(&self, node: NodeId) -> Option<i64> {
-        match self {
-            State::Leader(leader) => leader.clock_ahead(node),
-            State::Follower(_) | State::PreCandidate(_) | State::Candidate(_) => None,
-        }
-    }
-
-    /// Returns the highest level that a follower's program knows; `None` if the follower has not
-    /// told, or this node does not lead.
-    pub fn level_of(&self, follower: NodeId) -> Option<Level> {
-        match self {
-            State::Leader(leader) => leader.level_of(follower),
-            State::Follower(_) | State::PreCandidate(_) | State::Candidate(_) => None,
-        }
-    }
-
-    /// Returns the number of appends in flight to a follower, and their size in bytes; `None`
-    /// unless this node leads.
-    pub fn in_flight(&self, follower: NodeId) -> Option<(usize, usize)> {
-        match self {
-            State::Leader(leader) => leader.in_flight(follower),
-            State::Follower(_) | State::PreCandidate(_) | State::Candidate(_) => None,
-        }
-    }
-
-    /// Returns the size of the entries that are uncommitted or not yet durable on this node, in
-    /// bytes; `None` unless this node leads.
-    pub fn unsettled_bytes(&self) -> Option<usize> {
-        match self {
-            State::Leader(leader) => Some(leader.unsettled_bytes()),
-            State::Follower(_) | State::PreCandidate(_) | State::Candidate(_) => None,
         }
     }
 

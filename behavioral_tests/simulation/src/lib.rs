@@ -10,7 +10,7 @@
 //! In reading order:
 //!
 //! - what a user supplies: [`workload`]
-//! - what a seed draws: [`trouble`]
+//! - what a seed draws: [`settings`]
 //! - what happens: [`world`], `turns`, `crashes`, `connections`, `faults`, `lost_disks`, `operator`,
 //!   `recovery`, `figure8`
 //! - who takes part: `node`, `network`, `clients`, `numbered`, [`disk`], [`witness`]

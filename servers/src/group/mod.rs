@@ -33,6 +33,7 @@ mod read_index;
 pub mod requests;
 pub mod server;
 pub mod sessions;
+mod settings;
 mod slow_disk;
 pub mod snapshots;
 pub mod status;

@@ -5,10 +5,9 @@
 //! outbox; the same events always lead to the same outbox. Must never take a decision of the
 //! protocol: elections, votes and commitment are up to the state.
 
-use messages::{Boot, Content, Envelope, GroupId, LogIndex, LogTime, NodeId, Term};
+use messages::{Boot, Content, Envelope, LogIndex, LogTime, NodeId, Term};
 use states::{
-    Answer, Effects, Input, Micros, Raft, Replica, RequestId, Role, Space, State, Time, WallTime,
-    WriteId,
+    Answer, Effects, Input, Raft, Replica, RequestId, Role, Space, State, Time, WallTime, WriteId,
 };
 
 use crate::group::answers::Answers;
@@ -23,59 +22,12 @@ use crate::group::outbox::{Job, Outbox, Parcels};
 use crate::group::peers::Peers;
 use crate::group::read_index::Questions;
 use crate::group::requests::{Request, Requester, Requests, Stage};
-use crate::group::sessions::{Limits, Sessions};
+use crate::group::sessions::Sessions;
+pub use crate::group::settings::Settings;
 use crate::group::slow_disk::SlowDisk;
 use crate::group::snapshots::{Replicated, SnapshotEvent, Snapshots};
 use crate::group::trace;
 use crate::machine::StateMachine;
-use crate::storage::Lineage;
-
-/// Configuration of a server.
-#[derive(Clone, Debug)]
-pub struct Settings {
-    /// The Raft group that the server belongs to.
-    pub group: GroupId,
-    /// This run of the data folder.
-    pub boot: Boot,
-    /// The starts that the data folder knows.
-    pub lineage: Lineage,
-    /// Maximum time from the arrival of a batch to its reply.
-    pub client_timeout: Micros,
-    /// Maximum size of the batches that wait, in bytes. Further ones are refused as `Busy`.
-    pub waiting_bytes: usize,
-    /// Maximum number of operations that one call of [`Server::apply`] executes, approximately.
-    pub apply_budget: usize,
-    /// Growth of the log, in bytes, after which the next snapshot is taken. If the last snapshot is
-    /// larger than this, its size counts instead.
-    pub snapshot_bytes: u64,
-    /// Maximum rate at which a snapshot is sent, in bytes per second.
-    pub snapshot_rate: u64,
-    /// Size of one part of a snapshot, in bytes; at least one.
-    pub snapshot_part: u64,
-    /// Size above which the reply to another node's batch is sent in parts, and the size of a part,
-    /// in bytes; at least one.
-    pub reply_part: usize,
-    /// Limits that decide when sessions end. They must be the same on all nodes, for ever.
-    pub sessions: Limits,
-}
-
-impl Default for Settings {
-    fn default() -> Settings {
-        Settings {
-            group: GroupId(0),
-            boot: Boot(0),
-            lineage: Lineage::default(),
-            client_timeout: Micros(2_500_000),
-            waiting_bytes: 64 << 20,
-            apply_budget: 256,
-            snapshot_bytes: 16 << 20,
-            snapshot_rate: 12 << 20,
-            snapshot_part: 256 << 10,
-            reply_part: 256 << 10,
-            sessions: Limits::default(),
-        }
-    }
-}
 
 /// An input to a server.
 #[derive(Debug)]

@@ -1,0 +1,54 @@
+//! What a server is told when it is created.
+
+use messages::{Boot, GroupId};
+use states::Micros;
+
+use crate::group::sessions::Limits;
+use crate::storage::Lineage;
+
+/// Configuration of a server.
+#[derive(Clone, Debug)]
+pub struct Settings {
+    /// The Raft group that the server belongs to.
+    pub group: GroupId,
+    /// This run of the data folder.
+    pub boot: Boot,
+    /// The starts that the data folder knows.
+    pub lineage: Lineage,
+    /// Maximum time from the arrival of a batch to its reply.
+    pub client_timeout: Micros,
+    /// Maximum size of the batches that wait, in bytes. Further ones are refused as `Busy`.
+    pub waiting_bytes: usize,
+    /// Maximum number of operations that one call of [`Server::apply`] executes, approximately.
+    pub apply_budget: usize,
+    /// Growth of the log, in bytes, after which the next snapshot is taken. If the last snapshot is
+    /// larger than this, its size counts instead.
+    pub snapshot_bytes: u64,
+    /// Maximum rate at which a snapshot is sent, in bytes per second.
+    pub snapshot_rate: u64,
+    /// Size of one part of a snapshot, in bytes; at least one.
+    pub snapshot_part: u64,
+    /// Size above which the reply to another node's batch is sent in parts, and the size of a part,
+    /// in bytes; at least one.
+    pub reply_part: usize,
+    /// Limits that decide when sessions end. They must be the same on all nodes, for ever.
+    pub sessions: Limits,
+}
+
+impl Default for Settings {
+    fn default() -> Settings {
+        Settings {
+            group: GroupId(0),
+            boot: Boot(0),
+            lineage: Lineage::default(),
+            client_timeout: Micros(2_500_000),
+            waiting_bytes: 64 << 20,
+            apply_budget: 256,
+            snapshot_bytes: 16 << 20,
+            snapshot_rate: 12 << 20,
+            snapshot_part: 256 << 10,
+            reply_part: 256 << 10,
+            sessions: Limits::default(),
+        }
+    }
+}
