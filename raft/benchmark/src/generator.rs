@@ -134,7 +134,8 @@ impl Generator {
         strike()?;
         let begin = self.now();
         self.findings.window = begin..begin + nanos(patience);
-        let is_over = |findings: &Findings| !findings.latencies.is_empty();
+        // A request that was given up has a latency, too.
+        let is_over = |findings: &Findings| findings.latencies.len() > findings.unanswered;
         self.keep_up(self.findings.window.end, is_over)?;
         let after = Duration::from_nanos(self.now() - struck);
         let succeeded = is_over(&self.findings).then_some(after);
