@@ -9,14 +9,23 @@
 //! - [`defects`]: known defects, seeded to check that tests find them;
 //! - [`cluster_options`], [`command_line`], [`folder`], [`program`]: what the tools have in common.
 
+#[cfg(feature = "processes")]
 pub mod changes;
+#[cfg(feature = "processes")]
 pub mod chaos;
+#[cfg(feature = "processes")]
 pub mod cluster_options;
 pub mod command_line;
+#[cfg(feature = "processes")]
 pub mod counts;
+#[cfg(feature = "processes")]
 pub mod defects;
+#[cfg(feature = "processes")]
 pub mod every_command;
+#[cfg(feature = "processes")]
 pub mod folder;
 pub mod keys;
+#[cfg(feature = "processes")]
 pub mod program;
+#[cfg(feature = "processes")]
 pub mod same_data;

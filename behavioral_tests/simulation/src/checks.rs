@@ -3,10 +3,11 @@
 //! crashes.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::hash::{DefaultHasher, Hash, Hasher};
 
 use bytes::Bytes;
 use messages::{
-    Entry, Item, LogIndex, LogPosition, LogTime, NodeId, Operation, Payload, SessionId, Term,
+    Entry, LogIndex, LogPosition, LogTime, NodeId, Operation, Payload, SessionId, Term,
     split_origin,
 };
 use servers::group::sessions::Limits;
@@ -508,15 +509,7 @@ impl<M: StateMachine> Checks<M> {
 
 /// Hash of an entry's time and payload, without its position.
 pub(crate) fn payload_hash(entry: &Entry) -> u64 {
-    let start = chain(0, &entry.time.0.to_le_bytes());
-    match &entry.payload {
-        Payload::NoOp => start,
-        Payload::Level(level) => chain(start, &level.0.to_le_bytes()),
-        Payload::Clock(wall) => chain(start, &wall.to_le_bytes()),
-        Payload::Members(members) => chain(start, format!("{members:?}").as_bytes()),
-        Payload::Batch(items) => {
-            let spell = |hash, item: &Item| chain(hash, format!("{item:?}").as_bytes());
-            items.iter().fold(start, spell)
-        }
-    }
+    let mut hasher = DefaultHasher::new(); // begins in the same way each time
+    (entry.time, &entry.payload).hash(&mut hasher);
+    hasher.finish()
 }

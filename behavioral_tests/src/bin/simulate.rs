@@ -17,6 +17,9 @@ use library::simulation::{
 use structopt::StructOpt;
 use structopt::clap::AppSettings;
 
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
 /// The value of a single option. The alias is needed, as structopt reads `Vec` as an option that
 /// takes several values.
 type Kinds = Vec<Kind>;

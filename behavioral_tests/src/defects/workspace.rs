@@ -12,11 +12,8 @@ use anyhow::{Context, Result, bail, ensure};
 
 use super::Defect;
 
-/// Cargo profile for the copy.
+/// Cargo profile for the simulator. A test is built without optimization, which would take longer than it runs.
 const PROFILE: &str = "mutations";
-/// Packages that are always built together: they then share their features, and nothing is built
-/// twice.
-const PACKAGES: [&str; 4] = ["-p", "behavioral_tests", "-p", "unit_tests"];
 
 /// The copy of the workspace.
 #[derive(Debug)]
@@ -99,12 +96,13 @@ impl Workspace {
     /// If the simulator does not compile.
     pub fn simulator(&self) -> Result<PathBuf> {
         let mut cargo = self.cargo("build");
-        cargo.args(["--profile", PROFILE]).args(PACKAGES).args(["--bin", "simulate"]);
+        cargo.args(["--profile", PROFILE]).args(["-p", "behavioral_tests"]);
+        cargo.args(["--no-default-features", "--bin", "simulate"]);
         built(cargo)?;
         Ok(self.folder.join("target").join(PROFILE).join("simulate"))
     }
 
-    /// Builds these test targets of the test packages. Returns the program of each by the target's
+    /// Builds these test targets of `unit_tests`. Returns the program of each by the target's
     /// name.
     ///
     /// # Errors
@@ -114,7 +112,7 @@ impl Workspace {
             return Ok(BTreeMap::new());
         }
         let mut cargo = self.cargo("test");
-        cargo.args(["--profile", PROFILE]).args(PACKAGES).arg("--no-run");
+        cargo.args(["-p", "unit_tests", "--no-run"]);
         cargo.arg("--message-format=json-render-diagnostics");
         for target in targets {
             cargo.args(["--test", target]);
