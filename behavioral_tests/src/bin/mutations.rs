@@ -41,6 +41,9 @@ struct Options {
     /// Position in the rotation for --sample [default: the number of commits]
     #[structopt(long, value_name = "N", requires = "sample")]
     turn: Option<u64>,
+    /// Number of seeds that the simulator must pass first, without a defect
+    #[structopt(long, value_name = "N", default_value = "40")]
+    healthy_seeds: u64,
     /// Builds `raft` with this defect, and prints its path last
     #[structopt(long, value_name = "NAME", group = "task")]
     build: Option<String>,
@@ -86,7 +89,7 @@ fn perform(options: Options) -> Result<bool> {
     } else if let Some(name) = options.build {
         build(&root, all, name).map(|()| true)
     } else {
-        seed(&root, all, &options.selection(&root)?)
+        seed(&root, all, options.healthy_seeds, &options.selection(&root)?)
     }
 }
 
@@ -116,7 +119,12 @@ fn build(root: &Path, all: Vec<defects::Defect>, name: String) -> Result<()> {
     Ok(())
 }
 
-fn seed(root: &Path, all: Vec<defects::Defect>, selection: &Selection) -> Result<bool> {
+fn seed(
+    root: &Path,
+    all: Vec<defects::Defect>,
+    healthy_seeds: u64,
+    selection: &Selection,
+) -> Result<bool> {
     let begun = Instant::now();
     let total = all.len();
     let chosen = selection.of(all)?;
@@ -125,7 +133,7 @@ fn seed(root: &Path, all: Vec<defects::Defect>, selection: &Selection) -> Result
     }
     let workspace = Workspace::copy(root)?;
     println!("without a defect");
-    run::check_healthy(&workspace, &chosen)?;
+    run::check_healthy(&workspace, &chosen, healthy_seeds)?;
     println!("    all detectors pass, after {:.0} s\n", begun.elapsed().as_secs_f64());
     let tally = run::run(&workspace, &chosen);
     println!(

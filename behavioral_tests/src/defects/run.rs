@@ -10,9 +10,6 @@ use super::verdict::Verdict;
 use super::workspace::Workspace;
 use super::{Defect, Detector};
 
-/// Number of seeds that must pass before any defect is seeded.
-const HEALTHY_SEEDS: u64 = 40;
-
 /// Number of defects by result.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Tally {
@@ -24,17 +21,19 @@ pub struct Tally {
     pub broken: usize,
 }
 
-/// Runs the detectors of these defects on the unchanged copy, where all must pass.
+/// Runs the detectors of these defects on the unchanged copy, where all must pass. The simulator
+/// runs `seeds` seeds there, in any case.
 ///
 /// # Errors
 /// If a detector does not pass.
-pub fn check_healthy(workspace: &Workspace, defects: &[Defect]) -> Result<()> {
-    let simulation = Detector::Simulate { seeds: HEALTHY_SEEDS };
+pub fn check_healthy(workspace: &Workspace, defects: &[Defect], seeds: u64) -> Result<()> {
+    let simulation = Detector::Simulate { seeds };
     let of_defect = |defect: &Defect| match &defect.detector {
         Detector::Simulate { .. } => simulation.clone(),
         test @ Detector::Test { .. } => test.clone(),
     };
-    let detectors: BTreeSet<Detector> = defects.iter().map(of_defect).collect();
+    let detectors: BTreeSet<Detector> =
+        defects.iter().map(of_defect).chain([simulation.clone()]).collect();
     let target = |detector: &Detector| match detector {
         Detector::Simulate { .. } => None,
         Detector::Test { target, .. } => Some(target.clone()),
@@ -45,7 +44,8 @@ pub fn check_healthy(workspace: &Workspace, defects: &[Defect]) -> Result<()> {
         let verdict = detector.run(workspace, "without-a-defect")?;
         ensure!(
             verdict == Verdict::Missed,
-            "without any defect, `{detector}` should pass: {verdict:?}"
+            "without any defect, `{detector}` should pass: {verdict:?}\n{}",
+            std::fs::read_to_string(workspace.output("without-a-defect")?)?
         );
     }
     Ok(())

@@ -52,7 +52,7 @@ impl Workspace {
                 .with_context(|| format!("cannot copy {file}"))?;
         }
         remove_others(&source, &source, &files)?;
-        copy_built_dependencies(&folder, &folder.join("target").join(PROFILE))?;
+        copy_built_dependencies(&root.join("target/debug"), &folder.join("target/debug"))?;
         Ok(Workspace { root: root.to_owned(), folder, _lock: lock })
     }
 
@@ -152,12 +152,20 @@ impl Workspace {
 /// Copies what cargo has built in the original workspace, unless the copy was built before: cargo
 /// takes over the dependencies, which are the same.
 fn copy_built_dependencies(from: &Path, to: &Path) -> Result<()> {
-    let folders = ["build", "deps", ".fingerprint"].map(|name| from.join(name));
-    if to.exists() || !folders.iter().all(|folder| folder.exists()) {
+    if to.exists() || !from.join("deps").exists() {
         return Ok(());
     }
-    fs::create_dir_all(to)?;
-    let status = Command::new("cp").arg("-a").args(folders).arg(to).status();
+    fs::create_dir_all(to.join("deps"))?;
+    let files = fs::read_dir(from.join("deps"))?.flatten().map(|file| file.path());
+    let is_library = |file: &PathBuf| {
+        ["rlib", "rmeta", "so"].iter().any(|end| file.extension().is_some_and(|its| its == *end))
+    };
+    copy_with_times(files.filter(is_library), &to.join("deps"))?;
+    copy_with_times(["build", ".fingerprint"].map(|name| from.join(name)), to)
+}
+
+fn copy_with_times(files: impl IntoIterator<Item = PathBuf>, to: &Path) -> Result<()> {
+    let status = Command::new("cp").arg("-a").args(files).arg(to).status();
     ensure!(status.context("cannot run cp")?.success(), "cannot copy the built dependencies");
     Ok(())
 }

@@ -193,7 +193,8 @@ pub fn sessions(bed: &mut Bed<'_>, count: u64) -> anyhow::Result<()> {
     let address = bed.hosted.address(bed.leader)?;
     let words = |words: &[&str]| words.iter().map(|word| (*word).to_owned()).collect();
     // Plain commands come first, so that log, buffers and allocator have grown as under any load.
-    fill::all(address, 0, (0..10_000 * WINDOW).map(|_| words(&["INCR", "plain"])), |_| ())?;
+    let plain = if bed.quick { 1_000 } else { 10_000 } * WINDOW;
+    fill::all(address, 0, (0..plain).map(|_| words(&["INCR", "plain"])), |_| ())?;
     let empty = bed.memory();
     let mut ids = Vec::new();
     let opening = (0..count).map(|_| words(&["RAFT.SESSION", "OPEN"]));
