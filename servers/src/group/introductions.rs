@@ -16,7 +16,7 @@ use crate::machine::StateMachine;
 use crate::storage::Lineage;
 
 /// Interval at which a node tells how far its log reaches, and writes down what the others have told. That
-/// costs two syncs, for which entries wait.
+/// costs a sync, for which entries wait.
 const EXCHANGE_EVERY: Micros = Micros(1_000_000);
 
 /// What a server has told other nodes of its starts, and they to it.

@@ -96,6 +96,13 @@ impl Lineage {
         self.others.values().map(|last| last.kept)
     }
 
+    /// Returns whether both know the same starts.
+    pub(in crate::storage) fn has_starts_of(&self, other: &Lineage) -> bool {
+        let start = |(node, last): (&NodeId, &LastStart)| (*node, last.boot);
+        self.introduction() == other.introduction()
+            && self.others.iter().map(start).eq(other.others.iter().map(start))
+    }
+
     /// Encodes as much as fits into so many numbers: all own starts or nothing, and the newest starts of
     /// others.
     pub(in crate::storage) fn encode(&self, room: usize) -> Vec<u64> {

@@ -1,5 +1,5 @@
 //! The superblock: the folder's owner, and the starts that it knows. It has two slots with checksums
-//! and the same content. They are written one after the other, so that one of them is always whole,
+//! and the same starts. They are written one after the other, so that one of them is always whole,
 //! and one may be lost later. Must never be written before the log is known to belong to this node.
 
 use std::collections::BTreeMap;
@@ -199,7 +199,7 @@ impl Superblock {
             if present > self.boot { now } else { self.boot.next(random) }.marked(self.began);
         let mut next = Superblock { boot, ..self.clone() };
         next.lineage.add(boot);
-        next.write(disk)?;
+        next.write(disk, 2)?;
         // Long names may leave no room for the starts. The others must then hear of none, since the next
         // start would not know this one.
         Superblock::read(disk)
@@ -214,13 +214,15 @@ impl Superblock {
             OpenError::Io(error) => error,
             other => WalError::new(disk.describe(FILE), "read", io::Error::other(other)),
         })?;
-        Superblock { lineage, ..read }.write(disk)
+        // Nobody was promised that the ends of other logs are remembered, so one slot is enough for them.
+        let slots = if lineage.has_starts_of(&read.lineage) { 1 } else { 2 };
+        Superblock { lineage, ..read }.write(disk, slots)
     }
 
-    /// Writes both slots. The older one is first, since the newer one must stay whole until that is
-    /// durable.
-    fn write(&mut self, disk: &mut impl Disk) -> Result<(), WalError> {
-        for _ in 0..2 {
+    /// Writes one slot or both. The older one is first, since the newer one must stay whole until that
+    /// is durable.
+    fn write(&mut self, disk: &mut impl Disk, slots: usize) -> Result<(), WalError> {
+        for _ in 0..slots {
             self.generation += 1;
             let slot = (self.generation % 2) * SLOT as u64;
             disk.write_at(FILE, slot, &self.encode())

@@ -64,6 +64,8 @@ pub struct GroupCommit<D: Disk> {
     wal: Wal<D>,
     /// Results that the next sync releases.
     staged: Done,
+    /// The newest staged lineage. Only that is written, or a slow disk would never catch up.
+    lineage: Option<Lineage>,
     /// Disk space that was last reported.
     space: Space,
     /// A job is waiting for disk space. No later job may be tried before it.
@@ -73,7 +75,13 @@ pub struct GroupCommit<D: Disk> {
 impl<D: Disk> GroupCommit<D> {
     /// Creates a writer for an open log.
     pub fn new(wal: Wal<D>) -> GroupCommit<D> {
-        GroupCommit { wal, staged: Done::default(), space: Space::Enough, stalled: false }
+        GroupCommit {
+            wal,
+            staged: Done::default(),
+            lineage: None,
+            space: Space::Enough,
+            stalled: false,
+        }
     }
 
     /// Stages a job; its promises wait for `sync`. Returns the job if the disk has no space for it.
@@ -91,21 +99,21 @@ impl<D: Disk> GroupCommit<D> {
             staged?;
             self.staged.written = Some(write.id);
         }
-        if let Some(lineage) = job.lineage.take() {
-            self.wal.sync()?;
-            Superblock::write_lineage(self.wal.disk(), lineage)?;
-        }
+        self.lineage = job.lineage.or(self.lineage.take());
         self.staged.promises.extend(job.promises);
         Ok(None)
     }
 
     /// Writes everything that was staged.
     pub fn write(&mut self) -> Result<(), WalError> {
-        self.wal.write()
+        let Some(lineage) = self.lineage.take() else { return self.wal.write() };
+        self.wal.sync()?;
+        Superblock::write_lineage(self.wal.disk(), lineage)
     }
 
     /// Makes everything that was staged durable, and returns the results that have waited for it.
     pub fn sync(&mut self) -> Result<Done, WalError> {
+        self.write()?;
         self.wal.sync()?;
         let space = if self.stalled { Space::Exhausted } else { self.wal.space() };
         if mem::replace(&mut self.space, space) != space {
