@@ -59,7 +59,6 @@ struct Seen {
 /// What one client saw.
 #[derive(Default)]
 struct Counted {
-    last: Option<i64>,
     counts: u64,
     errors: Vec<String>,
     longest: Duration,
@@ -96,15 +95,15 @@ fn run(options: &Options) -> Result<()> {
         );
         noticed |= !seen.errors.is_empty();
     }
+    ensure!(!noticed, "clients got errors");
     check(&cluster, &told)?;
     cluster.end()?;
-    ensure!(!noticed, "clients got errors");
-    println!("each of {} keys has the number that its client was told", told.len());
+    println!("each of {} keys has as many counts as its client made", told.len());
     Ok(())
 }
 
 /// Lets the leader fail once. When it returns, all nodes follow a leader again.
-fn once(cluster: &mut Cluster, fault: Fault, told: &mut [i64], seen: &mut Seen) -> Result<()> {
+fn once(cluster: &mut Cluster, fault: Fault, told: &mut [u64], seen: &mut Seen) -> Result<()> {
     let (leader, ..) = cluster.wait_for_leader(Instant::now())?;
     let others: Vec<usize> = (1..=cluster.nodes.len()).filter(|node| *node != leader).collect();
     let addresses: Vec<String> =
@@ -123,8 +122,8 @@ fn once(cluster: &mut Cluster, fault: Fault, told: &mut [i64], seen: &mut Seen) 
         let joined = clients.into_iter().map(|client| client.join().expect("no panic"));
         joined.collect::<Result<Vec<Counted>>>()
     })?;
-    for (last, counted) in told.iter_mut().zip(&counted) {
-        *last = counted.last.unwrap_or(*last);
+    for (told, counted) in told.iter_mut().zip(&counted) {
+        *told += counted.counts;
         seen.counts += counted.counts;
         counted.errors.iter().for_each(|word| *seen.errors.entry(word.clone()).or_default() += 1);
     }
@@ -164,10 +163,7 @@ fn counts(key: usize, address: &str, ends: &AtomicBool) -> Result<Counted> {
     while !ends.load(Ordering::Relaxed) {
         let begun = Instant::now();
         match client.call(&["INCR", &key]) {
-            Ok(Reply::Integer(number)) => {
-                counted.last = Some(number);
-                counted.counts += 1;
-            }
+            Ok(Reply::Integer(_)) => counted.counts += 1,
             Ok(Reply::Error(text)) => {
                 let word = text.split(' ').next().unwrap_or_default();
                 counted.errors.push(word.to_owned());
@@ -183,14 +179,14 @@ fn counts(key: usize, address: &str, ends: &AtomicBool) -> Result<Counted> {
     Ok(counted)
 }
 
-/// Checks that each key has the number that its client was told last.
-fn check(cluster: &Cluster, told: &[i64]) -> Result<()> {
+/// Checks that each key has the number of counts that were answered to its client.
+fn check(cluster: &Cluster, told: &[u64]) -> Result<()> {
     let address = cluster.addresses().swap_remove(0);
     let mut client = Client::connect(&address, PATIENCE)?;
     for (key, told) in told.iter().enumerate() {
         let reply = client.call(&["GET", &format!("client{key}")])?;
         let expected = Reply::Bulk(told.to_string().into_bytes());
-        ensure!(reply == expected, "client {key} was told {told}, and its key has {reply:?}");
+        ensure!(reply == expected, "client {key} counted {told} times, and its key has {reply:?}");
     }
     Ok(())
 }
