@@ -118,12 +118,12 @@ impl<W: Workload> World<W> {
     }
 
     /// The members as a leader states them.
-    fn members(&self) -> Option<Membership> {
+    pub(crate) fn members(&self) -> Option<Membership> {
         let leader = self.nodes.iter().find(|node| node.leads())?;
         leader.replica().map(|replica| (**replica.membership()).clone())
     }
 
-    fn order(&mut self, order: Order) {
+    pub(crate) fn order(&mut self, order: Order) {
         if let Some(leader) = self.nodes.iter().position(Node::leads) {
             self.nodes[leader].order(order);
             self.wake(leader);

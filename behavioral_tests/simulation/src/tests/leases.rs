@@ -1,9 +1,10 @@
 //! Leases rest on clocks. The checks must notice when these are worse than leases allow for.
 
 use bytes::Bytes;
-use messages::Level;
+use messages::{LONGEST_LEASE, Level, Membership};
+use servers::group::orders::Order;
 
-use super::Count;
+use super::{Count, refuses};
 use crate::checks::Violation;
 use crate::node::Node;
 use crate::settings::Trouble;
@@ -27,35 +28,46 @@ impl Workload for Counting {
     }
 }
 
-/// Cuts leaders with leases off, in clusters whose clocks are faster by these ten-thousandths.
-fn first_violation(drifts: [u32; 3]) -> Option<Violation> {
-    (1..=8).find_map(|seed| {
-        let plan = Plan { nodes: Some(3), ..Plan::new(seed, 6_000) };
-        let mut world = World::new(Counting, &plan, false);
-        world.trouble = Trouble {
-            founded_at: Level::NEWEST,
-            leases: true,
-            changes: true,
-            order_every: 200_000,
-            clock_drift: drifts[2],
-            election: 300_000,
-            ..world.trouble.calm()
-        };
-        for (node, drift) in world.nodes.iter_mut().zip(drifts) {
-            *node = Node::found(&world.cluster, &world.trouble, node.id, drift);
-        }
-        while world.steps() < plan.steps {
-            if let Err(violation) = world.happen() {
-                return Some(violation);
-            }
-        }
-        None
-    })
+fn pass(world: &mut World<Counting>, micros: u64) -> Result<(), Violation> {
+    let end = world.now + micros;
+    while world.now < end {
+        world.happen()?;
+    }
+    Ok(())
+}
+
+/// Cuts off a leader with a lease, again and again. The clocks of the others are faster by these ten-thousandths.
+fn cut_off(drift: u32) -> Result<(), Violation> {
+    let mut world = World::new(Counting, &Plan { nodes: Some(3), ..Plan::new(1, 0) }, false);
+    world.trouble = Trouble {
+        founded_at: Level::NEWEST,
+        leases: true,
+        election: 300_000,
+        batch: 1,
+        stale: 0,
+        sessions: 0,
+        delay: 100,
+        jitter: 100,
+        sync: 200,
+        ..world.trouble.calm()
+    };
+    for (node, drift) in world.nodes.iter_mut().zip([0, drift, drift]) {
+        *node = Node::found(&world.cluster, &world.trouble, node.id, drift);
+    }
+    pass(&mut world, 1_000_000)?;
+    let members = Membership::clone(&world.members().expect("a leader"));
+    world.order(Order::Change(Membership { lease: LONGEST_LEASE, ..members }.into()));
+    for _ in 0..30 {
+        world.order(Order::HandOver(Some(world.nodes[0].id)));
+        pass(&mut world, 50_000)?;
+        world.cut_leader_off(false);
+        pass(&mut world, 450_000)?;
+    }
+    Ok(())
 }
 
 #[test]
 fn clocks_beyond_the_stated_difference_are_caught_as_stale_reads() {
-    assert_eq!(first_violation([0, 200, 200]), None);
-    let violation = first_violation([0, 30_000, 30_000]).expect("a stale read");
-    assert!(violation.starts_with("stale: "), "{violation}");
+    assert_eq!(cut_off(200), Ok(()));
+    refuses(cut_off(30_000), "stale: ");
 }
