@@ -254,7 +254,8 @@ impl<M: StateMachine + 'static> Driver<M> {
         }
         let now = server.now;
         let outbox = server.outbox();
-        self.polling.note(now, !outbox.jobs.is_empty(), !outbox.replies.is_empty());
+        let serves_peers = sends.iter().any(|(_, lane, _)| *lane == Lane::Log);
+        self.polling.note(now, serves_peers || !outbox.jobs.is_empty(), !outbox.replies.is_empty());
         for job in outbox.jobs.drain(..) {
             writer.submit(job);
         }

@@ -1,6 +1,7 @@
 //! Decides when the node's thread looks for news again and again instead of sleeping. To fall asleep and
 //! to be woken takes longer than to answer a read. Must never poll while something is written: the disk
-//! and the other nodes need the processor.
+//! and the other nodes need the processor. Nor while other nodes pass requests on: clients were spread over
+//! them to relieve this one.
 
 use std::future::{Future, poll_fn};
 use std::pin::pin;
@@ -12,23 +13,23 @@ use crate::node::driver::now;
 
 /// Maximum time of polling. A client on the same machine sends its next request sooner.
 const LONGEST: Micros = Micros(60);
-/// Time without a write after which reads count as all that happens.
+/// Time without other work after which the reads of this node's clients count as all that happens.
 const CALM: Micros = Micros(2_000);
 /// Maximum number of waiting requests. With more clients, the thread hardly ever sleeps.
 const FEW: usize = 4;
 
-/// When the node last wrote, and when it last answered a client.
+/// When the node last had other work, and when it last answered a client.
 #[derive(Debug, Default)]
 pub struct Polling {
-    wrote: Time,
+    worked: Time,
     answered: Time,
 }
 
 impl Polling {
     /// Notes what a turn has left to be done.
-    pub fn note(&mut self, now: Time, writes: bool, answers: bool) {
-        if writes {
-            self.wrote = now;
+    pub fn note(&mut self, now: Time, is_other_work: bool, answers: bool) {
+        if is_other_work {
+            self.worked = now;
         }
         if answers {
             self.answered = now;
@@ -38,7 +39,7 @@ impl Polling {
     /// Returns until when to poll; `None` if the thread is to sleep at once.
     pub fn until(&self, now: Time, role: Role, waiting: usize) -> Option<Time> {
         let reads = waiting > 0 || now - self.answered < LONGEST;
-        let polls = role == Role::Leader && reads && waiting <= FEW && now - self.wrote > CALM;
+        let polls = role == Role::Leader && reads && waiting <= FEW && now - self.worked > CALM;
         polls.then(|| now + LONGEST)
     }
 }
@@ -63,7 +64,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_leader_with_few_reads_and_no_writes_polls() {
+    fn only_a_leader_with_few_reads_and_no_other_work_polls() {
         let mut polling = Polling::default();
         let now = Time(1_000_000);
         let polls = |polling: &Polling, role, waiting| polling.until(now, role, waiting).is_some();
