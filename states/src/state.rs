@@ -99,6 +99,16 @@ impl State {
                 }
                 self
             }
+            Input::ReadFor(id, follower, term) => match &self {
+                State::Leader(leader) if leader.is_confirmed_by(replica, follower, term) => {
+                    replica.answer(id, Answer::ReadAt(replica.commit_index));
+                    self
+                }
+                State::Follower(_)
+                | State::PreCandidate(_)
+                | State::Candidate(_)
+                | State::Leader(_) => self.step(replica, Input::Read(id)),
+            },
             Input::HandOver(id, to) => {
                 let answer = match &mut self {
                     State::Leader(leader) => leader.on_hand_over(replica, to),

@@ -100,7 +100,7 @@ pub fn input(input: &Input) -> String {
         }
         Input::NoOp(id) => format!("no-op #{}", id.0),
         Input::Raise(id, level) => format!("raise the level to {level} #{}", id.0),
-        Input::Read(id) => format!("read #{}", id.0),
+        Input::Read(id) | Input::ReadFor(id, ..) => format!("read #{}", id.0),
         Input::HandOver(_, Some(to)) => format!("hand over to {}", node(*to)),
         Input::HandOver(_, None) => "hand over".to_owned(),
         Input::Change(_, wanted) => format!("change the members to {}", members(wanted)),

@@ -146,6 +146,13 @@ impl Lines {
         }
     }
 
+    /// The turn takes a question for an index, which a follower sent then, in this term. It is as good as an echo.
+    pub fn on_question(&mut self, from: usize, term: Term, sent: u64) {
+        if let Some(office) = self.office.as_mut().filter(|office| office.term == term) {
+            office.echoed[from] = office.echoed[from].max(sent);
+        }
+    }
+
     /// A snapshot shows that the log is committed up to here.
     pub fn on_snapshot(&mut self, covers: LogIndex) {
         self.told = self.told.max(covers);

@@ -123,6 +123,7 @@ impl<W: Workload> World<W> {
             seen.hearing.begin(replica.term(), clock, replica.config.election.0);
         }
         let listens = |from| self.nodes[node].server().is_some_and(|it| it.listens_to(from));
+        let mut questions = Vec::new();
         let mut recognized = BTreeSet::new();
         for event in self.nodes[node].coming() {
             match event {
@@ -157,6 +158,9 @@ impl<W: Workload> World<W> {
                             Content::Forward(forward) => {
                                 let reads = !forward.operations.iter().any(Operation::is_command);
                                 seen.lines.taken.reads += u64::from(reads);
+                                if forward.operations.is_empty() {
+                                    questions.push((place, forward.leader_term, forward.number));
+                                }
                                 // The numbers of a node also rise from boot to boot.
                                 let newest = seen.copies.entry(*from).or_default();
                                 if forward.number == *newest {
@@ -213,7 +217,11 @@ impl<W: Workload> World<W> {
             let committed = |index| self.checks.committed_term(index);
             self.stated.voters(replica.log(), committed).0.present
         });
-        seen.lines.settle(node, self.now, voters);
+        for (from, term, number) in questions {
+            let sent = self.observed.nodes[from].lines.copied(number).unwrap_or_default();
+            self.observed.nodes[node].lines.on_question(from, term, sent);
+        }
+        self.observed.nodes[node].lines.settle(node, self.now, voters);
     }
 
     /// Checks a node after its turn, before the effects of that turn are performed.
@@ -380,6 +388,11 @@ impl<W: Workload> World<W> {
                         let mut commands = forward.operations.iter().filter_map(Operation::command);
                         let first = commands.next().map(|command| number_of(command));
                         let again = first.is_some_and(|first| !seen.forwarded.insert(first));
+                        if forward.operations.is_empty() && replica.is_forgetful() {
+                            return Err(format!(
+                                "read: {id} confirms a leader while it is forgetful"
+                            ));
+                        }
                         if reads {
                             seen.lines.on_copy(forward.number, self.now);
                         } else if again && is_of_session(&forward.operations) {

@@ -80,7 +80,11 @@ impl<M: StateMachine> Server<M> {
         for id in self.requests.unplaced() {
             let request = self.requests.get(id).expect("it waits");
             match request.requester {
-                Requester::Reads if leader == self.raft.replica.id => drop(self.release(id)),
+                Requester::Reads
+                    if leader == self.raft.replica.id || self.replica().is_forgetful() =>
+                {
+                    drop(self.release(id))
+                }
                 _ if leader == self.raft.replica.id => self.ask(id, None),
                 _ if self.may_run_here(request) => reads.push(id),
                 _ => self.forward(id, leader, term),
@@ -101,6 +105,10 @@ impl<M: StateMachine> Server<M> {
                 self.requests.set_plain(id);
             }
             Input::Propose { id, leader_term, items }
+        } else if let Requester::Peer { copy, leader_term, .. } = request.requester
+            && request.operations.is_empty()
+        {
+            Input::ReadFor(id, copy.node, leader_term)
         } else {
             Input::Read(id)
         };

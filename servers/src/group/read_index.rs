@@ -36,6 +36,8 @@ impl<M: StateMachine> Server<M> {
         !request.writes
             && !request.is_for_leader
             && matches!(request.requester, Requester::Client(_))
+            // The leader takes a question for an echo, and that of a forgetful node must not count.
+            && !self.replica().is_forgetful()
             // What is applied is committed, so every leader from now on knows such questions.
             && self.applier.level() >= Level::SIXTH
     }

@@ -37,7 +37,7 @@ impl Display for InputLine<'_> {
             Input::Propose { id, .. } => write!(f, "propose #{}", id.0),
             Input::NoOp(id) => write!(f, "no-op #{}", id.0),
             Input::Raise(id, level) => write!(f, "raise the level to {level} #{}", id.0),
-            Input::Read(id) => write!(f, "read #{}", id.0),
+            Input::Read(id) | Input::ReadFor(id, ..) => write!(f, "read #{}", id.0),
             Input::HandOver(_, Some(to)) => write!(f, "hand over to n{to}"),
             Input::HandOver(_, None) => write!(f, "hand over"),
             Input::Change(_, wanted) => write!(f, "change the members to {wanted:?}"),

@@ -4,10 +4,10 @@
 
 use std::collections::VecDeque;
 
-use messages::{LogIndex, Round};
+use messages::{LogIndex, NodeId, Round, Term};
 
 use super::Leader;
-use crate::{Answer, Replica, RequestId};
+use crate::{Answer, Replica, RequestId, quorum};
 
 /// Maximum number of rounds for reads at the same time. With two, a read need not wait for the end
 /// of a round that was sent before it arrived. With more, there would be many rounds of few reads.
@@ -71,6 +71,17 @@ impl Leader {
     pub(super) fn reads_want_round(&self, replica: &Replica) -> bool {
         let is_ready = replica.commit_index >= self.no_op || self.leases.deferred_until().is_some();
         self.reads.wait_for_round() && self.reads.may_ask() && is_ready
+    }
+
+    /// Returns whether a follower's reads need no round. Its question proves what its echo would: that it
+    /// was still in this term after the reads had arrived. In a cluster of three, that makes a quorum.
+    pub(crate) fn is_confirmed_by(&self, replica: &Replica, follower: NodeId, term: Term) -> bool {
+        term == replica.term()
+            && replica.commit_index >= self.no_op
+            && self.progress.get(&follower).is_some_and(super::Progress::counts)
+            && quorum::agrees(replica.membership(), |voter| {
+                voter == replica.id || voter == follower
+            })
     }
 
     /// Answers the reads whose round a quorum has echoed.

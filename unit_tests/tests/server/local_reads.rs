@@ -87,3 +87,15 @@ fn a_read_at_a_follower_sees_nothing_that_is_due() {
     bench.run_for(10);
     assert_eq!(done(bench.outcome(read)), ["alarms=0"]);
 }
+
+#[test]
+fn a_follower_that_is_a_majority_with_the_leader_reads_after_one_round_trip() {
+    for (nodes, is_majority) in [(3, true), (4, false), (5, false)] {
+        let mut bench = Bench::newest(nodes);
+        let read = bench.submit(2, vec![query("x")]);
+        for node in [2, 1, 2] {
+            bench.turn(node);
+        }
+        assert_eq!(bench.outcome(read).is_some(), is_majority, "{nodes} nodes");
+    }
+}
