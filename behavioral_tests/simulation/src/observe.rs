@@ -343,6 +343,15 @@ impl<W: Workload> World<W> {
         let seen = &mut self.observed.nodes[node];
         let waiting = || server.load().requests as u64;
         seen.lines.on_office(leads.then_some(term), nodes, clock, waiting);
+        if leads && seen.led_in != term {
+            // A sole voter confirms itself, and may answer reads in the turn of its election.
+            let committed = |index| self.checks.committed_term(index);
+            seen.lines.settle(
+                node,
+                self.now,
+                self.stated.voters(replica.log(), committed).0.present,
+            );
+        }
         if leads {
             let gone = |place: &usize| server.state().matched(self.nodes[*place].id).is_none();
             (0..nodes).filter(gone).for_each(|place| seen.lines.forget(place));
