@@ -292,7 +292,7 @@ impl Platter {
         assert!(self.files[&snapshot].is_durable(), "a snapshot that is put in place is durable");
         let mut log = self.names.iter().filter(|(name, _)| name.ends_with(SEGMENT));
         let durable = log.all(|(name, id)| {
-            self.durable_names.get(name) == Some(id) && self.files[id].is_durable()
+            self.durable_names.get(name) == Some(id) && self.files[id].is_durable_but_for_zeros()
         });
         assert!(durable, "the log is durable before a snapshot is put in place");
     }

@@ -66,6 +66,13 @@ impl SimulatedFile {
         self.durable == self.cached
     }
 
+    /// The same, but for zeros whose sync has failed. A log may have such behind its end (`Wal::settle`).
+    pub(super) fn is_durable_but_for_zeros(&self) -> bool {
+        let mut bytes = self.cached.iter().zip(&self.durable);
+        let is_synced = self.dirty.is_empty() && self.cached.len() == self.durable.len();
+        self.is_durable() || is_synced && bytes.all(|(read, kept)| read == kept || *read == 0)
+    }
+
     pub(super) fn unsynced(&self) -> usize {
         self.written.len() + usize::from(self.durable.len() != self.cached.len())
     }
