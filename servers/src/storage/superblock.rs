@@ -199,6 +199,7 @@ impl Superblock {
             if present > self.boot { now } else { self.boot.next(random) }.marked(self.began);
         let mut next = Superblock { boot, ..self.clone() };
         next.lineage.add(boot);
+        self.write_again(disk)?;
         next.write(disk, 2)?;
         // Long names may leave no room for the starts. The others must then hear of none, since the next
         // start would not know this one.
@@ -219,17 +220,29 @@ impl Superblock {
         Superblock { lineage, ..read }.write(disk, slots)
     }
 
+    /// Makes the slot durable that this was read from, before the other one is overwritten. The last process
+    /// may have ended before its sync, or that has failed. The same bytes cannot tear what was whole.
+    fn write_again(&self, disk: &mut impl Disk) -> Result<(), WalError> {
+        let bytes =
+            disk.read(FILE).map_err(|error| WalError::new(disk.describe(FILE), "read", error))?;
+        let slot = bytes.chunks(SLOT).nth((self.generation % 2) as usize);
+        self.write_slot(disk, slot.unwrap_or_default())
+    }
+
     /// Writes one slot or both. The older one is first, since the newer one must stay whole until that
     /// is durable.
     fn write(&mut self, disk: &mut impl Disk, slots: usize) -> Result<(), WalError> {
         for _ in 0..slots {
             self.generation += 1;
-            let slot = (self.generation % 2) * SLOT as u64;
-            disk.write_at(FILE, slot, &self.encode())
-                .and_then(|()| disk.sync(FILE))
-                .map_err(|error| WalError::new(disk.describe(FILE), "write", error))?;
+            self.write_slot(disk, &self.encode())?;
         }
         Ok(())
+    }
+
+    fn write_slot(&self, disk: &mut impl Disk, bytes: &[u8]) -> Result<(), WalError> {
+        disk.write_at(FILE, (self.generation % 2) * SLOT as u64, bytes)
+            .and_then(|()| disk.sync(FILE))
+            .map_err(|error| WalError::new(disk.describe(FILE), "write", error))
     }
 
     fn encode(&self) -> Vec<u8> {

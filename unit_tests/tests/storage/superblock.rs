@@ -134,6 +134,7 @@ fn the_starts_of_other_nodes_are_remembered() {
     lineage.note_kept(NodeId(99), kept);
     let mut writer = GroupCommit::new(wal);
     assert!(matches!(writer.stage(Job { lineage: Some(lineage), ..Job::default() }), Ok(None)));
+    writer.sync().unwrap();
     disk.crash(|| Fate::Lost);
     disk.corrupt("superblock", 100, |bytes| bytes[0] ^= 0x40);
     let again = storage::open(disk, &expected(), &SMALL, 3).unwrap().lineage;
@@ -161,6 +162,22 @@ fn a_torn_slot_falls_back_to_the_other_and_no_boot_comes_twice() {
         assert!(counter(next) > counter(first), "{kept}");
         let last = storage::open(disk.clone(), &expected(), &SMALL, 5).unwrap().boot;
         assert!(counter(last) > counter(next));
+    }
+}
+
+/// Two starts end early, each perhaps between the write of a slot and its sync, and then the power fails.
+#[test]
+fn both_slots_are_never_under_way_at_once() {
+    for ends in (0..10).flat_map(|first| (0..10).map(move |second| [first, second])) {
+        let mut disk = SimulatedDisk::new();
+        found(&mut disk, &identity(), &SMALL, 1).unwrap();
+        for after in ends {
+            disk.fail_after(after, io::ErrorKind::Other);
+            drop(storage::open(disk.clone(), &expected(), &SMALL, 2));
+            disk.heal();
+        }
+        disk.crash(|| Fate::Torn(12));
+        assert!(storage::open(disk, &expected(), &SMALL, 3).is_ok(), "{ends:?}");
     }
 }
 
