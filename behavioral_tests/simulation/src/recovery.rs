@@ -116,6 +116,9 @@ impl<W: Workload> World<W> {
     /// Some links stay cut, but a majority of nodes reach each other: they must elect a leader and
     /// serve, and the nodes that do not hear the leader must not drive the terms up.
     fn serve_past_a_cut(&mut self) -> Result<(), Violation> {
+        // A node that has lost its disk is no part of a majority yet.
+        let count = |world: &World<W>| !world.nodes.iter().any(|node| node.promises().forgets());
+        self.happen_until(SETTLE, count)?;
         // When all logs are equal, a vote is refused only by nodes that hear a leader.
         let at_rest = self.random.random_bool(0.5);
         if at_rest {
