@@ -75,14 +75,18 @@ impl<W: Workload> World<W> {
         Ok(())
     }
 
+    /// Time until all syncs and frames have ended that are under way now.
+    fn under_way_for(&self) -> u64 {
+        let is_old = |event: &Event| matches!(event, Event::Sync { .. } | Event::Frame { .. });
+        let old = self.events.iter().filter(|(_, event)| is_old(event));
+        old.map(|((at, _), _)| at.saturating_sub(self.now)).max().unwrap_or(0)
+    }
+
     /// Waits until a majority follows a leader, and returns the highest term. This must take at
     /// most ten election timeouts, counted from the last sync and the last frame of the time with
     /// faults: slow frames make nodes believe that they still hear a leader.
     pub(crate) fn await_leader(&mut self) -> Result<u64, Violation> {
-        let is_old = |event: &Event| matches!(event, Event::Sync { .. } | Event::Frame { .. });
-        let old = self.events.iter().filter(|(_, event)| is_old(event));
-        let done = old.map(|((at, _), _)| *at).max().unwrap_or(self.now).max(self.now);
-        let longest = done - self.now + TIMEOUTS_TO_ELECT * self.trouble.election;
+        let longest = self.under_way_for() + TIMEOUTS_TO_ELECT * self.trouble.election;
         if !self.happen_until(longest, |world| world.led().is_some())? {
             return Err(
                 "liveness: ten election timeouts without trouble, and no leader".to_string()
@@ -116,7 +120,8 @@ impl<W: Workload> World<W> {
     /// Some links stay cut, but a majority of nodes reach each other: they must elect a leader and
     /// serve, and the nodes that do not hear the leader must not drive the terms up.
     fn serve_past_a_cut(&mut self) -> Result<(), Violation> {
-        // A node that has lost its disk is no part of a majority yet.
+        // A node whose disk still hangs, or was lost, is no part of a majority yet.
+        self.happen_until(self.under_way_for(), |_| false)?;
         let count = |world: &World<W>| !world.nodes.iter().any(|node| node.promises().forgets());
         self.happen_until(SETTLE, count)?;
         // When all logs are equal, a vote is refused only by nodes that hear a leader.
