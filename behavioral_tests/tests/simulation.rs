@@ -26,8 +26,8 @@ fn a_dozen_seeds_hold() {
 
 #[test]
 fn a_seed_always_does_the_same() {
-    assert_eq!(report(20..23), report(20..23));
-    assert_ne!(report(20..21).digest, report(21..22).digest, "another seed does something else");
+    assert_eq!(report(25..28), report(25..28));
+    assert_ne!(report(26..27).digest, report(27..28).digest, "another seed does something else");
 }
 
 #[test]

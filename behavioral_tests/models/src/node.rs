@@ -261,9 +261,10 @@ mod tests {
             "random",
             "hard_state",
             "run", // follows from the number of starts
-            // Small worlds have no snapshots and no full disks, so these never change.
+            // Small worlds have no snapshots and no full or slow disks, so these never change.
             "snapshot",
             "space",
+            "slow_disk",
             "covered",
             "reset",
             "handed_out",
