@@ -9,7 +9,7 @@
 use std::collections::BTreeMap;
 
 use messages::{Boot, Content, Introduction, Level, LogPosition, NodeId, Recognition};
-use states::{Input, Micros, Replica, Time};
+use states::{Config, Input, Micros, Replica, Time};
 
 use crate::group::server::Server;
 use crate::machine::StateMachine;
@@ -35,7 +35,7 @@ pub(crate) struct Introductions {
     is_strict: bool,
     /// The boots of the nodes that remember this start.
     known_to: BTreeMap<NodeId, Boot>,
-    /// When others were last asked.
+    /// When others were asked, within the last heartbeat interval.
     asked: BTreeMap<NodeId, Time>,
     /// Messages that leave when the lineage is durable.
     pub promises: Vec<(NodeId, Content)>,
@@ -92,6 +92,24 @@ impl<M: StateMachine> Server<M> {
         let Some(introduction) = lineage.introduction() else { return };
         asked.insert(to, self.now);
         promises.push((to, Content::Introduction(introduction)));
+    }
+
+    /// Returns when an introduction is to be repeated.
+    pub(crate) fn introductions_deadline(&self) -> Option<Time> {
+        self.introductions.asked.values().min().map(|at| *at + self.replica().config.heartbeat)
+    }
+
+    /// Repeats introductions to nodes that were heard lately. The first one often comes before the connection,
+    /// and without a leader no other frame follows until the election, which must find the logs compared.
+    pub(crate) fn repeat_introductions(&mut self) {
+        let Config { heartbeat, election, .. } = self.replica().config;
+        let due = self.introductions.asked.extract_if(.., |_, at| *at + heartbeat <= self.now);
+        for (node, _) in due.collect::<Vec<_>>() {
+            let is_heard = self.peers.heard(node).is_some_and(|at| self.now < at + election);
+            if let Some(boot) = self.peers.boot(node).filter(|_| is_heard) {
+                self.introduce(node, boot);
+            }
+        }
     }
 
     /// Returns whether the rules get the messages of a node.

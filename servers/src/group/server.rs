@@ -157,6 +157,7 @@ impl<M: StateMachine> Server<M> {
         self.raise_level();
         self.mind_the_disk();
         self.place_orders();
+        self.repeat_introductions();
         self.exchange_kept_if_due();
         let effects = self.raft.finish();
         self.perform(effects);
@@ -207,7 +208,7 @@ impl<M: StateMachine> Server<M> {
         let (raising, orders) = (self.raising_deadline(), self.orders_deadline());
         let (requests, answers) = (self.requests.deadline(), self.answers.deadline());
         let deadlines = [state, requests, transfer, self.no_op_due(), raising, orders, answers];
-        deadlines.into_iter().flatten().min()
+        deadlines.into_iter().flatten().chain(self.introductions_deadline()).min()
     }
 
     /// Returns whether the last turn left work that only needs another turn.

@@ -5,7 +5,7 @@ use messages::{
     Message, NodeId, Payload, PreVote, PreVoteReply, Round, Term,
 };
 
-use crate::cluster::Bench;
+use crate::cluster::{Bench, command};
 
 /// A node says that it remembers another one's start only when its disk does.
 #[test]
@@ -84,4 +84,21 @@ fn a_leader_that_becomes_a_member_by_its_own_entry_is_not_taken_for_gone() {
     let reply = envelope(Term(9), Message::PreVoteReply(reply));
     let (sends, _) = bench.last_turn(2);
     assert!(sends.iter().any(|(to, _, sent)| *to == NodeId(3) && *sent == reply), "{sends:?}");
+}
+
+/// The first frames are lost, as the connections in the other direction do not stand yet.
+#[test]
+fn nodes_that_start_together_complete_their_logs_before_the_election() {
+    let mut bench = Bench::newest(3);
+    bench.isolate(1);
+    bench.submit(1, vec![command("a")]);
+    bench.run_for(1);
+    let last = bench.server(1).replica().log().last();
+    bench.remember_starts();
+    (1..=3).for_each(|node| bench.restart(node));
+    (2..=3).for_each(|node| bench.deliver(1, node, vec![]));
+    bench.run_for(1);
+    bench.heal();
+    bench.run_for(200);
+    assert_eq!([2, 3].map(|node| bench.server(node).replica().log().last()), [last; 2]);
 }

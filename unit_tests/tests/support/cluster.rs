@@ -229,7 +229,10 @@ impl Bench {
         let log = Log::recovered(entries);
         let replica =
             Replica::recovered(NodeId(id), membership, config, seed, hard_state, None, log);
-        let settings = Settings { boot, ..self.settings.clone() };
+        let mut settings = Settings { boot, ..self.settings.clone() };
+        if settings.lineage.introduction().is_some() {
+            settings.lineage.add(boot);
+        }
         Server::new(
             settings,
             replica,
@@ -414,6 +417,11 @@ impl Bench {
         let server = self.start(id, count, boot, hard_state, node.entries.clone());
         let node = self.nodes.get_mut(&id).unwrap();
         (node.server, node.boot, node.running) = (server, boot, true);
+    }
+
+    /// Lets nodes introduce themselves from their next start on.
+    pub fn remember_starts(&mut self) {
+        self.settings.lineage.add(Boot(1 << 32));
     }
 
     pub fn server(&self, id: u64) -> &Server<History> {
