@@ -80,7 +80,9 @@ impl<W: Workload> World<W> {
                 voters.decide(places) && before.decide(places)
             })
         };
-        let are_majority = || self.nodes.iter().all(is_majority);
+        // A paused leader may have an order for a change that no log shows yet.
+        let has_order = |other: &Node<_>| other.leads() && !other.is_awake();
+        let are_majority = || self.nodes.iter().all(|each| is_majority(each) && !has_order(each));
         others().all(|(_, other)| keeps(other))
             && (!self.trouble.changes || are_majority())
             && (self.nodes[node].is_up() && self.nodes.len() >= 3)
