@@ -26,10 +26,12 @@ fn a_follower_with_a_slow_disk_lets_another_go_first() {
     for (recovers_for, next) in [(0, 3), (1_000, 2)] {
         let mut bench = lagged(2);
         bench.run_for(recovers_for);
+        let term = bench.server(1).replica().term();
         bench.stop(1);
         bench.close_connections(1);
         bench.run_for(20);
         assert_eq!(bench.leader_among(&[2, 3]), Some(next));
+        assert_eq!(bench.server(next).replica().term(), term.next(), "by one election");
     }
 }
 
