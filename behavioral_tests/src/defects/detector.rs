@@ -79,7 +79,7 @@ impl Detector {
         match self {
             Detector::Simulate { seeds } => {
                 let mut command = Command::new(workspace.simulator()?);
-                command.arg("--seeds").arg(format!("1..{}", seeds + 1));
+                command.args(["--brief", "--seeds"]).arg(format!("1..{}", seeds + 1));
                 Ok(verdict::of_simulation(&end_of(command, &output)?))
             }
             Detector::Test { target, name } => {
