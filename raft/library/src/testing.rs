@@ -143,7 +143,7 @@ mod tests {
         let (first, second, third) = (start(1).await, start(2).await, start(3).await);
         assert_eq!(first.propose("one").await.expect("a majority").reply[0], 1);
         // A node with a new folder helps only once the others know that it has forgotten nothing.
-        while third.status().forgetful {
+        while [&first, &second, &third].iter().any(|node| node.status().forgetful) {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
         second.shutdown().await.expect("a healthy disk");
