@@ -35,8 +35,12 @@ impl Level {
     /// ([`Message::LentEntries`](crate::Message::LentEntries)).
     pub const SEVENTH: Level = Level(7);
 
+    /// The store has several databases and more commands, and its keys are in the same order on all
+    /// nodes.
+    pub const EIGHTH: Level = Level(8);
+
     /// The highest level that this program supports.
-    pub const NEWEST: Level = Level::SEVENTH;
+    pub const NEWEST: Level = Level::EIGHTH;
 }
 
 impl Default for Level {

@@ -1,7 +1,8 @@
 //! The table of the commands that the server answers itself. `store::commands` has the others.
 
+use messages::Level;
 use store::arguments::Arguments;
-use store::commands::{Keys, takes};
+use store::commands::{Invalid, Keys, takes};
 use store::reply;
 
 use super::fetch::Fetch;
@@ -68,7 +69,7 @@ pub static COMMANDS: &[Command] = &[
     // Without a subcommand, Redis lists all commands with their flags. Clients do not need that.
     command("command", -1, Container(COMMAND), |_, call| reply::array(call.out, 0)),
     command("config", -2, Container(CONFIG), ConnectionState::done),
-    command("info", -1, Plain, info::info),
+    command("info", -1, Kind::Fetch(Fetch::Keyspace), info::info),
     command("role", 1, Plain, role::role),
     command("readonly", 1, Mode, ConnectionState::readonly),
     command("readwrite", 1, Mode, ConnectionState::readwrite),
@@ -141,8 +142,14 @@ fn command_count(_: &mut ConnectionState, call: Call) {
 fn command_getkeys(_: &mut ConnectionState, call: Call) {
     let Call { mut arguments, out, .. } = call;
     let count = arguments.len();
-    let name = arguments.next().unwrap_or_default();
-    let (keys, arity) = match (store::commands::find(name), find(name)) {
+    let resolved = store::commands::resolve(arguments.clone(), Level::NEWEST);
+    let name = arguments.shift();
+    let (stored, arguments) = match resolved {
+        Ok((command, arguments)) => (Some(command), arguments),
+        Err(Invalid::For(command)) => (Some(command), arguments),
+        Err(Invalid::Unknown) => (None, arguments),
+    };
+    let (keys, arity) = match (stored, find(name)) {
         (Some(command), _) => (command.keys, command.arity),
         (None, Some(command)) if command.name == "watch" => (Keys::All, command.arity),
         (None, Some(command)) => (Keys::None, command.arity),

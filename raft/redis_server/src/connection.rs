@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use servers::group::api::{Batch, Outcome};
 use states::{Micros, Time};
-use store::reply;
+use store::{reply, scope};
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt, ReadBuf};
 use tokio::net::TcpStream;
 
@@ -21,6 +21,7 @@ use super::replies::{self, Asked, Replies};
 use super::requests::Requests;
 use super::slot::Slot;
 use super::state::{ConnectionState, Node};
+use super::transactions::NO_DATABASE;
 use super::{Backend, Place, RedisServer, routing};
 
 /// Number of bytes read ahead at which reading pauses while a batch is in flight.
@@ -123,7 +124,7 @@ impl<B: Backend> Connection<B> {
         Connection {
             stream,
             state: ConnectionState::new(place.id),
-            requests: Requests::new(place.server.settings.max_request),
+            requests: Requests::new(place.server.settings.max_request, backend.status().level),
             place,
             backend,
             ahead: Ahead::default(),
@@ -256,7 +257,7 @@ impl<B: Backend> Connection<B> {
             Node { server, status: &status, describe: &describe, history: &history, fetched };
         let mut replies = Replies::with(outcome, server.settings.unavailable);
         let mut executed = self.requests.executed();
-        let mut watched = None;
+        let (mut watched, mut unselected) = (None, None);
         for (slot, request) in self.requests.slots() {
             match slot {
                 Slot::Store(command) => {
@@ -273,14 +274,27 @@ impl<B: Backend> Connection<B> {
                 Slot::Watch => {
                     let asked = Asked { name: "watch", writes: false };
                     let versions = replies.next(asked, &mut self.out);
-                    if versions.is_some() {
-                        reply::ok(&mut self.out);
+                    match versions.map(|reply| &reply[..]) {
+                        Some(error @ [b'-', ..]) => {
+                            replies::put(error, self.state.protocol, &mut self.out)
+                        }
+                        Some(_) => reply::ok(&mut self.out),
+                        None => {}
                     }
                     watched = Some((request.to_vec(), versions));
                 }
+                Slot::Select => {
+                    match replies.next(Asked { name: "select", writes: false }, &mut self.out) {
+                        Some(reply) if scope::is_unknown(reply) => self.out.extend(NO_DATABASE),
+                        Some(_) => reply::ok(&mut self.out),
+                        None => {}
+                    }
+                }
                 Slot::Exec => {
                     let transaction = executed.next().expect("one for each EXEC");
-                    transaction.answer(&mut replies, &mut self.state, &node, &mut self.out);
+                    let failed =
+                        transaction.answer(&mut replies, &mut self.state, &node, &mut self.out);
+                    unselected = (failed && transaction.ends_batch).then_some(transaction.before);
                 }
                 Slot::Once(once) => {
                     once.answer(&mut replies, self.state.protocol, &mut self.out);
@@ -288,6 +302,9 @@ impl<B: Backend> Connection<B> {
             }
         }
         drop(executed);
+        if let Some(scope) = unselected {
+            self.requests.transactions.scope = scope;
+        }
         if let Some((request, versions)) = watched {
             self.requests.transactions.on_versions(&request, versions.map(|reply| &reply[..]));
         }

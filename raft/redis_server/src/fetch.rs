@@ -1,15 +1,15 @@
 //! Information that some commands need and that the node must fetch first, which takes time.
 
 use config::limits::Files;
-use messages::{Level, LogPosition};
-use servers::group::api::{NoSnapshot, Snapshot};
+use messages::{Level, LogPosition, Operation};
+use servers::group::api::{ANY_AGE, Batch, NoSnapshot, Outcome, Snapshot};
 use servers::group::levels::NotRaised;
 use store::arguments::Arguments;
 
 use super::backup::{self, Backup, Begun, Part};
 use super::commands::Command;
 use super::members::{self, Refused};
-use super::{Backend, RedisServer};
+use super::{Backend, RedisServer, replies};
 
 /// Maximum number of entries of the log that `RAFT.LOG` shows.
 pub const MOST_ENTRIES: usize = 1000;
@@ -23,6 +23,8 @@ pub enum Fetch {
     Snapshot,
     /// The size of the node's files.
     Files,
+    /// The number of keys in each database, as far as this node has applied the log.
+    Keyspace,
     /// A snapshot with everything that was acknowledged so far.
     Backup,
     /// The next part of the connection's backup.
@@ -39,6 +41,7 @@ pub struct Fetched {
     pub log: Vec<LogPosition>,
     pub snapshot: Option<Result<Snapshot, NoSnapshot>>,
     pub files: Option<Files>,
+    pub keyspace: Option<String>,
     pub level: Option<Result<Level, NotRaised>>,
     pub order: Option<members::Result>,
     pub backup: Option<Begun>,
@@ -62,6 +65,9 @@ impl Fetched {
         }
         if needs.contains(&Fetch::Files) {
             fetched.files = backend.files().await;
+        }
+        if needs.contains(&Fetch::Keyspace) {
+            fetched.keyspace = keyspace(backend, server).await;
         }
         if needs.contains(&Fetch::Level) {
             fetched.level = Some(backend.raise_level().await);
@@ -89,4 +95,11 @@ impl Fetched {
             Err(error) => Err(Refused::Wrong(error)),
         });
     }
+}
+
+async fn keyspace<B: Backend>(backend: &B, server: &RedisServer) -> Option<String> {
+    let operations = vec![Operation::Query(store::databases::KEYSPACE.into())];
+    let batch = Batch { arrived: (server.settings.clock)(), operations, stale: Some(ANY_AGE) };
+    let Outcome::Done { replies, .. } = backend.submit(batch).await else { return None };
+    String::from_utf8(replies::body(replies.first()?)?.to_vec()).ok()
 }

@@ -14,13 +14,14 @@ use super::state::{Call, ConnectionState, Node};
 /// Function that appends the lines of one section.
 type Section = fn(&Node, &Status, &mut String) -> std::fmt::Result;
 
-const SECTIONS: [(&str, Section); 7] = [
+const SECTIONS: [(&str, Section); 8] = [
     ("Server", server),
     ("Clients", clients),
     ("Memory", memory),
     ("Persistence", persistence),
     ("Replication", replication),
     ("Cluster", cluster),
+    ("Keyspace", keyspace),
     ("Raft", raft),
 ];
 
@@ -94,6 +95,10 @@ fn replication(_: &Node, status: &Status, text: &mut String) -> std::fmt::Result
 
 fn cluster(_: &Node, _: &Status, text: &mut String) -> std::fmt::Result {
     write!(text, "cluster_enabled:0\r\n")
+}
+
+fn keyspace(node: &Node, _: &Status, text: &mut String) -> std::fmt::Result {
+    text.write_str(node.fetched.keyspace.as_deref().unwrap_or_default())
 }
 
 /// Appends this node's view of its cluster. Nodes are given by name. The name and address of an

@@ -3,7 +3,7 @@
 //! session is open or a number is taken: only the log can.
 
 use bytes::Bytes;
-use messages::{CommandNumber, LogPosition, Operation, SessionId};
+use messages::{CommandNumber, Level, LogPosition, Operation, SessionId};
 use servers::group::sessions::{Answer, WINDOW};
 use store::arguments::Arguments;
 use store::commands::Command;
@@ -153,18 +153,16 @@ fn positive(argument: &[u8], otherwise: &str) -> Result<u64, Vec<u8>> {
 
 /// Returns the command within a `RAFT.DO`, which must be one of the store. The error is the reply
 /// to a request with any other.
-fn inner_command(mut arguments: Arguments) -> Result<&'static Command, Vec<u8>> {
-    let (request, count) = (arguments.clone(), arguments.len());
-    let name = arguments.shift();
-    match store::commands::find(name) {
-        Some(command) if command.takes(count) => Ok(command),
-        Some(command) => Err(refusal(|out| reply::wrong_arity(out, command.name))),
-        None if commands::find(name).is_some() => {
+fn inner_command(request: Arguments) -> Result<&'static Command, Vec<u8>> {
+    let name = request.clone().shift();
+    match store::commands::resolve(request.clone(), Level::NEWEST) {
+        Ok((command, _)) => Ok(command),
+        Err(_) if commands::find(name).is_some() => {
             let name = name.to_ascii_uppercase();
             let text = [b"ERR RAFT.DO takes a command of the store, not ", &name[..]].concat();
             Err(refusal(|out| reply::error_bytes(out, &text)))
         }
-        None => Err(refusal(|out| reply::unknown_command(out, request))),
+        Err(invalid) => Err(refusal(|out| invalid.put(request, out))),
     }
 }
 

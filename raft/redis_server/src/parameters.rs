@@ -15,7 +15,7 @@ const FIXED: [(&str, &str); 9] = [
     ("appendfsync", "always"),
     ("appendonly", "yes"),
     ("cluster-enabled", "no"),
-    ("databases", "1"),
+    ("databases", "16"),
     ("maxmemory", "0"),
     ("maxmemory-policy", "noeviction"),
     ("save", ""),

@@ -9,8 +9,12 @@ use config::Unavailable;
 use messages::LogPosition;
 use servers::group::api::Outcome;
 use store::reply::{self, parse_decimal};
+use store::scope;
 
 use super::protocol::Protocol;
+
+const LEVEL_TOO_LOW: &str =
+    "ERR unknown command or database at this cluster's level; not applied: run `raft upgrade`";
 
 /// Replies of a batch, one for each of its operations.
 pub struct Replies<'a> {
@@ -167,8 +171,9 @@ fn whole(bytes: &[u8]) -> Option<usize> {
         let number = || parse_decimal(line.get(1..line.len() - 2)?);
         left -= 1;
         match line[0] {
-            b'*' => left = left.checked_add(usize::try_from(number()?).unwrap_or(0))?,
-            b'$' => at += body_length(line),
+            b'%' => left = left.checked_add(usize::try_from(number()?).ok()?.checked_mul(2)?)?,
+            b'*' | b'~' => left = left.checked_add(usize::try_from(number()?).unwrap_or(0))?,
+            b'$' | b'=' => at += body_length(line),
             _ => {}
         }
         at += line.len();
@@ -176,21 +181,31 @@ fn whole(bytes: &[u8]) -> Option<usize> {
     (at <= bytes.len()).then_some(at)
 }
 
-/// Appends a reply of the store, which is encoded in RESP2. In RESP3, nil has one encoding for all
-/// types; other replies of the store are the same.
+/// Appends a reply of the store, whose encoding [`store::reply`] describes, in a client's protocol.
 pub fn put(reply: &[u8], protocol: Protocol, out: &mut Vec<u8>) {
-    let mut rest = reply;
-    let nested_or_null = matches!(reply, [b'*', ..] | [b'$', b'-', ..]);
-    if protocol == Protocol::Resp2 || !nested_or_null {
+    if matches!(reply, [b'+' | b':', ..] | [b'$', b'0'..=b'9', ..]) {
         return out.extend_from_slice(reply);
     }
-    while let Some(end) = rest.iter().position(|&byte| byte == b'\n') {
-        let (line, after) = rest.split_at(end + 1);
-        let is_null = matches!(line, b"$-1\r\n" | b"*-1\r\n");
-        out.extend_from_slice(if is_null { b"_\r\n" } else { line });
-        let body = if line[0] == b'$' { body_length(line) } else { 0 };
-        let (body, after) = after.split_at(body.min(after.len()));
-        out.extend_from_slice(body);
+    if scope::is_unknown(reply) {
+        return reply::error(out, LEVEL_TOO_LOW);
+    }
+    let mut rest = reply;
+    while let Some(end) = line_end(rest) {
+        let (kind, text) = (rest[0], &rest[1..end - 2]);
+        let body = if matches!(kind, b'$' | b'=') { body_length(&rest[..end]) } else { 0 };
+        let (item, after) = rest.split_at(rest.len().min(end + body));
+        let count = || parse_decimal(text).unwrap_or(0).max(0) as usize;
+        match (protocol, kind) {
+            (Protocol::Resp3, b'$' | b'*') if text == b"-1" => protocol.put_null(out),
+            (Protocol::Resp2, b'%') => protocol.put_map(count(), out),
+            (Protocol::Resp2, b'~') => reply::array(out, count()),
+            (Protocol::Resp2, b'#') => reply::boolean(out, text == b"t"),
+            (Protocol::Resp2, b',' | b'(') => reply::bulk(out, text),
+            (Protocol::Resp2, b'=') => {
+                reply::bulk(out, item.get(end + "txt:".len()..item.len() - 2).unwrap_or_default());
+            }
+            _ => out.extend_from_slice(item),
+        }
         rest = after;
     }
     out.extend_from_slice(rest);

@@ -2,10 +2,11 @@
 //! connection"). A batch must never exceed its limits, unless it is a single request.
 
 use bytes::Bytes;
-use messages::Operation;
+use messages::{Level, Operation};
 use servers::group::api::Batch;
 use states::{Micros, Time};
-use store::arguments::Arguments;
+use store::arguments::{self, Arguments};
+use store::scope::Scope;
 
 use super::commands::{self, Command};
 use super::fetch::Fetch;
@@ -28,6 +29,8 @@ const KEPT: usize = 16 << 10;
 #[derive(Clone, Copy, Debug)]
 struct Held {
     slot: Slot,
+    /// The scope that the request must state to the store.
+    scope: Option<Scope>,
     /// Offset of the request's end in `Requests::bytes`.
     end: usize,
     /// Size of all transactions that are executed up to this request, in bytes.
@@ -65,7 +68,7 @@ impl Kind {
             Slot::Exec => transaction.filter(|each| each.asks()).map(|each| store(each.writes())),
             Slot::Once(Once::Close(_)) => Some(Kind::Close),
             Slot::Once(_) => Some(Kind::Once),
-            Slot::Watch => Some(Kind::Read),
+            Slot::Watch | Slot::Select => Some(Kind::Read),
             Slot::Own(_) | Slot::Invalid | Slot::Said(_) => None,
         }
     }
@@ -123,8 +126,8 @@ pub struct Requests {
 
 impl Requests {
     /// Creates an empty collection. `max_request` is the maximum size of a request, and of a
-    /// transaction, in bytes.
-    pub fn new(max_request: usize) -> Requests {
+    /// transaction, in bytes. The log has reached at least `level`.
+    pub fn new(max_request: usize, level: Level) -> Requests {
         Requests {
             parser: Parser::new(max_request),
             bytes: Vec::new(),
@@ -133,7 +136,7 @@ impl Requests {
             holds: Holds::Nothing,
             full: false,
             broken: None,
-            transactions: Transactions::new(max_request),
+            transactions: Transactions::new(max_request, level),
         }
     }
 
@@ -169,9 +172,10 @@ impl Requests {
             Slot::Own(command) => command.ends_batch(),
             Slot::Exec => transaction.is_some_and(|transaction| transaction.ends_batch),
             Slot::Watch => true, // `EXEC` must name the versions, so they must arrive first
-            Slot::Store(_) | Slot::Once(_) | Slot::Invalid | Slot::Said(_) => false,
+            Slot::Store(_) | Slot::Once(_) | Slot::Select | Slot::Invalid | Slot::Said(_) => false,
         };
-        self.held.push(Held { slot, end, executed, kind, at, ends_batch });
+        let scope = slot.stated(self.transactions.scope);
+        self.held.push(Held { slot, scope, end, executed, kind, at, ends_batch });
         self.take_in();
     }
 
@@ -198,6 +202,12 @@ impl Requests {
             begin = held.end;
             (held.slot, request)
         })
+    }
+
+    /// Returns the batch's slots, each with what the store executes for it.
+    fn parts(&self) -> impl Iterator<Item = (Slot, Option<Part<'_>>)> + Clone {
+        let slots = self.slots().zip(&self.held);
+        slots.map(|((slot, request), held)| (slot, Part::of(slot, request, held.scope)))
     }
 
     /// Returns the information that the node must fetch for the batch, transactions included.
@@ -242,17 +252,21 @@ impl Requests {
     fn operations(&self, mut commands: Chunks, mut queries: Chunks) -> Vec<Operation> {
         let mut operations = Vec::with_capacity(self.batch);
         let mut executed = self.executed();
-        for (slot, bytes) in self.slots() {
+        for (slot, part) in self.parts() {
             match slot {
                 Slot::Store(command) if command.is_write() => {
-                    operations.push(Operation::Command(commands.take(slot, bytes)));
+                    operations.push(Operation::Command(commands.take(part)));
                 }
                 Slot::Store(_) | Slot::Watch => {
-                    operations.push(Operation::Query(queries.take(slot, bytes)));
+                    operations.push(Operation::Query(queries.take(part)));
+                }
+                Slot::Select => {
+                    let query = Scope::default().around(&arguments::encode([&b"dbsize"[..]]));
+                    operations.push(Operation::Query(query.into()));
                 }
                 Slot::Exec => operations.extend(executed.next().and_then(Transaction::operation)),
                 Slot::Once(once) => {
-                    operations.push(once.operation(|| commands.take(slot, bytes)));
+                    operations.push(once.operation(|| commands.take(part)));
                 }
                 Slot::Own(_) | Slot::Invalid | Slot::Said(_) => {}
             }
@@ -295,13 +309,35 @@ impl Held {
     }
 }
 
-/// Returns what the store executes for a request, and whether that is a command or a query.
-fn for_store(slot: Slot, request: &[u8]) -> Option<(Arguments<'_>, bool)> {
-    match slot {
-        Slot::Store(command) => Some((Arguments::again(request), command.is_write())),
-        Slot::Watch => Some((Arguments::again(request), false)),
-        Slot::Once(once) => Some((once.command(request)?, true)),
-        Slot::Own(_) | Slot::Invalid | Slot::Said(_) | Slot::Exec => None,
+/// What the store executes for a request.
+struct Part<'a> {
+    request: Arguments<'a>,
+    scope: Option<Scope>,
+    is_command: bool,
+}
+
+impl Part<'_> {
+    fn of(slot: Slot, request: &[u8], scope: Option<Scope>) -> Option<Part<'_>> {
+        let (request, is_command) = match slot {
+            Slot::Store(command) => (Arguments::again(request), command.is_write()),
+            Slot::Watch => (Arguments::again(request), false),
+            Slot::Once(once) => (once.command(request)?, true),
+            Slot::Own(_) | Slot::Invalid | Slot::Said(_) | Slot::Select | Slot::Exec => {
+                return None;
+            }
+        };
+        Some(Part { request, scope, is_command })
+    }
+
+    fn size(self) -> usize {
+        self.scope.map_or(self.request.size(), |scope| scope.size(&self.request))
+    }
+
+    fn encode(self, out: &mut Vec<u8>) {
+        match self.scope {
+            Some(scope) => scope.encode(&self.request, out),
+            None => self.request.encode(out),
+        }
     }
 }
 
@@ -311,16 +347,15 @@ struct Chunks(Bytes);
 impl Chunks {
     /// Encodes all commands for the store, or all queries.
     fn new(requests: &Requests, commands: bool) -> Chunks {
-        let parts = requests.slots().filter_map(|(slot, request)| for_store(slot, request));
-        let parts = parts.filter(|(_, command)| *command == commands);
-        let mut bytes = Vec::with_capacity(parts.clone().map(|(part, _)| part.size()).sum());
-        parts.for_each(|(part, _)| part.encode(&mut bytes));
+        let parts = requests.parts().filter_map(|(_, part)| part);
+        let parts = parts.filter(|part| part.is_command == commands);
+        let mut bytes = Vec::with_capacity(parts.clone().map(Part::size).sum());
+        parts.for_each(|part| part.encode(&mut bytes));
         Chunks(Bytes::from(bytes))
     }
 
-    /// Returns the part that belongs to this request, which must be the next one.
-    fn take(&mut self, slot: Slot, request: &[u8]) -> Bytes {
-        let length = for_store(slot, request).map_or(0, |(part, _)| part.size());
-        self.0.split_to(length)
+    /// Returns the bytes of this part, which must be the next one.
+    fn take(&mut self, part: Option<Part>) -> Bytes {
+        self.0.split_to(part.map_or(0, Part::size))
     }
 }

@@ -1,7 +1,10 @@
 //! Decides which part of the server answers a request, and updates the connection's transaction.
 
+use messages::Level;
 use store::arguments::Arguments;
-use store::{commands as stored, reply};
+use store::commands::{self as stored, Invalid};
+use store::databases;
+use store::scope::Scope;
 
 use super::commands::{self, Command, Kind};
 use super::once::Once;
@@ -25,10 +28,9 @@ pub fn route(transactions: &mut Transactions, request: &[u8]) -> Slot {
         return Slot::Said(NO_DATABASE);
     }
     let is_open = transactions.is_open();
-    if let Some(command) = stored::find(name) {
+    if let Ok((command, mut arguments)) = stored::resolve(all.clone(), Level::NEWEST) {
         // Outside of `MULTI`, the store itself refuses unknown subcommands.
-        let known =
-            command.takes(all.len()) && (!is_open || command.has_subcommand(arguments.shift()));
+        let known = !is_open || command.has_subcommand(arguments.shift());
         let slot = if known { Slot::Store(command) } else { Slot::Invalid };
         return transactions.queue(request, slot);
     }
@@ -51,9 +53,8 @@ pub fn route(transactions: &mut Transactions, request: &[u8]) -> Slot {
             return Slot::Said(ONCE_INSIDE);
         }
         Kind::Select => {
-            let is_here =
-                arguments.len() == 1 && reply::parse_decimal(arguments.shift()) == Some(0);
-            return transactions.select(request, slot, is_here);
+            let number = databases::number(arguments.shift()).ok().filter(|_| !is_invalid);
+            return transactions.select(request, slot, number);
         }
         Kind::Exec if is_invalid => {
             transactions.forget();
@@ -70,7 +71,7 @@ pub fn route(transactions: &mut Transactions, request: &[u8]) -> Slot {
         Kind::Discard | Kind::Unwatch => transactions.forget(),
         Kind::Reset => {
             transactions.forget();
-            transactions.elsewhere = false;
+            (transactions.scope, transactions.elsewhere) = (Scope::default(), false);
         }
         Kind::Quit => {}
         Kind::Plain | Kind::Fetch(_) | Kind::Mode | Kind::Container(_) | Kind::Session(_) => {
@@ -84,10 +85,13 @@ pub fn route(transactions: &mut Transactions, request: &[u8]) -> Slot {
 pub fn refuse(request: &[u8], out: &mut Vec<u8>) {
     let Some(all) = Arguments::decode(request) else { return };
     let name = all.clone().shift();
-    if let Some(command) = stored::find(name) {
-        return command.refuse(all, out);
-    }
-    let Some(command) = commands::find(name) else { return reply::unknown_command(out, all) };
+    let Some(command) = commands::find(name) else {
+        let invalid = match stored::resolve(all.clone(), Level::NEWEST) {
+            Ok((command, _)) => Invalid::For(command),
+            Err(invalid) => invalid,
+        };
+        return invalid.put(all, out);
+    };
     match command.resolve(&all).and_then(|command| Once::read(command, &all)) {
         Some(Err(refusal)) => out.extend_from_slice(&refusal),
         Some(Ok(_)) | None => command.refuse(&all, out),

@@ -5,7 +5,7 @@ use messages::LogPosition;
 use servers::group::api::{ANY_AGE, Status};
 use states::Micros;
 use store::arguments::Arguments;
-use store::reply::{self, NOT_AN_INTEGER};
+use store::{databases, reply};
 
 use super::RedisServer;
 use super::backup::Backup;
@@ -78,16 +78,9 @@ impl ConnectionState {
     }
 
     pub fn select(&mut self, mut call: Call) {
-        match reply::parse_decimal(call.arguments.shift()) {
-            Some(0) => reply::ok(call.out),
-            Some(index) if i32::try_from(index).is_ok() => {
-                reply::error(call.out, "ERR DB index is out of range");
-            }
-            Some(_) => reply::error(
-                call.out,
-                "ERR value is out of range, value must between -2147483648 and 2147483647",
-            ),
-            None => reply::error(call.out, NOT_AN_INTEGER),
+        match databases::number(call.arguments.shift()) {
+            Ok(_) => reply::ok(call.out),
+            Err(text) => reply::error(call.out, text),
         }
     }
 

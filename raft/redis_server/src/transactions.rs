@@ -2,12 +2,14 @@
 //! never execute a transaction that Redis would abort, never hold more than the maximum size of a
 //! request, and never execute a command that was meant for another database.
 
+use std::borrow::Cow;
 use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
-use messages::Operation;
+use messages::{Level, Operation};
 use store::arguments::Arguments;
 use store::commands::Command;
+use store::scope::Scope;
 use store::{reply, transactions};
 
 use super::replies::{self, Asked, Replies};
@@ -35,6 +37,10 @@ pub struct Transactions {
     open: Option<Transaction>,
     /// Keys watched for the next `EXEC`.
     watched: Watched,
+    /// A level that the log has reached. It may be higher.
+    level: Level,
+    /// The scope of the next request outside a transaction.
+    pub scope: Scope,
     /// Whether the last `SELECT` was refused. Then further requests are meant for a database that
     /// does not exist.
     pub elsewhere: bool,
@@ -47,8 +53,12 @@ pub struct Transactions {
 pub struct Transaction {
     /// The requests, as encoded in the log, one after the other.
     bytes: Vec<u8>,
-    /// End of each request in `bytes`, and the part that answers it.
-    queued: Vec<(usize, Slot)>,
+    /// End of each request in `bytes`, the part that answers it, and its scope.
+    queued: Vec<(usize, Slot, Scope)>,
+    /// The connection's scope before the requests.
+    pub before: Scope,
+    /// The connection's scope after the requests.
+    after: Scope,
     /// Whether a request was refused. Then none is executed.
     aborted: bool,
     /// Whether later requests depend on one of these, so that the batch must end with the `EXEC`.
@@ -58,10 +68,10 @@ pub struct Transaction {
     watched: Watched,
 }
 
-/// Watched keys, with their versions at the time of `WATCH`.
+/// Watched keys by database and name, with their versions at the time of `WATCH`.
 #[derive(Default)]
 struct Watched {
-    versions: BTreeMap<Bytes, Bytes>,
+    versions: BTreeMap<(u8, Bytes), Bytes>,
     bytes: usize,
     /// Whether the version of a key is unknown. Then the key may have changed.
     lost: bool,
@@ -69,9 +79,11 @@ struct Watched {
 
 impl Transactions {
     /// Creates the state of a new connection, which holds at most `limit` bytes.
-    pub fn new(limit: usize) -> Transactions {
+    pub fn new(limit: usize, level: Level) -> Transactions {
         Transactions {
             limit,
+            level,
+            scope: Scope::default(),
             open: None,
             watched: Watched::default(),
             elsewhere: false,
@@ -86,7 +98,8 @@ impl Transactions {
 
     /// Begins to queue requests.
     pub fn open(&mut self) {
-        self.open = Some(Transaction::default());
+        self.open =
+            Some(Transaction { before: self.scope, after: self.scope, ..Transaction::default() });
     }
 
     /// Discards the queued requests and the watched keys.
@@ -95,16 +108,19 @@ impl Transactions {
         self.watched = Watched::default();
     }
 
-    /// Handles `SELECT`. There is only database 0. After a `SELECT` of any other, all requests are
-    /// refused: many clients ignore the error, and would go on with the data of others.
-    pub fn select(&mut self, request: &[u8], slot: Slot, is_here: bool) -> Slot {
+    /// Handles `SELECT`. If there is no such database, all further requests are refused: many clients
+    /// ignore the error, and would go on with the data of others.
+    pub fn select(&mut self, request: &[u8], slot: Slot, database: Option<u8>) -> Slot {
         let Some(open) = &mut self.open else {
-            self.elsewhere = !is_here;
-            return slot;
+            (self.scope.database, self.elsewhere) = (database.unwrap_or(0), database.is_none());
+            let is_doubtful = self.scope.database > 0 && self.level < Level::EIGHTH;
+            return if is_doubtful { Slot::Select } else { slot };
         };
+        open.after.database = database.unwrap_or(0);
+        open.ends_batch = true; // a watched key decides whether it counts
         open.elsewhere = false; // the `SELECT` itself must be executed
         let slot = self.queue(request, slot);
-        self.open.iter_mut().for_each(|open| open.elsewhere = !is_here);
+        self.open.iter_mut().for_each(|open| open.elsewhere = database.is_none());
         slot
     }
 
@@ -116,15 +132,16 @@ impl Transactions {
             return Slot::Said(ABORTED);
         }
         // This holds even if a watched key has changed, so that the `SELECT` has no effect: a
-        // client that wanted another database must not use this one.
+        // client that wanted a database that does not exist must not use another one.
         self.elsewhere = open.elsewhere;
+        self.scope = open.after;
         self.closed.push_back(Transaction { watched, ..open });
         Slot::Exec
     }
 
     /// Handles `WATCH`: has the store return the keys' versions, unless too many keys are watched.
     pub fn watch(&mut self, keys: Arguments) -> Slot {
-        let more = keys.filter(|key| !self.watched.versions.contains_key(*key));
+        let more = keys.filter(|key| !self.watched.contains(self.scope.database, key));
         let bytes = self.watched.bytes + more.map(|key| key.len() + OVERHEAD).sum::<usize>();
         if bytes > self.limit {
             self.watched.lost = true;
@@ -141,7 +158,7 @@ impl Transactions {
         let mut versions = versions.into_iter().flatten();
         for key in keys {
             match versions.next().and_then(replies::body) {
-                Some(version) => self.watched.add(key, version),
+                Some(version) => self.watched.add(self.scope.database, key, version),
                 None => self.watched.lost = true,
             }
         }
@@ -166,7 +183,7 @@ impl Transactions {
         open.ends_batch |= matches!(slot, Slot::Own(command) if command.ends_batch());
         let slot = if open.elsewhere { Slot::Said(NO_DATABASE) } else { slot };
         open.bytes.extend_from_slice(request);
-        open.queued.push((open.bytes.len(), slot));
+        open.queued.push((open.bytes.len(), slot, open.after));
         Slot::Said(QUEUED)
     }
 
@@ -187,12 +204,16 @@ impl Transactions {
 }
 
 impl Watched {
+    fn contains(&self, database: u8, key: &[u8]) -> bool {
+        self.versions.contains_key(&(database, Bytes::copy_from_slice(key)))
+    }
+
     /// Adds a key. One that is watched already keeps its first version.
-    fn add(&mut self, key: &[u8], version: &[u8]) {
-        if !self.versions.contains_key(key) {
+    fn add(&mut self, database: u8, key: &[u8], version: &[u8]) {
+        self.versions.entry((database, Bytes::copy_from_slice(key))).or_insert_with(|| {
             self.bytes += key.len() + OVERHEAD;
-            self.versions.insert(Bytes::copy_from_slice(key), Bytes::copy_from_slice(version));
-        }
+            Bytes::copy_from_slice(version)
+        });
     }
 }
 
@@ -210,17 +231,17 @@ impl Transaction {
     /// Returns the queued requests, each with the part that answers it.
     pub fn queued(&self) -> impl Iterator<Item = (Slot, &[u8])> {
         let mut begin = 0;
-        self.queued.iter().map(move |&(end, slot)| {
+        self.queued.iter().map(move |&(end, slot, _)| {
             let request = &self.bytes[begin..end];
             begin = end;
             (slot, request)
         })
     }
 
-    /// Returns the requests that the store executes.
-    fn commands(&self) -> impl Iterator<Item = (&'static Command, &[u8])> {
-        self.queued().filter_map(|(slot, request)| match slot {
-            Slot::Store(command) => Some((command, request)),
+    /// Returns the requests that the store executes, each with the scope that it must state.
+    fn commands(&self) -> impl Iterator<Item = (&'static Command, &[u8], Option<Scope>)> {
+        self.queued().zip(&self.queued).filter_map(|((slot, request), (.., scope))| match slot {
+            Slot::Store(command) => Some((command, request, slot.stated(*scope))),
             _ => None,
         })
     }
@@ -232,7 +253,7 @@ impl Transaction {
 
     /// Returns whether the store can execute the transaction only as a command, not as a query.
     fn is_write(&self) -> bool {
-        self.watches() || self.commands().any(|(command, _)| command.is_write())
+        self.watches() || self.commands().any(|(command, ..)| command.is_write())
     }
 
     fn watches(&self) -> bool {
@@ -250,24 +271,34 @@ impl Transaction {
             return None;
         }
         let versions = self.watched.versions.iter();
-        let watched = versions.flat_map(|(key, version)| [&key[..], version]).collect();
-        let commands = self.commands().map(|(_, request)| request);
-        let encoded = Bytes::from(transactions::encode(watched, commands));
+        let watched = versions.flat_map(|((_, key), version)| [&key[..], version]).collect();
+        let commands = self.commands().map(|(_, request, scope)| match scope {
+            Some(scope) => Cow::Owned(scope.around(request)),
+            None => Cow::Borrowed(request),
+        });
+        let commands: Vec<Cow<[u8]>> = commands.collect();
+        let mut encoded = transactions::encode(watched, commands.iter().map(AsRef::as_ref));
+        // So a cluster whose level is too low for one command executes none.
+        if let Some(scope) = self.commands().find_map(|(.., scope)| scope) {
+            encoded = scope.around(&encoded);
+        }
+        let encoded = Bytes::from(encoded);
         Some(if self.is_write() { Operation::Command(encoded) } else { Operation::Query(encoded) })
     }
 
     /// Appends the reply to `EXEC`: one error for the whole transaction, or the replies of the
-    /// store and of the server itself, in the order of the requests.
+    /// store and of the server itself, in the order of the requests. Returns whether a watched key
+    /// had changed.
     pub fn answer(
         &self,
         replies: &mut Replies,
         state: &mut ConnectionState,
         node: &Node,
         out: &mut Vec<u8>,
-    ) {
+    ) -> bool {
         let asked = Asked { name: "exec", writes: self.is_write() };
         let reply = if self.asks() {
-            let Some(reply) = replies.next(asked, out) else { return };
+            let Some(reply) = replies.next(asked, out) else { return false };
             &reply[..]
         } else if self.watched.lost {
             transactions::CHANGED
@@ -276,7 +307,7 @@ impl Transaction {
         };
         match reply {
             transactions::CHANGED => state.protocol.put_null_array(out),
-            [b'-', ..] => out.extend_from_slice(reply),
+            [b'-', ..] => replies::put(reply, state.protocol, out),
             reply => {
                 match replies::parts(reply).filter(|parts| parts.len() == self.commands().count()) {
                     Some(parts) => self.put_replies(&parts, state, node, out),
@@ -284,6 +315,7 @@ impl Transaction {
                 }
             }
         }
+        reply == transactions::CHANGED
     }
 
     fn put_replies(
@@ -303,7 +335,7 @@ impl Transaction {
                 }
                 Slot::Said(reply) => out.extend_from_slice(reply),
                 Slot::Own(command) => command.run(state, node, request, out),
-                Slot::Invalid | Slot::Once(_) | Slot::Watch | Slot::Exec => {
+                Slot::Invalid | Slot::Once(_) | Slot::Watch | Slot::Select | Slot::Exec => {
                     unreachable!("never queued")
                 }
             }

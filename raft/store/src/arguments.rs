@@ -64,6 +64,17 @@ impl<'a> Arguments<'a> {
         self.rest.len()
     }
 
+    /// The remaining arguments as they are encoded, without their number.
+    pub(crate) fn bytes(&self) -> &'a [u8] {
+        self.rest
+    }
+
+    /// Returns the arguments after `name`, if that is the next one, in any case.
+    pub(crate) fn behind_name(&self, name: &[u8]) -> Option<Arguments<'a>> {
+        let mut rest = self.clone();
+        rest.next()?.eq_ignore_ascii_case(name).then_some(rest)
+    }
+
     /// Size of the remaining arguments when encoded as a request of their own.
     pub fn size(&self) -> usize {
         number_size(self.left) + self.rest.len()

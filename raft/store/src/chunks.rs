@@ -1,7 +1,8 @@
-//! Encoding of a store as the chunks of a snapshot. The first chunk holds the state besides the
+//! Encoding of a store as the chunks of a snapshot. The first chunks hold the state besides the
 //! keys, the others hold keys. Everything on which commands or expiry depend must be included:
 //! versions, deadlines, the log's time.
 
+use std::collections::VecDeque;
 use std::iter::Peekable;
 
 use messages::LogTime;
@@ -9,6 +10,8 @@ use servers::machine::Chunks;
 
 use super::arguments::{self, Arguments};
 use super::deadline::{Deadline, Scale};
+use super::hasher::Hasher;
+use super::scope::DATABASES;
 use super::table::Frozen;
 use super::{Pair, Store};
 
@@ -16,15 +19,21 @@ use super::{Pair, Store};
 const CHUNK: usize = 64 << 10;
 
 /// Marks a chunk of keys: each with its string, its version, and its deadline, which may be empty.
+/// Unless they are of database 0, a byte with the number of theirs comes before them.
 const PAIRS: &[u8] = b"pairs";
 /// Marks the first chunk: log time, revision of the last command, and removals. If the log records
 /// wall clocks, their lead over the log time follows, as used for deadlines and as recorded last.
 const FIRST: &[u8] = b"first";
+/// Marks the second chunk, from level 8 on: the seed of the hash, and for each database the revision
+/// of its last swap.
+const LAYOUT: &[u8] = b"layout";
 
 /// The chunks of a store's snapshot.
 pub struct StoreChunks {
-    first: Option<Vec<u8>>,
-    pairs: Peekable<Frozen<Pair>>,
+    /// The chunks before those of keys.
+    first: VecDeque<Vec<u8>>,
+    /// The pairs that are left, by database. The last one is written first.
+    databases: Vec<Peekable<Frozen<Pair>>>,
 }
 
 impl StoreChunks {
@@ -35,24 +44,47 @@ impl StoreChunks {
         let mut first = vec![FIRST, &time, &revision, &removals];
         let ahead = store.now.ahead.map(|ahead| [ahead, store.logged_ahead].map(i64::to_le_bytes));
         first.extend(ahead.iter().flatten().map(|bytes| &bytes[..]));
-        let first = arguments::encode(first);
-        StoreChunks { first: Some(first), pairs: store.pairs.freeze().peekable() }
+        let mut first = VecDeque::from([arguments::encode(first)]);
+        first.extend(layout(store));
+        let databases = store.databases.iter_mut().map(|each| each.pairs.freeze().peekable());
+        StoreChunks { first, databases: databases.collect() }
     }
+}
+
+fn layout(store: &Store) -> Option<Vec<u8>> {
+    let swaps = (0..DATABASES).map(|number| store.view().of_database(number).database().swapped);
+    let numbers = [store.hasher.replicated_seed()?].into_iter().chain(swaps);
+    let numbers: Vec<[u8; 8]> = numbers.map(u64::to_le_bytes).collect();
+    Some(arguments::encode([LAYOUT, numbers.as_flattened()]))
+}
+
+fn read_layout(store: &mut Store, numbers: &[u8]) -> Option<()> {
+    let ([seed, swaps @ ..], []) = numbers.as_chunks() else { return None };
+    store.hasher = Hasher::replicated(u64::from_le_bytes(*seed));
+    for (number, swapped) in (0..DATABASES).zip(swaps.iter().copied().map(u64::from_le_bytes)) {
+        if swapped > 0 {
+            store.in_database(number, |store| store.database().swapped = swapped);
+        }
+    }
+    Some(())
 }
 
 impl Chunks for StoreChunks {
     fn next(&mut self) -> Option<Vec<u8>> {
-        if let Some(first) = self.first.take() {
+        if let Some(first) = self.first.pop_front() {
             return Some(first);
         }
+        while self.databases.pop_if(|left| left.peek().is_none()).is_some() {}
+        let (left, lower) = self.databases.split_last_mut()?;
+        let database = [lower.len() as u8];
         let mut size = 0;
         let mut fits = |pair: &Pair| {
             size += pair.key().len() + pair.string().len() + 24;
             size <= CHUNK
         };
-        let mut pairs = vec![self.pairs.next()?];
+        let mut pairs = vec![left.next()?];
         if fits(&pairs[0]) {
-            pairs.extend(std::iter::from_fn(|| self.pairs.next_if(|pair| fits(pair))));
+            pairs.extend(std::iter::from_fn(|| left.next_if(|pair| fits(pair))));
         }
         let numbers: Vec<_> = pairs
             .iter()
@@ -67,7 +99,8 @@ impl Chunks for StoreChunks {
             let deadline = deadline.as_ref().map_or(&[][..], |bytes| bytes);
             [pair.key(), pair.string(), version, deadline]
         });
-        let parts: Vec<&[u8]> = [PAIRS].into_iter().chain(parts).collect();
+        let database = (database != [0]).then_some(&database[..]);
+        let parts: Vec<&[u8]> = [PAIRS].into_iter().chain(database).chain(parts).collect();
         Some(arguments::encode(parts))
     }
 }
@@ -86,9 +119,12 @@ pub fn read(store: &mut Store, chunk: &[u8]) -> Option<()> {
             }
             Some(())
         }
-        (PAIRS, count) if count.is_multiple_of(4) => {
+        (LAYOUT, 1) if store.is_empty() => read_layout(store, parts.shift()),
+        (PAIRS, count) if count % 4 < 2 => {
+            let database = if count % 4 == 1 { parts.shift() } else { &[0] };
+            let &[database @ 0..DATABASES] = database else { return None };
             while let Some(key) = parts.next() {
-                read_pair(store, key, &mut parts)?;
+                store.in_database(database, |store| read_pair(store, key, &mut parts))?;
             }
             Some(())
         }
@@ -104,10 +140,7 @@ fn read_pair(store: &mut Store, key: &[u8], parts: &mut Arguments) -> Option<()>
         bytes => Some(deadline(store, number(bytes)?)?),
     };
     let last = std::mem::replace(&mut store.revision, version);
-    store.change(key, string.len(), |pair| {
-        pair.set(string);
-        pair.deadline = deadline;
-    });
+    store.write(key, Some(string), |pair| pair.deadline = deadline);
     store.revision = last;
     Some(())
 }

@@ -1,5 +1,7 @@
 //! A row in a table of commands. Each file of handlers has such a table, `COMMANDS`.
 
+use messages::Level;
+
 use super::arguments::Arguments;
 use super::view::View;
 use super::{Store, reply};
@@ -15,8 +17,12 @@ pub struct Command {
     pub keys: Keys,
     /// The function that executes the command.
     pub action: Action,
-    /// Names of the subcommands in lower case; empty if the command has none.
+    /// The level from which on the command exists.
+    pub level: Level,
+    /// Names of the subcommands that `action` executes itself, in lower case.
     pub subcommands: &'static [&'static str],
+    /// Subcommands with rows of their own, named `command|subcommand`, from [`Level::EIGHTH`] on.
+    pub rows: &'static [Command],
 }
 
 /// A function that executes a command. It gets the arguments after the name, may rely on the arity,
@@ -32,6 +38,26 @@ pub enum Action {
 type Write = fn(&mut Store, &mut Arguments, &mut Vec<u8>);
 type Read = fn(View<'_>, &mut Arguments, &mut Vec<u8>);
 
+/// The result of a handler that may fail before it appends anything, with the text of an error.
+pub type Handled<T = ()> = Result<T, &'static str>;
+
+/// Adapts a handler that returns [`Handled`] to a row.
+macro_rules! fallible {
+    ($handler:expr) => {
+        |store, arguments, reply| {
+            if let Err(text) = $handler(store, arguments, reply) {
+                $crate::reply::error(reply, text);
+            }
+        }
+    };
+}
+pub(crate) use fallible;
+
+/// Parses an argument that must be an integer.
+pub fn integer(argument: &[u8]) -> Handled<i64> {
+    reply::parse_decimal(argument).ok_or(reply::NOT_AN_INTEGER)
+}
+
 /// The arguments after a command's name that are keys.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Keys {
@@ -39,6 +65,10 @@ pub enum Keys {
     None,
     /// The first.
     First,
+    /// The first two.
+    Two,
+    /// All but the first.
+    Rest,
     /// All.
     All,
     /// The first, the third and so on, each with its value behind it.
@@ -51,25 +81,49 @@ impl Keys {
     /// Returns the keys among the arguments after the name; `None` if the command acts on keys that
     /// it does not name.
     pub fn of(self, arguments: Arguments<'_>) -> Option<impl Iterator<Item = &[u8]>> {
-        let (count, step) = match self {
-            Keys::None => (0, 1),
-            Keys::First => (1, 1),
-            Keys::All => (arguments.len(), 1),
-            Keys::Pairs => (arguments.len(), 2),
+        let (skipped, count, step) = match self {
+            Keys::None => (0, 0, 1),
+            Keys::First => (0, 1, 1),
+            Keys::Two => (0, 2, 1),
+            Keys::Rest => (1, arguments.len(), 1),
+            Keys::All => (0, arguments.len(), 1),
+            Keys::Pairs => (0, arguments.len(), 2),
             Keys::Unnamed => return None,
         };
-        Some(arguments.take(count).step_by(step))
+        Some(arguments.skip(skipped).take(count).step_by(step))
     }
+}
+
+const fn row(name: &'static str, arity: i32, keys: Keys, action: Action) -> Command {
+    Command { name, arity, keys, action, level: Level::FIRST, subcommands: &[], rows: &[] }
 }
 
 /// A row for a command that changes the store.
 pub const fn write(name: &'static str, arity: i32, keys: Keys, handler: Write) -> Command {
-    Command { name, arity, keys, action: Action::Write(handler), subcommands: &[] }
+    row(name, arity, keys, Action::Write(handler))
 }
 
 /// A row for a command that only reads the store.
 pub const fn read(name: &'static str, arity: i32, keys: Keys, handler: Read) -> Command {
-    Command { name, arity, keys, action: Action::Read(handler), subcommands: &[] }
+    row(name, arity, keys, Action::Read(handler))
+}
+
+/// A row for a command of which only the subcommands are executed.
+pub const fn container(name: &'static str, rows: &'static [Command]) -> Command {
+    Command {
+        rows,
+        ..read(name, -2, Keys::None, |_, _, out| reply::error(out, reply::SYNTAX_ERROR))
+    }
+}
+
+/// Returns rows of commands that exist from a level on.
+pub const fn since<const N: usize>(level: Level, mut rows: [Command; N]) -> [Command; N] {
+    let mut row = 0;
+    while row < N {
+        rows[row].level = level;
+        row += 1;
+    }
+    rows
 }
 
 /// Returns whether an arity, in the notation of Redis, allows `count` arguments.

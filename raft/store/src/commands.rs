@@ -4,12 +4,30 @@
 use std::collections::BTreeSet;
 use std::sync::LazyLock;
 
+use messages::Level;
+
 use super::arguments::Arguments;
-use super::{expiry, keys, strings};
+use super::scope::Scope;
+use super::{
+    bitfield, bits, databases, expiry, floats, keys, lcs, ranges, reply, scan, serialized, strings,
+};
 
 pub use super::command::{Action, Command, Keys, takes};
 
-const TABLES: &[&[Command]] = &[strings::COMMANDS, keys::COMMANDS, expiry::COMMANDS];
+const TABLES: &[&[Command]] = &[
+    strings::COMMANDS,
+    keys::COMMANDS,
+    expiry::COMMANDS,
+    keys::LATER,
+    ranges::COMMANDS,
+    bits::COMMANDS,
+    bitfield::COMMANDS,
+    floats::COMMANDS,
+    lcs::COMMANDS,
+    scan::COMMANDS,
+    serialized::COMMANDS,
+    databases::COMMANDS,
+];
 
 /// Slots of the lookup: a power of two, well above the number of commands.
 const SLOTS: usize = 512;
@@ -53,10 +71,49 @@ pub fn find(name: &[u8]) -> Option<&'static Command> {
     None
 }
 
+/// The reason why a request cannot be executed.
+#[derive(Clone, Copy, Debug)]
+pub enum Invalid {
+    /// The store has no such command.
+    Unknown,
+    /// The number of arguments is wrong for this command, or it has no such subcommand.
+    For(&'static Command),
+}
+
+impl Invalid {
+    /// Appends the error for the request.
+    pub fn put(self, request: Arguments, reply: &mut Vec<u8>) {
+        match self {
+            Invalid::Unknown => reply::unknown_command(reply, request),
+            Invalid::For(command) => command.refuse(request, reply),
+        }
+    }
+}
+
+/// Returns the command or subcommand that executes a request at a level, and its arguments.
+///
+/// # Errors
+/// If there is none.
+pub fn resolve(
+    mut request: Arguments<'_>,
+    level: Level,
+) -> Result<(&'static Command, Arguments<'_>), Invalid> {
+    let count = request.len();
+    let exists = |command: &&Command| command.level <= level;
+    let mut command = find(request.shift()).filter(exists).ok_or(Invalid::Unknown)?;
+    if !command.rows.is_empty() && level >= Level::EIGHTH {
+        let (name, begin) = (request.shift(), command.name.len() + 1);
+        let is_it = |row: &&Command| name.eq_ignore_ascii_case(&row.name.as_bytes()[begin..]);
+        command = command.rows.iter().filter(exists).find(is_it).ok_or(Invalid::For(command))?;
+    }
+    if command.takes(count) { Ok((command, request)) } else { Err(Invalid::For(command)) }
+}
+
 /// Returns the keys that a query names; `None` if the query may depend on any key.
 pub fn keys_of(query: &[u8]) -> Option<impl Iterator<Item = &[u8]>> {
-    let mut arguments = Arguments::decode(query)?;
-    let command = find(arguments.shift())?;
+    let mut request = Arguments::decode(query)?;
+    Scope::take(&mut request);
+    let (command, arguments) = resolve(request, Level::NEWEST).ok()?;
     command.keys.of(arguments)
 }
 

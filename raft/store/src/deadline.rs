@@ -140,6 +140,10 @@ pub struct Deadlines {
 }
 
 impl Deadlines {
+    pub fn count(&self) -> usize {
+        self.by_log.len() + self.by_wall.len()
+    }
+
     /// Returns the deadline that passes first, with its key.
     pub fn first(&self, clock: Clock) -> Option<(Deadline, &[u8])> {
         let firsts = [self.by_log.first(), self.by_wall.first()].into_iter().flatten();

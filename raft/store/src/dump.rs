@@ -5,6 +5,7 @@
 use std::io::{self, Write};
 
 use super::pair::Pair;
+use super::scope::DATABASES;
 use super::{Store, reply};
 
 /// Maximum size of a string in one request, in bytes. The rest of a longer one is appended.
@@ -15,14 +16,21 @@ const CHUNK: usize = 512 << 10;
 /// # Errors
 /// If `out` fails.
 pub fn write(store: &Store, out: &mut impl Write) -> io::Result<usize> {
-    let keys = store.view().sorted_keys(|_| true);
-    let mut requests = Vec::new();
-    for pair in keys.iter().filter_map(|key| store.pair(key)) {
-        put_pair(store, pair, &mut requests);
-        out.write_all(&requests)?;
-        requests.clear();
+    let (mut requests, mut count) = (Vec::new(), 0);
+    for number in 0..DATABASES {
+        let view = store.view().of_database(number);
+        let keys = view.sorted_keys(|_| true);
+        if number > 0 && !keys.is_empty() {
+            put(&[b"SELECT", number.to_string().as_bytes()], &mut requests);
+        }
+        for pair in keys.iter().filter_map(|key| view.pair(key)) {
+            put_pair(store, pair, &mut requests);
+            out.write_all(&requests)?;
+            requests.clear();
+        }
+        count += keys.len();
     }
-    Ok(keys.len())
+    Ok(count)
 }
 
 fn put_pair(store: &Store, pair: &Pair, out: &mut Vec<u8>) {

@@ -39,7 +39,7 @@ impl Form {
     /// Seconds since the UNIX epoch.
     const UNIX_SECONDS: Form = Form { in_seconds: true, since_epoch: true };
     /// Milliseconds since the UNIX epoch.
-    const UNIX_MILLISECONDS: Form = Form { in_seconds: false, since_epoch: true };
+    pub const UNIX_MILLISECONDS: Form = Form { in_seconds: false, since_epoch: true };
 
     /// Returns the form of a time that follows this option of `SET` and `GETEX`.
     pub fn named(option: &[u8]) -> Option<Form> {
@@ -152,7 +152,7 @@ fn set_deadline(
         return reply::boolean(reply, false);
     }
     match Deadline::at(moment).filter(|_| !moment.is_past(store.now)) {
-        Some(deadline) => store.change(key, 0, |pair| pair.deadline = Some(deadline)),
+        Some(deadline) => store.change(key, |pair| pair.deadline = Some(deadline)),
         None => drop(store.remove(key)),
     }
     reply::boolean(reply, true);
@@ -216,7 +216,7 @@ fn persist(store: &mut Store, arguments: &mut Arguments, reply: &mut Vec<u8>) {
     let key = arguments.shift();
     let had_one = store.pair(key).is_some_and(|pair| pair.deadline.is_some());
     if had_one {
-        store.change(key, 0, |pair| pair.deadline = None);
+        store.change(key, |pair| pair.deadline = None);
     }
     reply::boolean(reply, had_one);
 }
@@ -248,10 +248,10 @@ fn getex(store: &mut Store, arguments: &mut Arguments, reply: &mut Vec<u8>) {
         Lifetime::Until(deadline) if deadline.moment().is_past(store.now) => {
             store.remove(key);
         }
-        Lifetime::Until(deadline) => store.change(key, 0, |pair| pair.deadline = Some(deadline)),
+        Lifetime::Until(deadline) => store.change(key, |pair| pair.deadline = Some(deadline)),
         // At the first level, the key counts as changed for `WATCH` in any case.
         Lifetime::Endless if has_deadline || store.level < Level::SECOND => {
-            store.change(key, 0, |pair| pair.deadline = None);
+            store.change(key, |pair| pair.deadline = None);
         }
         Lifetime::Endless | Lifetime::AsBefore => {}
     }

@@ -1,8 +1,10 @@
-//! Commands on keys of any type. No reply may depend on the order of the hash table, which differs
-//! between nodes.
+//! Commands on keys of any type.
+
+use messages::Level;
 
 use super::arguments::Arguments;
-use super::command::{Command, Keys, read, write};
+use super::command::{Command, Handled, Keys, container, fallible, read, since, write};
+use super::pair::Pair;
 use super::reply::{self, SYNTAX_ERROR};
 use super::view::View;
 use super::{MAX_REPLY, Store, glob};
@@ -13,10 +15,81 @@ pub const COMMANDS: &[Command] = &[
     read("type", 2, Keys::First, type_of),
     read("dbsize", 1, Keys::None, dbsize),
     read("keys", 2, Keys::Unnamed, keys),
-    write("flushall", -1, Keys::Unnamed, flush),
-    write("flushdb", -1, Keys::Unnamed, flush),
+    write("flushall", -1, Keys::Unnamed, flushall),
+    write("flushdb", -1, Keys::Unnamed, flushdb),
     Command { subcommands: &["flush"], ..write("function", -2, Keys::None, function) },
 ];
+
+pub const LATER: &[Command] = &since(
+    Level::EIGHTH,
+    [
+        write("unlink", -2, Keys::All, del),
+        read("touch", -2, Keys::All, exists),
+        write("rename", 3, Keys::Two, fallible!(rename)),
+        write("renamenx", 3, Keys::Two, fallible!(renamenx)),
+        container("object", OBJECT),
+    ],
+);
+
+const OBJECT: &[Command] = &since(
+    Level::EIGHTH,
+    [
+        read("object|encoding", 3, Keys::First, encoding),
+        read("object|refcount", 3, Keys::First, refcount),
+        read("object|idletime", 3, Keys::First, untracked),
+        read("object|freq", 3, Keys::First, untracked),
+        read("object|help", 2, Keys::None, |_, _, reply| reply::lines(reply, OBJECT_HELP)),
+    ],
+);
+
+const OBJECT_HELP: &[&str] = &[
+    "OBJECT <subcommand> <key>",
+    "ENCODING: the encoding that Redis would choose for the value.",
+    "REFCOUNT: 1, since keys share no values.",
+];
+
+/// Maximum length of a string that Redis encodes as `embstr`.
+const EMBEDDED: usize = 44;
+
+fn encoding(view: View, arguments: &mut Arguments, reply: &mut Vec<u8>) {
+    let name = view.get(arguments.shift()).map(|string| match reply::parse_decimal(string) {
+        Some(_) => "int",
+        None if string.len() <= EMBEDDED => "embstr",
+        None => "raw",
+    });
+    reply::optional_bulk(reply, name.map(str::as_bytes));
+}
+
+fn refcount(view: View, arguments: &mut Arguments, reply: &mut Vec<u8>) {
+    if view.contains(arguments.shift()) { reply::integer(reply, 1) } else { reply::null(reply) }
+}
+
+fn untracked(view: View, arguments: &mut Arguments, reply: &mut Vec<u8>) {
+    if view.contains(arguments.shift()) {
+        reply::error(reply, "ERR access to keys is not tracked, since reads do not enter the log");
+    } else {
+        reply::null(reply);
+    }
+}
+
+fn rename(store: &mut Store, arguments: &mut Arguments, reply: &mut Vec<u8>) -> Handled {
+    renames(store, arguments, true).map(|_| reply::ok(reply))
+}
+
+fn renamenx(store: &mut Store, arguments: &mut Arguments, reply: &mut Vec<u8>) -> Handled {
+    renames(store, arguments, false).map(|renamed| reply::boolean(reply, renamed))
+}
+
+/// Gives the first key the name of the second, and returns whether it did.
+fn renames(store: &mut Store, keys: &mut Arguments, replaces: bool) -> Handled<bool> {
+    let (old, new) = (keys.shift(), keys.shift());
+    store.pair(old).ok_or("ERR no such key")?;
+    let renames = old != new && (replaces || !store.contains(new));
+    if renames && let Some(pair) = store.remove(old) {
+        store.set_like(new, &pair);
+    }
+    Ok(renames)
+}
 
 fn exists(view: View, arguments: &mut Arguments, reply: &mut Vec<u8>) {
     reply::count(reply, arguments.filter(|key| view.contains(key)).count());
@@ -27,12 +100,11 @@ fn del(store: &mut Store, arguments: &mut Arguments, reply: &mut Vec<u8>) {
 }
 
 fn type_of(view: View, arguments: &mut Arguments, reply: &mut Vec<u8>) {
-    let name = if view.contains(arguments.shift()) { "string" } else { "none" };
-    reply::status(reply, name);
+    reply::status(reply, view.pair(arguments.shift()).map_or("none", Pair::type_name));
 }
 
 fn dbsize(view: View, _: &mut Arguments, reply: &mut Vec<u8>) {
-    reply::count(reply, view.store.len());
+    reply::count(reply, view.database().pairs.len());
 }
 
 /// `KEYS`: sorted, which Redis does not promise.
@@ -59,12 +131,19 @@ fn is_flush_mode(arguments: &mut Arguments) -> bool {
     known && arguments.len() == 0
 }
 
-/// `FLUSHALL` and `FLUSHDB`, which are the same, since there is one database.
-fn flush(store: &mut Store, arguments: &mut Arguments, reply: &mut Vec<u8>) {
+fn flushall(store: &mut Store, arguments: &mut Arguments, reply: &mut Vec<u8>) {
+    flush(arguments, reply, || store.in_each_database(Store::clear));
+}
+
+fn flushdb(store: &mut Store, arguments: &mut Arguments, reply: &mut Vec<u8>) {
+    flush(arguments, reply, || store.clear());
+}
+
+fn flush(arguments: &mut Arguments, reply: &mut Vec<u8>, clear: impl FnOnce()) {
     if !is_flush_mode(arguments) {
         return reply::error(reply, SYNTAX_ERROR);
     }
-    store.clear();
+    clear();
     reply::ok(reply);
 }
 

@@ -1,32 +1,43 @@
 //! The key-value store: the state machine that the program `raft` replicates. Commands and queries
-//! are lists of arguments ([`arguments`]), replies are RESP2. Nothing may depend on a clock, on
-//! random numbers or on the order of the hash table, or the replicas would diverge.
+//! are lists of arguments ([`arguments`]), replies are RESP ([`reply`]). Nothing may depend on a
+//! clock, on random numbers or on the size of a hash table, or the replicas would diverge.
 //!
-//! - [`arguments`]: encoding of requests in the log;
-//! - [`command`]: a row in a table of commands;
-//! - [`strings`], [`keys`], [`expiry`]: commands and their functions, with a file for each type of
-//!   data and one for times to live;
-//! - [`commands`]: all commands by name;
+//! - [`arguments`], [`scope`]: encoding of requests in the log;
+//! - [`command`]: a row in a table of commands; [`commands`]: all commands by name;
+//! - [`strings`], [`ranges`], [`bits`], [`bitfield`], [`floats`], [`lcs`]: commands on strings;
+//! - [`keys`], [`expiry`], [`scan`], [`serialized`], [`databases`]: commands on keys of any type;
 //! - [`view`]: the store as seen at a moment;
 //! - [`deadline`]: deadlines of keys, by log time or wall clocks;
-//! - [`reply`]: replies in RESP2, with the error messages of Redis;
+//! - [`reply`]: replies, with the error messages of Redis;
 //! - [`transactions`]: several commands as one, and the versions of watched keys;
-//! - [`table`]: the hash table, which can be copied for snapshots while it changes;
-//! - [`pair`]: a key with its string; [`removals`]: versions of removed keys; [`chunks`]:
+//! - [`database`], [`table`], [`hasher`]: the hash tables, which can be copied for snapshots while
+//!   they change;
+//! - [`pair`]: a key with its value; [`removals`]: versions of removed keys; [`chunks`]:
 //!   snapshots; [`dump`]: the store as Redis commands; [`glob`]: patterns of `KEYS`.
 
 pub mod arguments;
+mod bitfield;
+mod bits;
 mod chunks;
 mod command;
 pub mod commands;
+mod database;
+pub mod databases;
 mod deadline;
 pub mod dump;
 mod expiry;
+mod floats;
 pub mod glob;
+mod hasher;
 mod keys;
+mod lcs;
 mod pair;
+mod ranges;
 mod removals;
 pub mod reply;
+mod scan;
+pub mod scope;
+mod serialized;
 mod strings;
 pub mod table;
 pub mod transactions;
@@ -34,17 +45,18 @@ mod view;
 
 use std::hint::black_box;
 
-use ahash::RandomState;
 use messages::{Level, LogTime};
 use servers::machine::{Applied, Chunks, MAX_PREFETCH, StateMachine, Unreadable};
 
 use arguments::Arguments;
 use chunks::StoreChunks;
 use commands::{Action, Command};
+use database::Database;
 use deadline::{Clock, Deadline, Deadlines};
+use hasher::Hasher;
 use pair::Pair;
 use removals::Removals;
-use table::Table;
+use scope::Scope;
 use transactions::Transaction;
 use view::View;
 
@@ -61,17 +73,16 @@ pub const EXPIRED_AN_ENTRY: usize = 64;
 
 /// Keys and their values. A key whose deadline has passed by the log's time counts as absent, even
 /// if it is not removed yet; only [`len`](Store::len) still counts it.
-///
-/// The table's hasher has a random seed, so that clients cannot pick keys that collide. The order
-/// of the table therefore differs between nodes, and no reply and no digest may depend on it.
 #[derive(Debug, Default)]
 pub struct Store {
-    pairs: Table<Pair>,
-    hasher: RandomState,
+    /// The databases up to the highest that was used.
+    databases: Vec<Database>,
+    /// The scope of the command that is being applied.
+    scope: Scope,
+    /// Below [`Level::EIGHTH`], each node has a hasher of its own, and so its own order of keys.
+    hasher: Hasher,
     /// The level by whose rules commands are applied.
     level: Level,
-    /// The deadlines of all pairs that have one.
-    deadlines: Deadlines,
     /// The time of the last entry.
     now: Clock,
     /// Microseconds by which the wall clocks are ahead of the log time, as the log recorded it
@@ -90,29 +101,52 @@ impl Store {
         Store::default()
     }
 
-    /// Number of keys, including expired ones that no entry has removed yet.
+    /// Number of keys in all databases, including expired ones that no entry has removed yet.
     pub fn len(&self) -> usize {
-        self.pairs.len()
+        self.databases.iter().map(|database| database.pairs.len()).sum()
     }
 
     /// Returns whether the store has no keys.
     pub fn is_empty(&self) -> bool {
-        self.pairs.is_empty()
+        self.len() == 0
     }
 
     /// Removes all keys that do not match a pattern of `KEYS`.
     pub fn keep_only(&mut self, pattern: &[u8]) {
-        let keys = self.pairs.iter().map(Pair::key);
-        let others: Vec<Vec<u8>> =
-            keys.filter(|key| !glob::matches(pattern, key)).map(<[u8]>::to_vec).collect();
-        for key in others {
-            self.remove(&key);
-        }
+        self.in_each_database(|store| {
+            let keys = store.database().pairs.iter().map(Pair::key);
+            let others: Vec<Vec<u8>> =
+                keys.filter(|key| !glob::matches(pattern, key)).map(<[u8]>::to_vec).collect();
+            for key in others {
+                store.remove(&key);
+            }
+        });
     }
 
-    /// The store at the time of the last entry, as commands see it.
+    /// The selected database at the time of the last entry, as commands see it.
     fn view(&self) -> View<'_> {
-        View { store: self, now: self.now }
+        View { store: self, scope: self.scope, now: self.now }
+    }
+
+    /// The selected database, for a change.
+    fn database(&mut self) -> &mut Database {
+        let number = usize::from(self.scope.database);
+        if number >= self.databases.len() {
+            self.databases.resize_with(number + 1, Database::default);
+        }
+        &mut self.databases[number]
+    }
+
+    /// Does something while another database is selected.
+    fn in_database<T>(&mut self, number: u8, act: impl FnOnce(&mut Store) -> T) -> T {
+        let selected = std::mem::replace(&mut self.scope.database, number);
+        let result = act(self);
+        self.scope.database = selected;
+        result
+    }
+
+    fn in_each_database(&mut self, act: impl Fn(&mut Store)) {
+        (0..self.databases.len() as u8).for_each(|number| self.in_database(number, &act));
     }
 
     fn pair(&self, key: &[u8]) -> Option<&Pair> {
@@ -127,64 +161,83 @@ impl Store {
         self.view().contains(key)
     }
 
-    /// Changes the pair of `key`, or a new one with an empty string and capacity for `room` bytes.
-    /// All changes of pairs go through here, since this updates deadlines and versions.
-    fn change(&mut self, key: &[u8], room: usize, change: impl FnOnce(&mut Pair)) {
-        let hash = self.hasher.hash_one(key);
+    /// Changes the pair of `key`, or a new one with an empty string.
+    fn change(&mut self, key: &[u8], change: impl FnOnce(&mut Pair)) {
+        self.write(key, None, change);
+    }
+
+    /// Gives `key` a new string, if there is one, and then changes its pair. All changes of pairs go
+    /// through here, since this updates deadlines and versions.
+    fn write(&mut self, key: &[u8], string: Option<&[u8]>, change: impl FnOnce(&mut Pair)) {
+        let Store { hasher, now, revision, .. } = *self;
+        let Database { pairs, deadlines, .. } = self.database();
+        let new = || Pair::new(key, string.unwrap_or_default());
+        let hash = hasher.hash(key);
         let mut before = None;
-        let pair = match self.pairs.find_mut(hash, |pair| pair.key() == key) {
+        let pair = match pairs.find_mut(hash, |pair| pair.key() == key) {
             Some(pair) => {
                 before = pair.deadline;
-                if is_due(pair, self.now) {
-                    pair.set(b"");
-                    pair.deadline = None;
+                if is_due(pair, now) {
+                    *pair = new();
+                } else if let Some(string) = string {
+                    pair.set(string);
                 }
                 pair
             }
-            None => self
-                .pairs
-                .insert(hash, Pair::new(key, room), |pair| self.hasher.hash_one(pair.key())),
+            None => pairs.insert(hash, new(), |pair| hasher.hash(pair.key())),
         };
         change(pair);
-        pair.version = self.revision;
-        self.deadlines.change(key, before, pair.deadline);
+        pair.version = revision;
+        deadlines.change(key, before, pair.deadline);
     }
 
     /// Sets the string of `key`. If the deadline has already passed, the key is removed at once,
     /// but counts as changed for `WATCH`.
     fn set(&mut self, key: &[u8], string: &[u8], lifetime: Lifetime) {
-        self.change(key, string.len(), |pair| {
-            pair.set(string);
-            match lifetime {
-                Lifetime::Endless => pair.deadline = None,
-                Lifetime::AsBefore => {}
-                Lifetime::Until(deadline) => pair.deadline = Some(deadline),
-            }
+        self.write(key, Some(string), |pair| match lifetime {
+            Lifetime::Endless => pair.deadline = None,
+            Lifetime::AsBefore => {}
+            Lifetime::Until(deadline) => pair.deadline = Some(deadline),
         });
         if matches!(lifetime, Lifetime::Until(deadline) if deadline.is_over(self.now)) {
             self.remove(key);
         }
     }
 
+    /// Gives `key` the value and the deadline of another pair.
+    fn set_like(&mut self, key: &[u8], other: &Pair) {
+        self.write(key, Some(other.string()), |pair| pair.deadline = other.deadline);
+    }
+
     /// Removes a key. Returns its pair, unless that had expired.
     fn remove(&mut self, key: &[u8]) -> Option<Pair> {
-        let hash = |key: &[u8]| self.hasher.hash_one(key);
+        let hasher = self.hasher;
+        let Database { pairs, deadlines, .. } = self.database();
         let is_it = |pair: &Pair| pair.key() == key;
-        let pair = self.pairs.remove(hash(key), is_it, |pair| hash(pair.key()))?;
+        let pair = pairs.remove(hasher.hash(key), is_it, |pair| hasher.hash(pair.key()))?;
+        deadlines.change(key, pair.deadline, None);
         self.removals.note(&pair);
-        self.deadlines.change(key, pair.deadline, None);
         (!is_due(&pair, self.now)).then_some(pair)
+    }
+
+    /// Returns the deadline that passes first, with its database and its key.
+    fn first_deadline(&self) -> Option<(Deadline, u8, &[u8])> {
+        let firsts = self.databases.iter().zip(0..).filter_map(|(database, number)| {
+            let (deadline, key) = database.deadlines.first(self.now)?;
+            Some((deadline, number, key))
+        });
+        firsts.min_by_key(|(deadline, ..)| deadline.over_at(self.now))
     }
 
     /// Removes up to [`EXPIRED_AN_ENTRY`] expired keys, the same ones on every node.
     fn remove_due(&mut self) {
         for _ in 0..EXPIRED_AN_ENTRY {
-            let Some((deadline, key)) = self.deadlines.first(self.now) else { return };
+            let Some((deadline, database, key)) = self.first_deadline() else { return };
             if !deadline.is_over(self.now) {
                 return;
             }
             let key = key.to_vec();
-            self.remove(&key);
+            self.in_database(database, |store| store.remove(&key));
         }
     }
 
@@ -192,24 +245,57 @@ impl Store {
     /// until all expired keys are removed, so that none comes back.
     fn follow_wall(&mut self) {
         let Some(ahead) = self.now.ahead else { return };
-        if self.logged_ahead > ahead || !self.deadlines.is_behind_wall(self.now) {
+        let is_behind = |database: &Database| database.deadlines.is_behind_wall(self.now);
+        if self.logged_ahead > ahead || !self.databases.iter().any(is_behind) {
             self.now.ahead = Some(self.logged_ahead);
         }
     }
 
-    fn clear(&mut self) {
-        self.pairs.iter().for_each(|pair| self.removals.note(pair));
-        self.pairs.clear();
-        self.deadlines = Deadlines::default();
+    /// Gives all nodes the same order of keys, once, at the entry that raises the level. Outsiders do
+    /// not know its microsecond.
+    fn agree_on_hasher(&mut self, at: Applied) {
+        if self.level >= Level::EIGHTH && self.hasher.replicated_seed().is_none() {
+            self.hasher = Hasher::replicated(pair::fold(at.time.0, at.revision()));
+            self.databases.iter_mut().for_each(|database| database.rehash(self.hasher));
+        }
     }
 
-    /// Executes one command.
-    fn execute(&mut self, request: &[u8], reply: &mut Vec<u8>) {
-        let Some((command, mut arguments)) = parse_command(request, reply) else { return };
+    /// Removes all keys of the selected database.
+    fn clear(&mut self) {
+        self.database().deadlines = Deadlines::default();
+        let pairs = std::mem::take(&mut self.database().pairs);
+        pairs.iter().for_each(|pair| self.removals.note(pair));
+    }
+
+    /// Returns the scope and the arguments of a request. Appends an error and returns `None` if the
+    /// bytes are none.
+    fn decode<'a>(&self, bytes: &'a [u8], reply: &mut Vec<u8>) -> Option<(Scope, Arguments<'a>)> {
+        let Some(mut request) = Arguments::decode(bytes) else {
+            reply::error(reply, "ERR the request is not a list of arguments");
+            return None;
+        };
+        let scope = if self.level >= Level::EIGHTH { Scope::take(&mut request) } else { None };
+        Some((scope.unwrap_or_default(), request))
+    }
+
+    /// Executes one command in the present scope.
+    fn execute(&mut self, request: Arguments, reply: &mut Vec<u8>) {
+        let Some((command, mut arguments)) = self.command(request.clone(), reply) else { return };
         match command.action {
             Action::Write(handler) => handler(self, &mut arguments, reply),
             Action::Read(_) => self.view().execute(request, reply),
         }
+    }
+
+    /// Returns the command that `request` names at this level, and its arguments. Appends an error and
+    /// returns `None` if the request cannot be executed.
+    fn command<'a>(
+        &self,
+        request: Arguments<'a>,
+        reply: &mut Vec<u8>,
+    ) -> Option<(&'static Command, Arguments<'a>)> {
+        let resolved = commands::resolve(request.clone(), self.level);
+        resolved.map_err(|invalid| invalid.put(request, reply)).ok()
     }
 }
 
@@ -232,10 +318,13 @@ impl StateMachine for Store {
     fn apply(&mut self, at: Applied, command: &[u8], reply: &mut Vec<u8>) {
         self.now.time = at.time;
         self.revision = at.revision();
-        match Transaction::decode(command) {
+        let Some((scope, request)) = self.decode(command, reply) else { return };
+        self.scope = scope;
+        match Transaction::of(&request) {
             Some(transaction) => transaction.apply(self, reply),
-            None => self.execute(command, reply),
+            None => self.execute(request, reply),
         }
+        self.scope = Scope::default();
     }
 
     fn raise_level(&mut self, level: Level) {
@@ -246,14 +335,17 @@ impl StateMachine for Store {
     }
 
     /// Prefetches only the first key of each command: most commands have one key, as their first
-    /// argument.
+    /// argument. And most use the same database as the others.
     fn prefetch(&self, commands: &[&[u8]]) {
         let mut hashes = [0; MAX_PREFETCH];
+        let mut scope = Scope::default();
         for (hash, command) in hashes.iter_mut().zip(commands) {
-            let key = Arguments::first_behind_name(command).unwrap_or_default();
-            *hash = self.hasher.hash_one(key);
+            let mut request = Arguments::again(command);
+            scope = Scope::take(&mut request).unwrap_or_default();
+            *hash = self.hasher.hash(request.nth(1).unwrap_or_default());
         }
-        let pairs = self.pairs.likely(hashes).into_iter().flatten();
+        let pairs = View { scope, ..self.view() }.database().pairs.likely(hashes);
+        let pairs = pairs.into_iter().flatten();
         // Reads a byte of each key and string, so that their memory is fetched, too. `black_box`
         // keeps the compiler from removing the reads.
         let ends = |pair: &Pair| [pair.key().first().copied(), pair.string().last().copied()];
@@ -265,11 +357,12 @@ impl StateMachine for Store {
     }
 
     fn query_at(&self, query: &[u8], now: LogTime, reply: &mut Vec<u8>) {
-        View { store: self, now: self.now.at(now) }.ask(query, reply);
+        View { now: self.now.at(now), ..self.view() }.ask(query, reply);
     }
 
     fn advance(&mut self, at: Applied) {
         self.now.time = at.time;
+        self.agree_on_hasher(at);
         self.remove_due();
         self.follow_wall();
     }
@@ -280,14 +373,16 @@ impl StateMachine for Store {
     }
 
     fn next_due(&self) -> Option<LogTime> {
-        self.deadlines.first(self.now).map(|(deadline, _)| deadline.over_at(self.now))
+        self.first_deadline().map(|(deadline, ..)| deadline.over_at(self.now))
     }
 
     fn is_due(&self, query: &[u8], now: LogTime) -> bool {
         let due = self.next_due().is_some_and(|due| due <= now);
         let now = self.now.at(now);
         due && commands::keys_of(query).is_none_or(|mut keys| {
-            keys.any(|key| self.pair(key).is_some_and(|pair| is_due(pair, now)))
+            let scope = Scope::take(&mut Arguments::again(query)).unwrap_or_default();
+            let view = View { scope, ..self.view() };
+            keys.any(|key| view.pair(key).is_some_and(|pair| is_due(pair, now)))
         })
     }
 
@@ -307,35 +402,14 @@ impl StateMachine for Store {
         chunks::read(self, chunk).ok_or(Unreadable("a chunk of a store"))
     }
 
-    /// Visits every pair. Their digests are added, so their order does not matter.
+    /// Visits every pair.
     fn digest(&self) -> u64 {
-        let pairs = self.pairs.iter().map(Pair::digest).fold(0, u64::wrapping_add);
+        let databases = self.databases.iter().enumerate().map(|(number, each)| each.digest(number));
+        let pairs = databases.chain(self.hasher.replicated_seed()).fold(0, u64::wrapping_add);
         let all = pair::fold(pairs.wrapping_add(self.removals.digest()), self.revision);
         match (self.now.ahead.unwrap_or(0), self.logged_ahead) {
             (0, 0) => all,
             (ahead, told) => pair::fold(pair::fold(all, ahead as u64), told as u64),
         }
     }
-}
-
-/// Returns the command that `request` names, and its arguments. Appends an error and returns `None`
-/// if the request cannot be executed.
-fn parse_command<'a>(
-    request: &'a [u8],
-    reply: &mut Vec<u8>,
-) -> Option<(&'static Command, Arguments<'a>)> {
-    let Some(mut arguments) = Arguments::decode(request) else {
-        reply::error(reply, "ERR the request is not a list of arguments");
-        return None;
-    };
-    let Some(command) = arguments.clone().next().and_then(commands::find) else {
-        reply::unknown_command(reply, arguments);
-        return None;
-    };
-    if !command.takes(arguments.len()) {
-        reply::wrong_arity(reply, command.name);
-        return None;
-    }
-    arguments.next();
-    Some((command, arguments))
 }

@@ -1,50 +1,108 @@
-//! A key with its string, in one allocation, so that finding the key also fetches the string.
+//! A key with its value.
+
+use std::sync::Arc;
 
 use super::deadline::Deadline;
 
 const MULTIPLIER: u64 = 0x9e37_79b9_7f4a_7c15;
 
-/// A key and its string.
+/// Maximum size of a key and a string that share one allocation, in bytes.
+const SHORT: usize = 512;
+
+/// A key and its value.
 #[derive(Clone, Debug)]
 pub struct Pair {
-    /// The key, then the string.
-    bytes: Vec<u8>,
-    key_length: usize,
+    body: Body,
     /// The key's deadline; most keys have none.
     pub deadline: Option<Deadline>,
     /// Revision of the command that last changed the pair.
     pub version: u64,
 }
 
+const _: () = assert!(size_of::<Option<Pair>>() <= 40, "every key takes this in the table");
+
+/// The forms of a key and its value in memory. No reply may depend on the form of a string.
+#[derive(Clone, Debug)]
+enum Body {
+    /// The key, then the string, so that finding the key also fetches the string.
+    Short { key_length: u16, bytes: Box<[u8]> },
+    /// Shared with snapshots, so that a change of a neighbour in the table does not copy it.
+    Long(Arc<Keyed<Vec<u8>>>),
+}
+
+#[derive(Clone, Debug)]
+struct Keyed<V> {
+    key: Box<[u8]>,
+    value: V,
+}
+
+impl Body {
+    fn new(key: &[u8], string: &[u8]) -> Body {
+        if key.len() + string.len() <= SHORT {
+            Body::Short { key_length: key.len() as u16, bytes: [key, string].concat().into() }
+        } else {
+            Body::Long(Arc::new(Keyed { key: key.into(), value: string.to_vec() }))
+        }
+    }
+}
+
 impl Pair {
-    /// A key with an empty string, capacity for `room` bytes of it, and no deadline.
-    pub fn new(key: &[u8], room: usize) -> Pair {
-        let mut bytes = Vec::with_capacity(key.len() + room);
-        bytes.extend_from_slice(key);
-        Pair { bytes, key_length: key.len(), deadline: None, version: 0 }
+    /// A key with a string and no deadline.
+    pub fn new(key: &[u8], string: &[u8]) -> Pair {
+        Pair { body: Body::new(key, string), deadline: None, version: 0 }
     }
 
     pub fn key(&self) -> &[u8] {
-        &self.bytes[..self.key_length]
+        match &self.body {
+            Body::Short { key_length, bytes } => &bytes[..usize::from(*key_length)],
+            Body::Long(long) => &long.key,
+        }
+    }
+
+    /// The name of the value's type, as `TYPE` tells it.
+    pub fn type_name(&self) -> &'static str {
+        match self.body {
+            Body::Short { .. } | Body::Long(_) => "string",
+        }
     }
 
     pub fn string(&self) -> &[u8] {
-        &self.bytes[self.key_length..]
-    }
-
-    /// Replaces the string. Reuses the memory unless it is much larger than needed.
-    pub fn set(&mut self, string: &[u8]) {
-        let length = self.key_length + string.len();
-        self.bytes.truncate(self.key_length);
-        if self.bytes.capacity() > 64 + 2 * length {
-            self.bytes.shrink_to(length);
+        match &self.body {
+            Body::Short { key_length, bytes } => &bytes[usize::from(*key_length)..],
+            Body::Long(long) => &long.value,
         }
-        self.bytes.reserve_exact(string.len());
-        self.bytes.extend_from_slice(string);
     }
 
-    pub fn append(&mut self, more: &[u8]) {
-        self.bytes.extend_from_slice(more);
+    /// Replaces the string, in place if its length stays.
+    pub fn set(&mut self, string: &[u8]) {
+        if string.len() == self.string().len() {
+            self.padded(0).copy_from_slice(string);
+        } else {
+            self.body = Body::new(self.key(), string);
+        }
+    }
+
+    /// Returns the string for a change, after filling it with zeros to at least `length` bytes.
+    pub fn padded(&mut self, length: usize) -> &mut [u8] {
+        if matches!(self.body, Body::Short { .. }) && length > self.string().len() {
+            let mut string = self.string().to_vec();
+            string.resize(length.min(SHORT + 1), 0);
+            self.body = Body::new(self.key(), &string);
+        }
+        match &mut self.body {
+            Body::Short { key_length, bytes } => &mut bytes[usize::from(*key_length)..],
+            Body::Long(long) => {
+                let string = &mut Arc::make_mut(long).value;
+                string.resize(length.max(string.len()), 0);
+                string
+            }
+        }
+    }
+
+    /// Overwrites the string from `offset` on, and makes it longer if that is needed.
+    pub fn write_at(&mut self, offset: usize, bytes: &[u8]) {
+        let end = offset + bytes.len();
+        self.padded(end)[offset..end].copy_from_slice(bytes);
     }
 
     /// Returns a hash of key, string, deadline and version.

@@ -1,5 +1,7 @@
-//! Replies in RESP2, with the error messages of Redis. Each function appends one reply or one part
-//! of it.
+//! Replies, with the error messages of Redis. Each function appends one reply or one part of it.
+//!
+//! Replies are replicated state, so they do not depend on a client's protocol. They are RESP3, except
+//! that nil has the two forms of RESP2. So a server can make both protocols of them.
 
 use super::arguments::Arguments;
 
@@ -75,6 +77,17 @@ pub fn null(reply: &mut Vec<u8>) {
 /// Appends the header of an array; the caller appends its `length` elements.
 pub fn array(reply: &mut Vec<u8>, length: usize) {
     header(reply, b'*', length as i64);
+}
+
+/// Appends the header of a map; the caller appends a key and a value for each of its `pairs`.
+pub fn map(reply: &mut Vec<u8>, pairs: usize) {
+    header(reply, b'%', pairs as i64);
+}
+
+/// Appends lines for people, as subcommands `HELP` do.
+pub fn lines(reply: &mut Vec<u8>, lines: &[&str]) {
+    array(reply, lines.len());
+    lines.iter().for_each(|line| status(reply, line));
 }
 
 fn header(reply: &mut Vec<u8>, kind: u8, number: i64) {

@@ -28,7 +28,7 @@ pub const COMMANDS: &[Command] = &[
     write("decrby", 3, Keys::First, decrby),
 ];
 
-const TOO_LONG: &str = "ERR string exceeds maximum allowed size (proto-max-bulk-len)";
+pub const TOO_LONG: &str = "ERR string exceeds maximum allowed size (proto-max-bulk-len)";
 
 fn get(view: View, arguments: &mut Arguments, reply: &mut Vec<u8>) {
     reply::optional_bulk(reply, view.get(arguments.shift()));
@@ -220,7 +220,7 @@ fn append(store: &mut Store, arguments: &mut Arguments, reply: &mut Vec<u8>) {
     if length > MAX_VALUE {
         return reply::error(reply, TOO_LONG);
     }
-    store.change(key, more.len(), |pair| pair.append(more));
+    store.change(key, |pair| pair.write_at(length - more.len(), more));
     reply::count(reply, length);
 }
 

@@ -120,6 +120,21 @@ impl<T> Table<T> {
         bucket.get(bucket.position(hash, is_it)?)
     }
 
+    /// Iterates over buckets in the order of their elements' *ranks*, from the bucket of `rank` on. A
+    /// rank is a hash with its bits reversed. A split keeps this order, so it is the same for tables
+    /// of any size.
+    pub fn buckets_from(&self, rank: u64) -> impl Iterator<Item = impl Iterator<Item = &T>> {
+        let mut next = Some(rank);
+        std::iter::from_fn(move || {
+            let rank = next?;
+            let number = self.number(rank.reverse_bits());
+            let is_split = (number | (self.mask / 2 + 1)) < self.buckets;
+            let mask = if is_split { self.mask } else { self.mask / 2 };
+            next = (rank | !(mask as u64).reverse_bits()).checked_add(1);
+            Some(self.bucket(number).iter())
+        })
+    }
+
     /// Prefetches the elements that these hashes probably belong to, and returns them. The lookups
     /// do not depend on each other, so that the processor waits for memory once for all of them:
     /// first for the tags, then for the counters that a change reads.

@@ -2,16 +2,21 @@
 //! server encodes a client's whole transaction as one command, so the client's own `EXEC` never
 //! gets here.
 
+use messages::Level;
+
 use super::arguments::{self, Arguments};
+use super::scope::DATABASES;
 use super::view::View;
 use super::{Store, reply};
 
 /// Name of an encoded transaction.
 const EXEC: &[u8] = b"exec";
 /// Name of a query for the versions of keys, which follow it.
-const WATCH: &[u8] = b"watch";
+pub(crate) const WATCH: &[u8] = b"watch";
 /// Prefix in the version of an absent key. The store's revision at that moment follows.
 const ABSENT: u8 = b'!';
+/// Prefix in the version of a key outside database 0. A byte with the database's number follows.
+const DATABASE: u8 = b'@';
 
 /// The reply to a transaction if a watched key has changed.
 pub const CHANGED: &[u8] = b"*-1\r\n";
@@ -37,7 +42,12 @@ pub struct Transaction<'a> {
 impl<'a> Transaction<'a> {
     /// Decodes a transaction; `None` for any other request.
     pub fn decode(bytes: &'a [u8]) -> Option<Transaction<'a>> {
-        let mut commands = named(bytes, EXEC)?;
+        Transaction::of(&Arguments::decode(bytes)?)
+    }
+
+    /// Returns the transaction that a request is, without its scope: each command has its own.
+    pub fn of(request: &Arguments<'a>) -> Option<Transaction<'a>> {
+        let mut commands = request.behind_name(EXEC)?;
         let watched = commands.next()?;
         Some(Transaction { watched, commands })
     }
@@ -55,7 +65,11 @@ impl<'a> Transaction<'a> {
     /// Executes all commands, or none if a watched key has changed.
     pub fn apply(self, store: &mut Store, reply: &mut Vec<u8>) {
         if self.begin(store.view(), reply) {
-            self.commands.for_each(|command| store.execute(command, reply));
+            for command in self.commands {
+                let Some((scope, request)) = store.decode(command, reply) else { continue };
+                store.scope = scope;
+                store.execute(request, reply);
+            }
         }
     }
 
@@ -66,7 +80,10 @@ impl<'a> Transaction<'a> {
 
     pub(crate) fn query_in(self, view: View, reply: &mut Vec<u8>) {
         if self.begin(view, reply) {
-            self.commands.for_each(|command| view.execute(command, reply));
+            for command in self.commands {
+                let Some((scope, request)) = view.store.decode(command, reply) else { continue };
+                View { scope, ..view }.execute(request, reply);
+            }
         }
     }
 
@@ -84,7 +101,7 @@ impl<'a> Transaction<'a> {
 
 /// Returns the keys whose versions a query asks for; `None` for any other query.
 pub fn watched_keys(query: &[u8]) -> Option<Arguments<'_>> {
-    named(query, WATCH)
+    Arguments::decode(query)?.behind_name(WATCH)
 }
 
 /// Returns a query for the versions of keys.
@@ -107,10 +124,13 @@ pub(crate) fn put_versions_in(view: View, keys: Arguments, reply: &mut Vec<u8>) 
     reply::array(reply, keys.len());
     for key in keys {
         let version = match view.pair(key) {
-            Some(pair) => pair.version.to_string(),
+            Some(pair) => pair.version.max(view.database().swapped).to_string(),
             None => format!("{}{}", char::from(ABSENT), view.store.revision),
         };
-        reply::bulk(reply, version.as_bytes());
+        match view.scope.database {
+            0 => reply::bulk(reply, version.as_bytes()),
+            number => reply::bulk(reply, &[&[DATABASE, number], version.as_bytes()].concat()),
+        }
     }
 }
 
@@ -132,25 +152,23 @@ fn are_unchanged(view: View, watched: &[u8]) -> Option<bool> {
 /// if it existed in between.
 fn is_unchanged(view: View, key: &[u8], version: &[u8]) -> Option<bool> {
     let revision = |digits: &[u8]| str::from_utf8(digits).ok()?.parse::<u64>().ok();
-    let pair = view.pair(key);
+    let (view, version) = match version {
+        [DATABASE, number @ 0..DATABASES, version @ ..] if view.store.level >= Level::EIGHTH => {
+            (view.of_database(*number), version)
+        }
+        version => (view.of_database(0), version),
+    };
+    let (pair, swapped) = (view.pair(key), view.database().swapped);
     Some(match version {
         [ABSENT, since @ ..] => {
             let since = revision(since)?;
-            pair.is_none() && !view.store.removals.may_hold(key, since)
+            pair.is_none() && swapped <= since && !view.store.removals.may_hold(key, since)
         }
         version => {
             let version = revision(version)?;
-            pair.is_some_and(|pair| pair.version == version)
+            pair.is_some_and(|pair| pair.version.max(swapped) == version)
         }
     })
-}
-
-/// Returns the arguments after `name`; `None` if the request has another name, which is checked
-/// first because it is cheap.
-fn named<'a>(bytes: &'a [u8], name: &[u8]) -> Option<Arguments<'a>> {
-    let mut arguments = Arguments::are_named(bytes, name).then(|| Arguments::decode(bytes))??;
-    arguments.next();
-    Some(arguments)
 }
 
 /// Old name of [`encode`].

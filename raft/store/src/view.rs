@@ -1,32 +1,54 @@
 //! The store as seen at a moment: keys that have expired by then are absent, even if they are not
 //! removed yet.
 
+use std::sync::LazyLock;
+
+use super::arguments::Arguments;
 use super::commands::Action;
+use super::database::Database;
 use super::deadline::Clock;
 use super::pair::Pair;
+use super::scope::Scope;
 use super::transactions::{self, Transaction};
-use super::{MAX_REPLY, Store, is_due, parse_command, reply};
+use super::{MAX_REPLY, Store, databases, is_due, reply};
 
 /// A store at a time, which may be later than that of the last entry.
 #[derive(Clone, Copy, Debug)]
 pub struct View<'a> {
     pub store: &'a Store,
+    /// The scope of the request that looks.
+    pub scope: Scope,
     /// The time at which keys count as expired or not.
     pub now: Clock,
 }
 
 impl<'a> View<'a> {
+    /// The selected database.
+    pub fn database(self) -> &'a Database {
+        static UNUSED: LazyLock<Database> = LazyLock::new(Database::default);
+        match self.store.databases.get(usize::from(self.scope.database)) {
+            Some(database) => database,
+            None => &UNUSED,
+        }
+    }
+
+    /// Returns a view of another database.
+    pub fn of_database(mut self, number: u8) -> View<'a> {
+        self.scope.database = number;
+        self
+    }
+
     /// Returns all keys that `wanted` accepts, sorted.
     pub fn sorted_keys(self, wanted: impl Fn(&[u8]) -> bool) -> Vec<&'a [u8]> {
-        let there = self.store.pairs.iter().filter(|pair| !is_due(pair, self.now));
+        let there = self.database().pairs.iter().filter(|pair| !is_due(pair, self.now));
         let mut keys: Vec<&[u8]> = there.map(Pair::key).filter(|key| wanted(key)).collect();
         keys.sort_unstable();
         keys
     }
 
     pub fn pair(self, key: &[u8]) -> Option<&'a Pair> {
-        let hash = self.store.hasher.hash_one(key);
-        let pair = self.store.pairs.find(hash, |pair| pair.key() == key)?;
+        let hash = self.store.hasher.hash(key);
+        let pair = self.database().pairs.find(hash, |pair| pair.key() == key)?;
         (!is_due(pair, self.now)).then_some(pair)
     }
 
@@ -40,21 +62,25 @@ impl<'a> View<'a> {
 
     /// Answers a query.
     pub fn ask(self, query: &[u8], reply: &mut Vec<u8>) {
-        if let Some(transaction) = Transaction::decode(query) {
-            transaction.query_in(self, reply);
-        } else if let Some(keys) = transactions::watched_keys(query) {
-            transactions::put_versions_in(self, keys, reply);
+        let Some((scope, request)) = self.store.decode(query, reply) else { return };
+        let view = View { scope, ..self };
+        if let Some(transaction) = Transaction::of(&request) {
+            transaction.query_in(view, reply);
+        } else if let Some(keys) = request.behind_name(transactions::WATCH) {
+            transactions::put_versions_in(view, keys, reply);
+        } else if query == databases::KEYSPACE {
+            databases::put_keyspace(self.store, reply);
         } else {
-            self.execute(query, reply);
+            view.execute(request, reply);
         }
     }
 
     /// Executes one command that only reads.
-    pub fn execute(self, request: &[u8], reply: &mut Vec<u8>) {
+    pub fn execute(self, request: Arguments, reply: &mut Vec<u8>) {
         if reply.len() > MAX_REPLY {
             return reply::error(reply, "ERR replies exceed 64 MiB: ask for less at a time");
         }
-        let Some((command, mut arguments)) = parse_command(request, reply) else { return };
+        let Some((command, mut arguments)) = self.store.command(request, reply) else { return };
         match command.action {
             Action::Write(_) => reply::error(reply, "ERR a query must not write"),
             Action::Read(handler) => handler(self, &mut arguments, reply),

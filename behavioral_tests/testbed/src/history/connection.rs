@@ -137,6 +137,10 @@ impl Connection {
                 }
                 called
             }
+            Meaning::Anything => {
+                self.history.leave_out_all(false);
+                self.client.call(words)
+            }
             Meaning::RemovesAll => {
                 let called = self.client.call(words);
                 if !has_no_effect(&called) {
@@ -175,6 +179,7 @@ impl Connection {
         match words::meaning(words) {
             Meaning::Nothing => {}
             Meaning::Staleness(stale) => self.stale |= stale,
+            Meaning::Anything => self.history.leave_out_all(false),
             Meaning::RemovesAll => self.history.leave_out_all(done),
             Meaning::Known(_) | Meaning::Unknown => {
                 self.history.leave_out(words[1..].iter().cloned());

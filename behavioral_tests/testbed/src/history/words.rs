@@ -16,6 +16,8 @@ pub enum Meaning {
     RemovesAll,
     /// The command may change any key among its arguments.
     Unknown,
+    /// After the command, any key may have any value.
+    Anything,
 }
 
 /// Returns the meaning of a command, given as its name and arguments.
@@ -25,13 +27,17 @@ pub fn meaning(words: &[Bytes]) -> Meaning {
     match (name.as_str(), arguments) {
         ("READONLY", []) => Meaning::Staleness(true),
         ("READWRITE", []) => Meaning::Staleness(false),
+        ("SELECT", [database]) if number(database).is_some_and(|number| number > 0) => {
+            Meaning::Anything
+        }
         (name, arguments) => match command(name, arguments) {
             Some(command) => Meaning::Known(command),
             // `EXEC` does change keys, but only after `MULTI`, which `Connection` handles itself.
             None if redis_server::changes_no_key(name.as_bytes()) => Meaning::Nothing,
+            None if matches!(name, "FLUSHALL" | "FLUSHDB") => Meaning::RemovesAll,
             None => match commands::find(name.as_bytes()).map(|command| command.keys) {
-                Some(Keys::Unnamed) => Meaning::RemovesAll,
-                Some(Keys::None | Keys::First | Keys::All | Keys::Pairs) | None => Meaning::Unknown,
+                Some(Keys::Unnamed) => Meaning::Anything,
+                _ => Meaning::Unknown,
             },
         },
     }
@@ -100,6 +106,7 @@ mod tests {
             assert_eq!(of(line), Meaning::Unknown, "{line}");
         }
         assert_eq!(of("flushall async"), Meaning::RemovesAll);
+        assert_eq!([of("select 1"), of("swapdb 0 1")], [Meaning::Anything, Meaning::Anything]);
         assert_eq!(of("readonly"), Meaning::Staleness(true));
         assert_eq!(of("info raft"), Meaning::Nothing);
         for name in redis_server::commands() {

@@ -1,0 +1,57 @@
+//! The scope of a request: what its connection had chosen, such as the database. In the log, two
+//! arguments before the command's name state it. Below [`Level::EIGHTH`](messages::Level::EIGHTH)
+//! they make the request an unknown command, for old and new programs alike.
+
+use super::arguments::{Arguments, number_size, put_number};
+
+/// Number of databases.
+pub const DATABASES: u8 = 16;
+
+/// The first argument of a request with a scope.
+const NAME: &[u8] = b"raft.in";
+
+/// The scope of a request. One that states none has the default.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Scope {
+    /// Number of the selected database, below [`DATABASES`].
+    pub database: u8,
+}
+
+impl Scope {
+    /// Removes the scope from the front of a request, if it states a valid one.
+    pub fn take(request: &mut Arguments) -> Option<Scope> {
+        let mut rest = request.clone();
+        rest.next().filter(|name| *name == NAME)?;
+        let &[database @ 0..DATABASES] = rest.next()? else { return None };
+        *request = rest;
+        Some(Scope { database })
+    }
+
+    /// Appends `request` with this scope to `out`, encoded as in the log.
+    pub fn encode(self, request: &Arguments, out: &mut Vec<u8>) {
+        put_number(out, 2 + request.len());
+        for argument in [NAME, &[self.database]] {
+            put_number(out, argument.len());
+            out.extend_from_slice(argument);
+        }
+        out.extend_from_slice(request.bytes());
+    }
+
+    /// Number of bytes that [`encode`](Scope::encode) appends.
+    pub fn size(self, request: &Arguments) -> usize {
+        number_size(2 + request.len()) + 1 + NAME.len() + 2 + request.length()
+    }
+
+    /// Returns an encoded request with this scope before it.
+    pub fn around(self, request: &[u8]) -> Vec<u8> {
+        let request = Arguments::again(request);
+        let mut encoded = Vec::with_capacity(self.size(&request));
+        self.encode(&request, &mut encoded);
+        encoded
+    }
+}
+
+/// Returns whether `reply` says that the log's level is too low for a request with a scope.
+pub fn is_unknown(reply: &[u8]) -> bool {
+    reply.strip_prefix(b"-ERR unknown command '").is_some_and(|rest| rest.starts_with(NAME))
+}
