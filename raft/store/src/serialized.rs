@@ -165,3 +165,24 @@ fn decompress(mut items: &[u8]) -> Option<Vec<u8>> {
     }
     Some(string)
 }
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+    use proptest::test_runner::RngSeed;
+
+    use super::*;
+
+    proptest! {
+        #![proptest_config(ProptestConfig { cases: 5_000, rng_seed: RngSeed::Fixed(1), ..ProptestConfig::default() })]
+
+        #[test]
+        fn garbage_takes_no_memory_that_it_only_claims(form in 0x3e..0xc5_u8, rest: Vec<u8>) {
+            let compressed = [COMPRESSED, rest.len() as u8 % 64, form, 0, b'a'];
+            for start in [&[form][..], &compressed] {
+                let value = [start, &rest].concat();
+                prop_assert!(string(&value).unwrap_or_default().len() <= 100 * value.len());
+            }
+        }
+    }
+}

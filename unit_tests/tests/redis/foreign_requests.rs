@@ -105,9 +105,9 @@ fn what_people_type_into_a_plain_connection_is_answered() {
 const ELSEWHERE: &str = "-ERR DB index is out of range\r\n";
 
 #[test]
-fn what_is_meant_for_another_database_is_refused_until_this_one_is_selected() {
+fn what_is_meant_for_a_missing_database_is_refused_until_another_is_selected() {
     let server = open(|_| {});
-    for refused in ["select 1", "select -1", "select x", "SELECT 4294967296"] {
+    for refused in ["select 16", "select -1", "select x", "SELECT 4294967296"] {
         for back in ["select 0", "reset"] {
             let mut client = server.connect();
             client.call("set a 1");
@@ -123,22 +123,23 @@ fn what_is_meant_for_another_database_is_refused_until_this_one_is_selected() {
         }
     }
     let mut client = server.connect();
-    client.send(&pipeline("select 1\nflushall\nquit\nflushall"));
+    client.send(&pipeline("select 16\nflushall\nquit\nflushall"));
     assert_eq!(String::from_utf8_lossy(&client.rest()), format!("{ELSEWHERE}{ELSEWHERE}+OK\r\n"));
     assert_eq!(server.connect().text("get a"), "$1\r\n1\r\n");
 }
 
 #[test]
-fn another_database_may_be_asked_for_within_a_transaction() {
+fn a_missing_database_may_be_asked_for_within_a_transaction() {
     let server = open(|_| {});
     let mut client = server.connect();
-    client.send(&pipeline("multi\nset a 1\nselect 1\nset a 2\nselect 0\nappend a 3\nexec\nget a"));
+    client.send(&pipeline("multi\nset a 1\nselect 16\nset a 2\nselect 0\nappend a 3\nexec\nget a"));
     let replies: Vec<_> = (0..8).map(|_| client.reply()).collect();
     let executed = format!("*5\r\n+OK\r\n{ELSEWHERE}{ELSEWHERE}+OK\r\n:2\r\n");
     assert_eq!(String::from_utf8_lossy(&replies[6]), executed);
     assert_eq!(replies[7], b"$2\r\n13\r\n");
 
-    client.send(&pipeline("multi\nselect 1\ndiscard\nget a\nmulti\nselect 1\nget a\nexec\nget a"));
+    client
+        .send(&pipeline("multi\nselect 16\ndiscard\nget a\nmulti\nselect 16\nget a\nexec\nget a"));
     let replies: Vec<_> = (0..9).map(|_| client.reply()).collect();
     assert_eq!(replies[3], b"$2\r\n13\r\n", "nothing was selected");
     let executed = format!("*2\r\n{ELSEWHERE}{ELSEWHERE}");

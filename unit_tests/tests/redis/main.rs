@@ -8,10 +8,12 @@ mod resp_server;
 #[path = "../support/steps.rs"]
 mod steps;
 
+mod databases;
 mod foreign_requests;
 mod parity;
 mod protocol;
 mod random_commands;
+mod random_keys;
 mod random_transactions;
 mod sessions;
 mod transactions;

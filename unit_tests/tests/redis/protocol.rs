@@ -351,7 +351,7 @@ fn clients_libraries_find_what_they_look_for() {
         ("command", "*0\r\n"),
         ("command docs", "*0\r\n"),
         ("config get appendonly", "*2\r\n$10\r\nappendonly\r\n$3\r\nyes\r\n"),
-        ("select 1", "-ERR DB index is out of range\r\n"),
+        ("select 16", "-ERR DB index is out of range\r\n"),
         ("reset", "+RESET\r\n"),
     ] {
         assert_eq!(client.text(words), reply, "{words}");

@@ -2,6 +2,7 @@
 
 mod commands;
 mod expiry;
+mod keyspace;
 mod prefetch;
 mod query_time;
 mod sessions;

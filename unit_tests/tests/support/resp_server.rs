@@ -241,6 +241,11 @@ pub struct Open {
 
 /// Starts a server; `adjust` changes its settings.
 pub fn open(adjust: impl FnOnce(&mut Settings)) -> Open {
+    open_at(Level::NEWEST, adjust)
+}
+
+/// Like [`open`], with a store at this level.
+pub fn open_at(level: Level, adjust: impl FnOnce(&mut Settings)) -> Open {
     let listener = (11_000..21_000)
         .cycle()
         .skip(std::process::id() as usize * 7 % 10_000)
@@ -279,13 +284,14 @@ pub fn open(adjust: impl FnOnce(&mut Settings)) -> Open {
     watch_for_panics();
     let thread = std::thread::Builder::new()
         .name(THREAD.into())
-        .spawn(move || run(listener, settings, fake_script, stopped, leaders))
+        .spawn(move || run(listener, level, settings, fake_script, stopped, leaders))
         .expect("a thread");
     Open { port, script, led, stop: Some(stop), thread: Some(thread) }
 }
 
 fn run(
     listener: std::net::TcpListener,
+    level: Level,
     settings: Settings,
     script: Arc<Script>,
     stopped: oneshot::Receiver<()>,
@@ -298,7 +304,7 @@ fn run(
         let listener = TcpListener::from_std(listener).expect("a listener");
         let server = Rc::new(RedisServer::new(settings));
         let mut store = Store::new();
-        store.raise_level(Level::NEWEST);
+        store.raise_level(level);
         let fake = Rc::new(Fake {
             store: RefCell::new(store),
             sessions: RefCell::default(),

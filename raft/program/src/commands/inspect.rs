@@ -10,6 +10,7 @@ use jiff::Timestamp;
 use messages::{Entry, Item, Membership, NodeId, Payload, Term, split_origin};
 use servers::storage::{self, FolderDisk, Inspection, OpenError, Superblock, Verdict};
 use store::arguments::Arguments;
+use store::scope::Scope;
 use store::transactions::Transaction;
 
 use crate::options;
@@ -160,22 +161,24 @@ fn command(item: &Item) -> String {
 }
 
 fn plain(bytes: &[u8]) -> String {
-    match Transaction::decode(bytes) {
-        Some(transaction) => {
-            let watched: Vec<_> = transaction.watched().map(argument).collect();
-            let watching = if watched.is_empty() { "" } else { " watching " };
-            let commands = transaction.commands().map(request).collect::<Vec<_>>().join("; ");
-            format!("exec{watching}{} ({commands})", watched.join(" "))
-        }
-        None => request(bytes),
-    }
+    let transaction = Arguments::decode(bytes).and_then(|mut arguments| {
+        Scope::take(&mut arguments);
+        Transaction::of(&arguments)
+    });
+    let Some(transaction) = transaction else { return request(bytes) };
+    let watched: Vec<_> = transaction.watched().map(argument).collect();
+    let watching = if watched.is_empty() { "" } else { " watching " };
+    let commands = transaction.commands().map(request).collect::<Vec<_>>().join("; ");
+    format!("exec{watching}{} ({commands})", watched.join(" "))
 }
 
 fn request(bytes: &[u8]) -> String {
-    match Arguments::decode(bytes) {
-        Some(arguments) => arguments.map(argument).collect::<Vec<_>>().join(" "),
-        None => format!("({} bytes that are no command of the store)", bytes.len()),
-    }
+    let Some(mut arguments) = Arguments::decode(bytes) else {
+        return format!("({} bytes that are no command of the store)", bytes.len());
+    };
+    let database = Scope::take(&mut arguments).unwrap_or_default().database;
+    let words = arguments.map(argument).collect::<Vec<_>>().join(" ");
+    if database == 0 { words } else { format!("[{database}] {words}") }
 }
 
 /// Formats an argument as people would type it.

@@ -1,0 +1,149 @@
+//! Databases and the order of keys are the same on every node, also after a snapshot or an upgrade.
+
+use std::collections::BTreeSet;
+
+use messages::{Level, LogIndex, LogTime};
+use servers::machine::{Applied, StateMachine};
+use store::scope::Scope;
+use store::{Store, arguments, commands};
+
+fn at(millis: u64) -> Applied {
+    Applied { index: LogIndex(millis), place: 0, time: LogTime(1000 * millis) }
+}
+
+fn upgraded(mut store: Store) -> Store {
+    store.raise_level(Level::NEWEST);
+    store.advance(at(1));
+    store
+}
+
+fn restored(store: &mut Store) -> Store {
+    let (mut chunks, mut copy) = (store.snapshot(), store.fresh());
+    copy.raise_level(Level::NEWEST);
+    while let Some(chunk) = chunks.next() {
+        copy.restore(&chunk).unwrap();
+    }
+    copy
+}
+
+/// Encodes a line such as `get a`, or `3: get a` for database 3.
+fn request(line: &str) -> Vec<u8> {
+    match line.split_once(": ") {
+        Some((number, line)) => Scope { database: number.parse().unwrap() }.around(&request(line)),
+        None => arguments::encode(line.split(' ').map(str::as_bytes).collect::<Vec<_>>()),
+    }
+}
+
+fn run(store: &mut Store, line: &str) -> String {
+    let mut reply = Vec::new();
+    store.apply(at(1), &request(line), &mut reply);
+    String::from_utf8_lossy(&reply).trim_end().replace("\r\n", " ")
+}
+
+fn with_keys(count: usize) -> Store {
+    let mut store = Store::new();
+    (0..count).for_each(|key| drop(run(&mut store, &format!("set k{key} 1"))));
+    upgraded(store)
+}
+
+#[test]
+fn a_scan_sees_each_lasting_key_once_and_any_node_goes_on_from_its_cursor() {
+    let mut nodes = [with_keys(1_000), with_keys(1_000)];
+    let (mut cursor, mut seen) = (0_u64, Vec::new());
+    for round in 0.. {
+        let [reply, other] =
+            nodes.each_mut().map(|node| run(node, &format!("scan {cursor} match k* count 90")));
+        assert_eq!(reply, other);
+        seen.extend(
+            reply.split(' ').filter_map(|word| word.strip_prefix('k')?.parse::<usize>().ok()),
+        );
+        cursor = reply.split(' ').nth(2).unwrap().parse().unwrap();
+        assert!(cursor < 1 << 53, "a double holds it");
+        if cursor == 0 {
+            break;
+        }
+        let others: String = (0..4_000).map(|key| format!(" x{key} 1")).collect();
+        let line = [["mset", "del"][round % 2], &others].concat();
+        nodes.iter_mut().for_each(|node| drop(run(node, &line)));
+        nodes[1] = restored(&mut nodes[1]);
+    }
+    seen.sort_unstable();
+    assert_eq!(seen, (0..1_000).collect::<Vec<_>>());
+}
+
+#[test]
+fn one_scan_is_short_whatever_it_is_asked() {
+    let mut store = with_keys(3_000);
+    assert!(run(&mut store, "scan 0 count 1000000 type STRING").contains(" *1000 "));
+    assert!(run(&mut store, "scan 0 type list").ends_with(" *0"));
+    assert_eq!(run(&mut store, "scan 18446744073709551615"), "*2 $1 0 *0");
+    assert_eq!(run(&mut store, "scan 18446744073709551616"), "-ERR invalid cursor");
+}
+
+#[test]
+fn any_key_is_drawn_at_random_but_no_expired_one() {
+    let mut store = with_keys(30);
+    run(&mut store, "pexpire k0 1");
+    let drawn = (10..2_000).map(|millis| {
+        let mut reply = Vec::new();
+        store.query_at(&request("randomkey"), at(millis).time, &mut reply);
+        reply
+    });
+    assert_eq!(drawn.collect::<BTreeSet<_>>().len(), 29);
+    assert_eq!(run(&mut store, "1: randomkey"), "$-1");
+}
+
+#[test]
+fn snapshots_and_digests_hold_all_databases() {
+    let mut store = with_keys(1);
+    let mut digests = BTreeSet::new();
+    for line in ["3: set a 1 px 50", "3: copy a a db 15", "swapdb 3 4", "swapdb 7 8", "4: move a 5"]
+    {
+        run(&mut store, line);
+        assert!(digests.insert(store.digest()), "{line}");
+        assert_eq!(restored(&mut store).digest(), store.digest(), "{line}");
+    }
+    let mut store = restored(&mut store);
+    assert_eq!(run(&mut store, "5: pttl a"), ":50");
+    let mut dump = Vec::new();
+    assert_eq!(store::dump::write(&store, &mut dump).unwrap(), 3);
+    assert!(String::from_utf8(dump).unwrap().contains("SELECT\r\n$2\r\n15\r\n*5"));
+    assert!(store.is_due(&request("15: get a"), at(60).time));
+    store.advance(at(60));
+    assert_eq!((store.len(), store.next_due()), (1, None));
+}
+
+#[test]
+fn below_its_level_a_command_is_as_unknown_as_to_older_programs() {
+    let mut store = Store::new();
+    store.raise_level(Level::SEVENTH);
+    let (old, new): (Vec<&commands::Command>, _) =
+        commands::all().iter().partition(|command| command.level == Level::FIRST);
+    assert_eq!(old.len(), 34, "a new command needs a level");
+    for name in new.iter().map(|command| command.name) {
+        let unknown = format!("-ERR unknown command '{name}', with args beginning with: 'a'");
+        assert_eq!(run(&mut store, &format!("{name} a")), unknown);
+    }
+    assert!(run(&mut store, "1: set a 1").starts_with("-ERR unknown command 'raft.in'"));
+}
+
+#[test]
+fn strings_grow_in_place_up_to_their_limit() {
+    let mut store = with_keys(0);
+    for (line, reply) in [
+        ("setrange a 2 xy", ":4"),
+        ("setrange a 4194303 z", ":4194304"),
+        ("getrange a 1 4", "$4 \0xy\0"),
+        ("setrange a 4194304 z", "-ERR string exceeds maximum"),
+        ("setrange a 9223372036854775807 z", "-ERR string exceeds maximum"),
+        ("setbit a 33554431 1", ":0"),
+        ("setbit a 33554432 1", "-ERR bit offset"),
+        ("bitfield a set u8 33554425 1", "-ERR bit offset"),
+        ("lcs a a", "-ERR strings too long"),
+        ("incrbyfloat f 0.1", "$3 0.1"),
+        ("incrbyfloat f 0.2", "$3 0.3"),
+    ] {
+        let replied = run(&mut store, line);
+        assert!(replied.starts_with(reply), "{line}: {replied}");
+    }
+}
