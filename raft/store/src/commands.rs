@@ -113,7 +113,9 @@ pub fn resolve(
 pub fn keys_of(query: &[u8]) -> Option<impl Iterator<Item = &[u8]>> {
     let mut request = Arguments::decode(query)?;
     Scope::take(&mut request);
-    let (command, arguments) = resolve(request, Level::NEWEST).ok()?;
+    let named = find(request.clone().shift())?;
+    let (command, arguments) =
+        resolve(request, Level::NEWEST).unwrap_or((named, Arguments::none()));
     command.keys.of(arguments)
 }
 
