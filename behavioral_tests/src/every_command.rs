@@ -11,6 +11,8 @@ const KEYS: [&str; 5] = ["a", "b", "c", "counter", "text"];
 /// far future in seconds, and `M` for one in milliseconds. A command with two examples is drawn
 /// twice as often.
 const EXAMPLES: &[&str] = &[
+    "acl deluser K",
+    "acl setuser K on +@read",
     "append K N",
     "bitcount K",
     "bitfield K incrby u8 N N",

@@ -5,6 +5,7 @@ use std::ops::Range;
 use messages::Level;
 
 use super::arguments::Arguments;
+use super::categories::FAST;
 use super::command::{Command, Handled, Keys, fallible, integer, read, since, write};
 use super::reply::{self, SYNTAX_ERROR};
 use super::view::View;
@@ -14,7 +15,7 @@ pub const COMMANDS: &[Command] = &since(
     Level::EIGHTH,
     [
         write("bitfield", -2, Keys::First, fallible!(bitfield)),
-        read("bitfield_ro", -2, Keys::First, fallible!(bitfield_ro)),
+        read("bitfield_ro", -2, Keys::First, fallible!(bitfield_ro)).with(FAST),
     ],
 );
 

@@ -5,6 +5,7 @@ use std::ops::Range;
 use messages::Level;
 
 use super::arguments::Arguments;
+use super::categories::FAST;
 use super::command::{Command, Handled, Keys, fallible, integer, read, since, write};
 use super::reply::{self, SYNTAX_ERROR};
 use super::view::View;
@@ -13,7 +14,7 @@ use super::{Lifetime, MAX_VALUE, Store, ranges};
 pub const COMMANDS: &[Command] = &since(
     Level::EIGHTH,
     [
-        read("getbit", 3, Keys::First, fallible!(getbit)),
+        read("getbit", 3, Keys::First, fallible!(getbit)).with(FAST),
         write("setbit", 4, Keys::First, fallible!(setbit)),
         read("bitcount", -2, Keys::First, fallible!(bitcount)),
         read("bitpos", -3, Keys::First, fallible!(bitpos)),

@@ -13,6 +13,7 @@ use super::deadline::{Deadline, Scale};
 use super::hasher::Hasher;
 use super::scope::DATABASES;
 use super::table::Frozen;
+use super::users::{self, Users};
 use super::{Pair, Store};
 
 /// Maximum size of the pairs in a chunk, in bytes. A larger pair has a chunk of its own.
@@ -46,6 +47,7 @@ impl StoreChunks {
         first.extend(ahead.iter().flatten().map(|bytes| &bytes[..]));
         let mut first = VecDeque::from([arguments::encode(first)]);
         first.extend(layout(store));
+        first.extend(store.users.encode());
         let databases = store.databases.iter_mut().map(|each| each.pairs.freeze().peekable());
         StoreChunks { first, databases: databases.collect() }
     }
@@ -120,6 +122,7 @@ pub fn read(store: &mut Store, chunk: &[u8]) -> Option<()> {
             Some(())
         }
         (LAYOUT, 1) if store.is_empty() => read_layout(store, parts.shift()),
+        (users::MARK, _) => Users::decode(chunk).map(|users| store.set_users(users)),
         (PAIRS, count) if count % 4 < 2 => {
             let database = if count % 4 == 1 { parts.shift() } else { &[0] };
             let &[database @ 0..DATABASES] = database else { return None };

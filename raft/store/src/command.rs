@@ -3,6 +3,7 @@
 use messages::Level;
 
 use super::arguments::Arguments;
+use super::categories::{self, Categories};
 use super::view::View;
 use super::{Store, reply};
 
@@ -17,6 +18,8 @@ pub struct Command {
     pub keys: Keys,
     /// The function that executes the command.
     pub action: Action,
+    /// The categories that follow neither from the table nor from the action.
+    pub marks: Categories,
     /// The level from which on the command exists.
     pub level: Level,
     /// Names of the subcommands that `action` executes itself, in lower case.
@@ -95,7 +98,16 @@ impl Keys {
 }
 
 const fn row(name: &'static str, arity: i32, keys: Keys, action: Action) -> Command {
-    Command { name, arity, keys, action, level: Level::FIRST, subcommands: &[], rows: &[] }
+    Command {
+        name,
+        arity,
+        keys,
+        action,
+        marks: categories::NONE,
+        level: Level::FIRST,
+        subcommands: &[],
+        rows: &[],
+    }
 }
 
 /// A row for a command that changes the store.
@@ -133,6 +145,11 @@ pub fn takes(arity: i32, count: usize) -> bool {
 }
 
 impl Command {
+    /// Returns the row with more categories.
+    pub(crate) const fn with(self, marks: Categories) -> Command {
+        Command { marks: self.marks.and(marks), ..self }
+    }
+
     /// Returns whether the command takes `count` arguments, its name included.
     pub fn takes(&self, count: usize) -> bool {
         takes(self.arity, count)

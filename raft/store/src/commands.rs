@@ -7,32 +7,42 @@ use std::sync::LazyLock;
 use messages::Level;
 
 use super::arguments::Arguments;
+use super::categories::{
+    ADMIN, BITMAP, Categories, KEYSPACE, NONE, READ, SCRIPTING, STRING, WRITE,
+};
 use super::scope::Scope;
 use super::{
     bitfield, bits, databases, expiry, floats, keys, lcs, ranges, reply, scan, serialized, strings,
+    users,
 };
 
 pub use super::command::{Action, Command, Keys, takes};
 
-const TABLES: &[&[Command]] = &[
-    strings::COMMANDS,
-    keys::COMMANDS,
-    expiry::COMMANDS,
-    keys::LATER,
-    ranges::COMMANDS,
-    bits::COMMANDS,
-    bitfield::COMMANDS,
-    floats::COMMANDS,
-    lcs::COMMANDS,
-    scan::COMMANDS,
-    serialized::COMMANDS,
-    databases::COMMANDS,
+/// Rows, with the category of those that state no other subject.
+type Table = (Categories, &'static [Command]);
+/// A row, with the category of its table.
+type Listed = (Categories, &'static Command);
+
+const TABLES: &[Table] = &[
+    (STRING, strings::COMMANDS),
+    (KEYSPACE, keys::COMMANDS),
+    (KEYSPACE, expiry::COMMANDS),
+    (KEYSPACE, keys::LATER),
+    (STRING, ranges::COMMANDS),
+    (BITMAP, bits::COMMANDS),
+    (BITMAP, bitfield::COMMANDS),
+    (STRING, floats::COMMANDS),
+    (STRING, lcs::COMMANDS),
+    (KEYSPACE, scan::COMMANDS),
+    (KEYSPACE, serialized::COMMANDS),
+    (KEYSPACE, databases::COMMANDS),
+    (ADMIN, users::COMMANDS),
 ];
 
 /// Slots of the lookup: a power of two, well above the number of commands.
 const SLOTS: usize = 512;
 
-static INDEX: [Option<&Command>; SLOTS] = index(TABLES);
+static INDEX: [Option<Listed>; SLOTS] = index(TABLES);
 
 /// Hashes a name without regard to case.
 const fn slot(name: &[u8]) -> usize {
@@ -42,16 +52,16 @@ const fn slot(name: &[u8]) -> usize {
     (first as usize * 7 + middle as usize * 31 + last as usize * 3 + name.len() * 11) % SLOTS
 }
 
-const fn index(mut tables: &[&'static [Command]]) -> [Option<&'static Command>; SLOTS] {
+const fn index(mut tables: &[Table]) -> [Option<Listed>; SLOTS] {
     let mut index = [None; SLOTS];
-    while let [table, others @ ..] = tables {
+    while let [(category, table), others @ ..] = tables {
         let mut row = 0;
         while row < table.len() {
             let mut slot = slot(table[row].name.as_bytes());
             while index[slot].is_some() {
                 slot = (slot + 1) % SLOTS;
             }
-            index[slot] = Some(&table[row]);
+            index[slot] = Some((*category, &table[row]));
             row += 1;
         }
         tables = others;
@@ -61,10 +71,27 @@ const fn index(mut tables: &[&'static [Command]]) -> [Option<&'static Command>; 
 
 /// Finds a command by its name, in any case.
 pub fn find(name: &[u8]) -> Option<&'static Command> {
+    listed(name).map(|(_, command)| command)
+}
+
+/// Returns all categories of a command or subcommand.
+pub fn categories(command: &Command) -> Categories {
+    let (outer, subcommand) = command.name.split_once('|').unwrap_or((command.name, ""));
+    let of_table = listed(outer.as_bytes()).filter(|_| !command.marks.has_subject());
+    let stated = command.marks.and(of_table.map_or(NONE, |(category, _)| category));
+    let access = match command.action {
+        _ if stated.meets(ADMIN.and(SCRIPTING)) || subcommand == "help" => NONE,
+        Action::Write(_) => WRITE,
+        Action::Read(_) => READ,
+    };
+    stated.and(access).completed()
+}
+
+fn listed(name: &[u8]) -> Option<Listed> {
     let mut slot = if name.is_empty() { return None } else { slot(name) };
-    while let Some(command) = INDEX[slot] {
+    while let Some((category, command)) = INDEX[slot] {
         if command.name.as_bytes().eq_ignore_ascii_case(name) {
-            return Some(command);
+            return Some((category, command));
         }
         slot = (slot + 1) % SLOTS;
     }
@@ -127,6 +154,7 @@ pub fn may_share_keys(one: &[u8], other: &[u8]) -> bool {
 
 /// All commands.
 pub fn all() -> &'static [Command] {
-    static ALL: LazyLock<Vec<Command>> = LazyLock::new(|| TABLES.concat());
+    static ALL: LazyLock<Vec<Command>> =
+        LazyLock::new(|| TABLES.iter().flat_map(|(_, rows)| *rows).copied().collect());
     &ALL
 }

@@ -4,6 +4,7 @@ use messages::Level;
 
 use super::Store;
 use super::arguments::Arguments;
+use super::categories::{DANGEROUS, FAST};
 use super::command::{Command, Handled, Keys, fallible, integer, since, write};
 use super::reply::{self, SYNTAX_ERROR};
 use super::scope::DATABASES;
@@ -11,9 +12,9 @@ use super::scope::DATABASES;
 pub(crate) const COMMANDS: &[Command] = &since(
     Level::EIGHTH,
     [
-        write("move", 3, Keys::First, fallible!(move_key)),
+        write("move", 3, Keys::First, fallible!(move_key)).with(FAST),
         write("copy", -3, Keys::Two, fallible!(copy)),
-        write("swapdb", 3, Keys::Unnamed, fallible!(swapdb)),
+        write("swapdb", 3, Keys::Unnamed, fallible!(swapdb)).with(FAST.and(DANGEROUS)),
     ],
 );
 

@@ -3,6 +3,7 @@
 use messages::Level;
 
 use super::arguments::Arguments;
+use super::categories::{FAST, STRING};
 use super::command::{Command, Keys, read, write};
 use super::deadline::{Clock, Deadline, Moment, Scale};
 use super::pair::Pair;
@@ -11,16 +12,16 @@ use super::view::View;
 use super::{Lifetime, Store};
 
 pub const COMMANDS: &[Command] = &[
-    write("expire", -3, Keys::First, expire),
-    write("pexpire", -3, Keys::First, pexpire),
-    write("expireat", -3, Keys::First, expireat),
-    write("pexpireat", -3, Keys::First, pexpireat),
-    write("persist", 2, Keys::First, persist),
-    write("getex", -2, Keys::First, getex),
-    read("ttl", 2, Keys::First, ttl),
-    read("pttl", 2, Keys::First, pttl),
-    read("expiretime", 2, Keys::First, expiretime),
-    read("pexpiretime", 2, Keys::First, pexpiretime),
+    write("expire", -3, Keys::First, expire).with(FAST),
+    write("pexpire", -3, Keys::First, pexpire).with(FAST),
+    write("expireat", -3, Keys::First, expireat).with(FAST),
+    write("pexpireat", -3, Keys::First, pexpireat).with(FAST),
+    write("persist", 2, Keys::First, persist).with(FAST),
+    write("getex", -2, Keys::First, getex).with(STRING.and(FAST)),
+    read("ttl", 2, Keys::First, ttl).with(FAST),
+    read("pttl", 2, Keys::First, pttl).with(FAST),
+    read("expiretime", 2, Keys::First, expiretime).with(FAST),
+    read("pexpiretime", 2, Keys::First, pexpiretime).with(FAST),
 ];
 
 /// The form in which a command gives a time: its unit, and whether it counts from now or from the

@@ -6,11 +6,14 @@ use rustc_apfloat::ieee::X87DoubleExtended as LongDouble;
 use rustc_apfloat::{Float, Round, Status};
 
 use super::arguments::Arguments;
+use super::categories::FAST;
 use super::command::{Command, Handled, Keys, fallible, since, write};
 use super::{Lifetime, Store, reply};
 
-pub const COMMANDS: &[Command] =
-    &since(Level::EIGHTH, [write("incrbyfloat", 3, Keys::First, fallible!(incrbyfloat))]);
+pub const COMMANDS: &[Command] = &since(
+    Level::EIGHTH,
+    [write("incrbyfloat", 3, Keys::First, fallible!(incrbyfloat)).with(FAST)],
+);
 
 /// Length from which on Redis refuses a number, in bytes.
 const TOO_LONG: usize = 5 << 10;

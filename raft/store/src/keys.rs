@@ -3,6 +3,7 @@
 use messages::Level;
 
 use super::arguments::Arguments;
+use super::categories::{DANGEROUS, FAST, SCRIPTING, WRITE};
 use super::command::{Command, Handled, Keys, container, fallible, read, since, write};
 use super::pair::Pair;
 use super::reply::{self, SYNTAX_ERROR};
@@ -10,23 +11,26 @@ use super::view::View;
 use super::{MAX_REPLY, Store, glob};
 
 pub const COMMANDS: &[Command] = &[
-    read("exists", -2, Keys::All, exists),
+    read("exists", -2, Keys::All, exists).with(FAST),
     write("del", -2, Keys::All, del),
-    read("type", 2, Keys::First, type_of),
-    read("dbsize", 1, Keys::None, dbsize),
-    read("keys", 2, Keys::Unnamed, keys),
-    write("flushall", -1, Keys::Unnamed, flushall),
-    write("flushdb", -1, Keys::Unnamed, flushdb),
-    Command { subcommands: &["flush"], ..write("function", -2, Keys::None, function) },
+    read("type", 2, Keys::First, type_of).with(FAST),
+    read("dbsize", 1, Keys::None, dbsize).with(FAST),
+    read("keys", 2, Keys::Unnamed, keys).with(DANGEROUS),
+    write("flushall", -1, Keys::Unnamed, flushall).with(DANGEROUS),
+    write("flushdb", -1, Keys::Unnamed, flushdb).with(DANGEROUS),
+    Command {
+        subcommands: &["flush"],
+        ..write("function", -2, Keys::None, function).with(SCRIPTING.and(WRITE))
+    },
 ];
 
 pub const LATER: &[Command] = &since(
     Level::EIGHTH,
     [
-        write("unlink", -2, Keys::All, del),
-        read("touch", -2, Keys::All, exists),
+        write("unlink", -2, Keys::All, del).with(FAST),
+        read("touch", -2, Keys::All, exists).with(FAST),
         write("rename", 3, Keys::Two, fallible!(rename)),
-        write("renamenx", 3, Keys::Two, fallible!(renamenx)),
+        write("renamenx", 3, Keys::Two, fallible!(renamenx)).with(FAST),
         container("object", OBJECT),
     ],
 );

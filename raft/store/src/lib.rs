@@ -6,6 +6,7 @@
 //! - [`command`]: a row in a table of commands; [`commands`]: all commands by name;
 //! - [`strings`], [`ranges`], [`bits`], [`bitfield`], [`floats`], [`lcs`]: commands on strings;
 //! - [`keys`], [`expiry`], [`scan`], [`serialized`], [`databases`]: commands on keys of any type;
+//! - [`users`], [`categories`]: who may run which commands;
 //! - [`view`]: the store as seen at a moment;
 //! - [`deadline`]: deadlines of keys, by log time or wall clocks;
 //! - [`reply`]: replies, with the error messages of Redis;
@@ -18,6 +19,7 @@
 pub mod arguments;
 mod bitfield;
 mod bits;
+pub mod categories;
 mod chunks;
 mod command;
 pub mod commands;
@@ -41,9 +43,11 @@ mod serialized;
 mod strings;
 pub mod table;
 pub mod transactions;
+pub mod users;
 mod view;
 
 use std::hint::black_box;
+use std::sync::Arc;
 
 use messages::{Level, LogTime};
 use servers::machine::{Applied, Chunks, MAX_PREFETCH, StateMachine, Unreadable};
@@ -58,6 +62,8 @@ use pair::Pair;
 use removals::Removals;
 use scope::Scope;
 use transactions::Transaction;
+use users::Users;
+use users::mirror::{self, Mirror};
 use view::View;
 
 /// Maximum size of a string, in bytes. Must be the same on all nodes and in all versions, as it
@@ -81,6 +87,9 @@ pub struct Store {
     scope: Scope,
     /// Below [`Level::EIGHTH`], each node has a hasher of its own, and so its own order of keys.
     hasher: Hasher,
+    users: Arc<Users>,
+    /// Shows the users to this node's server.
+    mirror: Mirror,
     /// The level by whose rules commands are applied.
     level: Level,
     /// The time of the last entry.
@@ -282,7 +291,10 @@ impl Store {
     fn execute(&mut self, request: Arguments, reply: &mut Vec<u8>) {
         let Some((command, mut arguments)) = self.command(request.clone(), reply) else { return };
         match command.action {
-            Action::Write(handler) => handler(self, &mut arguments, reply),
+            Action::Write(handler) => match self.view().check(command, &arguments) {
+                Ok(()) => handler(self, &mut arguments, reply),
+                Err(denial) => denial.put(reply),
+            },
             Action::Read(_) => self.view().execute(request, reply),
         }
     }
@@ -320,6 +332,7 @@ impl StateMachine for Store {
         self.revision = at.revision();
         let Some((scope, request)) = self.decode(command, reply) else { return };
         self.scope = scope;
+        users::owner::put(self.view(), reply);
         match Transaction::of(&request) {
             Some(transaction) => transaction.apply(self, reply),
             None => self.execute(request, reply),
@@ -327,8 +340,13 @@ impl StateMachine for Store {
         self.scope = Scope::default();
     }
 
+    fn on_recovered(&self, command: &[u8]) {
+        self.mirror.presume(command);
+    }
+
     fn raise_level(&mut self, level: Level) {
         self.level = level;
+        self.mirror.on_level(level);
         if level >= Level::SECOND {
             self.now.ahead.get_or_insert(0);
         }
@@ -377,7 +395,7 @@ impl StateMachine for Store {
     }
 
     fn is_due(&self, query: &[u8], now: LogTime) -> bool {
-        let due = self.next_due().is_some_and(|due| due <= now);
+        let due = self.next_due().is_some_and(|due| due <= now) && !mirror::is_question(query);
         let now = self.now.at(now);
         due && commands::keys_of(query).is_none_or(|mut keys| {
             let scope = Scope::take(&mut Arguments::again(query)).unwrap_or_default();
@@ -391,7 +409,7 @@ impl StateMachine for Store {
     }
 
     fn fresh(&self) -> Store {
-        Store::new()
+        Store::mirrored(self.mirror.clone())
     }
 
     fn snapshot(&mut self) -> Box<dyn Chunks> {
@@ -406,6 +424,7 @@ impl StateMachine for Store {
     fn digest(&self) -> u64 {
         let databases = self.databases.iter().enumerate().map(|(number, each)| each.digest(number));
         let pairs = databases.chain(self.hasher.replicated_seed()).fold(0, u64::wrapping_add);
+        let pairs = pairs.wrapping_add(self.users.digest());
         let all = pair::fold(pairs.wrapping_add(self.removals.digest()), self.revision);
         match (self.now.ahead.unwrap_or(0), self.logged_ahead) {
             (0, 0) => all,

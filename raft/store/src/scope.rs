@@ -1,8 +1,9 @@
-//! The scope of a request: what its connection had chosen, such as the database. In the log, two
+//! The scope of a request: what its connection had chosen, the database and the user. In the log, two
 //! arguments before the command's name state it. Below [`Level::EIGHTH`](messages::Level::EIGHTH)
 //! they make the request an unknown command, for old and new programs alike.
 
 use super::arguments::{Arguments, number_size, put_number};
+use super::users::UserId;
 
 /// Number of databases.
 pub const DATABASES: u8 = 16;
@@ -15,6 +16,10 @@ const NAME: &[u8] = b"raft.in";
 pub struct Scope {
     /// Number of the selected database, below [`DATABASES`].
     pub database: u8,
+    /// The user whose rights the request has.
+    pub user: UserId,
+    /// Whether a session keeps the reply. Only stated together with a user.
+    pub in_session: bool,
 }
 
 impl Scope {
@@ -22,15 +27,24 @@ impl Scope {
     pub fn take(request: &mut Arguments) -> Option<Scope> {
         let mut rest = request.clone();
         rest.next().filter(|name| *name == NAME)?;
-        let &[database @ 0..DATABASES] = rest.next()? else { return None };
+        let &[database @ 0..DATABASES, ref more @ ..] = rest.next()? else { return None };
+        let (in_session, user) = match more {
+            [] => (false, UserId::ANONYMOUS),
+            [in_session @ (0 | 1), user @ ..] => {
+                (*in_session == 1, UserId(u32::from_le_bytes(user.try_into().ok()?)))
+            }
+            _ => return None,
+        };
         *request = rest;
-        Some(Scope { database })
+        Some(Scope { database, user, in_session })
     }
 
     /// Appends `request` with this scope to `out`, encoded as in the log.
     pub fn encode(self, request: &Arguments, out: &mut Vec<u8>) {
         put_number(out, 2 + request.len());
-        for argument in [NAME, &[self.database]] {
+        let mut fields = [self.database, self.in_session.into(), 0, 0, 0, 0];
+        fields[2..].copy_from_slice(&self.user.0.to_le_bytes());
+        for argument in [NAME, &fields[..self.stated_bytes()]] {
             put_number(out, argument.len());
             out.extend_from_slice(argument);
         }
@@ -39,7 +53,11 @@ impl Scope {
 
     /// Number of bytes that [`encode`](Scope::encode) appends.
     pub fn size(self, request: &Arguments) -> usize {
-        number_size(2 + request.len()) + 1 + NAME.len() + 2 + request.length()
+        number_size(2 + request.len()) + 1 + NAME.len() + 1 + self.stated_bytes() + request.length()
+    }
+
+    fn stated_bytes(self) -> usize {
+        if self.user == UserId::ANONYMOUS { 1 } else { 6 }
     }
 
     /// Returns an encoded request with this scope before it.

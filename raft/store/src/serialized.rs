@@ -5,6 +5,7 @@ use crc::{CRC_64_REDIS, Crc};
 use messages::Level;
 
 use super::arguments::Arguments;
+use super::categories::DANGEROUS;
 use super::command::{Command, Handled, Keys, fallible, integer, read, since, write};
 use super::expiry::{Form, RequestedTtl};
 use super::reply::{self, SYNTAX_ERROR};
@@ -14,7 +15,10 @@ use super::{MAX_VALUE, Store};
 
 pub const COMMANDS: &[Command] = &since(
     Level::EIGHTH,
-    [read("dump", 2, Keys::First, dump), write("restore", -4, Keys::First, fallible!(restore))],
+    [
+        read("dump", 2, Keys::First, dump),
+        write("restore", -4, Keys::First, fallible!(restore)).with(DANGEROUS),
+    ],
 );
 
 static CHECKSUM: Crc<u64> = Crc::<u64>::new(&CRC_64_REDIS);

@@ -2,6 +2,7 @@
 //! possible.
 
 use super::arguments::Arguments;
+use super::categories::FAST;
 use super::command::{Command, Keys, read, write};
 use super::expiry::{Form, RequestedTtl};
 use super::pair::Pair;
@@ -10,22 +11,24 @@ use super::view::View;
 use super::{Lifetime, MAX_REPLY, MAX_VALUE, Store};
 
 pub const COMMANDS: &[Command] = &[
-    read("get", 2, Keys::First, get),
+    read("get", 2, Keys::First, get).with(FAST),
     write("set", -3, Keys::First, set),
-    write("setnx", 3, Keys::First, setnx),
+    write("setnx", 3, Keys::First, setnx).with(FAST),
     write("setex", 4, Keys::First, setex),
     write("psetex", 4, Keys::First, psetex),
-    write("getset", 3, Keys::First, getset),
-    write("getdel", 2, Keys::First, getdel),
-    write("append", 3, Keys::First, append),
-    read("strlen", 2, Keys::First, strlen),
-    read("mget", -2, Keys::All, mget),
+    write("getset", 3, Keys::First, getset).with(FAST),
+    write("getdel", 2, Keys::First, getdel).with(FAST),
+    write("append", 3, Keys::First, append).with(FAST),
+    read("strlen", 2, Keys::First, strlen).with(FAST),
+    read("mget", -2, Keys::All, mget).with(FAST),
     write("mset", -3, Keys::Pairs, mset),
     write("msetnx", -3, Keys::Pairs, msetnx),
-    write("incr", 2, Keys::First, |store, rest, reply| add(store, rest.shift(), 1, reply)),
-    write("decr", 2, Keys::First, |store, rest, reply| add(store, rest.shift(), -1, reply)),
-    write("incrby", 3, Keys::First, incrby),
-    write("decrby", 3, Keys::First, decrby),
+    write("incr", 2, Keys::First, |store, rest, reply| add(store, rest.shift(), 1, reply))
+        .with(FAST),
+    write("decr", 2, Keys::First, |store, rest, reply| add(store, rest.shift(), -1, reply))
+        .with(FAST),
+    write("incrby", 3, Keys::First, incrby).with(FAST),
+    write("decrby", 3, Keys::First, decrby).with(FAST),
 ];
 
 pub const TOO_LONG: &str = "ERR string exceeds maximum allowed size (proto-max-bulk-len)";

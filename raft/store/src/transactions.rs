@@ -89,6 +89,10 @@ impl<'a> Transaction<'a> {
 
     /// Begins the reply. Returns false if no command is to be executed, and the reply is complete.
     fn begin(&self, view: View, reply: &mut Vec<u8>) -> bool {
+        if let Err(denial) = view.check_all(self) {
+            denial.put(reply);
+            return false;
+        }
         let unchanged = are_unchanged(view, self.watched);
         match unchanged {
             Some(true) => reply::array(reply, self.commands.len()),
@@ -121,6 +125,9 @@ pub fn put_versions(store: &Store, keys: Arguments, reply: &mut Vec<u8>) {
 }
 
 pub(crate) fn put_versions_in(view: View, keys: Arguments, reply: &mut Vec<u8>) {
+    if let Err(denial) = view.check_watch(keys.clone()) {
+        return denial.put(reply);
+    }
     reply::array(reply, keys.len());
     for key in keys {
         let version = match view.pair(key) {

@@ -10,6 +10,7 @@ use super::deadline::Clock;
 use super::pair::Pair;
 use super::scope::Scope;
 use super::transactions::{self, Transaction};
+use super::users::mirror;
 use super::{MAX_REPLY, Store, databases, is_due, reply};
 
 /// A store at a time, which may be later than that of the last entry.
@@ -68,6 +69,8 @@ impl<'a> View<'a> {
             transaction.query_in(view, reply);
         } else if let Some(keys) = request.behind_name(transactions::WATCH) {
             transactions::put_versions_in(view, keys, reply);
+        } else if let Some(version) = mirror::known_version(&request) {
+            self.store.put_users(version, reply);
         } else if query == databases::KEYSPACE {
             databases::put_keyspace(self.store, reply);
         } else {
@@ -81,6 +84,9 @@ impl<'a> View<'a> {
             return reply::error(reply, "ERR replies exceed 64 MiB: ask for less at a time");
         }
         let Some((command, mut arguments)) = self.store.command(request, reply) else { return };
+        if let Err(denial) = self.check(command, &arguments) {
+            return denial.put(reply);
+        }
         match command.action {
             Action::Write(_) => reply::error(reply, "ERR a query must not write"),
             Action::Read(handler) => handler(self, &mut arguments, reply),

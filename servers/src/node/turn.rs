@@ -6,7 +6,7 @@
 
 use std::collections::BTreeSet;
 
-use messages::{Boot, LogPosition, NodeId};
+use messages::{Boot, Item, LogPosition, NodeId, Payload};
 use states::{Config, HardState, Log, Replica, Time, WallTime};
 
 use crate::group::server::{Event, Server, Settings};
@@ -109,6 +109,12 @@ pub fn start<M: StateMachine, D: Disk>(
             (log, reader.size())
         }
     };
+    let covered = recovered.snapshot.as_ref().map_or(LogPosition::ZERO, |meta| meta.position);
+    for entry in log.slice(covered.index.next(), usize::MAX) {
+        if let Payload::Batch(items) = &entry.payload {
+            items.iter().filter_map(Item::command).for_each(|each| replicated.0.on_recovered(each));
+        }
+    }
     let is_blank = log.last() == LogPosition::ZERO && recovered.hard_state == HardState::default();
     let mut replica = Replica::recovered(
         identity.node,

@@ -29,7 +29,9 @@ fn restored(store: &mut Store) -> Store {
 /// Encodes a line such as `get a`, or `3: get a` for database 3.
 fn request(line: &str) -> Vec<u8> {
     match line.split_once(": ") {
-        Some((number, line)) => Scope { database: number.parse().unwrap() }.around(&request(line)),
+        Some((number, line)) => {
+            Scope { database: number.parse().unwrap(), ..Scope::default() }.around(&request(line))
+        }
         None => arguments::encode(line.split(' ').map(str::as_bytes).collect::<Vec<_>>()),
     }
 }

@@ -1,0 +1,148 @@
+//! The users as a node's server knows them: from the node's store, from the part of its log that is
+//! not applied yet, or by asking the cluster. Nothing that the store does may depend on this.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use messages::Level;
+
+use super::Users;
+use crate::arguments::{self, Arguments};
+use crate::scope::{self, Scope};
+use crate::transactions::Transaction;
+use crate::{Store, reply};
+
+/// Name of the query for the users. The version that the asker has follows it.
+const QUESTION: &[u8] = b"raft.users";
+
+/// A handle to the newest users that a node knows of. Clones share them.
+#[derive(Clone, Debug, Default)]
+pub struct Mirror(Arc<Shared>);
+
+#[derive(Debug, Default)]
+struct Shared {
+    has_level: AtomicBool,
+    /// Spares the lock where there are no users.
+    has_users: AtomicBool,
+    known: Mutex<Known>,
+}
+
+#[derive(Debug, Default)]
+struct Known {
+    committed: Arc<Users>,
+    /// The users after all entries that the node found at its start, until the cluster has answered.
+    presumed: Option<Arc<Users>>,
+}
+
+impl Mirror {
+    /// Returns whether the log is known to have a level at which requests can state a user.
+    pub fn has_level(&self) -> bool {
+        self.0.has_level.load(Ordering::Acquire)
+    }
+
+    /// Returns whether a user may have been made or changed.
+    pub fn has_users(&self) -> bool {
+        self.0.has_users.load(Ordering::Acquire)
+    }
+
+    /// Returns the users.
+    pub fn users(&self) -> Arc<Users> {
+        let known = self.known();
+        let newer = known.presumed.as_ref().filter(|users| users.version > known.committed.version);
+        Arc::clone(newer.unwrap_or(&known.committed))
+    }
+
+    /// Returns whether [`users`](Mirror::users) rests on entries that may never be committed.
+    pub fn is_presumed(&self) -> bool {
+        let version = self.users().version;
+        version > self.known().committed.version
+    }
+
+    /// Returns a query for the users, whose reply is for [`learn`](Mirror::learn).
+    pub fn question(&self) -> Vec<u8> {
+        let version = self.known().committed.version.to_le_bytes();
+        Scope::default().around(&arguments::encode([QUESTION, &version]))
+    }
+
+    /// Takes the reply to a linearizable [`question`](Mirror::question). Returns whether it is one.
+    pub fn learn(&self, answer: &[u8]) -> bool {
+        if answer == reply::NULL {
+            self.on_level(Level::EIGHTH);
+        } else if !scope::is_unknown(answer) {
+            let Some(users) = Users::decode(answer) else { return false };
+            self.publish(Arc::new(users));
+        }
+        self.known().presumed = None;
+        true
+    }
+
+    pub(crate) fn on_level(&self, level: Level) {
+        self.0.has_level.fetch_or(level >= Level::EIGHTH, Ordering::Release);
+    }
+
+    fn publish(&self, users: Arc<Users>) {
+        self.on_level(Level::EIGHTH);
+        self.0.has_users.store(true, Ordering::Release);
+        let mut known = self.known();
+        if users.version > known.committed.version {
+            known.committed = users;
+        }
+    }
+
+    /// Presumes that a command of the log will be applied.
+    pub(crate) fn presume(&self, command: &[u8]) {
+        let Some((scope, request)) = scoped(command) else { return };
+        match Transaction::of(&request) {
+            Some(all) => all.commands().filter_map(scoped).for_each(|one| self.presume_one(one)),
+            None => self.presume_one((scope, request)),
+        }
+    }
+
+    fn presume_one(&self, (scope, request): (Scope, Arguments)) {
+        if request.behind_name(b"acl").is_some() {
+            let mut trial =
+                Store { users: self.users(), scope, level: Level::NEWEST, ..Store::new() };
+            trial.execute(request, &mut Vec::new());
+            self.known().presumed = Some(trial.users);
+            self.0.has_users.store(true, Ordering::Release);
+        }
+    }
+
+    fn known(&self) -> MutexGuard<'_, Known> {
+        self.0.known.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// Splits a request that states a scope, as all about users do.
+fn scoped(request: &[u8]) -> Option<(Scope, Arguments<'_>)> {
+    let mut request = Arguments::again(request);
+    Some((Scope::take(&mut request)?, request))
+}
+
+/// Returns whether a query is a [`Mirror::question`].
+pub(crate) fn is_question(query: &[u8]) -> bool {
+    scoped(query).is_some_and(|(_, request)| known_version(&request).is_some())
+}
+
+/// Returns the version that the asker has, if the request is a [`Mirror::question`].
+pub(crate) fn known_version(request: &Arguments) -> Option<u64> {
+    Some(u64::from_le_bytes(request.behind_name(QUESTION)?.shift().try_into().ok()?))
+}
+
+impl Store {
+    /// A store without keys that shows its users in `mirror`, as do those that replace it.
+    pub fn mirrored(mirror: Mirror) -> Store {
+        Store { mirror, ..Store::new() }
+    }
+
+    pub(crate) fn set_users(&mut self, users: Users) {
+        self.users = Arc::new(users);
+        self.mirror.publish(Arc::clone(&self.users));
+    }
+
+    /// Answers a [`Mirror::question`].
+    pub(crate) fn put_users(&self, known_version: u64, reply: &mut Vec<u8>) {
+        let newer = (self.users.version > known_version).then(|| self.users.encode()).flatten();
+        reply.extend_from_slice(newer.as_deref().unwrap_or(reply::NULL));
+    }
+}

@@ -1,0 +1,26 @@
+//! Whose reply a session keeps. Sessions know no users, and their ids can be guessed. So the reply
+//! itself names its user, and the server shows it to nobody else.
+
+use super::UserId;
+use crate::view::View;
+
+/// Begins a reply that names its user. No reply of RESP begins so.
+const MARK: u8 = b'@';
+
+/// Begins the reply to a command.
+pub(crate) fn put(view: View, reply: &mut Vec<u8>) {
+    if view.scope.in_session && !view.store.users.are_initial() {
+        reply.push(MARK);
+        reply.extend_from_slice(&view.scope.user.account().0.to_le_bytes());
+    }
+}
+
+/// Returns a reply that a session has kept, unless it is another user's.
+pub fn reply_for(asker: UserId, kept: &[u8]) -> Option<&[u8]> {
+    let Some(marked) = kept.strip_prefix(&[MARK]) else {
+        return (asker.account() == UserId::DEFAULT).then_some(kept);
+    };
+    let (owner, reply) = marked.split_first_chunk()?;
+    let is_own = asker != UserId::ANONYMOUS && asker.account().0 == u32::from_le_bytes(*owner);
+    is_own.then_some(reply)
+}
