@@ -350,6 +350,8 @@ fn check_config_says_where_each_value_comes_from() {
         ("peer.listen = \"127.0.0.1:21001\"", member.clone()),
         ("peer.transport = \"zeromq\"", "default".into()),
         ("client.listen = \"127.0.0.1:11001\"", member.clone()),
+        ("client.password = \"\"", "default".into()),
+        ("client.protected = false", "default".into()),
         ("client.timeout = \"2.5s\"", "default".into()),
         ("client.max_request = \"1MiB\"", "default".into()),
         ("client.max_clients = 10000", "default".into()),

@@ -13,6 +13,7 @@ mod init;
 mod lost_disks;
 mod members;
 mod output;
+mod passwords;
 mod prompts;
 mod released;
 mod released_names;

@@ -11,6 +11,7 @@ use std::process::{Command, Output};
 use client::{Client, Reply};
 
 use crate::common::cluster::Info;
+use crate::common::cluster::ask;
 use crate::common::{PATIENCE, Ports, Process, raft};
 
 fn versions() -> Vec<PathBuf> {
@@ -141,4 +142,31 @@ fn a_cluster_is_upgraded_once_every_member_is_heard() {
     assert_eq!(client.call(&["SET", "a", "2"]).expect("an answer"), Reply::Status("OK".into()));
     let again = upgrade(ports.address(2));
     assert!(again.status.success() && said(&again).contains("already"), "{}", said(&again));
+}
+
+#[test]
+fn a_password_needs_no_upgrade_and_holds_through_one() {
+    for version in versions() {
+        let (folder, ports) =
+            (tempfile::tempdir().expect("a folder"), Ports::claim(1).expect("a port"));
+        let file = restore(&version, folder.path(), &ports);
+        let mut node = Process::start(
+            raft().env("RAFT_CLIENT_PASSWORD", "pw").args(["serve", "--config"]).arg(file),
+        );
+        let mut client = client(ports.address(0), &mut node);
+        let mut fails = |line: &str| {
+            matches!(ask(&mut client, &Vec::from_iter(line.split(' '))), Reply::Error(_))
+        };
+        assert!(fails("get a"));
+        for line in [
+            "auth pw",
+            "set a 1",
+            "raft.backup begin",
+            "raft.upgrade",
+            "acl setuser default off",
+            "get a",
+        ] {
+            assert!(!fails(line), "{line}");
+        }
+    }
 }

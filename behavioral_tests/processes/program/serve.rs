@@ -249,7 +249,10 @@ fn a_stopped_nodes_log_can_be_read_and_damage_in_it_exits_65() {
 fn listening_beyond_this_machine_is_warned_of_once() {
     let cluster = Cluster::found(1);
     let everywhere = format!("0.0.0.0:{}", cluster.port());
-    let mut node = Process::start(cluster.serve(1).args(["--client-listen", &everywhere]));
+    let mut serve = cluster.serve(1);
+    serve.args(["--client-listen", &everywhere]);
+    Process::start(&mut serve).log_where(|line| line.contains("protected mode refuses"));
+    let mut node = Process::start(serve.env("RAFT_CLIENT_PROTECTED", "false"));
     let line = node.log_where(|line| line.contains(" WARN "));
     let expected = format!(
         "listening beyond this machine: clients at {everywhere} need no password; keep others out by \

@@ -77,7 +77,16 @@ impl StoreClients {
     async fn submit(&self, operations: Vec<Operation>) -> Result<Vec<Bytes>, Status> {
         let batch = Batch { arrived: driver::now(), operations, stale: None };
         match self.mailbox.submit(batch).await {
-            Outcome::Done { replies, .. } => Ok(replies),
+            Outcome::Done { replies, .. } => {
+                let is_denial =
+                    |reply: &Bytes| reply.starts_with(b"-NOAUTH") || reply.starts_with(b"-NOPERM");
+                if replies.iter().any(is_denial) {
+                    return Err(Status::permission_denied(
+                        "the cluster's users forbid this without a login",
+                    ));
+                }
+                Ok(replies)
+            }
             outcome => Err(failure(&outcome)),
         }
     }

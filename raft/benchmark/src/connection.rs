@@ -3,9 +3,10 @@
 
 use std::collections::VecDeque;
 use std::io::{self, ErrorKind, Read, Write};
-use std::net::{SocketAddr, TcpStream};
+use std::net::SocketAddr;
 use std::time::Duration;
 
+use client::Client;
 use console::text;
 
 use crate::replies::{Outcome, Replies};
@@ -45,8 +46,7 @@ impl Connection {
         patience: Duration,
     ) -> io::Result<Connection> {
         let session = requests.in_sessions.then(|| Session::open(address, patience)).transpose()?;
-        let stream = TcpStream::connect_timeout(&address, patience)?;
-        stream.set_nodelay(true)?;
+        let stream = Client::socket(address, patience)?;
         stream.set_nonblocking(true)?;
         Ok(Connection {
             stream: mio::net::TcpStream::from_std(stream),

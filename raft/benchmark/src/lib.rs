@@ -76,6 +76,7 @@ fn others(options: &Bench) -> anyhow::Result<()> {
         let text = "--transport and --data need --cluster";
         return Err(Failure::new(exit::USAGE, text).into());
     }
+    client::login::enable(None);
     let cluster = Cluster::new(options.at.as_deref())?;
     let addresses = cluster.addresses().iter().map(|address| resolve(address));
     let addresses = addresses.collect::<Result<_, _>>()?;

@@ -8,7 +8,8 @@ use std::time::Duration;
 use config::Address;
 use console::exit::{self, Failure};
 
-use crate::{CallError, Client, Holds, Lost, Reply};
+use crate::choices::Choices;
+use crate::{CallError, Client, Holds, Lost, Reply, login};
 
 /// Address of the cluster if none is given.
 pub const DEFAULT_ADDRESS: &str = "127.0.0.1:7001";
@@ -26,6 +27,7 @@ pub struct Cluster {
     next: usize,
     client: Option<Client>,
     lost: Lost,
+    choices: Choices,
     timeout: Duration,
 }
 
@@ -53,7 +55,7 @@ impl Cluster {
             .map_err(|wrong| Failure::new(exit::USAGE, format!("{source}: {wrong}")))?;
         let addresses = addresses.iter().map(Address::to_string).collect();
         let (client, lost, timeout) = (None, Lost::default(), CALL_TIMEOUT);
-        Ok(Cluster { addresses, next: 0, client, lost, timeout })
+        Ok(Cluster { addresses, next: 0, client, lost, choices: Choices::default(), timeout })
     }
 
     /// Sets the maximum time to wait for a reply.
@@ -94,6 +96,12 @@ impl Cluster {
 
     /// Sends a command to the first address that takes it, and waits for its reply.
     pub fn call<W: AsRef<[u8]>>(&mut self, words: &[W]) -> Result<Reply, ClusterError> {
+        let result = self.deliver(words);
+        self.choices.note(words, result.as_ref().ok());
+        result
+    }
+
+    fn deliver<W: AsRef<[u8]>>(&mut self, words: &[W]) -> Result<Reply, ClusterError> {
         if let Some(refusal) = self.lost.refuse(words) {
             return Ok(refusal);
         }
@@ -117,9 +125,11 @@ impl Cluster {
         }
         for _ in 0..self.addresses.len() {
             let address = self.addresses[self.next].clone();
-            let connected = Client::connect(&address, CONNECT_TIMEOUT);
+            let connected = Client::open(&address, CONNECT_TIMEOUT);
             let called = connected.map_err(CallError::NotSent).and_then(|mut client| {
                 client.set_timeout(self.timeout).map_err(CallError::NotSent)?;
+                client.log_in().map_err(CallError::NotSent)?;
+                self.choices.repeat(words, |choice| client.call(choice))?;
                 client.call(words).map(|reply| (client, reply))
             });
             match called {
@@ -155,17 +165,24 @@ impl Cluster {
 }
 
 impl ClusterError {
+    /// Returns an address that has answered, but has kept this client out, and its reason.
+    fn denial(&self) -> Option<&(String, String)> {
+        let ClusterError::Unreachable(failures) = self else { return None };
+        failures.iter().find(|(_, reason)| login::is_denial(reason))
+    }
+
     /// Returns the failure with which the program ends if it cannot continue.
     pub fn failure(&self) -> Failure {
-        match self {
-            ClusterError::Unreachable(_) => Failure::new(exit::UNAVAILABLE, self.to_string()),
-            ClusterError::Unknown(..) => Failure::new(exit::FAILED, self.to_string()),
-        }
+        let is_silent = matches!(self, ClusterError::Unreachable(_)) && self.denial().is_none();
+        Failure::new(if is_silent { exit::UNAVAILABLE } else { exit::FAILED }, self.to_string())
     }
 }
 
 impl fmt::Display for ClusterError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if let Some((address, reason)) = self.denial() {
+            return write!(f, "{address}: {reason}");
+        }
         match self {
             ClusterError::Unreachable(failures) => {
                 let tried =

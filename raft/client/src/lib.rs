@@ -2,17 +2,20 @@
 //! tests. It never sends a command twice; its errors say whether the command may have an effect.
 //!
 //! - [`cluster`]: a client of several nodes; [`numbered`]: writes that take effect once;
+//! - [`login`], [`choices`]: what a new connection says first;
 //! - [`render`]: formatting of replies; [`status`]: the status that a node reports.
 
+pub mod choices;
 pub mod cluster;
 pub mod history;
+pub mod login;
 pub mod numbered;
 pub mod render;
 pub mod status;
 
 use std::fmt;
 use std::io::{self, BufRead, BufReader, Read, Write};
-use std::net::TcpStream;
+use std::net::{SocketAddr, TcpStream};
 use std::time::Duration;
 
 use config::Unavailable;
@@ -20,6 +23,8 @@ use servers::net::names;
 
 /// Part of the error by which a node says that it is no member.
 const OUTSIDER: &str = "this node is no member of the cluster";
+/// The error for a command that was not sent, since its transaction is gone.
+const LOST: &str = "EXECABORT the connection was lost during the transaction; not applied";
 /// Maximum time to resolve a name. A name server may be slow, and then another one is asked.
 const LOOK_UP: Duration = Duration::from_secs(6);
 /// Maximum size of a string in a reply, in bytes, checked before memory is allocated.
@@ -104,8 +109,7 @@ impl Lost {
         let lost = self.0;
         let name = words.first().map(AsRef::as_ref).unwrap_or_default();
         self.0 &= !ENDS.iter().any(|ends| name.eq_ignore_ascii_case(ends));
-        let text = "EXECABORT the connection was lost during the transaction; not applied";
-        lost.then(|| Reply::Error(text.to_owned()))
+        lost.then(|| Reply::Error(LOST.to_owned()))
     }
 }
 
@@ -119,8 +123,22 @@ pub struct Client {
 
 impl Client {
     /// Connects to `HOST:PORT`, at the first of the host's addresses that answers. `timeout` limits
-    /// the time to connect to each of them, and of each later read and write.
+    /// the time to connect to each of them, and of each later read and write. Logs in if that is [enabled](login).
     pub fn connect(address: &str, timeout: Duration) -> io::Result<Client> {
+        let mut client = Client::open(address, timeout)?;
+        client.log_in()?;
+        Ok(client)
+    }
+
+    /// Like [`connect`](Client::connect), but returns the bare socket.
+    pub fn socket(address: SocketAddr, timeout: Duration) -> io::Result<TcpStream> {
+        let stream = TcpStream::connect_timeout(&address, timeout)?;
+        let mut client = Client::over(stream, &address.to_string(), timeout)?;
+        client.log_in()?;
+        Ok(client.stream.into_inner())
+    }
+
+    fn open(address: &str, timeout: Duration) -> io::Result<Client> {
         let mut last = io::Error::from(io::ErrorKind::NotFound);
         for socket in names::resolve_within(address, LOOK_UP)? {
             match TcpStream::connect_timeout(&socket, timeout) {
@@ -207,12 +225,14 @@ impl Client {
         }
         let stream = self.stream.get_ref();
         stream.set_nonblocking(true)?;
-        let seen = stream.peek(&mut [0]);
+        let mut first = [0; 7];
+        let seen = stream.peek(&mut first);
         stream.set_nonblocking(false)?;
         match seen {
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => Ok(()),
             Err(error) => Err(error),
             Ok(0) => Err(closed()),
+            Ok(_) if first == *b"-DENIED" => Err(login::denied(&self.line()?[1..])),
             Ok(_) => Err(invalid("unexpected bytes")),
         }
     }

@@ -4,13 +4,19 @@
 
 use std::time::{Duration, Instant};
 
+use messages::Level;
+use servers::group::sessions::WINDOW;
+use store::arguments::{self, Arguments};
 use store::commands;
 
 use crate::cluster::{Cluster, ClusterError};
-use crate::{Holds, Reply};
+use crate::{Holds, LOST, Reply};
 
 /// Time after which an unused session is not used again, since the cluster may be about to end it.
 const STALE: Duration = Duration::from_secs(1_800);
+
+/// Beginning of the error for a user who may not use sessions.
+const NO_SESSIONS: &str = "NOPERM this user has no permissions to run the 'raft.";
 
 /// A client of a cluster, with a session that is opened before the first write.
 #[derive(Debug)]
@@ -26,6 +32,8 @@ struct Session {
     id: i64,
     /// The number of the last write.
     number: i64,
+    /// The last number that has certainly reached the log.
+    logged: i64,
     used: Instant,
     /// The outcome of some number is unknown, and may still be asked for.
     open_question: bool,
@@ -34,18 +42,18 @@ struct Session {
 /// Result of opening a session.
 enum Opening {
     Session(Session),
-    /// The server does not support sessions.
+    /// The server does not support sessions, or not for this user.
     Plain,
     /// The cluster's refusal.
     Refused(Reply),
 }
 
-/// Result of a numbered write.
-enum Written {
-    /// The reply to the write.
-    Told(Reply),
-    /// The write is in no log and never will be, so its number can be used again.
-    Refused(Reply),
+impl Session {
+    /// The cluster refuses numbers far above those that it has seen. Yet the number of a failed write
+    /// is not used again: the error may be the command's own reply, which the session keeps.
+    fn is_usable(&self) -> bool {
+        self.used.elapsed() < STALE && self.number.abs_diff(self.logged) < WINDOW
+    }
 }
 
 impl Numbered {
@@ -67,12 +75,13 @@ impl Numbered {
     /// If no address answers before anything was sent, or a connection breaks during a command that
     /// is not a write.
     pub fn call<W: AsRef<[u8]>>(&mut self, words: &[W]) -> Result<Reply, ClusterError> {
-        let name = words.first().map_or(&b""[..], |word| word.as_ref());
-        let writes = commands::find(name).is_some_and(|command| command.is_write());
+        let request = arguments::encode(words.iter().map(AsRef::as_ref));
+        let resolved = commands::resolve(Arguments::again(&request), Level::NEWEST);
+        let writes = resolved.is_ok_and(|(command, _)| command.is_write());
         if self.plain || !writes || self.cluster.holds() == Holds::Queue {
             return self.cluster.call(words);
         }
-        let session = match self.session.filter(|session| session.used.elapsed() < STALE) {
+        let session = match self.session.filter(Session::is_usable) {
             Some(session) => session,
             None => match self.open()? {
                 Opening::Session(session) => session,
@@ -84,15 +93,18 @@ impl Numbered {
         self.session = Some(session);
         let written = self.write(session, words);
         if let Some(session) = &mut self.session {
-            // The number is used again, since the cluster refuses numbers far above those that it
-            // has seen.
-            if matches!(written, Ok(Written::Refused(_)) | Err(_)) {
-                session.number -= 1;
+            match &written {
+                Err(_) => session.number -= 1,
+                Ok(Reply::Error(text)) if text == LOST => session.number -= 1,
+                Ok(Reply::Error(text)) if text.starts_with(NO_SESSIONS) => {
+                    self.session = None;
+                    return self.cluster.call(words);
+                }
+                Ok(error @ Reply::Error(_)) => session.open_question |= is_uncertain(error),
+                Ok(_) => session.logged = session.number,
             }
-            session.open_question |=
-                matches!(&written, Ok(Written::Told(reply)) if is_uncertain(reply));
         }
-        written.map(|(Written::Told(reply) | Written::Refused(reply))| reply)
+        written
     }
 
     /// Ends the session, so that the cluster can forget it, unless the outcome of one of its
@@ -115,11 +127,14 @@ impl Numbered {
             match self.cluster.call(&["RAFT.SESSION", "OPEN"]) {
                 Ok(Reply::Integer(id)) => {
                     let used = Instant::now();
-                    let session = Session { id, number: 0, used, open_question: false };
+                    let session = Session { id, number: 0, logged: 0, used, open_question: false };
                     return Ok(Opening::Session(session));
                 }
                 Ok(Reply::Error(text)) if text.starts_with("ERR unknown command") => {
                     self.plain = true;
+                    return Ok(Opening::Plain);
+                }
+                Ok(Reply::Error(text)) if text.starts_with(NO_SESSIONS) => {
                     return Ok(Opening::Plain);
                 }
                 Ok(reply) if last || !is_uncertain(&reply) => return Ok(Opening::Refused(reply)),
@@ -135,7 +150,7 @@ impl Numbered {
         &mut self,
         session: Session,
         words: &[W],
-    ) -> Result<Written, ClusterError> {
+    ) -> Result<Reply, ClusterError> {
         let [id, number] = [session.id, session.number].map(|number| number.to_string());
         let mut numbered: Vec<&[u8]> = vec![b"RAFT.DO", id.as_bytes(), number.as_bytes()];
         numbered.extend(words.iter().map(AsRef::as_ref));
@@ -146,16 +161,16 @@ impl Numbered {
                 // Only this copy was refused; one that was lost before may still be applied.
                 Ok(reply) if is_refused(&reply) => {
                     if !may_still_apply {
-                        return Ok(Written::Refused(reply));
+                        return Ok(reply);
                     }
                 }
-                Ok(reply) => return Ok(Written::Told(reply)),
+                Ok(reply) => return Ok(reply),
                 Err(ClusterError::Unknown(..)) => may_still_apply = true,
                 Err(_) if may_still_apply => {}
                 Err(error) => return Err(error),
             }
         }
-        Ok(Written::Told(self.ask(session)))
+        Ok(self.ask(session))
     }
 
     /// Asks for the outcome of a write whose copies were lost. If it was not applied yet, it never
@@ -192,9 +207,10 @@ fn is_uncertain(reply: &Reply) -> bool {
 }
 
 fn is_refused(reply: &Reply) -> bool {
-    // The last two errors come before the number is looked at: the connection was lost with a
+    // The last two errors may come before the number is looked at: the connection was lost with a
     // transaction, or has selected a database that does not exist.
-    let words = ["TRYAGAIN", "READONLY", "MOVED", "OOM", "EXECABORT", "ERR DB index"];
+    let words =
+        ["TRYAGAIN", "NOAUTH", "NOPERM", "READONLY", "MOVED", "OOM", "EXECABORT", "ERR DB index"];
     let Reply::Error(text) = reply else { return false };
     reply.is_unavailable() || words.iter().any(|word| text.starts_with(word))
 }

@@ -10,8 +10,8 @@ use servers::group::api::{Status, Trouble, WrongClock};
 pub use servers::group::status::more_failures;
 use states::Role;
 
-use crate::Reply;
 use crate::cluster::Cluster;
+use crate::{Reply, login};
 use config::limits::Limit;
 use console::exit::{self, Failure};
 
@@ -199,6 +199,10 @@ pub fn ask(cluster: &mut Cluster) -> Result<ClusterStatus, Failure> {
     let reply = cluster.call(&["RAFT.STATUS"]).map_err(|error| error.failure())?;
     let answer = match &reply {
         Reply::Bulk(json) => serde_json::from_slice(json).ok(),
+        Reply::Error(error) if login::is_denial(error) => {
+            let text = format!("{}: {}", cluster.address(), login::explained(error));
+            return Err(Failure::new(exit::FAILED, text));
+        }
         _ => None,
     };
     let wrong = || format!("{} returned no status; is it a Raft node?", cluster.address());

@@ -258,6 +258,7 @@ fn configuration(
         members: members.to_vec(),
         client_listen: member.client.clone(),
         peer_listen: member.peer.clone(),
+        protected: true,
         unavailable: Unavailable::Loading,
         sentinel: super::sentinel_beside(&member.client),
         ..Config::default()

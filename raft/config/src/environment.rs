@@ -11,6 +11,10 @@ const PREFIX: &str = "RAFT_";
 
 /// The address of a cluster, for client commands. Not a key of the configuration file.
 const AT: &str = "RAFT_AT";
+/// The password with which this program logs in to nodes.
+pub const PASSWORD_VARIABLE: &str = "RAFT_PASSWORD";
+/// The user as whom it does so.
+pub const USER_VARIABLE: &str = "RAFT_USER";
 
 /// Returns a variable of this process. If it is not UTF-8, the result is a value that no key
 /// accepts.
@@ -18,22 +22,30 @@ pub(super) fn variable(name: &str) -> Option<String> {
     std::env::var_os(name).map(|value| value.to_string_lossy().into_owned())
 }
 
-/// Returns the value of a key's variable, without the quotes that files of variables leave around
-/// it. An empty variable counts as missing.
+/// Returns the value of a key's variable.
 pub(super) fn value(key: &Key, environment: &impl Fn(&str) -> Option<String>) -> Option<String> {
     let name = key.variable();
     let value = environment(&name).filter(|value| !is_of_orchestrator(&name, value))?;
+    unquoted(&value)
+}
+
+/// Returns a variable's value without the quotes that files of variables leave around it. An empty
+/// one counts as missing.
+pub fn unquoted(value: &str) -> Option<String> {
     let inner = ['"', '\''].into_iter().find_map(|quote| {
         value.trim().strip_prefix(quote).and_then(|value| value.strip_suffix(quote))
     });
-    let value = inner.map_or(value.clone(), str::to_owned);
+    let value = inner.unwrap_or(value).to_owned();
     (!value.trim().is_empty()).then_some(value)
 }
 
 /// Returns a warning for each unknown variable with this program's prefix, with the most similar
 /// known one.
 pub fn strangers(variables: impl Iterator<Item = (OsString, OsString)>) -> Vec<String> {
-    let ours = |name: &str| name == AT || KEYS.iter().any(|key| key.variable() == name);
+    let ours = |name: &str| {
+        [AT, PASSWORD_VARIABLE, USER_VARIABLE].contains(&name)
+            || KEYS.iter().any(|key| key.variable() == name)
+    };
     let strange = |(name, value): &(String, String)| {
         let begins =
             name.get(..PREFIX.len()).is_some_and(|begin| begin.eq_ignore_ascii_case(PREFIX));

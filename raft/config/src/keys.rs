@@ -12,7 +12,7 @@ use messages::ClusterId;
 
 use super::address::Address;
 use super::document::{Value, quoted};
-use super::{Config, LogFormat, Transport, Unavailable};
+use super::{Config, LogFormat, Transport, Unavailable, password};
 
 /// A key of the configuration.
 #[derive(Debug)]
@@ -145,6 +145,28 @@ pub static KEYS: &[Key] = &[
             Ok(())
         },
         show: |config| quoted(&config.client_listen),
+    },
+    Key {
+        name: password::KEY,
+        short: "client-password",
+        required: false,
+        comment: "the password that this node asks its clients for; empty for none",
+        read: |config, value| {
+            config.password = password::read(value)?;
+            Ok(())
+        },
+        show: |config| password::show(config.password.as_ref()),
+    },
+    Key {
+        name: "client.protected",
+        short: "client-protected",
+        required: false,
+        comment: "whether clients of other hosts are refused while no password is set",
+        read: |config, value| {
+            config.protected = yes_or_no(value)?;
+            Ok(())
+        },
+        show: |config| config.protected.to_string(),
     },
     Key {
         name: "client.timeout",

@@ -10,6 +10,7 @@ mod file;
 mod keys;
 pub mod limits;
 mod members;
+mod password;
 mod template;
 #[cfg(test)]
 mod tests;
@@ -26,8 +27,9 @@ use messages::ClusterId;
 use states::Micros;
 
 pub use address::{Address, NoAddress};
-pub use environment::strangers;
+pub use environment::{PASSWORD_VARIABLE, USER_VARIABLE, strangers, unquoted};
 pub use keys::{KEYS, Key, OFF};
+pub use password::Password;
 pub use template::template;
 pub use unavailable::Unavailable;
 
@@ -53,6 +55,10 @@ pub struct Config {
     pub transport: Transport,
     /// Address at which the node accepts clients, `HOST:PORT`.
     pub client_listen: String,
+    /// The password that this node asks its clients for.
+    pub password: Option<Password>,
+    /// Whether clients of other hosts are refused while they would need no password.
+    pub protected: bool,
     /// Maximum time until a request is answered.
     pub client_timeout: Duration,
     /// Maximum size of a request, in bytes.
@@ -186,6 +192,8 @@ impl Default for Config {
             peer_listen: String::new(),
             transport: Transport::default(),
             client_listen: String::new(),
+            password: None,
+            protected: false,
             client_timeout: Duration::from_millis(2_500),
             max_request: 1 << 20,
             max_clients: 10_000,
@@ -410,7 +418,8 @@ impl ConfigError {
     }
 
     fn value(place: String, key: &str, value: &Value, expected: &str) -> ConfigError {
-        ConfigError::new(place, format!("{key} = {value}: expected {expected}"))
+        let value = if key == password::KEY { String::new() } else { format!(" = {value}") };
+        ConfigError::new(place, format!("{key}{value}: expected {expected}"))
     }
 
     /// The description of the mistake, without its place.

@@ -28,6 +28,10 @@ pub fn run() -> ExitCode {
 }
 
 fn dispatch(options: Options) -> anyhow::Result<()> {
+    // These start servers of their own, or decide themselves how they log in.
+    if !matches!(options, Options::Demo(_) | Options::Bench(_) | Options::Serve(_)) {
+        client::login::enable(None);
+    }
     match options {
         Options::Demo(options) => commands::demo::demo(options),
         Options::Run(options) => commands::run::run(options),

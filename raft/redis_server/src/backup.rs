@@ -9,12 +9,14 @@ use servers::machine::Applied;
 use servers::node::mailbox::HeldSnapshot;
 use states::{Micros, Time};
 use store::reply;
+use store::scope::Scope;
 use store::transactions::{ask_versions, revision_of_absent};
+use store::users::UserId;
 
-use super::Backend;
 use super::own::answer_snapshot;
 use super::replies::{self, Asked, Replies};
 use super::state::{Call, ConnectionState};
+use super::{Backend, RedisServer};
 
 /// Maximum time that a node waits until it has applied what the leader had.
 const PATIENCE: Micros = Micros(10_000_000);
@@ -47,9 +49,10 @@ pub enum NoBackup {
 }
 
 /// Takes a snapshot of at least everything that was acknowledged before this call.
-pub async fn begin<B: Backend>(backend: &B, clock: fn() -> Time) -> Begun {
+pub async fn begin<B: Backend>(backend: &B, server: &RedisServer) -> Begun {
+    let clock = server.settings.clock;
     let begin = clock();
-    let index = acknowledged(backend, begin).await.map_err(NoBackup::Unread)?;
+    let index = acknowledged(backend, server, begin).await.map_err(NoBackup::Unread)?;
     while backend.status().applied_index < index {
         if clock() - begin > PATIENCE {
             return Err(NoBackup::Behind);
@@ -62,9 +65,17 @@ pub async fn begin<B: Backend>(backend: &B, clock: fn() -> Time) -> Begun {
 /// Returns the index of the last command that the leader had applied at some moment after `now`. The
 /// leader tells it with the version of an absent key, which every version of this program can ask
 /// for.
-async fn acknowledged<B: Backend>(backend: &B, now: Time) -> Result<LogIndex, Outcome> {
+async fn acknowledged<B: Backend>(
+    backend: &B,
+    server: &RedisServer,
+    now: Time,
+) -> Result<LogIndex, Outcome> {
     let absent = format!("\0no key of anybody {}", now.0);
-    let query = Operation::Query(ask_versions(&[absent.as_bytes()]).into());
+    let mut query = ask_versions(&[absent.as_bytes()]);
+    if server.guard.mirror.has_level() {
+        query = Scope { user: UserId::OPERATOR, ..Scope::default() }.around(&query);
+    }
+    let query = Operation::Query(query.into());
     let outcome =
         backend.submit(Batch { arrived: now, operations: vec![query], stale: None }).await;
     let Outcome::Done { replies, .. } = &outcome else { return Err(outcome) };

@@ -2,12 +2,14 @@
 
 use messages::Level;
 use store::arguments::Arguments;
+use store::categories::{ADMIN, CONNECTION, Categories, DANGEROUS, FAST, NONE, TRANSACTION};
 use store::commands::{Invalid, Keys, takes};
 use store::reply;
+use store::users::Attempt;
 
 use super::fetch::Fetch;
 use super::state::{Call, ConnectionState, Node};
-use super::{backup, info, members, own, parameters, role};
+use super::{acl, backup, info, members, own, parameters, role};
 
 /// A command, or a subcommand, which is named `container|subcommand`.
 #[derive(Clone, Copy, Debug)]
@@ -16,6 +18,8 @@ pub struct Command {
     pub name: &'static str,
     /// Number of words in a request, in the notation of Redis. The container's name counts, too.
     arity: i32,
+    /// The categories, without those that follow from them.
+    marks: Categories,
     pub kind: Kind,
     /// Appends the reply, and may change the connection's state.
     handler: Handler,
@@ -32,6 +36,10 @@ pub enum Kind {
     Fetch(Fetch),
     /// The command changes how later requests are executed.
     Mode,
+    /// The command may change the connection's user.
+    Login,
+    /// The command tells of the users.
+    Users,
     /// The command has subcommands.
     Container(&'static [Command]),
     /// The command belongs to a session, and the log determines its reply.
@@ -60,85 +68,122 @@ use Kind::{Container, Mode, Plain, Session};
 
 /// The commands that the server answers itself.
 pub static COMMANDS: &[Command] = &[
-    command("ping", -1, Plain, ConnectionState::ping),
-    command("echo", 2, Plain, |_, mut call| reply::bulk(call.out, call.arguments.shift())),
-    command("time", 1, Plain, ConnectionState::time),
-    command("hello", -1, Plain, ConnectionState::hello),
-    command("auth", -2, Plain, ConnectionState::auth),
-    command("client", -2, Container(CLIENT), ConnectionState::done),
+    command("ping", -1, CONNECTION.and(FAST), Plain, ConnectionState::ping),
+    command("echo", 2, CONNECTION.and(FAST), Plain, |_, mut call| {
+        reply::bulk(call.out, call.arguments.shift())
+    }),
+    command("time", 1, FAST, Plain, ConnectionState::time),
+    command("hello", -1, CONNECTION.and(FAST), Kind::Login, ConnectionState::hello),
+    command("auth", -2, CONNECTION.and(FAST), Kind::Login, ConnectionState::auth),
+    command("acl", -2, NONE, Container(ACL), ConnectionState::done),
+    command("client", -2, NONE, Container(CLIENT), ConnectionState::done),
     // Without a subcommand, Redis lists all commands with their flags. Clients do not need that.
-    command("command", -1, Container(COMMAND), |_, call| reply::array(call.out, 0)),
-    command("config", -2, Container(CONFIG), ConnectionState::done),
-    command("info", -1, Kind::Fetch(Fetch::Keyspace), info::info),
-    command("role", 1, Plain, role::role),
-    command("readonly", 1, Mode, ConnectionState::readonly),
-    command("readwrite", 1, Mode, ConnectionState::readwrite),
-    command("select", 2, Kind::Select, ConnectionState::select),
-    command("multi", 1, Kind::Multi, ConnectionState::done),
-    command("exec", 1, Kind::Exec, ConnectionState::done),
-    command("discard", 1, Kind::Discard, ConnectionState::done),
-    command("watch", -2, Kind::Watch, ConnectionState::done),
-    command("unwatch", 1, Kind::Unwatch, ConnectionState::done),
-    command("reset", 1, Kind::Reset, ConnectionState::reset),
-    command("quit", -1, Kind::Quit, ConnectionState::quit),
-    command("raft.status", 1, Kind::Fetch(Fetch::Files), own::status),
-    command("raft.history", 1, Plain, own::history),
-    command("raft.staleness", 2, Mode, ConnectionState::staleness),
-    command("raft.position", 1, Plain, own::position),
-    command("raft.log", 2, Kind::Fetch(Fetch::Log), own::log),
-    command("raft.snapshot", 1, Kind::Fetch(Fetch::Snapshot), own::snapshot),
-    command("raft.backup", -2, Container(BACKUP), ConnectionState::done),
-    command("raft.upgrade", 1, Kind::Fetch(Fetch::Level), own::upgrade),
-    command("raft.transfer", -1, Kind::Fetch(Fetch::Order), members::carried_out),
-    command("raft.set", 3, Kind::Fetch(Fetch::Order), members::carried_out),
-    command("raft.member", -2, Container(MEMBER), ConnectionState::done),
-    command("raft.session", -2, Container(SESSION), ConnectionState::done),
-    command("raft.do", -4, Session(SessionCommand::Do), ConnectionState::done),
-    command("raft.outcome", 3, Session(SessionCommand::Outcome), ConnectionState::done),
+    command("command", -1, CONNECTION, Container(COMMAND), |_, call| reply::array(call.out, 0)),
+    command("config", -2, NONE, Container(CONFIG), ConnectionState::done),
+    command("info", -1, DANGEROUS, Kind::Fetch(Fetch::Keyspace), info::info),
+    command("role", 1, ADMIN.and(FAST), Plain, role::role),
+    command("readonly", 1, CONNECTION.and(FAST), Mode, ConnectionState::readonly),
+    command("readwrite", 1, CONNECTION.and(FAST), Mode, ConnectionState::readwrite),
+    command("select", 2, CONNECTION.and(FAST), Kind::Select, ConnectionState::select),
+    command("multi", 1, TRANSACTION.and(FAST), Kind::Multi, ConnectionState::done),
+    command("exec", 1, TRANSACTION, Kind::Exec, ConnectionState::done),
+    command("discard", 1, TRANSACTION.and(FAST), Kind::Discard, ConnectionState::done),
+    command("watch", -2, TRANSACTION.and(FAST), Kind::Watch, ConnectionState::done),
+    command("unwatch", 1, TRANSACTION.and(FAST), Kind::Unwatch, ConnectionState::done),
+    command("reset", 1, CONNECTION.and(FAST), Kind::Reset, ConnectionState::reset),
+    command("quit", -1, CONNECTION.and(FAST), Kind::Quit, ConnectionState::quit),
+    command("raft.status", 1, ADMIN, Kind::Fetch(Fetch::Files), own::status),
+    command("raft.history", 1, ADMIN, Plain, own::history),
+    command("raft.staleness", 2, CONNECTION.and(FAST), Mode, ConnectionState::staleness),
+    command("raft.position", 1, CONNECTION.and(FAST), Plain, own::position),
+    command("raft.log", 2, ADMIN, Kind::Fetch(Fetch::Log), own::log),
+    command("raft.snapshot", 1, ADMIN, Kind::Fetch(Fetch::Snapshot), own::snapshot),
+    command("raft.backup", -2, NONE, Container(BACKUP), ConnectionState::done),
+    command("raft.upgrade", 1, ADMIN, Kind::Fetch(Fetch::Level), own::upgrade),
+    command("raft.transfer", -1, ADMIN, Kind::Fetch(Fetch::Order), members::carried_out),
+    command("raft.set", 3, ADMIN, Kind::Fetch(Fetch::Order), members::carried_out),
+    command("raft.member", -2, NONE, Container(MEMBER), ConnectionState::done),
+    command("raft.session", -2, NONE, Container(SESSION), ConnectionState::done),
+    command("raft.do", -4, DANGEROUS, Session(SessionCommand::Do), ConnectionState::done),
+    command("raft.outcome", 3, DANGEROUS, Session(SessionCommand::Outcome), ConnectionState::done),
+];
+
+const ACL: &[Command] = &[
+    command("acl|whoami", 2, NONE, Plain, acl::whoami),
+    command("acl|cat", -2, NONE, Plain, acl::cat),
+    command("acl|genpass", -2, NONE, Plain, acl::genpass),
+    command("acl|help", 2, NONE, Plain, |_, call| reply::lines(call.out, acl::HELP)),
+    command("acl|users", 2, ADMIN, Kind::Users, acl::users),
+    command("acl|list", 2, ADMIN, Kind::Users, acl::list),
+    command("acl|getuser", 3, ADMIN, Kind::Users, acl::getuser),
+    command("acl|dryrun", -4, ADMIN, Kind::Users, acl::dryrun),
+    command("acl|log", -2, ADMIN, Plain, acl::log),
+    command("acl|save", 2, ADMIN, Plain, ConnectionState::done),
 ];
 
 const CLIENT: &[Command] = &[
-    command("client|setname", 3, Plain, ConnectionState::client_setname),
-    command("client|getname", 2, Plain, ConnectionState::client_getname),
-    command("client|id", 2, Plain, |state, call| reply::integer(call.out, state.id as i64)),
-    command("client|setinfo", 4, Plain, ConnectionState::client_setinfo),
+    command("client|setname", 3, CONNECTION, Plain, ConnectionState::client_setname),
+    command("client|getname", 2, CONNECTION, Plain, ConnectionState::client_getname),
+    command("client|id", 2, CONNECTION, Plain, |state, call| {
+        reply::integer(call.out, state.id as i64)
+    }),
+    command("client|setinfo", 4, CONNECTION, Plain, ConnectionState::client_setinfo),
 ];
 
 const COMMAND: &[Command] = &[
-    command("command|count", 2, Plain, command_count),
-    command("command|docs", -2, Plain, |state, call| state.protocol.put_map(0, call.out)),
-    command("command|getkeys", -4, Plain, command_getkeys),
+    command("command|count", 2, CONNECTION, Plain, command_count),
+    command("command|docs", -2, CONNECTION, Plain, |state, call| {
+        state.protocol.put_map(0, call.out)
+    }),
+    command("command|getkeys", -4, CONNECTION, Plain, command_getkeys),
 ];
 
-const CONFIG: &[Command] = &[command("config|get", -3, Plain, parameters::config_get)];
+const CONFIG: &[Command] = &[command("config|get", -3, ADMIN, Plain, parameters::config_get)];
 
 const BACKUP: &[Command] = &[
-    command("raft.backup|begin", 2, Kind::Fetch(Fetch::Backup), backup::on_begin),
-    command("raft.backup|read", 2, Kind::Fetch(Fetch::Part), backup::on_read),
+    command("raft.backup|begin", 2, ADMIN, Kind::Fetch(Fetch::Backup), backup::on_begin),
+    command("raft.backup|read", 2, ADMIN, Kind::Fetch(Fetch::Part), backup::on_read),
 ];
 
 const SESSION: &[Command] = &[
-    command("raft.session|open", 2, Session(SessionCommand::Open), ConnectionState::done),
-    command("raft.session|close", 3, Session(SessionCommand::Close), ConnectionState::done),
+    command(
+        "raft.session|open",
+        2,
+        DANGEROUS,
+        Session(SessionCommand::Open),
+        ConnectionState::done,
+    ),
+    command(
+        "raft.session|close",
+        3,
+        DANGEROUS,
+        Session(SessionCommand::Close),
+        ConnectionState::done,
+    ),
 ];
 
 const MEMBER: &[Command] = &[
-    command("raft.member|add", -8, Kind::Fetch(Fetch::Order), members::carried_out),
-    command("raft.member|remove", -4, Kind::Fetch(Fetch::Order), members::carried_out),
-    command("raft.member|promote", 4, Kind::Fetch(Fetch::Order), members::carried_out),
-    command("raft.member|move", 6, Kind::Fetch(Fetch::Order), members::carried_out),
+    command("raft.member|add", -8, ADMIN, Kind::Fetch(Fetch::Order), members::carried_out),
+    command("raft.member|remove", -4, ADMIN, Kind::Fetch(Fetch::Order), members::carried_out),
+    command("raft.member|promote", 4, ADMIN, Kind::Fetch(Fetch::Order), members::carried_out),
+    command("raft.member|move", 6, ADMIN, Kind::Fetch(Fetch::Order), members::carried_out),
 ];
 
-const fn command(name: &'static str, arity: i32, kind: Kind, handler: Handler) -> Command {
-    Command { name, arity, kind, handler }
+const fn command(
+    name: &'static str,
+    arity: i32,
+    marks: Categories,
+    kind: Kind,
+    handler: Handler,
+) -> Command {
+    Command { name, arity, marks, kind, handler }
 }
 
 fn command_count(_: &mut ConnectionState, call: Call) {
-    reply::count(call.out, store::commands::all().len() + COMMANDS.len());
+    reply::count(call.out, super::commands().len());
 }
 
-/// Replies with the keys in a request. `WATCH` is the only command with keys that the store does not
-/// execute.
+/// Replies with the keys in a request.
 fn command_getkeys(_: &mut ConnectionState, call: Call) {
     let Call { mut arguments, out, .. } = call;
     let count = arguments.len();
@@ -151,8 +196,7 @@ fn command_getkeys(_: &mut ConnectionState, call: Call) {
     };
     let (keys, arity) = match (stored, find(name)) {
         (Some(command), _) => (command.keys, command.arity),
-        (None, Some(command)) if command.name == "watch" => (Keys::All, command.arity),
-        (None, Some(command)) => (Keys::None, command.arity),
+        (None, Some(command)) => (command.keys(), command.arity),
         (None, None) => return reply::error(out, "ERR Invalid command specified"),
     };
     if matches!(keys, Keys::None | Keys::Unnamed) {
@@ -172,7 +216,37 @@ pub fn find(name: &[u8]) -> Option<&'static Command> {
     COMMANDS.iter().find(|command| name.eq_ignore_ascii_case(command.name.as_bytes()))
 }
 
+/// Returns the name and the categories of all that a request can run, here or in the store.
+pub fn runnable() -> impl Iterator<Item = (&'static str, Categories)> {
+    let stored = store::commands::all().iter().flat_map(|command| match command.rows {
+        [] => std::slice::from_ref(command),
+        rows => rows,
+    });
+    let own = COMMANDS.iter().flat_map(|command| {
+        let rows = if let Container(rows) = command.kind { rows } else { &[] };
+        rows.iter().chain((rows.is_empty() || takes(command.arity, 1)).then_some(command))
+    });
+    let stored = stored.map(|command| (command.name, store::commands::categories(command)));
+    stored.chain(own.map(|command| (command.name, command.marks.completed())))
+}
+
 impl Command {
+    fn keys(&self) -> Keys {
+        if matches!(self.kind, Kind::Watch) { Keys::All } else { Keys::None }
+    }
+
+    /// Returns what a request needs the right to; `None` if everybody may send it.
+    pub fn attempt<'a>(&self, request: Arguments<'a>) -> Option<Attempt<'a>> {
+        let is_free = matches!(self.kind, Kind::Login | Kind::Reset | Kind::Quit);
+        (!is_free).then(|| Attempt {
+            name: self.name,
+            categories: self.marks.completed(),
+            keys: self.keys(),
+            writes: false,
+            arguments: self.arguments(request),
+        })
+    }
+
     /// Returns the subcommand that a request names, or else the command itself. The error is the
     /// name of an unknown subcommand.
     fn named<'a>(&'static self, request: &Arguments<'a>) -> Result<&'static Command, &'a [u8]> {
@@ -224,7 +298,10 @@ impl Command {
     pub fn ends_batch(&self) -> bool {
         let is_last = matches!(
             self.kind,
-            Mode | Kind::Reset | Kind::Quit | Kind::Fetch(Fetch::Backup | Fetch::Part)
+            Mode | Kind::Login
+                | Kind::Reset
+                | Kind::Quit
+                | Kind::Fetch(Fetch::Backup | Fetch::Part)
         );
         is_last || self.is_order()
     }

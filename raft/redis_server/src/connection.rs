@@ -9,13 +9,16 @@ use std::rc::Rc;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
-use servers::group::api::{Batch, Outcome};
+use servers::group::api::{ANY_AGE, Batch, Outcome};
 use states::{Micros, Time};
 use store::{reply, scope};
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt, ReadBuf};
 use tokio::net::TcpStream;
 
+use super::access::{Ask, PROTECTED};
+use super::admission::Told;
 use super::fetch::Fetched;
+use super::login::Login;
 use super::protocol::ProtocolError;
 use super::replies::{self, Asked, Replies};
 use super::requests::Requests;
@@ -121,10 +124,15 @@ impl Drop for Unsent {
 
 impl<B: Backend> Connection<B> {
     pub(super) fn new(stream: TcpStream, place: Place, backend: Rc<B>) -> Connection<B> {
+        let login = Rc::new(Login::new(Rc::clone(&place.server.guard), stream.peer_addr().ok()));
         Connection {
             stream,
-            state: ConnectionState::new(place.id),
-            requests: Requests::new(place.server.settings.max_request, backend.status().level),
+            state: ConnectionState::new(place.id, Rc::clone(&login)),
+            requests: Requests::new(
+                place.server.settings.max_request,
+                backend.status().level,
+                login,
+            ),
             place,
             backend,
             ahead: Ahead::default(),
@@ -141,8 +149,18 @@ impl<B: Backend> Connection<B> {
     }
 
     async fn serve(&mut self) -> io::Result<()> {
+        if self.place.server.guard.shuts_out(self.state.login.client) {
+            self.place.server.count_refused();
+            self.stream.write_all(PROTECTED).await?;
+            return self.linger().await;
+        }
         loop {
             self.collect().await?;
+            if let Some((ask, arrived)) = self.requests.take_parked() {
+                let told = self.ask_for_users(ask, arrived).await?;
+                self.requests.on_request(arrived, told);
+                continue;
+            }
             if self.requests.is_empty() && self.requests.broken.is_none() {
                 return Ok(());
             }
@@ -154,12 +172,17 @@ impl<B: Backend> Connection<B> {
                 self.state.position = Some(position);
             }
             let (server, backup) = (&self.place.server, self.state.backup.as_ref());
+            if self.requests.changes_users() {
+                // The leader may have replied before this node has applied the change.
+                server.guard.ask_if_led(&*self.backend, (server.settings.clock)()).await;
+            }
             let mut fetched =
                 Fetched::new(&self.requests.needs(), &*self.backend, server, backup).await;
             if let Some(order) = self.requests.order() {
                 fetched.carry_out(order, server, &*self.backend).await;
             }
             self.compose(outcome.as_ref(), &fetched);
+            self.requests.admission.reads_locally = self.state.reads_stale == Some(ANY_AGE);
             self.requests.clear();
             let last = self.requests.is_empty() && self.requests.broken.is_some();
             if last {
@@ -170,6 +193,22 @@ impl<B: Backend> Connection<B> {
                 return self.linger().await;
             }
         }
+    }
+
+    /// Asks the cluster for its users, as far as a request needs that.
+    async fn ask_for_users(&mut self, ask: Ask, arrived: Time) -> io::Result<Told> {
+        let guard = Rc::clone(&self.place.server.guard);
+        if !guard.needs_answer(ask, &self.backend.status()) {
+            let is_told = ask == Ask::IfLed && guard.ask_if_led(&*self.backend, arrived).await;
+            return Ok(if is_told { Told::Users } else { Told::Nothing(ask) });
+        }
+        let Err(outcome) = guard.learn(self.submit(guard.question(arrived)).await?) else {
+            return Ok(Told::Users);
+        };
+        let mut error = Vec::new();
+        let mut replies = Replies::with(Some(&outcome), self.place.server.settings.unavailable);
+        replies.next(Asked { name: "acl", writes: false }, &mut error);
+        Ok(Told::Failure(error))
     }
 
     /// Reads until there is a request, then until the socket has no more bytes or the batch is
@@ -270,6 +309,10 @@ impl<B: Backend> Connection<B> {
                     command.run(&mut self.state, &node, request, &mut self.out);
                 }
                 Slot::Invalid => routing::refuse(request, &mut self.out),
+                Slot::Denied { ends } => {
+                    self.out.extend_from_slice(request);
+                    self.state.ends |= ends;
+                }
                 Slot::Said(reply) => self.out.extend_from_slice(reply),
                 Slot::Watch => {
                     let asked = Asked { name: "watch", writes: false };
@@ -297,7 +340,8 @@ impl<B: Backend> Connection<B> {
                     unselected = (failed && transaction.ends_batch).then_some(transaction.before);
                 }
                 Slot::Once(once) => {
-                    once.answer(&mut replies, self.state.protocol, &mut self.out);
+                    let user = self.state.login.stated();
+                    once.answer(&mut replies, user, self.state.protocol, &mut self.out);
                 }
             }
         }
@@ -347,7 +391,8 @@ impl<B: Backend> Connection<B> {
         if let Poll::Ready(wrote) = Pin::new(&mut self.stream).poll_write(cx, rest) {
             return Poll::Ready(wrote);
         }
-        while !self.ended && self.ahead.bytes < MAX_AHEAD_UNREAD {
+        let most = if self.state.login.is_stranger() { 0 } else { MAX_AHEAD_UNREAD };
+        while !self.ended && self.ahead.bytes < most {
             ready!(self.poll_read(cx, true))?;
         }
         Poll::Pending

@@ -73,7 +73,7 @@ impl Fetched {
             fetched.level = Some(backend.raise_level().await);
         }
         if needs.contains(&Fetch::Backup) {
-            fetched.backup = Some(backup::begin(backend, server.settings.clock).await);
+            fetched.backup = Some(backup::begin(backend, server).await);
         }
         if needs.contains(&Fetch::Part) {
             fetched.part = backup::read(backend, backup).await;

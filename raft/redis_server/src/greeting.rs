@@ -1,8 +1,9 @@
-//! `HELLO`, `AUTH` and `CLIENT`, by which clients introduce themselves. There are no passwords.
-//! `HELLO` and `AUTH` must never refuse what a Redis without passwords accepts.
+//! `HELLO`, `AUTH` and `CLIENT`, by which clients introduce themselves.
 
+use servers::group::api::Status;
 use states::Role;
 use store::reply;
+use store::users::DEFAULT_NAME;
 
 use super::protocol::{Protocol, REDIS_VERSION};
 use super::state::{Call, ConnectionState};
@@ -10,15 +11,9 @@ use super::state::{Call, ConnectionState};
 /// Maximum length of a connection's name, in bytes.
 const MAX_NAME: usize = 1024;
 
-/// Returns whether this user may log in, and appends the error if not. The only user is `default`,
-/// with any password, as in a Redis without passwords.
-fn admits(user: &[u8], out: &mut Vec<u8>) -> bool {
-    let known = user == b"default";
-    if !known {
-        reply::error(out, "WRONGPASS invalid username-password pair or user is disabled.");
-    }
-    known
-}
+const HELLO_OF_STRANGER: &str = "NOAUTH HELLO must be called with the client already authenticated, \
+    otherwise the HELLO AUTH <user> <pass> option can be used to authenticate the client and select \
+    the RESP protocol version at the same time";
 
 impl ConnectionState {
     pub fn hello(&mut self, mut call: Call) {
@@ -32,10 +27,31 @@ impl ConnectionState {
                 return reply::error(call.out, text);
             }
         };
-        if self.hello_options(&mut call) {
-            self.protocol = protocol;
-            self.put_hello(call);
+        if !self.hello_options(&mut call) {
+            return;
         }
+        if self.login.is_stranger() {
+            return reply::error(call.out, HELLO_OF_STRANGER);
+        }
+        self.protocol = protocol;
+        self.put_hello(call);
+    }
+
+    /// Logs in with the next argument as password. Returns `false` and appends the error if that fails.
+    fn log_in(&self, user: &[u8], call: &mut Call) -> bool {
+        if self.login.log_in(user, call.arguments.shift()) {
+            return true;
+        }
+        let (guard, settings) = (&self.login.guard, &call.node.server.settings);
+        let is_new = |status: Status| status.forgetful || !status.membership.is_member(status.id);
+        if guard.is_unsure() && is_new((call.node.status)()) {
+            let word = settings.unavailable.word();
+            reply::error(call.out, &format!("{word} this node does not know the users yet"));
+        } else {
+            guard.denials.borrow_mut().note_login(user, self.login.client, (settings.clock)());
+            reply::error(call.out, "WRONGPASS invalid username-password pair or user is disabled.");
+        }
+        false
     }
 
     /// Applies the options `AUTH user password` and `SETNAME name`. Returns `false` and appends the
@@ -45,8 +61,7 @@ impl ConnectionState {
             let more = call.arguments.len();
             if option.eq_ignore_ascii_case(b"AUTH") && more >= 2 {
                 let user = call.arguments.shift();
-                call.arguments.shift();
-                if !admits(user, call.out) {
+                if !self.log_in(user, call) {
                     return false;
                 }
             } else if option.eq_ignore_ascii_case(b"SETNAME") && more >= 1 {
@@ -86,14 +101,16 @@ impl ConnectionState {
 
     /// Executes `AUTH [user] password`.
     pub fn auth(&mut self, mut call: Call) {
+        let guard = &self.login.guard;
         match call.arguments.len() {
-            1 => reply::error(
+            1 if guard.takes_any_password(&guard.mirror.users(), DEFAULT_NAME) => reply::error(
                 call.out,
                 "ERR AUTH <password> called without any password configured for the default user. \
                  Are you sure your configuration is correct?",
             ),
-            2 => {
-                if admits(call.arguments.shift(), call.out) {
+            count @ (1 | 2) => {
+                let user = if count == 2 { call.arguments.shift() } else { DEFAULT_NAME };
+                if self.log_in(user, &mut call) {
                     reply::ok(call.out);
                 }
             }

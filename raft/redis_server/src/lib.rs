@@ -2,7 +2,7 @@
 //! listener and one for each connection. Must never block, never close a connection because an
 //! outcome is unknown, and never allocate memory for a length that a client only claims.
 //!
-//! Modules, each of which uses only those above it and the items of this file:
+//! Modules:
 //!
 //! - [`protocol`]: versions and errors of the protocol; [`fetch`]: information that a node must
 //!   fetch; [`backup`]: backups that clients read;
@@ -14,18 +14,25 @@
 //!   answers a request;
 //! - [`transactions`]: requests queued after `MULTI`, and watched keys; [`routing`]: decides which
 //!   part answers a request;
+//! - [`access`], [`login`], [`admission`]: who gets in, for the node, a connection and a request;
+//!   [`acl`], [`rules`], [`denials`]: the command `ACL`;
 //! - [`requests`]: requests to one batch; [`connection`]: reads, submits and answers one batch at a
 //!   time;
 //! - [`sentinel`]: what clients ask to find the leader, at a port of its own.
 
+mod access;
+mod acl;
+mod admission;
 mod backup;
 mod commands;
 mod connection;
+mod denials;
 mod fetch;
 mod foreign;
 mod greeting;
 mod info;
 mod inline;
+mod login;
 mod members;
 mod once;
 mod own;
@@ -36,6 +43,7 @@ pub mod replies;
 mod requests;
 mod role;
 mod routing;
+mod rules;
 pub mod sentinel;
 mod slot;
 mod state;
@@ -60,6 +68,8 @@ use store::commands::Keys;
 use tokio::net::TcpStream;
 use tokio::sync::Notify;
 
+pub use access::Access;
+use access::Guard;
 use commands::{Kind, SessionCommand};
 use foreign::Strangers;
 
@@ -173,6 +183,8 @@ pub struct Settings {
     /// Time after which a client is disconnected if it reads none of its replies while the kernel's
     /// buffers are full.
     pub write_stall: Duration,
+    /// Who gets in.
+    pub access: Access,
     /// First word of an error while no node leads.
     pub unavailable: Unavailable,
     /// Time after which a node that was not heard counts as unreachable.
@@ -186,6 +198,7 @@ pub struct Settings {
 /// State that all connections share.
 pub struct RedisServer {
     settings: Settings,
+    guard: Rc<Guard>,
     started: Time,
     connected: Cell<usize>,
     waiting: Cell<usize>,
@@ -205,6 +218,7 @@ impl RedisServer {
     pub fn new(settings: impl Into<Settings>) -> RedisServer {
         let settings: Settings = settings.into();
         RedisServer {
+            guard: Rc::new(Guard::new(&settings.access)),
             started: (settings.clock)(),
             settings,
             connected: Cell::new(0),
@@ -329,6 +343,13 @@ pub async fn serve<B: Backend>(
 ) {
     let mut listeners = listeners.into();
     let mut failing = false;
+    let (asking, asked) = (Rc::clone(&server), Rc::clone(&backend));
+    tokio::task::spawn_local(async move {
+        tokio::select! {
+            () = asking.guard.make_sure(&*asked, asking.settings.clock) => {}
+            () = asking.stopped() => {}
+        }
+    });
     loop {
         let accepted = tokio::select! {
             accepted = listeners.accept() => accepted,

@@ -8,6 +8,7 @@ use servers::group::sessions::{Answer, WINDOW};
 use store::arguments::Arguments;
 use store::commands::Command;
 use store::reply::{self, NOT_AN_INTEGER};
+use store::users::{UserId, owner};
 
 use super::commands::{self, Kind, SessionCommand};
 use super::protocol::Protocol;
@@ -87,16 +88,32 @@ impl Once {
     }
 
     /// Appends the reply to the request, which must be the next of the batch's operations.
-    pub fn answer(self, replies: &mut Replies, protocol: Protocol, out: &mut Vec<u8>) {
+    pub fn answer(
+        self,
+        replies: &mut Replies,
+        user: UserId,
+        protocol: Protocol,
+        out: &mut Vec<u8>,
+    ) {
         match replies.take(out) {
-            Next::Reply(answer) => self.put(answer, protocol, out),
+            Next::Reply(answer) => self.put(answer, user, protocol, out),
             Next::Unknown(position) => self.put_uncertain(position, out),
             Next::Refused => {}
         }
     }
 
-    fn put(self, answer: &[u8], protocol: Protocol, out: &mut Vec<u8>) {
-        match (self, Answer::read(answer)) {
+    fn put(self, answer: &[u8], user: UserId, protocol: Protocol, out: &mut Vec<u8>) {
+        let mut answer = Answer::read(answer);
+        if let Some(Answer::Reply(kept)) = &mut answer {
+            let Some(own) = owner::reply_for(user, kept) else {
+                return reply::error(
+                    out,
+                    "NOPERM another user has used this number of the session",
+                );
+            };
+            *kept = own;
+        }
+        match (self, answer) {
             (Once::Open, Some(Answer::Opened(SessionId(id)))) => reply::integer(out, id as i64),
             (Once::Do { session, number, .. }, Some(answer)) => {
                 put_done(session, number, answer, protocol, out);

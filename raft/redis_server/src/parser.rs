@@ -21,6 +21,11 @@ pub const MAX_LINE: usize = 64 << 10;
 /// Maximum number of arguments of a request, as in Redis.
 pub const MAX_ARGUMENTS: i64 = 1 << 20;
 
+/// Maximum number of arguments before a client has logged in, as in Redis.
+const UNAUTHENTICATED_ARGUMENTS: i64 = 10;
+/// Maximum size of an argument until then, in bytes. It is above all that [`short_line`] reads.
+const UNAUTHENTICATED_LENGTH: usize = 16 << 10;
+
 /// Maximum number of digits in a valid count or length.
 const MAX_DIGITS: usize = 20;
 
@@ -30,6 +35,7 @@ pub struct Parser {
     expects: Expects,
     /// Maximum size of a request in bytes, as encoded in the log.
     max_request: usize,
+    is_unauthenticated: bool,
     /// Number of arguments of the present request that are not complete.
     left: usize,
     /// Size of the present request so far, including the announced length of the argument being
@@ -102,12 +108,18 @@ impl Parser {
         Parser {
             expects: Expects::Request,
             max_request,
+            is_unauthenticated: false,
             left: 0,
             size: 0,
             line: Vec::new(),
             number: Number::default(),
             foreign: Vec::new(),
         }
+    }
+
+    /// Sets whether the lower limits apply for a client that still has to log in.
+    pub(crate) fn set_unauthenticated(&mut self, is_unauthenticated: bool) {
+        self.is_unauthenticated = is_unauthenticated;
     }
 
     /// Returns whether the parser is between two requests.
@@ -272,6 +284,9 @@ impl Parser {
         if count > MAX_ARGUMENTS {
             return Err(ProtocolError::InvalidCount);
         }
+        if self.is_unauthenticated && count > UNAUTHENTICATED_ARGUMENTS {
+            return Err(ProtocolError::UnauthenticatedCount);
+        }
         // As in Redis, an array without arguments, or with a negative count, is ignored.
         self.expects = if count > 0 { Expects::Dollar } else { Expects::Request };
         self.left = usize::try_from(count).unwrap_or(0);
@@ -298,6 +313,9 @@ impl Parser {
     ) -> Result<bool, ProtocolError> {
         skip(input, 1);
         let length = self.number.take().and_then(|length| usize::try_from(length).ok());
+        if self.is_unauthenticated && length > Some(UNAUTHENTICATED_LENGTH) {
+            return Err(ProtocolError::UnauthenticatedLength);
+        }
         let length = length
             .filter(|&length| length <= self.max_request)
             .ok_or(ProtocolError::InvalidLength)?;

@@ -72,6 +72,10 @@ pub enum ProtocolError {
     UnbalancedQuotes,
     /// The arguments together exceed the limit.
     RequestTooLong,
+    /// More arguments than a client may send before it has logged in.
+    UnauthenticatedCount,
+    /// A longer argument than a client may send before it has logged in.
+    UnauthenticatedLength,
     /// The client speaks this protocol instead of Redis's.
     Foreign(&'static str),
 }
@@ -87,6 +91,8 @@ impl ProtocolError {
             ProtocolError::LineTooLong => "too big inline request",
             ProtocolError::UnbalancedQuotes => "unbalanced quotes in request",
             ProtocolError::RequestTooLong => "too big request",
+            ProtocolError::UnauthenticatedCount => "unauthenticated multibulk length",
+            ProtocolError::UnauthenticatedLength => "unauthenticated bulk length",
             ProtocolError::Foreign(_) => "not the protocol of Redis but ",
         }
     }

@@ -1,6 +1,8 @@
 //! Collects a connection's requests into batches for the node (docs/design.md, "Order within a
 //! connection"). A batch must never exceed its limits, unless it is a single request.
 
+use std::rc::Rc;
+
 use bytes::Bytes;
 use messages::{Level, Operation};
 use servers::group::api::Batch;
@@ -8,11 +10,13 @@ use states::{Micros, Time};
 use store::arguments::{self, Arguments};
 use store::scope::Scope;
 
+use super::access::Ask;
+use super::admission::{Admission, Told};
 use super::commands::{self, Command};
 use super::fetch::Fetch;
+use super::login::Login;
 use super::once::Once;
 use super::parser::{Parser, Progress, ProtocolError};
-use super::routing;
 use super::slot::Slot;
 use super::transactions::{Transaction, Transactions};
 
@@ -69,7 +73,7 @@ impl Kind {
             Slot::Once(Once::Close(_)) => Some(Kind::Close),
             Slot::Once(_) => Some(Kind::Once),
             Slot::Watch | Slot::Select => Some(Kind::Read),
-            Slot::Own(_) | Slot::Invalid | Slot::Said(_) => None,
+            Slot::Own(_) | Slot::Invalid | Slot::Denied { .. } | Slot::Said(_) => None,
         }
     }
 }
@@ -122,12 +126,15 @@ pub struct Requests {
     pub broken: Option<ProtocolError>,
     /// Transactions and watched keys, as they are after all requests that are held.
     pub transactions: Transactions,
+    pub admission: Admission,
+    /// The question for which a request after those that are held waits, and when that arrived.
+    parked: Option<(Ask, Time)>,
 }
 
 impl Requests {
     /// Creates an empty collection. `max_request` is the maximum size of a request, and of a
     /// transaction, in bytes. The log has reached at least `level`.
-    pub fn new(max_request: usize, level: Level) -> Requests {
+    pub fn new(max_request: usize, level: Level, login: Rc<Login>) -> Requests {
         Requests {
             parser: Parser::new(max_request),
             bytes: Vec::new(),
@@ -136,13 +143,15 @@ impl Requests {
             holds: Holds::Nothing,
             full: false,
             broken: None,
+            admission: Admission { login, reads_locally: false },
+            parked: None,
             transactions: Transactions::new(max_request, level),
         }
     }
 
     /// Returns whether the batch accepts no more requests.
     pub fn is_full(&self) -> bool {
-        self.full || self.broken.is_some()
+        self.full || self.broken.is_some() || self.parked.is_some()
     }
 
     /// Returns whether there is no complete request.
@@ -153,18 +162,33 @@ impl Requests {
     /// Reads requests from the front of `input`, which arrived at `at`, until the batch is full.
     pub fn read(&mut self, input: &mut &[u8], at: Time) {
         while !self.is_full() && !input.is_empty() {
+            self.parser.set_unauthenticated(self.admission.login.is_stranger());
             match self.parser.read(input, &mut self.bytes) {
-                Ok(Progress::Request) => self.on_request(at),
+                Ok(Progress::Request) => self.on_request(at, Told::NotAsked),
                 Ok(Progress::Partial) => {}
                 Err(error) => self.broken = Some(error),
             }
         }
     }
 
-    fn on_request(&mut self, at: Time) {
+    /// Returns the question for which the next request waits, if all before it are answered. The
+    /// caller must pass the result to [`on_request`](Requests::on_request).
+    pub fn take_parked(&mut self) -> Option<(Ask, Time)> {
+        self.parked.take_if(|_| self.held.is_empty())
+    }
+
+    /// Handles the complete request after those that are held.
+    pub fn on_request(&mut self, at: Time, told: Told) {
         let (begin, executed) = self.held.last().map_or((0, 0), |last| (last.end, last.executed));
+        let request = (&mut self.bytes, begin);
+        let slot = match self.admission.admit(&mut self.transactions, request, at, told) {
+            Ok(slot) => slot,
+            Err(ask) => {
+                self.parked = Some((ask, at));
+                return;
+            }
+        };
         let end = self.bytes.len();
-        let slot = routing::route(&mut self.transactions, &self.bytes[begin..end]);
         let transaction = self.transactions.last().filter(|_| matches!(slot, Slot::Exec));
         let executed = executed + transaction.map_or(0, Transaction::size);
         let kind = Kind::of(slot, transaction);
@@ -172,7 +196,9 @@ impl Requests {
             Slot::Own(command) => command.ends_batch(),
             Slot::Exec => transaction.is_some_and(|transaction| transaction.ends_batch),
             Slot::Watch => true, // `EXEC` must name the versions, so they must arrive first
-            Slot::Store(_) | Slot::Once(_) | Slot::Select | Slot::Invalid | Slot::Said(_) => false,
+            Slot::Denied { ends } => ends,
+            Slot::Store(_) | Slot::Once(_) => slot.changes_users(),
+            Slot::Select | Slot::Invalid | Slot::Said(_) => false,
         };
         let scope = slot.stated(self.transactions.scope);
         self.held.push(Held { slot, scope, end, executed, kind, at, ends_batch });
@@ -218,6 +244,16 @@ impl Requests {
             _ => None,
         };
         slots.filter_map(needs).collect()
+    }
+
+    /// Returns whether the batch changes users, which only its last request can.
+    pub fn changes_users(&self) -> bool {
+        match self.held[..self.batch].last().map(|held| held.slot) {
+            Some(Slot::Exec) => {
+                self.executed().flat_map(Transaction::queued).any(|(slot, _)| slot.changes_users())
+            }
+            last => last.is_some_and(Slot::changes_users),
+        }
     }
 
     /// Returns the order to the leader that ends the batch, if there is one.
@@ -268,7 +304,7 @@ impl Requests {
                 Slot::Once(once) => {
                     operations.push(once.operation(|| commands.take(part)));
                 }
-                Slot::Own(_) | Slot::Invalid | Slot::Said(_) => {}
+                Slot::Own(_) | Slot::Invalid | Slot::Denied { .. } | Slot::Said(_) => {}
             }
         }
         operations
@@ -322,7 +358,12 @@ impl Part<'_> {
             Slot::Store(command) => (Arguments::again(request), command.is_write()),
             Slot::Watch => (Arguments::again(request), false),
             Slot::Once(once) => (once.command(request)?, true),
-            Slot::Own(_) | Slot::Invalid | Slot::Said(_) | Slot::Select | Slot::Exec => {
+            Slot::Own(_)
+            | Slot::Invalid
+            | Slot::Denied { .. }
+            | Slot::Said(_)
+            | Slot::Select
+            | Slot::Exec => {
                 return None;
             }
         };

@@ -19,16 +19,31 @@ const DISCARD_ALONE: &[u8] = b"-ERR DISCARD without MULTI\r\n";
 const ABORTED_BY_ARITY: &[u8] = b"-EXECABORT Transaction discarded because of: \
     wrong number of arguments for 'exec' command\r\n";
 
-/// Returns the part that answers a request. Applies the request's effect on transactions at once.
-pub fn route(transactions: &mut Transactions, request: &[u8]) -> Slot {
+/// Returns the part that would execute a request, whatever came before it.
+pub fn classify(request: &[u8]) -> Slot {
     let Some(all) = Arguments::decode(request) else { return Slot::Invalid };
-    let mut arguments = all.clone();
+    if let Ok((command, _)) = stored::resolve(all.clone(), Level::NEWEST) {
+        return Slot::Store(command);
+    }
+    match commands::find(all.clone().shift()).and_then(|command| command.resolve(&all)) {
+        Some(command) => match Once::read(command, &all) {
+            None => Slot::Own(command),
+            Some(once) => once.map_or(Slot::Invalid, Slot::Once),
+        },
+        None => Slot::Invalid,
+    }
+}
+
+/// Returns the part that answers a request, which was classified as `slot`. Applies the request's
+/// effect on transactions at once.
+pub fn route(transactions: &mut Transactions, slot: Slot, request: &[u8]) -> Slot {
+    let mut arguments = Arguments::again(request);
     let name = arguments.shift();
     if transactions.elsewhere && !commands::find(name).is_some_and(Command::leaves_database) {
         return Slot::Said(NO_DATABASE);
     }
     let is_open = transactions.is_open();
-    if let Ok((command, mut arguments)) = stored::resolve(all.clone(), Level::NEWEST) {
+    if let Slot::Store(command) = slot {
         // Outside of `MULTI`, the store itself refuses unknown subcommands.
         let known = !is_open || command.has_subcommand(arguments.shift());
         let slot = if known { Slot::Store(command) } else { Slot::Invalid };
@@ -36,13 +51,6 @@ pub fn route(transactions: &mut Transactions, request: &[u8]) -> Slot {
     }
     let Some(command) = commands::find(name) else {
         return transactions.queue(request, Slot::Invalid);
-    };
-    let slot = match command.resolve(&all) {
-        Some(command) => match Once::read(command, &all) {
-            None => Slot::Own(command),
-            Some(once) => once.map_or(Slot::Invalid, Slot::Once),
-        },
-        None => Slot::Invalid,
     };
     let is_invalid = matches!(slot, Slot::Invalid);
     match command.kind {
@@ -74,22 +82,55 @@ pub fn route(transactions: &mut Transactions, request: &[u8]) -> Slot {
             (transactions.scope, transactions.elsewhere) = (Scope::default(), false);
         }
         Kind::Quit => {}
-        Kind::Plain | Kind::Fetch(_) | Kind::Mode | Kind::Container(_) | Kind::Session(_) => {
+        Kind::Plain
+        | Kind::Fetch(_)
+        | Kind::Mode
+        | Kind::Login
+        | Kind::Users
+        | Kind::Container(_)
+        | Kind::Session(_) => {
             return transactions.queue(request, slot);
         }
     }
     slot
 }
 
+/// Applies the effect on transactions of a request that is not let in, and completes its error.
+pub fn deny(
+    transactions: &mut Transactions,
+    slot: Slot,
+    request: &[u8],
+    is_stranger: bool,
+    error: &mut Vec<u8>,
+) {
+    transactions.queue(request, Slot::Invalid);
+    let Slot::Own(command) = slot else { return };
+    match command.kind {
+        Kind::Exec => {
+            transactions.forget();
+            error.splice(..1, *b"-EXECABORT Transaction discarded because of: ");
+        }
+        _ if is_stranger || transactions.is_open() => {}
+        Kind::Watch => transactions.lose_watched(),
+        Kind::Select => {
+            let wanted = databases::number(command.arguments(Arguments::again(request)).shift());
+            transactions.elsewhere = wanted != Ok(transactions.scope.database);
+        }
+        _ => {}
+    }
+}
+
 /// Appends the error for an invalid request.
 pub fn refuse(request: &[u8], out: &mut Vec<u8>) {
     let Some(all) = Arguments::decode(request) else { return };
     let name = all.clone().shift();
-    let Some(command) = commands::find(name) else {
-        let invalid = match stored::resolve(all.clone(), Level::NEWEST) {
-            Ok((command, _)) => Invalid::For(command),
-            Err(invalid) => invalid,
-        };
+    let invalid = match stored::resolve(all.clone(), Level::NEWEST) {
+        Ok((command, _)) => Invalid::For(command),
+        Err(invalid) => invalid,
+    };
+    // The store and the server each have some subcommands of `ACL`.
+    let is_stored = matches!(invalid, Invalid::For(command) if command.changes_users());
+    let Some(command) = commands::find(name).filter(|_| !is_stored) else {
         return invalid.put(all, out);
     };
     match command.resolve(&all).and_then(|command| Once::read(command, &all)) {

@@ -31,6 +31,9 @@ use super::{ACCEPT_PAUSE, Backend, Place, RedisServer};
 /// Maximum size of a request, in bytes.
 const MOST: usize = 16 << 10;
 
+/// Maximum number of channels, and of patterns, of a client, which needs no password here.
+const MOST_SUBSCRIPTIONS: usize = 64;
+
 /// How long answers are held back for an election. Most take some milliseconds, and a client that
 /// hears of no leader from any sentinel fails its command.
 const ELECTION_WAIT: Duration = Duration::from_millis(200);
@@ -211,7 +214,7 @@ impl<B: Backend> Talk<B> {
                 );
                 self.protocol.put_text(&text, &mut self.out);
             }
-            // There are no passwords, and names of connections have no use.
+            // Most clients send no password to a sentinel, so none is needed. Names have no use.
             b"auth" | b"client" => reply::ok(&mut self.out),
             b"quit" => {
                 reply::ok(&mut self.out);
@@ -340,6 +343,9 @@ impl<B: Backend> Talk<B> {
         for name in names {
             let of_kind = if kind == "subscribe" { &mut self.channels } else { &mut self.patterns };
             if !of_kind.iter().any(|known| known == name) {
+                if of_kind.len() == MOST_SUBSCRIPTIONS {
+                    return reply::error(&mut self.out, "ERR too many subscriptions");
+                }
                 of_kind.push(name.to_vec());
             }
             self.put_subscribed(kind, Some(name));

@@ -1,10 +1,12 @@
 //! The part of the server that answers a request.
 
 use messages::Level;
+use store::arguments::Arguments;
 use store::commands;
 use store::scope::Scope;
+use store::users::Attempt;
 
-use super::commands::Command;
+use super::commands::{Command, find};
 use super::once::Once;
 
 /// Part that answers a request of a batch.
@@ -18,6 +20,11 @@ pub enum Slot {
     Own(&'static Command),
     /// None, since the request is invalid. `routing::refuse` appends the error.
     Invalid,
+    /// None, since the request was not let in. The error has taken the place of its bytes.
+    Denied {
+        /// Whether the connection closes, since its login holds no longer.
+        ends: bool,
+    },
     /// The server itself, with this reply, whatever happens to the other requests.
     Said(&'static [u8]),
     /// The store, for `WATCH`. The batch's next reply contains the versions of the keys.
@@ -31,6 +38,28 @@ pub enum Slot {
 }
 
 impl Slot {
+    /// Returns what a request needs the right to: its command, and the one within a `RAFT.DO`.
+    pub fn attempts(self, request: &[u8]) -> impl Iterator<Item = Attempt<'_>> {
+        let all = Arguments::again(request);
+        let (own, stored) = match self {
+            Slot::Own(command) => (Some(command), None),
+            Slot::Store(_) => (None, Some(all.clone())),
+            Slot::Once(once) => (
+                find(all.clone().shift()).and_then(|command| command.resolve(&all)),
+                once.command(request),
+            ),
+            _ => (None, None),
+        };
+        let stored = stored.and_then(|request| commands::resolve(request, Level::NEWEST).ok());
+        let stored = stored.map(|(command, arguments)| Attempt::of(command, arguments));
+        own.and_then(|command| command.attempt(all)).into_iter().chain(stored)
+    }
+
+    /// Returns whether the request changes users.
+    pub fn changes_users(self) -> bool {
+        matches!(self, Slot::Store(command) | Slot::Once(Once::Do { command, .. }) if command.changes_users())
+    }
+
     /// Returns the scope if the request must state it. A new command always does, so that a cluster
     /// whose level is too low refuses it in a way that is recognized.
     pub fn stated(self, scope: Scope) -> Option<Scope> {
@@ -38,6 +67,7 @@ impl Slot {
             Slot::Store(command) | Slot::Once(Once::Do { command, .. }) => command.level,
             _ => Level::FIRST,
         };
-        (level > Level::FIRST || scope != Scope::default()).then_some(scope)
+        let in_session = matches!(self, Slot::Once(_));
+        (level > Level::FIRST || scope != Scope::default()).then_some(Scope { in_session, ..scope })
     }
 }

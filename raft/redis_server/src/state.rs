@@ -1,5 +1,7 @@
 //! The state of a connection, and the short commands that read or change it.
 
+use std::rc::Rc;
+
 use config::limits::Files;
 use messages::LogPosition;
 use servers::group::api::{ANY_AGE, Status};
@@ -10,6 +12,7 @@ use store::{databases, reply};
 use super::RedisServer;
 use super::backup::Backup;
 use super::fetch::Fetched;
+use super::login::Login;
 use super::protocol::Protocol;
 
 /// The highest bound that clients may set for old reads, in milliseconds: a day.
@@ -19,6 +22,8 @@ const LONGEST_STALENESS: i64 = 86_400_000;
 pub struct ConnectionState {
     /// Number of the connection, which clients see as its id.
     pub id: u64,
+    /// Who the client is.
+    pub login: Rc<Login>,
     /// Name that the client gave to the connection.
     pub name: Vec<u8>,
     /// Version of RESP that the client uses.
@@ -57,9 +62,10 @@ pub struct Call<'a> {
 
 impl ConnectionState {
     /// Creates the state of a new connection.
-    pub fn new(id: u64) -> ConnectionState {
+    pub fn new(id: u64, login: Rc<Login>) -> ConnectionState {
         ConnectionState {
             id,
+            login,
             name: Vec::new(),
             protocol: Protocol::Resp2,
             reads_stale: None,
@@ -92,7 +98,9 @@ impl ConnectionState {
     /// Restores the state of a new connection, except for its id and the position of its last
     /// write.
     pub fn reset(&mut self, call: Call) {
-        *self = ConnectionState { position: self.position, ..ConnectionState::new(self.id) };
+        self.login.log_out();
+        let new = ConnectionState::new(self.id, Rc::clone(&self.login));
+        *self = ConnectionState { position: self.position, ..new };
         reply::status(call.out, "RESET");
     }
 

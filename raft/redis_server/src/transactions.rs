@@ -108,6 +108,11 @@ impl Transactions {
         self.watched = Watched::default();
     }
 
+    /// Lets the next `EXEC` fail, since a `WATCH` was refused.
+    pub fn lose_watched(&mut self) {
+        self.watched.lost = true;
+    }
+
     /// Handles `SELECT`. If there is no such database, all further requests are refused: many clients
     /// ignore the error, and would go on with the data of others.
     pub fn select(&mut self, request: &[u8], slot: Slot, database: Option<u8>) -> Slot {
@@ -126,7 +131,7 @@ impl Transactions {
 
     /// Handles `EXEC`: closes the transaction, so that it can be executed.
     pub fn exec(&mut self) -> Slot {
-        let Some(open) = self.open.take() else { return Slot::Said(EXEC_ALONE) };
+        let Some(mut open) = self.open.take() else { return Slot::Said(EXEC_ALONE) };
         let watched = std::mem::take(&mut self.watched);
         if open.aborted {
             return Slot::Said(ABORTED);
@@ -134,6 +139,7 @@ impl Transactions {
         // This holds even if a watched key has changed, so that the `SELECT` has no effect: a
         // client that wanted a database that does not exist must not use another one.
         self.elsewhere = open.elsewhere;
+        open.after.user = self.scope.user;
         self.scope = open.after;
         self.closed.push_back(Transaction { watched, ..open });
         Slot::Exec
@@ -144,7 +150,7 @@ impl Transactions {
         let more = keys.filter(|key| !self.watched.contains(self.scope.database, key));
         let bytes = self.watched.bytes + more.map(|key| key.len() + OVERHEAD).sum::<usize>();
         if bytes > self.limit {
-            self.watched.lost = true;
+            self.lose_watched();
             return Slot::Said(TOO_MANY);
         }
         Slot::Watch
@@ -180,8 +186,10 @@ impl Transactions {
             open.abort();
             return Slot::Said(TOO_LONG);
         }
-        open.ends_batch |= matches!(slot, Slot::Own(command) if command.ends_batch());
+        open.ends_batch |=
+            slot.changes_users() || matches!(slot, Slot::Own(command) if command.ends_batch());
         let slot = if open.elsewhere { Slot::Said(NO_DATABASE) } else { slot };
+        open.after.user = self.scope.user;
         open.bytes.extend_from_slice(request);
         open.queued.push((open.bytes.len(), slot, open.after));
         Slot::Said(QUEUED)
@@ -278,8 +286,9 @@ impl Transaction {
         });
         let commands: Vec<Cow<[u8]>> = commands.collect();
         let mut encoded = transactions::encode(watched, commands.iter().map(AsRef::as_ref));
+        let of_user = Slot::Exec.stated(Scope { user: self.after.user, ..Scope::default() });
         // So a cluster whose level is too low for one command executes none.
-        if let Some(scope) = self.commands().find_map(|(.., scope)| scope) {
+        if let Some(scope) = self.commands().find_map(|(.., scope)| scope).or(of_user) {
             encoded = scope.around(&encoded);
         }
         let encoded = Bytes::from(encoded);
@@ -334,8 +343,16 @@ impl Transaction {
                     replies::put(part, state.protocol, out);
                 }
                 Slot::Said(reply) => out.extend_from_slice(reply),
-                Slot::Own(command) => command.run(state, node, request, out),
-                Slot::Invalid | Slot::Once(_) | Slot::Watch | Slot::Select | Slot::Exec => {
+                Slot::Own(command) => match state.login.check(slot, request) {
+                    Ok(()) => command.run(state, node, request, out),
+                    Err(denial) => denial.put(out),
+                },
+                Slot::Invalid
+                | Slot::Denied { .. }
+                | Slot::Once(_)
+                | Slot::Watch
+                | Slot::Select
+                | Slot::Exec => {
                     unreachable!("never queued")
                 }
             }

@@ -162,6 +162,9 @@ fn marks(input: &[u8], (requests, error): &(Vec<Request>, Option<ProtocolError>)
     mark(error.is_none() && input.ends_with(b"$3\r\n"), "half a request");
     mark(requests.iter().any(|request| request.contains(&vec![])), "an empty argument");
     let error = error.map(|error| match error {
+        ProtocolError::UnauthenticatedCount | ProtocolError::UnauthenticatedLength => {
+            unreachable!("no password is asked for")
+        }
         ProtocolError::InvalidCount => "invalid count",
         ProtocolError::CountTooLong => "count too long",
         ProtocolError::InvalidLength => "invalid length",

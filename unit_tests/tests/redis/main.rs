@@ -17,3 +17,4 @@ mod random_keys;
 mod random_transactions;
 mod sessions;
 mod transactions;
+mod users;

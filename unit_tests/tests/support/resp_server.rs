@@ -15,7 +15,7 @@ use config::Unavailable;
 use messages::{
     Level, LogIndex, LogPosition, LogTime, Membership, NodeId, Operation, SessionId, Term,
 };
-use redis_server::{Backend, Member, RedisServer, Settings, serve};
+use redis_server::{Access, Backend, Member, RedisServer, Settings, serve};
 use servers::group::api::{
     Batch, Filled, NoSnapshot, Outcome, PeerStatus, Snapshot, Status, Trouble, Usage,
 };
@@ -56,6 +56,8 @@ pub struct Script {
     pub batches: Mutex<Vec<Seen>>,
     /// A batch that names the key `hold` waits here for a permit.
     pub hold: Semaphore,
+    /// Batches without commands are refused.
+    pub is_deaf: AtomicBool,
 }
 
 /// A batch as the store received it.
@@ -96,6 +98,9 @@ impl Backend for Fake {
         }
         if let Some(outcome) = self.script.outcomes.lock().unwrap().pop_front() {
             return outcome;
+        }
+        if commands == 0 && self.script.is_deaf.load(Ordering::SeqCst) {
+            return Outcome::Busy;
         }
         self.index.update(|index| index + 1);
         let index = LogIndex(self.index.get());
@@ -266,6 +271,7 @@ pub fn open_at(level: Level, adjust: impl FnOnce(&mut Settings)) -> Open {
         max_request: 1 << 20,
         max_clients: 100,
         write_stall: Duration::from_secs(30),
+        access: Access::default(),
         unavailable: Unavailable::ClusterDown,
         silent_after: Duration::from_millis(450),
         clock,
@@ -277,6 +283,7 @@ pub fn open_at(level: Level, adjust: impl FnOnce(&mut Settings)) -> Open {
         snapshots: Mutex::default(),
         batches: Mutex::default(),
         hold: Semaphore::new(0),
+        is_deaf: AtomicBool::new(false),
     });
     let (stop, stopped) = oneshot::channel();
     let (led, leaders) = unbounded_channel();

@@ -53,6 +53,8 @@ fn a_short_file_is_filled_up_with_the_documented_defaults() {
         peer: format!("127.0.0.1:1700{name}"),
     };
     let expected = Config {
+        password: None,
+        protected: false,
         name: "1".into(),
         data: PathBuf::from("conf/n1"),
         cluster: ClusterId(0xc1),

@@ -151,9 +151,13 @@ fn read_lines(
         match answer(cluster, &line, form) {
             Ok(Ended::Quit) => return Ok(()),
             Ok(Ended::Well | Ended::Badly) => (),
-            // The nodes may come back while the prompt is open.
+            // The nodes may come back while the prompt is open, or let this client in again.
             Err(error) => match exit::verdict(&error) {
-                (exit::UNAVAILABLE, Some(line)) => complain(&line),
+                (code, Some(line))
+                    if code == exit::UNAVAILABLE || client::login::is_denial(&line) =>
+                {
+                    complain(&line)
+                }
                 _ => return Err(error),
             },
         }

@@ -15,7 +15,7 @@ use config::limits::{self, Files};
 use config::{Config, Transport};
 use messages::{Level, LogPosition, NodeId};
 use redis_server::sentinel::Sentinel;
-use redis_server::{Backend, RedisServer};
+use redis_server::{Access, Backend, RedisServer};
 use rustix::net::sockopt;
 use servers::group::api::{Batch, Filled, NoSnapshot, Outcome, Snapshot, Status};
 use servers::group::levels::NotRaised;
@@ -28,6 +28,8 @@ use servers::node::start::{Node, NodeSettings};
 use servers::storage::{self, Expected, Identity, Options};
 use servers::transport;
 use states::Micros;
+use store::Store;
+use store::users::mirror::Mirror;
 
 use super::listen;
 
@@ -62,15 +64,17 @@ pub fn log_options(config: &Config) -> Options {
 }
 
 /// Starts the node that the configuration describes. Its data folder must have been initialized
-/// before. Listens for clients before other nodes can hear of this one.
+/// before. Listens for clients before other nodes can hear of this one. `machine` may wrap the store.
 pub fn start<M: StateMachine + 'static>(
     config: &Config,
     identity: &Identity,
     known: Known,
-    machine: M,
+    machine: impl FnOnce(Store) -> M,
     on_leadership: OnLeadership,
 ) -> anyhow::Result<Node> {
-    let server = server_settings(config, identity)?;
+    let users = Mirror::default();
+    let machine = machine(Store::mirrored(users.clone()));
+    let server = server_settings(config, identity, users)?;
     let listener = listen::for_clients(&config.client_listen, notice_vanished)?;
     if let Some(system) = storage::needs_room_to_overwrite(&config.data) {
         log::warn!(
@@ -145,7 +149,11 @@ fn silent_after(config: &Config) -> Duration {
     config.election.mul_f64(1.5)
 }
 
-fn server_settings(config: &Config, identity: &Identity) -> anyhow::Result<redis_server::Settings> {
+fn server_settings(
+    config: &Config,
+    identity: &Identity,
+    users: Mirror,
+) -> anyhow::Result<redis_server::Settings> {
     let member = |(id, member): (NodeId, config::Member)| {
         let config::Member { name, client, peer } = member;
         (id, redis_server::Member { name, client, peer })
@@ -160,6 +168,11 @@ fn server_settings(config: &Config, identity: &Identity) -> anyhow::Result<redis
         max_request: usize::try_from(config.max_request).context("max_request")?,
         max_clients: usize::try_from(max_clients).context("max_clients")?,
         write_stall: config.stall,
+        access: Access {
+            password: config.password.clone(),
+            protected: config.protected,
+            users: Some(users),
+        },
         unavailable: config.unavailable,
         silent_after: silent_after(config),
         clock: driver::now,

@@ -43,6 +43,9 @@ fn join(options: &options::Init, cluster: &str, member: &str) -> anyhow::Result<
         node.file.display(),
         node.client,
     ))?;
+    if std::env::var_os(config::PASSWORD_VARIABLE).is_some() {
+        print::line("its file has no password: set client.password before you start it")?;
+    }
     Ok(())
 }
 
@@ -119,6 +122,10 @@ pub fn report(folder: &Path, Created { cluster, nodes }: &Created) -> String {
             let (file, data) = (node.file.display(), node.data.display());
             text.push_str(&format!("  {}: {file} and {data}\n", node.client));
         }
+    }
+    let is_local = |host: &&str| host.starts_with("127.") || ["localhost", "[::1]"].contains(host);
+    if !hosts.iter().all(is_local) {
+        text.push_str("set client.password in each file, or clients of other hosts are refused\n");
     }
     text.push_str("start each:\n");
     for node in nodes {

@@ -54,8 +54,15 @@ pub fn for_sentinel(config: &Config) -> Option<Claimed> {
 /// Logs a warning if other hosts can connect to this node.
 pub fn warn_if_exposed(config: &Config) {
     let mut exposed = Vec::new();
-    if !is_loopback(&config.client_listen) {
-        exposed.push(format!("clients at {} need no password", config.client_listen));
+    if config.password.is_none() && !is_loopback(&config.client_listen) {
+        if config.protected {
+            log::warn!(
+                "protected mode refuses clients of other hosts unless the user default has a password: \
+                 set client.password, or client.protected = false"
+            );
+        } else {
+            exposed.push(format!("clients at {} need no password", config.client_listen));
+        }
     }
     if !is_loopback(&config.peer_listen) {
         exposed.push(format!("peers at {} are neither encrypted nor checked", config.peer_listen));
@@ -64,6 +71,20 @@ pub fn warn_if_exposed(config: &Config) {
         let exposed = exposed.join(", and ");
         log::warn!("listening beyond this machine: {exposed}; keep others out by other means");
     }
+}
+
+/// Refuses an address for gRPC at which clients would get around the password or protected mode.
+#[cfg(feature = "grpc")]
+pub fn check_grpc(config: &Config, address: &str) -> Result<(), Failure> {
+    let conflict = if config.password.is_some() {
+        "client.password"
+    } else if config.protected && !is_loopback(address) {
+        "client.protected, unless it listens at 127.0.0.1"
+    } else {
+        return Ok(());
+    };
+    let text = format!("--grpc asks for no password, so it cannot be used with {conflict}");
+    Err(Failure::new(exit::CONFIGURATION, text))
 }
 
 fn is_loopback(address: &str) -> bool {

@@ -28,7 +28,6 @@ use servers::node::founding;
 use servers::node::mailbox::Mailbox;
 use servers::node::start::Node;
 use servers::storage::Identity;
-use store::Store;
 use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
 use tokio::sync::oneshot;
 
@@ -56,7 +55,7 @@ pub fn run(options: options::Run) -> anyhow::Result<()> {
     logging::start(&config.name, config.log_level, config.log_format);
     let stop = signals::take_over(Hangup::Stop).context("cannot wait for signals")?;
     let (sender, changes) = unbounded_channel();
-    let machine = Watched::new(Store::new(), counter::question(), sender);
+    let machine = |store| Watched::new(store, counter::question(), sender);
     let on_leadership =
         |now: servers::group::status::Leadership| logging::stands(now.term, now.role);
     let node =

@@ -10,14 +10,13 @@ use std::pin::pin;
 use std::thread;
 
 use anyhow::Context;
-use config::{Address, Config, Member};
+use config::{Address, Config, Member, PASSWORD_VARIABLE};
 use console::exit::{self, Failure};
 use console::logging;
 use console::signals::{self, Hangup, Stop};
 use servers::group::status::Leadership;
 use servers::node::start::Node;
 use servers::storage::{Expected, FolderDisk, Superblock};
-use store::Store;
 use testbed::guard;
 use tokio::runtime;
 
@@ -33,6 +32,11 @@ pub fn serve(options: options::Serve) -> anyhow::Result<()> {
     let loaded = config::load(&options.config, &flags(&options))
         .map_err(|error| Failure::new(exit::CONFIGURATION, error.to_string()))?;
     let config = loaded.config;
+    #[cfg(feature = "grpc")]
+    if let Some(address) = &options.grpc {
+        listen::check_grpc(&config, address)?;
+    }
+    client::login::enable(config.password.as_ref());
     logging::start(&config.name, config.log_level, config.log_format);
     config::strangers(std::env::vars_os()).iter().for_each(|line| log::warn!("{line}"));
     warn_of_members(&config);
@@ -59,7 +63,7 @@ pub fn serve(options: options::Serve) -> anyhow::Result<()> {
     let more = more.map(|(node, member)| (node, member.peer)).collect();
     let known = Known { more, is_older };
     let on_leadership = |now: Leadership| logging::stands(now.term, now.role);
-    let node = hosting::start(&config, &identity, known, Store::new(), Box::new(on_leadership))?;
+    let node = hosting::start(&config, &identity, known, |store| store, Box::new(on_leadership))?;
     #[cfg(feature = "grpc")]
     if let Some(address) = &options.grpc {
         grpc::store_clients::start(address, node.mailbox().clone())?;
@@ -137,6 +141,11 @@ fn announce(config: &Config) {
         config.data.display()
     );
     listen::warn_if_exposed(config);
+    if config.password.is_none() && std::env::var_os(PASSWORD_VARIABLE).is_some() {
+        log::warn!(
+            "${PASSWORD_VARIABLE} only logs in to other nodes; client.password protects this one"
+        );
+    }
 }
 
 /// Waits until the node has ended, by itself or because a signal requested it.

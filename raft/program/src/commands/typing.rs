@@ -45,7 +45,7 @@ impl Typing {
 
 /// Returns the settings of the line editor.
 pub fn settings() -> Config {
-    Config::builder().completion_type(CompletionType::List).auto_add_history(true).build()
+    Config::builder().completion_type(CompletionType::List).build()
 }
 
 /// Waits for a line, or for a key that ends the input.
@@ -56,12 +56,23 @@ pub fn read_line(editor: &mut Editor<Typing, impl History>, prompt: &str) -> any
         typing.holds.set(false);
     }
     match editor.readline(prompt) {
-        Ok(line) => Ok(Typed::Line(line)),
+        Ok(line) => {
+            if !may_hold_password(&line) {
+                editor.add_history_entry(&line)?;
+            }
+            Ok(Typed::Line(line))
+        }
         Err(ReadlineError::Interrupted) if holds(editor) => Ok(Typed::Dropped),
         Err(ReadlineError::Interrupted) => Ok(Typed::Interrupt),
         Err(ReadlineError::Eof) => Ok(Typed::End),
         Err(error) => Err(error).context("cannot read from the terminal"),
     }
+}
+
+fn may_hold_password(line: &str) -> bool {
+    let mut words =
+        line.split_whitespace().map(|word| word.trim_matches(['"', '\'']).to_lowercase());
+    words.any(|word| ["auth", "setuser", "requirepass"].contains(&&*word))
 }
 
 /// Returns the words that begin with `typed`, in any case, each with a space after it.

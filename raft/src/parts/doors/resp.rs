@@ -59,6 +59,7 @@ impl From<Settings> for FullSettings {
             clock,
             wall,
             unavailable: ::config::Unavailable::default(),
+            access: Access::default(),
             silent_after: SILENT_AFTER,
         }
     }

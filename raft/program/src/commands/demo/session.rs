@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::{anyhow, bail};
+use client::choices::Choices;
 use client::render;
 use client::{CallError, Client, Holds, Lost, Reply, reason};
 use console::text;
@@ -37,11 +38,12 @@ pub struct Session {
     /// and a majority hears the node.
     connection: Option<(usize, Connection)>,
     lost: Lost,
+    choices: Choices,
     /// Log position of the last write over `connection`, as far as known.
     position: Option<String>,
     /// Connections for `at`, one for each node. They are separate so that `READONLY` on one of them
     /// does not affect other lines.
-    direct: Vec<Option<Connection>>,
+    direct: Vec<(Option<Connection>, Choices)>,
     /// Requests and replies of lines, load and chaos, which `verify` checks.
     pub(super) history: Arc<History>,
     /// The load in the background, if it is on.
@@ -53,11 +55,12 @@ pub struct Session {
 impl Session {
     /// Creates a session with a running cluster.
     pub fn new(cluster: Cluster) -> Session {
-        let direct = cluster.nodes.iter().map(|_| None).collect();
+        let direct = cluster.nodes.iter().map(|_| (None, Choices::default())).collect();
         Session {
             cluster,
             connection: None,
             lost: Lost::default(),
+            choices: Choices::default(),
             position: None,
             direct,
             history: History::new(),
@@ -118,7 +121,9 @@ impl Session {
     }
 
     fn client(&mut self, words: &[Vec<u8>]) -> anyhow::Result<Answer> {
-        let (reply, time) = self.call(words)?;
+        let called = self.call(words);
+        self.choices.note(words, called.as_ref().ok().map(|(reply, _)| reply));
+        let (reply, time) = called?;
         let mut text = render::reply(&reply);
         if let Reply::Error(_) = reply {
             return Ok(Answer::Refused(text));
@@ -139,7 +144,7 @@ impl Session {
             if let Some(refusal) = self.lost.refuse(words) {
                 return Ok((refusal, start.elapsed()));
             }
-            let called = self.connect(number).and_then(|connection| connection.call(words));
+            let called = self.connect(number, words).and_then(|connection| connection.call(words));
             match called {
                 Ok(reply) => return Ok((reply, start.elapsed())),
                 Err(CallError::NotSent(error)) => {
@@ -177,12 +182,14 @@ impl Session {
     }
 
     /// Returns the connection for client commands to this node, and opens it if there is none.
-    fn connect(&mut self, number: usize) -> Result<&mut Connection, CallError> {
+    fn connect(&mut self, number: usize, next: &[Vec<u8>]) -> Result<&mut Connection, CallError> {
         if self.connection.as_ref().is_none_or(|(connected, _)| *connected != number) {
             let address = &self.cluster.nodes[number - 1].address;
             let patience = self.cluster.pace.client_patience();
             let connection = Connection::open(&self.history, address, patience);
-            self.connection = Some((number, connection.map_err(CallError::NotSent)?));
+            let mut connection = connection.map_err(CallError::NotSent)?;
+            self.choices.repeat(next, |choice| connection.call(choice))?;
+            self.connection = Some((number, connection));
             self.position = None;
         }
         Ok(&mut self.connection.as_mut().expect("just made").1)
@@ -209,13 +216,21 @@ impl Session {
         self.must_be_awake(number)?;
         let patience = self.cluster.pace.client_patience();
         let address = self.cluster.node(number).address.clone();
-        let slot = &mut self.direct[number - 1];
+        let (slot, choices) = &mut self.direct[number - 1];
         let mut connection = match slot.take() {
             Some(connection) => connection,
-            None => Connection::open(&self.history, &address, patience)
-                .map_err(|error| anyhow!("node {number}: {}", reason(&error)))?,
+            None => {
+                let mut connection = Connection::open(&self.history, &address, patience)
+                    .map_err(|error| anyhow!("node {number}: {}", reason(&error)))?;
+                choices
+                    .repeat(words, |choice| connection.call(choice))
+                    .map_err(|error| anyhow!("node {number}: {error}"))?;
+                connection
+            }
         };
-        match connection.call(words) {
+        let called = connection.call(words);
+        choices.note(words, called.as_ref().ok());
+        match called {
             Ok(reply) => {
                 *slot = Some(connection);
                 Ok(render::reply(&reply))
@@ -356,7 +371,7 @@ impl Session {
 
     /// Drops all connections to a node that will not answer on them.
     pub(super) fn disconnect(&mut self, number: usize) {
-        self.direct[number - 1] = None;
+        self.direct[number - 1].0 = None;
         self.let_go(|connected| connected == number);
     }
 

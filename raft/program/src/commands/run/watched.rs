@@ -46,6 +46,10 @@ impl<M: StateMachine> StateMachine for Watched<M> {
         self.compare(at.index);
     }
 
+    fn on_recovered(&self, command: &[u8]) {
+        self.machine.on_recovered(command);
+    }
+
     fn raise_level(&mut self, level: Level) {
         self.machine.raise_level(level);
     }

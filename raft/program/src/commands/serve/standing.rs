@@ -1,7 +1,7 @@
 //! What the other members know of this node before it takes part: whether it runs already, and where
 //! the present members are. Must never wait long: where no other node runs yet, this one must start.
 
-use std::sync::mpsc;
+use std::sync::{Once, mpsc};
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -61,10 +61,9 @@ fn statuses(config: &Config, addresses: Vec<String>) -> Vec<ClusterStatus> {
         let answers = answers.clone();
         // Ends by itself; an answer that comes too late is not read.
         thread::spawn(move || {
-            let cluster = Cluster::new(Some(&address)).ok();
-            let status =
-                cluster.and_then(|cluster| status::ask(&mut cluster.with_timeout(LIMIT)).ok());
-            let _ = answers.send(status);
+            let cluster = Cluster::new(Some(&address));
+            let status = cluster.and_then(|cluster| status::ask(&mut cluster.with_timeout(LIMIT)));
+            let _ = answers.send(status.inspect_err(warn_if_denied).ok());
         });
     }
     drop(answers);
@@ -74,6 +73,13 @@ fn statuses(config: &Config, addresses: Vec<String>) -> Vec<ClusterStatus> {
         heard.extend(status.filter(|status| status.cluster == id));
     }
     heard
+}
+
+fn warn_if_denied(failure: &Failure) {
+    static WARNED: Once = Once::new();
+    if client::login::is_denial(&failure.to_string()) {
+        WARNED.call_once(|| log::warn!("cannot ask another member about this node: {failure}"));
+    }
 }
 
 /// Returns what a node says of the one with this id.

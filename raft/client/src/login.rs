@@ -1,0 +1,72 @@
+//! How this process logs in to the nodes that it connects to. Until [`enable`] is called it does not,
+//! so that a password never goes to a server that the process has started for itself.
+
+use std::io;
+use std::sync::OnceLock;
+
+use config::{PASSWORD_VARIABLE, Password, USER_VARIABLE};
+use console::text;
+
+use crate::{CallError, Client, Reply};
+
+/// Requests `AUTH`, to be tried in this order.
+static LOGINS: OnceLock<Vec<Vec<Vec<u8>>>> = OnceLock::new();
+
+/// Lets all later connections log in: with the password of this process's node, or else as the
+/// environment says.
+pub fn enable(own: Option<&Password>) {
+    let variable = |name| std::env::var_os(name).map(|text| text.to_string_lossy().into_owned());
+    let user = variable(USER_VARIABLE).and_then(|text| config::unquoted(text.trim()));
+    // Quotes are mostly left over from a file of variables, but may belong to the password.
+    let given = variable(PASSWORD_VARIABLE);
+    let readings = [given.as_deref().and_then(config::unquoted), given].into_iter().flatten();
+    let given = readings.filter_map(|text| Password::new(&text));
+    let mut logins = Vec::from_iter(own.map(|own| auth(None, own.expose())));
+    logins.extend(given.map(|password| auth(user.as_deref(), password.expose())));
+    if logins.is_empty() && user.is_some() {
+        logins.push(auth(user.as_deref(), b""));
+    }
+    logins.dedup();
+    LOGINS.get_or_init(|| logins);
+}
+
+fn auth(user: Option<&str>, password: &[u8]) -> Vec<Vec<u8>> {
+    let words = ["AUTH"].into_iter().chain(user).map(str::as_bytes);
+    words.chain([password]).map(Vec::from).collect()
+}
+
+/// Returns whether a text holds an error by which a node keeps a client out.
+pub fn is_denial(text: &str) -> bool {
+    ["NOAUTH ", "WRONGPASS ", "NOPERM ", "DENIED "].iter().any(|word| text.contains(word))
+}
+
+/// Returns a node's error, with what to do if it is about the password.
+pub fn explained(error: &str) -> String {
+    let advice = match error.split(' ').next() {
+        Some("NOAUTH") => "Set",
+        Some("WRONGPASS") => "Check",
+        _ => return text::plain(error),
+    };
+    format!("{} {advice} ${PASSWORD_VARIABLE}", text::plain(error))
+}
+
+pub(crate) fn denied(error: &str) -> io::Error {
+    io::Error::new(io::ErrorKind::PermissionDenied, explained(error))
+}
+
+impl Client {
+    /// Logs in. A node that needs no password is used all the same, as while nodes get one in turn.
+    pub(crate) fn log_in(&mut self) -> io::Result<()> {
+        let mut result = Ok(());
+        for words in LOGINS.get().into_iter().flatten() {
+            match self.call(words) {
+                Ok(Reply::Error(text)) if is_denial(&text) => result = Err(denied(&text)),
+                Ok(_) => return Ok(()),
+                Err(CallError::NotSent(error) | CallError::Unknown(error)) => {
+                    return result.and(Err(error));
+                }
+            }
+        }
+        result
+    }
+}

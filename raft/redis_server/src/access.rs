@@ -1,0 +1,186 @@
+//! What all connections share to decide who gets in: this node's password, and what it knows of the
+//! users. That may be old, so the cluster is asked where it matters (docs/security.md).
+
+use std::cell::{Cell, RefCell};
+use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::time::Duration;
+
+use config::Password;
+use messages::Operation;
+use servers::group::api::{Batch, Outcome, Status};
+use states::{Role, Time};
+use store::users::mirror::Mirror;
+use store::users::rule::PasswordHash;
+use store::users::{DEFAULT_NAME, UserId, Users};
+use subtle::ConstantTimeEq;
+
+use super::Backend;
+use super::denials::Denials;
+
+/// Interval at which a node looks whether it knows a leader to ask.
+const LOOK: Duration = Duration::from_millis(20);
+
+/// The reply to a client of another host in protected mode.
+pub const PROTECTED: &[u8] =
+    b"-DENIED this node runs in protected mode: while no password is set, it \
+    serves only clients at 127.0.0.1 and ::1. Set client.password in its configuration, or \
+    client.protected = false if only trusted hosts can reach it\r\n";
+
+/// Settings that decide who gets in.
+#[derive(Clone, Debug, Default)]
+pub struct Access {
+    /// This node's own password.
+    pub password: Option<Password>,
+    /// Whether clients of other hosts are refused while they would need no password.
+    pub protected: bool,
+    /// The mirror of the node's store. Without one, the server learns of users only when a client logs
+    /// in or changes them, and until then just the store checks requests.
+    pub users: Option<Mirror>,
+}
+
+/// When the cluster is asked for its users before a request is judged.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Ask {
+    /// As long as a leader is known. Without an answer, this node's knowledge decides.
+    IfLed,
+    /// Always. Without an answer, the request is refused.
+    Always,
+    /// Like `Always`, unless no leader is known and nothing suggests that the users have changed.
+    UnlessAlone,
+    /// Like `Always`, if this node could carry out an order before it has applied its log.
+    BeforeOrder,
+}
+
+/// This node's knowledge of who gets in.
+pub struct Guard {
+    password: Option<PasswordHash>,
+    protected: bool,
+    pub mirror: Mirror,
+    /// Whether the node's store keeps the mirror up to date.
+    pub is_mirrored: bool,
+    was_answered: Cell<bool>,
+    pub denials: RefCell<Denials>,
+}
+
+/// Hashes a password as Redis does.
+pub fn hash(password: &[u8]) -> PasswordHash {
+    let bytes = hmac_sha256::Hash::hash(password);
+    std::array::from_fn(|at| hex_digit(bytes[at / 2] >> if at % 2 == 0 { 4 } else { 0 }))
+}
+
+/// Returns the digit for the low four bits.
+pub fn hex_digit(bits: u8) -> u8 {
+    b"0123456789abcdef"[usize::from(bits & 0xf)]
+}
+
+fn is_among(known: &[PasswordHash], given: &PasswordHash) -> bool {
+    known.iter().fold(false, |found, known| found | bool::from(known.ct_eq(given)))
+}
+
+impl Guard {
+    pub fn new(access: &Access) -> Guard {
+        Guard {
+            password: access.password.as_ref().map(|password| hash(password.expose())),
+            protected: access.protected,
+            mirror: access.users.clone().unwrap_or_default(),
+            is_mirrored: access.users.is_some(),
+            was_answered: Cell::new(false),
+            denials: RefCell::default(),
+        }
+    }
+
+    pub fn has_password(&self) -> bool {
+        self.password.is_some()
+    }
+
+    pub fn is_own_password(&self, given: &PasswordHash) -> bool {
+        is_among(self.password.as_slice(), given)
+    }
+
+    /// Returns whether clients have to log in.
+    pub fn is_locked(&self) -> bool {
+        self.has_password()
+            || (self.mirror.has_users() && self.mirror.users().get(UserId::ANONYMOUS).is_none())
+    }
+
+    /// Returns whether protected mode refuses a client at this address.
+    pub fn shuts_out(&self, client: Option<SocketAddr>) -> bool {
+        let host = client.map(|address| address.ip().to_canonical());
+        let is_local =
+            host.is_some_and(|ip| ip == Ipv4Addr::LOCALHOST || ip == Ipv6Addr::LOCALHOST);
+        self.protected && !is_local && !self.is_locked()
+    }
+
+    /// Returns whether every password is right for a user.
+    pub fn takes_any_password(&self, users: &Users, name: &[u8]) -> bool {
+        !(name == DEFAULT_NAME && self.has_password())
+            && users.named(name).is_some_and(|(_, user)| user.takes_any_password)
+    }
+
+    /// Returns the user that can log in with this name and password.
+    pub fn verify(&self, name: &[u8], given: &PasswordHash) -> Option<UserId> {
+        let users = self.mirror.users();
+        let (id, user) = users.named(name).filter(|(_, user)| user.is_on)?;
+        (is_among(&user.passwords, given) || self.takes_any_password(&users, name)).then_some(id)
+    }
+
+    /// Returns whether the cluster has not told its users since this node started.
+    pub fn is_unsure(&self) -> bool {
+        self.is_mirrored && !self.was_answered.get()
+    }
+
+    /// Returns whether a request must be refused unless the cluster tells its users.
+    pub fn needs_answer(&self, ask: Ask, status: &Status) -> bool {
+        match ask {
+            Ask::IfLed => false,
+            Ask::Always => true,
+            Ask::UnlessAlone => {
+                status.leader.is_some() || status.forgetful || self.mirror.is_presumed()
+            }
+            Ask::BeforeOrder => {
+                matches!(status.role, Role::Leader | Role::Candidate)
+                    && status.applied_index < status.last.index
+            }
+        }
+    }
+
+    /// Returns a linearizable read of the users.
+    pub fn question(&self, arrived: Time) -> Batch {
+        Batch {
+            arrived,
+            operations: vec![Operation::Query(self.mirror.question().into())],
+            stale: None,
+        }
+    }
+
+    /// Takes the outcome of a [`question`](Guard::question). The error says why there is no answer.
+    pub fn learn(&self, outcome: Outcome) -> Result<(), Outcome> {
+        let Outcome::Done { replies, .. } = outcome else { return Err(outcome) };
+        if !replies.first().is_some_and(|answer| self.mirror.learn(answer)) {
+            return Err(Outcome::Busy);
+        }
+        self.was_answered.set(true);
+        Ok(())
+    }
+
+    /// Asks for the users, but waits only as long as a leader is known. Returns whether they were told.
+    pub async fn ask_if_led(&self, backend: &impl Backend, now: Time) -> bool {
+        let leaderless = async {
+            while backend.status().leader.is_some() {
+                tokio::time::sleep(LOOK).await;
+            }
+        };
+        tokio::select! {
+            biased;
+            () = leaderless => false,
+            outcome = async { backend.submit(self.question(now)).await } => self.learn(outcome).is_ok(),
+        }
+    }
+
+    /// Asks for the users until they were told once. A node may take long to get them with the log.
+    pub async fn make_sure(&self, backend: &impl Backend, clock: fn() -> Time) {
+        while self.is_unsure() && !self.ask_if_led(backend, clock()).await {
+            tokio::time::sleep(LOOK).await;
+        }
+    }
+}

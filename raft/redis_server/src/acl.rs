@@ -1,0 +1,149 @@
+//! The subcommands of `ACL` that change no user. The store executes the others.
+
+use store::categories::{self, Categories};
+use store::reply::{self, NOT_AN_INTEGER};
+use store::users::Denial;
+
+use super::slot::Slot;
+use super::state::{Call, ConnectionState};
+use super::{access, commands, replies, routing};
+
+pub const HELP: &[&str] = &[
+    "ACL <subcommand> [<argument> ...]",
+    "SETUSER <name> [<rule> ...]: makes or changes a user, on all nodes.",
+    "DELUSER <name> [<name> ...]: deletes users.",
+    "USERS, LIST, GETUSER <name>: the names of all users, their rules, those of one.",
+    "WHOAMI: the user of this connection.",
+    "CAT [<category>]: the categories, or the commands in one.",
+    "DRYRUN <name> <command> [<argument> ...]: whether a user would be let in with a request.",
+    "GENPASS [<bits>]: a random password.",
+    "LOG [<count> | RESET]: what this node has refused lately.",
+    "SAVE: does nothing, since users are on disk already.",
+];
+
+fn put_all<W: AsRef<[u8]>>(words: impl IntoIterator<Item = W>, out: &mut Vec<u8>) {
+    let words: Vec<W> = words.into_iter().collect();
+    reply::array(out, words.len());
+    words.iter().for_each(|word| reply::bulk(out, word.as_ref()));
+}
+
+fn quoting(before: &str, word: &[u8], after: &str) -> Vec<u8> {
+    [before.as_bytes(), b" '", reply::quotable(word, 128), b"'", after.as_bytes()].concat()
+}
+
+fn too_many_arguments(name: &str, out: &mut Vec<u8>) {
+    let text =
+        format!("ERR unknown subcommand or wrong number of arguments for '{name}'. Try ACL HELP.");
+    reply::error(out, &text);
+}
+
+pub fn whoami(state: &mut ConnectionState, call: Call) {
+    match state.login.name() {
+        Some(name) => reply::bulk(call.out, &name),
+        None => Denial::Stranger.put(call.out),
+    }
+}
+
+pub fn users(state: &mut ConnectionState, call: Call) {
+    put_all(state.login.guard.mirror.users().sorted().iter().map(|user| &user.name), call.out);
+}
+
+pub fn list(state: &mut ConnectionState, call: Call) {
+    let users = state.login.guard.mirror.users();
+    let lines = users.sorted().into_iter();
+    put_all(
+        lines.map(|user| [&b"user"[..], &user.name, &user.rules().join(&b' ')].join(&b' ')),
+        call.out,
+    );
+}
+
+pub fn getuser(state: &mut ConnectionState, mut call: Call) {
+    let (users, out) = (state.login.guard.mirror.users(), call.out);
+    let Some((_, user)) = users.named(call.arguments.shift()) else {
+        return state.protocol.put_null(out);
+    };
+    state.protocol.put_map(6, out);
+    reply::bulk(out, b"flags");
+    replies::put(format!("~{}\r\n", user.flags().len()).as_bytes(), state.protocol, out);
+    user.flags().iter().for_each(|flag| reply::bulk(out, flag));
+    reply::bulk(out, b"passwords");
+    put_all(&user.passwords, out);
+    for (name, rules) in [
+        ("commands", user.command_rules()),
+        ("keys", user.key_rules()),
+        ("channels", user.channel_rules()),
+    ] {
+        reply::bulk(out, name.as_bytes());
+        reply::bulk(out, &rules.join(&b' '));
+    }
+    reply::bulk(out, b"selectors");
+    reply::array(out, 0);
+}
+
+pub fn cat(_: &mut ConnectionState, mut call: Call) {
+    let Some(name) = call.arguments.next() else { return put_all(categories::NAMES, call.out) };
+    match Categories::named(name) {
+        _ if call.arguments.len() > 0 => too_many_arguments("CAT", call.out),
+        Some(wanted) => {
+            let within = commands::runnable().filter(|(_, categories)| categories.meets(wanted));
+            put_all(within.map(|(name, _)| name), call.out);
+        }
+        None => reply::error_bytes(call.out, &quoting("ERR Unknown category", name, "")),
+    }
+}
+
+pub fn dryrun(state: &mut ConnectionState, call: Call) {
+    let Call { mut arguments, out, .. } = call;
+    let (users, name) = (state.login.guard.mirror.users(), arguments.shift());
+    let Some((user, _)) = users.named(name) else {
+        return reply::error_bytes(out, &quoting("ERR User", name, " not found"));
+    };
+    let mut request = Vec::new();
+    arguments.encode(&mut request);
+    let (slot, name) = (routing::classify(&request), arguments.shift());
+    if store::commands::find(name).is_none() && commands::find(name).is_none() {
+        return reply::error_bytes(out, &quoting("ERR Command", name, " not found"));
+    }
+    let lacking = match slot.attempts(&request).try_for_each(|attempt| users.check(user, attempt)) {
+        Ok(()) if matches!(slot, Slot::Invalid) => return routing::refuse(&request, out),
+        Ok(()) => return reply::ok(out),
+        Err(Denial::Command(name)) => quoting("run the", name.as_bytes(), " command"),
+        Err(Denial::Key(key)) => quoting("access the", key, " key"),
+        Err(denial) => return denial.put(out),
+    };
+    reply::bulk(out, &[b"This user has no permissions to ", &lacking[..]].concat());
+}
+
+pub fn genpass(_: &mut ConnectionState, mut call: Call) {
+    match call.arguments.next().map_or(Some(256), reply::parse_decimal) {
+        _ if call.arguments.len() > 0 => too_many_arguments("GENPASS", call.out),
+        Some(bits @ 1..=4096) => {
+            let digits = (0..bits).step_by(4).map(|_| access::hex_digit(rand::random()));
+            reply::bulk(call.out, &digits.collect::<Vec<u8>>());
+        }
+        Some(_) => reply::error(
+            call.out,
+            "ERR ACL GENPASS argument must be the number of bits for the output password, a \
+             positive number up to 4096",
+        ),
+        None => reply::error(call.out, NOT_AN_INTEGER),
+    }
+}
+
+pub fn log(state: &mut ConnectionState, mut call: Call) {
+    let mut denials = state.login.guard.denials.borrow_mut();
+    let word = call.arguments.next().unwrap_or(b"10");
+    match reply::parse_decimal(word) {
+        _ if call.arguments.len() > 0 => too_many_arguments("LOG", call.out),
+        Some(count) => {
+            let newest =
+                denials.newest(count.try_into().unwrap_or(0), (call.node.server.settings.clock)());
+            replies::put(&newest, state.protocol, call.out);
+        }
+        None if word.eq_ignore_ascii_case(b"reset") => {
+            denials.clear();
+            reply::ok(call.out);
+        }
+        None => reply::error(call.out, NOT_AN_INTEGER),
+    }
+}

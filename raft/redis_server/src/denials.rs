@@ -1,0 +1,89 @@
+//! Logins and requests that this node has refused, for `ACL LOG` and its own log. Strangers cause
+//! them, so neither may grow with their number.
+
+use std::collections::VecDeque;
+use std::net::SocketAddr;
+
+use states::{Micros, Time};
+use store::reply;
+
+/// Maximum number of entries.
+const MOST: usize = 128;
+/// Maximum size of a name or a key in an entry, in bytes.
+const LONGEST: usize = 256;
+/// Time within which equal refusals are one entry, and between two warnings.
+const SPAN: Micros = Micros(60_000_000);
+
+/// The fields that describe a refusal, by their names in Redis.
+const FIELDS: [&str; 4] = ["reason", "context", "object", "username"];
+
+/// The latest refusals, newest first.
+#[derive(Default)]
+pub struct Denials {
+    entries: VecDeque<Entry>,
+    failed_logins: u64,
+    warned: Option<Time>,
+}
+
+struct Entry {
+    fields: [Vec<u8>; FIELDS.len()],
+    count: usize,
+    last: Time,
+    client: String,
+}
+
+fn describe(client: Option<SocketAddr>) -> String {
+    client.map_or("?".to_owned(), |address| address.to_string())
+}
+
+impl Denials {
+    /// Records a refusal with its [`FIELDS`].
+    pub fn note(&mut self, fields: [&[u8]; FIELDS.len()], client: Option<SocketAddr>, now: Time) {
+        let fields = fields.map(|field| field[..field.len().min(LONGEST)].to_vec());
+        let same =
+            self.entries.iter().position(|old| old.fields == fields && now < old.last + SPAN);
+        let before = same.and_then(|place| self.entries.remove(place)).map_or(0, |old| old.count);
+        self.entries.push_front(Entry {
+            fields,
+            count: before + 1,
+            last: now,
+            client: describe(client),
+        });
+        self.entries.truncate(MOST);
+    }
+
+    /// Records a failed login. The warning names no user: people type passwords there, too.
+    pub fn note_login(&mut self, user: &[u8], client: Option<SocketAddr>, now: Time) {
+        self.note([b"auth", b"toplevel", b"AUTH", user], client, now);
+        self.failed_logins += 1;
+        if self.warned.is_none_or(|warned| now >= warned + SPAN) {
+            self.warned = Some(now);
+            let (client, count) = (describe(client), self.failed_logins);
+            log::warn!("wrong password from {client}; {count} since this node started");
+        }
+    }
+
+    pub fn clear(&mut self) {
+        self.entries.clear();
+    }
+
+    /// Returns the newest entries, encoded as a reply of the store.
+    pub fn newest(&self, count: usize, now: Time) -> Vec<u8> {
+        let mut out = Vec::new();
+        reply::array(&mut out, count.min(self.entries.len()));
+        for entry in self.entries.iter().take(count) {
+            reply::map(&mut out, FIELDS.len() + 3);
+            reply::bulk(&mut out, b"count");
+            reply::count(&mut out, entry.count);
+            for (name, value) in FIELDS.iter().zip(&entry.fields) {
+                reply::bulk(&mut out, name.as_bytes());
+                reply::bulk(&mut out, value);
+            }
+            reply::bulk(&mut out, b"age-seconds");
+            out.extend(format!(",{:.3}\r\n", (now - entry.last).0 as f64 / 1e6).bytes());
+            reply::bulk(&mut out, b"client-info");
+            reply::bulk(&mut out, format!("addr={}", entry.client).as_bytes());
+        }
+        out
+    }
+}

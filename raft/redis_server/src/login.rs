@@ -1,0 +1,174 @@
+//! Who a connection's client is, and whether its requests are let in. The store checks its own
+//! commands again. A password that only this node's old knowledge accepts must never reach new data.
+
+use std::cell::{Cell, RefCell};
+use std::net::SocketAddr;
+use std::rc::Rc;
+
+use states::Time;
+use store::arguments::Arguments;
+use store::users::rule::PasswordHash;
+use store::users::{DEFAULT_NAME, Denial, UserId};
+
+use super::access::{self, Ask, Guard};
+use super::commands::{Command, Kind};
+use super::fetch::Fetch;
+use super::once::Once;
+use super::slot::Slot;
+
+/// The identity of a connection.
+pub struct Login {
+    pub guard: Rc<Guard>,
+    pub client: Option<SocketAddr>,
+    who: RefCell<Who>,
+    /// Whether the cluster has told its users since the last request arrived.
+    is_current: Cell<bool>,
+}
+
+#[derive(PartialEq, Eq)]
+enum Who {
+    Anonymous,
+    /// A name and a password that were right while the cluster could not be asked.
+    Unconfirmed(Vec<u8>, PasswordHash),
+    User(UserId),
+}
+
+impl Login {
+    pub fn new(guard: Rc<Guard>, client: Option<SocketAddr>) -> Login {
+        Login { guard, client, who: RefCell::new(Who::Anonymous), is_current: Cell::new(false) }
+    }
+
+    /// Logs in, and returns whether the password is right. If not, the client stays who it was.
+    pub fn log_in(&self, name: &[u8], password: &[u8]) -> bool {
+        let given = access::hash(password);
+        self.who.replace(match self.guard.verify(name, &given) {
+            _ if name == DEFAULT_NAME && self.guard.is_own_password(&given) => {
+                Who::User(UserId::OPERATOR)
+            }
+            Some(user) if self.is_current.get() => Who::User(user),
+            Some(_) => Who::Unconfirmed(name.to_vec(), given),
+            None => return false,
+        });
+        true
+    }
+
+    pub fn log_out(&self) {
+        self.who.replace(Who::Anonymous);
+    }
+
+    /// Keeps a client in that was let in without a password, even if it sets one now.
+    pub fn stay(&self) {
+        if self.is_anonymous() {
+            self.who.replace(Who::User(UserId::DEFAULT));
+        }
+    }
+
+    /// Records whether the cluster has told its users for the next request.
+    pub fn set_current(&self, is_current: bool) {
+        self.is_current.set(is_current);
+        if is_current
+            && self.is_unconfirmed()
+            && let Some(user) = self.user()
+        {
+            self.who.replace(Who::User(user));
+        }
+    }
+
+    pub fn is_anonymous(&self) -> bool {
+        *self.who.borrow() == Who::Anonymous
+    }
+
+    fn is_unconfirmed(&self) -> bool {
+        matches!(*self.who.borrow(), Who::Unconfirmed(..))
+    }
+
+    /// Returns whether the client still has to log in.
+    pub fn is_stranger(&self) -> bool {
+        self.is_anonymous() && self.guard.is_locked()
+    }
+
+    fn user(&self) -> Option<UserId> {
+        match &*self.who.borrow() {
+            Who::Anonymous => (!self.guard.has_password()).then_some(UserId::ANONYMOUS),
+            Who::Unconfirmed(name, given) => self.guard.verify(name, given),
+            Who::User(user) => Some(*user),
+        }
+    }
+
+    /// Returns the user that requests state. Below the level of users, nobody has to.
+    pub fn stated(&self) -> UserId {
+        self.user().filter(|_| self.guard.mirror.has_level()).unwrap_or_default()
+    }
+
+    pub fn name(&self) -> Option<Vec<u8>> {
+        Some(self.guard.mirror.users().get(self.user()?)?.name.clone())
+    }
+
+    /// Checks a request by what this node knows.
+    pub fn check<'a>(&self, slot: Slot, request: &'a [u8]) -> Result<(), Denial<'a>> {
+        let user = self.user();
+        if user.is_some() && !self.guard.mirror.has_users() {
+            return Ok(());
+        }
+        let users = self.guard.mirror.users();
+        slot.attempts(request).try_for_each(|each| users.check(user.ok_or(Denial::Stranger)?, each))
+    }
+
+    /// Records a refusal for `ACL LOG`.
+    pub fn note(&self, denial: Denial, in_transaction: bool, now: Time) {
+        let (reason, object) = match denial {
+            Denial::Stranger => return,
+            Denial::Command(name) => ("command", name.as_bytes()),
+            Denial::Key(key) => ("key", key),
+        };
+        let context = if in_transaction { "multi" } else { "toplevel" };
+        let fields =
+            [reason.as_bytes(), context.as_bytes(), object, &self.name().unwrap_or_default()];
+        self.guard.denials.borrow_mut().note(fields, self.client, now);
+    }
+
+    /// Returns whether the cluster is asked before a request is refused, which newer users may allow.
+    pub fn ask_before_refusal(&self) -> Option<Ask> {
+        (!self.is_anonymous() || !self.guard.has_password()).then_some(Ask::IfLed)
+    }
+
+    /// Returns whether the cluster is asked before a request is let in.
+    pub fn ask_before(&self, slot: Slot, request: &[u8], reads_locally: bool) -> Option<Ask> {
+        let in_doubt = self.guard.is_unsure() || self.is_unconfirmed();
+        match slot {
+            Slot::Own(command) if !matches!(command.kind, Kind::Watch) => match command.kind {
+                Kind::Login => self.may_name_user(command, request).then_some(Ask::IfLed),
+                Kind::Users => Some(Ask::Always),
+                Kind::Fetch(Fetch::Backup) => self.guard.is_mirrored.then_some(Ask::Always),
+                Kind::Fetch(Fetch::Order | Fetch::Level) if self.is_unconfirmed() => {
+                    Some(Ask::Always)
+                }
+                Kind::Fetch(Fetch::Order | Fetch::Level) => {
+                    self.guard.is_mirrored.then_some(Ask::BeforeOrder)
+                }
+                Kind::Fetch(Fetch::Snapshot) => in_doubt.then_some(Ask::UnlessAlone),
+                _ => None,
+            },
+            _ if slot.changes_users() && self.is_anonymous() => Some(Ask::Always),
+            _ if !in_doubt => None,
+            Slot::Invalid => None,
+            Slot::Store(command) if reads_locally && !command.is_write() => Some(Ask::UnlessAlone),
+            _ if !self.is_anonymous() => Some(Ask::Always),
+            // The store, which judges all others, does not see these.
+            Slot::Once(Once::Outcome { .. } | Once::Close(_)) => Some(Ask::UnlessAlone),
+            _ => None,
+        }
+    }
+
+    /// Returns whether an `AUTH` or `HELLO` may have another password than this node's own.
+    fn may_name_user(&self, command: &Command, request: &[u8]) -> bool {
+        let mut words = Arguments::again(request);
+        let password = match command.name {
+            "hello" => {
+                words.find(|word| word.eq_ignore_ascii_case(b"auth")).and_then(|_| words.nth(1))
+            }
+            _ => words.last(),
+        };
+        password.is_some_and(|password| !self.guard.is_own_password(&access::hash(password)))
+    }
+}

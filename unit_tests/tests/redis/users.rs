@@ -1,0 +1,279 @@
+//! Passwords and users: what docs/security.md promises.
+
+use std::io::{Read, Write};
+use std::net::TcpStream;
+use std::sync::atomic::Ordering;
+
+use config::Password;
+use messages::{Level, LogIndex, LogTime};
+use servers::group::api::Outcome;
+use servers::machine::{Applied, StateMachine};
+use store::scope::Scope;
+use store::users::mirror::Mirror;
+use store::{Store, arguments};
+
+use crate::redis::Redis;
+use crate::resp_server::{Client, Open, open, pipeline};
+
+const NO_LEADER: Outcome = Outcome::NoLeader { waited: 0, heard: 1, members: 3 };
+
+/// Sends each `request => reply`, and checks that the reply begins so. A blank stands for a line end.
+#[track_caller]
+fn talk(client: &mut Client<TcpStream>, lines: &str) {
+    for line in lines.lines() {
+        let (request, expected) = line.trim().split_once(" => ").expect("an arrow");
+        let reply = client.text(request).replace("\r\n", " ");
+        assert!(reply.starts_with(expected), "{line}, but {reply}");
+    }
+}
+
+fn with_password() -> Open {
+    open(|settings| settings.access.password = Password::new("secret"))
+}
+
+/// Returns a connection of `default`, and one of a new user `ann` with these rules.
+fn with_ann(server: &Open, rules: &str) -> [Client<TcpStream>; 2] {
+    let [mut admin, mut ann] = [server.connect(), server.connect()];
+    talk(&mut admin, &format!("acl setuser ann on >pw {rules} => +OK"));
+    talk(&mut ann, "auth ann pw => +OK");
+    [admin, ann]
+}
+
+/// Changes users in the store while the server does not hear of it, like a node that lags.
+fn unnoticed(server: &Open, admin: &mut Client<TcpStream>, change: &str) {
+    server.script.is_deaf.store(true, Ordering::SeqCst);
+    talk(admin, &format!("{change} => +OK"));
+    server.script.is_deaf.store(false, Ordering::SeqCst);
+}
+
+#[test]
+fn without_the_password_no_command_is_executed() {
+    let server = with_password();
+    let mut client = server.connect();
+    let subcommands =
+        ["acl list", "acl setuser", "raft.backup begin", "raft.session open", "raft.do 1 1 get"];
+    for name in redis_server::commands().into_iter().chain(subcommands) {
+        for count in (0..5).filter(|_| !["auth", "quit", "reset"].contains(&name)) {
+            talk(&mut client, &format!("{name}{} => -", " 2".repeat(count)));
+        }
+    }
+    assert!(server.batches().is_empty());
+    talk(
+        &mut client,
+        "auth default other => -WRONGPASS
+         hello 3 auth default Secret => -WRONGPASS
+         get a => -NOAUTH
+         hello 3 auth default secret => %7
+         auth other => -WRONGPASS
+         set a 1 => +OK",
+    );
+    client.send(&pipeline("get a\nreset\nget a\nauth secret\nmget a a a a a a a a a a a\nquit"));
+    let replies = String::from_utf8(client.rest()).unwrap().replace("\r\n", " ");
+    assert!(
+        replies.starts_with("$1 1 +RESET -NOAUTH Authentication required. +OK *11"),
+        "{replies}"
+    );
+}
+
+#[test]
+fn strangers_send_only_small_requests() {
+    let server = with_password();
+    for (sent, what) in [("*11\r\n", "multibulk"), ("*1\r\n$16385\r\n", "bulk")] {
+        let mut client = server.connect();
+        client.send(sent.as_bytes());
+        let expected = format!("-ERR Protocol error: unauthenticated {what} length\r\n");
+        assert_eq!(client.rest(), expected.as_bytes());
+    }
+}
+
+#[test]
+fn a_thousand_wrong_passwords_write_nothing_and_lock_nobody_out() {
+    let server = with_password();
+    let mut client = server.connect();
+    client.send(&pipeline(&"auth guess\n".repeat(1000)));
+    assert!((0..1000).all(|_| client.reply().starts_with(b"-WRONGPASS")));
+    talk(&mut client, "auth secret => +OK\nacl log => *1 *14 $5 count :1000");
+    assert!(server.batches().iter().all(|batch| batch.commands == 0));
+}
+
+#[test]
+fn protected_mode_refuses_other_hosts_until_there_is_a_password() {
+    let server = open(|settings| settings.access.protected = true);
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_io().build().unwrap();
+    let stranger = || {
+        let socket = tokio::net::TcpSocket::new_v4().unwrap();
+        socket.bind(([127, 0, 0, 2], 0).into()).unwrap();
+        let stream = runtime.block_on(socket.connect(([127, 0, 0, 1], server.port).into()));
+        let stream = stream.unwrap().into_std().unwrap();
+        stream.set_nonblocking(false).unwrap();
+        Client::new(stream)
+    };
+    talk(&mut stranger(), "set a 1 => -DENIED");
+    talk(&mut server.connect(), "acl setuser default >pw => +OK\nget a => $-1");
+    talk(&mut stranger(), "get a => -NOAUTH\nauth pw => +OK\nget a => $-1");
+}
+
+#[test]
+fn rights_are_checked_at_the_place_in_the_log() {
+    let server = open(|_| {});
+    let [mut admin, mut ann] = with_ann(&server, "~* +@all");
+    unnoticed(&server, &mut admin, "acl setuser ann resetkeys ~b");
+    talk(
+        &mut ann,
+        "set a 1 => -NOPERM
+         get a => -NOPERM
+         multi => +OK
+         set b 1 => +QUEUED
+         set a 1 => +QUEUED
+         exec => -NOPERM
+         get b => $-1
+         watch a => -NOPERM",
+    );
+    unnoticed(&server, &mut admin, "acl setuser default off");
+    talk(&mut server.connect(), "ping => +PONG\nget a => -NOAUTH\nset a 1 => -NOAUTH");
+}
+
+#[test]
+fn a_node_that_lags_knows_new_passwords_and_rights() {
+    let server = open(|_| {});
+    let [mut admin, mut ann] = with_ann(&server, "~*");
+    unnoticed(&server, &mut admin, "acl setuser ann +get");
+    talk(&mut ann, "get a => $-1");
+    unnoticed(&server, &mut admin, "acl setuser ann <pw >new");
+    talk(&mut ann, "auth ann pw => -WRONGPASS\nauth ann new => +OK");
+}
+
+#[test]
+fn an_old_password_at_a_node_that_is_cut_off_reaches_no_data() {
+    let server = open(|_| {});
+    let [mut admin, _] = with_ann(&server, "~* +@all");
+    unnoticed(&server, &mut admin, "acl setuser ann <pw >new");
+    server.script.outcomes.lock().unwrap().extend([NO_LEADER, NO_LEADER]);
+    talk(
+        &mut server.connect(),
+        "auth ann pw => +OK\nping => +PONG\nget a => -CLUSTERDOWN\nget a => -NOAUTH",
+    );
+}
+
+#[test]
+fn a_deleted_user_does_not_become_the_next_of_that_name() {
+    let server = open(|_| {});
+    let [mut admin, mut ann] = with_ann(&server, "~* +@all");
+    talk(&mut admin, "acl deluser ann => :1\nacl setuser ann on >pw ~* +@all => +OK");
+    talk(&mut ann, "get a => -NOAUTH");
+    assert_eq!(ann.rest(), b"");
+}
+
+#[test]
+fn a_session_shows_a_reply_only_to_its_user() {
+    let server = open(|_| {});
+    let [mut admin, mut ann] = with_ann(&server, "~ann +@all");
+    let id = admin.text("raft.session open")[1..].trim().to_owned();
+    let numbered = |lines: &str| lines.replace("ID", &id);
+    talk(&mut admin, &numbered("raft.do ID 1 incr a => :1"));
+    let lines = "raft.do ID 1 get ann => -NOPERM another
+                 raft.outcome ID 1 => -NOPERM another
+                 raft.do ID 2 get a => -NOPERM this
+                 raft.do ID 2 incr ann => :1
+                 raft.outcome ID 2 => *2 +applied :1";
+    talk(&mut ann, &numbered(lines));
+    talk(&mut admin, &numbered("raft.outcome ID 2 => -NOPERM\nraft.do ID 1 incr a => :1"));
+    talk(&mut server.connect(), &numbered("raft.outcome ID 1 => -NOPERM"));
+}
+
+#[test]
+fn nothing_runs_as_if_a_refused_select_or_watch_had_succeeded() {
+    let server = open(|_| {});
+    let [_, mut ann] = with_ann(&server, "~a +@all -select +select|1");
+    talk(&mut ann, "select 2 => -NOPERM\nset a 1 => -ERR DB index\nselect 1 => +OK");
+    talk(&mut ann, "watch b => -NOPERM\nmulti => +OK\nset a 1 => +QUEUED\nexec => *-1");
+}
+
+#[test]
+fn the_password_of_the_node_is_the_way_back_in() {
+    let server = with_password();
+    talk(
+        &mut server.connect(),
+        "auth secret => +OK\nacl users => *1\nacl setuser default reset => +OK",
+    );
+    talk(
+        &mut server.connect(),
+        "auth secret => +OK
+         get a => -NOPERM
+         acl setuser default ~* +@all => +OK
+         get a => $-1",
+    );
+}
+
+fn logged(line: &str) -> Vec<u8> {
+    Scope::default().around(&arguments::encode(Vec::from_iter(line.split(' ').map(str::as_bytes))))
+}
+
+#[test]
+fn users_are_part_of_snapshots_and_digests() {
+    let after = |line: &str| {
+        let mut store = Store::new();
+        store.raise_level(Level::NEWEST);
+        let at = Applied { index: LogIndex(1), place: 0, time: LogTime(1) };
+        store.apply(at, &logged(line), &mut Vec::new());
+        store
+    };
+    assert_eq!(after("acl setuser ann nonsense").digest(), after("del a").digest());
+    let mut store = after("acl setuser ann on nopass %R~a ~b &c +@read -get +select|1");
+    assert_ne!(store.digest(), after("acl setuser ann").digest());
+    let (mirror, mut chunks) = (Mirror::default(), store.snapshot());
+    let mut restored = Store::mirrored(mirror.clone()).fresh();
+    while let Some(chunk) = chunks.next() {
+        restored.restore(&chunk).unwrap();
+    }
+    assert_eq!(restored.digest(), store.digest());
+    assert!(mirror.users().named(b"ann").is_some());
+}
+
+/// Requests, separated by semicolons.
+const BESIDE_REDIS: &str = "
+    acl; acl nosuch; acl setuser; acl deluser; acl whoami; acl list; acl cat; acl cat x; acl CAT a b;
+    acl getuser default; acl getuser x; acl genpass 0; acl genpass x; acl log; acl log x;
+    acl setuser u x; acl setuser u +nosuch; acl setuser u +@x; acl setuser u #ab; acl setuser u ~* ~a;
+    acl setuser u &* &a; acl setuser u %X~a; acl setuser u +config|x; acl setuser u +config|get|x;
+    acl setuser u -get|x; acl users; acl setuser u >p >q; auth u p; acl deluser default u;
+    acl setuser u on <q ~a* %R~r &c +@all -incr; acl list; acl getuser u; auth u q; auth u p;
+    acl whoami; set a 1; set r 1; get r; get b; mget a b; mset a b; incr a; incr; rename a b; watch a;
+    acl dryrun u get a; acl dryrun u get b; acl dryrun u incr a; acl dryrun x get a; acl dryrun u x;
+    acl dryrun u get; multi; set a 2; incr a; exec; multi; get a; acl setuser u -client|id; exec;
+    client id; client getname; acl setuser u -exec; multi; exec; discard; hello 3 auth u x;
+    acl setuser default >d; reset; get a; nosuch; get; hello 2; multi; exec; auth x; auth d;
+    multi; auth u p; exec; acl whoami; auth default d; acl deluser u x; acl users";
+
+fn names<S: Read + Write>(client: &mut Client<S>, request: &str) -> Vec<String> {
+    client
+        .text(request)
+        .lines()
+        .filter(|line| !line.starts_with(['*', '$']))
+        .map(String::from)
+        .collect()
+}
+
+#[test]
+#[ignore = "needs redis-server; .ci/run installs it and runs this"]
+fn replies_and_categories_are_those_of_redis() {
+    let (server, mut redis) = (open(|_| {}), Redis::start());
+    let (mut ours, mut theirs) = (server.connect(), redis.connect());
+    for request in BESIDE_REDIS.split(';').map(str::trim) {
+        assert_eq!(ours.text(request), theirs.text(request), "{request}");
+    }
+    let mut listed = |category: &str| {
+        let request = format!("acl cat {category}");
+        (names(&mut ours, &request), names(&mut theirs, &request))
+    };
+    let (fast, slow) = (listed("fast"), listed("slow"));
+    let mut shared = [fast.0, slow.0].concat();
+    // Here, `FUNCTION` has the categories of its only subcommand.
+    shared.retain(|name| name != "function" && (fast.1.contains(name) || slow.1.contains(name)));
+    for category in store::categories::NAMES {
+        let (ours, theirs) = listed(category);
+        for name in &shared {
+            assert_eq!(ours.contains(name), theirs.contains(name), "{name} in @{category}");
+        }
+    }
+}
