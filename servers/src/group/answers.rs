@@ -6,10 +6,16 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
-use messages::{ForwardOutcome, ForwardReplyAck, ForwardReplyPart, NodeId, wire};
+use messages::{ForwardOutcome, ForwardReplyAck, ForwardReplyPart, NodeId, NotAppended, wire};
 use states::{Micros, Time};
 
+use crate::group::api::Outcome;
+use crate::group::forward::SILENT_HEARTBEATS;
 use crate::group::requests::PeerCopy;
+
+/// Maximum size of replies in one frame, in bytes, for a node of an older version, which accepts no
+/// parts.
+const MOST_IN_ONE_FRAME: usize = 7 << 20;
 
 /// Maximum number of replies to one node that have a part under way at the same time. With parts of
 /// the usual size they fill half of the queue that the transport has for a lane.
@@ -17,13 +23,19 @@ const AT_ONCE: usize = 16;
 
 /// Size of all replies under way, in bytes, above which no more batches of other nodes are
 /// accepted.
-pub const MOST_BYTES: usize = 256 << 20;
+const MOST_BYTES: usize = 256 << 20;
 
 /// All long replies under way.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub struct Answers {
     nodes: BTreeMap<NodeId, ToNode>,
     bytes: usize,
+    /// Maximum size of a part, in bytes.
+    part: usize,
+    /// Time until a part is sent again. It doubles with each repetition.
+    patience: Micros,
+    /// Time without an acknowledgement after which a reply is given up.
+    timeout: Micros,
 }
 
 /// The replies to one node, by the number of the batch's first copy.
@@ -50,18 +62,44 @@ struct Answer {
     expires: Time,
 }
 
-/// Times to wait for an acknowledgement.
-#[derive(Clone, Copy, Debug)]
-pub struct Patience {
-    /// Time until a part is sent again. It doubles with each repetition.
-    pub first: Micros,
-    /// Time until a reply is given up.
-    pub last: Micros,
-}
-
 impl Answers {
+    pub fn new(part: usize, heartbeat: Micros, timeout: Micros) -> Answers {
+        let patience = Micros(SILENT_HEARTBEATS * heartbeat.0);
+        Answers { nodes: BTreeMap::new(), bytes: 0, part, patience, timeout }
+    }
+
+    /// Returns the reply to another node's batch that leaves in one frame. There is none if it is
+    /// added to those that leave in parts, or if nothing certain can be told.
+    pub fn reply(
+        &mut self,
+        copy: PeerCopy,
+        outcome: Outcome,
+        writes: bool,
+        takes_parts: bool,
+        now: Time,
+    ) -> Option<ForwardOutcome> {
+        let outcome = match outcome {
+            Outcome::Done { replies, .. } => ForwardOutcome::Done(replies),
+            Outcome::Busy => ForwardOutcome::NotAppended(NotAppended::Busy),
+            Outcome::Full => ForwardOutcome::NotAppended(NotAppended::Full),
+            Outcome::NoLeader { .. } | Outcome::Stopped => {
+                ForwardOutcome::NotAppended(NotAppended::NotLeader)
+            }
+            Outcome::Uncertain { .. } => return None,
+        };
+        let size = outcome.size();
+        if size > self.part.min(MOST_IN_ONE_FRAME) && takes_parts {
+            self.add(copy, &outcome, now);
+            None
+        } else if size <= MOST_IN_ONE_FRAME {
+            Some(outcome)
+        } else {
+            (!writes).then_some(ForwardOutcome::NotAppended(NotAppended::Busy))
+        }
+    }
+
     /// Adds an outcome for the node that sent `copy`.
-    pub fn add(&mut self, copy: PeerCopy, outcome: &ForwardOutcome, now: Time, patience: Patience) {
+    pub fn add(&mut self, copy: PeerCopy, outcome: &ForwardOutcome, now: Time) {
         let mut bytes = Vec::with_capacity(outcome.size() + 64);
         wire::encode(outcome, &mut bytes);
         let node = self.nodes.entry(copy.node).or_default();
@@ -71,19 +109,19 @@ impl Answers {
             number: copy.number,
             bytes: Bytes::from(bytes),
             taken: 0,
-            patience: patience.first,
-            expires: now + patience.last,
+            patience: self.patience,
+            expires: now + self.timeout,
         };
         node.insert(copy.first, answer);
     }
 
     /// Redirects the reply to a batch to another copy of it, and begins anew. Returns whether there
     /// is such a reply.
-    pub fn hand_to(&mut self, copy: PeerCopy, now: Time, patience: Patience) -> bool {
+    pub fn hand_to(&mut self, copy: PeerCopy, now: Time) -> bool {
         let Some(node) = self.nodes.get_mut(&copy.node) else { return false };
         let Some(answer) = node.answers.remove(&copy.first) else { return false };
         node.under_way.remove(&copy.first);
-        let (patience, expires) = (patience.first, now + patience.last);
+        let (patience, expires) = (self.patience, now + self.timeout);
         node.insert(
             copy.first,
             Answer { number: copy.number, taken: 0, patience, expires, ..answer },
@@ -92,13 +130,7 @@ impl Answers {
     }
 
     /// Handles a node's acknowledgement of a part.
-    pub fn on_taken(
-        &mut self,
-        from: NodeId,
-        reply: ForwardReplyAck,
-        now: Time,
-        patience: Patience,
-    ) {
+    pub fn on_taken(&mut self, from: NodeId, reply: ForwardReplyAck, now: Time) {
         let Some(node) = self.nodes.get_mut(&from) else { return };
         let is_it = |first: &&u64| {
             node.answers.get(first).is_some_and(|answer| answer.number == reply.number)
@@ -111,8 +143,8 @@ impl Answers {
         }
         node.under_way.remove(&first);
         if taken < answer.bytes.len() {
-            (answer.taken, answer.patience) = (taken, patience.first);
-            answer.expires = now + patience.last;
+            (answer.taken, answer.patience) = (taken, self.patience);
+            answer.expires = now + self.timeout;
             node.turns.push_back(first);
         } else {
             self.bytes -= node.forget(first);
@@ -120,8 +152,8 @@ impl Answers {
         }
     }
 
-    /// Returns the parts that are to leave now, each of at most `part` bytes.
-    pub fn next(&mut self, now: Time, part: usize) -> Vec<(NodeId, ForwardReplyPart)> {
+    /// Returns the parts that are to leave now.
+    pub fn next(&mut self, now: Time) -> Vec<(NodeId, ForwardReplyPart)> {
         let mut parts = Vec::new();
         for (to, node) in &mut self.nodes {
             node.look_at_late(now);
@@ -132,7 +164,7 @@ impl Answers {
                     Some(answer) if answer.expires <= now => self.bytes -= node.forget(first),
                     Some(answer) if !node.under_way.contains_key(&first) => {
                         node.under_way.insert(first, now + answer.patience);
-                        parts.push((*to, answer.part(part)));
+                        parts.push((*to, answer.part(self.part)));
                     }
                     Some(_) | None => {}
                 }

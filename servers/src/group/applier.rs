@@ -277,7 +277,7 @@ impl<M: StateMachine> Applier<M> {
     ) -> bool {
         let Some(key) = self.next_read() else { return false };
         let as_of = self.reads.remove(&key).expect("just found");
-        let queries = requests.operations(key.1);
+        let queries = &requests[key.1].operations;
         let last = log.time_at(self.applied).unwrap_or_default();
         let now = match as_of {
             AsOf::Now | AsOf::Heard => now,
@@ -352,7 +352,7 @@ impl<M: StateMachine> Applier<M> {
         let waiting = appended.or_else(|| self.own_request(entry, requests));
         let progress = self.progress.get_or_insert_default();
         let waiting = waiting.filter(|_| !progress.is_repeated);
-        let operations = waiting.map_or(&[][..], |id| requests.operations(id));
+        let operations = waiting.map_or(&[][..], |id| &requests[id].operations);
         let items = if progress.is_repeated { &[] } else { items_of(entry) };
         loop {
             let operation = operations.get(progress.operations);
@@ -460,10 +460,7 @@ fn query_of(operation: &Operation) -> Option<&[u8]> {
 
 /// Returns the command that the state machine will get for an item, or nothing.
 fn command_of(item: &Item) -> &[u8] {
-    match item {
-        Item::Command(command) | Item::Session { command, .. } => command,
-        Item::OpenSession | Item::Outcome { .. } | Item::CloseSession(_) | Item::Origin(_) => &[],
-    }
+    item.command().map_or(&[], |command| command)
 }
 
 /// Executes an item and appends its reply.

@@ -9,10 +9,9 @@
 use std::collections::BTreeMap;
 
 use messages::{Boot, Content, Introduction, Level, LogPosition, NodeId, Recognition};
-use states::{Config, Input, Micros, Replica, Time};
+use states::{Config, Input, Micros, Raft, Replica, Time};
 
-use crate::group::server::Server;
-use crate::machine::StateMachine;
+use crate::group::peers::Peers;
 use crate::storage::Lineage;
 
 /// Interval at which a node tells how far its log reaches, and writes down what the others have told. That
@@ -20,8 +19,10 @@ use crate::storage::Lineage;
 const EXCHANGE_EVERY: Micros = Micros(1_000_000);
 
 /// What a server has told other nodes of its starts, and they to it.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct Introductions {
+    /// This start.
+    boot: Boot,
     lineage: Lineage,
     /// The lineage has changed since it was last written.
     is_changed: bool,
@@ -38,22 +39,13 @@ pub(crate) struct Introductions {
     /// When others were asked, within the last heartbeat interval.
     asked: BTreeMap<NodeId, Time>,
     /// Messages that leave when the lineage is durable.
-    pub promises: Vec<(NodeId, Content)>,
+    promises: Vec<(NodeId, Content)>,
 }
 
 impl Introductions {
-    pub fn new(lineage: Lineage, replica: &Replica) -> Introductions {
-        Introductions {
-            is_strict: lineage.introduction().is_some() && replica.log().level() >= Level::SIXTH,
-            lineage,
-            is_changed: false,
-            has_news: false,
-            told: BTreeMap::new(),
-            next_exchange: Time(0),
-            known_to: BTreeMap::new(),
-            asked: BTreeMap::new(),
-            promises: Vec::new(),
-        }
+    pub fn new(boot: Boot, lineage: Lineage, replica: &Replica) -> Introductions {
+        let is_strict = lineage.introduction().is_some() && replica.log().level() >= Level::SIXTH;
+        Introductions { boot, lineage, is_strict, ..Introductions::default() }
     }
 
     /// Returns whether a node may be listened to.
@@ -76,104 +68,98 @@ impl Introductions {
         self.is_changed |= replica.is_forgetful() && self.lineage.forget();
         std::mem::take(&mut self.is_changed).then(|| self.lineage.clone())
     }
-}
 
-impl<M: StateMachine> Server<M> {
+    /// Returns the messages that may leave when the lineage is durable.
+    pub fn take_promises(&mut self) -> Vec<(NodeId, Content)> {
+        std::mem::take(&mut self.promises)
+    }
+
     /// Tells a node that was heard of this start, until it remembers that.
-    pub(crate) fn introduce(&mut self, to: NodeId, its_boot: Boot) {
-        let Introductions { lineage, known_to, asked, promises, .. } = &mut self.introductions;
-        let replica = &self.raft.replica;
-        if known_to.get(&to) == Some(&its_boot)
+    pub fn introduce(&mut self, to: NodeId, its_boot: Boot, now: Time, replica: &Replica) {
+        if self.known_to.get(&to) == Some(&its_boot)
             || replica.log().level() < Level::SIXTH
-            || asked.get(&to).is_some_and(|at| self.now < *at + replica.config.heartbeat)
+            || self.asked.get(&to).is_some_and(|at| now < *at + replica.config.heartbeat)
         {
             return;
         }
-        let Some(introduction) = lineage.introduction() else { return };
-        asked.insert(to, self.now);
-        promises.push((to, Content::Introduction(introduction)));
+        let Some(introduction) = self.lineage.introduction() else { return };
+        self.asked.insert(to, now);
+        self.promises.push((to, Content::Introduction(introduction)));
     }
 
     /// Returns when an introduction is to be repeated.
-    pub(crate) fn introductions_deadline(&self) -> Option<Time> {
-        self.introductions.asked.values().min().map(|at| *at + self.replica().config.heartbeat)
+    pub fn deadline(&self, replica: &Replica) -> Option<Time> {
+        self.asked.values().min().map(|at| *at + replica.config.heartbeat)
     }
 
     /// Repeats introductions to nodes that were heard lately. The first one often comes before the connection,
     /// and without a leader no other frame follows until the election, which must find the logs compared.
-    pub(crate) fn repeat_introductions(&mut self) {
-        let Config { heartbeat, election, .. } = self.replica().config;
-        let due = self.introductions.asked.extract_if(.., |_, at| *at + heartbeat <= self.now);
+    pub fn repeat(&mut self, now: Time, replica: &Replica, peers: &Peers) {
+        let Config { heartbeat, election, .. } = replica.config;
+        let due = self.asked.extract_if(.., |_, at| *at + heartbeat <= now);
         for (node, _) in due.collect::<Vec<_>>() {
-            let is_heard = self.peers.heard(node).is_some_and(|at| self.now < at + election);
-            if let Some(boot) = self.peers.boot(node).filter(|_| is_heard) {
-                self.introduce(node, boot);
+            let is_heard = peers.heard(node).is_some_and(|at| now < at + election);
+            if let Some(boot) = peers.boot(node).filter(|_| is_heard) {
+                self.introduce(node, boot, now, replica);
             }
         }
     }
 
-    /// Returns whether the rules get the messages of a node.
-    pub fn listens_to(&self, node: NodeId) -> bool {
-        self.introductions.admits(node)
-    }
-
     /// Remembers the start of another node, unless its folder is an older copy.
-    pub(crate) fn on_introduction(&mut self, from: NodeId, boot: Boot, told: &Introduction) {
-        let Introductions { lineage, is_changed, promises, .. } = &mut self.introductions;
-        let missing = lineage.missing(from, told);
+    pub fn on_introduction(&mut self, from: NodeId, boot: Boot, told: &Introduction) {
+        let missing = self.lineage.missing(from, told);
         if missing.is_none() {
-            *is_changed |= lineage.remember(from, boot);
+            self.is_changed |= self.lineage.remember(from, boot);
         }
-        let kept = lineage.of(from).kept;
+        let kept = self.lineage.of(from).kept;
         let recognition = Recognition { boot, missing: missing.unwrap_or_default(), kept };
-        promises.push((from, Content::Recognition(recognition)));
+        self.promises.push((from, Content::Recognition(recognition)));
     }
 
     /// Learns what another node remembers of this one. The node is forgetful if its folder lacks something.
-    pub(crate) fn on_recognition(&mut self, from: NodeId, its_boot: Boot, answer: Recognition) {
-        let Recognition { boot, missing, kept } = answer;
-        if boot != self.settings.boot {
-            return;
+    pub fn on_recognition(&mut self, from: NodeId, its: Boot, told: Recognition) -> Option<Input> {
+        let Recognition { boot, missing, kept } = told;
+        if boot != self.boot {
+            return None;
         }
         let is_known = missing == Boot(0);
         if is_known {
-            self.introductions.known_to.insert(from, its_boot);
-            self.introductions.told.remove(&from); // it may have been down
+            self.known_to.insert(from, its);
+            self.told.remove(&from); // it may have been down
         }
         // A node that was forgetful in this start has told that, or will.
-        if !self.introductions.lineage.is_forgetful() {
-            self.step(Input::Recognized { by: from, is_older: !is_known, kept });
-        }
+        let is_news = !self.lineage.is_forgetful();
+        is_news.then_some(Input::Recognized { by: from, is_older: !is_known, kept })
     }
 
-    /// Calls [`exchange_kept`](Server::exchange_kept) at intervals. Heartbeats bring enough turns for that.
-    pub(crate) fn exchange_kept_if_due(&mut self) {
-        if self.now >= self.introductions.next_exchange {
-            self.introductions.next_exchange = self.now + EXCHANGE_EVERY;
-            self.exchange_kept();
+    /// Calls [`exchange_kept`](Self::exchange_kept) at intervals. Heartbeats bring enough turns for that.
+    pub fn exchange_kept_if_due(&mut self, now: Time, raft: &Raft) {
+        if now >= self.next_exchange {
+            self.next_exchange = now + EXCHANGE_EVERY;
+            self.exchange_kept(raft);
         }
     }
 
     /// Tells the others how far this node's log reaches, and writes down how far theirs do.
-    pub(crate) fn exchange_kept(&mut self) {
-        let (replica, introductions) = (&self.raft.replica, &mut self.introductions);
+    pub fn exchange_kept(&mut self, raft: &Raft) {
+        let replica = &raft.replica;
         let commit = replica.commit_index();
         let position = |index| Some(LogPosition { term: replica.log().term_at(index)?, index });
         for node in replica.membership().followers(replica.id) {
-            if !introductions.known_to.contains_key(&node) {
+            if !self.known_to.contains_key(&node) {
                 continue;
             }
             // A leader knows it sooner than the follower itself.
-            let matched = self.raft.state().matched(node);
+            let matched = raft.state().matched(node);
             if let Some(kept) = matched.and_then(|matched| position(matched.min(commit))) {
-                introductions.on_kept(node, kept);
+                self.on_kept(node, kept);
             }
             if let Some(own) = position(commit)
-                && introductions.told.insert(node, own) != Some(own)
+                && self.told.insert(node, own) != Some(own)
             {
-                introductions.promises.push((node, Content::Kept(own)));
+                self.promises.push((node, Content::Kept(own)));
             }
         }
-        introductions.is_changed |= std::mem::take(&mut introductions.has_news);
+        self.is_changed |= std::mem::take(&mut self.has_news);
     }
 }

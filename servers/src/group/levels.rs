@@ -2,11 +2,8 @@
 
 use std::fmt;
 
-use messages::{Level, LogPosition, NodeId};
+use messages::{Level, LogIndex, LogPosition, NodeId};
 use states::{Answer, Input, RequestId, Time};
-
-use crate::group::server::Server;
-use crate::machine::StateMachine;
 
 /// Identifies the entry that raises the level. No request has this id.
 pub(crate) const RAISING: RequestId = RequestId(u64::MAX);
@@ -48,9 +45,12 @@ impl fmt::Display for NotRaised {
 
 impl std::error::Error for NotRaised {}
 
-/// State of a request to raise the level.
+/// The request to raise the level to the newest that this program knows.
 #[derive(Debug, Default)]
-pub(crate) enum Raising {
+pub(crate) struct Raising(Stage);
+
+#[derive(Debug, Default)]
+enum Stage {
     /// There is no request.
     #[default]
     Idle,
@@ -62,40 +62,35 @@ pub(crate) enum Raising {
     Done(Result<Level, NotRaised>),
 }
 
-impl<M: StateMachine> Server<M> {
-    /// Requests that the log's level becomes the newest that this program knows. [`Server::raised`]
-    /// returns the result.
-    pub fn want_newest_level(&mut self) {
-        if let Raising::Idle | Raising::Done(_) = self.raising {
-            self.raising = Raising::Wanted(self.now + self.settings.client_timeout);
+impl Raising {
+    /// Begins a request that ends at `until`, unless one is under way.
+    pub fn want(&mut self, until: Time) {
+        if let Stage::Idle | Stage::Done(_) = self.0 {
+            self.0 = Stage::Wanted(until);
         }
     }
 
     /// Returns the result of the request once it is known.
-    pub fn raised(&mut self) -> Option<Result<Level, NotRaised>> {
-        let Raising::Done(outcome) = self.raising else { return None };
-        self.raising = Raising::Idle;
+    pub fn take_result(&mut self) -> Option<Result<Level, NotRaised>> {
+        let Stage::Done(outcome) = self.0 else { return None };
+        self.0 = Stage::Idle;
         Some(outcome)
     }
 
-    /// Asks the rules to raise the level if that is requested.
-    pub(crate) fn raise_level(&mut self) {
-        if let Raising::Wanted(_) = self.raising {
-            if self.applier.level() >= Level::NEWEST {
-                self.raising = Raising::Done(Ok(self.applier.level()));
-            } else {
-                self.step(Input::Raise(RAISING, Level::NEWEST));
-            }
+    /// Returns what the rules are to be asked. `level` is that of the applied log.
+    pub fn input(&mut self, level: Level) -> Option<Input> {
+        let Stage::Wanted(_) = self.0 else { return None };
+        if level >= Level::NEWEST {
+            self.0 = Stage::Done(Ok(level));
+            return None;
         }
+        Some(Input::Raise(RAISING, Level::NEWEST))
     }
 
-    pub(crate) fn on_raising(&mut self, answer: Answer) {
-        let Raising::Wanted(until) = self.raising else { return };
+    pub fn on_answer(&mut self, answer: Answer) {
+        let Stage::Wanted(until) = self.0 else { return };
         let refusal = match answer {
-            Answer::Appended(position) => {
-                self.raising = Raising::Appended(position, until);
-                return;
-            }
+            Answer::Appended(position) => return self.0 = Stage::Appended(position, until),
             // The others answer orders.
             Answer::NotLeader
             | Answer::ReadAt(_)
@@ -110,29 +105,28 @@ impl<M: StateMachine> Server<M> {
             Answer::Unheard(peer) => NotRaised::Unheard(peer),
             Answer::Outdated(peer, known) => NotRaised::Outdated(peer, known),
         };
-        self.raising = Raising::Done(Err(refusal));
+        self.0 = Stage::Done(Err(refusal));
     }
 
     /// Ends the request if the entry was applied or replaced, or its time is over.
-    pub(crate) fn settle_raising(&mut self) {
-        let Raising::Appended(position, until) = self.raising else { return };
-        let level = self.applier.level();
+    pub fn settle(&mut self, now: Time, applied: LogIndex, level: Level) {
+        let Stage::Appended(position, until) = self.0 else { return };
         if level >= Level::NEWEST {
-            self.raising = Raising::Done(Ok(level));
-        } else if self.applier.applied() >= position.index {
-            self.raising = Raising::Done(Err(NotRaised::NotLeader)); // another entry took its place
-        } else if until <= self.now {
-            self.raising = Raising::Done(Err(NotRaised::Uncertain));
+            self.0 = Stage::Done(Ok(level));
+        } else if applied >= position.index {
+            self.0 = Stage::Done(Err(NotRaised::NotLeader)); // another entry took its place
+        } else if until <= now {
+            self.0 = Stage::Done(Err(NotRaised::Uncertain));
         }
     }
 
-    /// Returns when `settle_raising` must be called at the latest; a time in the past while the
+    /// Returns when `settle` must be called at the latest; a time in the past while the
     /// rules are to be asked.
-    pub(crate) fn raising_deadline(&self) -> Option<Time> {
-        match self.raising {
-            Raising::Idle | Raising::Done(_) => None,
-            Raising::Wanted(_) => Some(Time(0)),
-            Raising::Appended(_, until) => Some(until),
+    pub fn deadline(&self) -> Option<Time> {
+        match self.0 {
+            Stage::Idle | Stage::Done(_) => None,
+            Stage::Wanted(_) => Some(Time(0)),
+            Stage::Appended(_, until) => Some(until),
         }
     }
 }

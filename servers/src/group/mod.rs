@@ -3,32 +3,33 @@
 //!
 //! In reading order:
 //! - [`api`]: batches of requests and their outcomes;
-//! - [`server`]: the server that holds the state object;
-//! - [`requests`]: requests that wait; [`proposals`]: passing them to the rules; [`forward`]:
+//! - [`server`]: holds the state object and the tables below, and does what they return. No table
+//!   knows the server;
+//! - [`requests`]: requests that wait; `proposals`: passing them to the rules; `forward`:
 //!   forwarding them to the leader; `read_index`: reads that run here although another node leads;
 //!   `inherited_reads`: reads that do not wait for an earlier lease;
-//!   [`answers`]: long replies to forwarded requests;
+//!   `answers`: long replies to forwarded requests;
 //! - [`applier`]: applies committed entries to the state machine and returns outcomes to their
 //!   requests; [`sessions`]: commands that take effect exactly once;
 //! - `due`: no-op entries when only time passes; [`levels`]: raising the log's level; [`orders`]:
 //!   handing the leadership over, and changes of the members; `slow_disk`: when another node is to lead;
 //! - [`snapshots`]: when to take one, receiving and sending;
-//! - [`outbox`]: the work that a turn leaves to the driver; [`peers`]: what frames told about the
+//! - [`outbox`]: the work that a turn leaves to the driver; `peers`: what frames told about the
 //!   other nodes; `introductions`: nodes remember each other's starts; [`status`]: the server's view
 //!   of itself and its peers; [`trace`]: a log line for each input and message.
 
-pub mod answers;
+mod answers;
 pub mod api;
 pub mod applier;
-pub(crate) mod due;
-pub mod forward;
+mod due;
+mod forward;
 mod inherited_reads;
 mod introductions;
 pub mod levels;
 pub mod orders;
 pub mod outbox;
-pub mod peers;
-pub mod proposals;
+mod peers;
+mod proposals;
 mod read_index;
 pub mod requests;
 pub mod server;
@@ -36,5 +37,6 @@ pub mod sessions;
 mod settings;
 mod slow_disk;
 pub mod snapshots;
-pub mod status;
 pub mod trace;
+
+pub use server::status;

@@ -5,11 +5,8 @@ use std::collections::VecDeque;
 use std::fmt;
 use std::sync::Arc;
 
-use messages::{Level, LogPosition, Membership, NodeId};
-use states::{Answer, Input, RequestId, Role, Time};
-
-use crate::group::server::Server;
-use crate::machine::StateMachine;
+use messages::{Level, LogIndex, LogPosition, Membership, NodeId};
+use states::{Answer, Input, Raft, RequestId, Time};
 
 /// Identifies what an order asks of the rules. No request has this id.
 pub(crate) const ORDER: RequestId = RequestId(u64::MAX - 1);
@@ -117,43 +114,38 @@ enum Stage {
     HandsOver(NodeId),
 }
 
-impl<M: StateMachine> Server<M> {
-    /// Gives an order. Returns its number, under which [`Server::finished_orders`] has the result.
-    pub fn order(&mut self, order: Order) -> u64 {
-        let number = self.orders.next;
-        self.orders.next += 1;
-        let until = self.now + self.settings.client_timeout;
-        self.orders.open.push_back(Open { number, order, stage: Stage::Wanted, until });
+impl Orders {
+    /// Adds an order that ends at `until`. Returns its number.
+    pub fn add(&mut self, order: Order, until: Time) -> u64 {
+        let number = self.next;
+        self.next += 1;
+        self.open.push_back(Open { number, order, stage: Stage::Wanted, until });
         number
     }
 
     /// Returns the results since the last call, each with the number of its order.
-    pub fn finished_orders(&mut self) -> Vec<(u64, Result<Done, NotDone>)> {
-        std::mem::take(&mut self.orders.done)
+    pub fn take_results(&mut self) -> Vec<(u64, Result<Done, NotDone>)> {
+        std::mem::take(&mut self.done)
     }
 
-    /// Returns whether this node still leads and is to hand over.
-    pub(crate) fn is_handing_over(&self) -> bool {
-        let is_hand_over = |open: &Open| matches!(open.order, Order::HandOver(_));
-        self.state().role() == Role::Leader && self.orders.open.iter().any(is_hand_over)
+    /// Returns whether an order to hand over is open.
+    pub fn has_hand_over(&self) -> bool {
+        self.open.iter().any(|open| matches!(open.order, Order::HandOver(_)))
     }
 
-    /// Passes new orders to the rules.
-    pub(crate) fn place_orders(&mut self) {
-        let mut inputs = Vec::new();
-        for open in self.orders.open.iter_mut().filter(|open| open.stage == Stage::Wanted) {
-            open.stage = Stage::Asked;
-            inputs.push(match &open.order {
-                Order::HandOver(to) => Input::HandOver(ORDER, *to),
-                Order::Change(wanted) => Input::Change(ORDER, Arc::clone(wanted)),
-            });
-        }
-        inputs.into_iter().for_each(|input| self.step(input));
+    /// Returns what the next new order asks of the rules.
+    pub fn next_input(&mut self) -> Option<Input> {
+        let open = self.open.iter_mut().find(|open| open.stage == Stage::Wanted)?;
+        open.stage = Stage::Asked;
+        Some(match &open.order {
+            Order::HandOver(to) => Input::HandOver(ORDER, *to),
+            Order::Change(wanted) => Input::Change(ORDER, Arc::clone(wanted)),
+        })
     }
 
     /// Handles the answer to the oldest order of which the rules were asked.
-    pub(crate) fn on_order(&mut self, answer: Answer) {
-        let asked = self.orders.open.iter_mut().find(|open| open.stage == Stage::Asked);
+    pub fn on_answer(&mut self, answer: Answer) {
+        let asked = self.open.iter_mut().find(|open| open.stage == Stage::Asked);
         let Some(open) = asked else { return };
         let refusal = match answer {
             Answer::Appended(position) => return open.stage = Stage::Appended(position),
@@ -170,48 +162,44 @@ impl<M: StateMachine> Server<M> {
             Answer::Senseless => NotDone::Senseless,
         };
         let number = open.number;
-        self.end_order(number, Err(refusal));
+        self.open.retain(|open| open.number != number);
+        self.done.push((number, Err(refusal)));
     }
 
     /// Ends the orders of which something has come, or whose time is over.
-    pub(crate) fn settle_orders(&mut self) {
-        let results: Vec<_> =
-            self.orders.open.iter().filter_map(|open| self.result(open)).collect();
-        results.into_iter().for_each(|(number, result)| self.end_order(number, result));
+    pub fn settle(&mut self, now: Time, applied: LogIndex, raft: &Raft) {
+        self.open.retain(|open| {
+            let late = (open.until <= now).then_some(Err(NotDone::Uncertain));
+            let result = open.stage.result(applied, raft).or(late);
+            self.done.extend(result.map(|result| (open.number, result)));
+            result.is_none()
+        });
     }
 
-    fn result(&self, open: &Open) -> Option<(u64, Result<Done, NotDone>)> {
-        let result = match open.stage {
-            Stage::Appended(position) if self.applier.applied() >= position.index => {
-                let term = self.raft.replica.log().term_at(position.index);
+    /// Returns when `settle` must be called at the latest; a time in the past while the rules
+    /// are to be asked.
+    pub fn deadline(&self) -> Option<Time> {
+        let due = |open: &Open| if open.stage == Stage::Wanted { Time(0) } else { open.until };
+        self.open.iter().map(due).min()
+    }
+}
+
+impl Stage {
+    fn result(self, applied: LogIndex, raft: &Raft) -> Option<Result<Done, NotDone>> {
+        let (state, replica) = (raft.state(), &raft.replica);
+        match self {
+            Stage::Appended(position) if applied >= position.index => {
+                let term = replica.log().term_at(position.index);
                 match term.is_none_or(|term| term == position.term) {
                     true => Some(Ok(Done::Stated(position))),
                     false => Some(Err(NotDone::NotLeader)), // another entry took its place
                 }
             }
-            Stage::HandsOver(to) => {
-                let (state, own) = (self.state(), self.raft.replica.id);
-                match state.leader(&self.raft.replica) {
-                    Some(leader) if leader != own => Some(Ok(Done::LedBy(leader))),
-                    Some(_) if state.successor().is_none() => Some(Err(NotDone::LeadsOn(to))),
-                    Some(_) | None => None,
-                }
-            }
+            Stage::HandsOver(to) => match state.leader(replica)? {
+                leader if leader != replica.id => Some(Ok(Done::LedBy(leader))),
+                _ => state.successor().is_none().then_some(Err(NotDone::LeadsOn(to))),
+            },
             Stage::Wanted | Stage::Asked | Stage::Appended(_) => None,
-        };
-        let late = || (open.until <= self.now).then_some(Err(NotDone::Uncertain));
-        result.or_else(late).map(|result| (open.number, result))
-    }
-
-    fn end_order(&mut self, number: u64, result: Result<Done, NotDone>) {
-        self.orders.open.retain(|open| open.number != number);
-        self.orders.done.push((number, result));
-    }
-
-    /// Returns when `settle_orders` must be called at the latest; a time in the past while the rules
-    /// are to be asked.
-    pub(crate) fn orders_deadline(&self) -> Option<Time> {
-        let due = |open: &Open| if open.stage == Stage::Wanted { Time(0) } else { open.until };
-        self.orders.open.iter().map(due).min()
+        }
     }
 }

@@ -2,6 +2,7 @@
 //! never lose a request, nor hold more bytes than the limit.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::ops::Index;
 
 use messages::{Boot, LogIndex, LogPosition, NodeId, Operation, Origin, Term, is_repeatable};
 use states::{RequestId, Time};
@@ -140,6 +141,8 @@ pub struct Requests {
     timers: BTreeSet<(Time, RequestId)>,
     /// Requests of other nodes, by node and number of the first copy.
     of_peers: BTreeMap<(NodeId, u64), RequestId>,
+    /// Those of them that the rules were not asked yet.
+    new_of_peers: Vec<RequestId>,
     bytes: usize,
     limit: usize,
 }
@@ -208,6 +211,7 @@ impl Requests {
             unplaced: Vec::new(),
             timers: BTreeSet::new(),
             of_peers: BTreeMap::new(),
+            new_of_peers: Vec::new(),
             bytes: 0,
             limit,
         }
@@ -225,6 +229,7 @@ impl Requests {
         self.timers.insert((request.wake, id));
         if let Requester::Peer { copy, .. } = request.requester {
             self.of_peers.insert((copy.node, copy.first), id);
+            self.new_of_peers.push(id);
         }
         self.unplaced.push(id);
         self.places.push_back(Some(Box::new(request)));
@@ -238,9 +243,9 @@ impl Requests {
         usize::try_from(id.0.checked_sub(self.first.0)?).ok()
     }
 
-    fn get_mut(&mut self, id: RequestId) -> Option<&mut Request> {
-        let place = self.place(id)?;
-        self.places.get_mut(place)?.as_deref_mut()
+    fn waiting_mut(&mut self, id: RequestId) -> &mut Request {
+        let place = self.place(id).and_then(|place| self.places.get_mut(place));
+        place.and_then(Option::as_deref_mut).expect("only a request that waits changes")
     }
 
     /// Returns a request if it still waits.
@@ -248,15 +253,10 @@ impl Requests {
         self.places.get(self.place(id)?)?.as_deref()
     }
 
-    /// Returns the operations of a request, which must still wait.
-    pub fn operations(&self, id: RequestId) -> &[Operation] {
-        &self.get(id).expect("it waits").operations
-    }
-
     /// Moves a request, which must still wait, to another stage.
     pub fn set(&mut self, id: RequestId, stage: Stage) {
         let unplaced = matches!(stage, Stage::Unplaced { .. });
-        let request = self.get_mut(id).expect("only a request that waits moves");
+        let request = self.waiting_mut(id);
         let was_unplaced = matches!(request.stage, Stage::Unplaced { .. });
         request.stage = stage;
         let (old, new) = (request.wake, request.next_wake());
@@ -277,22 +277,18 @@ impl Requests {
 
     /// Notes that a copy of the request may enter a log that does not say where it comes from.
     pub fn set_plain(&mut self, id: RequestId) {
-        if let Some(request) = self.get_mut(id) {
-            request.is_plain = true;
-        }
+        self.waiting_mut(id).is_plain = true;
     }
 
     /// Notes that the leader runs this read, not this node.
     pub fn set_for_leader(&mut self, id: RequestId) {
-        if let Some(request) = self.get_mut(id) {
-            request.is_for_leader = true;
-        }
+        self.waiting_mut(id).is_for_leader = true;
     }
 
     /// Counts a copy that is about to be sent. Returns the number of copies so far, at most
     /// `MOST_DOUBLINGS`, and always 0 if the batch does not enter the log.
     pub fn hand_out(&mut self, id: RequestId) -> u32 {
-        let Some(request) = self.get_mut(id) else { return 0 };
+        let request = self.waiting_mut(id);
         request.copies = (request.copies + u32::from(request.writes)).min(MOST_DOUBLINGS);
         request.copies
     }
@@ -301,17 +297,15 @@ impl Requests {
     /// term. For a read, returns the number of this copy, since each copy of a read is executed.
     pub fn set_forwarded(&mut self, id: RequestId, copy: Copy) -> u64 {
         self.set(id, Stage::Forwarded(copy));
-        let Some(request) = self.get_mut(id).filter(|request| request.writes) else {
-            return copy.number;
-        };
+        let request = self.waiting_mut(id);
         let is_same = |first: &Copy| (first.to, first.term) == (copy.to, copy.term);
         request.first.take_if(|first| !is_same(first));
-        request.first.get_or_insert(copy).number
+        if request.writes { request.first.get_or_insert(copy).number } else { copy.number }
     }
 
     /// Extends the deadlines of a request when a part of its reply has arrived.
     pub fn prolong(&mut self, id: RequestId, repeat: Time, expires: Time) {
-        let Some(request) = self.get_mut(id) else { return };
+        let request = self.waiting_mut(id);
         request.expires = request.expires.max(expires);
         if let Stage::Forwarded(copy) = request.stage {
             self.set(id, Stage::Forwarded(Copy { repeat: copy.repeat.max(repeat), ..copy }));
@@ -322,7 +316,7 @@ impl Requests {
     /// waits.
     pub fn hand_to(&mut self, copy: PeerCopy) -> bool {
         let id = self.of_peers.get(&(copy.node, copy.first)).copied();
-        match id.and_then(|id| self.get_mut(id)).map(|request| &mut request.requester) {
+        match id.map(|id| &mut self.waiting_mut(id).requester) {
             Some(Requester::Peer { copy: waiting, .. }) => {
                 *waiting = copy;
                 true
@@ -331,12 +325,11 @@ impl Requests {
         }
     }
 
-    /// Notes that a copy of the request may still take effect although the request no longer waits
-    /// for it.
-    pub fn set_astray(&mut self, id: RequestId) {
-        if let Some(request) = self.get_mut(id) {
-            request.may_still_apply |= request.writes;
-        }
+    /// Lets a request be placed again, although its present copy may still take effect.
+    pub fn recall(&mut self, id: RequestId) {
+        let request = self.waiting_mut(id);
+        request.may_still_apply |= request.writes;
+        self.set(id, Stage::Unplaced { avoid: None });
     }
 
     /// Removes a request.
@@ -354,6 +347,13 @@ impl Requests {
             self.of_peers.remove(&(copy.node, copy.first));
         }
         Some(request)
+    }
+
+    /// Returns the requests that other nodes have sent since the last call, and that still wait.
+    pub fn take_new_of_peers(&mut self) -> Vec<RequestId> {
+        let mut new = std::mem::take(&mut self.new_of_peers);
+        new.retain(|id| self.get(*id).is_some());
+        new
     }
 
     /// Returns the requests that nobody has, oldest first.
@@ -403,5 +403,13 @@ impl Requests {
     /// Returns when the next request needs attention.
     pub fn deadline(&self) -> Option<Time> {
         self.timers.first().map(|(wake, _)| *wake)
+    }
+}
+
+impl Index<RequestId> for Requests {
+    type Output = Request;
+
+    fn index(&self, id: RequestId) -> &Request {
+        self.get(id).expect("it waits")
     }
 }

@@ -5,27 +5,29 @@
 //! outbox; the same events always lead to the same outbox. Must never take a decision of the
 //! protocol: elections, votes and commitment are up to the state.
 
-use messages::{Boot, Content, Envelope, LogIndex, LogTime, NodeId, Term};
-use states::{
-    Answer, Effects, Input, Raft, Replica, RequestId, Role, Space, State, Time, WallTime, WriteId,
-};
+mod requests;
+mod snapshots;
+pub mod status;
+
+use messages::{Boot, Content, Envelope, Level, LogTime, NodeId, Term};
+use states::{Effects, Input, Raft, Replica, Role, Space, Time, WallTime, WriteId};
 
 use crate::group::answers::Answers;
 use crate::group::api::{Batch, Outcome, Token};
-use crate::group::applier::{Applier, Finished};
-use crate::group::due;
+use crate::group::applier::Applier;
+use crate::group::due::{NO_OP, NoOps};
 use crate::group::forward::Copies;
 use crate::group::introductions::Introductions;
-use crate::group::levels::{RAISING, Raising};
-use crate::group::orders::{ORDER, Order, Orders};
+use crate::group::levels::{NotRaised, RAISING, Raising};
+use crate::group::orders::{Done, NotDone, ORDER, Order, Orders};
 use crate::group::outbox::{Job, Outbox, Parcels};
 use crate::group::peers::Peers;
+use crate::group::proposals::refused;
 use crate::group::read_index::Questions;
-use crate::group::requests::{Request, Requester, Requests, Stage};
-use crate::group::sessions::Sessions;
+use crate::group::requests::{Requests, Stage};
 pub use crate::group::settings::Settings;
 use crate::group::slow_disk::SlowDisk;
-use crate::group::snapshots::{Replicated, SnapshotEvent, Snapshots};
+use crate::group::snapshots::{Receiving, Replicated, Sending, SnapshotEvent, Snapshots, Task};
 use crate::group::trace;
 use crate::machine::StateMachine;
 
@@ -60,38 +62,33 @@ pub enum Event {
 
 /// One group's replica on one node: rules, state machine and waiting requests.
 pub struct Server<M> {
-    pub(crate) settings: Settings,
-    pub(crate) raft: Raft,
-    pub(crate) applier: Applier<M>,
-    pub(crate) requests: Requests,
-    pub(crate) copies: Copies,
-    pub(crate) questions: Questions,
-    pub(crate) answers: Answers,
-    pub(crate) peers: Peers,
-    pub(crate) introductions: Introductions,
-    pub(crate) snapshots: Snapshots<M>,
-    /// Configured limit of the log in memory, in bytes. The present limit grows with the snapshots.
-    pub(crate) pinned_bytes: usize,
-    pub(crate) outbox: Outbox,
-    /// Requests of other nodes that arrived in this turn.
-    pub(crate) from_peers: Vec<RequestId>,
+    settings: Settings,
+    raft: Raft,
+    applier: Applier<M>,
+    requests: Requests,
+    copies: Copies,
+    questions: Questions,
+    answers: Answers,
+    peers: Peers,
+    introductions: Introductions,
+    snapshots: Snapshots,
+    sending: Sending,
+    receiving: Receiving<M>,
+    no_ops: NoOps,
+    raising: Raising,
+    orders: Orders,
+    slow_disk: SlowDisk,
+    outbox: Outbox,
     /// Leader and term when requests were last placed.
-    pub(crate) led_by: Option<(NodeId, Term)>,
+    led_by: Option<(NodeId, Term)>,
     /// A request came back during the turn, and the next turn may be able to place it.
-    pub(crate) place_again: bool,
-    /// Reads that wait for a no-op entry.
-    pub(crate) held: Vec<RequestId>,
-    /// Time when the last no-op entry was proposed.
-    pub(crate) last_no_op: Time,
+    place_again: bool,
     /// Log time in this turn, if this node leads.
-    pub(crate) log_time: Option<LogTime>,
-    pub(crate) raising: Raising,
-    pub(crate) orders: Orders,
-    pub(crate) slow_disk: SlowDisk,
+    log_time: Option<LogTime>,
     /// The node will stop, and no longer leads if another can.
-    pub(crate) retiring: bool,
-    pub(crate) stopping: bool,
-    pub(crate) now: Time,
+    retiring: bool,
+    stopping: bool,
+    now: Time,
 }
 
 impl<M: StateMachine> Server<M> {
@@ -99,42 +96,43 @@ impl<M: StateMachine> Server<M> {
     /// snapshot there, whose file has `snapshot_size` bytes, or nothing was applied to them.
     pub fn new(
         settings: Settings,
-        replica: Replica,
+        mut replica: Replica,
         replicated: Replicated<M>,
         snapshot_size: u64,
         now: Time,
         wall: WallTime,
     ) -> Server<M> {
         let newest = replica.snapshot().map(|meta| (meta.clone(), snapshot_size));
-        let mut server = Server {
+        let snapshots =
+            Snapshots::new(newest, settings.snapshot_bytes, replica.config.pinned_bytes);
+        replica.config.pinned_bytes = snapshots.log_limit();
+        let (heartbeat, timeout) = (replica.config.heartbeat, settings.client_timeout);
+        Server {
             requests: Requests::new(settings.waiting_bytes),
-            copies: Copies::new(settings.boot),
+            copies: Copies::new(settings.boot, heartbeat, timeout),
             questions: Questions::default(),
             applier: Applier::new(replicated, replica.snapshot())
                 .of_node(replica.id, settings.boot),
-            snapshots: Snapshots::new(newest),
-            pinned_bytes: replica.config.pinned_bytes,
-            answers: Answers::default(),
+            snapshots,
+            sending: Sending::new(settings.snapshot_part, settings.snapshot_rate),
+            receiving: Receiving::new(),
+            answers: Answers::new(settings.reply_part, heartbeat, timeout),
             peers: Peers::default(),
-            introductions: Introductions::new(settings.lineage.clone(), &replica),
+            introductions: Introductions::new(settings.boot, settings.lineage.clone(), &replica),
             outbox: Outbox::default(),
             raft: Raft::new(replica, now, wall),
-            from_peers: Vec::new(),
             led_by: None,
             place_again: false,
-            held: Vec::new(),
-            last_no_op: Time(0),
+            no_ops: NoOps::default(),
             log_time: None,
-            raising: Raising::Idle,
+            raising: Raising::default(),
             orders: Orders::default(),
             slow_disk: SlowDisk::default(),
             settings,
             retiring: false,
             stopping: false,
             now,
-        };
-        server.bound_log();
-        server
+        }
     }
 
     /// Begins a turn: passes events through the rules. Afterwards the outbox has the messages and
@@ -153,12 +151,21 @@ impl<M: StateMachine> Server<M> {
         self.wake_requests();
         self.place_requests();
         self.tend_transfer();
-        self.propose_no_op();
-        self.raise_level();
-        self.mind_the_disk();
-        self.place_orders();
-        self.repeat_introductions();
-        self.exchange_kept_if_due();
+        self.log_time = self.raft.log_time();
+        let no_op = self.no_ops.input(self.now, self.no_op_deadline());
+        self.step(no_op);
+        let raise = self.raising.input(self.applier.level());
+        self.step(raise);
+        let disk = self.slow_disk.input(self.now, &self.raft.replica);
+        self.step(disk);
+        if self.state().role() == Role::Leader && self.slow_disk.hands_over(self.now) {
+            self.order(Order::HandOver(None));
+        }
+        while let Some(order) = self.orders.next_input() {
+            self.step(order);
+        }
+        self.introductions.repeat(self.now, &self.raft.replica, &self.peers);
+        self.introductions.exchange_kept_if_due(self.now, &self.raft);
         let effects = self.raft.finish();
         self.perform(effects);
         self.send_answers();
@@ -172,24 +179,18 @@ impl<M: StateMachine> Server<M> {
         let now = self.log_time.or_else(|| self.raft.replica.heard_log_time(self.now));
         let log = self.raft.replica.log();
         for finished in self.applier.apply(log, &self.requests, commit, budget, now) {
-            match finished {
-                Finished::Applied { id, position, replies } => {
-                    self.reply(id, Outcome::Done { replies, position: Some(position) });
-                }
-                Finished::Read { id, replies } => {
-                    self.reply(id, Outcome::Done { replies, position: None });
-                }
-                Finished::Replaced { id } => self.not_appended(id),
-                Finished::Repeated { id, position } => self.on_repeated(id, position),
-                Finished::Due { id } if self.log_time.is_some() => self.hold(id),
-                Finished::Due { id } => self.leave_to_leader(id),
+            self.on_finished(finished);
+        }
+        for id in self.requests.due(self.now) {
+            if self.requests.get(id).is_some_and(|request| request.expires <= self.now) {
+                self.time_out(id);
             }
         }
-        self.expire_requests();
-        self.settle_raising();
-        self.settle_orders();
+        self.raising.settle(self.now, self.applier.applied(), self.applier.level());
+        self.orders.settle(self.now, self.applier.applied(), &self.raft);
         self.send_answers();
-        self.take_snapshot_if_due();
+        let log = self.raft.replica.log();
+        self.outbox.tasks.extend(self.snapshots.take_if_due(self.now, log, &mut self.applier));
     }
 
     /// Returns the work that is to be done. The driver empties it during each turn and after it.
@@ -203,20 +204,29 @@ impl<M: StateMachine> Server<M> {
         if self.has_more() {
             return Some(Time(0));
         }
-        let transfer = self.snapshots.sending.deadline(self.settings.snapshot_part.max(1));
-        let state = self.state().deadline();
-        let (raising, orders) = (self.raising_deadline(), self.orders_deadline());
-        let (requests, answers) = (self.requests.deadline(), self.answers.deadline());
-        let deadlines = [state, requests, transfer, self.no_op_due(), raising, orders, answers];
-        deadlines.into_iter().flatten().chain(self.introductions_deadline()).min()
+        let deadlines = [
+            self.state().deadline(),
+            self.requests.deadline(),
+            self.sending.deadline(),
+            self.no_op_deadline(),
+            self.raising.deadline(),
+            self.orders.deadline(),
+            self.answers.deadline(),
+            self.introductions.deadline(self.replica()),
+        ];
+        deadlines.into_iter().flatten().min()
+    }
+
+    fn no_op_deadline(&self) -> Option<Time> {
+        self.no_ops.deadline(self.now, self.log_time?, self.replica().log(), &self.applier)
     }
 
     /// Returns whether the last turn left work that only needs another turn.
     pub fn has_more(&self) -> bool {
         self.place_again
-            || self.snapshots.sending.has_more()
+            || self.sending.has_more()
             || self.introductions.has_more()
-            || !self.held.is_empty()
+            || !self.no_ops.held().is_empty()
             || self.has_more_to_apply()
     }
 
@@ -225,10 +235,31 @@ impl<M: StateMachine> Server<M> {
         self.applier.has_more(self.raft.replica.commit_index())
     }
 
+    /// Gives an order. Returns its number, under which [`Server::finished_orders`] has the result.
+    pub fn order(&mut self, order: Order) -> u64 {
+        self.orders.add(order, self.now + self.settings.client_timeout)
+    }
+
+    /// Returns the results since the last call, each with the number of its order.
+    pub fn finished_orders(&mut self) -> Vec<(u64, Result<Done, NotDone>)> {
+        self.orders.take_results()
+    }
+
+    /// Requests that the log's level becomes the newest that this program knows. [`Server::raised`]
+    /// returns the result.
+    pub fn want_newest_level(&mut self) {
+        self.raising.want(self.now + self.settings.client_timeout);
+    }
+
+    /// Returns the result of the request once it is known.
+    pub fn raised(&mut self) -> Option<Result<Level, NotRaised>> {
+        self.raising.take_result()
+    }
+
     /// Hands over if this node leads, since it is about to stop. Until then it serves on.
     pub fn retire(&mut self) {
         if !std::mem::replace(&mut self.retiring, true) && self.state().role() == Role::Leader {
-            self.exchange_kept(); // while it knows what the others have
+            self.introductions.exchange_kept(&self.raft); // while it knows what the others have
             self.order(Order::HandOver(None));
         }
     }
@@ -238,11 +269,11 @@ impl<M: StateMachine> Server<M> {
     pub fn stop(&mut self) {
         self.retire();
         if !std::mem::replace(&mut self.stopping, true) {
-            self.exchange_kept();
+            self.introductions.exchange_kept(&self.raft);
         }
         for id in self.requests.of_clients() {
-            if self.stage(id).is_some_and(|stage| matches!(stage, Stage::Unplaced { .. })) {
-                self.refuse(id, Outcome::Stopped);
+            if let Stage::Unplaced { .. } = self.requests[id].stage {
+                self.reply(id, refused(&self.requests[id], Outcome::Stopped));
             }
         }
     }
@@ -252,13 +283,8 @@ impl<M: StateMachine> Server<M> {
     pub fn is_idle(&self) -> bool {
         self.requests.count() == 0
             && self.answers.count() == 0
-            && !self.is_handing_over()
+            && !(self.state().role() == Role::Leader && self.orders.has_hand_over())
             && !self.introductions.has_more()
-    }
-
-    /// Returns the number of requests that wait.
-    pub fn waiting(&self) -> usize {
-        self.requests.count()
     }
 
     /// Replies to every client that still waits, as if its time were over.
@@ -266,36 +292,6 @@ impl<M: StateMachine> Server<M> {
         for id in self.requests.of_clients() {
             self.time_out(id);
         }
-    }
-
-    /// Returns what all states share: term, vote and log.
-    pub fn replica(&self) -> &Replica {
-        &self.raft.replica
-    }
-
-    /// Returns the last index that is applied completely. The next entry may be applied in part.
-    pub fn applied(&self) -> LogIndex {
-        self.applier.applied()
-    }
-
-    /// Returns whether the entry after `applied` was begun, even if only its time was applied.
-    pub fn is_within_entry(&self) -> bool {
-        self.applier.is_within_entry()
-    }
-
-    /// Returns the state machine, to compare replicas.
-    pub fn machine(&self) -> &M {
-        self.applier.machine()
-    }
-
-    /// Returns the sessions of all clients, to compare replicas.
-    pub fn sessions(&self) -> &Sessions {
-        self.applier.sessions()
-    }
-
-    /// Returns the state object between two inputs.
-    pub fn state(&self) -> &State {
-        self.raft.state()
     }
 
     fn on_event(&mut self, event: Event) {
@@ -306,7 +302,7 @@ impl<M: StateMachine> Server<M> {
                 if self.peers.note(from, boot, self.now) {
                     self.step(Input::PeerLost(from)); // its former process is gone
                 }
-                self.introduce(from, boot);
+                self.introductions.introduce(from, boot, self.now, &self.raft.replica);
                 for envelope in envelopes {
                     self.on_envelope(from, boot, envelope);
                 }
@@ -314,7 +310,7 @@ impl<M: StateMachine> Server<M> {
             Event::Written(id) => self.step(Input::Written(id)),
             Event::Space(space) => self.step(Input::Space(space)),
             Event::Lost(peer) => self.step(Input::PeerLost(peer)),
-            Event::Snapshot(told) => self.on_told(told),
+            Event::Snapshot(event) => self.on_snapshot_event(event),
         }
     }
 
@@ -323,25 +319,35 @@ impl<M: StateMachine> Server<M> {
             return;
         }
         match envelope.content {
-            Content::Introduction(introduction) => {
-                self.on_introduction(from, boot, &introduction);
+            Content::Introduction(told) => self.introductions.on_introduction(from, boot, &told),
+            Content::Recognition(told) => {
+                let input = self.introductions.on_recognition(from, boot, told);
+                self.step(input);
             }
-            Content::Recognition(recognition) => self.on_recognition(from, boot, recognition),
             Content::Kept(kept) => self.introductions.on_kept(from, kept),
-            Content::Raft { .. } | Content::SnapshotPart(_) if !self.introductions.admits(from) => {
-            }
+            Content::Raft { .. } | Content::SnapshotPart(_) if !self.listens_to(from) => {}
             Content::Raft { term, message } => self.step(Input::Message { from, term, message }),
             Content::Forward(forward) => self.on_forward(from, boot, forward),
             Content::ForwardReply(reply) => self.on_forward_reply(from, boot, reply),
-            Content::ForwardReplyPart(part) => self.on_reply_part(from, boot, part),
-            Content::ForwardReplyAck(reply) => self.on_reply_taken(from, reply),
-            Content::SnapshotPart(part) => self.on_snapshot_part(from, part),
-            Content::SnapshotPartReply(reply) => self.on_part_reply(from, reply),
+            Content::ForwardReplyPart(part) => {
+                let (ack, complete) = self.copies.on_part(&mut self.requests, from, part, self.now);
+                self.send(from, Content::ForwardReplyAck(ack));
+                if let Some(reply) = complete {
+                    self.on_forward_reply(from, boot, reply);
+                }
+            }
+            Content::ForwardReplyAck(ack) => self.answers.on_taken(from, ack, self.now),
+            Content::SnapshotPart(part) => {
+                let input = self.receiving.on_part(from, part);
+                self.step(input);
+            }
+            Content::SnapshotPartReply(reply) => self.sending.on_reply(from, reply, self.now),
         }
     }
 
-    /// Passes an input to the state object, which the next state replaces.
-    pub(crate) fn step(&mut self, input: Input) {
+    /// Passes an input, if there is one, to the state object, which the next state replaces.
+    fn step(&mut self, input: impl Into<Option<Input>>) {
+        let Some(input) = input.into() else { return };
         trace::received(&self.raft.replica, self.state(), &input);
         self.raft.step(input);
     }
@@ -361,13 +367,13 @@ impl<M: StateMachine> Server<M> {
             decisions,
         } = effects;
         let group = self.settings.group;
-        let keep = install.and_then(|meta| self.install(&meta));
+        let keep = install.map(|meta| self.install(&meta));
         for (to, term, message) in sends {
             trace::sent(&self.raft.replica, to, &message);
-            self.outbox.sends.add(to, group, Content::Raft { term, message });
+            self.send(to, Content::Raft { term, message });
         }
         let lineage = self.introductions.take_changed(&self.raft.replica);
-        let told = std::mem::take(&mut self.introductions.promises);
+        let told = self.introductions.take_promises();
         if write.is_some() || lineage.is_some() || !(promises.is_empty() && told.is_empty()) {
             let mut parcels = Parcels::default();
             for (to, content) in told {
@@ -379,83 +385,30 @@ impl<M: StateMachine> Server<M> {
             }
             self.outbox.jobs.push(Job { keep, write, lineage, promises: parcels.take() });
         }
-        self.need_snapshots(snapshots);
+        self.sending.add(snapshots);
         self.receive_parts(&receive);
-        if let Some(meta) = restore {
-            self.restore(&meta);
+        if let Some(whole) = restore.and_then(|meta| self.receiving.file(&meta)) {
+            self.outbox.tasks.push(Task::Restore(whole.clone()));
         }
         for (id, answer) in answers {
-            self.on_answer(id, answer);
+            match id {
+                NO_OP => self.on_no_op(answer),
+                RAISING => self.raising.on_answer(answer),
+                ORDER => self.orders.on_answer(answer),
+                _ => self.on_answer(id, answer),
+            }
         }
         self.outbox.decisions.extend(decisions);
     }
 
-    fn on_answer(&mut self, id: RequestId, answer: Answer) {
-        if id == due::NO_OP {
-            return self.on_no_op(answer);
-        }
-        if id == RAISING {
-            return self.on_raising(answer);
-        }
-        if id == ORDER {
-            return self.on_order(answer);
-        }
-        if self.requests.get(id).is_none() {
-            return; // a read that timed out while the rules had it
-        }
-        match answer {
-            Answer::Appended(position) => {
-                self.applier.wait_for(position, id);
-                self.requests.set(id, Stage::Appended(position));
-            }
-            Answer::ReadAt(index) => self.on_read_index(id, index),
-            Answer::NotLeader => self.not_appended(id),
-            Answer::Busy => self.refuse(id, Outcome::Busy),
-            Answer::Full => self.refuse(id, Outcome::Full),
-            // Only to orders, and if the level is raised.
-            Answer::Unheard(_)
-            | Answer::Outdated(..)
-            | Answer::HandsOver(_)
-            | Answer::NoSuccessor
-            | Answer::Changing
-            | Answer::OtherVersion(_)
-            | Answer::Lags(_)
-            | Answer::Senseless => {}
+    /// Sends the parts of long replies that may leave now.
+    fn send_answers(&mut self) {
+        for (to, part) in self.answers.next(self.now) {
+            self.send(to, Content::ForwardReplyPart(part));
         }
     }
 
-    /// Ends a request that was not placed. `refusal` says that the request had no effect; it is the
-    /// reply unless a copy may still take effect.
-    pub(crate) fn refuse(&mut self, id: RequestId, refusal: Outcome) {
-        let may_still_apply = self.requests.get(id).is_some_and(|request| request.may_still_apply);
-        self.reply(
-            id,
-            if may_still_apply { Outcome::Uncertain { position: None } } else { refusal },
-        );
-    }
-
-    /// Replies to a request and removes it.
-    pub(crate) fn reply(&mut self, id: RequestId, outcome: Outcome) {
-        let Some(request) = self.release(id) else { return };
-        match request.requester {
-            Requester::Client(token) => self.outbox.replies.push((token, outcome)),
-            Requester::Peer { copy, .. } => self.answer_peer(copy, outcome, request.writes),
-            Requester::Reads => {}
-        }
-    }
-
-    /// Removes a request from everything that refers to it.
-    pub(crate) fn release(&mut self, id: RequestId) -> Option<Box<Request>> {
-        let request = self.requests.remove(id)?;
-        match request.stage {
-            Stage::Forwarded(copy) => self.copies.forget(copy.number),
-            Stage::Appended(position) => self.applier.forget_proposal(position),
-            Stage::ReadAt(index, _) => self.applier.forget_read(index, id),
-            Stage::Unplaced { .. } | Stage::Asked => {}
-        }
-        if request.requester == Requester::Reads {
-            self.drop_question(id);
-        }
-        Some(request)
+    fn send(&mut self, to: NodeId, content: Content) {
+        self.outbox.sends.add(to, self.settings.group, content);
     }
 }

@@ -6,11 +6,7 @@
 //! by another leader. Must never make the leadership go to and fro.
 
 use messages::LogIndex;
-use states::{Input, Micros, Role, Time};
-
-use crate::group::orders::Order;
-use crate::group::server::Server;
-use crate::machine::StateMachine;
+use states::{Input, Micros, Replica, Time};
 
 /// An entry that a majority has stored this long before this node's disk makes the disk slow.
 const SLOW: Micros = Micros(100_000);
@@ -31,21 +27,13 @@ pub struct SlowDisk {
     rests_until: Time,
 }
 
-impl<M: StateMachine> Server<M> {
-    /// Tells the rules whether this node's disk lags, and hands over if it leads with such a disk.
-    pub(crate) fn mind_the_disk(&mut self) {
-        let replica = &self.raft.replica;
-        self.slow_disk.look(self.now, replica.commit_index(), replica.log().durable());
-        if self.slow_disk.lags() != replica.has_slow_disk() {
-            self.step(Input::SlowDisk(self.slow_disk.lags()));
-        }
-        if self.state().role() == Role::Leader && self.slow_disk.hands_over(self.now) {
-            self.order(Order::HandOver(None));
-        }
-    }
-}
-
 impl SlowDisk {
+    /// Returns what the rules are to be told if this node's disk has begun or ceased to lag.
+    pub fn input(&mut self, now: Time, replica: &Replica) -> Option<Input> {
+        self.look(now, replica.commit_index(), replica.log().durable());
+        (self.lags() != replica.has_slow_disk()).then(|| Input::SlowDisk(self.lags()))
+    }
+
     /// Looks at how far the log is committed, and how far it is on this node's disk.
     fn look(&mut self, now: Time, commit: LogIndex, durable: LogIndex) {
         match self.awaited {
@@ -65,7 +53,7 @@ impl SlowDisk {
     }
 
     /// Returns whether another node is to lead now.
-    fn hands_over(&mut self, now: Time) -> bool {
+    pub fn hands_over(&mut self, now: Time) -> bool {
         if self.lags() && now >= self.rests_until {
             self.rests_until = now + REST;
             return true;

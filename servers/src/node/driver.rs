@@ -252,7 +252,7 @@ impl<M: StateMachine + 'static> Driver<M> {
         for (to, _, envelopes) in send_all(transport.as_mut(), gate, *boot, &sends) {
             server.not_sent(*to, envelopes);
         }
-        let now = server.now;
+        let now = server.now();
         let outbox = server.outbox();
         let serves_peers = sends.iter().any(|(_, lane, _)| *lane == Lane::Log);
         self.polling.note(now, serves_peers || !outbox.jobs.is_empty(), !outbox.replies.is_empty());
@@ -295,11 +295,11 @@ impl<M: StateMachine + 'static> Driver<M> {
     /// Adds present troubles to the status, and logs those that begin or end.
     fn look(&mut self, status: &mut Status) {
         let Parts { server, transport, gate, writer, .. } = &mut self.parts;
-        if server.now < self.troubles.deadline() {
+        if server.now() < self.troubles.deadline() {
             return self.troubles.complete(status);
         }
         let facts = Facts::gather(server, transport.as_ref(), gate, writer);
-        for notice in self.troubles.look(server.now, status, &facts, &gate.directory) {
+        for notice in self.troubles.look(server.now(), status, &facts, &gate.directory) {
             match notice {
                 Notice::Wrong(text) => warn!("{text}"),
                 Notice::Over(text) => info!("{text}"),

@@ -4,13 +4,12 @@
 
 use std::collections::VecDeque;
 
-use messages::{Content, LogPosition, NodeId, SnapshotMeta, SnapshotPart, SnapshotPartReply};
-use states::{Input, Micros, Time};
+use bytes::Bytes;
+use messages::{LogPosition, NodeId, SnapshotMeta, SnapshotPart, SnapshotPartReply, Term};
+use states::{Input, Micros, Raft, State, Time};
 
 use super::Task;
 use crate::group::api::Filled;
-use crate::group::server::Server;
-use crate::machine::StateMachine;
 
 /// Maximum number of parts under way to a follower.
 const WINDOW: u64 = 4;
@@ -21,11 +20,14 @@ const REPEAT: Micros = Micros(500_000);
 const PATIENCE: Micros = Micros(2_000_000);
 
 /// The followers that need a snapshot, and the present transfer.
-#[derive(Default)]
 pub(crate) struct Sending {
     /// Followers that wait for their turn.
     needy: VecDeque<NodeId>,
     transfer: Option<Transfer>,
+    /// Size of a part, in bytes.
+    part: u64,
+    /// Maximum number of bytes per second.
+    rate: u64,
 }
 
 /// A snapshot under way to a follower.
@@ -48,11 +50,15 @@ struct Transfer {
 }
 
 impl Sending {
-    /// Returns when the transfer needs attention; `part` is the size of a part in bytes.
-    pub fn deadline(&self, part: u64) -> Option<Time> {
+    pub fn new(part: u64, rate: u64) -> Sending {
+        Sending { needy: VecDeque::new(), transfer: None, part: part.max(1), rate: rate.max(1) }
+    }
+
+    /// Returns when the transfer needs attention.
+    pub fn deadline(&self) -> Option<Time> {
         let transfer = self.transfer.as_ref()?;
         let repeat = (transfer.last + REPEAT).min(transfer.progress + PATIENCE);
-        Some(if transfer.has_room(part) { transfer.next.min(repeat) } else { repeat })
+        Some(if transfer.has_room(self.part) { transfer.next.min(repeat) } else { repeat })
     }
 
     /// Returns whether a transfer can begin.
@@ -70,120 +76,80 @@ impl Sending {
     fn transfer_to(&mut self, to: NodeId, position: LogPosition) -> Option<&mut Transfer> {
         self.transfer.as_mut().filter(|each| (each.to, each.meta.position) == (to, position))
     }
-}
 
-impl Transfer {
-    /// Returns whether another part may be sent before the next reply.
-    fn has_room(&self, part: u64) -> bool {
-        !self.asked && self.sent < self.size && self.sent < self.taken + WINDOW * part
-    }
-}
-
-impl<M: StateMachine> Server<M> {
     /// Adds followers that need a snapshot according to the rules.
-    pub(crate) fn need_snapshots(&mut self, followers: Vec<NodeId>) {
+    pub fn add(&mut self, followers: Vec<NodeId>) {
         for follower in followers {
-            if !self.snapshots.sending.needy.contains(&follower) {
-                self.snapshots.sending.needy.push_back(follower);
+            if !self.needy.contains(&follower) {
+                self.needy.push_back(follower);
             }
         }
     }
 
-    /// Continues the present transfer, or begins the next.
-    pub(crate) fn tend_transfer(&mut self) {
-        let state = self.raft.state();
-        let sending = &mut self.snapshots.sending;
-        sending.needy.retain(|peer| state.needs_snapshot(*peer));
-        sending.transfer.take_if(|each| !state.needs_snapshot(each.to));
-        let now = self.now;
-        if let Some(given_up) = sending.transfer.take_if(|each| now >= each.progress + PATIENCE) {
-            sending.needy.retain(|peer| *peer != given_up.to);
-            self.step(Input::SnapshotFailed(given_up.to));
-        }
-        if self.snapshots.sending.transfer.is_none() {
-            self.begin_transfer();
-        }
-        self.go_on_with_transfer();
+    /// Forgets the followers that need no snapshot any more, and gives up one that makes no progress.
+    pub fn give_up(&mut self, now: Time, state: &State) -> Option<Input> {
+        self.needy.retain(|peer| state.needs_snapshot(*peer));
+        self.transfer.take_if(|each| !state.needs_snapshot(each.to));
+        let given_up = self.transfer.take_if(|each| now >= each.progress + PATIENCE)?;
+        self.needy.retain(|peer| *peer != given_up.to);
+        Some(Input::SnapshotFailed(given_up.to))
     }
 
-    fn begin_transfer(&mut self) {
-        let Some(to) = self.snapshots.sending.needy.pop_front() else { return };
-        let Some((meta, size)) = self.snapshots.newest.clone() else { return };
-        let now = self.now;
-        let transfer = Transfer {
-            to,
-            meta,
-            size,
-            taken: 0,
-            sent: 0,
-            asked: false,
-            progress: now,
-            last: now,
-            next: now,
-        };
-        self.snapshots.sending.transfer = Some(transfer);
-        self.ask_how_far();
-    }
-
-    /// Sends an empty part. Its reply tells how much the follower has, perhaps from an earlier
-    /// connection.
-    fn ask_how_far(&mut self) {
-        let term = self.raft.replica.term();
-        let Some(transfer) = &mut self.snapshots.sending.transfer else { return };
-        (transfer.asked, transfer.last) = (true, self.now);
-        let (meta, size, offset) = (transfer.meta.clone(), transfer.size, transfer.taken);
-        let bytes = bytes::Bytes::new();
-        let content = Content::SnapshotPart(SnapshotPart { term, meta, size, offset, bytes });
-        self.outbox.sends.add(transfer.to, self.settings.group, content);
-    }
-
-    fn go_on_with_transfer(&mut self) {
-        let hurries =
-            self.raft.replica.log().bytes() as u64 >= self.snapshot_due().saturating_mul(2);
-        let part = self.settings.snapshot_part.max(1);
-        let Some(transfer) = &mut self.snapshots.sending.transfer else { return };
-        if self.now >= transfer.last + REPEAT {
-            return self.ask_how_far();
-        }
-        while transfer.has_room(part) && (hurries || self.now >= transfer.next) {
-            let length = part.min(transfer.size - transfer.sent);
-            let (to, position, offset) = (transfer.to, transfer.meta.position, transfer.sent);
-            let length = usize::try_from(length).expect("a part is small");
-            self.outbox.tasks.push(Task::Read { to, position, offset, length });
-            let pause = length as u64 * 1_000_000 / self.settings.snapshot_rate.max(1);
-            transfer.next = transfer.next.max(self.now) + Micros(pause);
-            transfer.sent += length as u64;
-            transfer.last = self.now;
-        }
-    }
-
-    /// Sends a part that was read. `bytes` is `None` if the snapshot no longer exists.
-    pub(super) fn send_part(
+    /// Returns an empty part that begins the next transfer, or continues one after silence. Its reply
+    /// tells how much the follower has, perhaps from an earlier connection.
+    pub fn ask_how_far(
         &mut self,
+        now: Time,
+        term: Term,
+        newest: Option<&(SnapshotMeta, u64)>,
+    ) -> Option<(NodeId, SnapshotPart)> {
+        let transfer = match &mut self.transfer {
+            Some(transfer) if now < transfer.last + REPEAT => return None,
+            Some(transfer) => transfer,
+            none => none.insert(Transfer::new(self.needy.pop_front()?, newest?.clone(), now)),
+        };
+        (transfer.asked, transfer.last) = (true, now);
+        Some((transfer.to, transfer.part(term, transfer.taken, Bytes::new())))
+    }
+
+    /// Returns the next part that is to be read now. The rate does not limit a node that `hurries`.
+    pub fn next_read(&mut self, now: Time, hurries: bool) -> Option<Task> {
+        let transfer = self.transfer.as_mut().filter(|each| each.has_room(self.part))?;
+        if !hurries && now < transfer.next {
+            return None;
+        }
+        let (to, position, offset) = (transfer.to, transfer.meta.position, transfer.sent);
+        let length = self.part.min(transfer.size - offset);
+        transfer.next = transfer.next.max(now) + Micros(length * 1_000_000 / self.rate);
+        transfer.sent += length;
+        transfer.last = now;
+        let length = usize::try_from(length).expect("a part is small");
+        Some(Task::Read { to, position, offset, length })
+    }
+
+    /// Returns the part to send when its bytes were read, or what the rules are to be told if the
+    /// snapshot no longer exists. Returns `None` if the transfer has ended.
+    pub fn on_read(
+        &mut self,
+        raft: &Raft,
         to: NodeId,
         position: LogPosition,
         offset: u64,
         bytes: Option<Vec<u8>>,
-    ) {
+    ) -> Option<Result<SnapshotPart, Input>> {
         // This node may have lost its leadership earlier in this turn; then it sends nothing.
-        let leads = self.state().needs_snapshot(to);
-        let term = self.raft.replica.term();
-        let transfer = self.snapshots.sending.transfer_to(to, position);
-        let Some(transfer) = transfer.filter(|_| leads) else { return };
+        let leads = raft.state().needs_snapshot(to);
+        let transfer = self.transfer_to(to, position).filter(|_| leads)?;
         let Some(bytes) = bytes else {
-            self.snapshots.sending.transfer = None; // a newer snapshot replaced it
-            return self.step(Input::SnapshotFailed(to));
+            self.transfer = None; // a newer snapshot replaced it
+            return Some(Err(Input::SnapshotFailed(to)));
         };
-        let (meta, size) = (transfer.meta.clone(), transfer.size);
-        let part = SnapshotPart { term, meta, size, offset, bytes: bytes.into() };
-        self.outbox.sends.add(to, self.settings.group, Content::SnapshotPart(part));
+        Some(Ok(transfer.part(raft.replica.term(), offset, bytes.into())))
     }
 
     /// Handles a follower's reply, which tells how much it has.
-    pub(crate) fn on_part_reply(&mut self, from: NodeId, reply: SnapshotPartReply) {
-        let now = self.now;
-        let transfer = self.snapshots.sending.transfer_to(from, reply.position);
-        let Some(transfer) = transfer else { return };
+    pub fn on_reply(&mut self, from: NodeId, reply: SnapshotPartReply, now: Time) {
+        let Some(transfer) = self.transfer_to(from, reply.position) else { return };
         let wanted = reply.wanted.min(transfer.size);
         if wanted > transfer.taken || wanted == transfer.size {
             transfer.progress = now;
@@ -193,5 +159,21 @@ impl<M: StateMachine> Server<M> {
         }
         (transfer.asked, transfer.taken) = (false, wanted);
         transfer.sent = transfer.sent.max(wanted);
+    }
+}
+
+impl Transfer {
+    fn new(to: NodeId, (meta, size): (SnapshotMeta, u64), now: Time) -> Transfer {
+        let (progress, last, next) = (now, now, now);
+        Transfer { to, meta, size, taken: 0, sent: 0, asked: false, progress, last, next }
+    }
+
+    fn part(&self, term: Term, offset: u64, bytes: Bytes) -> SnapshotPart {
+        SnapshotPart { term, meta: self.meta.clone(), size: self.size, offset, bytes }
+    }
+
+    /// Returns whether another part may be sent before the next reply.
+    fn has_room(&self, part: u64) -> bool {
+        !self.asked && self.sent < self.size && self.sent < self.taken + WINDOW * part
     }
 }

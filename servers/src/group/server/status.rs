@@ -2,12 +2,13 @@
 
 use std::sync::Arc;
 
-use messages::{NodeId, Term};
+use messages::{LogIndex, NodeId, Term};
 pub use states::quorum::more_failures;
-use states::{Micros, Role, quorum};
+use states::{Micros, Replica, Role, State, Time, quorum};
 
+use super::Server;
 use crate::group::api::{Filled, PeerStatus, Snapshot, Status, Usage};
-use crate::group::server::Server;
+use crate::group::sessions::Sessions;
 use crate::machine::StateMachine;
 
 /// The leader and the node's own role, as one node sees them. Changes are logged.
@@ -59,6 +60,51 @@ pub fn survives(status: &Status, silence: Micros) -> Option<i64> {
 }
 
 impl<M: StateMachine> Server<M> {
+    /// Returns the time of the last turn.
+    pub(crate) fn now(&self) -> Time {
+        self.now
+    }
+
+    /// Returns what all states share: term, vote and log.
+    pub fn replica(&self) -> &Replica {
+        &self.raft.replica
+    }
+
+    /// Returns the last index that is applied completely. The next entry may be applied in part.
+    pub fn applied(&self) -> LogIndex {
+        self.applier.applied()
+    }
+
+    /// Returns whether the entry after `applied` was begun, even if only its time was applied.
+    pub fn is_within_entry(&self) -> bool {
+        self.applier.is_within_entry()
+    }
+
+    /// Returns the state machine, to compare replicas.
+    pub fn machine(&self) -> &M {
+        self.applier.machine()
+    }
+
+    /// Returns the sessions of all clients, to compare replicas.
+    pub fn sessions(&self) -> &Sessions {
+        self.applier.sessions()
+    }
+
+    /// Returns the state object between two inputs.
+    pub fn state(&self) -> &State {
+        self.raft.state()
+    }
+
+    /// Returns the number of requests that wait.
+    pub fn waiting(&self) -> usize {
+        self.requests.count()
+    }
+
+    /// Returns whether the rules get the messages of a node.
+    pub fn listens_to(&self, node: NodeId) -> bool {
+        self.introductions.admits(node)
+    }
+
     /// Returns the leader as this server sees it.
     pub fn leadership(&self) -> Leadership {
         let (state, replica) = (self.state(), self.replica());
@@ -79,7 +125,7 @@ impl<M: StateMachine> Server<M> {
             frames: self.peers.frames(id),
             replicates: None,
             clock_ahead: state.clock_ahead(id),
-            snapshot: self.snapshots.sending.progress(id),
+            snapshot: self.sending.progress(id),
         };
         let members = replica.membership();
         Status {
@@ -117,7 +163,10 @@ impl<M: StateMachine> Server<M> {
         let in_flight = replica.membership().followers(replica.id).filter_map(in_flight).max();
         let uncommitted = self.state().unsettled_bytes().unwrap_or(0);
         Usage {
-            since_snapshot: Filled { used: self.applier.logged(), limit: self.snapshot_due() },
+            since_snapshot: Filled {
+                used: self.applier.logged(),
+                limit: self.snapshots.due_after(),
+            },
             log: filled(log.bytes(), rules.pinned_bytes),
             log_entries: log.last().index.0 - log.base().index.0,
             sessions: filled(sessions.len(), limits.sessions),
@@ -130,14 +179,15 @@ impl<M: StateMachine> Server<M> {
 
     /// Returns the newest snapshot in place.
     pub fn snapshot(&self) -> Option<Snapshot> {
-        self.snapshots.newest().map(|(position, bytes)| Snapshot { position, bytes })
+        let (meta, bytes) = self.snapshots.newest()?;
+        Some(Snapshot { position: meta.position, bytes: *bytes })
     }
 
     /// Returns the number of requests, copies and replies that wait in the server.
     pub fn load(&self) -> Load {
         let (requests, request_bytes) = self.requests.load();
         let (proposals, reads) = self.applier.waiting();
-        let (held, copies) = (self.held.len(), self.copies.count());
+        let (held, copies) = (self.no_ops.held().len(), self.copies.count());
         let answers = self.answers.count();
         Load { requests, request_bytes, proposals, reads, held, copies, answers }
     }

@@ -1,0 +1,320 @@
+//! The way of a request through the tables, in its order: it arrives, is passed to the rules or to the
+//! leader, is answered by them, perhaps comes back, and ends.
+
+use messages::{
+    Boot, Content, Envelope, Forward, ForwardOutcome, ForwardReply, LogIndex, LogTime, NodeId,
+    NotAppended, Origin, Term,
+};
+use states::{Answer, RequestId, Time};
+
+use super::Server;
+use crate::group::api::{Batch, Outcome, Token};
+use crate::group::applier::{AsOf, Finished};
+use crate::group::forward::Replied;
+use crate::group::inherited_reads;
+use crate::group::proposals::{ask, refused, timed_out};
+use crate::group::read_index::{NEVER, end_of_patience, may_run_here};
+use crate::group::requests::{PeerCopy, Request, Requester, Stage};
+use crate::machine::StateMachine;
+
+impl<M: StateMachine> Server<M> {
+    pub(super) fn on_batch(&mut self, token: Token, batch: Batch) {
+        let Batch { arrived, operations, stale } = batch;
+        if self.stopping {
+            return self.outbox.replies.push((token, Outcome::Stopped));
+        }
+        // A node that joins has a leader, and passes older statements of the members on its way.
+        let replica = self.replica();
+        let is_led = self.state().leader(replica).is_some();
+        if stale.is_none() && !is_led && !replica.membership().is_member(replica.id) {
+            let outcome = Outcome::NoLeader { waited: 0, heard: 1, members: 0 };
+            return self.outbox.replies.push((token, outcome));
+        }
+        let expires = arrived + self.settings.client_timeout;
+        let request = Request::new(Requester::Client(token), operations, arrived, expires);
+        let is_fresh = |age| self.questions.is_fresh(age, self.now, self.applied());
+        let local = !request.writes && stale.is_some_and(is_fresh);
+        match self.requests.add(request) {
+            Some(id) if local => self.read_at(id, self.applied(), AsOf::Heard, NEVER),
+            Some(_) => {}
+            None => self.outbox.replies.push((token, Outcome::Busy)),
+        }
+    }
+
+    /// Handles a batch that another node forwards to the leader, which this node may be.
+    pub(super) fn on_forward(&mut self, from: NodeId, boot: Boot, forward: Forward) {
+        if !self.replica().membership().is_member(from) || !self.peers.admit(from, boot, &forward) {
+            return;
+        }
+        let Forward { number, leader_term, operations, first, batch, floor, .. } = forward;
+        let first = if first == 0 { number } else { first };
+        let origin = (batch > 0).then_some(Origin { node: from, boot, number: batch, floor });
+        let copy = PeerCopy { node: from, number, first };
+        if first != number && (self.requests.hand_to(copy) || self.answers.hand_to(copy, self.now))
+        {
+            return;
+        }
+        let expires = self.now + self.settings.client_timeout;
+        let requester = Requester::Peer { copy, leader_term, origin };
+        let request = Request::new(requester, operations, self.now, expires);
+        if self.answers.is_full() || self.requests.add(request).is_none() {
+            self.reply_to_peer(copy, ForwardOutcome::NotAppended(NotAppended::Busy));
+        }
+    }
+
+    /// Passes every request that nobody has to the rules, or forwards it if another node leads.
+    pub(super) fn place_requests(&mut self) {
+        self.place_again = false;
+        if self.state().successor().is_some() {
+            return; // its successor gets them, within milliseconds
+        }
+        for id in self.requests.take_new_of_peers() {
+            let input = ask(&mut self.requests, id, &self.raft.replica, self.settings.boot);
+            self.step(input);
+        }
+        let led_by = self.state().leader(self.replica()).zip(Some(self.replica().term()));
+        if std::mem::replace(&mut self.led_by, led_by) != led_by {
+            for id in self.copies.to_recall(&self.requests, led_by.is_some()) {
+                self.recall(id);
+            }
+        }
+        let Some((leader, term)) = led_by else { return }; // without a leader the requests wait
+        let leads = leader == self.replica().id;
+        let mut reads = Vec::new();
+        for id in self.requests.unplaced() {
+            let (request, replica) = (&self.requests[id], &self.raft.replica);
+            if request.requester == Requester::Reads && (leads || replica.is_forgetful()) {
+                self.release(id);
+            } else if leads {
+                let input = ask(&mut self.requests, id, replica, self.settings.boot);
+                self.step(input);
+            } else if may_run_here(request, replica, self.applier.level()) {
+                reads.push(id);
+            } else {
+                self.forward(id, leader, term);
+            }
+        }
+        let expires = self.now + self.settings.client_timeout;
+        if let Some(question) = self.questions.ask(&mut self.requests, reads, self.now, expires) {
+            self.forward(question, leader, term);
+        }
+    }
+
+    fn forward(&mut self, id: RequestId, leader: NodeId, term: Term) {
+        let (to, level) = ((leader, term, self.peers.boot(leader)), self.applier.level());
+        if let Some(copy) = self.copies.hand_out(&mut self.requests, id, to, level, self.now) {
+            self.send(leader, Content::Forward(copy));
+        }
+    }
+
+    /// Handles what the rules answer to a request.
+    pub(super) fn on_answer(&mut self, id: RequestId, answer: Answer) {
+        let Some(request) = self.requests.get(id) else { return }; // a read may have timed out
+        let time = self.log_time.unwrap_or_default();
+        match answer {
+            Answer::Appended(position) => {
+                self.applier.wait_for(position, id);
+                self.requests.set(id, Stage::Appended(position));
+            }
+            Answer::ReadAt(index) => match request.requester {
+                Requester::Peer { copy, .. } if request.operations.is_empty() => {
+                    self.release(id);
+                    self.reply_to_peer(copy, ForwardOutcome::ReadAt(index, time));
+                }
+                _ if index <= self.replica().commit_index() => {
+                    self.read_at(id, index, AsOf::Now, NEVER);
+                }
+                _ => self.inherit_or_read_at(id, index, AsOf::Now, time),
+            },
+            Answer::NotLeader => self.not_appended(id),
+            Answer::Busy => self.reply(id, refused(request, Outcome::Busy)),
+            Answer::Full => self.reply(id, refused(request, Outcome::Full)),
+            // Only to orders, and if the level is raised.
+            Answer::Unheard(_)
+            | Answer::Outdated(..)
+            | Answer::HandsOver(_)
+            | Answer::NoSuccessor
+            | Answer::Changing
+            | Answer::OtherVersion(_)
+            | Answer::Lags(_)
+            | Answer::Senseless => {}
+        }
+    }
+
+    /// Handles what the rules answer to a no-op entry: the reads that wait for it go on, or are refused.
+    pub(super) fn on_no_op(&mut self, answer: Answer) {
+        for id in self.no_ops.take_held() {
+            match answer {
+                _ if self.requests.get(id).is_none() => {} // it has timed out
+                Answer::Appended(entry) => self.read_at(id, entry.index, AsOf::Applied, NEVER),
+                Answer::Busy => self.reply(id, Outcome::Busy),
+                Answer::Full => self.reply(id, Outcome::Full),
+                _ => self.not_appended(id),
+            }
+        }
+    }
+
+    pub(super) fn on_forward_reply(&mut self, from: NodeId, boot: Boot, reply: ForwardReply) {
+        match self.copies.on_reply(&mut self.requests, (from, boot), reply, self.now) {
+            Some((id, Replied::Outcome(outcome))) => self.reply(id, outcome),
+            Some((question, Replied::ReadAt(index, time))) => {
+                self.questions.on_index(self.requests[question].arrived, index);
+                for read in self.questions.close(&self.requests, question) {
+                    self.inherit_or_read_at(read, index, AsOf::Then(time), time);
+                }
+                self.release(question);
+            }
+            None => {}
+        }
+    }
+
+    /// Lets a read run at once if it need not wait for `index`. Else it waits only for a while, as the log
+    /// of a deposed leader may never reach that index. `time` is the leader's.
+    fn inherit_or_read_at(&mut self, id: RequestId, index: LogIndex, as_of: AsOf, time: LogTime) {
+        let queries = &self.requests[id].operations;
+        match inherited_reads::as_of(queries, index, time, &self.raft, &self.applier) {
+            Some(inherited) => self.read_at(id, self.applied(), inherited, NEVER),
+            None => self.read_at(id, index, as_of, end_of_patience(self.now, self.replica())),
+        }
+    }
+
+    /// Lets a read run when the log is applied up to `index`; from `until` on, another node runs it.
+    fn read_at(&mut self, id: RequestId, index: LogIndex, as_of: AsOf, until: Time) {
+        self.applier.read_at(index, id, as_of);
+        self.requests.set(id, Stage::ReadAt(index, until));
+    }
+
+    /// Handles what has become of a request that waited in the applier.
+    pub(super) fn on_finished(&mut self, finished: Finished) {
+        match finished {
+            Finished::Applied { id, position, replies } => {
+                self.reply(id, Outcome::Done { replies, position: Some(position) });
+            }
+            Finished::Read { id, replies } => {
+                self.reply(id, Outcome::Done { replies, position: None });
+            }
+            Finished::Replaced { id } => self.not_appended(id),
+            // The result is lost if a snapshot covered it here. A peer is not told that: it has the
+            // result from its own log.
+            Finished::Repeated { id, position } => {
+                self.reply(id, Outcome::Uncertain { position: Some(position) });
+            }
+            Finished::Due { id } if self.log_time.is_some() => {
+                self.requests.set(id, Stage::Asked);
+                self.no_ops.hold(id);
+            }
+            Finished::Due { id } => self.leave_to_leader(id),
+        }
+    }
+
+    /// Wakes the requests that need attention: some can be placed again, others are too old for
+    /// that.
+    pub(super) fn wake_requests(&mut self) {
+        for id in self.requests.due(self.now) {
+            let expired = self.requests[id].expires <= self.now;
+            match self.requests[id].stage {
+                Stage::Unplaced { .. } if expired => self.time_out(id),
+                _ if expired => {} // may still be answered in this turn
+                Stage::Unplaced { .. } => self.requests.set(id, Stage::Unplaced { avoid: None }),
+                Stage::Forwarded(_) => self.recall(id),
+                Stage::ReadAt(..) => self.leave_to_leader(id),
+                Stage::Asked | Stage::Appended(_) => {}
+            }
+        }
+    }
+
+    /// Handles messages that certainly never left for `to`: forwarded batches are placed again, and
+    /// replies are sent in parts instead.
+    pub fn not_sent(&mut self, to: NodeId, envelopes: &[Envelope]) {
+        for envelope in envelopes {
+            match &envelope.content {
+                Content::Forward(forward) => {
+                    self.copies.take_back(&mut self.requests, forward.number, to, self.now);
+                }
+                Content::ForwardReply(reply) if self.peers.takes_parts(to) => {
+                    let copy = PeerCopy { node: to, number: reply.number, first: reply.number };
+                    self.answers.add(copy, &reply.outcome, self.now);
+                }
+                _ => {}
+            }
+        }
+    }
+
+    /// Gives up waiting for the present copy of a request.
+    fn recall(&mut self, id: RequestId) {
+        self.leave_stage(id);
+        self.requests.recall(id);
+    }
+
+    /// Lets the leader run a read that cannot run here soon.
+    fn leave_to_leader(&mut self, read: RequestId) {
+        self.leave_stage(read);
+        self.requests.set_for_leader(read);
+        self.not_appended(read);
+    }
+
+    /// Handles a request that is certainly not in the log: a client's request is placed again, and
+    /// a peer is told.
+    fn not_appended(&mut self, id: RequestId) {
+        let Some(request) = self.requests.get(id) else { return };
+        if let Requester::Peer { copy, .. } = request.requester {
+            self.requests.remove(id);
+            self.reply_to_peer(copy, ForwardOutcome::NotAppended(NotAppended::NotLeader));
+        } else {
+            self.requests.set(id, Stage::Unplaced { avoid: None });
+            self.place_again = true;
+        }
+    }
+
+    /// Ends a request whose time is over. A peer gets no reply, since it has a time-out of its own.
+    pub(super) fn time_out(&mut self, id: RequestId) {
+        let request = self.release(id).expect("it waits");
+        if let Requester::Client(token) = request.requester {
+            let outcome = timed_out(&request, self.now, self.replica(), &self.peers);
+            self.outbox.replies.push((token, outcome));
+        }
+    }
+
+    /// Replies to a request and removes it.
+    pub(super) fn reply(&mut self, id: RequestId, outcome: Outcome) {
+        let Some(request) = self.release(id) else { return };
+        match request.requester {
+            Requester::Client(token) => self.outbox.replies.push((token, outcome)),
+            Requester::Peer { copy, .. } => {
+                let (writes, parts) = (request.writes, self.peers.takes_parts(copy.node));
+                if let Some(short) = self.answers.reply(copy, outcome, writes, parts, self.now) {
+                    self.reply_to_peer(copy, short);
+                }
+            }
+            Requester::Reads => {}
+        }
+    }
+
+    fn reply_to_peer(&mut self, copy: PeerCopy, outcome: ForwardOutcome) {
+        self.send(copy.node, Content::ForwardReply(ForwardReply { number: copy.number, outcome }));
+    }
+
+    /// Removes a request from all tables. If it is a question, its reads are placed again.
+    fn release(&mut self, id: RequestId) -> Option<Box<Request>> {
+        self.leave_stage(id);
+        let request = self.requests.remove(id)?;
+        if request.requester == Requester::Reads {
+            for read in self.questions.close(&self.requests, id) {
+                self.requests.set(read, Stage::Unplaced { avoid: None });
+            }
+            self.place_again = true; // other reads, too, may have waited for a question to end
+        }
+        Some(request)
+    }
+
+    /// Removes a request from the table that has it in its present stage.
+    fn leave_stage(&mut self, id: RequestId) {
+        let Some(request) = self.requests.get(id) else { return };
+        match request.stage {
+            Stage::Forwarded(copy) => self.copies.forget(copy.number),
+            Stage::Appended(position) => self.applier.forget_proposal(position),
+            Stage::ReadAt(index, _) => self.applier.forget_read(index, id),
+            Stage::Unplaced { .. } | Stage::Asked => {}
+        }
+    }
+}

@@ -1,0 +1,129 @@
+//! Connects the tables of snapshots with the rules and the outbox.
+
+use messages::{Content, LogIndex, LogPosition, NodeId, SnapshotMeta, SnapshotPartReply, Term};
+use states::Input;
+
+use super::Server;
+use crate::group::snapshots::{Replicated, SnapshotEvent, Task};
+use crate::machine::StateMachine;
+use crate::storage::snapshot_files::{InPlace, Whole};
+
+impl<M: StateMachine> Server<M> {
+    /// Returns an empty state machine and sessions, into which a snapshot can be restored.
+    pub fn fresh(&self) -> Replicated<M> {
+        (self.applier.machine().fresh(), self.applier.sessions().fresh())
+    }
+
+    /// Accepts the result of `Task::Restore`. `SnapshotEvent::Restored` must follow.
+    pub fn restored(&mut self, meta: SnapshotMeta, restored: Replicated<M>) {
+        self.receiving.keep_restored(Some((meta, restored)));
+    }
+
+    /// Requests a snapshot of what is applied now, unless there is one. Returns the index that it
+    /// will cover at least, or `None` if nothing was applied yet.
+    pub fn want_snapshot(&mut self) -> Option<LogIndex> {
+        self.snapshots.want(self.applier.applied())
+    }
+
+    /// Returns whether a snapshot failed for lack of disk space since the last call.
+    pub fn take_found_no_room(&mut self) -> bool {
+        self.snapshots.take_found_no_room()
+    }
+
+    pub(super) fn on_snapshot_event(&mut self, event: SnapshotEvent) {
+        match event {
+            SnapshotEvent::Taken(taken) => {
+                self.outbox.jobs.extend(self.snapshots.on_taken(taken, self.now));
+            }
+            SnapshotEvent::InPlace(InPlace { whole, obsolete }) => {
+                if !obsolete.is_empty() {
+                    self.outbox.tasks.push(Task::Remove(obsolete));
+                }
+                self.snapshots.on_in_place(&whole);
+                self.raft.replica.config.pinned_bytes = self.snapshots.log_limit();
+                self.step(Input::SnapshotTaken(whole.meta));
+            }
+            SnapshotEvent::Stored { from, term, meta, stored } => {
+                let reply = SnapshotPartReply { position: meta.position, wanted: stored.wanted };
+                self.send(from, Content::SnapshotPartReply(reply));
+                if let Some(whole) = stored.whole {
+                    self.on_received(from, term, whole);
+                }
+            }
+            SnapshotEvent::Read { to, position, offset, bytes } => {
+                match self.sending.on_read(&self.raft, to, position, offset, bytes) {
+                    Some(Ok(part)) => self.send(to, Content::SnapshotPart(part)),
+                    Some(Err(failed)) => self.step(failed),
+                    None => {}
+                }
+            }
+            SnapshotEvent::Restored => self.on_restored(),
+        }
+    }
+
+    /// Continues the present transfer to a follower, or begins the next.
+    pub(super) fn tend_transfer(&mut self) {
+        let failed = self.sending.give_up(self.now, self.raft.state());
+        self.step(failed);
+        let (term, logged) = (self.replica().term(), self.replica().log().bytes() as u64);
+        if let Some((to, part)) = self.sending.ask_how_far(self.now, term, self.snapshots.newest())
+        {
+            self.send(to, Content::SnapshotPart(part));
+        }
+        let hurries = logged >= self.snapshots.due_after().saturating_mul(2);
+        while let Some(read) = self.sending.next_read(self.now, hurries) {
+            self.outbox.tasks.push(read);
+        }
+    }
+
+    /// Has the parts of this turn written that the rules want. If the snapshot is already complete
+    /// here, its sender is told instead.
+    pub(super) fn receive_parts(&mut self, wanted: &[(NodeId, LogPosition)]) {
+        let parts = self.receiving.take_parts().into_iter();
+        for (from, part) in parts.filter(|(from, it)| wanted.contains(&(*from, it.meta.position))) {
+            if self.receiving.file(&part.meta).is_some() {
+                let reply = SnapshotPartReply { position: part.meta.position, wanted: part.size };
+                self.send(from, Content::SnapshotPartReply(reply));
+            } else {
+                self.outbox.tasks.push(Task::Store { from, part });
+            }
+        }
+    }
+
+    /// Asks the rules whether a snapshot that was received completely is to be restored.
+    fn on_received(&mut self, from: NodeId, term: Term, whole: Whole) {
+        let meta = whole.meta.clone();
+        if self.receiving.file(&meta).is_some() {
+            return self.outbox.tasks.push(Task::Discard(whole)); // its parts came twice
+        }
+        self.outbox.tasks.extend(self.receiving.keep_file(Some(whole)));
+        self.step(Input::SnapshotPart { from, term, meta, complete: true });
+        if self.raft.effects().restore.is_none() {
+            self.outbox.tasks.extend(self.receiving.keep_file(None)); // it came too late
+        }
+    }
+
+    /// Asks the rules whether a restored snapshot is to be installed.
+    fn on_restored(&mut self) {
+        let restored = self.receiving.restored();
+        if restored.is_some_and(|meta| self.receiving.file(meta).is_none()) {
+            // Another snapshot was received meanwhile and is being restored.
+            return self.receiving.keep_restored(None);
+        }
+        self.step(restored.cloned().map(Input::SnapshotRestored));
+        if self.raft.effects().install.is_none() {
+            self.receiving.keep_restored(None);
+            self.outbox.tasks.extend(self.receiving.keep_file(None));
+        }
+    }
+
+    /// Replaces state machine and sessions by the restored snapshot. Returns its file, which must
+    /// be put in place before the log refers to it.
+    pub(super) fn install(&mut self, meta: &SnapshotMeta) -> Whole {
+        let (restored, whole) = self.receiving.install(meta);
+        for id in self.applier.install(restored, meta) {
+            self.time_out(id);
+        }
+        whole
+    }
+}

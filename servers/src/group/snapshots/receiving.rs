@@ -1,0 +1,60 @@
+//! A snapshot on its way from a leader: its parts, then its file, then the state restored from it. The
+//! rules decide at each step whether it is still wanted.
+
+use messages::{NodeId, SnapshotMeta, SnapshotPart};
+use states::Input;
+
+use super::{Replicated, Task};
+use crate::storage::snapshot_files::Whole;
+
+/// What this node has of a leader's snapshot.
+pub(crate) struct Receiving<M> {
+    /// Parts that arrived in this turn, with their senders.
+    parts: Vec<(NodeId, SnapshotPart)>,
+    /// A snapshot that was received completely. It is being restored, or waits for a decision of
+    /// the rules.
+    received: Option<Whole>,
+    restored: Option<(SnapshotMeta, Replicated<M>)>,
+}
+
+impl<M> Receiving<M> {
+    pub fn new() -> Receiving<M> {
+        Receiving { parts: Vec::new(), received: None, restored: None }
+    }
+
+    /// Keeps a part until the end of the turn. Returns the input that asks whether it is wanted.
+    pub fn on_part(&mut self, from: NodeId, part: SnapshotPart) -> Input {
+        let (term, meta) = (part.term, part.meta.clone());
+        self.parts.push((from, part));
+        Input::SnapshotPart { from, term, meta, complete: false }
+    }
+
+    pub fn take_parts(&mut self) -> Vec<(NodeId, SnapshotPart)> {
+        std::mem::take(&mut self.parts)
+    }
+
+    /// Returns the file of this snapshot if it is complete here.
+    pub fn file(&self, meta: &SnapshotMeta) -> Option<&Whole> {
+        self.received.as_ref().filter(|whole| whole.meta == *meta)
+    }
+
+    /// Keeps this file, or none. Returns the task that removes the former one.
+    pub fn keep_file(&mut self, whole: Option<Whole>) -> Option<Task> {
+        std::mem::replace(&mut self.received, whole).map(Task::Discard)
+    }
+
+    /// Returns of which snapshot the state is restored.
+    pub fn restored(&self) -> Option<&SnapshotMeta> {
+        self.restored.as_ref().map(|(meta, _)| meta)
+    }
+
+    pub fn keep_restored(&mut self, restored: Option<(SnapshotMeta, Replicated<M>)>) {
+        self.restored = restored;
+    }
+
+    /// Returns state and file of the snapshot that the rules install.
+    pub fn install(&mut self, meta: &SnapshotMeta) -> (Replicated<M>, Whole) {
+        let (_, restored) = self.restored.take().expect("a snapshot was restored");
+        (restored, self.received.take_if(|whole| whole.meta == *meta).expect("it was received"))
+    }
+}
