@@ -184,7 +184,7 @@ impl Log {
 
     /// Returns the last position that is not after `at.index` and whose term is not above
     /// `at.term`. Returns the base, which is committed, if no entry in memory has such a position.
-    pub fn last_not_above(&self, at: LogPosition) -> LogPosition {
+    pub(crate) fn last_not_above(&self, at: LogPosition) -> LogPosition {
         let end = self.place(at.index.min(self.last().index)).map_or(0, |place| place + 1);
         let count = self.entries.partition_point(|entry| entry.position.term <= at.term).min(end);
         count.checked_sub(1).map_or(self.base, |place| self.entries[place].position)
@@ -293,7 +293,7 @@ impl Log {
 
     /// Returns the entries that are not in any write yet, and records that they are in the write
     /// `id`.
-    pub fn hand_out(&mut self, id: WriteId) -> Vec<Entry> {
+    pub(crate) fn hand_out(&mut self, id: WriteId) -> Vec<Entry> {
         let unwritten = self.slice(self.handed_out.next(), usize::MAX).cloned().collect();
         self.handed_out = self.last().index;
         self.writing.push_back((id, self.handed_out));
@@ -301,10 +301,13 @@ impl Log {
     }
 
     /// Records that the write `id` and all earlier ones are durable.
-    pub fn written(&mut self, id: WriteId) {
+    pub(crate) fn written(&mut self, id: WriteId) {
         while let Some((_, last)) = self.writing.pop_front_if(|(write, _)| *write <= id) {
             self.durable = self.durable.max(last);
         }
         assert!(self.durable <= self.handed_out, "durable ≤ handed out");
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -5,12 +5,12 @@
 //! - [`mailbox`]: takes clients' requests, and other `questions`;
 //! - [`directory`]: the other nodes; [`gate`]: checks their frames;
 //! - [`turn`]: the order in which every driver runs a server; [`driver`]: the driver of real nodes,
-//!   [`alarm`]: its timer, [`polling`]: when it does not sleep, [`ending`]: its end;
+//!   `alarm`: its timer, [`polling`]: when it does not sleep, [`ending`]: its end;
 //!   [`snapshot_thread`]: reads and writes snapshots beside it;
-//! - [`notices`] and [`troubles`]: log lines for people; [`history`]: what the node remembers of
+//! - `notices` and [`troubles`]: log lines for people; [`history`]: what the node remembers of
 //!   elections.
 
-pub mod alarm;
+mod alarm;
 pub mod directory;
 pub mod driver;
 mod ending;
@@ -18,7 +18,7 @@ pub mod founding;
 pub mod gate;
 pub mod history;
 pub mod mailbox;
-pub mod notices;
+mod notices;
 mod polling;
 mod questions;
 pub mod snapshot_thread;

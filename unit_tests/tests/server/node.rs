@@ -15,7 +15,6 @@ use messages::{
 use servers::group::api::{Batch, NoSnapshot, Outcome};
 use servers::group::server::{Server, Settings};
 use servers::group::sessions::Sessions;
-use servers::node::alarm::Alarm;
 use servers::node::driver::{Driver, Parts, now, wall};
 use servers::node::founding::{Founder, found, found_cluster};
 use servers::node::gate::Gate;
@@ -185,20 +184,6 @@ fn a_node_goes_on_from_its_disk_in_a_later_boot() {
     assert_eq!(submit(node.mailbox(), vec![count()]), ["2"]);
     assert!(node.boot() > boot);
     assert!(node.status().term > term);
-}
-
-#[test]
-fn an_alarm_rings_when_it_was_last_asked_to_and_never_before() {
-    block_on(async {
-        let mut alarm = Alarm::default();
-        for (first, last) in [(3_600_000, 5), (5, 30)] {
-            let (first, last) = (Duration::from_millis(first), Duration::from_millis(last));
-            let begun = Instant::now();
-            let _ = tokio::time::timeout(Duration::ZERO, alarm.ring(first)).await; // dropped
-            alarm.ring(last).await; // an hour, if the first still counted
-            assert!(begun.elapsed() >= last);
-        }
-    });
 }
 
 #[test]

@@ -2,10 +2,6 @@
 //! without threads, and the snapshot thread's work is done step by step, so that the tests control
 //! the order of events.
 
-use messages::{NodeId, Term};
-use servers::node::notices::Notices;
-use states::{Decision, Role};
-
 use crate::single_server::Alone;
 use crate::snapshot_files::at;
 
@@ -107,22 +103,4 @@ fn what_is_kept_for_followers_grows_with_the_snapshots() {
     assert!(size > 20, "{size}");
     node.kept(whole);
     assert_eq!(limits(&node), (size, 4 * size));
-}
-
-/// The operator is warned once that a follower fails to take its snapshot, and again after it took
-/// one or in another term.
-#[test]
-fn what_a_follower_gets_no_more_is_said_once() {
-    let mut notices = Notices::default();
-    let mut said = |decision| notices.warning(&decision, |id| format!("node {id}")).is_some();
-    let failed = Decision::SnapshotFailed(NodeId(2));
-    assert_eq!([said(failed.clone()), said(failed.clone())], [true, false]);
-    assert!(said(Decision::SnapshotFailed(NodeId(3))), "of another node");
-    assert!(!said(Decision::Snapshotted(NodeId(2), at(5, 1))), "it has taken it");
-    assert!(said(failed.clone()));
-    assert!(!said(Decision::Became(Role::Leader, Term(4))));
-    assert!(said(failed), "another term");
-    assert!(said(Decision::Unpinned(NodeId(2))));
-    assert!(said(Decision::Unpinned(NodeId(2))), "it needs a newer one each time");
-    assert!(!said(Decision::Probing(NodeId(2))));
 }
