@@ -6,7 +6,7 @@ use messages::Operation;
 use servers::group::api::{Batch, Outcome, Token};
 use servers::group::outbox::Parcel;
 use servers::group::server::{Event, Server, Settings};
-use servers::node::founding;
+use servers::node::creation;
 use servers::node::gate::Gate;
 use servers::node::turn::{self, Started};
 use servers::storage::{self, GroupCommit, Options};
@@ -118,10 +118,10 @@ impl Servers {
 
 impl Node {
     fn new(name: &str, seed: u64) -> Node {
-        let identity = founding::by_names(&NAMES.map(str::to_owned), name);
+        let identity = creation::by_names(&NAMES.map(str::to_owned), name);
         let mut disk = MemoryDisk::default();
         let options = Options::default();
-        founding::found(&mut disk, &identity, &options, seed).expect("memory does not fail");
+        creation::create(&mut disk, &identity, &options, seed).expect("memory does not fail");
         let opened = storage::open(disk, &identity.expected(), &options, seed)
             .expect("memory does not fail");
         let moment = (Time(0), WallTime(0));

@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use anyhow::Context;
 use messages::NodeId;
 use servers::group::status::Leadership;
-use servers::node::founding;
+use servers::node::creation;
 use servers::node::mailbox::Mailbox;
 use servers::node::start::{Node, NodeSettings};
 use servers::storage::Options;
@@ -58,8 +58,8 @@ pub fn start(
 ) -> anyhow::Result<Running> {
     let Settings { own, peers, data } = settings;
     let names: Vec<String> = [own].into_iter().chain(peers).cloned().collect();
-    let identity = founding::by_names(&names, own);
-    founding::found_if_new(data, &identity, &Options::default(), founding::seed())?;
+    let identity = creation::by_names(&names, own);
+    creation::create_if_new(data, &identity, &Options::default(), creation::seed())?;
     let listener = TcpListener::bind(own).map_err(|error| taken(own, error))?;
     listener.set_nonblocking(true)?;
     let (fatal_sender, fatal) = unbounded_channel();

@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 
 use console::exit::{self, Failure};
 use messages::{ClusterId, NodeId};
-use servers::node::founding::{self, Founder, Origin};
+use servers::node::creation::{self, NewNode, Origin};
 use servers::storage;
 
 use crate::{Address, Config, Member, Transport, Unavailable};
@@ -225,20 +225,20 @@ fn write_all<'a>(
 /// which the cluster begins.
 fn initialize_folders(beginning: Beginning, nodes: &[CreatedNode]) -> Result<ClusterId, Failure> {
     let founder =
-        |node: &CreatedNode| Founder { name: node.name.clone(), folder: node.data.clone() };
-    let founders: Vec<Founder> = nodes.iter().map(founder).collect();
+        |node: &CreatedNode| NewNode { name: node.name.clone(), folder: node.data.clone() };
+    let founders: Vec<NewNode> = nodes.iter().map(founder).collect();
     let options = storage::Options::default();
     let identities = match beginning {
-        Beginning::Nothing => founding::found_cluster_from(None, &founders, &options)?,
+        Beginning::Nothing => creation::create_cluster_from(None, &founders, &options)?,
         Beginning::State(origin) => {
-            founding::found_cluster_from(Some(origin), &founders, &options)?
+            creation::create_cluster_from(Some(origin), &founders, &options)?
         }
         Beginning::Cluster(Existing { cluster, members, .. }) => {
             let names = members.iter().map(|(id, member)| (*id, member.name.clone()));
             let names: BTreeMap<NodeId, String> = names.collect();
-            let joining = founders
-                .iter()
-                .map(|founder| founding::found_joining(founder, *cluster, names.clone(), &options));
+            let joining = founders.iter().map(|founder| {
+                creation::create_joining(founder, *cluster, names.clone(), &options)
+            });
             joining.collect::<Result<_, _>>()?
         }
     };

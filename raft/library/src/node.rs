@@ -12,8 +12,8 @@ use servers::group::api::{ANY_AGE, Batch, NoSnapshot, Outcome, Snapshot, Status}
 use servers::group::levels::NotRaised;
 use servers::group::status::Leadership;
 use servers::machine::StateMachine;
+use servers::node::creation;
 use servers::node::driver::now;
-use servers::node::founding;
 use servers::node::mailbox::Mailbox;
 use servers::node::start::NodeSettings;
 use servers::storage::{Identity, Options, WalError};
@@ -189,7 +189,7 @@ impl Node {
         if !config.members.contains(&config.listen) {
             return Err(StartError::NoAddress { member: config.listen });
         }
-        let identity = founding::by_names(&config.members, &config.listen);
+        let identity = creation::by_names(&config.members, &config.listen);
         aside(move || open(config, &identity, machine, network))
             .await
             .map_err(StartError::System)?
@@ -285,8 +285,8 @@ where
     M: StateMachine + 'static,
 {
     let log = Options::default();
-    let seed = servers::node::founding::seed();
-    founding::remake_if_empty(&config.data, identity, &log, seed).map_err(StartError::Storage)?;
+    let seed = servers::node::creation::seed();
+    creation::remake_if_empty(&config.data, identity, &log, seed).map_err(StartError::Storage)?;
     let settings = NodeSettings {
         folder: config.data,
         is_older: false,

@@ -1,7 +1,7 @@
 //! One process: threads, timers and the queue for requests around a group's server.
 //!
 //! In reading order:
-//! - [`founding`]: creates a cluster's data folders; [`start`]: opens one and starts the threads;
+//! - [`creation`]: creates a cluster's data folders; [`start`]: opens one and starts the threads;
 //! - [`mailbox`]: takes clients' requests, and other `questions`;
 //! - [`directory`]: the other nodes; [`gate`]: checks their frames;
 //! - [`turn`]: the order in which every driver runs a server; [`driver`]: the driver of real nodes,
@@ -11,10 +11,10 @@
 //!   elections.
 
 mod alarm;
+pub mod creation;
 pub mod directory;
 pub mod driver;
 mod ending;
-pub mod founding;
 pub mod gate;
 pub mod history;
 pub mod mailbox;

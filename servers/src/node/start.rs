@@ -22,7 +22,7 @@ use crate::machine::StateMachine;
 use crate::node::driver::{Driver, OnLeadership, Parts, now, wall};
 use crate::node::mailbox::Mailbox;
 use crate::node::snapshot_thread::SnapshotThread;
-use crate::node::{founding, turn};
+use crate::node::{creation, turn};
 use crate::storage::{self, Expected, FolderDisk, Identity, Opened, WalError, Writer};
 use crate::transport::{self, Network};
 
@@ -227,7 +227,7 @@ where
     let disk = FolderDisk::open(&settings.folder).map_err(StartError::Storage)?;
     let seed = rand::rng().next_u64();
     let opened =
-        storage::open_at(founding::present(), disk, &settings.expected, &settings.log, seed)
+        storage::open_at(creation::present(), disk, &settings.expected, &settings.log, seed)
             .map_err(StartError::Storage)?;
     let opened = Opened { is_older: settings.is_older, ..opened };
     run(&runtime, settings, opened, machine, serve, started)

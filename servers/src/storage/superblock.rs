@@ -62,7 +62,7 @@ const MAGIC: [u8; 4] = *b"RSUP";
 const VERSION_WITHOUT_LEVEL: u32 = 1;
 /// Version in which the level follows the members.
 const VERSION: u32 = 2;
-/// Version for a node that has joined. Older programs would take it for a founder.
+/// Version for a node that has joined. Older programs would take it for a first member.
 const VERSION_JOINED: u32 = 3;
 /// Size of the fields before the members, in bytes: magic, CRC32C, version, number of members,
 /// generation, cluster, node, boot.
@@ -86,8 +86,8 @@ impl Identity {
 
     /// Returns the members at the beginning of the log. A node that has joined learns them from it.
     pub fn membership(&self) -> Membership {
-        let founders = self.members.keys().copied().filter(|_| !self.joined);
-        Membership::of(founders)
+        let voters = self.members.keys().copied().filter(|_| !self.joined);
+        Membership::of(voters)
     }
 
     /// Returns the owner of the node's log.
@@ -115,13 +115,13 @@ impl Superblock {
     ///
     /// # Panics
     /// If the members' names have thousands of bytes and do not fit, or if the node is no member.
-    pub fn found(
+    pub fn create(
         disk: &mut impl Disk,
         identity: &Identity,
         founded_at: Level,
         began: Boot,
     ) -> Result<(), OpenError> {
-        assert!(identity.members.contains_key(&identity.node), "a founder is a member");
+        assert!(identity.members.contains_key(&identity.node), "a node is among its members");
         let boot = began;
         let mut bytes = Vec::with_capacity(2 * SLOT);
         for generation in 0..2 {

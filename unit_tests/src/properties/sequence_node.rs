@@ -13,7 +13,7 @@ use servers::group::api::{ANY_AGE, Batch, Token};
 use servers::group::server::{Event, Server, Settings};
 use servers::group::sessions::Sessions;
 use servers::group::snapshots::{SnapshotEvent, Task};
-use servers::node::founding;
+use servers::node::creation;
 use servers::node::gate::Gate;
 use servers::node::snapshot_thread;
 use servers::storage::snapshot_files::SnapshotFiles;
@@ -111,7 +111,7 @@ impl Node {
     /// Creates the cluster and starts node 1 for the first time.
     pub fn start(size: u64) -> Node {
         let mut disk = SimulatedDisk::new();
-        founding::found(&mut disk, &identity(size), &OPTIONS, 1).expect("a healthy disk");
+        creation::create(&mut disk, &identity(size), &OPTIONS, 1).expect("a healthy disk");
         let now = 1_000_000;
         let (server, rounds, snapshot_files, found) = opened(&disk, 1, now);
         Node {

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use messages::{Boot, ClusterId, Entry, Item, LogPosition, LogTime, NodeId, Payload, Term};
-use servers::node::founding;
+use servers::node::creation;
 use servers::storage::{self, Disk, Expected, Identity, OpenError, Opened, Options, Wal};
 use simulation::{Fate, SimulatedDisk};
 use states::{HardState, Write, WriteId};
@@ -98,7 +98,7 @@ impl WrittenLog {
     /// Creates the empty log of this node.
     pub fn new(node: u64) -> WrittenLog {
         let mut disk = SimulatedDisk::new();
-        founding::found(&mut disk, &identity(node), &OPTIONS, node).expect("a healthy disk");
+        creation::create(&mut disk, &identity(node), &OPTIONS, node).expect("a healthy disk");
         let mut log = WrittenLog {
             disk,
             wal: None,

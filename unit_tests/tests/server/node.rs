@@ -15,8 +15,8 @@ use messages::{
 use servers::group::api::{Batch, NoSnapshot, Outcome};
 use servers::group::server::{Server, Settings};
 use servers::group::sessions::Sessions;
+use servers::node::creation::{NewNode, create, create_cluster};
 use servers::node::driver::{Driver, Parts, now, wall};
-use servers::node::founding::{Founder, found, found_cluster};
 use servers::node::gate::Gate;
 use servers::node::mailbox::Mailbox;
 use servers::node::snapshot_thread::SnapshotThread;
@@ -44,13 +44,13 @@ struct Cluster {
 impl Cluster {
     fn found(count: usize) -> Cluster {
         let folder = TempDir::new().unwrap();
-        let founders: Vec<Founder> = (1..=count)
-            .map(|number| Founder {
+        let founders: Vec<NewNode> = (1..=count)
+            .map(|number| NewNode {
                 name: number.to_string(),
                 folder: folder.path().join(number.to_string()),
             })
             .collect();
-        let identities = found_cluster(&founders, &storage::Options::default()).unwrap();
+        let identities = create_cluster(&founders, &storage::Options::default()).unwrap();
         Cluster { folder, identities, hub: Hub::new() }
     }
 
@@ -438,7 +438,7 @@ fn the_clock_is_read_after_what_waits_was_gathered() {
     let identity = Identity { cluster, node: own, members, joined: false };
     let options = storage::Options { first_segment: 4096, segment: 4096 };
     let mut disk = SimulatedDisk::new();
-    found(&mut disk, &identity, &options, 1).unwrap();
+    create(&mut disk, &identity, &options, 1).unwrap();
     let opened = storage::open(disk, &identity.expected(), &options, 2).unwrap();
     let replica = Replica::recovered(
         own,

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use messages::{ClusterId, Level, SnapshotMeta};
 use servers::machine::one_chunk;
-use servers::node::founding::{Founder, Origin, found_cluster_from};
+use servers::node::creation::{NewNode, Origin, create_cluster_from};
 use servers::storage::backup::{self, LooseFile};
 use servers::storage::{self, FolderDisk, OpenError, Options, Recovered};
 use states::HardState;
@@ -79,7 +79,7 @@ fn a_cluster_that_begins_with_a_state_has_ids_and_positions_of_its_own() {
     let folder = tempfile::tempdir().expect("a folder");
     let mut before = None;
     for restored in ["one", "other"] {
-        let founders = ["1", "2"].map(|name| Founder {
+        let founders = ["1", "2"].map(|name| NewNode {
             name: name.to_owned(),
             folder: folder.path().join(restored).join(name),
         });
@@ -87,7 +87,7 @@ fn a_cluster_that_begins_with_a_state_has_ids_and_positions_of_its_own() {
         let mut chunks = || one_chunk(b"state".to_vec());
         let origin = Origin { meta: meta.clone(), chunks: &mut chunks };
         let options = Options::default();
-        let identities = found_cluster_from(Some(origin), &founders, &options).expect("room");
+        let identities = create_cluster_from(Some(origin), &founders, &options).expect("room");
         let mut positions = Vec::new();
         for (founder, identity) in founders.iter().zip(&identities) {
             let disk = FolderDisk::open(&founder.folder).expect("a folder");

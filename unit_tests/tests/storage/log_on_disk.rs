@@ -1,6 +1,6 @@
 //! The log on disk without faults, on a simulated disk and on real files: written entries are read
 //! back, and promises wait for the sync. `recovery.rs` tests crashes, `damage.rs` damage,
-//! `founding.rs` the folder's identity.
+//! `superblock.rs` the folder's identity.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -15,7 +15,7 @@ use messages::{
 };
 use proptest::collection::vec;
 use proptest::prelude::*;
-use servers::node::founding::{demonstration, found};
+use servers::node::creation::{create, demonstration};
 use servers::storage::files::disk::Blank;
 use servers::storage::{
     self, Disk, Done, Expected, FolderDisk, GroupCommit, Job, OpenError, Options, Owner, Verdict,
@@ -456,7 +456,7 @@ fn inspecting_changes_nothing_and_tells_what_is_there() {
     let mut disk = FolderDisk::create(&path).unwrap();
     let identity = demonstration(&[1, 2], 2);
     let expected = Expected { cluster: identity.cluster, name: "2".to_owned() };
-    found(&mut disk, &identity, &SMALL, 1).unwrap();
+    create(&mut disk, &identity, &SMALL, 1).unwrap();
     let mut wal = storage::open(disk, &expected, &SMALL, 2).unwrap().wal;
     for index in 1..=30 {
         wal.stage(&write(index, 3, Some(10), vec![entry(index, 3, 200)])).unwrap();

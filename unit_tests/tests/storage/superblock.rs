@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::io;
 
 use messages::{Boot, ClusterId, LogIndex, LogPosition, NodeId, Term};
-use servers::node::founding::{Founder, demonstration, found, found_cluster};
+use servers::node::creation::{NewNode, create, create_cluster, demonstration};
 use servers::storage::{
     self, Disk, Expected, FolderDisk, GroupCommit, Identity, Job, LastStart, Lineage, OpenError,
     Opened, Options, Owner, Wal,
@@ -36,7 +36,7 @@ fn counter(boot: Boot) -> u64 {
 #[test]
 fn a_founded_folder_opens_again_and_again_each_time_as_another_boot() {
     let mut disk = SimulatedDisk::new();
-    found(&mut disk, &identity(), &SMALL, 1).unwrap();
+    create(&mut disk, &identity(), &SMALL, 1).unwrap();
     disk.crash(|| Fate::Lost);
     let mut boots = Vec::new();
     for seed in 2..10 {
@@ -54,7 +54,7 @@ fn a_founded_folder_opens_again_and_again_each_time_as_another_boot() {
 #[test]
 fn a_copy_that_starts_later_has_a_higher_boot() {
     let mut disk = SimulatedDisk::new();
-    found(&mut disk, &identity(), &SMALL, 1).unwrap();
+    create(&mut disk, &identity(), &SMALL, 1).unwrap();
     let start = |disk: &SimulatedDisk, micros: u64| {
         let at = Boot::at(micros);
         storage::open_at(at, disk.clone(), &expected(), &SMALL, micros).unwrap().boot
@@ -73,7 +73,7 @@ fn a_copy_that_starts_later_has_a_higher_boot() {
 #[test]
 fn an_older_copy_lacks_a_start_that_others_remember() {
     let mut disk = SimulatedDisk::new();
-    found(&mut disk, &identity(), &SMALL, 1).unwrap();
+    create(&mut disk, &identity(), &SMALL, 1).unwrap();
     let start = |disk: &SimulatedDisk, seconds: u64| {
         let at = Boot::at(seconds * 1_000_000);
         storage::open_at(at, disk.clone(), &expected(), &SMALL, seconds).unwrap()
@@ -107,7 +107,7 @@ fn no_length_of_names_makes_a_start_look_like_one_of_an_older_copy() {
         let mut disk = SimulatedDisk::new();
         let mut identity = identity();
         identity.members.insert(NodeId(10), "n".repeat(length));
-        found(&mut disk, &identity, &SMALL, 1).unwrap();
+        create(&mut disk, &identity, &SMALL, 1).unwrap();
         let mut other = Lineage::default();
         for seed in 2..42 {
             let opened = storage::open(disk.clone(), &expected(), &SMALL, seed).unwrap();
@@ -124,7 +124,7 @@ fn no_length_of_names_makes_a_start_look_like_one_of_an_older_copy() {
 #[test]
 fn the_starts_of_other_nodes_are_remembered() {
     let mut disk = SimulatedDisk::new();
-    found(&mut disk, &identity(), &SMALL, 1).unwrap();
+    create(&mut disk, &identity(), &SMALL, 1).unwrap();
     let Opened { wal, mut lineage, .. } =
         storage::open(disk.clone(), &expected(), &SMALL, 2).unwrap();
     for node in 0..100 {
@@ -148,7 +148,7 @@ fn the_starts_of_other_nodes_are_remembered() {
 fn a_torn_slot_falls_back_to_the_other_and_no_boot_comes_twice() {
     for kept in 0..80 {
         let mut disk = SimulatedDisk::new();
-        found(&mut disk, &identity(), &SMALL, 1).unwrap();
+        create(&mut disk, &identity(), &SMALL, 1).unwrap();
         let first = storage::open(disk.clone(), &expected(), &SMALL, 2).unwrap().boot;
         // Six operations succeed: the write of the log's head and its sync, the folder's sync, the
         // rewrite of the slot that was read and its sync, and the write of the next slot. The sync
@@ -170,7 +170,7 @@ fn a_torn_slot_falls_back_to_the_other_and_no_boot_comes_twice() {
 fn both_slots_are_never_under_way_at_once() {
     for ends in (0..10).flat_map(|first| (0..10).map(move |second| [first, second])) {
         let mut disk = SimulatedDisk::new();
-        found(&mut disk, &identity(), &SMALL, 1).unwrap();
+        create(&mut disk, &identity(), &SMALL, 1).unwrap();
         for after in ends {
             disk.fail_after(after, io::ErrorKind::Other);
             drop(storage::open(disk.clone(), &expected(), &SMALL, 2));
@@ -188,7 +188,7 @@ fn both_slots_are_never_under_way_at_once() {
 fn a_slot_whose_sync_failed_is_not_built_upon() {
     for failing in 0..9 {
         let mut disk = SimulatedDisk::new();
-        found(&mut disk, &identity(), &SMALL, 1).unwrap();
+        create(&mut disk, &identity(), &SMALL, 1).unwrap();
         storage::open(disk.clone(), &expected(), &SMALL, 2).unwrap();
         disk.fail_after(failing, io::ErrorKind::Other);
         drop(storage::open(disk.clone(), &expected(), &SMALL, 3));
@@ -207,7 +207,7 @@ fn a_slot_whose_sync_failed_is_not_built_upon() {
 #[test]
 fn a_slot_that_is_lost_is_not_reused_and_both_lost_is_damage() {
     let mut disk = SimulatedDisk::new();
-    found(&mut disk, &identity(), &SMALL, 1).unwrap();
+    create(&mut disk, &identity(), &SMALL, 1).unwrap();
     let boots: Vec<u64> = (2..5)
         .map(|seed| counter(storage::open(disk.clone(), &expected(), &SMALL, seed).unwrap().boot))
         .collect();
@@ -232,7 +232,7 @@ fn a_slot_that_is_lost_is_not_reused_and_both_lost_is_damage() {
 fn a_slot_that_is_lost_again_and_again_never_brings_a_boot_back() {
     for lost in [[0, 0, 0], [1, 1, 1], [0, 1, 0], [1, 0, 0]] {
         let mut disk = SimulatedDisk::new();
-        found(&mut disk, &identity(), &SMALL, 1).unwrap();
+        create(&mut disk, &identity(), &SMALL, 1).unwrap();
         let mut newest = 0;
         for (seed, slot) in (2..).zip(lost) {
             disk.corrupt("superblock", slot * 8192 + 100, |bytes| bytes[0] ^= 0x40);
@@ -247,7 +247,7 @@ fn a_slot_that_is_lost_again_and_again_never_brings_a_boot_back() {
 #[test]
 fn a_folder_of_another_node_or_cluster_is_refused_and_not_changed() {
     let mut disk = SimulatedDisk::new();
-    found(&mut disk, &identity(), &SMALL, 1).unwrap();
+    create(&mut disk, &identity(), &SMALL, 1).unwrap();
     let before = disk.contents();
     for (cluster, name) in [(5, "n1"), (6, "n2")] {
         let other = Expected { cluster: ClusterId(cluster), name: name.to_owned() };
@@ -264,7 +264,7 @@ fn an_emptied_folder_is_told_from_a_log_that_was_lost() {
     let empty = storage::open(SimulatedDisk::new(), &expected(), &SMALL, 1);
     assert!(matches!(empty, Err(OpenError::Empty { .. })));
     let mut disk = SimulatedDisk::new();
-    found(&mut disk, &identity(), &SMALL, 1).unwrap();
+    create(&mut disk, &identity(), &SMALL, 1).unwrap();
     for name in disk.list().unwrap() {
         if name.ends_with(".log") {
             disk.remove(&name).unwrap();
@@ -280,7 +280,7 @@ fn founding_is_all_or_nothing() {
     for steps in 0..20 {
         let mut disk = SimulatedDisk::new();
         disk.fail_after(steps, io::ErrorKind::Other);
-        let founded = found(&mut disk, &identity(), &SMALL, 1).is_ok();
+        let founded = create(&mut disk, &identity(), &SMALL, 1).is_ok();
         disk.heal();
         let mut lots = steps;
         disk.crash(|| {
@@ -289,12 +289,12 @@ fn founding_is_all_or_nothing() {
         });
         match storage::open(disk.clone(), &expected(), &SMALL, 2) {
             Ok(_) => {
-                let again = found(&mut disk, &identity(), &SMALL, 3);
+                let again = create(&mut disk, &identity(), &SMALL, 3);
                 assert!(matches!(again, Err(OpenError::CannotCreate { .. })));
             }
             Err(OpenError::Empty { .. }) => {
                 assert!(!founded, "what was founded stays");
-                found(&mut disk, &identity(), &SMALL, 3).expect("founded again");
+                create(&mut disk, &identity(), &SMALL, 3).expect("founded again");
                 storage::open(disk, &expected(), &SMALL, 4).expect("a founded folder");
             }
             Err(error) => panic!("after {steps} steps: {error}"),
@@ -312,17 +312,17 @@ fn a_log_without_its_superblock_is_not_founded_over() {
     let write = Write { id: WriteId(1), hard_state, reset: None, entries: vec![] };
     wal.stage(&write).unwrap();
     wal.sync().unwrap();
-    let error = found(&mut disk, &identity(), &SMALL, 3).expect_err("a log is there");
+    let error = create(&mut disk, &identity(), &SMALL, 3).expect_err("a log is there");
     assert!(matches!(error, OpenError::CannotCreate { .. }), "{error}");
 }
 
 #[test]
 fn founding_a_cluster_gives_each_node_its_folder() {
     let folder = tempfile::tempdir().unwrap();
-    let founders: Vec<Founder> = ["1", "2", "3"]
-        .map(|name| Founder { name: name.to_owned(), folder: folder.path().join(name) })
+    let founders: Vec<NewNode> = ["1", "2", "3"]
+        .map(|name| NewNode { name: name.to_owned(), folder: folder.path().join(name) })
         .into();
-    let identities = found_cluster(&founders, &SMALL).unwrap();
+    let identities = create_cluster(&founders, &SMALL).unwrap();
     assert_eq!(identities.len(), 3);
     for (founder, identity) in founders.iter().zip(&identities) {
         assert_eq!(identity.name(), founder.name);
@@ -334,7 +334,7 @@ fn founding_a_cluster_gives_each_node_its_folder() {
         assert_eq!(opened.identity, *identity);
         assert_eq!(opened.recovered.entries, []);
     }
-    let again = found_cluster(&founders, &SMALL).expect_err("nothing is written over");
+    let again = create_cluster(&founders, &SMALL).expect_err("nothing is written over");
     assert!(matches!(again, OpenError::CannotCreate { .. }), "{again}");
 }
 

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, VecDeque};
 use messages::{Boot, Entry, Level, LogPosition, NodeId};
 use servers::group::server::Settings;
 use servers::machine::StateMachine;
-use servers::node::founding;
+use servers::node::creation;
 use servers::node::turn::{self, Started};
 use servers::storage::{self, Expected, Identity, OpenError, Options, Superblock};
 use states::random::SplitMix64;
@@ -56,7 +56,7 @@ impl<M: StateMachine> Node<M> {
     pub fn found(cluster: &Cluster, trouble: &Trouble, id: NodeId, drift: u32) -> Node<M> {
         let mut disk = SimulatedDisk::new();
         let identity = identity(cluster, id);
-        let founded = founding::found_at(trouble.founded_at, &mut disk, &identity, &OPTIONS, id.0);
+        let founded = creation::create_at(trouble.founded_at, &mut disk, &identity, &OPTIONS, id.0);
         founded.expect("a healthy disk");
         let watched = trouble.damage > 0;
         if watched {
@@ -91,7 +91,7 @@ impl<M: StateMachine> Node<M> {
         self.older = None;
         self.boot = Boot(((self.boot.0 >> 32) + 1) << 32);
         let identity = identity(cluster, self.id);
-        founding::remake(&mut self.disk, &identity, &OPTIONS, self.boot.0, self.boot)
+        creation::remake(&mut self.disk, &identity, &OPTIONS, self.boot.0, self.boot)
             .expect("a healthy disk");
     }
 

@@ -1,7 +1,7 @@
 //! Tests of the checks on starts from damaged disks.
 
 use messages::{Boot, ClusterId};
-use servers::node::founding;
+use servers::node::creation;
 use servers::storage::{self, Expected, Identity, Opened, Options};
 use states::random::SplitMix64;
 use states::{HardState, Write, WriteId};
@@ -34,7 +34,7 @@ fn grow(entries: u64) -> Grown {
     let mut disk = SimulatedDisk::new();
     let members = [(A, "1".to_owned()), (B, "2".to_owned())].into();
     let identity = Identity { cluster: ClusterId(5), node: A, members, joined: false };
-    founding::found(&mut disk, &identity, &OPTIONS, 1).expect("a healthy disk");
+    creation::create(&mut disk, &identity, &OPTIONS, 1).expect("a healthy disk");
     disk.watch();
     let Opened { mut wal, boot, .. } = open(&disk, 2);
     disk.take_writes();

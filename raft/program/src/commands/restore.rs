@@ -11,7 +11,7 @@ use config::{Address, Transport};
 use console::exit::{self, Failure};
 use console::print;
 use servers::group::snapshots::all_chunks;
-use servers::node::founding::Origin;
+use servers::node::creation::Origin;
 
 use super::backup::content::Content;
 use super::backup::progress::Progress;

@@ -24,7 +24,7 @@ use console::outlet::Outlet;
 use console::signals::{self, Hangup, Stop};
 use console::{logging, units};
 use servers::group::api::Status;
-use servers::node::founding;
+use servers::node::creation;
 use servers::node::mailbox::Mailbox;
 use servers::node::start::Node;
 use servers::storage::Identity;
@@ -47,7 +47,7 @@ pub fn run(options: options::Run) -> anyhow::Result<()> {
         Some(Protocol::Grpc) => return languages::run(&options),
     };
     let ports = ports(&options)?;
-    let identity = founding::demonstration(&ports, options.port);
+    let identity = creation::demonstration(&ports, options.port);
     let config = config(&options, transport, &identity);
     let log = hosting::log_options(&config);
     // Initializes a new folder, and refuses that of another node. The node opens the folder again.

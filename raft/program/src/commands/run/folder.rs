@@ -6,7 +6,7 @@ use std::path::Path;
 
 use anyhow::Context;
 use console::exit::{self, Failure};
-use servers::node::founding;
+use servers::node::creation;
 use servers::storage::{FolderDisk, Identity, OpenError, Options, Superblock};
 
 /// Opens the folder for this identity, and initializes it if it is empty. If `fresh` is true, empties
@@ -30,10 +30,10 @@ pub fn open(
         Some(_) if !fresh => Ok(disk),
         _ => {
             if fresh {
-                founding::clear(&mut disk)
+                creation::clear(&mut disk)
                     .with_context(|| format!("cannot empty {}", folder.display()))?;
             }
-            founding::remake(&mut disk, identity, options, seed, founding::present())?;
+            creation::remake(&mut disk, identity, options, seed, creation::present())?;
             Ok(disk)
         }
     }
@@ -43,7 +43,7 @@ pub fn open(
 fn is_demonstration(identity: &Identity) -> bool {
     let ports: Result<Vec<u16>, _> = identity.members.values().map(|name| name.parse()).collect();
     let (Ok(ports), Ok(own)) = (ports, identity.name().parse()) else { return false };
-    ports.contains(&own) && founding::demonstration(&ports, own) == *identity
+    ports.contains(&own) && creation::demonstration(&ports, own) == *identity
 }
 
 fn no_demonstration(folder: &Path, found: &Identity) -> Failure {

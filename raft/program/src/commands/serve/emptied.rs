@@ -11,7 +11,7 @@ use client::status::ClusterStatus;
 use config::{Config, Member};
 use console::exit::{self, Failure};
 use messages::Level;
-use servers::node::founding;
+use servers::node::creation;
 use servers::storage::{self, FolderDisk, Identity, OpenError, Options};
 
 use super::standing;
@@ -104,7 +104,7 @@ fn check(config: &Config, leader: &ClusterStatus) -> Verdict {
         return Verdict::Later(format!("until just now, another process has run as node {name}"));
     }
     let before = standing::start(row);
-    if before.and_then(|before| before.emptied_before(founding::present())).is_some() {
+    if before.and_then(|before| before.emptied_before(creation::present())).is_some() {
         return Verdict::Later(
             "its folder was empty within the last hour, too. Look at the disk; after an hour this node is \
              taken in again"
@@ -124,8 +124,8 @@ fn check(config: &Config, leader: &ClusterStatus) -> Verdict {
 
 fn remake(config: &Config, identity: &Identity) -> anyhow::Result<()> {
     let mut disk = FolderDisk::create(&config.data)?;
-    let (options, seed) = (Options::default(), founding::seed());
-    founding::remake(&mut disk, identity, &options, seed, founding::present())?;
+    let (options, seed) = (Options::default(), creation::seed());
+    creation::remake(&mut disk, identity, &options, seed, creation::present())?;
     log::warn!(
         "{} was empty: the cluster takes this node in again. It votes when it has everything",
         config.data.display()

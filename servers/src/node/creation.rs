@@ -17,7 +17,7 @@ use crate::storage::{
 
 /// A node whose data folder is to be created.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Founder {
+pub struct NewNode {
     /// The name that people use for the node.
     pub name: String,
     /// The node's data folder; created if it does not exist.
@@ -39,21 +39,21 @@ pub struct Origin<'a> {
 const GAP: u64 = 1 << 32;
 
 /// Creates a cluster at the newest level, with random ids and one folder for each node. Returns the
-/// identities in the order of the founders.
+/// identities in the order of the nodes.
 ///
 /// # Panics
-/// If two founders have the same name.
-pub fn found_cluster(founders: &[Founder], options: &Options) -> Result<Vec<Identity>, OpenError> {
-    found_cluster_from(None, founders, options)
+/// If two nodes have the same name.
+pub fn create_cluster(nodes: &[NewNode], options: &Options) -> Result<Vec<Identity>, OpenError> {
+    create_cluster_from(None, nodes, options)
 }
 
-/// Creates a cluster like [`found_cluster`], but with this state and at its level.
+/// Creates a cluster like [`create_cluster`], but with this state and at its level.
 ///
 /// # Panics
-/// If two founders have the same name.
-pub fn found_cluster_from(
+/// If two nodes have the same name.
+pub fn create_cluster_from(
     mut origin: Option<Origin>,
-    founders: &[Founder],
+    nodes: &[NewNode],
     options: &Options,
 ) -> Result<Vec<Identity>, OpenError> {
     let mut random = rand::rng();
@@ -63,21 +63,21 @@ pub fn found_cluster_from(
         meta.position = LogPosition { term, index: LogIndex(index) };
     }
     let cluster = ClusterId(random.next_u64());
-    let ids: Vec<NodeId> = founders.iter().map(|_| NodeId(random.next_u64())).collect();
-    let names = founders.iter().map(|founder| founder.name.clone());
+    let ids: Vec<NodeId> = nodes.iter().map(|_| NodeId(random.next_u64())).collect();
+    let names = nodes.iter().map(|new| new.name.clone());
     let members: BTreeMap<NodeId, String> = ids.iter().copied().zip(names).collect();
     let mut identities = Vec::new();
-    for (founder, node) in founders.iter().zip(&ids) {
+    for (new, node) in nodes.iter().zip(&ids) {
         let identity = Identity { cluster, node: *node, members: members.clone(), joined: false };
-        assert_eq!(identity.member(&founder.name), Some(*node), "names differ");
-        let mut disk = FolderDisk::create(&founder.folder)?;
+        assert_eq!(identity.member(&new.name), Some(*node), "names differ");
+        let mut disk = FolderDisk::create(&new.folder)?;
         let seed = random.next_u64();
         match &mut origin {
-            None => found_at(Level::NEWEST, &mut disk, &identity, options, seed)?,
+            None => create_at(Level::NEWEST, &mut disk, &identity, options, seed)?,
             Some(Origin { meta, chunks }) => {
                 let meta =
                     SnapshotMeta { membership: identity.membership().into(), ..meta.clone() };
-                found_after(&meta, chunks(), &mut disk, &identity, options, seed)?;
+                create_after(&meta, chunks(), &mut disk, &identity, options, seed)?;
             }
         }
         identities.push(identity);
@@ -90,35 +90,35 @@ pub fn found_cluster_from(
 ///
 /// # Panics
 /// If a member has the same name.
-pub fn found_joining(
-    founder: &Founder,
+pub fn create_joining(
+    new: &NewNode,
     cluster: ClusterId,
     mut members: BTreeMap<NodeId, String>,
     options: &Options,
 ) -> Result<Identity, OpenError> {
     let mut random = rand::rng();
     let node = NodeId(random.next_u64());
-    assert!(members.values().all(|name| *name != founder.name), "names differ");
-    members.insert(node, founder.name.clone());
+    assert!(members.values().all(|name| *name != new.name), "names differ");
+    members.insert(node, new.name.clone());
     let identity = Identity { cluster, node, members, joined: true };
-    let mut disk = FolderDisk::create(&founder.folder)?;
-    found(&mut disk, &identity, options, random.next_u64())?;
+    let mut disk = FolderDisk::create(&new.folder)?;
+    create(&mut disk, &identity, options, random.next_u64())?;
     Ok(identity)
 }
 
-/// Makes an empty folder this node's, at the first level; see [`found_at`].
-pub fn found(
+/// Makes an empty folder this node's, at the first level; see [`create_at`].
+pub fn create(
     disk: &mut impl Disk,
     identity: &Identity,
     options: &Options,
     seed: u64,
 ) -> Result<(), OpenError> {
-    found_at(Level::FIRST, disk, identity, options, seed)
+    create_at(Level::FIRST, disk, identity, options, seed)
 }
 
 /// Makes an empty folder this node's. Writes an empty log first and the superblock last, so that a
 /// folder with an identity always has a log. `seed` must be random.
-pub fn found_at(
+pub fn create_at(
     level: Level,
     disk: &mut impl Disk,
     identity: &Identity,
@@ -127,7 +127,7 @@ pub fn found_at(
 ) -> Result<(), OpenError> {
     clear_interrupted(disk)?;
     Wal::create(disk, identity.owner(), options, seed)?;
-    Superblock::found(disk, identity, level, Boot(0))
+    Superblock::create(disk, identity, level, Boot(0))
 }
 
 /// Makes an empty folder this node's while the node starts. The node may have been a member before the
@@ -142,7 +142,7 @@ pub fn remake(
 ) -> Result<(), OpenError> {
     clear_interrupted(disk)?;
     Wal::create(disk, identity.owner(), options, seed)?;
-    Superblock::found(disk, identity, Level::FIRST, began)
+    Superblock::create(disk, identity, Level::FIRST, began)
 }
 
 /// Returns the boot that stands for the present moment.
@@ -150,8 +150,8 @@ pub fn present() -> Boot {
     Boot::at(driver::wall().0)
 }
 
-/// Makes an empty folder this node's, with a snapshot before its empty log; see [`found_at`].
-fn found_after(
+/// Makes an empty folder this node's, with a snapshot before its empty log; see [`create_at`].
+fn create_after(
     meta: &SnapshotMeta,
     chunks: Box<dyn Chunks>,
     disk: &mut impl Disk,
@@ -162,7 +162,7 @@ fn found_after(
     clear_interrupted(disk)?;
     snapshot_files::put(disk, identity.cluster, meta, chunks)?;
     Wal::create_after(meta.position, disk, identity.owner(), options, seed)?;
-    Superblock::found(disk, identity, meta.level, Boot(0))
+    Superblock::create(disk, identity, meta.level, Boot(0))
 }
 
 /// Removes a node's identity and log from its folder, and no other files. The identity goes first,
@@ -208,7 +208,7 @@ pub fn demonstration(ports: &[u16], own: u16) -> Identity {
 }
 
 /// Returns the identity that follows from the members' names alone. Nodes that are started with the
-/// same names find each other without a founder, but an emptied folder cannot be told from a new
+/// same names find each other by themselves, but an emptied folder cannot be told from a new
 /// one.
 ///
 /// # Panics
@@ -258,23 +258,23 @@ pub fn remake_if_empty(
 ///
 /// # Errors
 /// `Foreign` if the folder belongs to another node or cluster.
-pub fn found_if_new(
+pub fn create_if_new(
     folder: &Path,
     identity: &Identity,
     options: &Options,
     seed: u64,
 ) -> Result<(), OpenError> {
-    own(folder, identity, |disk| found(disk, identity, options, seed))
+    own(folder, identity, |disk| create(disk, identity, options, seed))
 }
 
 fn own(
     folder: &Path,
     identity: &Identity,
-    create: impl FnOnce(&mut FolderDisk) -> Result<(), OpenError>,
+    fill: impl FnOnce(&mut FolderDisk) -> Result<(), OpenError>,
 ) -> Result<(), OpenError> {
     let mut disk = FolderDisk::create(folder)?;
     match Superblock::read(&disk) {
-        Err(OpenError::Empty { .. }) => create(&mut disk),
+        Err(OpenError::Empty { .. }) => fill(&mut disk),
         Err(other) => Err(other),
         Ok(superblock) => superblock.check(&disk, &identity.expected()),
     }
