@@ -1,0 +1,289 @@
+//! The Lua state, and the programs that it has compiled. The collector must never work during a run
+//! or a compilation: weak tables, the order of `pairs` and the depth of the stack would show it.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use mlua::{
+    Error, Function, HookTriggers, IntoLuaMulti, Lua, LuaOptions, MultiValue, RegistryKey, StdLib,
+    Table, Value, VmState,
+};
+
+use super::budget::{BYTES_A_STEP, Budget};
+use super::collisions::LONG;
+use super::native::{Call, Context, FEW, Library, Outcome, Settings};
+use super::{
+    Definitions, Host, Program, Run, Sha, compiler, header, json, msgpack, numbers, redis,
+    registration, replies, strings, structs,
+};
+
+const SANDBOX: &str = concat!(
+    include_str!("sandbox/guards.lua"),
+    include_str!("sandbox/base.lua"),
+    include_str!("sandbox/libraries.lua"),
+    include_str!("sandbox/run.lua"),
+);
+
+const LIBRARIES: &[(&str, Library)] = &[
+    ("string", strings::STRING),
+    ("table", &[("concat", strings::concat)]),
+    ("math", numbers::MATH),
+    ("bit", numbers::BIT),
+    ("redis", redis::REDIS),
+    ("cjson", json::CJSON),
+    ("cmsgpack", msgpack::CMSGPACK),
+    ("struct", structs::STRUCT),
+    ("sandbox", HIDDEN),
+];
+
+/// The functions that only the sandbox calls.
+const HIDDEN: Library = &[
+    ("metamethod", has_metamethod),
+    ("made", made),
+    ("loadstring", compiler::loadstring),
+    ("register_function", registration::register),
+    ("gmatch", strings::gmatch),
+    ("gsub", strings::gsub),
+    ("cut", strings::cut),
+];
+
+/// Number of instructions that are paid for at a time.
+const HOOK_PERIOD: u32 = 500;
+
+/// Bytes of garbage that are left alone, besides as many as are in use.
+const GARBAGE: usize = 128 << 10;
+
+/// Maximum size of the compiled programs, and of their sources, in bytes. Beyond it, all are compiled anew.
+const MAX_KEPT: usize = 64 << 20;
+
+/// Maximum number of frames that the sandbox puts above a script's own.
+const OWN_FRAMES: usize = 24;
+
+/// A Lua state with the sandbox in it.
+#[derive(Debug)]
+pub struct Interpreter {
+    /// `run` of `sandbox/run.lua`.
+    entry: Function,
+    /// Programs by their SHA and whether they are libraries. With the source, since SHAs can collide.
+    compiled: BTreeMap<(Sha, bool), (Vec<u8>, RegistryKey)>,
+    /// Size of all these sources, in bytes.
+    sources: usize,
+    context: Arc<Context>,
+    /// Bytes in use after the last collection.
+    kept: usize,
+    lua: Lua,
+}
+
+impl Interpreter {
+    pub fn new() -> mlua::Result<Interpreter> {
+        let lua = Lua::new_with(StdLib::STRING | StdLib::TABLE | StdLib::MATH, LuaOptions::new())?;
+        lua.gc_stop();
+        let context = Arc::new(Context::default());
+        let natives = lua.create_table()?;
+        for (name, library) in LIBRARIES {
+            natives.raw_set(*name, context.export(&lua, library)?)?;
+        }
+        natives.raw_get::<Table>("cjson")?.raw_set("null", Value::NULL)?;
+        let payer = Arc::clone(&context);
+        let pay = lua
+            .create_function(move |_, steps: f64| Ok(payer.budget.spend(steps as usize).is_ok()))?;
+        let given =
+            (natives, pay, lua.create_function(locate)?, BYTES_A_STEP, FEW, HOOK_PERIOD, LONG);
+        let entry = lua.load(SANDBOX).set_name("=sandbox").call(given)?;
+        let payer = Arc::clone(&context);
+        lua.set_global_hook(
+            HookTriggers::new().every_nth_instruction(HOOK_PERIOD),
+            move |_, _| {
+                let paid = payer.budget.spend(HOOK_PERIOD as usize);
+                paid.map(|()| VmState::Continue).map_err(|_| Error::runtime("out of steps"))
+            },
+        )?;
+        Ok(Interpreter {
+            entry,
+            compiled: BTreeMap::new(),
+            sources: 0,
+            context,
+            kept: lua.used_memory(),
+            lua,
+        })
+    }
+
+    pub fn budget(&self) -> &Budget {
+        &self.context.budget
+    }
+
+    /// Collects garbage if there is much. Returns whether the state is worth keeping.
+    pub fn tidy(&mut self) -> bool {
+        // mlua raises the hook's error by cutting off a frame, into which upvalues may still point.
+        if self.budget().is_exhausted() {
+            return false;
+        }
+        if self.lua.used_memory() < 2 * self.kept + GARBAGE {
+            return self.sources <= MAX_KEPT;
+        }
+        let collected = self.lua.gc_collect();
+        self.lua.gc_stop();
+        self.kept = self.lua.used_memory();
+        collected.is_ok() && self.kept <= MAX_KEPT
+    }
+
+    pub fn check(&mut self, script: Program) -> Result<(), String> {
+        self.compile(script, false).map(drop)
+    }
+
+    fn compile(&mut self, program: Program, is_library: bool) -> Result<Function, String> {
+        let cached = self.compiled.get(&(program.sha, is_library));
+        let cached = cached.filter(|(source, _)| source == program.source);
+        if let Some(function) = cached.and_then(|(_, key)| self.lua.registry_value(key).ok()) {
+            return Ok(function);
+        }
+        let (name, kind) = if is_library {
+            ("@user_function", "function")
+        } else {
+            ("@user_script", "script (new function)")
+        };
+        let function = compiler::compile(&self.lua, header::split(program.source).1, name)
+            .map_err(|message| format!("ERR Error compiling {kind}: {message}"))?;
+        if let Ok(key) = self.lua.create_registry_value(&function) {
+            self.compiled.insert((program.sha, is_library), (program.source.to_vec(), key));
+            self.sources += program.source.len();
+        }
+        Ok(function)
+    }
+
+    /// Returns whether the program succeeded, and its result or the report of its error. A new
+    /// coroutine has the same stack and the same count of instructions on every node.
+    fn enter(&self, arguments: impl IntoLuaMulti) -> Outcome<(bool, Value)> {
+        self.budget().spend(HOOK_PERIOD as usize)?;
+        let ended = self.lua.create_thread(self.entry.clone())?.resume(arguments)?;
+        self.budget().spend(0)?;
+        Ok(ended)
+    }
+
+    pub fn define(&mut self, library: Program) -> Result<Definitions, String> {
+        let paid = self.budget().spend(compiler::price(library.source));
+        paid.or(Err("ERR Error compiling function: the source is too large"))?;
+        let chunk = self.compile(library, true)?;
+        *self.context.settings() = Settings::default();
+        let text = match self.enter((chunk, library.source.len(), true)) {
+            Ok((true, _)) => return Ok(std::mem::take(&mut self.context.settings().definitions)),
+            Ok((false, report)) => String::from_utf8_lossy(&read_report(&report).0).into_owned(),
+            Err(_) => "ERR FUNCTION LOAD timeout".to_owned(),
+        };
+        Err(format!("ERR Error registering functions: {text}"))
+    }
+
+    /// Appends the reply, or else a part of it and returns the text of an error.
+    pub fn run(
+        &mut self,
+        run: Run,
+        host: &mut dyn Host,
+        reply: &mut Vec<u8>,
+    ) -> Result<(), String> {
+        let chunk = self.compile(run.program, run.function.is_some())?;
+        let steps = self.budget().left();
+        self.answer(chunk, run, host, reply).map_err(|_| {
+            let limit = if self.budget().is_exhausted() {
+                format!("{steps} steps of work and memory")
+            } else {
+                "nesting".to_owned()
+            };
+            format!("ERR script exceeded its limit of {limit}; what it wrote before stays")
+        })
+    }
+
+    fn answer(
+        &self,
+        chunk: Function,
+        run: Run,
+        host: &mut dyn Host,
+        reply: &mut Vec<u8>,
+    ) -> Outcome {
+        *self.context.settings() = Settings { random: run.seed, ..Settings::default() };
+        let (keys, arguments) = (self.list(run.keys)?, self.list(run.arguments)?);
+        let (succeeded, result) = self.lua.scope(|scope| {
+            let host = scope.create_function_mut(
+                |lua, (request, count, values): (u8, usize, MultiValue)| {
+                    self.context
+                        .call(lua, "call", count, values, |call| redis::ask(call, host, request))
+                },
+            )?;
+            let (size, name) = (run.program.source.len(), run.function);
+            Ok(self.enter((chunk, size, name.is_some(), name, keys, arguments, host)))
+        })??;
+        let settings = self.context.settings();
+        if succeeded {
+            return replies::write(&result, settings.is_resp3, self.budget(), reply);
+        }
+        let (mut text, place) = read_report(&result);
+        if let Some(place) = place {
+            let function = run.function.and_then(|name| settings.definitions.get(name));
+            let name = function.map_or(&run.program.sha[..], |function| function.name.as_bytes());
+            text.extend([b" script: ", name, b", on ", &place, b"."].concat());
+        }
+        self.budget().spend_bytes(text.len())?;
+        replies::put_line(b'-', &text, reply);
+        Ok(())
+    }
+
+    fn list(&self, strings: &[&[u8]]) -> Outcome<Table> {
+        let settings = self.context.settings();
+        let list = self.lua.create_table_with_capacity(strings.len(), 0)?;
+        for (index, string) in (1..).zip(strings) {
+            list.raw_seti(index, settings.intern(&self.lua, self.budget(), string)?)?;
+        }
+        Ok(list)
+    }
+}
+
+/// Returns the text and the place of an error.
+fn read_report(report: &Value) -> (Vec<u8>, Option<Vec<u8>>) {
+    let part = |index: u8| {
+        let part: Value = report.as_table()?.raw_get(index).ok()?;
+        Some(replies::until_zero(&part.as_string()?.as_bytes()).to_vec())
+    };
+    (part(1).unwrap_or_else(|| b"ERR error in error handling".to_vec()), part(2))
+}
+
+/// Pays for a long string that Lua has made itself.
+fn made(call: &mut Call) -> Outcome {
+    let string = call.bytes(0)?;
+    Ok(call.budget.spend(call.settings.collisions.get_mut().price(&string))?)
+}
+
+fn has_metamethod(call: &mut Call) -> Outcome {
+    let Some(metatable) = call.value(0)?.as_table().and_then(Table::metatable) else {
+        return Ok(());
+    };
+    call.push(!metatable.raw_get::<Value>(call.value(1)?)?.is_nil())
+}
+
+/// Returns an error as if the sandbox's functions were written in C, and its place in the script.
+fn locate(lua: &Lua, problem: Value) -> mlua::Result<(Value, Option<String>)> {
+    let frames = (1..OWN_FRAMES).map_while(|level| {
+        lua.inspect_stack(level, |frame| {
+            let source = frame.source();
+            let [long, short, name] = [source.source, source.short_src, frame.names().name]
+                .map(|text| text.map_or_else(|| "?".to_owned(), String::from));
+            (long, short, name, frame.current_line())
+        })
+    });
+    let (mut callee, mut prefix, mut place) = ("?".to_owned(), String::new(), None);
+    for (source, short, name, line) in frames {
+        match line {
+            None if name == "xpcall" => break,
+            Some(line) if source != "=sandbox" => {
+                (prefix, place) = (format!("{short}:{line}: "), Some(format!("{source}:{line}")));
+                break;
+            }
+            _ => callee = name,
+        }
+    }
+    let text = problem.as_string().map(|text| text.as_bytes().to_vec()).unwrap_or_default();
+    let own =
+        text.strip_prefix(b"sandbox:").and_then(|rest| rest.splitn(2, |byte| *byte == b' ').nth(1));
+    let Some(message) = own else { return Ok((problem, place)) };
+    let message =
+        String::from_utf8_lossy(message).replacen("'original'", &format!("'{callee}'"), 1);
+    Ok((Value::String(lua.create_string(prefix + &message)?), place))
+}

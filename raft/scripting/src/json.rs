@@ -1,0 +1,108 @@
+//! The library `cjson`. Its strings are any bytes, and scripts rely on its numbers and messages, so
+//! no parser of proper JSON can stand in for it.
+
+mod decode;
+mod encode;
+
+use std::ops::RangeInclusive;
+
+use mlua::Value;
+
+use super::native::{Call, Failure, Library, MAX_DEPTH, Outcome};
+
+pub const CJSON: Library = &[
+    ("encode", encode::encode),
+    ("decode", decode::decode),
+    ("encode_max_depth", |call| count(call, 0, 1..=ANY, |all| &mut all.encode_depth)),
+    ("decode_max_depth", |call| count(call, 0, 1..=ANY, |all| &mut all.decode_depth)),
+    ("encode_number_precision", |call| count(call, 0, 1..=14, |all| &mut all.digits)),
+    ("encode_keep_buffer", |call| switch(call, |all| &mut all.keeps_buffer)),
+    ("encode_invalid_numbers", |call| switch(call, |all| &mut all.encodes_invalid)),
+    ("decode_invalid_numbers", |call| switch(call, |all| &mut all.decodes_invalid)),
+    ("encode_sparse_array", |call| {
+        switch(call, |all| &mut all.converts_sparse)?;
+        count(call, 1, 0..=ANY, |all| &mut all.sparse_ratio)?;
+        count(call, 2, 0..=ANY, |all| &mut all.never_sparse)
+    }),
+];
+
+const ANY: i64 = i32::MAX as i64;
+
+/// The bytes that have an escape of one letter, and these letters.
+const ESCAPED: &[u8] = b"\"\\/\x08\x0c\n\r\t";
+const LETTERS: &[u8] = b"\"\\/bfnrt";
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Switch {
+    Off,
+    On,
+    Null,
+}
+
+/// What a script has set.
+#[derive(Debug)]
+pub struct Options {
+    encode_depth: usize,
+    decode_depth: usize,
+    digits: usize,
+    keeps_buffer: Switch,
+    encodes_invalid: Switch,
+    decodes_invalid: Switch,
+    converts_sparse: Switch,
+    sparse_ratio: usize,
+    /// The length up to which an array may have any number of holes.
+    never_sparse: usize,
+}
+
+impl Default for Options {
+    fn default() -> Options {
+        Options {
+            encode_depth: MAX_DEPTH,
+            decode_depth: MAX_DEPTH,
+            digits: 14,
+            keeps_buffer: Switch::On,
+            encodes_invalid: Switch::Off,
+            decodes_invalid: Switch::On,
+            converts_sparse: Switch::Off,
+            sparse_ratio: 2,
+            never_sparse: 10,
+        }
+    }
+}
+
+/// Sets an option if the argument is there, and returns its value.
+fn count(
+    call: &mut Call,
+    at: usize,
+    valid: RangeInclusive<i64>,
+    option: fn(&mut Options) -> &mut usize,
+) -> Outcome {
+    let old = *option(&mut call.settings.json);
+    let new = call.integer_or(at, old as i64)?;
+    if !valid.contains(&new) {
+        let text = format!("expected integer between {} and {}", valid.start(), valid.end());
+        return Err(Failure::Argument(at, text));
+    }
+    *option(&mut call.settings.json) = new as usize;
+    call.push(new)
+}
+
+fn switch(call: &mut Call, option: fn(&mut Options) -> &mut Switch) -> Outcome {
+    let new = match call.value(0)? {
+        Value::Nil => *option(&mut call.settings.json),
+        Value::Boolean(true) => Switch::On,
+        Value::Boolean(false) => Switch::Off,
+        _ => match &call.bytes(0)?[..] {
+            b"on" => Switch::On,
+            b"off" => Switch::Off,
+            b"null" => Switch::Null,
+            _ => return Err(Failure::Argument(0, "invalid option".into())),
+        },
+    };
+    *option(&mut call.settings.json) = new;
+    if new == Switch::Null { call.push("null") } else { call.push(new == Switch::On) }
+}
+
+fn expect_one_argument(call: &Call) -> Outcome {
+    if call.count == 1 { Ok(()) } else { Err(Failure::Argument(0, "expected 1 argument".into())) }
+}

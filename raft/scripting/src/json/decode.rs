@@ -1,0 +1,214 @@
+//! `cjson.decode`.
+
+use mlua::Value;
+
+use super::{ESCAPED, LETTERS, Switch, expect_one_argument};
+use crate::budget::VALUE;
+use crate::native::{Call, Failure, MAX_DEPTH, Outcome};
+use crate::numbers::canonical;
+
+pub fn decode(call: &mut Call) -> Outcome {
+    expect_one_argument(call)?;
+    let text = call.bytes(0)?;
+    call.budget.spend(text.len() / 2)?;
+    if matches!(text[..], [0, _, ..] | [_, 0, ..]) {
+        return Err("JSON parser does not support UTF-16 or UTF-32".into());
+    }
+    let mut parser = Parser { call, text: &text, at: 0, start: 0 };
+    let first = parser.token()?;
+    let value = parser.value(first, 1)?;
+    match parser.token()? {
+        Token::End => call.push(value),
+        other => Err(parser.expected("the end", &other)),
+    }
+}
+
+enum Token {
+    Mark(u8),
+    Scalar(Value),
+    End,
+    Invalid(&'static str),
+}
+
+struct Parser<'a> {
+    call: &'a Call<'a>,
+    text: &'a [u8],
+    at: usize,
+    /// Offset of the last token, or of the fault in it.
+    start: usize,
+}
+
+impl Parser<'_> {
+    fn expected(&self, wanted: &str, found: &Token) -> Failure {
+        let found = match found {
+            Token::Mark(b'{') => "T_OBJ_BEGIN",
+            Token::Mark(b'}') => "T_OBJ_END",
+            Token::Mark(b'[') => "T_ARR_BEGIN",
+            Token::Mark(b']') => "T_ARR_END",
+            Token::Mark(b':') => "T_COLON",
+            Token::Mark(_) => "T_COMMA",
+            Token::Scalar(Value::String(_)) => "T_STRING",
+            Token::Scalar(Value::Number(_)) => "T_NUMBER",
+            Token::Scalar(Value::Boolean(_)) => "T_BOOLEAN",
+            Token::Scalar(_) => "T_NULL",
+            Token::End => "T_END",
+            Token::Invalid(reason) => reason,
+        };
+        format!("Expected {wanted} but found {found} at character {}", self.start + 1).into()
+    }
+
+    fn value(&mut self, first: Token, depth: usize) -> Outcome<Value> {
+        let (end, separator) = match first {
+            Token::Scalar(value) => return Ok(value),
+            Token::Mark(b'[') => (b']', "comma or array end"),
+            Token::Mark(b'{') => (b'}', "comma or object end"),
+            other => return Err(self.expected("value", &other)),
+        };
+        if depth > self.call.settings.json.decode_depth.min(MAX_DEPTH) {
+            let text =
+                format!("Found too many nested data structures ({depth}) at character {}", self.at);
+            return Err(text.into());
+        }
+        let table = self.call.new_table()?;
+        for index in 1.. {
+            let token = match self.token()? {
+                Token::Mark(mark) if mark == end => break,
+                token if index == 1 => token,
+                Token::Mark(b',') => self.token()?,
+                other => return Err(self.expected(separator, &other)),
+            };
+            if end == b']' {
+                table.raw_seti(index, self.value(token, depth + 1)?)?;
+            } else {
+                let (key, token) = (self.key(token)?, self.token()?);
+                self.call.set(&table, key, self.value(token, depth + 1)?)?;
+            }
+        }
+        Ok(Value::Table(table))
+    }
+
+    fn key(&mut self, token: Token) -> Outcome<Value> {
+        let Token::Scalar(key @ Value::String(_)) = token else {
+            return Err(self.expected("object key string", &token));
+        };
+        match self.token()? {
+            Token::Mark(b':') => Ok(key),
+            other => Err(self.expected("colon", &other)),
+        }
+    }
+
+    /// Returns the next byte, or 0 at the end.
+    fn peek(&self) -> u8 {
+        self.text.get(self.at).copied().unwrap_or(0)
+    }
+
+    fn skip(&mut self, word: &[u8]) -> bool {
+        let is_next = self.text[self.at..].starts_with(word);
+        self.at += if is_next { word.len() } else { 0 };
+        is_next
+    }
+
+    /// Skips at most `limit` bytes among `wanted`, and returns their number.
+    fn skip_any(&mut self, wanted: &[u8], limit: usize) -> usize {
+        let count = self.text[self.at..]
+            .iter()
+            .take(limit)
+            .take_while(|byte| wanted.contains(byte))
+            .count();
+        self.at += count;
+        count
+    }
+
+    fn token(&mut self) -> Outcome<Token> {
+        self.call.budget.spend(VALUE / 2)?;
+        self.skip_any(b" \t\n\r", usize::MAX);
+        self.start = self.at;
+        Ok(match self.peek() {
+            0 => Token::End,
+            mark if self.skip_any(b"{}[]:,", 1) == 1 => Token::Mark(mark),
+            _ if self.skip(b"\"") => match self.string() {
+                Ok(string) => Token::Scalar(self.call.new_string(&string)?),
+                Err(reason) => Token::Invalid(reason),
+            },
+            _ if self.skip(b"true") => Token::Scalar(Value::Boolean(true)),
+            _ if self.skip(b"false") => Token::Scalar(Value::Boolean(false)),
+            _ if self.skip(b"null") => Token::Scalar(Value::NULL),
+            first => match self.number().filter(|_| first != b'.') {
+                Some(number) => Token::Scalar(Value::Number(number)),
+                None if matches!(first, b'+' | b'-' | b'0'..=b'9') => {
+                    Token::Invalid("invalid number")
+                }
+                None => Token::Invalid("invalid token"),
+            },
+        })
+    }
+
+    fn number(&mut self) -> Option<f64> {
+        const DIGITS: &[u8] = b"0123456789";
+        self.skip_any(b"+-", 1);
+        let (sign, rest) = self.text[self.start..].split_at(self.at - self.start);
+        let begins = |word: &&str| {
+            rest.get(..word.len()).is_some_and(|own| own.eq_ignore_ascii_case(word.as_bytes()))
+        };
+        let word = ["infinity", "inf", "nan", "0x"].into_iter().find(begins);
+        let is_proper = sign != b"+" && word.is_none() && !matches!(rest, [b'0', b'0'..=b'9', ..]);
+        if !is_proper && self.call.settings.json.decodes_invalid == Switch::Off {
+            return None;
+        }
+        self.at += word.map_or(0, str::len);
+        if word == Some("0x") {
+            let count = self.skip_any(b"0123456789abcdefABCDEF", usize::MAX);
+            let number =
+                u64::from_str_radix(str::from_utf8(&rest[2..2 + count]).ok()?, 16).ok()? as f64;
+            return Some(if sign == b"-" { -number } else { number });
+        }
+        if word.is_none() {
+            self.skip_any(DIGITS, usize::MAX);
+            self.skip(b".");
+            self.skip_any(DIGITS, usize::MAX);
+            if let [b'e' | b'E', b'0'..=b'9', ..] | [b'e' | b'E', b'+' | b'-', b'0'..=b'9', ..] =
+                self.text[self.at..]
+            {
+                self.at += 2;
+                self.skip_any(DIGITS, usize::MAX);
+            }
+        }
+        str::from_utf8(&self.text[self.start..self.at]).ok()?.parse().ok().map(canonical)
+    }
+
+    fn string(&mut self) -> Result<Vec<u8>, &'static str> {
+        let (start, mut string) = (self.start, Vec::new());
+        while !self.skip(b"\"") {
+            self.start = self.at;
+            match self.text[self.at..] {
+                [] | [0, ..] => return Err("unexpected end of string"),
+                [b'\\', b'u', ..] => {
+                    let decoded =
+                        char::decode_utf16(std::iter::from_fn(|| self.code_unit())).next();
+                    let character =
+                        decoded.and_then(Result::ok).ok_or("invalid unicode escape code")?;
+                    string.extend(character.encode_utf8(&mut [0; 4]).bytes());
+                }
+                [b'\\', ref rest @ ..] => {
+                    let known = LETTERS.iter().position(|letter| rest.first() == Some(letter));
+                    string.push(ESCAPED[known.ok_or("invalid escape code")?]);
+                    self.at += 2;
+                }
+                [byte, ..] => {
+                    string.push(byte);
+                    self.at += 1;
+                }
+            }
+        }
+        self.start = start;
+        Ok(string)
+    }
+
+    fn code_unit(&mut self) -> Option<u16> {
+        let digits = self.text[self.at..].strip_prefix(b"\\u")?.get(..4)?;
+        self.at += 6;
+        digits
+            .iter()
+            .try_fold(0, |unit, digit| Some(unit * 16 + char::from(*digit).to_digit(16)? as u16))
+    }
+}

@@ -1,0 +1,96 @@
+//! `cjson.encode`.
+
+use mlua::{Table, Value};
+
+use super::{ESCAPED, LETTERS, Switch, expect_one_argument};
+use crate::budget::VALUE;
+use crate::native::{Call, Failure, MAX_DEPTH, Outcome, fields, number_of, shape, type_name};
+use crate::numbers;
+
+pub fn encode(call: &mut Call) -> Outcome {
+    expect_one_argument(call)?;
+    let mut out = Vec::new();
+    put(call, &call.value(0)?, 1, &mut out)?;
+    call.push_bytes(&out)
+}
+
+fn cannot(kind: &str, reason: &str) -> Failure {
+    format!("Cannot serialise {kind}: {reason}").into()
+}
+
+fn put(call: &Call, value: &Value, depth: usize, out: &mut Vec<u8>) -> Outcome {
+    match value {
+        Value::Nil | Value::LightUserData(_) => call.append(out, b"null"),
+        Value::Boolean(yes) => call.append(out, if *yes { b"true" } else { b"false" }),
+        Value::String(string) => put_string(call, &string.as_bytes(), out),
+        Value::Table(_) if depth > call.settings.json.encode_depth.min(MAX_DEPTH) => {
+            Err(format!("Cannot serialise, excessive nesting ({depth})").into())
+        }
+        Value::Table(table) => put_table(call, table, depth + 1, out),
+        other => call.append(out, print(call, other, "type not supported")?.as_bytes()),
+    }
+}
+
+/// Prints a number. For another value, fails with `reason`.
+fn print(call: &Call, value: &Value, reason: &str) -> Outcome<String> {
+    let number = number_of(value).ok_or_else(|| cannot(type_name(value), reason))?;
+    match call.settings.json.encodes_invalid {
+        Switch::Off if !number.is_finite() => Err(cannot("number", "must not be NaN or Inf")),
+        Switch::Null if !number.is_finite() => Ok("null".into()),
+        _ => numbers::print(number, call.settings.json.digits, call.budget),
+    }
+}
+
+fn put_string(call: &Call, string: &[u8], out: &mut Vec<u8>) -> Outcome {
+    call.budget.spend(VALUE + string.len() / 2)?;
+    out.push(b'"');
+    for &byte in string {
+        match ESCAPED.iter().position(|escaped| *escaped == byte) {
+            Some(at) => out.extend([b'\\', LETTERS[at]]),
+            None if byte.is_ascii_control() => {
+                call.append(out, format!("\\u{byte:04x}").as_bytes())?
+            }
+            None => out.push(byte),
+        }
+    }
+    out.push(b'"');
+    Ok(())
+}
+
+/// Returns the length of a table that is written as an array.
+fn array_length(call: &Call, table: &Table) -> Outcome<Option<usize>> {
+    let (count, Some(length @ 1..)) = shape(table, call.budget)? else { return Ok(None) };
+    let options = &call.settings.json;
+    let longest = count.saturating_mul(options.sparse_ratio).max(options.never_sparse);
+    match options.converts_sparse {
+        _ if options.sparse_ratio == 0 || length <= longest => Ok(Some(length)),
+        Switch::Off => Err(cannot("table", "excessively sparse array")),
+        _ => Ok(None),
+    }
+}
+
+fn put_table(call: &Call, table: &Table, depth: usize, out: &mut Vec<u8>) -> Outcome {
+    if let Some(length) = array_length(call, table)? {
+        for index in 1..=length {
+            out.push(if index == 1 { b'[' } else { b',' });
+            put(call, &table.raw_get(index)?, depth, out)?;
+        }
+        return call.append(out, b"]");
+    }
+    out.push(b'{');
+    for field in fields(table, call.budget) {
+        let (key, value) = field?;
+        match &key {
+            Value::String(name) => put_string(call, &name.as_bytes(), out)?,
+            other => {
+                let name = print(call, other, "table key must be a number or string")?;
+                put_string(call, name.as_bytes(), out)?;
+            }
+        }
+        out.push(b':');
+        put(call, &value, depth, out)?;
+        out.push(b',');
+    }
+    out.pop_if(|last| *last == b',');
+    call.append(out, b"}")
+}

@@ -1,0 +1,148 @@
+//! Runs the Lua scripts of Redis. The result of a run depends only on the program, its input and the
+//! replies of its [`Host`]: not on earlier runs, addresses, garbage or clocks (docs/scripts.md).
+//!
+//! Where a script runs out of steps is replicated state. So a change of any price, or of the code in
+//! `sandbox`, whose instructions count too, changes what a log entry does.
+//!
+//! - `budget`, `collisions`: the one limit of time and memory; `header`: a program's first line;
+//! - `compiler`, `guards`: source to bytecode, with checks before some instructions;
+//! - `interpreter`: the Lua state; `sandbox/*.lua`: all that scripts see of it;
+//! - `native`: functions in Rust that scripts call, namely those of `redis`, `registration`,
+//!   `strings` with `patterns`, `numbers`, `json`, `msgpack` and `structs`;
+//! - `replies`: RESP to Lua and back.
+
+mod budget;
+mod collisions;
+mod compiler;
+mod guards;
+mod header;
+mod interpreter;
+mod json;
+mod msgpack;
+mod native;
+mod numbers;
+mod patterns;
+mod redis;
+mod registration;
+mod replies;
+mod strings;
+mod structs;
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeMap;
+use std::sync::{Mutex, PoisonError};
+
+pub use budget::{Budget, Exhausted, MAX_STEPS};
+pub use header::{Flags, library_name, script_flags};
+use interpreter::Interpreter;
+
+/// A SHA-1 in lower-case hexadecimal digits.
+pub type Sha = [u8; 40];
+
+/// Returns the SHA-1 by which clients name a script.
+pub fn sha(source: &[u8]) -> Sha {
+    let digest = sha1_smol::Sha1::from(source).digest().bytes();
+    let nibble = |at: usize| (digest[at / 2] >> (4 - at % 2 * 4)) & 15;
+    std::array::from_fn(|at| b"0123456789abcdef"[usize::from(nibble(at))])
+}
+
+/// What executes the commands of a script.
+pub trait Host {
+    /// Executes a command, and appends its reply: RESP3, with the two nils of RESP2. The bytes of
+    /// both are paid for; other work that grows with the data must be taken from `budget`.
+    ///
+    /// # Errors
+    /// If the budget does not suffice.
+    fn call(
+        &mut self,
+        words: &[Vec<u8>],
+        budget: &Budget,
+        reply: &mut Vec<u8>,
+    ) -> Result<(), Exhausted>;
+
+    /// Returns whether the script's user may execute a command; `None` if there is no such command.
+    fn permits(&self, words: &[Vec<u8>]) -> Option<bool>;
+}
+
+/// A script, or a library of functions.
+#[derive(Clone, Copy, Debug)]
+pub struct Program<'a> {
+    /// The [`sha`] of the source.
+    pub sha: Sha,
+    /// The source, with its header.
+    pub source: &'a [u8],
+}
+
+/// The input of one run.
+#[derive(Clone, Copy, Debug)]
+pub struct Run<'a> {
+    /// What runs.
+    pub program: Program<'a>,
+    /// The function to call, in lower case, if the program is a library.
+    pub function: Option<&'a str>,
+    /// `KEYS`.
+    pub keys: &'a [&'a [u8]],
+    /// `ARGV`.
+    pub arguments: &'a [&'a [u8]],
+    /// The seed of `math.random`.
+    pub seed: u64,
+}
+
+/// A function that a library registers.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Definition {
+    /// The name as the library spells it.
+    pub name: String,
+    /// A text for people.
+    pub description: Option<Vec<u8>>,
+    /// What the function declares of itself.
+    pub flags: Flags,
+}
+
+/// The functions of a library, by their names in lower case.
+pub type Definitions = BTreeMap<String, Definition>;
+
+/// Compiles and runs programs. It is only a cache: a new one gives the same results.
+#[derive(Debug, Default)]
+pub struct Engine(Mutex<Option<Box<Interpreter>>>);
+
+impl Engine {
+    /// Compiles a script.
+    ///
+    /// # Errors
+    /// The text of the error reply.
+    pub fn check(&self, script: Program) -> Result<(), String> {
+        self.with(&Budget::new(0), |interpreter| interpreter.check(script))
+    }
+
+    /// Returns the functions that a library registers.
+    ///
+    /// # Errors
+    /// The text of the error reply.
+    pub fn define(&self, library: Program, budget: &Budget) -> Result<Definitions, String> {
+        self.with(budget, |interpreter| interpreter.define(library))
+    }
+
+    /// Runs a script or a function, and appends one reply, encoded like those of the host.
+    pub fn run(&self, run: Run, host: &mut dyn Host, budget: &Budget, reply: &mut Vec<u8>) {
+        let begin = reply.len();
+        if let Err(text) = self.with(budget, |interpreter| interpreter.run(run, host, reply)) {
+            reply.truncate(begin);
+            replies::put_line(b'-', text.as_bytes(), reply);
+        }
+    }
+
+    fn with<T>(&self, budget: &Budget, act: impl FnOnce(&mut Interpreter) -> T) -> T {
+        let mut slot = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let new = || Box::new(Interpreter::new().expect("the sandbox is valid Lua"));
+        let interpreter = slot.get_or_insert_with(new);
+        interpreter.budget().adopt(budget);
+        let result = act(interpreter);
+        budget.adopt(interpreter.budget());
+        if !interpreter.tidy() {
+            *slot = None;
+        }
+        result
+    }
+}

@@ -1,0 +1,178 @@
+//! The library `cmsgpack`: MessagePack without its binary and extension types.
+
+use mlua::{Table, Value};
+
+use super::budget::VALUE;
+use super::native::{Call, Library, MAX_DEPTH, Outcome, fields, number_of, shape};
+use super::numbers::{canonical, truncate};
+
+pub const CMSGPACK: Library = &[
+    ("pack", pack),
+    ("unpack", |call| unpack(call, 0, 0)),
+    ("unpack_one", |call| unpack(call, 1, call.integer_or(1, 0)?)),
+    ("unpack_limit", |call| unpack(call, call.integer(1)?, call.integer_or(2, 0)?)),
+];
+
+/// The depth from which on tables are packed as nil, which ends cycles.
+const PACKED_DEPTH: usize = 16;
+
+// First bytes. Those of wider numbers and lengths follow the narrowest; short forms include theirs.
+const SHORT_MAP: u8 = 0x80;
+const SHORT_ARRAY: u8 = 0x90;
+const SHORT_STRING: u8 = 0xa0;
+const NIL: u8 = 0xc0;
+const FALSE: u8 = 0xc2;
+const TRUE: u8 = 0xc3;
+const FLOAT: u8 = 0xca;
+const DOUBLE: u8 = 0xcb;
+const UNSIGNED_8: u8 = 0xcc;
+const SIGNED_8: u8 = 0xd0;
+const SIGNED_64: u8 = 0xd3;
+const STRING_8: u8 = 0xd9;
+const ARRAY_16: u8 = 0xdc;
+const MAP_16: u8 = 0xde;
+const SHORT_NEGATIVE: u8 = 0xe0;
+
+fn pack(call: &mut Call) -> Outcome {
+    if call.count == 0 {
+        return Err("bad argument #0 to 'pack' (MessagePack pack needs input.)".into());
+    }
+    let mut out = Vec::new();
+    (0..call.count).try_for_each(|at| put(call, &call.value(at)?, 0, &mut out))?;
+    call.push_bytes(&out)
+}
+
+fn put(call: &Call, value: &Value, depth: usize, out: &mut Vec<u8>) -> Outcome {
+    call.budget.spend(VALUE)?;
+    match value {
+        Value::Boolean(yes) => out.push(if *yes { TRUE } else { FALSE }),
+        Value::String(string) => {
+            let bytes = string.as_bytes();
+            match bytes.len() {
+                length @ 0..32 => out.push(SHORT_STRING + length as u8),
+                length => put_narrowest(STRING_8, 1, length as i64, out),
+            }
+            call.append(out, &bytes)?;
+        }
+        Value::Table(table) if depth < PACKED_DEPTH => put_table(call, table, depth + 1, out)?,
+        other => match number_of(other) {
+            Some(number) => put_number(number, out),
+            None => out.push(NIL),
+        },
+    }
+    Ok(())
+}
+
+/// Appends a number in the first form that holds it, from that of `marker` with `size` bytes on.
+fn put_narrowest(mut marker: u8, mut size: usize, number: i64, out: &mut Vec<u8>) {
+    let bits = if number < 0 { 65 - number.leading_ones() } else { 64 - number.leading_zeros() };
+    while size * 8 < bits as usize {
+        (marker, size) = (marker + 1, size * 2);
+    }
+    out.push(marker);
+    out.extend(&number.to_be_bytes()[8 - size..]);
+}
+
+fn put_number(number: f64, out: &mut Vec<u8>) {
+    match Some(truncate(number)).filter(|whole| *whole as f64 == number) {
+        Some(whole @ -32..128) => out.push(whole as u8),
+        Some(whole) => put_narrowest(if whole < 0 { SIGNED_8 } else { UNSIGNED_8 }, 1, whole, out),
+        None if f64::from(number as f32) == number => {
+            out.extend([FLOAT].into_iter().chain((number as f32).to_be_bytes()))
+        }
+        None => out.extend([DOUBLE].into_iter().chain(canonical(number).to_be_bytes())),
+    }
+}
+
+fn put_table(call: &Call, table: &Table, depth: usize, out: &mut Vec<u8>) -> Outcome {
+    let (count, highest) = shape(table, call.budget)?;
+    let is_array = highest == Some(count);
+    let (short, long) = if is_array { (SHORT_ARRAY, ARRAY_16) } else { (SHORT_MAP, MAP_16) };
+    match count {
+        0..16 => out.push(short + count as u8),
+        _ => put_narrowest(long, 2, count as i64, out),
+    }
+    if is_array {
+        return (1..=count).try_for_each(|index| put(call, &table.raw_get(index)?, depth, out));
+    }
+    fields(table, call.budget).try_for_each(|field| {
+        let (key, value) = field?;
+        put(call, &key, depth, out)?;
+        put(call, &value, depth, out)
+    })
+}
+
+/// Returns the next offset and at most `limit` values; with neither limit nor offset, all values.
+fn unpack(call: &mut Call, limit: i64, offset: i64) -> Outcome {
+    let bytes = call.bytes(0)?;
+    if limit < 0 || offset < 0 {
+        return Err(format!(
+            "Invalid request to unpack with offset of {offset} and limit of {limit}."
+        )
+        .into());
+    }
+    let beyond = || format!("Start offset {offset} greater than input length {}.", bytes.len());
+    let mut rest = bytes.get(offset as usize..).ok_or_else(beyond)?;
+    let (takes_all, values, mut count) = (limit == 0 && offset == 0, call.new_table()?, 0);
+    while !rest.is_empty() && (takes_all || count < limit as usize) {
+        count += 1;
+        values.raw_seti(count, take_value(call, &mut rest, 0)?)?;
+    }
+    if !takes_all {
+        call.push(if rest.is_empty() { -1 } else { (bytes.len() - rest.len()) as i64 })?;
+    }
+    (1..=count).try_for_each(|index| call.push(values.raw_get::<Value>(index)?))
+}
+
+fn take<'a>(rest: &mut &'a [u8], size: u64) -> Outcome<&'a [u8]> {
+    Ok(rest.split_off(..size as usize).ok_or("Missing bytes in input.")?)
+}
+
+fn take_unsigned(rest: &mut &[u8], size: u64) -> Outcome<u64> {
+    Ok(take(rest, size)?.iter().fold(0, |number, byte| (number << 8) | u64::from(*byte)))
+}
+
+fn take_number(marker: u8, rest: &mut &[u8]) -> Outcome<f64> {
+    Ok(match marker {
+        ..SHORT_MAP | SHORT_NEGATIVE.. => (marker as i8).into(),
+        FLOAT => f32::from_bits(take_unsigned(rest, 4)? as u32).into(),
+        DOUBLE => f64::from_bits(take_unsigned(rest, 8)?),
+        UNSIGNED_8..SIGNED_8 => take_unsigned(rest, 1 << (marker - UNSIGNED_8))? as f64,
+        SIGNED_8..=SIGNED_64 => {
+            let size = 1 << (marker - SIGNED_8);
+            let unused = 64 - 8 * size;
+            ((take_unsigned(rest, size)? << unused) as i64 >> unused) as f64
+        }
+        _ => return Err("Bad data format in input.".into()),
+    })
+}
+
+fn take_value(call: &Call, rest: &mut &[u8], depth: usize) -> Outcome<Value> {
+    call.budget.spend(VALUE)?;
+    let marker = take(rest, 1)?[0];
+    let (kind, length) = match marker {
+        NIL => return Ok(Value::Nil),
+        FALSE | TRUE => return Ok(Value::Boolean(marker == TRUE)),
+        SHORT_MAP..SHORT_STRING => (marker & 0xf0, u64::from(marker & 15)),
+        SHORT_STRING..NIL => (SHORT_STRING, u64::from(marker - SHORT_STRING)),
+        STRING_8..ARRAY_16 => (SHORT_STRING, take_unsigned(rest, 1 << (marker - STRING_8))?),
+        ARRAY_16..MAP_16 => (SHORT_ARRAY, take_unsigned(rest, 2 << (marker - ARRAY_16))?),
+        MAP_16..SHORT_NEGATIVE => (SHORT_MAP, take_unsigned(rest, 2 << (marker - MAP_16))?),
+        _ => return take_number(marker, rest).map(canonical).map(Value::Number),
+    };
+    if kind == SHORT_STRING {
+        return call.new_string(take(rest, length)?);
+    }
+    if depth == MAX_DEPTH {
+        return Err("Too many nested tables in input.".into());
+    }
+    let table = call.new_table()?;
+    for index in 1..=length as usize {
+        let first = take_value(call, rest, depth + 1)?;
+        match kind {
+            SHORT_ARRAY => table.raw_seti(index, first)?,
+            _ => call.set(&table, first, take_value(call, rest, depth + 1)?)?,
+        }
+    }
+    Ok(Value::Table(table))
+}

@@ -1,0 +1,127 @@
+//! Numbers as text, the library `bit`, and the functions of `math` in which C libraries differ.
+
+use super::budget::{Budget, FRACTION, VALUE};
+use super::native::{Call, Failure, Library, Outcome};
+
+/// Number of digits from which every number can be read back.
+pub const EXACT: usize = 17;
+
+pub const MATH: Library = &[
+    ("acos", |call| unary(call, libm::acos)),
+    ("asin", |call| unary(call, libm::asin)),
+    ("atan", |call| unary(call, libm::atan)),
+    ("cos", |call| unary(call, libm::cos)),
+    ("cosh", |call| unary(call, libm::cosh)),
+    ("exp", |call| unary(call, libm::exp)),
+    ("log", |call| unary(call, libm::log)),
+    ("log10", |call| unary(call, libm::log10)),
+    ("sin", |call| unary(call, libm::sin)),
+    ("sinh", |call| unary(call, libm::sinh)),
+    ("tan", |call| unary(call, libm::tan)),
+    ("tanh", |call| unary(call, libm::tanh)),
+    ("atan2", |call| binary(call, libm::atan2)),
+    ("pow", |call| binary(call, libm::pow)),
+    ("random", random),
+    ("randomseed", randomseed),
+];
+
+pub const BIT: Library = &[
+    ("tobit", |call| call.push(bits(call, 0)?)),
+    ("bnot", |call| call.push(!bits(call, 0)?)),
+    ("bswap", |call| call.push(bits(call, 0)?.swap_bytes())),
+    ("band", |call| combine(call, |one, other| one & other)),
+    ("bor", |call| combine(call, |one, other| one | other)),
+    ("bxor", |call| combine(call, |one, other| one ^ other)),
+    ("lshift", |call| shift(call, i32::wrapping_shl)),
+    ("rshift", |call| shift(call, |bits, by| (bits as u32).wrapping_shr(by) as i32)),
+    ("arshift", |call| shift(call, i32::wrapping_shr)),
+    ("rol", |call| shift(call, i32::rotate_left)),
+    ("ror", |call| shift(call, i32::rotate_right)),
+    ("tohex", tohex),
+];
+
+/// Prints a number as `%g` of C does, with so many significant digits, from 1 to [`EXACT`].
+pub fn print(number: f64, digits: usize, budget: &Budget) -> Outcome<String> {
+    let whole = number as i64;
+    if (whole as f64).to_bits() == number.to_bits()
+        && whole.unsigned_abs() < 10_u64.pow(digits as u32)
+    {
+        budget.spend(VALUE)?;
+        return Ok(whole.to_string());
+    }
+    budget.spend(FRACTION)?;
+    let scientific = format!("{number:.*e}", digits - 1);
+    let Some((mantissa, exponent)) = scientific.split_once('e') else {
+        return Ok(scientific.to_lowercase());
+    };
+    let exponent: i32 = exponent.parse().unwrap_or(0);
+    Ok(if (-4..digits as i32).contains(&exponent) {
+        without_zeros(&format!("{number:.*}", (digits as i32 - 1 - exponent) as usize)).to_owned()
+    } else {
+        format!("{}e{exponent:+03}", without_zeros(mantissa))
+    })
+}
+
+fn without_zeros(text: &str) -> &str {
+    if text.contains('.') { text.trim_end_matches('0').trim_end_matches('.') } else { text }
+}
+
+/// Drops the fraction. What does not fit becomes the lowest integer, as for Redis on x86-64.
+pub fn truncate(number: f64) -> i64 {
+    if number < i64::MAX as f64 { number as i64 } else { i64::MIN }
+}
+
+/// Gives every NaN the same bits, on which processors and compilers do not agree.
+pub fn canonical(number: f64) -> f64 {
+    if number.is_nan() { f64::from_bits(0xfff8 << 48) } else { number }
+}
+
+fn unary(call: &mut Call, function: fn(f64) -> f64) -> Outcome {
+    call.push(canonical(function(call.number(0)?)))
+}
+
+fn binary(call: &mut Call, function: fn(f64, f64) -> f64) -> Outcome {
+    call.push(canonical(function(call.number(0)?, call.number(1)?)))
+}
+
+/// Draws as `lrand48` of POSIX does, so that a seed gives the numbers that it gives in Redis.
+fn random(call: &mut Call) -> Outcome {
+    let state = &mut call.settings.random;
+    *state = state.wrapping_mul(0x5_deec_e66d).wrapping_add(11) % (1 << 48);
+    let fraction = f64::from((*state >> 17) as i32 % i32::MAX) / f64::from(i32::MAX);
+    let (lowest, highest) = match call.count {
+        0 => return call.push(fraction),
+        1 => (1, call.integer(0)?),
+        2 => (call.integer(0)?, call.integer(1)?),
+        _ => return Err("wrong number of arguments".into()),
+    };
+    if lowest > highest {
+        return Err(Failure::Argument(call.count - 1, "interval is empty".into()));
+    }
+    call.push(lowest + (fraction * (highest - lowest + 1) as f64) as i64)
+}
+
+fn randomseed(call: &mut Call) -> Outcome {
+    call.settings.random = (u64::from(truncate(call.number(0)?) as u32) << 16) | 0x330e;
+    Ok(())
+}
+
+fn bits(call: &Call, at: usize) -> Outcome<i32> {
+    Ok(truncate(call.number(at)?.round_ties_even()) as i32)
+}
+
+fn combine(call: &mut Call, operation: fn(i32, i32) -> i32) -> Outcome {
+    let all = (1..call.count)
+        .try_fold(bits(call, 0)?, |all, at| bits(call, at).map(|next| operation(all, next)))?;
+    call.push(all)
+}
+
+fn shift(call: &mut Call, operation: fn(i32, u32) -> i32) -> Outcome {
+    call.push(operation(bits(call, 0)?, bits(call, 1)? as u32))
+}
+
+fn tohex(call: &mut Call) -> Outcome {
+    let (number, width) = (bits(call, 0)?, if call.count > 1 { bits(call, 1)? } else { 8 });
+    let digits = if width < 0 { format!("{number:08X}") } else { format!("{number:08x}") };
+    call.push_bytes(&digits.as_bytes()[8 - width.unsigned_abs().min(8) as usize..])
+}

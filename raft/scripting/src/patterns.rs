@@ -1,0 +1,243 @@
+//! Lua's patterns. Its own matcher backtracks without counting, and recurses until the stack ends.
+
+use std::ops::Range;
+
+use super::budget::Budget;
+use super::native::{MAX_DEPTH, Outcome};
+
+const MAX_CAPTURES: usize = 32;
+
+/// What a pair of parentheses has matched.
+#[derive(Clone, Copy, Debug)]
+pub enum Capture<'a> {
+    /// It begins here, and has not ended yet.
+    Open(usize),
+    Text(&'a [u8]),
+    Position(usize),
+}
+
+/// Searches one text for one pattern.
+pub struct Matcher<'a> {
+    text: &'a [u8],
+    pattern: &'a [u8],
+    budget: &'a Budget,
+    pub is_anchored: bool,
+    /// The captures of the last match.
+    pub captures: Vec<Capture<'a>>,
+}
+
+impl<'a> Matcher<'a> {
+    /// Unless it `may_anchor`, a leading `^` stands for itself.
+    pub fn new(
+        text: &'a [u8],
+        pattern: &'a [u8],
+        may_anchor: bool,
+        budget: &'a Budget,
+    ) -> Matcher<'a> {
+        let is_anchored = may_anchor && pattern.starts_with(b"^");
+        Matcher {
+            text,
+            pattern: &pattern[usize::from(is_anchored)..],
+            budget,
+            is_anchored,
+            captures: Vec::new(),
+        }
+    }
+
+    /// Returns the first match that begins at `from` or later.
+    pub fn find(&mut self, from: usize) -> Outcome<Option<Range<usize>>> {
+        self.captures.clear();
+        for start in (from..=self.text.len()).take(if self.is_anchored { 1 } else { usize::MAX }) {
+            if let Some(end) = self.matches(start, self.pattern, 0)? {
+                return Ok(Some(start..end));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Returns the end of a match that begins at `at`. Without one, the captures stay as they were.
+    fn matches(
+        &mut self,
+        mut at: usize,
+        mut pattern: &[u8],
+        depth: usize,
+    ) -> Outcome<Option<usize>> {
+        if depth > MAX_DEPTH {
+            return Err("pattern too complex".into());
+        }
+        loop {
+            self.budget.spend(1)?;
+            let (next, rest) = match pattern {
+                [] | [0, ..] => return Ok(Some(at)),
+                [b'$'] => return Ok((at == self.text.len()).then_some(at)),
+                [b'(', b')', rest @ ..] => {
+                    return self.open(Capture::Position(at), at, rest, depth);
+                }
+                [b'(', rest @ ..] => return self.open(Capture::Open(at), at, rest, depth),
+                [b')', rest @ ..] => return self.close(at, rest, depth),
+                [b'%', b'b', open, close, rest @ ..] => (self.balanced(at, *open, *close)?, rest),
+                [b'%', b'b', ..] => return Err("unbalanced pattern".into()),
+                [b'%', b'f', b'[', ..] => {
+                    let (set, rest) = self.split_class(&pattern[2..])?;
+                    let has = |at: usize| contains(set, self.text.get(at).copied().unwrap_or(0));
+                    ((has(at) && !has(at.wrapping_sub(1))).then_some(at), rest)
+                }
+                [b'%', b'f', ..] => return Err("missing '[' after '%f' in pattern".into()),
+                [b'%', digit @ b'0'..=b'9', rest @ ..] => (self.again(at, *digit)?, rest),
+                _ => match self.split_class(pattern)? {
+                    (class, [kind @ (b'?' | b'*' | b'+' | b'-'), rest @ ..]) => {
+                        return self.repeat(at, class, *kind, rest, depth + 1);
+                    }
+                    (class, rest) => (self.has(at, class)?.then_some(at + 1), rest),
+                },
+            };
+            let Some(next) = next else { return Ok(None) };
+            (at, pattern) = (next, rest);
+        }
+    }
+
+    fn repeat(
+        &mut self,
+        at: usize,
+        class: &[u8],
+        kind: u8,
+        rest: &[u8],
+        depth: usize,
+    ) -> Outcome<Option<usize>> {
+        let mut end = at;
+        if kind == b'-' {
+            loop {
+                let found = self.matches(end, rest, depth)?;
+                if found.is_some() || !self.has(end, class)? {
+                    return Ok(found);
+                }
+                end += 1;
+            }
+        }
+        while (kind != b'?' || end == at) && self.has(end, class)? {
+            end += 1;
+        }
+        for end in (at + usize::from(kind == b'+')..=end).rev() {
+            if let Some(found) = self.matches(end, rest, depth)? {
+                return Ok(Some(found));
+            }
+        }
+        Ok(None)
+    }
+
+    fn open(
+        &mut self,
+        capture: Capture<'a>,
+        at: usize,
+        rest: &[u8],
+        depth: usize,
+    ) -> Outcome<Option<usize>> {
+        if self.captures.len() == MAX_CAPTURES {
+            return Err("too many captures".into());
+        }
+        self.captures.push(capture);
+        let found = self.matches(at, rest, depth + 1)?;
+        self.captures.pop_if(|_| found.is_none());
+        Ok(found)
+    }
+
+    fn close(&mut self, at: usize, rest: &[u8], depth: usize) -> Outcome<Option<usize>> {
+        for index in (0..self.captures.len()).rev() {
+            let Capture::Open(start) = self.captures[index] else { continue };
+            self.captures[index] = Capture::Text(&self.text[start..at]);
+            let found = self.matches(at, rest, depth + 1)?;
+            if found.is_none() {
+                self.captures[index] = Capture::Open(start);
+            }
+            return Ok(found);
+        }
+        Err("invalid pattern capture".into())
+    }
+
+    /// Matches the text of an earlier capture.
+    fn again(&self, at: usize, digit: u8) -> Outcome<Option<usize>> {
+        match self.captures.get(usize::from(digit.wrapping_sub(b'1'))) {
+            Some(Capture::Text(text)) => {
+                self.budget.spend_bytes(text.len())?;
+                Ok(self.text[at..].starts_with(text).then_some(at + text.len()))
+            }
+            Some(Capture::Position(_)) => Ok(None),
+            _ => Err("invalid capture index".into()),
+        }
+    }
+
+    fn balanced(&self, at: usize, open: u8, close: u8) -> Outcome<Option<usize>> {
+        let Some(inside) = self.text[at..].strip_prefix(&[open]) else { return Ok(None) };
+        let mut unclosed = 1;
+        let length = inside.iter().position(|&byte| {
+            unclosed += if byte == close { -1 } else { i64::from(byte == open) };
+            unclosed == 0
+        });
+        self.budget.spend(length.unwrap_or(inside.len()))?;
+        Ok(length.map(|length| at + length + 2))
+    }
+
+    fn has(&self, at: usize, class: &[u8]) -> Outcome<bool> {
+        self.budget.spend(1 + class.len() / 4)?;
+        Ok(self.text.get(at).is_some_and(|byte| contains(class, *byte)))
+    }
+
+    /// Splits off the first item that matches one byte.
+    fn split_class<'p>(&self, pattern: &'p [u8]) -> Outcome<(&'p [u8], &'p [u8])> {
+        let mut end = match pattern {
+            [b'%'] => return Err("malformed pattern (ends with '%')".into()),
+            [b'%', ..] => return Ok(pattern.split_at(2)),
+            [b'[', b'^', ..] => 2,
+            [b'[', ..] => 1,
+            _ => return Ok(pattern.split_at(1)),
+        };
+        while let Some(member) = pattern.get(end) {
+            self.budget.spend(1)?;
+            end += if *member == b'%' { 2 } else { 1 };
+            if pattern.get(end) == Some(&b']') {
+                return Ok(pattern.split_at(end + 1));
+            }
+        }
+        Err("malformed pattern (missing ']')".into())
+    }
+}
+
+fn contains(class: &[u8], byte: u8) -> bool {
+    match class {
+        [b'.'] => true,
+        [b'%', letter] => is_of(*letter, byte),
+        [b'[', b'^', members @ .., _] => !is_among(members, byte),
+        [b'[', members @ .., _] => is_among(members, byte),
+        own => own == [byte],
+    }
+}
+
+fn is_among(mut members: &[u8], byte: u8) -> bool {
+    let mut found = false;
+    while !found {
+        (found, members) = match members {
+            [] => break,
+            [b'%', letter, rest @ ..] => (is_of(*letter, byte), rest),
+            [first, b'-', last, rest @ ..] => ((*first..=*last).contains(&byte), rest),
+            [own, rest @ ..] => (*own == byte, rest),
+        };
+    }
+    found
+}
+
+fn is_of(letter: u8, byte: u8) -> bool {
+    let is_member = match letter.to_ascii_lowercase() {
+        b'a' => byte.is_ascii_alphabetic(),
+        b'c' => byte.is_ascii_control(),
+        b'd' => byte.is_ascii_digit(),
+        b'l' => byte.is_ascii_lowercase(),
+        b'p' => byte.is_ascii_punctuation(),
+        b's' => matches!(byte, b' ' | b'\t'..=b'\r'),
+        b'u' => byte.is_ascii_uppercase(),
+        b'w' => byte.is_ascii_alphanumeric(),
+        b'x' => byte.is_ascii_hexdigit(),
+        b'z' => byte == 0,
+        _ => return letter == byte,
+    };
+    is_member == letter.is_ascii_lowercase()
+}

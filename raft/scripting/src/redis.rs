@@ -1,0 +1,126 @@
+//! The library `redis`.
+
+use mlua::Value;
+
+use super::native::{Call, Failure, Library, Outcome, number_of};
+use super::{Host, numbers, replies, sha};
+
+pub const REDIS: Library = &[
+    ("sha1hex", sha1hex),
+    ("status_reply", |call| reply_table(call, "ok", <[u8]>::to_vec)),
+    ("error_reply", |call| reply_table(call, "err", error_text)),
+    ("setresp", setresp),
+    ("set_repl", set_repl),
+    ("log", log),
+];
+
+// Requests to the host besides `call`, as `sandbox/run.lua` numbers them.
+const PCALL: u8 = 2;
+const ACL_CHECK: u8 = 3;
+
+/// The price of a command, without its bytes.
+const COMMAND: usize = 40;
+
+/// `redis.call`, `redis.pcall` and `redis.acl_check_cmd`.
+pub fn ask(call: &mut Call, host: &mut dyn Host, request: u8) -> Outcome {
+    if request == ACL_CHECK {
+        let unknown = || Failure::reply("Invalid command passed to redis.acl_check_cmd()");
+        return call.push(host.permits(&words(call)?).ok_or_else(unknown)?);
+    }
+    match execute(call, host) {
+        Err(Failure::Reply(text)) if request == PCALL => {
+            call.push(replies::tagged(call.lua, "err", call.new_string(&text)?)?)
+        }
+        result => call.push(result?),
+    }
+}
+
+fn execute(call: &Call, host: &mut dyn Host) -> Outcome<Value> {
+    let mut reply = Vec::with_capacity(128);
+    call.budget.spend(COMMAND)?;
+    host.call(&words(call)?, call.budget, &mut reply)?;
+    if reply.starts_with(b"-") {
+        return Err(Failure::Reply(error_text(&reply)));
+    }
+    replies::read(call, &mut &reply[..])
+}
+
+fn words(call: &Call) -> Outcome<Vec<Vec<u8>>> {
+    if call.count == 0 {
+        return Err(Failure::reply("Please specify at least one argument for this redis lib call"));
+    }
+    let word = |at| {
+        let (value, mut word) = (call.value(at)?, Vec::new());
+        if let Some(number) = number_of(&value) {
+            return Ok(numbers::print(number, numbers::EXACT, call.budget)?.into_bytes());
+        }
+        let wrong =
+            || Failure::reply("Lua redis lib command arguments must be strings or integers");
+        call.append(&mut word, &value.as_string().ok_or_else(wrong)?.as_bytes())?;
+        Ok(word)
+    };
+    (0..call.count).map(word).collect()
+}
+
+/// Returns the text of an error, which begins with a code.
+fn error_text(given: &[u8]) -> Vec<u8> {
+    let text = replies::until_zero(given.strip_prefix(b"-").unwrap_or(given));
+    let code: &[u8] = if text.contains(&b' ') { b"" } else { b"ERR " };
+    [code, replies::without_line_end(text)].concat()
+}
+
+fn reply_table(call: &mut Call, tag: &str, text: fn(&[u8]) -> Vec<u8>) -> Outcome {
+    let (tag, text) = match call.value(0)? {
+        Value::String(given) if call.count == 1 => {
+            call.budget.spend(given.as_bytes().len())?;
+            (tag, text(&given.as_bytes()))
+        }
+        _ => ("err", b"ERR wrong number or type of arguments".to_vec()),
+    };
+    call.push(replies::tagged(call.lua, tag, call.new_string(&text)?)?)
+}
+
+fn require(holds: bool, otherwise: &str) -> Outcome {
+    if holds { Ok(()) } else { Err(Failure::reply(otherwise)) }
+}
+
+fn sha1hex(call: &mut Call) -> Outcome {
+    require(call.count == 1, "wrong number of arguments")?;
+    let text = call.text_of(call.value(0)?)?;
+    let text = text.as_deref().unwrap_or_default();
+    call.budget.spend(32 + text.len() / 2)?;
+    call.push_bytes(&sha(text))
+}
+
+fn setresp(call: &mut Call) -> Outcome {
+    require(call.count == 1, "redis.setresp() requires one argument.")?;
+    let version = call.integer(0).unwrap_or(0);
+    require(matches!(version, 2 | 3), "RESP version must be 2 or 3.")?;
+    call.settings.is_resp3 = version == 3;
+    Ok(())
+}
+
+/// Has no effect: every write is replicated.
+fn set_repl(call: &mut Call) -> Outcome {
+    require(call.count == 1, "redis.set_repl() requires two arguments.")?;
+    let invalid = "Invalid replication flags. Use REPL_AOF, REPL_REPLICA, REPL_ALL or REPL_NONE.";
+    require(matches!(call.integer(0).unwrap_or(0), 0..=3), invalid)
+}
+
+/// Logs at the level `debug`, since every node repeats it, also when it replays its log.
+fn log(call: &mut Call) -> Outcome {
+    require(call.count >= 2, "redis.log() requires two arguments or more.")?;
+    let level = call.integer(0);
+    require(level.is_ok(), "First argument must be a number (log level).")?;
+    require(matches!(level?, 0..=3), "Invalid debug level.")?;
+    let mut line = Vec::new();
+    for at in 1..call.count {
+        if let Some(text) = call.text_of(call.value(at)?)? {
+            line.push(b' ');
+            call.append(&mut line, &text)?;
+        }
+    }
+    call.budget.spend(line.len())?;
+    log::debug!("script:{}", line.escape_ascii());
+    Ok(())
+}

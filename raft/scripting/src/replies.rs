@@ -1,0 +1,182 @@
+//! Replies as Lua values and Lua values as replies, by the rules of Redis. Replies are RESP3 with the
+//! two nils of RESP2; a script sees them in the protocol that it has chosen.
+
+use mlua::{IntoLua, Lua, Table, Value};
+
+use super::budget::{Budget, VALUE};
+use super::native::{Call, MAX_DEPTH, Outcome, fields, number_of, shape};
+use super::numbers;
+
+const UNREADABLE: &str = "the reply of the command is not RESP";
+
+/// Returns a table with one field, as for a status or an error.
+pub fn tagged(lua: &Lua, tag: &str, value: impl IntoLua) -> mlua::Result<Value> {
+    lua.create_table_from([(tag, value)]).map(Value::Table)
+}
+
+/// Returns what C takes for the string.
+pub fn until_zero(text: &[u8]) -> &[u8] {
+    text.split(|byte| *byte == 0).next().unwrap_or_default()
+}
+
+pub fn without_line_end(mut text: &[u8]) -> &[u8] {
+    while let [rest @ .., b'\r' | b'\n'] = text {
+        text = rest;
+    }
+    text
+}
+
+/// Appends a reply of one line. Line breaks in it become spaces.
+pub fn put_line(kind: u8, text: &[u8], out: &mut Vec<u8>) {
+    out.push(kind);
+    out.extend(text.iter().map(|&byte| if matches!(byte, b'\r' | b'\n') { b' ' } else { byte }));
+    out.extend(b"\r\n");
+}
+
+/// Takes a reply of the host from the front of `rest`.
+pub fn read(call: &Call, rest: &mut &[u8]) -> Outcome<Value> {
+    call.budget.spend(VALUE)?;
+    let line = rest.iter().position(|byte| *byte == b'\n').and_then(|end| rest.split_off(..=end));
+    let Some([kind, text @ .., _, _]) = line else { return Err(UNREADABLE.into()) };
+    let number =
+        || str::from_utf8(text).ok().and_then(|text| text.parse::<f64>().ok()).ok_or(UNREADABLE);
+    let tag = |tag, value: Value| Ok(tagged(call.lua, tag, value)?);
+    match (kind, call.settings.is_resp3) {
+        (b'$' | b'*', true) if text == b"-1" => Ok(Value::Nil),
+        (b'$' | b'*', false) if text == b"-1" => Ok(Value::Boolean(false)),
+        (b':', _) => Ok(Value::Number(number()?)),
+        (b'+', _) => tag("ok", call.new_string(text)?),
+        (b'-', _) => tag("err", call.new_string(text)?),
+        (b'#', true) => Ok(Value::Boolean(text == b"t")),
+        (b'#', false) => Ok(Value::Number((text == b"t").into())),
+        (b',', true) => tag("double", Value::Number(number()?)),
+        (b'(', true) => tag("big_number", call.new_string(text)?),
+        (b',' | b'(', false) => call.new_string(text),
+        (b'$', _) => call.new_string(take_body(rest, number()?)?),
+        (b'=', is_resp3) => {
+            let (format, string) =
+                take_body(rest, number()?)?.split_at_checked(4).ok_or(UNREADABLE)?;
+            if !is_resp3 {
+                return call.new_string(string);
+            }
+            let parts =
+                [("string", call.new_string(string)?), ("format", call.new_string(&format[..3])?)];
+            tag("verbatim_string", Value::Table(call.lua.create_table_from(parts)?))
+        }
+        (b'%' | b'~', true) => {
+            let table = call.new_table()?;
+            for _ in 0..number()? as usize {
+                let key = read(call, rest)?;
+                let value = if *kind == b'%' { read(call, rest)? } else { Value::Boolean(true) };
+                call.set(&table, key, value)?;
+            }
+            tag(if *kind == b'%' { "map" } else { "set" }, Value::Table(table))
+        }
+        (b'*' | b'%' | b'~', _) => {
+            let table = call.new_table()?;
+            for index in 1..=number()? as usize * if *kind == b'%' { 2 } else { 1 } {
+                table.raw_seti(index, read(call, rest)?)?;
+            }
+            Ok(Value::Table(table))
+        }
+        _ => Err(UNREADABLE.into()),
+    }
+}
+
+fn take_body<'a>(rest: &mut &'a [u8], length: f64) -> Outcome<&'a [u8]> {
+    Ok(&rest.split_off(..length as usize + 2).ok_or(UNREADABLE)?[..length as usize])
+}
+
+/// Appends the result of a script.
+pub fn write(value: &Value, is_resp3: bool, budget: &Budget, out: &mut Vec<u8>) -> Outcome {
+    Writer { is_resp3, budget, out }.value(value, 0)
+}
+
+struct Writer<'a> {
+    is_resp3: bool,
+    budget: &'a Budget,
+    out: &'a mut Vec<u8>,
+}
+
+impl Writer<'_> {
+    fn value(&mut self, value: &Value, depth: usize) -> Outcome {
+        match value {
+            Value::String(string) => self.bulk(b'$', b"", &string.as_bytes()),
+            Value::Boolean(yes) if self.is_resp3 => self.line(b'#', if *yes { b"t" } else { b"f" }),
+            Value::Boolean(true) => self.line(b':', b"1"),
+            Value::Table(_) if depth == MAX_DEPTH => {
+                self.line(b'-', b"ERR reached lua stack limit")
+            }
+            Value::Table(table) if self.tagged_scalar(table)? => Ok(()),
+            Value::Table(table) => self.collection(table, depth + 1),
+            other => match number_of(other) {
+                Some(number) => self.line(b':', numbers::truncate(number).to_string().as_bytes()),
+                None => self.line(b'$', b"-1"),
+            },
+        }
+    }
+
+    fn line(&mut self, kind: u8, text: &[u8]) -> Outcome {
+        self.budget.spend(VALUE + text.len())?;
+        put_line(kind, text, self.out);
+        Ok(())
+    }
+
+    fn header(&mut self, kind: u8, count: usize) -> Outcome {
+        self.line(kind, count.to_string().as_bytes())
+    }
+
+    fn bulk(&mut self, kind: u8, prefix: &[u8], body: &[u8]) -> Outcome {
+        self.budget.spend_bytes(body.len())?;
+        self.header(kind, prefix.len() + body.len())?;
+        [prefix, body, b"\r\n"].into_iter().for_each(|part| self.out.extend(part));
+        Ok(())
+    }
+
+    /// Appends the reply if the table stands for one without elements, and returns whether it did.
+    fn tagged_scalar(&mut self, table: &Table) -> Outcome<bool> {
+        self.budget.spend(7 * VALUE)?;
+        if let Value::String(text) = table.raw_get("err")? {
+            self.budget.spend(text.as_bytes().len())?;
+            self.line(b'-', without_line_end(until_zero(&text.as_bytes())))?;
+        } else if let Value::String(text) = table.raw_get("ok")? {
+            self.line(b'+', until_zero(&text.as_bytes()))?;
+        } else if let Some(number) = number_of(&table.raw_get("double")?) {
+            self.line(b',', numbers::print(number, numbers::EXACT, self.budget)?.as_bytes())?;
+        } else if let Value::String(digits) = table.raw_get("big_number")? {
+            self.line(b'(', &digits.as_bytes())?;
+        } else if let Value::Table(verbatim) = table.raw_get("verbatim_string")?
+            && let Value::String(format) = verbatim.raw_get("format")?
+            && let Value::String(string) = verbatim.raw_get("string")?
+        {
+            let mut prefix = *b"   :";
+            prefix[..3].iter_mut().zip(format.as_bytes().iter()).for_each(|(to, from)| *to = *from);
+            self.bulk(b'=', &prefix, &string.as_bytes())?;
+        } else {
+            return Ok(false);
+        }
+        Ok(true)
+    }
+
+    fn collection(&mut self, table: &Table, depth: usize) -> Outcome {
+        for (tag, kind) in [("map", b'%'), ("set", b'~')] {
+            let Value::Table(inner) = table.raw_get(tag)? else { continue };
+            self.header(kind, shape(&inner, self.budget)?.0)?;
+            for field in fields(&inner, self.budget) {
+                let (key, value) = field?;
+                self.value(&key, depth)?;
+                if kind == b'%' {
+                    self.value(&value, depth)?;
+                }
+            }
+            return Ok(());
+        }
+        let count = table.sequence_values::<Value>().count();
+        self.budget.spend(count * VALUE)?;
+        self.header(b'*', count)?;
+        for index in 1..=count {
+            self.value(&table.raw_get(index)?, depth)?;
+        }
+        Ok(())
+    }
+}
