@@ -206,7 +206,7 @@ fn command_getkeys(_: &mut ConnectionState, call: Call) {
         let error = "ERR Invalid number of arguments specified for command";
         return reply::error(out, error);
     }
-    let keys: Vec<&[u8]> = keys.of(arguments).into_iter().flatten().collect();
+    let keys: Vec<&[u8]> = keys.named(arguments).collect();
     reply::array(out, keys.len());
     keys.iter().for_each(|key| reply::bulk(out, key));
 }

@@ -43,10 +43,7 @@ pub fn route(transactions: &mut Transactions, slot: Slot, request: &[u8]) -> Slo
         return Slot::Said(NO_DATABASE);
     }
     let is_open = transactions.is_open();
-    if let Slot::Store(command) = slot {
-        // Outside of `MULTI`, the store itself refuses unknown subcommands.
-        let known = !is_open || command.has_subcommand(arguments.shift());
-        let slot = if known { Slot::Store(command) } else { Slot::Invalid };
+    if let Slot::Store(_) = slot {
         return transactions.queue(request, slot);
     }
     let Some(command) = commands::find(name) else {

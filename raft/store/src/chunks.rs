@@ -12,6 +12,7 @@ use super::arguments::{self, Arguments};
 use super::deadline::{Deadline, Scale};
 use super::hasher::Hasher;
 use super::scope::DATABASES;
+use super::scripts::{LIBRARY_CHUNK, SCRIPT_CHUNK};
 use super::table::Frozen;
 use super::users::{self, Users};
 use super::{Pair, Store};
@@ -48,6 +49,7 @@ impl StoreChunks {
         let mut first = VecDeque::from([arguments::encode(first)]);
         first.extend(layout(store));
         first.extend(store.users.encode());
+        first.extend(store.scripts.chunks());
         let databases = store.databases.iter_mut().map(|each| each.pairs.freeze().peekable());
         StoreChunks { first, databases: databases.collect() }
     }
@@ -121,6 +123,8 @@ pub fn read(store: &mut Store, chunk: &[u8]) -> Option<()> {
             }
             Some(())
         }
+        (SCRIPT_CHUNK, 3) => store.scripts.cache.read(parts),
+        (LIBRARY_CHUNK, _) => store.scripts.libraries.read(parts),
         (LAYOUT, 1) if store.is_empty() => read_layout(store, parts.shift()),
         (users::MARK, _) => Users::decode(chunk).map(|users| store.set_users(users)),
         (PAIRS, count) if count % 4 < 2 => {

@@ -49,7 +49,7 @@ macro_rules! fallible {
     ($handler:expr) => {
         |store, arguments, reply| {
             if let Err(text) = $handler(store, arguments, reply) {
-                $crate::reply::error(reply, text);
+                $crate::reply::error(reply, text.as_ref());
             }
         }
     };
@@ -78,22 +78,33 @@ pub enum Keys {
     Pairs,
     /// None, but the command acts on all keys of the store.
     Unnamed,
+    /// As many behind the second as that says; but a script may act on any other key, too.
+    Declared,
 }
 
 impl Keys {
     /// Returns the keys among the arguments after the name; `None` if the command acts on keys that
     /// it does not name.
     pub fn of(self, arguments: Arguments<'_>) -> Option<impl Iterator<Item = &[u8]>> {
+        (!matches!(self, Keys::Unnamed | Keys::Declared)).then(|| self.named(arguments))
+    }
+
+    /// Returns the keys among the arguments after the name, whether or not the command acts on others.
+    pub fn named(self, arguments: Arguments<'_>) -> impl Iterator<Item = &[u8]> {
         let (skipped, count, step) = match self {
-            Keys::None => (0, 0, 1),
+            Keys::None | Keys::Unnamed => (0, 0, 1),
             Keys::First => (0, 1, 1),
             Keys::Two => (0, 2, 1),
             Keys::Rest => (1, arguments.len(), 1),
             Keys::All => (0, arguments.len(), 1),
             Keys::Pairs => (0, arguments.len(), 2),
-            Keys::Unnamed => return None,
+            Keys::Declared => {
+                let count = arguments.clone().nth(1).and_then(reply::parse_decimal);
+                let count = count.filter(|count| (0..arguments.len() as i64 - 1).contains(count));
+                (2, count.unwrap_or(0) as usize, 1)
+            }
         };
-        Some(arguments.skip(skipped).take(count).step_by(step))
+        arguments.skip(skipped).take(count).step_by(step)
     }
 }
 

@@ -12,8 +12,8 @@ use super::categories::{
 };
 use super::scope::Scope;
 use super::{
-    bitfield, bits, databases, expiry, floats, keys, lcs, ranges, reply, scan, serialized, strings,
-    users,
+    bitfield, bits, databases, expiry, floats, keys, lcs, ranges, reply, scan, scripts, serialized,
+    strings, users,
 };
 
 pub use super::command::{Action, Command, Keys, takes};
@@ -36,6 +36,8 @@ const TABLES: &[Table] = &[
     (KEYSPACE, scan::COMMANDS),
     (KEYSPACE, serialized::COMMANDS),
     (KEYSPACE, databases::COMMANDS),
+    (SCRIPTING, scripts::COMMANDS),
+    (SCRIPTING, scripts::FUNCTION),
     (ADMIN, users::COMMANDS),
 ];
 

@@ -11,7 +11,8 @@ use super::{Store, reply};
 /// Maximum size of a string in one request, in bytes. The rest of a longer one is appended.
 const CHUNK: usize = 512 << 10;
 
-/// Writes the keys in order, without those that have expired. Returns their number.
+/// Writes the keys in order, without those that have expired, and then the libraries of functions.
+/// Returns the number of keys.
 ///
 /// # Errors
 /// If `out` fails.
@@ -30,6 +31,10 @@ pub fn write(store: &Store, out: &mut impl Write) -> io::Result<usize> {
         }
         count += keys.len();
     }
+    for source in store.scripts.libraries.sources() {
+        put(&[b"FUNCTION", b"LOAD", b"REPLACE", source], &mut requests);
+    }
+    out.write_all(&requests)?;
     Ok(count)
 }
 

@@ -3,7 +3,7 @@
 use messages::Level;
 
 use super::arguments::Arguments;
-use super::categories::{DANGEROUS, FAST, SCRIPTING, WRITE};
+use super::categories::{DANGEROUS, FAST};
 use super::command::{Command, Handled, Keys, container, fallible, read, since, write};
 use super::pair::Pair;
 use super::reply::{self, SYNTAX_ERROR};
@@ -18,10 +18,6 @@ pub const COMMANDS: &[Command] = &[
     read("keys", 2, Keys::Unnamed, keys).with(DANGEROUS),
     write("flushall", -1, Keys::Unnamed, flushall).with(DANGEROUS),
     write("flushdb", -1, Keys::Unnamed, flushdb).with(DANGEROUS),
-    Command {
-        subcommands: &["flush"],
-        ..write("function", -2, Keys::None, function).with(SCRIPTING.and(WRITE))
-    },
 ];
 
 pub const LATER: &[Command] = &since(
@@ -127,7 +123,7 @@ fn keys(view: View, arguments: &mut Arguments, reply: &mut Vec<u8>) {
 
 /// Returns whether the only argument, if any, is `SYNC` or `ASYNC`. They make no difference: memory
 /// is always freed at once.
-fn is_flush_mode(arguments: &mut Arguments) -> bool {
+pub fn is_flush_mode(arguments: &mut Arguments) -> bool {
     let mode = arguments.next();
     let known = mode.is_none_or(|mode| {
         mode.eq_ignore_ascii_case(b"SYNC") || mode.eq_ignore_ascii_case(b"ASYNC")
@@ -149,21 +145,4 @@ fn flush(arguments: &mut Arguments, reply: &mut Vec<u8>, clear: impl FnOnce()) {
     }
     clear();
     reply::ok(reply);
-}
-
-/// `FUNCTION FLUSH`, which test suites send between tests: there are no functions to flush.
-fn function(_: &mut Store, arguments: &mut Arguments, reply: &mut Vec<u8>) {
-    let subcommand = arguments.shift();
-    if !subcommand.eq_ignore_ascii_case(b"FLUSH") {
-        return reply::unknown_subcommand(reply, "FUNCTION", subcommand);
-    }
-    if arguments.len() > 1 {
-        let text = [b"ERR unknown subcommand or wrong number of arguments for '", subcommand];
-        return reply::error_bytes(reply, &[&text.concat()[..], b"'. Try FUNCTION HELP."].concat());
-    }
-    if is_flush_mode(arguments) {
-        reply::ok(reply);
-    } else {
-        reply::error(reply, "ERR FUNCTION FLUSH only supports SYNC|ASYNC option");
-    }
 }

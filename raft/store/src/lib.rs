@@ -10,6 +10,7 @@
 //! - [`view`]: the store as seen at a moment;
 //! - [`deadline`]: deadlines of keys, by log time or wall clocks;
 //! - [`reply`]: replies, with the error messages of Redis;
+//! - [`scripts`]: Lua scripts and functions;
 //! - [`transactions`]: several commands as one, and the versions of watched keys;
 //! - [`database`], [`table`], [`hasher`]: the hash tables, which can be copied for snapshots while
 //!   they change;
@@ -39,6 +40,7 @@ mod removals;
 pub mod reply;
 mod scan;
 pub mod scope;
+mod scripts;
 mod serialized;
 mod strings;
 pub mod table;
@@ -61,6 +63,7 @@ use hasher::Hasher;
 use pair::Pair;
 use removals::Removals;
 use scope::Scope;
+use scripts::Scripts;
 use transactions::Transaction;
 use users::Users;
 use users::mirror::{self, Mirror};
@@ -83,6 +86,7 @@ pub const EXPIRED_AN_ENTRY: usize = 64;
 pub struct Store {
     /// The databases up to the highest that was used.
     databases: Vec<Database>,
+    scripts: Scripts,
     /// The scope of the command that is being applied.
     scope: Scope,
     /// Below [`Level::EIGHTH`], each node has a hasher of its own, and so its own order of keys.
@@ -334,7 +338,11 @@ impl StateMachine for Store {
         self.scope = scope;
         users::owner::put(self.view(), reply);
         match Transaction::of(&request) {
-            Some(transaction) => transaction.apply(self, reply),
+            Some(transaction) => {
+                self.scripts.allowance.is_in_transaction = true;
+                transaction.apply(self, reply);
+                self.scripts.allowance.is_in_transaction = false;
+            }
             None => self.execute(request, reply),
         }
         self.scope = Scope::default();
@@ -383,6 +391,7 @@ impl StateMachine for Store {
         self.agree_on_hasher(at);
         self.remove_due();
         self.follow_wall();
+        self.scripts.allowance.begin_entry();
     }
 
     fn on_wall_time(&mut self, at: Applied, wall: u64) {
@@ -426,6 +435,7 @@ impl StateMachine for Store {
         let pairs = databases.chain(self.hasher.replicated_seed()).fold(0, u64::wrapping_add);
         let pairs = pairs.wrapping_add(self.users.digest());
         let all = pair::fold(pairs.wrapping_add(self.removals.digest()), self.revision);
+        let all = all.wrapping_add(self.scripts.digest());
         match (self.now.ahead.unwrap_or(0), self.logged_ahead) {
             (0, 0) => all,
             (ahead, told) => pair::fold(pair::fold(all, ahead as u64), told as u64),

@@ -84,6 +84,11 @@ pub fn map(reply: &mut Vec<u8>, pairs: usize) {
     header(reply, b'%', pairs as i64);
 }
 
+/// Appends the header of a set; the caller appends its `length` elements.
+pub fn set(reply: &mut Vec<u8>, length: usize) {
+    header(reply, b'~', length as i64);
+}
+
 /// Appends lines for people, as subcommands `HELP` do.
 pub fn lines(reply: &mut Vec<u8>, lines: &[&str]) {
     array(reply, lines.len());

@@ -26,6 +26,8 @@ static CHECKSUM: Crc<u64> = Crc::<u64>::new(&CRC_64_REDIS);
 /// The version that Redis 7.0 writes.
 const VERSION: u16 = 10;
 
+pub const DAMAGED: &str = "ERR DUMP payload version or checksum are wrong";
+
 const STRING: u8 = 0;
 
 // The first byte of a length or a string. A lower one is a length itself.
@@ -39,6 +41,11 @@ const COMPRESSED: u8 = 0xc3;
 fn dump(view: View, arguments: &mut Arguments, reply: &mut Vec<u8>) {
     let Some(string) = view.get(arguments.shift()) else { return reply::null(reply) };
     let mut payload = vec![STRING];
+    put_string(string, &mut payload);
+    reply::bulk(reply, &sealed(payload));
+}
+
+pub fn put_string(string: &[u8], payload: &mut Vec<u8>) {
     let number = reply::parse_decimal(string).and_then(|number| i32::try_from(number).ok());
     if let Some(number) = number {
         let (form, bytes) = match number {
@@ -56,9 +63,13 @@ fn dump(view: View, arguments: &mut Arguments, reply: &mut Vec<u8>) {
         }
         payload.extend(string);
     }
+}
+
+/// Adds version and checksum.
+pub fn sealed(mut payload: Vec<u8>) -> Vec<u8> {
     payload.extend(VERSION.to_le_bytes());
     payload.extend(CHECKSUM.checksum(&payload).to_le_bytes());
-    reply::bulk(reply, &payload);
+    payload
 }
 
 fn restore(store: &mut Store, arguments: &mut Arguments, reply: &mut Vec<u8>) -> Handled {
@@ -72,7 +83,7 @@ fn restore(store: &mut Store, arguments: &mut Arguments, reply: &mut Vec<u8>) ->
         0 => RequestedTtl::Endless,
         _ => RequestedTtl::For(form, time),
     };
-    let value = checked(payload).ok_or("ERR DUMP payload version or checksum are wrong")?;
+    let value = checked(payload).ok_or(DAMAGED)?;
     let string = value.strip_prefix(&[STRING]).and_then(string).ok_or("ERR Bad data format")?;
     if string.len() > MAX_VALUE {
         return Err(TOO_LONG);
@@ -108,7 +119,7 @@ fn options(arguments: &mut Arguments) -> Handled<(bool, Form)> {
 }
 
 /// Returns type and value, if version and checksum are right.
-fn checked(payload: &[u8]) -> Option<&[u8]> {
+pub fn checked(payload: &[u8]) -> Option<&[u8]> {
     let (summed, sum) = payload.split_last_chunk()?;
     let (value, version) = summed.split_last_chunk()?;
     let is_whole = CHECKSUM.checksum(summed) == u64::from_le_bytes(*sum);
@@ -135,20 +146,24 @@ fn take_length(rest: &mut &[u8]) -> Option<usize> {
 }
 
 fn string(mut value: &[u8]) -> Option<Vec<u8>> {
-    let (form, mut rest) = value.split_first()?;
-    let number = match *form {
-        INTEGER_8 => i8::from_le_bytes(take(&mut rest)?).into(),
-        INTEGER_16 => i16::from_le_bytes(take(&mut rest)?).into(),
-        INTEGER_32 => i32::from_le_bytes(take(&mut rest)?),
+    take_string(&mut value)
+}
+
+pub fn take_string(rest: &mut &[u8]) -> Option<Vec<u8>> {
+    if *rest.first()? < INTEGER_8 {
+        let length = take_length(rest)?;
+        return rest.split_off(..length).map(<[u8]>::to_vec);
+    }
+    let number = match *rest.split_off_first()? {
+        INTEGER_8 => i8::from_le_bytes(take(rest)?).into(),
+        INTEGER_16 => i16::from_le_bytes(take(rest)?).into(),
+        INTEGER_32 => i32::from_le_bytes(take(rest)?),
         COMPRESSED => {
-            let (compressed, length) = (take_length(&mut rest)?, take_length(&mut rest)?);
-            let string = decompress(rest.get(..compressed)?)?;
+            let (compressed, length) = (take_length(rest)?, take_length(rest)?);
+            let string = decompress(rest.split_off(..compressed)?)?;
             return (string.len() == length || string.len() > MAX_VALUE).then_some(string);
         }
-        _ => {
-            let length = take_length(&mut value)?;
-            return value.get(..length).map(<[u8]>::to_vec);
-        }
+        _ => return None,
     };
     Some(number.to_string().into_bytes())
 }

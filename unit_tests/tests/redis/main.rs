@@ -15,6 +15,7 @@ mod protocol;
 mod random_commands;
 mod random_keys;
 mod random_transactions;
+mod scripts;
 mod sessions;
 mod transactions;
 mod users;

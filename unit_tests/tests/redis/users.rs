@@ -47,6 +47,21 @@ fn unnoticed(server: &Open, admin: &mut Client<TcpStream>, change: &str) {
 }
 
 #[test]
+fn a_script_has_the_rights_of_its_user() {
+    let server = open(|_| {});
+    let [_, mut ann] = with_ann(&server, "~a +@scripting +incr");
+    talk(
+        &mut ann,
+        "eval return(redis.call('incr','a')) 0 => :1
+         eval return(1) 1 b => -NOPERM
+         eval redis.call('incr','b') 0 => -ERR The user executing the script can't access
+         eval redis.call('del','a') 0 => -ERR The user executing the script can't run
+         eval redis.call('select',1) 0 => -ERR The user executing the script can't run
+         eval return{redis.acl_check_cmd('incr','a'),redis.acl_check_cmd('incr','b')} 0 => *2 :1 $-1",
+    );
+}
+
+#[test]
 fn without_the_password_no_command_is_executed() {
     let server = with_password();
     let mut client = server.connect();
@@ -268,8 +283,7 @@ fn replies_and_categories_are_those_of_redis() {
     };
     let (fast, slow) = (listed("fast"), listed("slow"));
     let mut shared = [fast.0, slow.0].concat();
-    // Here, `FUNCTION` has the categories of its only subcommand.
-    shared.retain(|name| name != "function" && (fast.1.contains(name) || slow.1.contains(name)));
+    shared.retain(|name| fast.1.contains(name) || slow.1.contains(name));
     for category in store::categories::NAMES {
         let (ours, theirs) = listed(category);
         for name in &shared {

@@ -7,17 +7,17 @@ use servers::machine::{Applied, StateMachine};
 use store::scope::Scope;
 use store::{Store, arguments, commands};
 
-fn at(millis: u64) -> Applied {
+pub fn at(millis: u64) -> Applied {
     Applied { index: LogIndex(millis), place: 0, time: LogTime(1000 * millis) }
 }
 
-fn upgraded(mut store: Store) -> Store {
+pub fn upgraded(mut store: Store) -> Store {
     store.raise_level(Level::NEWEST);
     store.advance(at(1));
     store
 }
 
-fn restored(store: &mut Store) -> Store {
+pub fn restored(store: &mut Store) -> Store {
     let (mut chunks, mut copy) = (store.snapshot(), store.fresh());
     copy.raise_level(Level::NEWEST);
     while let Some(chunk) = chunks.next() {

@@ -5,6 +5,7 @@ mod expiry;
 mod keyspace;
 mod prefetch;
 mod query_time;
+mod scripts;
 mod sessions;
 mod sessions_library;
 mod sessions_snapshot;

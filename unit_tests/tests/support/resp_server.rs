@@ -432,7 +432,7 @@ impl<S: Read + Write> Client<S> {
                     at += count() + 2;
                     self.fill(at);
                 }
-                b'$' | b'+' | b'-' | b':' | b'_' => {}
+                b'$' | b'+' | b'-' | b':' | b'_' | b',' | b'#' | b'(' => {}
                 other => panic!("no reply begins with {}", other.escape_ascii()),
             }
         }

@@ -36,7 +36,7 @@ pub fn meaning(words: &[Bytes]) -> Meaning {
             None if redis_server::changes_no_key(name.as_bytes()) => Meaning::Nothing,
             None if matches!(name, "FLUSHALL" | "FLUSHDB") => Meaning::RemovesAll,
             None => match commands::find(name.as_bytes()).map(|command| command.keys) {
-                Some(Keys::Unnamed) => Meaning::Anything,
+                Some(Keys::Unnamed | Keys::Declared) => Meaning::Anything,
                 _ => Meaning::Unknown,
             },
         },
@@ -107,6 +107,7 @@ mod tests {
         }
         assert_eq!(of("flushall async"), Meaning::RemovesAll);
         assert_eq!([of("select 1"), of("swapdb 0 1")], [Meaning::Anything, Meaning::Anything]);
+        assert_eq!(of("evalsha a 0"), Meaning::Anything);
         assert_eq!(of("readonly"), Meaning::Staleness(true));
         assert_eq!(of("info raft"), Meaning::Nothing);
         for name in redis_server::commands() {

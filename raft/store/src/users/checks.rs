@@ -67,7 +67,7 @@ impl Users {
         if !operates && !user.may_run(name, categories, arguments.clone().shift()) {
             return Err(Denial::Command(name));
         }
-        let mut keys = keys.of(arguments).into_iter().flatten();
+        let mut keys = keys.named(arguments);
         keys.find(|key| !user.may_access(key, writes)).map_or(Ok(()), |key| Err(Denial::Key(key)))
     }
 }

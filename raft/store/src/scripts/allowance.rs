@@ -1,0 +1,58 @@
+//! The steps that the scripts of one log entry have spent. Without this count, a pipeline or a
+//! transaction of endless scripts would hold up every node for their number times the limit.
+
+use std::sync::atomic::AtomicU64;
+use std::sync::atomic::Ordering::Relaxed;
+
+use scripting::{Budget, MAX_STEPS};
+
+use super::Checked;
+
+/// The steps after which an entry begins no further script.
+const MAX_SPENT: u64 = 8 * MAX_STEPS as u64;
+
+const REFUSED: &str = "ERR the scripts before it in this pipeline or transaction took too long; \
+    not applied, safe to repeat";
+
+/// The counts of the entry that is being applied.
+#[derive(Debug, Default)]
+pub struct Allowance {
+    of_writes: AtomicU64,
+    /// Apart from the others, since a node skips reads when its buffer of replies is full.
+    of_reads: AtomicU64,
+    /// Whether reads are part of the entry. Other reads are queries, which only one node runs.
+    pub is_in_transaction: bool,
+}
+
+impl Allowance {
+    pub fn begin_entry(&mut self) {
+        *self = Allowance::default();
+    }
+
+    pub fn spent(&self, is_write: bool) -> u64 {
+        self.count(is_write).map_or(0, |count| count.load(Relaxed))
+    }
+
+    /// Returns the budget for one more script.
+    pub fn grant(&self, is_write: bool) -> Checked<Budget> {
+        if self.spent(is_write) < MAX_SPENT {
+            Ok(Budget::new(MAX_STEPS))
+        } else {
+            Err(REFUSED.into())
+        }
+    }
+
+    pub fn settle(&self, is_write: bool, budget: &Budget) {
+        if let Some(count) = self.count(is_write) {
+            count.fetch_add((MAX_STEPS - budget.left()).into(), Relaxed);
+        }
+    }
+
+    fn count(&self, is_write: bool) -> Option<&AtomicU64> {
+        if is_write {
+            Some(&self.of_writes)
+        } else {
+            self.is_in_transaction.then_some(&self.of_reads)
+        }
+    }
+}

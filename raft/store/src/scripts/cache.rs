@@ -1,0 +1,75 @@
+//! The scripts that `EVALSHA` finds. They are replicated state, and so is the order in which they go
+//! when there are too many.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use scripting::Sha;
+
+use super::{SCRIPT_CHUNK, Source};
+use crate::arguments::{self, Arguments};
+
+/// Maximum size of all scripts, in bytes.
+const MAX_SIZE: usize = 8 << 20;
+
+/// The size that a script counts for at least, in bytes.
+const MIN_SIZE: usize = 1 << 10;
+
+/// Whether `SCRIPT LOAD` has sent a script, and the revision at which it was sent last. The lowest
+/// goes first, so a client that puts its values into the source of `EVAL` evicts only its like.
+type Rank = (bool, u64);
+
+#[derive(Debug, Default)]
+pub struct Cache {
+    scripts: BTreeMap<Sha, (Rank, Source)>,
+    ranked: BTreeSet<(Rank, Sha)>,
+    size: usize,
+}
+
+fn size(source: &Source) -> usize {
+    source.text.len().max(MIN_SIZE)
+}
+
+impl Cache {
+    pub(super) fn get(&self, sha: &Sha) -> Option<&Source> {
+        self.scripts.get(sha).map(|(_, source)| source)
+    }
+
+    pub(super) fn insert(&mut self, source: Source, is_loaded: bool, revision: u64) {
+        let was_loaded = self.remove(source.sha).is_some_and(|(was_loaded, _)| was_loaded);
+        self.size += size(&source);
+        while self.size > MAX_SIZE
+            && let Some(&(_, lowest)) = self.ranked.first()
+        {
+            self.remove(lowest);
+        }
+        let rank = (is_loaded || was_loaded, revision);
+        self.ranked.insert((rank, source.sha));
+        self.scripts.insert(source.sha, (rank, source));
+    }
+
+    fn remove(&mut self, sha: Sha) -> Option<Rank> {
+        let (rank, source) = self.scripts.remove(&sha)?;
+        self.ranked.remove(&(rank, sha));
+        self.size -= size(&source);
+        Some(rank)
+    }
+
+    pub fn chunks(&self) -> impl Iterator<Item = Vec<u8>> {
+        self.scripts.values().map(|((is_loaded, revision), source)| {
+            arguments::encode([
+                SCRIPT_CHUNK,
+                &[u8::from(*is_loaded)],
+                &revision.to_le_bytes(),
+                &source.text,
+            ])
+        })
+    }
+
+    /// Restores a chunk, given without its mark; `None` if it is invalid.
+    pub fn read(&mut self, mut parts: Arguments) -> Option<()> {
+        let &[is_loaded @ (0 | 1)] = parts.next()? else { return None };
+        let revision = u64::from_le_bytes(parts.next()?.try_into().ok()?);
+        self.insert(Source::new(parts.next()?), is_loaded == 1, revision);
+        Some(())
+    }
+}

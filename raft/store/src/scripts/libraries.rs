@@ -1,0 +1,100 @@
+//! The libraries of functions, which are replicated state. A snapshot has their definitions, so
+//! restoring it runs no Lua.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use scripting::{Definition, Definitions, Flags};
+
+use super::{Checked, LIBRARY_CHUNK, Source};
+use crate::arguments::{self, Arguments};
+
+/// Maximum size of all libraries with their definitions, in bytes.
+const MAX_SIZE: usize = 8 << 20;
+
+/// The size that a library counts for at least, in bytes. It keeps them few enough to search.
+const MIN_SIZE: usize = 32 << 10;
+
+#[derive(Debug)]
+pub(super) struct Library {
+    pub name: String,
+    pub source: Source,
+    pub functions: Definitions,
+    size: usize,
+}
+
+impl Library {
+    pub fn new(name: String, source: Source, functions: Definitions) -> Library {
+        let library = Library { name, source, functions, size: 0 };
+        Library { size: library.chunk().len().max(MIN_SIZE), ..library }
+    }
+
+    /// The source, and for each function a list of its name, its flags and any description.
+    fn chunk(&self) -> Vec<u8> {
+        let encode = |Definition { name, description, flags }: &Definition| match description {
+            Some(description) => arguments::encode([name.as_bytes(), &[flags.0], description]),
+            None => arguments::encode([name.as_bytes(), &[flags.0]]),
+        };
+        let functions: Vec<Vec<u8>> = self.functions.values().map(encode).collect();
+        let mut parts = vec![LIBRARY_CHUNK, &self.source.text];
+        parts.extend(functions.iter().map(Vec::as_slice));
+        arguments::encode(parts)
+    }
+}
+
+/// Libraries by name. A copy shares them.
+#[derive(Clone, Debug, Default)]
+pub struct Libraries(BTreeMap<String, Arc<Library>>);
+
+impl Libraries {
+    pub(super) fn all(&self) -> impl Iterator<Item = &Library> {
+        self.0.values().map(Arc::as_ref)
+    }
+
+    pub fn sources(&self) -> impl Iterator<Item = &[u8]> {
+        self.all().map(|library| &library.source.text[..])
+    }
+
+    /// Returns the library of a function, whose name is in lower case.
+    pub(super) fn owner(&self, function: &str) -> Option<&Library> {
+        self.all().find(|library| library.functions.contains_key(function))
+    }
+
+    /// Removes a library, and returns whether it was there.
+    pub(super) fn remove(&mut self, name: &str) -> bool {
+        self.0.remove(name).is_some()
+    }
+
+    pub(super) fn insert(&mut self, library: Library) -> Checked {
+        if let Some((_, taken)) =
+            library.functions.iter().find(|(name, _)| self.owner(name).is_some())
+        {
+            return Err(format!("ERR Function {} already exists", taken.name));
+        }
+        if self.all().map(|other| other.size).sum::<usize>() + library.size > MAX_SIZE {
+            return Err("ERR too many or too large libraries: delete one first".into());
+        }
+        self.0.insert(library.name.clone(), Arc::new(library));
+        Ok(())
+    }
+
+    pub fn chunks(&self) -> impl Iterator<Item = Vec<u8>> {
+        self.all().map(Library::chunk)
+    }
+
+    /// Restores a chunk, given without its mark; `None` if it is invalid.
+    pub fn read(&mut self, mut parts: Arguments) -> Option<()> {
+        let source = Source::new(parts.next()?);
+        let functions = parts.map(read_definition).collect::<Option<_>>()?;
+        let name = scripting::library_name(&source.text).ok()?;
+        self.insert(Library::new(name, source, functions)).ok()
+    }
+}
+
+fn read_definition(encoded: &[u8]) -> Option<(String, Definition)> {
+    let mut parts = Arguments::decode(encoded)?;
+    let name = str::from_utf8(parts.next()?).ok()?.to_owned();
+    let flags = Flags(*parts.next()?.first()?);
+    let description = parts.next().map(<[u8]>::to_vec);
+    Some((name.to_ascii_lowercase(), Definition { name, description, flags }))
+}
