@@ -26,6 +26,13 @@ const FAR: &str = "1000000000000";
 /// Maximum number of steps in the search for a valid order of the operations on one pair of keys.
 const BUDGET: u64 = 10_000;
 
+/// A script that does what the command in its arguments does, and writes a number that it draws.
+const WRITING: &str = "redis.call('set', 'drawn', math.random()) return redis.pcall(unpack(ARGV))";
+/// The same for a query.
+const READING: &str = "return redis.pcall(unpack(ARGV))";
+/// One in this many requests is sent as a script.
+const SCRIPTED: u64 = 16;
+
 /// The requests of clients, and everything that the clients saw.
 #[derive(Debug, Default)]
 pub struct Keys {
@@ -40,6 +47,10 @@ pub struct Keys {
     pair: usize,
     /// Number of values written so far, which makes each value unique.
     values: u64,
+    /// Number of requests drawn so far.
+    requests: u64,
+    /// Whether a query has shown that the log's level has scripts, so that commands may use them.
+    has_scripts: bool,
 }
 
 impl Keys {
@@ -105,9 +116,34 @@ impl Keys {
 }
 
 impl Keys {
+    /// Encodes a command without a time to live. Some queries become scripts.
     fn encode(&mut self, command: Command) -> Bytes {
-        let words = command.arguments();
+        let mut words = command.arguments();
+        if !command.is_write() {
+            self.sometimes_script("eval_ro", READING, &mut words);
+        }
         self.encode_as(command, &words)
+    }
+
+    fn sometimes_script(&mut self, name: &str, script: &str, words: &mut Vec<Vec<u8>>) {
+        self.requests += 1;
+        if self.requests.is_multiple_of(SCRIPTED) {
+            words.splice(..0, [name, script, "0"].map(Vec::from));
+        }
+    }
+
+    /// Learns the level from the answers to scripts that read, and drops those that came too early.
+    fn sift_scripts(&mut self, exchange: &mut Exchange) {
+        let Answer::Done(replies) = &mut exchange.answer else { return };
+        for at in (0..replies.len()).rev() {
+            if replies[at].starts_with(b"-ERR unknown command 'eval_ro'") {
+                replies.remove(at);
+                exchange.operations.remove(at);
+                exchange.places.remove(at);
+            } else if let Request::Query(query) = &exchange.operations[at] {
+                self.has_scripts |= arguments::Arguments::are_named(query, b"eval_ro");
+            }
+        }
     }
 
     /// Encodes `words`, which may add a time to live to `command`: one that outlasts the run, or
@@ -148,6 +184,9 @@ impl Workload for Keys {
                 millis.into_iter().flat_map(|millis| [b"PX".to_vec(), millis.into_bytes()]),
             );
         }
+        if self.has_scripts {
+            self.sometimes_script("eval", WRITING, &mut words);
+        }
         self.encode_as(command, &words)
     }
 
@@ -156,7 +195,8 @@ impl Workload for Keys {
         self.encode(query)
     }
 
-    fn on_end(&mut self, exchange: Exchange) -> Result<(), Violation> {
+    fn on_end(&mut self, mut exchange: Exchange) -> Result<(), Violation> {
+        self.sift_scripts(&mut exchange);
         let commands: Vec<Command> =
             exchange.operations.iter().map(|request| self.meaning(request)).collect();
         let (replies, returned) = match &exchange.answer {
@@ -171,7 +211,7 @@ impl Workload for Keys {
                 (Some(replies), Some(exchange.answered))
             }
         };
-        if !exchange.stale && !commands.iter().any(is_fleeting) {
+        if !exchange.stale && !commands.is_empty() && !commands.iter().any(is_fleeting) {
             let operation = Operation { commands, replies };
             let (process, invoked) = (exchange.client as u64, exchange.asked);
             self.history.push(Event { process, invoked, returned, operation });
