@@ -411,8 +411,9 @@ async fn who_is_not_there_is_sent_nothing(place: Place) {
 ask!(who_is_not_there_is_sent_nothing of memory, zeromq, tcp);
 
 async fn the_largest_frame_passes_and_none_larger(place: Place) {
-    let (mut a, mut b) = place.open_both().await;
+    // First, since the library gives up a connection whose other end is busy for long.
     let largest: Vec<u8> = (0..MAX_FRAME).map(|place| (place % 251) as u8).collect();
+    let (mut a, mut b) = place.open_both().await;
     for (lane, refused) in LANES.into_iter().zip(1..) {
         assert_eq!(a.send(B, lane, vec![7; MAX_FRAME + 1]), Sent::Dropped);
         assert_eq!(a.counts().oversize, refused);
