@@ -154,10 +154,7 @@ fn a_cluster_that_is_not_upgraded_has_only_function_flush() {
     let server = open_at(Level::SEVENTH, |_| {});
     let mut client = server.connect();
     assert_eq!(client.call("function flush"), b"+OK\r\n");
-    assert_eq!(
-        client.call("function list"),
-        b"-ERR unknown subcommand 'list'. Try FUNCTION HELP.\r\n"
-    );
+    assert!(client.text("function list").contains("raft upgrade"));
     for line in ["eval return 0", "eval_ro return 0", "script exists a", "fcall f 0"] {
         assert!(client.call(line).starts_with(b"-ERR unknown command"), "{line}");
     }
