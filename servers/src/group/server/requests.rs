@@ -217,6 +217,13 @@ impl<M: StateMachine> Server<M> {
                 _ if expired => {} // may still be answered in this turn
                 Stage::Unplaced { .. } => self.requests.set(id, Stage::Unplaced { avoid: None }),
                 Stage::Forwarded(_) => self.recall(id),
+                // Asking itself again would cost a leader a round, and give the same index.
+                Stage::ReadAt(index, _)
+                    if self.log_time.is_some() && index <= self.replica().log().last().index =>
+                {
+                    let until = end_of_patience(self.now, self.replica());
+                    self.requests.set(id, Stage::ReadAt(index, until));
+                }
                 Stage::ReadAt(..) => self.leave_to_leader(id),
                 Stage::Asked | Stage::Appended(_) => {}
             }
