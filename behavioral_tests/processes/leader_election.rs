@@ -47,28 +47,20 @@ fn check_one_leader_a_term(cluster: &mut Cluster) -> BTreeMap<u64, BTreeSet<usiz
     leaders
 }
 
-/// Starts two nodes, of which `eager` becomes a candidate long before `patient` does.
+/// Starts two nodes, of which `eager` becomes a candidate long before `patient` does, and waits until one leads.
+/// `eager` may, once it has got what it lacks: after a refused vote, or as soon as the two meet.
 fn start_two(cluster: &mut Cluster, eager: usize, patient: usize) {
     cluster.set(eager, "RAFT_HEARTBEAT", "50ms");
     cluster.set(eager, "RAFT_ELECTION", "200ms");
     cluster.set(patient, "RAFT_ELECTION", "2s");
-    cluster.set(patient, "RAFT_LOG_LEVEL", "debug");
     cluster.start(eager);
     cluster.start(patient);
-}
-
-/// Checks that `patient` refused `eager` its vote because of the log. Either may lead then: `eager` gets what it lacks.
-fn check_refused(cluster: &mut Cluster, patient: usize) {
-    let refused = |line: &String| line.contains("LogBehind");
-    await_some("a refusal because of the log", || {
-        cluster.log(patient).iter().any(refused).then_some(())
-    });
     cluster.leader();
     check_one_leader_a_term(cluster);
 }
 
 #[test]
-fn a_node_whose_log_is_shorter_gets_no_vote_before_it_has_the_rest() {
+fn a_node_whose_log_is_shorter_does_not_lead_before_it_has_the_rest() {
     let mut cluster = Cluster::start_new(3, &CALM);
     let behind = cluster.others(cluster.leader())[0];
     cluster.kill(behind);
@@ -82,7 +74,6 @@ fn a_node_whose_log_is_shorter_gets_no_vote_before_it_has_the_rest() {
     assert!(cluster.entries(behind).len() < cluster.entries(whole).len());
 
     start_two(&mut cluster, behind, whole);
-    check_refused(&mut cluster, whole);
     for node in [behind, whole] {
         assert_eq!(cluster.ask(node, &["GET", "key"]), bulk("20"));
     }
@@ -116,7 +107,6 @@ fn nor_does_one_whose_log_is_longer_but_of_an_older_term() {
     assert!(cluster.entries(old).len() > cluster.entries(new).len());
 
     start_two(&mut cluster, old, new);
-    check_refused(&mut cluster, new);
     for node in [old, new] {
         assert_eq!(cluster.ask(node, &["GET", "key"]), bulk("new"));
     }

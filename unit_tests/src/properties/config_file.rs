@@ -165,6 +165,10 @@ fn an_unknown_key(choices: &mut Choices) -> Marks {
 fn survives(loaded: &Loaded) {
     let config = &loaded.config;
     let template = config::template(config);
+    if config.password.is_some() {
+        let refusal = read(&template).expect_err("a password is never written out");
+        return assert!(refusal.to_string().contains("client.password"), "{refusal}");
+    }
     assert_eq!(&in_force(&template), config, "as a file:\n{template}");
     let settings = loaded.settings.iter().map(|each| format!("{} = {}\n", each.key, each.value));
     let members = config.members.iter().map(|member| {
