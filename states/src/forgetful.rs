@@ -77,12 +77,13 @@ impl Replica {
     }
 
     /// Records that the leader of this term trusts this node, unless that is meant for another start.
-    /// Promises the leader to remember that.
+    /// Promises the leader to remember that. A node that remembers it from an earlier start promises it
+    /// again: the first promise may have been lost, and the leader ignores it until it has one.
     pub(crate) fn on_trust(&mut self, leader: NodeId, run: u64) {
-        if run != self.run() {
-            return;
-        }
         if self.is_forgetful() {
+            if run != self.run() {
+                return;
+            }
             if self.log.last().index > LogIndex(1) {
                 self.decide(Decision::Trusted); // no news in a new cluster
             }
