@@ -76,7 +76,7 @@ impl<W: Workload> World<W> {
     }
 
     /// Time until all syncs and frames have ended that are under way now.
-    fn under_way_for(&self) -> u64 {
+    pub(crate) fn under_way_for(&self) -> u64 {
         let is_old = |event: &Event| matches!(event, Event::Sync { .. } | Event::Frame { .. });
         let old = self.events.iter().filter(|(_, event)| is_old(event));
         old.map(|((at, _), _)| at.saturating_sub(self.now)).max().unwrap_or(0)

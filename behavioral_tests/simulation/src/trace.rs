@@ -3,6 +3,7 @@
 
 use std::cell::RefCell;
 use std::collections::VecDeque;
+use std::sync::LazyLock;
 
 use messages::{Content, Envelope, ForwardOutcome, NodeId, Operation};
 use servers::group::api::Outcome;
@@ -13,8 +14,10 @@ use servers::machine::StateMachine;
 use crate::node::Node;
 use crate::witness::number_of;
 
-/// Maximum number of events kept.
-const KEPT: usize = 200;
+/// Maximum number of events kept. A cause that lies further back is found with `TRACE_EVENTS`.
+static KEPT: LazyLock<usize> = LazyLock::new(|| {
+    std::env::var("TRACE_EVENTS").ok().and_then(|text| text.parse().ok()).unwrap_or(200)
+});
 
 thread_local! {
     static EVENTS: RefCell<VecDeque<String>> = const { RefCell::new(VecDeque::new()) };
@@ -22,7 +25,7 @@ thread_local! {
 
 pub(crate) fn add(event: String) {
     EVENTS.with_borrow_mut(|events| {
-        if events.len() == KEPT {
+        if events.len() >= *KEPT {
             events.pop_front();
         }
         events.push_back(event);
