@@ -254,11 +254,17 @@ fn on_btrfs_a_full_disk_is_no_failure_either() {
         cluster.kill(1);
     }
     // Without free space the node cannot replace the restored files by ones that are overwritten in
-    // place. It then warns that a full disk may stop it.
-    put_back(&cluster.data(1));
-    fill_up(&btrfs);
-    let mut serve = raft();
-    serve.arg("serve").arg("--config").arg(cluster.data(1).with_extension("toml"));
-    Process::start(&mut serve)
-        .log_where(|line| line.contains(" is on btrfs, which wants more room "));
+    // place. It then warns that a full disk may stop it. But btrfs may find space at any later moment.
+    await_some("a start without space for copies", || {
+        put_back(&cluster.data(1));
+        let ballast = fill_up(&btrfs);
+        let mut serve = raft();
+        serve.arg("serve").arg("--config").arg(cluster.data(1).with_extension("toml"));
+        let warning = " is on btrfs, which wants more room ";
+        let line = Process::start(&mut serve)
+            .log_where(|line| line.contains(warning) || line.contains(" ready: "));
+        fs::remove_file(ballast).expect("it is there");
+        rustix::fs::syncfs(File::open(&btrfs).expect("a folder")).expect("synced");
+        line.contains(warning).then_some(())
+    });
 }
