@@ -20,6 +20,8 @@ const MOST_BYTES: usize = 64 << 10;
 pub struct Connection {
     /// The socket, to be registered for events.
     pub stream: mio::net::TcpStream,
+    /// The same socket, if it is read and written through TLS.
+    encrypted: Option<tls::Stream>,
     /// Whether the generator has listed this connection as one with room for another request.
     pub is_free: bool,
     pipeline: usize,
@@ -47,9 +49,10 @@ impl Connection {
     ) -> io::Result<Connection> {
         let session = requests.in_sessions.then(|| Session::open(address, patience)).transpose()?;
         let stream = Client::socket(address, patience)?;
-        stream.set_nonblocking(true)?;
+        stream.socket().set_nonblocking(true)?;
         Ok(Connection {
-            stream: mio::net::TcpStream::from_std(stream),
+            stream: mio::net::TcpStream::from_std(stream.socket().try_clone()?),
+            encrypted: stream.is_encrypted().then_some(stream),
             is_free: true,
             pipeline,
             session,
@@ -77,8 +80,9 @@ impl Connection {
 
     /// Sends the added requests, as far as the socket accepts them.
     pub fn flush(&mut self) -> Result<(), Lost> {
+        let stream: &mut dyn Write = self.encrypted.as_mut().map_or(&mut self.stream, |tls| tls);
         while self.sent < self.out.len() {
-            match self.stream.write(&self.out[self.sent..]) {
+            match stream.write(&self.out[self.sent..]) {
                 Ok(count) => self.sent += count,
                 Err(error) if error.kind() == ErrorKind::WouldBlock => return Ok(()),
                 Err(error) if error.kind() == ErrorKind::Interrupted => (),
@@ -87,7 +91,12 @@ impl Connection {
         }
         self.out.clear();
         self.sent = 0;
-        Ok(())
+        match stream.flush() {
+            Err(error) if error.kind() != ErrorKind::WouldBlock => {
+                Err(Lost(client::reason(&error)))
+            }
+            _ => Ok(()),
+        }
     }
 
     /// Reads what has arrived, using `buffer`, and calls `answered` for each reply with the due
@@ -98,7 +107,8 @@ impl Connection {
         mut answered: impl FnMut(u64, Outcome<'_>),
     ) -> Result<(), Lost> {
         loop {
-            let count = match self.stream.read(buffer) {
+            let stream: &mut dyn Read = self.encrypted.as_mut().map_or(&mut self.stream, |tls| tls);
+            let count = match stream.read(buffer) {
                 Ok(0) => return Err(Lost("closed by the server".into())),
                 Ok(count) => count,
                 Err(error) if error.kind() == ErrorKind::WouldBlock => return Ok(()),
@@ -116,7 +126,7 @@ impl Connection {
             }
             // The buffer was not filled, so the socket is empty. An event will tell when more
             // arrives.
-            if count < buffer.len() {
+            if count < buffer.len() && self.encrypted.is_none() {
                 return Ok(());
             }
         }

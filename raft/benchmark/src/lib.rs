@@ -76,7 +76,7 @@ fn others(options: &Bench) -> anyhow::Result<()> {
         let text = "--transport and --data need --cluster";
         return Err(Failure::new(exit::USAGE, text).into());
     }
-    client::login::enable(None);
+    client::login::enable_by_environment()?;
     let cluster = Cluster::new(options.at.as_deref())?;
     let addresses = cluster.addresses().iter().map(|address| resolve(address));
     let addresses = addresses.collect::<Result<_, _>>()?;

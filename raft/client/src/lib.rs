@@ -20,6 +20,7 @@ use std::time::Duration;
 
 use config::Unavailable;
 use servers::net::names;
+use tls::Stream;
 
 /// Part of the error by which a node says that it is no member.
 const OUTSIDER: &str = "this node is no member of the cluster";
@@ -117,7 +118,7 @@ impl Lost {
 #[derive(Debug)]
 pub struct Client {
     address: String,
-    stream: BufReader<TcpStream>,
+    stream: BufReader<Stream>,
     holds: Holds,
 }
 
@@ -130,8 +131,8 @@ impl Client {
         Ok(client)
     }
 
-    /// Like [`connect`](Client::connect), but returns the bare socket.
-    pub fn socket(address: SocketAddr, timeout: Duration) -> io::Result<TcpStream> {
+    /// Like [`connect`](Client::connect), but returns the bare connection.
+    pub fn socket(address: SocketAddr, timeout: Duration) -> io::Result<Stream> {
         let stream = TcpStream::connect_timeout(&address, timeout)?;
         let mut client = Client::over(stream, &address.to_string(), timeout)?;
         client.log_in()?;
@@ -151,10 +152,9 @@ impl Client {
 
     fn over(stream: TcpStream, address: &str, timeout: Duration) -> io::Result<Client> {
         stream.set_nodelay(true)?;
-        let address = address.to_owned();
-        let client = Client { address, stream: BufReader::new(stream), holds: Holds::default() };
-        client.set_timeout(timeout)?;
-        Ok(client)
+        set_timeout(&stream, timeout)?;
+        let stream = BufReader::new(login::encrypt(stream)?);
+        Ok(Client { address: address.to_owned(), stream, holds: Holds::default() })
     }
 
     /// The address as it was given to [`connect`](Client::connect).
@@ -164,8 +164,7 @@ impl Client {
 
     /// Sets the maximum time of each later read and write.
     pub fn set_timeout(&self, timeout: Duration) -> io::Result<()> {
-        self.stream.get_ref().set_read_timeout(Some(timeout))?;
-        self.stream.get_ref().set_write_timeout(Some(timeout))
+        set_timeout(self.stream.get_ref().socket(), timeout)
     }
 
     /// Sends one command and waits for its reply.
@@ -202,14 +201,19 @@ impl Client {
 
     /// Sends one command without waiting: replies come in the order of the commands.
     pub fn send<W: AsRef<[u8]>>(&mut self, words: &[W]) -> io::Result<()> {
-        self.stream.get_mut().write_all(&request(words))
+        self.write(&request(words))
     }
 
     /// Sends several commands at once without waiting: replies come in the order of the commands.
     pub fn send_all<W: AsRef<[u8]>>(&mut self, commands: &[Vec<W>]) -> Result<(), CallError> {
         self.check_open().map_err(CallError::NotSent)?;
         let bytes: Vec<u8> = commands.iter().flat_map(|words| request(words)).collect();
-        self.stream.get_mut().write_all(&bytes).map_err(CallError::Unknown)
+        self.write(&bytes).map_err(CallError::Unknown)
+    }
+
+    fn write(&mut self, bytes: &[u8]) -> io::Result<()> {
+        self.stream.get_mut().write_all(bytes)?;
+        self.stream.get_mut().flush()
     }
 
     /// Waits for the next reply.
@@ -220,19 +224,16 @@ impl Client {
     /// Checks that the server has not closed the connection since the last reply: a command sent
     /// into a closed connection might or might not have an effect.
     fn check_open(&mut self) -> io::Result<()> {
-        if !self.stream.buffer().is_empty() {
-            return Err(invalid("unexpected bytes"));
-        }
-        let stream = self.stream.get_ref();
-        stream.set_nonblocking(true)?;
-        let mut first = [0; 7];
-        let seen = stream.peek(&mut first);
-        stream.set_nonblocking(false)?;
+        self.stream.get_ref().socket().set_nonblocking(true)?;
+        let seen = self.stream.fill_buf().map(<[u8]>::len);
+        self.stream.get_ref().socket().set_nonblocking(false)?;
         match seen {
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => Ok(()),
             Err(error) => Err(error),
             Ok(0) => Err(closed()),
-            Ok(_) if first == *b"-DENIED" => Err(login::denied(&self.line()?[1..])),
+            Ok(_) if self.stream.buffer().starts_with(b"-DENIED") => {
+                Err(login::denied(&self.line()?[1..]))
+            }
             Ok(_) => Err(invalid("unexpected bytes")),
         }
     }
@@ -291,6 +292,11 @@ impl Client {
         let line = line.strip_suffix(b"\r\n").ok_or_else(|| invalid("an incomplete line"))?;
         Ok(String::from_utf8_lossy(line).into_owned())
     }
+}
+
+fn set_timeout(socket: &TcpStream, timeout: Duration) -> io::Result<()> {
+    socket.set_read_timeout(Some(timeout))?;
+    socket.set_write_timeout(Some(timeout))
 }
 
 /// Encodes a command.

@@ -2,19 +2,36 @@
 //! so that a password never goes to a server that the process has started for itself.
 
 use std::io;
+use std::net::TcpStream;
 use std::sync::OnceLock;
 
 use config::{PASSWORD_VARIABLE, Password, USER_VARIABLE};
+use console::exit::{self, Failure};
 use console::text;
+use tls::{Connector, Stream};
 
 use crate::{CallError, Client, Reply};
 
 /// Requests `AUTH`, to be tried in this order.
 static LOGINS: OnceLock<Vec<Vec<Vec<u8>>>> = OnceLock::new();
 
-/// Lets all later connections log in: with the password of this process's node, or else as the
-/// environment says.
-pub fn enable(own: Option<&Password>) {
+/// Set if connections are encrypted.
+static CONNECTOR: OnceLock<Connector> = OnceLock::new();
+
+/// Lets all later connections use TLS and log in as the environment says. Fails if it names a file that
+/// cannot be used.
+pub fn enable_by_environment() -> Result<(), Failure> {
+    let connector = Connector::of_environment();
+    enable(None, connector.map_err(|why| Failure::new(exit::CONFIGURATION, why))?);
+    Ok(())
+}
+
+/// Lets all later connections use this TLS, and log in: with the password of this process's node, or else
+/// as the environment says.
+pub fn enable(own: Option<&Password>, connector: Option<Connector>) {
+    if let Some(connector) = connector {
+        CONNECTOR.get_or_init(|| connector);
+    }
     let variable = |name| std::env::var_os(name).map(|text| text.to_string_lossy().into_owned());
     let user = variable(USER_VARIABLE).and_then(|text| config::unquoted(text.trim()));
     // Quotes are mostly left over from a file of variables, but may belong to the password.
@@ -30,6 +47,13 @@ pub fn enable(own: Option<&Password>) {
     LOGINS.get_or_init(|| logins);
 }
 
+pub(crate) fn encrypt(socket: TcpStream) -> io::Result<Stream> {
+    match CONNECTOR.get() {
+        Some(connector) => connector.connect(socket),
+        None => Ok(socket.into()),
+    }
+}
+
 fn auth(user: Option<&str>, password: &[u8]) -> Vec<Vec<u8>> {
     let words = ["AUTH"].into_iter().chain(user).map(str::as_bytes);
     words.chain([password]).map(Vec::from).collect()
@@ -37,17 +61,18 @@ fn auth(user: Option<&str>, password: &[u8]) -> Vec<Vec<u8>> {
 
 /// Returns whether a text holds an error by which a node keeps a client out.
 pub fn is_denial(text: &str) -> bool {
-    ["NOAUTH ", "WRONGPASS ", "NOPERM ", "DENIED "].iter().any(|word| text.contains(word))
+    ["NOAUTH ", "WRONGPASS ", "NOPERM ", "DENIED ", "TLS: "].iter().any(|word| text.contains(word))
 }
 
-/// Returns a node's error, with what to do if it is about the password.
+/// Returns a node's error, with what to do if it is about the password or TLS.
 pub fn explained(error: &str) -> String {
-    let advice = match error.split(' ').next() {
-        Some("NOAUTH") => "Set",
-        Some("WRONGPASS") => "Check",
+    let (advice, variable) = match error.split(' ').next() {
+        Some("NOAUTH") => ("Set", PASSWORD_VARIABLE),
+        Some("WRONGPASS") => ("Check", PASSWORD_VARIABLE),
+        Some("DENIED") if error.ends_with("only TLS.") => ("Set", config::tls::VARIABLES[0]),
         _ => return text::plain(error),
     };
-    format!("{} {advice} ${PASSWORD_VARIABLE}", text::plain(error))
+    format!("{} {advice} ${variable}", text::plain(error))
 }
 
 pub(crate) fn denied(error: &str) -> io::Error {
@@ -57,6 +82,15 @@ pub(crate) fn denied(error: &str) -> io::Error {
 impl Client {
     /// Logs in. A node that needs no password is used all the same, as while nodes get one in turn.
     pub(crate) fn log_in(&mut self) -> io::Result<()> {
+        if self.stream.get_ref().is_encrypted() {
+            // A certificate is refused with the first reply, which must not be that to a write.
+            self.send(&["PING"])?;
+            if let Reply::Error(text) = self.receive()?
+                && text.starts_with("DENIED ")
+            {
+                return Err(denied(&text));
+            }
+        }
         let mut result = Ok(());
         for words in LOGINS.get().into_iter().flatten() {
             match self.call(words) {

@@ -44,6 +44,7 @@ pub fn unquoted(value: &str) -> Option<String> {
 pub fn strangers(variables: impl Iterator<Item = (OsString, OsString)>) -> Vec<String> {
     let ours = |name: &str| {
         [AT, PASSWORD_VARIABLE, USER_VARIABLE].contains(&name)
+            || super::tls::VARIABLES.contains(&name)
             || KEYS.iter().any(|key| key.variable() == name)
     };
     let strange = |(name, value): &(String, String)| {

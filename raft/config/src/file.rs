@@ -21,7 +21,7 @@ const FORMATS: [(&[u8], &str); 5] = [
 ///
 /// # Errors
 /// A message why the file cannot be read, and what to do about it.
-pub(super) fn read(file: &Path) -> Result<String, String> {
+pub fn read(file: &Path) -> Result<String, String> {
     let mut bytes = Vec::new();
     let read = File::open(file).and_then(|file| file.take(MAX_FILE + 1).read_to_end(&mut bytes));
     read.map_err(|error| format!("cannot be read: {error}"))?;

@@ -2,16 +2,18 @@
 //! environment, the flags, `raft init` and `raft check-config` all use this table. The defaults are
 //! those of [`Config`].
 
-use std::ops::RangeInclusive;
-use std::path::PathBuf;
 use std::time::Duration;
 
 use console::units;
 use log::LevelFilter;
 use messages::ClusterId;
 
-use super::address::Address;
 use super::document::{Value, quoted};
+use super::tls::Mode;
+use super::values::{
+    address, choice, cluster_id, duration, name, optional_file, path, show_duration, show_file,
+    size, text, whole_number, yes_or_no,
+};
 use super::{Config, LogFormat, Transport, Unavailable, password};
 
 /// A key of the configuration.
@@ -80,13 +82,7 @@ pub static KEYS: &[Key] = &[
         required: true,
         comment: "the data folder; a relative path starts at this file's folder",
         read: |config, value| {
-            // Not trimmed, since blanks may belong to a path.
-            let path = match value {
-                Value::Text(path) | Value::Given(path) => Some(path),
-                Value::Integer(_) | Value::Source(_) => None,
-            };
-            let path = path.filter(|path| !path.trim().is_empty() && !path.contains('\0'));
-            config.data = PathBuf::from(path.ok_or("the path of a folder")?);
+            config.data = path(value).ok_or("the path of a folder")?;
             Ok(())
         },
         show: |config| quoted(&config.data.to_string_lossy()),
@@ -262,6 +258,72 @@ pub static KEYS: &[Key] = &[
         show: |config| quoted(&config.sentinel_name),
     },
     Key {
+        name: "tls.clients",
+        short: "tls-clients",
+        required: false,
+        comment: "TLS for clients: \"off\" or \"required\"; \"allowed\" and \"preferred\" also accept none",
+        read: |config, value| {
+            config.tls.clients = choice(value, Mode::NAMES)?;
+            Ok(())
+        },
+        show: |config| quoted(config.tls.clients.name()),
+    },
+    Key {
+        name: "tls.peers",
+        short: "tls-peers",
+        required: false,
+        comment: "TLS between nodes, with the same values",
+        read: |config, value| {
+            config.tls.peers = choice(value, Mode::NAMES)?;
+            Ok(())
+        },
+        show: |config| quoted(config.tls.peers.name()),
+    },
+    Key {
+        name: "tls.certificate",
+        short: "tls-certificate",
+        required: false,
+        comment: "a PEM file with this node's certificate, followed by any intermediate ones",
+        read: |config, value| {
+            config.tls.certificate = optional_file(value)?;
+            Ok(())
+        },
+        show: |config| show_file(config.tls.certificate.as_ref()),
+    },
+    Key {
+        name: "tls.key",
+        short: "tls-key",
+        required: false,
+        comment: "a PEM file with the private key of that certificate",
+        read: |config, value| {
+            config.tls.key = optional_file(value)?;
+            Ok(())
+        },
+        show: |config| show_file(config.tls.key.as_ref()),
+    },
+    Key {
+        name: "tls.authority",
+        short: "tls-authority",
+        required: false,
+        comment: "a PEM file with the certificates of the authorities that this node trusts",
+        read: |config, value| {
+            config.tls.authority = optional_file(value)?;
+            Ok(())
+        },
+        show: |config| show_file(config.tls.authority.as_ref()),
+    },
+    Key {
+        name: "tls.client_certificates",
+        short: "tls-client-certificates",
+        required: false,
+        comment: "whether clients need a certificate, too",
+        read: |config, value| {
+            config.tls.client_certificates = yes_or_no(value)?;
+            Ok(())
+        },
+        show: |config| config.tls.client_certificates.to_string(),
+    },
+    Key {
         name: "raft.heartbeat",
         short: "heartbeat",
         required: false,
@@ -375,97 +437,3 @@ const LEVELS: [(&str, LevelFilter); 7] = [
     ("off", LevelFilter::Off),
     ("warning", LevelFilter::Warn),
 ];
-
-/// Returns a value that is text, without surrounding blanks.
-fn text(value: &Value) -> Option<&str> {
-    match value {
-        Value::Text(text) | Value::Given(text) => Some(text.trim()),
-        Value::Integer(_) | Value::Source(_) => None,
-    }
-}
-
-/// Parses the name of a node: short and without spaces, so that it fits in a log line.
-pub(super) fn name(value: &Value) -> Result<String, String> {
-    let fits = |name: &&str| {
-        let allowed = |c: char| c.is_ascii_alphanumeric() || "-_.".contains(c);
-        (1..=32).contains(&name.len()) && name.chars().all(allowed)
-    };
-    let name = text(value).filter(fits);
-    Ok(name.ok_or("1 to 32 letters, digits, '-', '_' or '.', in quotes")?.to_owned())
-}
-
-/// Parses the id of a cluster, as `raft init` writes it.
-fn cluster_id(value: &Value) -> Result<u64, String> {
-    let digits = text(value)
-        .filter(|digits| digits.len() == 16 && digits.bytes().all(|b| b.is_ascii_hexdigit()));
-    let id = digits.and_then(|digits| u64::from_str_radix(digits, 16).ok());
-    id.ok_or_else(|| "16 hexadecimal digits in quotes, as raft init writes them".into())
-}
-
-/// Parses an address at which a node listens or is reached.
-pub(super) fn address(value: &Value) -> Result<String, String> {
-    Address::read(text(value).unwrap_or_default()).map(|address| address.to_string())
-}
-
-fn duration(value: &Value, range: RangeInclusive<Duration>) -> Result<Duration, String> {
-    let duration = text(value).and_then(|text| units::duration(text).ok());
-    duration.filter(|duration| range.contains(duration)).ok_or_else(|| {
-        let [least, most] = [*range.start(), *range.end()].map(units::duration_text);
-        let is_number = value.to_string().trim_matches('"').parse::<f64>().is_ok();
-        let lacks = if is_number { ", with its unit" } else { "" };
-        format!("a duration from \"{least}\" to \"{most}\"{lacks}")
-    })
-}
-
-fn size(value: &Value, range: RangeInclusive<u64>) -> Result<u64, String> {
-    let size = match value {
-        Value::Integer(bytes) => u64::try_from(*bytes).ok(),
-        _ => text(value).and_then(|text| units::size(text).ok()),
-    };
-    size.filter(|size| range.contains(size)).ok_or_else(|| {
-        let [least, most] = [*range.start(), *range.end()].map(units::size_text);
-        format!("a size from \"{least}\" to \"{most}\"")
-    })
-}
-
-fn whole_number(value: &Value, range: RangeInclusive<u64>) -> Result<u64, String> {
-    let number = match value {
-        Value::Integer(number) => u64::try_from(*number).ok(),
-        _ => text(value).and_then(|text| text.parse().ok()),
-    };
-    let (least, most) = (range.start(), range.end());
-    let number = number.filter(|number| range.contains(number));
-    number.ok_or_else(|| format!("a whole number from {least} to {most}"))
-}
-
-fn yes_or_no(value: &Value) -> Result<bool, String> {
-    let text = match value {
-        Value::Source(text) | Value::Text(text) | Value::Given(text) => text.as_str(),
-        Value::Integer(_) => "",
-    };
-    named(text, &[("true", true), ("false", false)]).ok_or_else(|| "true or false".to_owned())
-}
-
-fn choice<T: Copy + PartialEq>(value: &Value, choices: &[(&str, T)]) -> Result<T, String> {
-    text(value).and_then(|text| named(text, choices)).ok_or_else(|| {
-        let first = |(name, meaning): &&(&str, T)| named_first(choices, *meaning) == Some(*name);
-        let names: Vec<String> =
-            choices.iter().filter(first).map(|(name, _)| format!("\"{name}\"")).collect();
-        let one_of = if names.len() > 1 { "one of " } else { "" };
-        format!("{one_of}{}", names.join(", "))
-    })
-}
-
-/// Returns the choice with this name, in any case.
-pub(super) fn named<T: Copy>(text: &str, choices: &[(&str, T)]) -> Option<T> {
-    let is_named = |(name, _): &&(&str, T)| name.eq_ignore_ascii_case(text.trim());
-    choices.iter().find(is_named).map(|(_, meaning)| *meaning)
-}
-
-fn named_first<'n, T: PartialEq>(choices: &[(&'n str, T)], wanted: T) -> Option<&'n str> {
-    choices.iter().find(|(_, meaning)| *meaning == wanted).map(|(name, _)| *name)
-}
-
-fn show_duration(duration: Duration) -> String {
-    quoted(&units::duration_text(duration))
-}

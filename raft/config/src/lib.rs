@@ -6,7 +6,7 @@ mod address;
 pub mod create;
 mod document;
 mod environment;
-mod file;
+pub mod file;
 mod keys;
 pub mod limits;
 mod members;
@@ -14,7 +14,9 @@ mod password;
 mod template;
 #[cfg(test)]
 mod tests;
+pub mod tls;
 mod unavailable;
+mod values;
 
 use std::fmt;
 use std::path::{Path, PathBuf};
@@ -75,6 +77,8 @@ pub struct Config {
     pub sentinel: String,
     /// The name by which they ask for it.
     pub sentinel_name: String,
+    /// Encryption.
+    pub tls: tls::Tls,
     /// Interval of a leader's heartbeats.
     pub heartbeat: Duration,
     /// Election timeouts are drawn from `[election, 1.5 × election)`.
@@ -202,6 +206,7 @@ impl Default for Config {
             unavailable: Unavailable::default(),
             sentinel: OFF.to_owned(),
             sentinel_name: "mymaster".to_owned(),
+            tls: tls::Tls::default(),
             heartbeat: Duration::from_millis(50),
             election: Duration::from_millis(300),
             max_uncommitted: 64 << 20,
@@ -309,8 +314,15 @@ impl Reading {
         (key.read)(&mut self.config, &value).map_err(|expected| {
             ConfigError::value(origin.place(&self.file), key.name, &value, &expected)
         })?;
-        if key.name == "node.data" && matches!(origin, Origin::File(_)) {
-            self.config.data = self.folder.join(&self.config.data);
+        let path = match key.name {
+            "node.data" => Some(&mut self.config.data),
+            "tls.certificate" => self.config.tls.certificate.as_mut(),
+            "tls.key" => self.config.tls.key.as_mut(),
+            "tls.authority" => self.config.tls.authority.as_mut(),
+            _ => None,
+        };
+        if let (Some(path), Origin::File(_)) = (path, origin) {
+            *path = self.folder.join(&*path);
         }
         Ok(())
     }
@@ -362,7 +374,11 @@ impl Reading {
         if address::are_same(&config.client_listen, &config.peer_listen) {
             return Err(self.wrong("peer.listen", "an address other than client.listen"));
         }
-        Ok(())
+        #[cfg(feature = "libzmq")]
+        if config.transport == Transport::LibZmq && config.tls.peers != tls::Mode::Off {
+            return Err(self.wrong("tls.peers", "\"off\", since libzmq has no TLS"));
+        }
+        config.tls.contradiction().map_or(Ok(()), |(key, expected)| Err(self.wrong(key, expected)))
     }
 
     /// Blames the key that was set, rather than one that has its default.
@@ -447,7 +463,7 @@ impl FromStr for Transport {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Transport, String> {
-        keys::named(text, Transport::NAMES).ok_or_else(|| {
+        values::named(text, Transport::NAMES).ok_or_else(|| {
             let names: Vec<&str> = Transport::NAMES.iter().map(|(name, _)| *name).collect();
             format!("'{text}': expected {}", names.join(" or "))
         })

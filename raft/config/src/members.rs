@@ -2,7 +2,7 @@
 
 use super::address::are_same;
 use super::document::{Document, Found, MEMBER_KEYS, MemberTable};
-use super::{Config, ConfigError, Member, keys};
+use super::{Config, ConfigError, Member, values};
 
 /// Maximum number of members. More would be a mistake, as each write waits for half of them.
 const MOST: usize = 99;
@@ -35,9 +35,9 @@ pub(super) fn read(config: &mut Config, document: &Document) -> Result<(), Confi
 fn member(found: &MemberTable, document: &Document) -> Result<Member, ConfigError> {
     let [name, client, peer] = MEMBER_KEYS;
     Ok(Member {
-        name: field(found, name, document, keys::name)?,
-        client: field(found, client, document, keys::address)?,
-        peer: field(found, peer, document, keys::address)?,
+        name: field(found, name, document, values::name)?,
+        client: field(found, client, document, values::address)?,
+        peer: field(found, peer, document, values::address)?,
     })
 }
 

@@ -3,11 +3,13 @@
 
 use std::cell::{Cell, RefCell};
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::sync::Arc;
 use std::time::Duration;
 
 use config::Password;
 use messages::Operation;
 use servers::group::api::{Batch, Outcome, Status};
+use servers::net::socket::Encryption;
 use states::{Role, Time};
 use store::users::mirror::Mirror;
 use store::users::rule::PasswordHash;
@@ -33,6 +35,8 @@ pub struct Access {
     pub password: Option<Password>,
     /// Whether clients of other hosts are refused while they would need no password.
     pub protected: bool,
+    /// The encryption of all connections, also of those to the sentinel.
+    pub encryption: Option<Arc<dyn Encryption>>,
     /// The mirror of the node's store. Without one, the server learns of users only when a client logs
     /// in or changes them, and until then just the store checks requests.
     pub users: Option<Mirror>,

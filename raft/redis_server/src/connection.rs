@@ -10,10 +10,10 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use servers::group::api::{ANY_AGE, Batch, Outcome};
+use servers::net::socket::Socket;
 use states::{Micros, Time};
 use store::{reply, scope};
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt, ReadBuf};
-use tokio::net::TcpStream;
 
 use super::access::{Ask, PROTECTED};
 use super::admission::Told;
@@ -52,7 +52,7 @@ const LINGER: Duration = Duration::from_secs(1);
 const LINGER_BYTES: usize = 64 << 20;
 
 pub struct Connection<B> {
-    stream: TcpStream,
+    stream: Socket,
     place: Place,
     backend: Rc<B>,
     state: ConnectionState,
@@ -123,8 +123,9 @@ impl Drop for Unsent {
 }
 
 impl<B: Backend> Connection<B> {
-    pub(super) fn new(stream: TcpStream, place: Place, backend: Rc<B>) -> Connection<B> {
-        let login = Rc::new(Login::new(Rc::clone(&place.server.guard), stream.peer_addr().ok()));
+    pub(super) fn new(stream: Socket, place: Place, backend: Rc<B>) -> Connection<B> {
+        let login =
+            Rc::new(Login::new(Rc::clone(&place.server.guard), stream.tcp().peer_addr().ok()));
         Connection {
             stream,
             state: ConnectionState::new(place.id, Rc::clone(&login)),
@@ -361,7 +362,7 @@ impl<B: Backend> Connection<B> {
         let server = &self.place.server;
         server.count_refused();
         if let ProtocolError::Foreign(protocol) = error {
-            let (now, from) = ((server.settings.clock)(), self.stream.peer_addr().ok());
+            let (now, from) = ((server.settings.clock)(), self.stream.tcp().peer_addr().ok());
             server.strangers.note(now, from, protocol, self.requests.parser.foreign());
         } else {
             reply::error_bytes(&mut self.out, &error.text());
@@ -372,24 +373,33 @@ impl<B: Backend> Connection<B> {
     async fn write(&mut self) -> io::Result<()> {
         let stall = self.place.server.settings.write_stall;
         let _counted = Unsent::count(&self.place.server, self.out.len());
-        let mut written = match self.stream.try_write(&self.out) {
-            Ok(bytes) => bytes,
-            Err(error) if error.kind() == io::ErrorKind::WouldBlock => 0,
-            Err(error) => return Err(error),
-        };
-        while written < self.out.len() {
-            let step = poll_fn(|cx| self.poll_write(cx, written));
-            written += tokio::time::timeout(stall, step).await??;
+        let mut written = 0;
+        loop {
+            let mut step = poll_fn(|cx| self.poll_write(cx, written));
+            // Most steps need no timer.
+            let wrote = match poll_fn(|cx| Poll::Ready(Pin::new(&mut step).poll(cx))).await {
+                Poll::Ready(wrote) => wrote?,
+                Poll::Pending => tokio::time::timeout(stall, step).await??,
+            };
+            if wrote == 0 {
+                break;
+            }
+            written += wrote;
         }
         self.out.clear();
         self.out.shrink_to(KEPT);
         Ok(())
     }
 
+    /// Sends more of `out`. Returns the number of bytes, or 0 when all have left.
     fn poll_write(&mut self, cx: &mut Context, written: usize) -> Poll<io::Result<usize>> {
-        let rest = &self.out[written..];
-        if let Poll::Ready(wrote) = Pin::new(&mut self.stream).poll_write(cx, rest) {
-            return Poll::Ready(wrote);
+        let stream = Pin::new(&mut self.stream);
+        let wrote = match &self.out[written..] {
+            [] => stream.poll_flush(cx).map_ok(|()| 0),
+            rest => stream.poll_write(cx, rest),
+        };
+        if wrote.is_ready() {
+            return wrote;
         }
         let most = if self.state.login.is_stranger() { 0 } else { MAX_AHEAD_UNREAD };
         while !self.ended && self.ahead.bytes < most {
@@ -401,7 +411,7 @@ impl<B: Backend> Connection<B> {
     /// Closes the connection, but reads on for a moment, so that the client can still get the last
     /// reply.
     async fn linger(&mut self) -> io::Result<()> {
-        self.stream.shutdown().await?;
+        tokio::time::timeout(LINGER, self.stream.shutdown()).await??;
         let mut discarded = 0;
         let drain = poll_fn(|cx| {
             while discarded < LINGER_BYTES {

@@ -62,6 +62,7 @@ use servers::group::api::{Batch, NoSnapshot, Outcome, PeerStatus, Snapshot, Stat
 use servers::group::levels::NotRaised;
 use servers::group::orders::{Done, NotDone, Order};
 use servers::net::listen::Listeners;
+use servers::net::socket::Socket;
 use servers::node::mailbox::HeldSnapshot;
 use states::{Micros, Time, WallTime};
 use store::commands::Keys;
@@ -78,6 +79,9 @@ const READ: usize = 64 << 10;
 
 /// Pause after a connection could not be accepted, for example because no file descriptor is free.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+
+/// Minimum time between two warnings about refused handshakes.
+const WARNING_PAUSE: Micros = Micros(60_000_000);
 
 /// Returns the names of all commands that clients can use, in alphabetical order.
 pub fn commands() -> BTreeSet<&'static str> {
@@ -206,6 +210,8 @@ pub struct RedisServer {
     last_id: Cell<u64>,
     refused: Cell<u64>,
     strangers: Strangers,
+    /// Time of the last warning about a refused handshake.
+    warned: Cell<Option<Time>>,
     /// Time since which no leader is known; `None` while one is known.
     leaderless: Cell<Option<Time>>,
     stopping: Cell<bool>,
@@ -227,6 +233,7 @@ impl RedisServer {
             last_id: Cell::new(0),
             refused: Cell::new(0),
             strangers: Strangers::default(),
+            warned: Cell::new(None),
             leaderless: Cell::new(None),
             stopping: Cell::new(false),
             stop: Notify::new(),
@@ -308,6 +315,29 @@ impl RedisServer {
         }
     }
 
+    /// Sets up the encryption of a new connection. Returns `None` if that fails, or the server stops.
+    async fn secure(&self, stream: TcpStream) -> Option<Socket> {
+        let Some(encryption) = &self.settings.access.encryption else { return Some(stream.into()) };
+        let from = stream.peer_addr().ok()?.ip();
+        let accepted = tokio::select! {
+            accepted = encryption.accept(stream) => accepted,
+            () = self.stopped() => return None,
+        };
+        if let Err(error) = &accepted
+            && error.kind() == std::io::ErrorKind::PermissionDenied
+        {
+            self.count_refused();
+            let now = (self.settings.clock)();
+            if self.warned.get().is_none_or(|last| now >= last + WARNING_PAUSE) {
+                self.warned.set(Some(now));
+                log::warn!(
+                    "refused a client at {from}: {error}; for a minute, more are only counted"
+                );
+            }
+        }
+        accepted.ok()
+    }
+
     fn count_refused(&self) {
         self.refused.set(self.refused.get() + 1);
     }
@@ -375,8 +405,12 @@ fn welcome<B: Backend>(stream: TcpStream, server: &Rc<RedisServer>, backend: &Rc
     let _ = stream.set_nodelay(true);
     match server.admit() {
         Some(place) => {
-            let connection = connection::Connection::new(stream, place, Rc::clone(backend));
-            tokio::task::spawn_local(connection.run());
+            let backend = Rc::clone(backend);
+            tokio::task::spawn_local(async move {
+                if let Some(socket) = place.server.secure(stream).await {
+                    connection::Connection::new(socket, place, backend).run().await;
+                }
+            });
         }
         None => {
             server.count_refused();

@@ -16,6 +16,7 @@ use messages::NodeId;
 use servers::group::api::Status;
 use servers::group::status::Leadership;
 use servers::net::listen::Listeners;
+use servers::net::socket::Socket;
 use store::arguments::Arguments;
 use store::{glob, reply};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -137,13 +138,14 @@ impl<B: Backend> Talk<B> {
         place: Place,
         leadership: watch::Receiver<Leadership>,
     ) {
+        let Some(stream) = place.server.secure(stream).await else { return };
         // An error on the socket concerns only this client, which is gone.
         let _ = self.talk(stream, &place.server, leadership).await;
     }
 
     async fn talk(
         &mut self,
-        mut stream: TcpStream,
+        mut stream: Socket,
         server: &RedisServer,
         mut leadership: watch::Receiver<Leadership>,
     ) -> io::Result<()> {
@@ -171,6 +173,7 @@ impl<B: Backend> Talk<B> {
             }
             let stall = server.settings.write_stall;
             tokio::time::timeout(stall, stream.write_all(&self.out)).await??;
+            tokio::time::timeout(stall, stream.flush()).await??;
             self.out.clear();
         }
         Ok(())

@@ -1,6 +1,7 @@
-//! Addresses: looking up names, listening at all addresses of a name, and the ports that the system
-//! uses for outgoing connections.
+//! Addresses and connections: looking up names, listening at all addresses of a name, the ports that the
+//! system uses for outgoing connections, and connections that may be encrypted.
 
 pub mod listen;
 pub mod names;
 pub mod outgoing;
+pub mod socket;

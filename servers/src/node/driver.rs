@@ -234,6 +234,7 @@ impl<M: StateMachine + 'static> Driver<M> {
         self.members = Arc::clone(members);
         for contact in &members.contacts {
             if self.parts.gate.directory.learn(contact) {
+                self.parts.transport.learn_name(contact.node, &contact.name);
                 self.parts.transport.connect(contact.node, &contact.peer);
             }
         }

@@ -9,7 +9,7 @@
 //!
 //! **Order.** Each connection has a name that consists of its node and lane. The connections of one
 //! process are numbered. A later one replaces an earlier one of the same name, of which nothing
-//! more is delivered. The name is no proof of identity: anybody can use any name.
+//! more is delivered. The name is no proof of identity: without encryption, anybody can use any name.
 //!
 //! **Sending** takes one system call for each frame, at once. What the kernel does not accept waits
 //! in a bounded backlog, which is dropped with its connection.
@@ -29,11 +29,13 @@
 //! **Limits**, whatever a peer does: outbound `BACKLOG_BYTES` and the kernel's buffer for each
 //! lane; inbound one frame and one read for each connection, and few connections of unknown nodes.
 
+mod arrival;
 mod inbound;
 mod outbound;
 mod place;
 pub mod preamble;
 pub mod protocol;
+mod security;
 
 use std::collections::BTreeMap;
 use std::io;
@@ -46,7 +48,6 @@ use bytes::Bytes;
 use messages::NodeId;
 use rand::Rng;
 use rustix::net::sockopt;
-use tokio::io::Interest;
 use tokio::net::TcpStream;
 use tokio::sync::Mutex;
 use tokio::time::{Interval, MissedTickBehavior, interval};
@@ -56,9 +57,13 @@ use self::outbound::Link;
 use self::place::Place;
 use self::preamble::Preamble;
 use self::protocol::Protocol;
-use super::{Change, Counts, Lane, MAX_FRAME, OpenError, Record, Sent, Transport, Trouble};
+use self::security::Security;
+use super::{
+    Change, Counts, Lane, MAX_FRAME, Network, OpenError, Record, Sent, Transport, Trouble,
+};
 use crate::net::listen::{Claimed, Listeners};
 use crate::net::names;
+use crate::net::socket::Encryption;
 
 /// All lanes, the most urgent first.
 const LANES: [Lane; 3] = [Lane::Control, Lane::Log, Lane::Bulk];
@@ -71,6 +76,7 @@ pub struct Lanes<P> {
     start: u64,
     /// The address of each peer.
     addresses: BTreeMap<NodeId, String>,
+    security: Security,
     inbound: Inbound<P>,
     links: BTreeMap<(Lane, NodeId), Link<P>>,
     /// Ticks when peers are to be asked whether they still respond.
@@ -96,9 +102,32 @@ impl<P: Protocol> Lanes<P> {
         listen: &str,
         peers: impl IntoIterator<Item = (NodeId, String)>,
     ) -> Result<Lanes<P>, OpenError> {
+        Lanes::open_with(node, listen, peers, None)
+    }
+
+    /// Returns a network that listens at `listen`, `host:port`, and reaches each member at its address
+    /// in `peers`.
+    pub fn network(
+        listen: String,
+        peers: BTreeMap<String, String>,
+        encryption: Option<Arc<dyn Encryption>>,
+    ) -> Network {
+        Network::of_addresses(peers, move |own, peers| {
+            Self::open_with(own, &listen, peers, encryption)
+        })
+    }
+
+    /// Like [`open`](Lanes::open), with connections that `encryption` sets up.
+    pub fn open_with(
+        node: NodeId,
+        listen: &str,
+        peers: impl IntoIterator<Item = (NodeId, String)>,
+        encryption: Option<Arc<dyn Encryption>>,
+    ) -> Result<Lanes<P>, OpenError> {
         let listeners = open_listeners(listen)?;
+        let security = Security::new(encryption);
         let start = rand::rng().next_u64();
-        let inbound = Inbound::new(node, listeners);
+        let inbound = Inbound::new(node, listeners, security.clone());
         let beat = P::BEAT.map(|time| {
             let mut beat = interval(time);
             beat.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -108,6 +137,7 @@ impl<P: Protocol> Lanes<P> {
             node,
             start,
             addresses: BTreeMap::new(),
+            security,
             inbound,
             links: BTreeMap::new(),
             beat,
@@ -197,9 +227,14 @@ impl<P: Protocol> Transport for Lanes<P> {
         for lane in LANES {
             let number = self.links.get(&(lane, peer)).map_or(0, Link::next_number);
             let preamble = Preamble { lane, from: self.node, to: peer, start: self.start, number };
-            self.links.insert((lane, peer), Link::new(Arc::clone(&place), preamble));
+            let link = Link::new(Arc::clone(&place), self.security.clone(), preamble);
+            self.links.insert((lane, peer), link);
             self.inbound.know(preamble::name(peer, lane));
         }
+    }
+
+    fn learn_name(&mut self, peer: NodeId, name: &str) {
+        self.security.learn_name(peer, name);
     }
 
     fn trouble(&self, peer: NodeId) -> Option<Trouble> {
@@ -232,11 +267,4 @@ fn keep_alive(stream: &TcpStream) -> io::Result<()> {
     sockopt::set_tcp_keepintvl(stream, Duration::from_secs(1))?;
     sockopt::set_tcp_keepcnt(stream, 5)?;
     Ok(())
-}
-
-/// Clears a socket's readiness after a read that has emptied it. The next bytes then set it again,
-/// so no read is needed to find out that there are none.
-fn announce_more(stream: &TcpStream) {
-    let empty = || Err::<(), _>(io::ErrorKind::WouldBlock.into());
-    let _ = stream.try_io(Interest::READABLE, empty);
 }

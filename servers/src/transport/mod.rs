@@ -104,6 +104,11 @@ pub trait Transport {
         let _ = (peer, address);
     }
 
+    /// Learns a member's name, which its certificate must have if the transport asks for one.
+    fn learn_name(&mut self, peer: NodeId, name: &str) {
+        let _ = (peer, name);
+    }
+
     /// Returns the reason why this peer cannot be reached. Returns `None` if it can be, before the
     /// first attempt to reach it has failed, or if the transport does not know.
     fn trouble(&self, peer: NodeId) -> Option<Trouble> {

@@ -56,6 +56,8 @@ impl Network {
     /// # Errors
     /// If a member has no address, or the transport cannot be opened.
     pub fn open(self, own: NodeId, members: &Members) -> Result<Box<dyn Transport>, OpenError> {
-        self.0(own, members)
+        let mut transport = self.0(own, members)?;
+        members.iter().for_each(|(node, name)| transport.learn_name(*node, name));
+        Ok(transport)
     }
 }

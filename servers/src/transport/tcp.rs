@@ -17,7 +17,7 @@ pub type Tcp = Lanes<Plain>;
 /// Returns a network over plain TCP. It listens at `listen`, `host:port`, and reaches each member
 /// at its address in `peers`.
 pub fn network(listen: String, peers: BTreeMap<String, String>) -> Network {
-    Network::of_addresses(peers, move |own, peers| Tcp::open(own, &listen, peers))
+    Tcp::network(listen, peers, None)
 }
 
 /// The protocol of plain TCP, with only a length before each frame.

@@ -22,7 +22,7 @@ pub type ZeroMq = Lanes<Zmtp>;
 /// Returns a network over ZeroMQ's protocol on TCP. It listens at `listen`, `host:port`, and
 /// reaches each member at its address in `peers`.
 pub fn network(listen: String, peers: BTreeMap<String, String>) -> Network {
-    Network::of_addresses(peers, move |own, peers| ZeroMq::open(own, &listen, peers))
+    ZeroMq::network(listen, peers, None)
 }
 
 /// The protocol ZMTP 3.0.

@@ -1,6 +1,7 @@
 //! The promises of every transport (`servers::transport`), tested for each: in memory, ZeroMQ, and
-//! plain TCP on real sockets.
+//! plain TCP on real sockets, and within TLS.
 //!
+//! - `certificates`: who gets in over TLS;
 //! - `sockets`: cases that only occur with sockets;
 //! - `changes`: reports of lost and restored connections;
 //! - `troubles`: reports of unreachable peers;
@@ -8,6 +9,7 @@
 //! - `libzmq`: the same promises with ZeroMQ's own library at one end or both
 //!   (`--features libzmq`).
 
+mod certificates;
 mod changes;
 #[cfg(feature = "libzmq")]
 mod libzmq;
@@ -28,6 +30,7 @@ use servers::transport::memory::Hub;
 use servers::transport::tcp::Tcp;
 use servers::transport::zeromq::ZeroMq;
 use servers::transport::{Lane, MAX_FRAME, OpenError, Sent, Transport, readable};
+use tls::testing::Authority;
 use tokio::time::timeout;
 use unit_tests::ports::Ports;
 
@@ -49,6 +52,8 @@ enum Place {
     Memory(Hub),
     /// Sockets: the ports, and the transports of A and B.
     Sockets(Ports, [Kind; 2]),
+    /// ZeroMQ within TLS.
+    Tls(Ports, Box<Authority>),
 }
 
 /// A transport over sockets.
@@ -89,10 +94,18 @@ impl Place {
         Place::Sockets(Ports::claim(), [Kind::Tcp; 2])
     }
 
+    fn tls() -> Place {
+        Place::Tls(Ports::claim(), Box::default())
+    }
+
     fn open(&self, id: NodeId) -> Box<dyn Transport> {
         match self {
             Place::Memory(hub) => Box::new(hub.join(id)),
             Place::Sockets(..) => self.open_as(id, self.kind(id)),
+            Place::Tls(_, authority) => {
+                let name = certificates::name(id);
+                certificates::open(self, id, name, &authority.settings(authority.member(name)))
+            }
         }
     }
 
@@ -108,6 +121,7 @@ impl Place {
         match self {
             Place::Memory(_) => panic!("memory has no sockets"),
             Place::Sockets(_, kinds) => kinds[usize::from(id != A)],
+            Place::Tls(..) => Kind::ZeroMq,
         }
     }
 
@@ -115,7 +129,7 @@ impl Place {
     fn address(&self, id: NodeId) -> SocketAddr {
         match self {
             Place::Memory(_) => panic!("memory has no addresses"),
-            Place::Sockets(ports, _) => ports.address(u16::from(id != A)),
+            Place::Sockets(ports, _) | Place::Tls(ports, _) => ports.address(u16::from(id != A)),
         }
     }
 
@@ -129,7 +143,7 @@ impl Place {
             Place::Sockets(_, kinds) if kinds.contains(&Kind::LibZmq) => {
                 (64 + 1_024) * (64 << 10) + BACKLOG + kernels()
             }
-            Place::Sockets(..) => BACKLOG + kernels(),
+            Place::Sockets(..) | Place::Tls(..) => BACKLOG + kernels(),
         }
     }
 
@@ -273,7 +287,7 @@ async fn order_is_kept_within_a_lane(place: Place) {
     }
 }
 
-ask!(order_is_kept_within_a_lane of memory, zeromq, tcp);
+ask!(order_is_kept_within_a_lane of memory, zeromq, tcp, tls);
 
 async fn a_full_lane_holds_no_more_urgent_one_back(place: Place) {
     for full in [Lane::Log, Lane::Bulk] {
@@ -304,7 +318,7 @@ async fn passes_a_full_lane(
     assert!(after > 0, "{urgent:?} came after all {before} that {full:?} had taken before it");
 }
 
-ask!(a_full_lane_holds_no_more_urgent_one_back of memory, zeromq, tcp);
+ask!(a_full_lane_holds_no_more_urgent_one_back of memory, zeromq, tcp, tls);
 
 async fn a_peer_that_never_reads_costs_no_more_than_its_bound(place: Place) {
     for lane in [Lane::Log, Lane::Bulk] {
@@ -348,7 +362,7 @@ async fn never_read(place: &Place, lane: Lane) {
     stream(&mut *a, &mut *b, lane, 100).await;
 }
 
-ask!(a_peer_that_never_reads_costs_no_more_than_its_bound of memory, zeromq, tcp);
+ask!(a_peer_that_never_reads_costs_no_more_than_its_bound of memory, zeromq, tcp, tls);
 
 async fn nothing_stale_reaches_a_peer_that_returns(place: Place) {
     for lane in [Lane::Log, Lane::Bulk] {
@@ -396,7 +410,7 @@ async fn goes_and_returns(place: &Place, lane: Lane) {
     stream(&mut *a, &mut *b, lane, 100).await;
 }
 
-ask!(nothing_stale_reaches_a_peer_that_returns of memory, zeromq, tcp);
+ask!(nothing_stale_reaches_a_peer_that_returns of memory, zeromq, tcp, tls);
 
 async fn who_is_not_there_is_sent_nothing(place: Place) {
     let mut a = place.open(A);
@@ -408,7 +422,7 @@ async fn who_is_not_there_is_sent_nothing(place: Place) {
     assert_eq!(a.counts().unconnected, 200);
 }
 
-ask!(who_is_not_there_is_sent_nothing of memory, zeromq, tcp);
+ask!(who_is_not_there_is_sent_nothing of memory, zeromq, tcp, tls);
 
 async fn the_largest_frame_passes_and_none_larger(place: Place) {
     // First, since the library gives up a connection whose other end is busy for long.
@@ -425,7 +439,7 @@ async fn the_largest_frame_passes_and_none_larger(place: Place) {
     }
 }
 
-ask!(the_largest_frame_passes_and_none_larger of memory, zeromq, tcp);
+ask!(the_largest_frame_passes_and_none_larger of memory, zeromq, tcp, tls);
 
 /// Waits for a frame; returns how often the waiting task was polled, and how often it was woken
 /// without a frame.
@@ -477,10 +491,11 @@ async fn waiting_costs_nothing(place: Place) {
         b.poll_readable(context)
     });
     assert!(timeout(A_WHILE, idle).await.is_err(), "readable, but nothing was sent");
-    assert!(polls <= 4, "{polls} polls while nothing was sent");
+    // The first and the last, and a few if a beat of the protocol falls into that time.
+    assert!(polls <= 8, "{polls} polls while nothing was sent");
 }
 
-ask!(waiting_costs_nothing of memory, zeromq, tcp);
+ask!(waiting_costs_nothing of memory, zeromq, tcp, tls);
 
 /// A full lane is tried again in the next turn, and does not end the wait.
 async fn a_wait_beside_a_full_lane_costs_nothing(place: Place) {
@@ -496,7 +511,7 @@ async fn a_wait_beside_a_full_lane_costs_nothing(place: Place) {
     assert!(polls <= 8, "{polls} polls while nothing moved");
 }
 
-ask!(a_wait_beside_a_full_lane_costs_nothing of memory, zeromq, tcp);
+ask!(a_wait_beside_a_full_lane_costs_nothing of memory, zeromq, tcp, tls);
 
 /// Frames that arrived but were not taken in one turn are announced again in the next.
 async fn what_is_left_is_announced_again(place: Place) {
@@ -512,7 +527,7 @@ async fn what_is_left_is_announced_again(place: Place) {
     }
 }
 
-ask!(what_is_left_is_announced_again of memory, zeromq, tcp);
+ask!(what_is_left_is_announced_again of memory, zeromq, tcp, tls);
 
 /// A node that does not read is disconnected and then connected again, while frames of the old
 /// connection still wait. They must not arrive between newer ones.
@@ -549,7 +564,7 @@ async fn cut_off_and_connected_anew(place: &Place, lane: Lane) {
     assert!(last >= newer, "frame {last} of the old connection");
 }
 
-ask!(order_is_kept_across_a_reconnect of zeromq, tcp);
+ask!(order_is_kept_across_a_reconnect of zeromq, tcp, tls);
 
 #[test]
 fn memory_connects_threads() {

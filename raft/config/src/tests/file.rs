@@ -71,6 +71,7 @@ fn a_short_file_is_filled_up_with_the_documented_defaults() {
         unavailable: Unavailable::ClusterDown,
         sentinel: "127.0.0.1:27001".into(),
         sentinel_name: "mymaster".into(),
+        tls: crate::tls::Tls::default(),
         heartbeat: Duration::from_millis(50),
         election: Duration::from_millis(300),
         max_uncommitted: 67_108_864,

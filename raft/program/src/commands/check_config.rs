@@ -12,6 +12,8 @@ use crate::options;
 pub fn check_config(options: options::CheckConfig) -> anyhow::Result<()> {
     let loaded = config::load(&options.file, &[])
         .map_err(|error| Failure::new(exit::CONFIGURATION, error.to_string()))?;
+    tls::check(&loaded.config.tls, &loaded.config.name)
+        .map_err(|why| Failure::new(exit::CONFIGURATION, why))?;
     for line in config::strangers(std::env::vars_os()) {
         let _ = writeln!(io::stderr(), "raft: {line}");
     }

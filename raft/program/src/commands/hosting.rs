@@ -69,12 +69,13 @@ pub fn start<M: StateMachine + 'static>(
     config: &Config,
     identity: &Identity,
     known: Known,
+    tls: Option<&tls::Node>,
     machine: impl FnOnce(Store) -> M,
     on_leadership: OnLeadership,
 ) -> anyhow::Result<Node> {
     let users = Mirror::default();
     let machine = machine(Store::mirrored(users.clone()));
-    let server = server_settings(config, identity, users)?;
+    let server = server_settings(config, identity, users, tls)?;
     let listener = listen::for_clients(&config.client_listen, notice_vanished)?;
     if let Some(system) = storage::needs_room_to_overwrite(&config.data) {
         log::warn!(
@@ -91,21 +92,26 @@ pub fn start<M: StateMachine + 'static>(
         let clients = Clients { mailbox, names, data, segment, rate };
         serve_clients(listener, sentinel, server, clients)
     };
-    let mut settings = node_settings(config, on_leadership);
+    let mut settings = node_settings(config, tls, on_leadership);
     settings.network = settings.network.with_members(known.more);
     settings.is_older = known.is_older;
     Ok(Node::start(settings, machine, serve)?)
 }
 
-fn node_settings(config: &Config, on_leadership: OnLeadership) -> NodeSettings {
+fn node_settings(
+    config: &Config,
+    tls: Option<&tls::Node>,
+    on_leadership: OnLeadership,
+) -> NodeSettings {
     let peers = config.members.iter().map(|member| (member.name.clone(), member.peer.clone()));
     let (listen, peers) = (config.peer_listen.clone(), peers.collect());
+    let encryption = tls.and_then(tls::Node::for_peers);
     let network = match config.transport {
         #[cfg(feature = "zeromq")]
-        Transport::ZeroMq => transport::zeromq::network(listen, peers),
+        Transport::ZeroMq => transport::zeromq::ZeroMq::network(listen, peers, encryption),
         #[cfg(feature = "libzmq")]
         Transport::LibZmq => transport::libzmq::network(listen, peers),
-        Transport::Tcp => transport::tcp::network(listen, peers),
+        Transport::Tcp => transport::tcp::Tcp::network(listen, peers, encryption),
     };
     NodeSettings {
         folder: config.data.clone(),
@@ -153,6 +159,7 @@ fn server_settings(
     config: &Config,
     identity: &Identity,
     users: Mirror,
+    tls: Option<&tls::Node>,
 ) -> anyhow::Result<redis_server::Settings> {
     let member = |(id, member): (NodeId, config::Member)| {
         let config::Member { name, client, peer } = member;
@@ -170,7 +177,8 @@ fn server_settings(
         write_stall: config.stall,
         access: Access {
             password: config.password.clone(),
-            protected: config.protected,
+            protected: config.protected && !config.tls.client_certificates,
+            encryption: tls.and_then(tls::Node::for_clients),
             users: Some(users),
         },
         unavailable: config.unavailable,

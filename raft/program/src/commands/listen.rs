@@ -5,6 +5,7 @@ use std::io::{self, Write};
 use std::time::Duration;
 
 use config::create::{CreatedNode, PEER_PORT_OFFSET};
+use config::tls::Mode;
 use config::{Config, OFF};
 use console::exit::{self, Failure};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
@@ -54,7 +55,10 @@ pub fn for_sentinel(config: &Config) -> Option<Claimed> {
 /// Logs a warning if other hosts can connect to this node.
 pub fn warn_if_exposed(config: &Config) {
     let mut exposed = Vec::new();
-    if config.password.is_none() && !is_loopback(&config.client_listen) {
+    if config.password.is_none()
+        && !config.tls.client_certificates
+        && !is_loopback(&config.client_listen)
+    {
         if config.protected {
             log::warn!(
                 "protected mode refuses clients of other hosts unless the user default has a password: \
@@ -64,7 +68,7 @@ pub fn warn_if_exposed(config: &Config) {
             exposed.push(format!("clients at {} need no password", config.client_listen));
         }
     }
-    if !is_loopback(&config.peer_listen) {
+    if config.tls.peers != Mode::Required && !is_loopback(&config.peer_listen) {
         exposed.push(format!("peers at {} are neither encrypted nor checked", config.peer_listen));
     }
     if !exposed.is_empty() {
@@ -73,17 +77,20 @@ pub fn warn_if_exposed(config: &Config) {
     }
 }
 
-/// Refuses an address for gRPC at which clients would get around the password or protected mode.
+/// Refuses an address for gRPC at which clients would get around the password, TLS or protected mode.
 #[cfg(feature = "grpc")]
 pub fn check_grpc(config: &Config, address: &str) -> Result<(), Failure> {
     let conflict = if config.password.is_some() {
         "client.password"
+    } else if config.tls.clients == Mode::Required {
+        "tls.clients = \"required\""
     } else if config.protected && !is_loopback(address) {
         "client.protected, unless it listens at 127.0.0.1"
     } else {
         return Ok(());
     };
-    let text = format!("--grpc asks for no password, so it cannot be used with {conflict}");
+    let text =
+        format!("--grpc asks for no password and has no TLS, so it cannot be used with {conflict}");
     Err(Failure::new(exit::CONFIGURATION, text))
 }
 

@@ -58,8 +58,14 @@ pub fn run(options: options::Run) -> anyhow::Result<()> {
     let machine = |store| Watched::new(store, counter::question(), sender);
     let on_leadership =
         |now: servers::group::status::Leadership| logging::stands(now.term, now.role);
-    let node =
-        hosting::start(&config, &identity, Known::default(), machine, Box::new(on_leadership))?;
+    let node = hosting::start(
+        &config,
+        &identity,
+        Known::default(),
+        None,
+        machine,
+        Box::new(on_leadership),
+    )?;
     let (outlet, closed) = stdout().context("cannot write to stdout")?;
     outlet.push(first_lines(&options, &config, &node.status()).into_bytes());
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();

@@ -36,7 +36,9 @@ pub fn serve(options: options::Serve) -> anyhow::Result<()> {
     if let Some(address) = &options.grpc {
         listen::check_grpc(&config, address)?;
     }
-    client::login::enable(config.password.as_ref());
+    let tls = tls::Node::start(&config.tls, &config.name)
+        .map_err(|why| Failure::new(exit::CONFIGURATION, why))?;
+    client::login::enable(config.password.as_ref(), tls.as_ref().and_then(tls::Node::connector));
     logging::start(&config.name, config.log_level, config.log_format);
     config::strangers(std::env::vars_os()).iter().for_each(|line| log::warn!("{line}"));
     warn_of_members(&config);
@@ -63,7 +65,14 @@ pub fn serve(options: options::Serve) -> anyhow::Result<()> {
     let more = more.map(|(node, member)| (node, member.peer)).collect();
     let known = Known { more, is_older };
     let on_leadership = |now: Leadership| logging::stands(now.term, now.role);
-    let node = hosting::start(&config, &identity, known, |store| store, Box::new(on_leadership))?;
+    let node = hosting::start(
+        &config,
+        &identity,
+        known,
+        tls.as_ref(),
+        |store| store,
+        Box::new(on_leadership),
+    )?;
     #[cfg(feature = "grpc")]
     if let Some(address) = &options.grpc {
         grpc::store_clients::start(address, node.mailbox().clone())?;

@@ -15,23 +15,25 @@ use bytes::{Buf, Bytes, BytesMut};
 use log::{debug, warn};
 use messages::NodeId;
 use rustix::net::{Shutdown, shutdown};
-use tokio::net::TcpStream;
 use tokio::time::{Sleep, sleep};
 
-use super::protocol::{Aside, Hello, Next, Protocol, Said};
-use super::{LANES, Record, announce_more, keep_alive, preamble};
+use super::arrival::{Arrival, Arrived};
+use super::protocol::{Aside, Hello, Next, Protocol};
+use super::security::Security;
+use super::{LANES, Record, keep_alive, preamble};
 use crate::net::listen::Listeners;
+use crate::net::socket::Socket;
 
 /// Maximum number of connections without a hello. One more replaces the oldest.
 const MOST_UNNAMED: usize = 64;
 /// Maximum number of connections of nodes that this one does not know. One more is refused.
 const MOST_UNKNOWN: usize = 16;
+/// Maximum number of reasons for refusals that are logged as warnings.
+const MOST_TOLD: usize = 64;
 /// Maximum number of connections that are accepted at once.
 const ACCEPTED_AT_ONCE: usize = 16;
 /// Pause after accepting a connection has failed, for example because there was no file descriptor.
 const PAUSE: Duration = Duration::from_millis(100);
-/// Maximum time until a connection has sent its hello.
-const HELLO_LIMIT: Duration = Duration::from_millis(2_000);
 
 /// Maximum number of frames, and of their bytes, that are taken from a connection before it is the
 /// next one's turn.
@@ -51,32 +53,24 @@ pub struct Inbound<P> {
     /// Names of the connections of known nodes.
     known: BTreeSet<Vec<u8>>,
     listeners: Listeners,
+    security: Security,
     pause: Option<Pin<Box<Sleep>>>,
     /// Number of connections accepted so far.
     accepted: u64,
-    unnamed: VecDeque<Unnamed>,
+    unnamed: VecDeque<Arrival>,
     named: Vec<Connection<P>>,
     /// Index of the named connection whose turn it is, and the frames and bytes taken from it in
     /// this turn.
     turn: usize,
     taken: (u32, usize),
     /// Reasons for refusals that were logged as warnings.
-    told: BTreeSet<&'static str>,
-}
-
-/// A connection that has not sent its whole hello.
-struct Unnamed {
-    stream: TcpStream,
-    accepted: u64,
-    said: Vec<u8>,
-    was_greeted: bool,
-    limit: Pin<Box<Sleep>>,
+    told: BTreeSet<String>,
 }
 
 /// A connection that carries a lane from a node.
 struct Connection<P> {
     protocol: PhantomData<P>,
-    stream: TcpStream,
+    stream: Socket,
     accepted: u64,
     name: Vec<u8>,
     /// The process that has opened the connection, and the connection's number there, if known.
@@ -107,11 +101,12 @@ enum Reading {
 
 impl<P: Protocol> Inbound<P> {
     /// Creates the inbound side of node `own`, which knows no other node yet.
-    pub fn new(own: NodeId, listeners: Listeners) -> Inbound<P> {
+    pub fn new(own: NodeId, listeners: Listeners, security: Security) -> Inbound<P> {
         Inbound {
             own,
             known: BTreeSet::new(),
             listeners,
+            security,
             pause: None,
             accepted: 0,
             unnamed: VecDeque::new(),
@@ -161,15 +156,22 @@ impl<P: Protocol> Inbound<P> {
         self.accept(context);
         let mut place = 0;
         while let Some(unnamed) = self.unnamed.get_mut(place) {
-            let Poll::Ready(said) = unnamed.poll::<P>(context) else {
+            let Poll::Ready(arrived) = unnamed.hello.as_mut().poll(context) else {
                 place += 1;
                 continue;
             };
             let Some(unnamed) = self.unnamed.remove(place) else { return };
-            let from = unnamed.stream.peer_addr();
-            if let Err(why) = self.name(unnamed, said, record) {
+            let named = match arrived {
+                Arrived::Hello(stream, hello) => {
+                    self.name(stream, unnamed.accepted, hello, record).map_err(str::to_owned)
+                }
+                Arrived::Silent => Ok(()),
+                Arrived::Nonsense => Err("it speaks another protocol".to_owned()),
+                Arrived::Insecure(error) => Err(error.to_string()),
+            };
+            if let Err(why) = named {
                 record.counts.unnamed += 1;
-                self.warn(why, from.ok());
+                self.warn(&why, unnamed.from);
             }
         }
     }
@@ -203,7 +205,11 @@ impl<P: Protocol> Inbound<P> {
                     if self.unnamed.len() == MOST_UNNAMED {
                         self.unnamed.pop_front();
                     }
-                    self.unnamed.push_back(Unnamed::new(stream, self.accepted));
+                    self.unnamed.push_back(Arrival::new::<P>(
+                        stream,
+                        &self.security,
+                        self.accepted,
+                    ));
                 }
                 Poll::Ready(Err(error)) => {
                     debug!("a connection could not be taken: {error}");
@@ -222,17 +228,16 @@ impl<P: Protocol> Inbound<P> {
     /// Accepts a connection under the name that it claims, or returns the reason why not.
     fn name(
         &mut self,
-        unnamed: Unnamed,
-        said: Option<Hello>,
+        mut stream: Socket,
+        accepted: u64,
+        hello: Hello,
         record: &mut Record,
     ) -> Result<(), &'static str> {
-        let Some(hello) = said else {
-            // A connection without any bytes only tests whether somebody listens.
-            let is_silent = unnamed.said.is_empty();
-            return if is_silent { Ok(()) } else { Err("it speaks another protocol") };
-        };
+        if !self.security.believes(&stream, hello.preamble.map(|preamble| preamble.from)) {
+            return Err("its certificate does not name the member that it claims to be");
+        }
         if hello.preamble.is_some_and(|preamble| preamble.to != self.own) {
-            say(&unnamed.stream, &P::answer(self.own)); // tells the other end whom it has reached
+            stream.say(&P::answer(self.own)); // tells the other end whom it has reached
             return Err("it is meant for another node");
         }
         if LANES.iter().any(|lane| hello.name == preamble::name(self.own, *lane)) {
@@ -241,7 +246,7 @@ impl<P: Protocol> Inbound<P> {
         if hello.name.first().is_none_or(|byte| *byte == 0) {
             return Err("it has no name");
         }
-        let connection = Connection::new(unnamed.stream, unnamed.accepted, hello);
+        let mut connection = Connection::new(stream, accepted, hello);
         let place = self.named.iter().position(|other| other.name == connection.name);
         match place {
             Some(place) if !connection.follows(&self.named[place]) => {
@@ -274,61 +279,17 @@ impl<P: Protocol> Inbound<P> {
 
     /// Logs the first refusal for each reason as a warning. Anybody could cause any number of
     /// further ones.
-    fn warn(&mut self, why: &'static str, from: Option<SocketAddr>) {
+    fn warn(&mut self, why: &str, from: Option<SocketAddr>) {
         let from = from.map_or("a peer".to_owned(), |from| from.ip().to_string());
-        match self.told.insert(why) {
+        match self.told.len() < MOST_TOLD && self.told.insert(why.to_owned()) {
             true => warn!("refused a connection from {from}: {why}; more like it are only counted"),
             false => debug!("refused a connection from {from}: {why}"),
         }
     }
 }
 
-impl Unnamed {
-    fn new(stream: TcpStream, accepted: u64) -> Unnamed {
-        let limit = Box::pin(sleep(HELLO_LIMIT));
-        Unnamed { stream, accepted, said: Vec::new(), was_greeted: false, limit }
-    }
-
-    /// Returns ready with the hello, or with `None` if it is invalid or took too long.
-    fn poll<P: Protocol>(&mut self, context: &mut Context<'_>) -> Poll<Option<Hello>> {
-        loop {
-            let missing = match P::hear_hello(&self.said) {
-                Said::Missing(missing) => missing,
-                Said::Whole(hello) => return Poll::Ready(Some(hello)),
-                Said::Nonsense => return Poll::Ready(None),
-            };
-            if !self.said.is_empty() && !std::mem::replace(&mut self.was_greeted, true) {
-                say(&self.stream, P::GREETING);
-            }
-            if self.stream.poll_read_ready(context).is_pending() {
-                break;
-            }
-            match self.read(missing) {
-                Ok(count) if count > 0 => {}
-                Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
-                Ok(_) | Err(_) => return Poll::Ready(None),
-            }
-        }
-        self.limit.as_mut().poll(context).map(|()| None)
-    }
-
-    /// Reads no more than the hello.
-    fn read(&mut self, missing: usize) -> io::Result<usize> {
-        let begin = self.said.len();
-        self.said.resize(begin + missing, 0);
-        let count = self.stream.try_read(&mut self.said[begin..]);
-        self.said.truncate(begin + *count.as_ref().unwrap_or(&0));
-        count
-    }
-}
-
-/// Sends a few bytes. Returns whether the kernel has accepted all of them.
-fn say(stream: &TcpStream, words: &[u8]) -> bool {
-    words.is_empty() || rustix::io::write(stream, words).is_ok_and(|count| count == words.len())
-}
-
 impl<P: Protocol> Connection<P> {
-    fn new(stream: TcpStream, accepted: u64, hello: Hello) -> Connection<P> {
+    fn new(stream: Socket, accepted: u64, hello: Hello) -> Connection<P> {
         Connection {
             protocol: PhantomData,
             stream,
@@ -353,8 +314,8 @@ impl<P: Protocol> Connection<P> {
     }
 
     /// Tells the other end that the connection is accepted.
-    fn answer(&self, own: NodeId) -> bool {
-        say(&self.stream, &P::answer(own)) && keep_alive(&self.stream).is_ok()
+    fn answer(&mut self, own: NodeId) -> bool {
+        self.stream.say(&P::answer(own)) && keep_alive(self.stream.tcp()).is_ok()
     }
 
     /// Returns the next frame, and reads if necessary.
@@ -427,10 +388,10 @@ impl<P: Protocol> Connection<P> {
                 self.patience = P::BEAT
                     .filter(|_| !silence.is_zero())
                     .map(|beat| silence.as_millis().div_ceil(beat.as_millis()) as u32);
-                if !say(&self.stream, &pong) {
+                if !self.stream.say(&pong) {
                     // The other end does not read the answers that it asks for. What it has sent is
                     // still read, but no more.
-                    let _ = shutdown(&self.stream, Shutdown::Both);
+                    let _ = shutdown(self.stream.tcp(), Shutdown::Both);
                 }
             }
             Aside::Other => {}
@@ -468,11 +429,7 @@ impl<P: Protocol> Connection<P> {
 
     fn read_once(&mut self, missing: usize) -> io::Result<usize> {
         self.make_room(missing);
-        let room = self.buffer.capacity() - self.buffer.len();
         let count = self.stream.try_read_buf(&mut self.buffer)?;
-        if count < room && count > 0 {
-            announce_more(&self.stream);
-        }
         self.silent = 0;
         Ok(count)
     }

@@ -22,7 +22,9 @@ use tokio::time::{Sleep, sleep, timeout};
 use super::place::{self, Place};
 use super::preamble::Preamble;
 use super::protocol::{Aside, Next, Protocol, Said, Short};
-use super::{Record, announce_more, keep_alive};
+use super::security::Security;
+use super::{Record, keep_alive};
+use crate::net::socket::Socket;
 use crate::transport::{Change, Lane, MAX_FRAME, Sent, Trouble};
 
 /// Maximum size of the frames that wait for a connection in addition to the kernel's buffer, in
@@ -54,6 +56,7 @@ const LONGEST_ASIDE: usize = 256;
 pub struct Link<P> {
     /// The peer's address.
     place: Arc<Mutex<Place>>,
+    security: Security,
     /// The preamble of the present or next connection.
     preamble: Preamble,
     state: State<P>,
@@ -63,7 +66,7 @@ pub struct Link<P> {
     trouble: Option<Trouble>,
 }
 
-type Attempt = Pin<Box<dyn Future<Output = Result<(TcpStream, String), Trouble>> + Send>>;
+type Attempt = Pin<Box<dyn Future<Output = Result<(Socket, String), Trouble>> + Send>>;
 
 enum State<P> {
     /// Waiting for the next attempt.
@@ -75,7 +78,7 @@ enum State<P> {
 /// A connection that the peer has accepted.
 struct Connection<P> {
     protocol: PhantomData<P>,
-    stream: TcpStream,
+    stream: Socket,
     /// The peer's address, for people.
     address: String,
     /// An incomplete item that the peer has sent.
@@ -98,9 +101,13 @@ struct Waiting {
 
 impl<P: Protocol> Link<P> {
     /// Creates a link to the peer that the preamble names, at the address in `place`.
-    pub fn new(place: Arc<Mutex<Place>>, preamble: Preamble) -> Link<P> {
-        let state = State::Connecting(Box::pin(attempt::<P>(Arc::clone(&place), preamble)));
-        Link { place, preamble, state, rest: REST, trouble: None }
+    pub fn new(place: Arc<Mutex<Place>>, security: Security, preamble: Preamble) -> Link<P> {
+        let state = State::Connecting(Box::pin(attempt::<P>(
+            Arc::clone(&place),
+            security.clone(),
+            preamble,
+        )));
+        Link { place, security, preamble, state, rest: REST, trouble: None }
     }
 
     /// Returns the number of the next connection of this lane.
@@ -139,7 +146,11 @@ impl<P: Protocol> Link<P> {
                 State::Resting(rest) => match rest.as_mut().poll(context) {
                     Poll::Ready(()) => {
                         self.preamble.number += 1;
-                        let attempt = attempt::<P>(Arc::clone(&self.place), self.preamble);
+                        let attempt = attempt::<P>(
+                            Arc::clone(&self.place),
+                            self.security.clone(),
+                            self.preamble,
+                        );
                         self.state = State::Connecting(Box::pin(attempt));
                     }
                     Poll::Pending => return,
@@ -202,7 +213,7 @@ impl<P: Protocol> Link<P> {
 }
 
 impl<P: Protocol> Connection<P> {
-    fn new(stream: TcpStream, address: String) -> Connection<P> {
+    fn new(stream: Socket, address: String) -> Connection<P> {
         Connection {
             protocol: PhantomData,
             stream,
@@ -226,8 +237,10 @@ impl<P: Protocol> Connection<P> {
 
     fn write_or_keep(&mut self, waiting: Waiting) -> io::Result<Sent> {
         if self.backlog.is_empty() {
-            let written =
-                self.write(&[IoSlice::new(&waiting.head), IoSlice::new(&waiting.frame)])?;
+            let written = write(
+                &mut self.stream,
+                &[IoSlice::new(&waiting.head), IoSlice::new(&waiting.frame)],
+            )?;
             if written == waiting.length() {
                 return Ok(Sent::Queued);
             }
@@ -250,7 +263,7 @@ impl<P: Protocol> Connection<P> {
                 .collect();
             let mut slices = &mut slices[..];
             IoSlice::advance_slices(&mut slices, self.written);
-            let written = self.write(slices)?;
+            let written = write(&mut self.stream, slices)?;
             if written == 0 {
                 return Ok(());
             }
@@ -270,14 +283,6 @@ impl<P: Protocol> Connection<P> {
         }
         let left = !self.backlog.is_empty();
         self.stall = left.then(|| Box::pin(sleep(STALL_LIMIT)));
-    }
-
-    /// Writes bytes. Returns how many the kernel has accepted.
-    fn write(&self, slices: &[IoSlice<'_>]) -> io::Result<usize> {
-        match self.stream.try_write_vectored(slices) {
-            Err(error) if error.kind() == io::ErrorKind::WouldBlock => Ok(0),
-            result => result,
-        }
     }
 
     /// Asks whether the peer still responds. Fails if it has not answered for too long. Does
@@ -305,9 +310,6 @@ impl<P: Protocol> Connection<P> {
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => return Ok(()),
             result => result?,
         };
-        if count < bytes.len() {
-            announce_more(&self.stream);
-        }
         self.silent = 0;
         self.heard.extend_from_slice(&bytes[..count]);
         loop {
@@ -359,16 +361,25 @@ impl Waiting {
     }
 }
 
+/// Writes bytes. Returns for how many there was room.
+fn write(stream: &mut Socket, slices: &[IoSlice<'_>]) -> io::Result<usize> {
+    match stream.try_write_vectored(slices) {
+        Err(error) if error.kind() == io::ErrorKind::WouldBlock => Ok(0),
+        result => result,
+    }
+}
+
 /// Tries once to connect to the peer at any of its addresses.
 async fn attempt<P: Protocol>(
     place: Arc<Mutex<Place>>,
+    security: Security,
     preamble: Preamble,
-) -> Result<(TcpStream, String), Trouble> {
+) -> Result<(Socket, String), Trouble> {
     let addresses = place.lock().await.addresses(preamble.lane).await;
     let mut telling = None;
     for address in addresses {
         let words = place.lock().await.words(address);
-        match connect::<P>(address, &words, preamble).await {
+        match connect::<P>(address, &words, &security, preamble).await {
             Ok(stream) => {
                 place.lock().await.met(address);
                 return Ok((stream, words));
@@ -388,13 +399,18 @@ fn was_answered(trouble: &Trouble) -> bool {
 async fn connect<P: Protocol>(
     address: SocketAddr,
     words: &str,
+    security: &Security,
     preamble: Preamble,
-) -> Result<TcpStream, Trouble> {
+) -> Result<Socket, Trouble> {
     let failed = |error: io::Error| place::trouble(words.to_owned(), &error);
-    let mut stream = open(address).await.map_err(failed)?;
-    let late = |_| io::Error::from(io::ErrorKind::TimedOut);
-    let greeted = timeout(ANSWER_LIMIT, greet::<P>(&mut stream, &preamble)).await;
-    match greeted.map_err(late).flatten().map_err(failed)? {
+    let stream = open(address).await.map_err(failed)?;
+    let greeting = async {
+        let mut stream = security.connect(stream, preamble.to).await?;
+        greet::<P>(&mut stream, &preamble).await.map(|answer| (stream, answer))
+    };
+    let greeted = timeout(ANSWER_LIMIT, greeting).await.map_err(io::Error::from);
+    let (stream, answer) = greeted.flatten().map_err(failed)?;
+    match answer {
         // Nodes of other programs do not tell their ids.
         Said::Whole(node) if node.is_none_or(|node| node == preamble.to) => Ok(stream),
         Said::Whole(Some(node)) => Err(Trouble::AnotherNode { address: words.to_owned(), node }),
@@ -421,10 +437,11 @@ async fn open(address: SocketAddr) -> io::Result<TcpStream> {
 
 /// Sends the hello and reads the answer.
 async fn greet<P: Protocol>(
-    stream: &mut TcpStream,
+    stream: &mut Socket,
     preamble: &Preamble,
 ) -> io::Result<Said<Option<NodeId>>> {
     stream.write_all(&P::hello(preamble)).await?;
+    stream.flush().await?;
     let mut said = Vec::new();
     loop {
         let missing = match P::hear_answer(&said) {

@@ -1,0 +1,168 @@
+//! TLS as `docs/tls.md` promises it.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use client::{Client, Reply};
+use tls::testing::Authority;
+
+use crate::common::cluster::{CALM, Cluster, await_some};
+use crate::common::{PATIENCE, Ports, raft};
+
+/// Returns a node's file with its certificate and key.
+fn own(cluster: &Cluster, node: usize) -> PathBuf {
+    cluster.data(node).with_extension("pem")
+}
+
+/// Creates a cluster whose files require TLS everywhere.
+fn found(nodes: usize, authority: &Authority) -> Cluster {
+    let cluster = Cluster::found(nodes, &CALM);
+    for node in cluster.all() {
+        fs::copy(authority.member(&node.to_string()), own(&cluster, node)).unwrap();
+        let file = cluster.data(node).with_extension("toml");
+        let text = fs::read_to_string(&file)
+            .unwrap()
+            .replace("\nclients = \"off\"", "\nclients = 'required'")
+            .replace("\npeers = \"off\"", "\npeers = 'Required'")
+            .replace("\ncertificate = \"\"", &format!("\ncertificate = 'n{node}.pem'"))
+            .replace("\nkey = \"\"", &format!("\nkey = 'n{node}.pem'"))
+            .replace("\nauthority = \"\"", &format!("\nauthority = {:?}", authority.file()));
+        fs::write(file, text).unwrap();
+    }
+    cluster
+}
+
+/// Returns the exit code of a command, and all that it has printed.
+fn outcome(command: &mut Command) -> (Option<i32>, String) {
+    let output = command.output().expect("it runs");
+    (output.status.code(), String::from_utf8([output.stdout, output.stderr].concat()).unwrap())
+}
+
+/// Returns a subcommand for a node, which trusts this authority.
+fn tool(cluster: &Cluster, node: usize, authority: &Path, line: &str) -> Command {
+    let mut command = raft();
+    command
+        .env("RAFT_AT", cluster.address(node))
+        .env("RAFT_CACERT", authority)
+        .args(line.split(' '));
+    command
+}
+
+fn succeeds(command: &mut Command) -> String {
+    await_some("success", || Some(outcome(command)).filter(|(code, _)| *code == Some(0))).1
+}
+
+#[track_caller]
+fn fails(command: &mut Command, why: &str) -> Option<i32> {
+    let (code, text) = outcome(command);
+    assert!(code != Some(0) && text.contains(why), "{why}: {code:?} {text}");
+    code
+}
+
+#[test]
+fn a_cluster_serves_and_mends_a_lost_disk_over_tls() {
+    let authority = Authority::default();
+    let (mut cluster, trusted) = (found(3, &authority), authority.file());
+    for node in cluster.all() {
+        cluster.set(node, "RAFT_PEER_TRANSPORT", "tcp");
+    }
+    cluster.start_all();
+    succeeds(&mut tool(&cluster, 1, &trusted, "cli setrange long 3000000 end"));
+    for node in cluster.all() {
+        assert!(succeeds(&mut tool(&cluster, node, &trusted, "cli get long")).contains("end"));
+    }
+    // A node counts as a voter only a moment after it has the log.
+    for node in [2, 1] {
+        succeeds(&mut tool(&cluster, 1, &trusted, &format!("transfer {node}")));
+    }
+    cluster.kill(3);
+    fs::remove_dir_all(cluster.data(3)).unwrap();
+    cluster.start(3);
+    assert!(succeeds(&mut tool(&cluster, 3, &trusted, "cli strlen long")).contains("3000003"));
+}
+
+#[test]
+fn no_client_gets_in_without_a_valid_certificate() {
+    let (authority, other) = (Authority::default(), Authority::default());
+    let (mut cluster, spare) = (found(1, &authority), Ports::claim(1).unwrap());
+    let sentinel = spare.address(0).to_string();
+    cluster.set(1, "RAFT_TLS_CLIENT_CERTIFICATES", "true");
+    cluster.set(1, "RAFT_CLIENT_SENTINEL", &sentinel);
+    cluster.start_all();
+    let valid = authority.issue(&["shop"], 4000);
+    for address in [cluster.address(1), sentinel] {
+        let reply = Client::connect(&address, PATIENCE).unwrap().call(&["PING"]).unwrap();
+        assert_eq!(reply, Reply::Error("DENIED this node accepts only TLS.".into()));
+        let mut ping = tool(&cluster, 1, &authority.file(), "cli ping");
+        fails(ping.env("RAFT_AT", &address), "asks for a certificate");
+        fails(ping.env("RAFT_CERT", authority.issue(&["shop"], 2000)), "has expired");
+        fails(ping.env("RAFT_CERT", other.issue(&["shop"], 4000)), "does not trust the authority");
+        assert!(succeeds(ping.env("RAFT_CERT", &valid)).contains("PONG"));
+        fails(ping.env("RAFT_CACERT", other.file()), "is of another authority");
+    }
+    fails(&mut tool(&cluster, 1, Path::new(""), "status"), "Set $RAFT_CACERT");
+    cluster.log_where(1, |line| line.contains("refused a client at 127.0.0.1: TLS: "));
+}
+
+#[test]
+fn files_are_renewed_without_a_restart_and_only_by_valid_ones() {
+    let (old, new) = (Authority::default(), Authority::default());
+    let mut cluster = found(1, &old);
+    cluster.start_all();
+    fs::copy(new.member("1"), own(&cluster, 1)).unwrap();
+    cluster.log_where(1, |line| line.contains("n1.pem: the certificate is of another authority"));
+    succeeds(&mut tool(&cluster, 1, &old.file(), "cli ping"));
+
+    fs::copy(new.file(), old.file()).unwrap();
+    cluster.log_where(1, |line| line.contains("use the changed files"));
+    succeeds(&mut tool(&cluster, 1, &new.file(), "cli ping"));
+}
+
+#[test]
+fn a_node_does_not_start_with_files_that_others_would_refuse() {
+    let (authority, other) = (Authority::default(), Authority::default());
+    let cluster = found(1, &authority);
+    let file = cluster.data(1).with_extension("toml");
+    let expired = authority.issue(&["raft.internal", "1.raft.internal"], 2000);
+    for (key, value, why) in [
+        ("CERTIFICATE", expired, "has expired"),
+        ("CERTIFICATE", other.member("1"), "is of another authority"),
+        ("CERTIFICATE", authority.member("2"), "does not name 1.raft.internal"),
+        ("CERTIFICATE", authority.issue(&["shop"], 4000), "does not name raft.internal"),
+        ("KEY", authority.member("1"), "belongs to another certificate"),
+        ("KEY", authority.file(), "expected a whole key"),
+        ("AUTHORITY", file.clone(), "expected -----BEGIN CERTIFICATE-----"),
+        ("AUTHORITY", file.with_extension("none"), "n1.none cannot be read"),
+    ] {
+        for words in [&["check-config"][..], &["serve", "--config"]] {
+            let mut command = raft();
+            command.args(words).arg(&file).env(format!("RAFT_TLS_{key}"), &value);
+            assert_eq!(fails(&mut command, why), Some(64));
+        }
+    }
+    let mut check = raft();
+    check.arg("check-config").arg(&file);
+    let text = fs::read_to_string(own(&cluster, 1)).unwrap().replace("-\n-", "--");
+    fs::write(own(&cluster, 1), format!("\u{feff}{}", text.replace('\n', " \r\n  "))).unwrap();
+    succeeds(&mut check);
+
+    check.env("RAFT_TLS_CLIENT_CERTIFICATES", "true");
+    fails(check.env("RAFT_TLS_CLIENTS", "preferred"), "unless tls.clients is \"required\"");
+    fails(check.env("RAFT_TLS_CLIENTS", "off").env("RAFT_TLS_PEERS", "off"), "are \"off\"");
+}
+
+#[test]
+#[ignore = "needs redis-cli"]
+fn redis_cli_gets_in_with_and_without_tls_where_it_is_allowed() {
+    let authority = Authority::default();
+    let mut cluster = found(1, &authority);
+    cluster.set(1, "RAFT_TLS_CLIENTS", "allowed");
+    cluster.start_all();
+    cluster.leader();
+    for (scheme, count) in [("redis", "1\n"), ("rediss", "2\n")] {
+        let mut command = Command::new("redis-cli");
+        command.args(["-u", &format!("{scheme}://{}", cluster.address(1)), "--cacert"]);
+        assert_eq!(succeeds(command.arg(authority.file()).args(["incr", "hits"])), count);
+    }
+}

@@ -1,0 +1,58 @@
+//! Reads certificates and keys as people save them. Errors name the file, and never quote it.
+
+use std::fmt::Display;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use rustls::RootCertStore;
+use rustls::pki_types::pem::PemObject;
+use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+
+/// The text of a file.
+#[derive(PartialEq, Eq)]
+pub struct Pem {
+    path: PathBuf,
+    text: String,
+}
+
+impl Pem {
+    /// Reads a file, without the blanks and byte order marks that pasting and joining files leave.
+    pub fn read(path: &Path) -> Result<Pem, String> {
+        let text = config::file::read(path);
+        let text = text.map_err(|why| format!("the PEM file {} {why}", path.display()))?;
+        let text = text.replace('\u{feff}', "").replace("----------", "-----\n-----");
+        let text = text.lines().flat_map(|line| [line.trim(), "\n"]).collect();
+        Ok(Pem { path: path.to_owned(), text })
+    }
+
+    /// Returns the certificates, at least one.
+    pub fn certificates(&self) -> Result<Vec<CertificateDer<'static>>, String> {
+        match Result::<Vec<_>, _>::from_iter(CertificateDer::pem_slice_iter(self.text.as_bytes())) {
+            Ok(found) if !found.is_empty() => Ok(found),
+            Ok(_) => Err(self.blame("expected -----BEGIN CERTIFICATE-----")),
+            Err(_) => Err(self.blame("it is damaged or cut short")),
+        }
+    }
+
+    pub fn authorities(&self) -> Result<Arc<RootCertStore>, String> {
+        let mut store = RootCertStore::empty();
+        for certificate in self.certificates()? {
+            store.add(certificate).map_err(|error| self.blame(crate::describe(&error)))?;
+        }
+        Ok(Arc::new(store))
+    }
+
+    pub fn key(&self) -> Result<PrivateKeyDer<'static>, String> {
+        PrivateKeyDer::from_pem_slice(self.text.as_bytes()).map_err(|_| {
+            self.blame(match self.text.contains("ENCRYPTED") {
+                true => "the key has a passphrase; remove it with: openssl pkey",
+                false => "expected a whole key after -----BEGIN PRIVATE KEY-----",
+            })
+        })
+    }
+
+    /// Returns an error about this file.
+    pub fn blame(&self, why: impl Display) -> String {
+        format!("{}: {why}", self.path.display())
+    }
+}

@@ -1,0 +1,210 @@
+//! A TCP connection that may be encrypted. The encryption is handed in, so that a program without it
+//! builds no cryptography.
+
+use std::fmt;
+use std::io::{self, IoSlice};
+use std::pin::{Pin, pin};
+use std::task::{Context, Poll, Waker, ready};
+
+use bytes::BytesMut;
+use rustix::net::{Shutdown, shutdown};
+use tokio::io::{
+    AsyncBufRead, AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, Interest, ReadBuf,
+};
+use tokio::net::TcpStream;
+use tokio::task::coop::unconstrained;
+
+/// A connection that is being set up. The error tells people why it was refused.
+pub type Handshake = Pin<Box<dyn Future<Output = io::Result<Socket>> + Send>>;
+
+/// Decides which connections of a port are encrypted, and sets them up.
+pub trait Encryption: fmt::Debug + Send + Sync {
+    /// Sets up a connection that was accepted.
+    fn accept(&self, stream: TcpStream) -> Handshake;
+
+    /// Sets up a connection to the member of this name, or to any node if the name is not known.
+    fn connect(&self, stream: TcpStream, member: Option<&str>) -> Handshake;
+}
+
+/// A stream of bytes in both directions.
+pub trait Duplex: AsyncBufRead + AsyncWrite + Unpin {}
+
+impl<T: AsyncBufRead + AsyncWrite + Unpin> Duplex for T {}
+
+/// An encrypted connection after its handshake.
+pub trait Encrypted: Send + Sync {
+    /// Returns the stream of plain bytes.
+    fn stream(&mut self) -> &mut dyn Duplex;
+
+    /// Returns the connection below.
+    fn tcp(&self) -> &TcpStream;
+
+    /// Returns whether the other end has proved to be the member of this name; for `None`, to be a node.
+    fn is_member(&self, member: Option<&str>) -> bool;
+}
+
+/// A connection. It is used either as a stream, which must be flushed, or by readiness and `try_…`, as a
+/// [`TcpStream`] is. Then `poll_read_ready` sends what is left over.
+pub struct Socket(Kind);
+
+enum Kind {
+    Plain(TcpStream),
+    /// With the waker of the task that last waited for readiness, which `try_…` must not displace.
+    Encrypted(Box<dyn Encrypted>, Waker),
+}
+
+impl From<TcpStream> for Socket {
+    fn from(stream: TcpStream) -> Socket {
+        Socket(Kind::Plain(stream))
+    }
+}
+
+impl Socket {
+    /// Creates a socket from an encrypted connection.
+    pub fn encrypted(stream: impl Encrypted + 'static) -> Socket {
+        Socket(Kind::Encrypted(Box::new(stream), Waker::noop().clone()))
+    }
+
+    /// Returns the TCP connection, for its addresses and options.
+    pub fn tcp(&self) -> &TcpStream {
+        match &self.0 {
+            Kind::Plain(stream) => stream,
+            Kind::Encrypted(session, _) => session.tcp(),
+        }
+    }
+
+    /// Like [`Encrypted::is_member`]. Whoever was let in without encryption may be anybody.
+    pub(crate) fn may_be_member(&self, member: Option<&str>) -> bool {
+        match &self.0 {
+            Kind::Plain(_) => true,
+            Kind::Encrypted(session, _) => session.is_member(member),
+        }
+    }
+
+    /// Returns ready if there may be something to read.
+    pub(crate) fn poll_read_ready(&mut self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        let (session, waker) = match &mut self.0 {
+            Kind::Plain(stream) => return stream.poll_read_ready(context),
+            Kind::Encrypted(session, waker) => (session, waker),
+        };
+        waker.clone_from(context.waker());
+        let result = match Pin::new(session.stream()).poll_flush(context) {
+            Poll::Ready(Err(error)) => Err(error),
+            _ => ready!(Pin::new(session.stream()).poll_fill_buf(context)).map(|_| ()),
+        };
+        if result.is_err() {
+            let _ = shutdown(session.tcp(), Shutdown::Both); // so that the next read fails, too
+        }
+        Poll::Ready(result)
+    }
+
+    /// Returns ready if there may be room to write.
+    pub(crate) fn poll_write_ready(&mut self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        match &mut self.0 {
+            Kind::Plain(stream) => stream.poll_write_ready(context),
+            Kind::Encrypted(session, _) => Pin::new(session.stream()).poll_flush(context),
+        }
+    }
+
+    /// Reads what is there, or fails with `WouldBlock`.
+    pub(crate) fn try_read(&mut self, bytes: &mut [u8]) -> io::Result<usize> {
+        match &mut self.0 {
+            Kind::Plain(stream) => {
+                stream.try_read(bytes).inspect(|count| note_read(stream, *count, bytes.len()))
+            }
+            Kind::Encrypted(session, waker) => at_once(waker, session.stream().read(bytes)),
+        }
+    }
+
+    /// Like `try_read`, into the spare capacity of a buffer.
+    pub(crate) fn try_read_buf(&mut self, buffer: &mut BytesMut) -> io::Result<usize> {
+        let room = buffer.capacity() - buffer.len();
+        match &mut self.0 {
+            Kind::Plain(stream) => {
+                stream.try_read_buf(buffer).inspect(|count| note_read(stream, *count, room))
+            }
+            Kind::Encrypted(session, waker) => at_once(waker, session.stream().read_buf(buffer)),
+        }
+    }
+
+    /// Writes what there is room for, or fails with `WouldBlock`.
+    pub(crate) fn try_write_vectored(&mut self, slices: &[IoSlice<'_>]) -> io::Result<usize> {
+        match &mut self.0 {
+            Kind::Plain(stream) => stream.try_write_vectored(slices),
+            Kind::Encrypted(session, waker) => {
+                at_once(waker, session.stream().write_vectored(slices))
+            }
+        }
+    }
+
+    /// Writes a few bytes, even before the socket's readiness is known. Returns whether there was room
+    /// for all of them.
+    pub(crate) fn say(&mut self, words: &[u8]) -> bool {
+        let written = match &mut self.0 {
+            _ if words.is_empty() => Some(0),
+            Kind::Plain(stream) => rustix::io::write(stream, words).ok(),
+            Kind::Encrypted(session, waker) => at_once(waker, session.stream().write(words)).ok(),
+        };
+        written == Some(words.len())
+    }
+}
+
+/// Clears a socket's readiness after a read that has emptied it. The next bytes then set it again,
+/// so no read is needed to find out that there are none.
+fn note_read(stream: &TcpStream, count: usize, room: usize) {
+    if (1..room).contains(&count) {
+        let empty = || Err::<(), _>(io::ErrorKind::WouldBlock.into());
+        let _ = stream.try_io(Interest::READABLE, empty);
+    }
+}
+
+/// Does an operation if it need not wait, however much the task has done since it last yielded.
+fn at_once(waker: &Waker, operation: impl Future<Output = io::Result<usize>>) -> io::Result<usize> {
+    match pin!(unconstrained(operation)).poll(&mut Context::from_waker(waker)) {
+        Poll::Ready(result) => result,
+        Poll::Pending => Err(io::ErrorKind::WouldBlock.into()),
+    }
+}
+
+/// Calls a method of the stream, whichever kind it is.
+macro_rules! of_stream {
+    ($socket:ident.$($call:tt)*) => {
+        match &mut $socket.get_mut().0 {
+            Kind::Plain(stream) => Pin::new(stream).$($call)*,
+            Kind::Encrypted(session, _) => Pin::new(session.stream()).$($call)*,
+        }
+    };
+}
+
+impl AsyncRead for Socket {
+    /// Many clients close without a word in TLS. That is an end like any other, since the protocols
+    /// notice themselves if a message is cut short.
+    fn poll_read(
+        self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        buffer: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        match ready!(of_stream!(self.poll_read(context, buffer))) {
+            Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => Poll::Ready(Ok(())),
+            result => Poll::Ready(result),
+        }
+    }
+}
+
+impl AsyncWrite for Socket {
+    fn poll_write(
+        self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        bytes: &[u8],
+    ) -> Poll<io::Result<usize>> {
+        of_stream!(self.poll_write(context, bytes))
+    }
+
+    fn poll_flush(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        of_stream!(self.poll_flush(context))
+    }
+
+    fn poll_shutdown(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        of_stream!(self.poll_shutdown(context))
+    }
+}

@@ -1,0 +1,71 @@
+//! A connection from another node until it has said who it is. Must never read beyond its hello.
+
+use std::io;
+use std::net::SocketAddr;
+use std::pin::Pin;
+use std::time::Duration;
+
+use tokio::io::AsyncReadExt;
+use tokio::net::TcpStream;
+use tokio::time::{Instant, timeout_at};
+
+use super::protocol::{Hello, Protocol, Said};
+use super::security::Security;
+use crate::net::socket::{Handshake, Socket};
+
+/// Maximum time until a connection has sent its hello.
+const HELLO_LIMIT: Duration = Duration::from_millis(2_000);
+
+/// A connection that has not sent its whole hello.
+pub struct Arrival {
+    pub from: Option<SocketAddr>,
+    /// Number of connections accepted up to this one.
+    pub accepted: u64,
+    pub hello: Pin<Box<dyn Future<Output = Arrived> + Send>>,
+}
+
+/// How a connection has begun.
+pub enum Arrived {
+    Hello(Socket, Hello),
+    /// Without any bytes: somebody has only tested whether the node listens.
+    Silent,
+    /// With bytes of another protocol, or too slowly.
+    Nonsense,
+    /// Without the encryption or the certificate that this node asks for.
+    Insecure(io::Error),
+}
+
+impl Arrival {
+    pub fn new<P: Protocol>(stream: TcpStream, security: &Security, accepted: u64) -> Arrival {
+        let from = stream.peer_addr().ok();
+        Arrival { from, accepted, hello: Box::pin(hear_hello::<P>(security.accept(stream))) }
+    }
+}
+
+async fn hear_hello<P: Protocol>(handshake: Handshake) -> Arrived {
+    let deadline = Instant::now() + HELLO_LIMIT;
+    let mut socket = match timeout_at(deadline, handshake).await {
+        Ok(Ok(socket)) => socket,
+        Ok(Err(error)) if error.kind() == io::ErrorKind::PermissionDenied => {
+            return Arrived::Insecure(error);
+        }
+        Ok(Err(_)) | Err(_) => return Arrived::Silent,
+    };
+    let (mut said, mut greeting) = (Vec::new(), P::GREETING);
+    loop {
+        let heard = said.len();
+        match P::hear_hello(&said) {
+            Said::Missing(missing) => said.resize(heard + missing, 0),
+            Said::Whole(hello) => return Arrived::Hello(socket, hello),
+            Said::Nonsense => return Arrived::Nonsense,
+        }
+        if heard > 0 {
+            socket.say(std::mem::take(&mut greeting));
+        }
+        match timeout_at(deadline, socket.read(&mut said[heard..])).await {
+            Ok(Ok(count @ 1..)) => said.truncate(heard + count),
+            _ if heard == 0 => return Arrived::Silent,
+            _ => return Arrived::Nonsense,
+        }
+    }
+}
