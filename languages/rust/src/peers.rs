@@ -244,6 +244,8 @@ impl Peers {
             Content::Raft { term, message } => {
                 self.send_message(to, convert::to_proto(term, message))
             }
+            // The reply below would make a dead node look alive.
+            Content::SnapshotPart(_) if !self.is_connected(to) => Sent::Dropped,
             Content::SnapshotPart(part) => {
                 let term = part.term.0;
                 let (reply, whole) = self.state().links.entry(to).or_default().outgoing.take(&part);
@@ -271,6 +273,10 @@ impl Peers {
             | Content::ForwardReplyPart(_)
             | Content::ForwardReplyAck(_) => Sent::Dropped,
         }
+    }
+
+    fn is_connected(&self, peer: NodeId) -> bool {
+        self.state().links.get(&peer).is_some_and(|link| link.sender.is_some())
     }
 
     fn send_message(&self, to: NodeId, message: PeerMessage) -> Sent {

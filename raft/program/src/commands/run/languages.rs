@@ -30,6 +30,7 @@ pub fn run(options: &options::Run) -> anyhow::Result<()> {
     let name = options.port;
     let settings = Settings { own, peers, data };
     let running = node::start(&settings, move |now, leader| {
+        logging::stands(now.term, now.role);
         let leader = leader.unwrap_or("unknown");
         // Nobody may read this any more, and the node goes on.
         let _ = print::line(format_args!(
