@@ -5,7 +5,8 @@
 //! [`strings`], [`greeting`] and [`restarting`] are the checks; [`scenes`] has the situations in which
 //! they begin; [`kit`] sends and expects; [`streams`] are the streams to the node.
 
-pub mod following;
+pub mod applying;
+mod following;
 pub mod greeting;
 pub mod kit;
 pub mod leading;
@@ -80,6 +81,7 @@ fn checks() -> impl Iterator<Item = (&'static Check, Needs)> {
         (leading::CHECKS, Needs::Nothing),
         (strings::CHECKS, Needs::Nothing),
         (leading::LATE, Needs::Nothing),
+        (applying::CHECKS, Needs::Nothing),
         (following::SNAPSHOTS, Needs::Nothing),
         (restarting::CHECKS, Needs::Start),
     ];

@@ -373,7 +373,7 @@ fn takes_snapshot(kit: &mut Kit) -> Checked {
 }
 
 /// Expects that the node applies up to an index, and then has this digest.
-fn holds(kit: &mut Kit, index: u64, digest: u64) -> Checked {
+pub fn holds(kit: &mut Kit, index: u64, digest: u64) -> Checked {
     let expected = format!("applied {index}, digest {digest:016x}");
     kit.status_with(&expected, |it| it.applied == index && it.digest == digest).map(drop)
 }
@@ -385,7 +385,7 @@ fn send_snapshot(kit: &mut Kit, term: u64, covered: Position) -> Checked {
 }
 
 /// Leaves the node with only a snapshot without keys. Returns A's term, and the position, of the term before.
-fn emptied(kit: &mut Kit) -> Result<(u64, Position), Wrong> {
+pub fn emptied(kit: &mut Kit) -> Result<(u64, Position), Wrong> {
     let term = kit.follow(&[1])?.term;
     let covered = at(kit.last().index + 50, term - 1);
     send_snapshot(kit, term, covered)?;
