@@ -99,7 +99,7 @@ const KEPT_SNAPSHOTS: usize = 2;
 /// logged, and must finish before the present segment is full.
 const GROWTH: u64 = 2;
 /// Size at which staged batches are written at the latest, in bytes. A buffer that has grown beyond
-/// it is freed.
+/// it shrinks only when the log is idle, as fresh pages of memory cost more than the copy.
 const STAGED: usize = 4 << 20;
 
 impl<D: Disk> Wal<D> {
@@ -349,6 +349,7 @@ impl<D: Disk> Wal<D> {
     /// work. Returns whether an empty batch was written.
     pub fn mark(&mut self) -> Result<bool, WalError> {
         self.sync()?;
+        self.staged.shrink_to(STAGED);
         if !self.unproven {
             return Ok(false);
         }
@@ -412,10 +413,8 @@ impl<D: Disk> Wal<D> {
         if let Err(error) = self.disk.write_at(&self.name, begin, &staged) {
             return Err(self.fail(&self.name.clone(), "write", error));
         }
-        if staged.capacity() <= STAGED {
-            staged.clear();
-            self.staged = staged;
-        }
+        staged.clear();
+        self.staged = staged;
         Ok(())
     }
 

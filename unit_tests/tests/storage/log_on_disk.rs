@@ -349,6 +349,26 @@ fn segments_prepared_ahead_are_whole_and_leave_nothing() {
     assert_eq!(names, ["lock", "other", "prepared"]);
 }
 
+#[test]
+fn a_prepared_segment_that_was_skipped_hides_no_full_disk() {
+    let folder = tempfile::tempdir().unwrap();
+    let mut disk = FolderDisk::open(folder.path()).unwrap();
+    assert!(disk.prepare(1 << 20));
+    assert!(!disk.prepare(1 << 60));
+    assert_eq!(disk.list().unwrap(), ["lock"]);
+}
+
+#[test]
+fn a_write_of_many_mebibytes_lands_where_it_belongs() {
+    let folder = tempfile::tempdir().unwrap();
+    let mut disk = FolderDisk::open(folder.path()).unwrap();
+    disk.create("file", 10 << 20).unwrap();
+    let bytes = b"1234567".repeat(1_300_000);
+    disk.write_at("file", 5, &bytes).unwrap();
+    let expected = [vec![0; 5], bytes, vec![0; (10 << 20) - 9_100_005]].concat();
+    assert!(disk.read("file").unwrap() == expected);
+}
+
 /// The room of a large file is freed in steps. Its name is free at once and never leads to the
 /// shortened file, not even after a crash.
 #[test]

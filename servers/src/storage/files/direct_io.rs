@@ -8,14 +8,14 @@ use std::io;
 use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
-use rustix::fs::OFlags;
+use rustix::fs::{FallocateFlags, OFlags, fallocate};
 
 use crate::storage::files::in_place;
 
 /// Alignment of unbuffered writes in memory and in the file, in bytes.
 const BLOCK: usize = 4096;
-/// Maximum size of the buffer that is kept between writes, in bytes.
-const KEPT_ROOM: usize = 4 << 20;
+/// Maximum number of bytes that are copied into the aligned buffer and written at once.
+const PIECE: usize = 4 << 20;
 
 /// An existing file, opened for writing.
 #[derive(Debug)]
@@ -77,6 +77,19 @@ impl Output {
         self.file.write_all_at(bytes, offset)
     }
 
+    /// Extends the file by space that reads as zeros, without writing them. Returns false if the file
+    /// system cannot do that.
+    pub fn reserve(&self, offset: u64, length: u64) -> io::Result<bool> {
+        match fallocate(&self.file, FallocateFlags::empty(), offset, length)
+            .map_err(io::Error::from)
+        {
+            Err(error) if is_refusal(&error) || error.kind() == io::ErrorKind::Interrupted => {
+                Ok(false)
+            }
+            reserved => reserved.map(|()| true),
+        }
+    }
+
     /// Makes all writes durable (`fdatasync`).
     pub fn sync(&self) -> io::Result<()> {
         self.file.sync_data()
@@ -84,7 +97,28 @@ impl Output {
 }
 
 impl Direct {
-    fn write_at(&mut self, path: &Path, file: &File, offset: u64, bytes: &[u8]) -> io::Result<()> {
+    fn write_at(
+        &mut self,
+        path: &Path,
+        file: &File,
+        mut offset: u64,
+        mut bytes: &[u8],
+    ) -> io::Result<()> {
+        while !bytes.is_empty() {
+            let length = bytes.len().min(PIECE - (offset % BLOCK as u64) as usize);
+            self.write_piece(path, file, offset, &bytes[..length])?;
+            (offset, bytes) = (offset + length as u64, &bytes[length..]);
+        }
+        Ok(())
+    }
+
+    fn write_piece(
+        &mut self,
+        path: &Path,
+        file: &File,
+        offset: u64,
+        bytes: &[u8],
+    ) -> io::Result<()> {
         let end = offset + bytes.len() as u64;
         if end > self.length {
             return Err(io::ErrorKind::InvalidInput.into());
@@ -110,9 +144,7 @@ impl Direct {
             last.copy_from_slice(written);
             self.last = Some((past - BLOCK as u64, last));
         }
-        if room.len() <= KEPT_ROOM {
-            self.room = room;
-        }
+        self.room = room;
         Ok(())
     }
 

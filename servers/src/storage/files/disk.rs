@@ -279,6 +279,11 @@ impl Disk for FolderDisk {
     }
 
     fn prepare(&mut self, length: u64) -> bool {
+        // A batch that got a segment of its own size has skipped that length.
+        if let Some(mut skipped) = self.preparation.take_if(|other| other.length != length) {
+            skipped.stop();
+            self.remove_unused(&prepared_name(skipped.length));
+        }
         if self.freeing.has_spared(length) {
             return true;
         }

@@ -69,7 +69,7 @@ impl Preparation {
         Some(Preparation { length, pace, thread: Some(thread) })
     }
 
-    /// Waits until the file is filled, now without pauses. Returns an error if filling has failed.
+    /// Waits until the file is complete, now in haste. Returns an error if filling has failed.
     pub fn finish(&mut self) -> io::Result<()> {
         self.end(Pace::FAST)
     }
@@ -91,19 +91,22 @@ impl Preparation {
     }
 }
 
-/// Creates a file of zeros and syncs it, without pauses. Later syncs are cheaper when the blocks
-/// were written before than when the file grows or its space is only reserved.
+/// Creates a file of zeros and syncs it, without pauses.
 pub(in crate::storage) fn fill(path: &Path, length: u64) -> io::Result<()> {
     fill_at(path, length, &Pace::new(Pace::FAST))
 }
 
 /// Fills a file with zeros, without the page cache where that is possible: otherwise it would take
-/// as much memory for nothing.
+/// as much memory for nothing. Later syncs are cheaper when the blocks were written before than when their
+/// space is only reserved, but that is not worth waiting for.
 fn fill_at(path: &Path, length: u64, pace: &Pace) -> io::Result<()> {
     let mut file = Output::create(path, length)?;
     let zeros = vec![0; HASTY_CHUNK as usize];
     let mut filled = 0;
     while filled < length {
+        if filled > 0 && pace.get() == Pace::FAST && file.reserve(filled, length - filled)? {
+            break;
+        }
         let most = match pace.get() {
             Pace::STOP => return Err(io::ErrorKind::Interrupted.into()),
             Pace::GENTLE => CHUNK,
