@@ -9,8 +9,9 @@ use crate::{Boot, ClusterId, DecodeError, Envelope, NodeId, wire};
 pub const HEADER: usize = 48;
 
 /// Maximum size of a frame in bytes, header included. Receivers refuse longer frames, so senders
-/// put less than this into each.
-pub const MAX_FRAME: usize = 8 << 20;
+/// put less than this into each. Programs that do not know [`Level::EIGHTH`](crate::Level::EIGHTH) take
+/// 8 MiB.
+pub const MAX_FRAME: usize = 20 << 20;
 
 /// A frame stays in memory for the commands in it if it is at most this many times larger than they
 /// are; otherwise the commands are copied.

@@ -35,8 +35,8 @@ impl Level {
     /// ([`Message::LentEntries`](crate::Message::LentEntries)).
     pub const SEVENTH: Level = Level(7);
 
-    /// The store has several databases and more commands, and its keys are in the same order on all
-    /// nodes.
+    /// The store has several databases, more commands and longer strings, and its keys are in the same
+    /// order on all nodes. Frames may be longer.
     pub const EIGHTH: Level = Level(8);
 
     /// The highest level that this program supports.

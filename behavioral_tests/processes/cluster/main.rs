@@ -7,6 +7,7 @@ mod applications;
 mod chaos;
 mod counts;
 mod forwarding;
+mod long_values;
 mod restarts;
 mod sentinel;
 mod snapshots;

@@ -182,7 +182,7 @@ pub static KEYS: &[Key] = &[
         required: false,
         comment: "maximum size of a request",
         read: |config, value| {
-            config.max_request = size(value, 1 << 10..=4 << 20)?;
+            config.max_request = size(value, 1 << 10..=16 << 20)?;
             Ok(())
         },
         show: |config| quoted(&units::size_text(config.max_request)),

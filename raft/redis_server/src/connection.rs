@@ -9,6 +9,7 @@ use std::rc::Rc;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
+use messages::{Level, Operation};
 use servers::group::api::{ANY_AGE, Batch, Outcome};
 use servers::net::socket::Socket;
 use states::{Micros, Time};
@@ -21,7 +22,7 @@ use super::fetch::Fetched;
 use super::login::Login;
 use super::protocol::ProtocolError;
 use super::replies::{self, Asked, Replies};
-use super::requests::Requests;
+use super::requests::{Requests, scope_query};
 use super::slot::Slot;
 use super::state::{ConnectionState, Node};
 use super::transactions::NO_DATABASE;
@@ -50,6 +51,10 @@ const KEPT: usize = 16 << 10;
 const LINGER: Duration = Duration::from_secs(1);
 /// Maximum number of bytes that are still read after the last reply.
 const LINGER_BYTES: usize = 64 << 20;
+
+/// Maximum size of a batch below [`Level::EIGHTH`], in bytes, so that its frames reach older programs.
+const FIRST_MAX_BATCH: usize = 7 << 20;
+const NEEDS_LEVEL: &[u8] = b"-ERR a request of more than 7 MiB needs level 8: raft upgrade\r\n";
 
 pub struct Connection<B> {
     stream: Socket,
@@ -151,9 +156,7 @@ impl<B: Backend> Connection<B> {
 
     async fn serve(&mut self) -> io::Result<()> {
         if self.place.server.guard.shuts_out(self.state.login.client) {
-            self.place.server.count_refused();
-            self.stream.write_all(PROTECTED).await?;
-            return self.linger().await;
+            return self.close_with(PROTECTED).await;
         }
         loop {
             self.collect().await?;
@@ -166,7 +169,10 @@ impl<B: Backend> Connection<B> {
                 return Ok(());
             }
             let outcome = match self.requests.batch(self.state.reads_stale) {
-                Some(batch) => Some(self.submit(batch).await?),
+                Some(batch) => match self.submit_if_it_fits(batch).await? {
+                    None => return self.close_with(NEEDS_LEVEL).await,
+                    outcome => outcome,
+                },
                 None => None,
             };
             if let Some(Outcome::Done { position: Some(position), .. }) = outcome {
@@ -194,6 +200,28 @@ impl<B: Backend> Connection<B> {
                 return self.linger().await;
             }
         }
+    }
+
+    async fn close_with(&mut self, error: &[u8]) -> io::Result<()> {
+        self.place.server.count_refused();
+        self.out.extend_from_slice(error);
+        self.write().await?;
+        self.linger().await
+    }
+
+    /// Has a batch executed. Returns `None` if it is too long for the log's level; it is a single request then.
+    async fn submit_if_it_fits(&mut self, batch: Batch) -> io::Result<Option<Outcome>> {
+        let size: usize = batch.operations.iter().map(Operation::size).sum();
+        if size > FIRST_MAX_BATCH && self.backend.status().level < Level::EIGHTH {
+            // This node may only be behind.
+            let question = Batch { operations: vec![scope_query()], stale: None, ..batch };
+            match self.submit(question).await? {
+                Outcome::Done { replies, .. } if scope::is_unknown(&replies[0]) => return Ok(None),
+                Outcome::Done { .. } => {}
+                unanswered => return Ok(Some(unanswered)),
+            }
+        }
+        self.submit(batch).await.map(Some)
     }
 
     /// Asks the cluster for its users, as far as a request needs that.

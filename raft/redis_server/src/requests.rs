@@ -296,10 +296,7 @@ impl Requests {
                 Slot::Store(_) | Slot::Watch => {
                     operations.push(Operation::Query(queries.take(part)));
                 }
-                Slot::Select => {
-                    let query = Scope::default().around(&arguments::encode([&b"dbsize"[..]]));
-                    operations.push(Operation::Query(query.into()));
-                }
+                Slot::Select => operations.push(scope_query()),
                 Slot::Exec => operations.extend(executed.next().and_then(Transaction::operation)),
                 Slot::Once(once) => {
                     operations.push(once.operation(|| commands.take(part)));
@@ -331,6 +328,11 @@ impl Requests {
         }
         self.held.shrink_to(KEPT / size_of::<Held>());
     }
+}
+
+/// Returns a query whose reply shows whether the log has reached [`Level::EIGHTH`].
+pub fn scope_query() -> Operation {
+    Operation::Query(Scope::default().around(&arguments::encode([&b"dbsize"[..]])).into())
 }
 
 impl Held {

@@ -69,9 +69,10 @@ use users::Users;
 use users::mirror::{self, Mirror};
 use view::View;
 
-/// Maximum size of a string, in bytes. Must be the same on all nodes and in all versions, as it
-/// decides what a command does.
-pub const MAX_VALUE: usize = 4 << 20;
+/// Maximum size of a string, in bytes. It decides what a command does, so it changes only with the level.
+pub const MAX_VALUE: usize = 64 << 20;
+/// The same below [`Level::EIGHTH`].
+const FIRST_MAX_VALUE: usize = 4 << 20;
 
 /// Maximum size of the reply to one query, in bytes: `MGET` of one long value ten thousand times is
 /// refused. Once the replies to a pipeline exceed this, further queries in it are refused, too.

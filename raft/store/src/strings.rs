@@ -1,6 +1,8 @@
 //! Commands on strings. They change a value in place, without an allocation, where that is
 //! possible.
 
+use messages::Level;
+
 use super::arguments::Arguments;
 use super::categories::FAST;
 use super::command::{Command, Keys, read, write};
@@ -8,7 +10,7 @@ use super::expiry::{Form, RequestedTtl};
 use super::pair::Pair;
 use super::reply::{self, DECIMAL, NOT_AN_INTEGER, SYNTAX_ERROR};
 use super::view::View;
-use super::{Lifetime, MAX_REPLY, MAX_VALUE, Store};
+use super::{FIRST_MAX_VALUE, Lifetime, MAX_REPLY, MAX_VALUE, Store};
 
 pub const COMMANDS: &[Command] = &[
     read("get", 2, Keys::First, get).with(FAST),
@@ -105,12 +107,16 @@ impl SetOptions<'_> {
     }
 }
 
+fn max_value(store: &Store) -> usize {
+    if store.level >= Level::EIGHTH { MAX_VALUE } else { FIRST_MAX_VALUE }
+}
+
 fn set(store: &mut Store, arguments: &mut Arguments, reply: &mut Vec<u8>) {
     let (key, value) = (arguments.shift(), arguments.shift());
     let Some(options) = SetOptions::read(arguments.clone()) else {
         return reply::error(reply, SYNTAX_ERROR);
     };
-    if value.len() > MAX_VALUE {
+    if value.len() > max_value(store) {
         return reply::error(reply, TOO_LONG);
     }
     let Some(lifetime) = options.lasting.lifetime(store.now, "set", reply) else { return };
@@ -145,7 +151,7 @@ fn set_for(
     form: Form,
 ) {
     let (key, number, value) = (arguments.shift(), arguments.shift(), arguments.shift());
-    if value.len() > MAX_VALUE {
+    if value.len() > max_value(store) {
         return reply::error(reply, TOO_LONG);
     }
     let lasting = RequestedTtl::For(form, number);
@@ -156,7 +162,7 @@ fn set_for(
 
 fn setnx(store: &mut Store, arguments: &mut Arguments, reply: &mut Vec<u8>) {
     let (key, value) = (arguments.shift(), arguments.shift());
-    if value.len() > MAX_VALUE {
+    if value.len() > max_value(store) {
         return reply::error(reply, TOO_LONG);
     }
     let sets = !store.contains(key);
@@ -168,7 +174,7 @@ fn setnx(store: &mut Store, arguments: &mut Arguments, reply: &mut Vec<u8>) {
 
 fn getset(store: &mut Store, arguments: &mut Arguments, reply: &mut Vec<u8>) {
     let (key, value) = (arguments.shift(), arguments.shift());
-    if value.len() > MAX_VALUE {
+    if value.len() > max_value(store) {
         return reply::error(reply, TOO_LONG);
     }
     reply::optional_bulk(reply, store.get(key));
@@ -182,12 +188,12 @@ fn getdel(store: &mut Store, arguments: &mut Arguments, reply: &mut Vec<u8>) {
 
 /// Returns whether the arguments are pairs of keys and values. Appends an error if they are not, or
 /// if a value is too long.
-fn are_pairs(pairs: &Arguments, name: &str, reply: &mut Vec<u8>) -> bool {
+fn are_pairs(store: &Store, pairs: &Arguments, name: &str, reply: &mut Vec<u8>) -> bool {
     if !pairs.len().is_multiple_of(2) {
         reply::wrong_arity(reply, name);
         return false;
     }
-    if pairs.clone().skip(1).step_by(2).any(|value| value.len() > MAX_VALUE) {
+    if pairs.clone().skip(1).step_by(2).any(|value| value.len() > max_value(store)) {
         reply::error(reply, TOO_LONG);
         return false;
     }
@@ -201,14 +207,14 @@ fn set_pairs(store: &mut Store, pairs: &mut Arguments) {
 }
 
 fn mset(store: &mut Store, arguments: &mut Arguments, reply: &mut Vec<u8>) {
-    if are_pairs(arguments, "mset", reply) {
+    if are_pairs(store, arguments, "mset", reply) {
         set_pairs(store, arguments);
         reply::ok(reply);
     }
 }
 
 fn msetnx(store: &mut Store, arguments: &mut Arguments, reply: &mut Vec<u8>) {
-    if are_pairs(arguments, "msetnx", reply) {
+    if are_pairs(store, arguments, "msetnx", reply) {
         let sets = !arguments.clone().step_by(2).any(|key| store.contains(key));
         if sets {
             set_pairs(store, arguments);
@@ -220,7 +226,7 @@ fn msetnx(store: &mut Store, arguments: &mut Arguments, reply: &mut Vec<u8>) {
 fn append(store: &mut Store, arguments: &mut Arguments, reply: &mut Vec<u8>) {
     let (key, more) = (arguments.shift(), arguments.shift());
     let length = store.get(key).map_or(0, <[u8]>::len) + more.len();
-    if length > MAX_VALUE {
+    if length > max_value(store) {
         return reply::error(reply, TOO_LONG);
     }
     store.change(key, |pair| pair.write_at(length - more.len(), more));

@@ -24,7 +24,7 @@ use crate::group::requests::{Avoid, Copy, Request, Requester, Requests, Stage};
 
 /// Number of heartbeat intervals without a reply after which a forwarded read is sent again. A
 /// batch that enters the log waits twice as long, and twice as long again after each copy, so that
-/// a busy leader does not get more work for being slow.
+/// a busy leader does not get more work for being slow. Each MiB of a batch adds an interval.
 pub const SILENT_HEARTBEATS: u64 = 4;
 
 /// The copies that this node has sent and that may still be answered.
@@ -81,7 +81,8 @@ impl Copies {
         let number = self.next;
         self.next += 1;
         self.out.insert(number, Out { request: id, answer: Vec::new() });
-        let heartbeats = SILENT_HEARTBEATS << requests.hand_out(id);
+        let mebibytes = (requests[id].bytes >> 20) as u64;
+        let heartbeats = (SILENT_HEARTBEATS + mebibytes) << requests.hand_out(id);
         let repeat = now + Micros(heartbeats * self.heartbeat.0);
         Some(Forward {
             number,

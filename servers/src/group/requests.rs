@@ -46,7 +46,8 @@ pub struct Request {
     pub expires: Time,
     /// The request's stage.
     pub stage: Stage,
-    bytes: usize,
+    /// Size of the batch, as it counts towards the limit.
+    pub bytes: usize,
     wake: Time,
 }
 

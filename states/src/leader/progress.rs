@@ -8,7 +8,7 @@ use std::collections::VecDeque;
 
 use messages::{AppendEntries, Level, LogIndex, LogPosition, Round};
 
-use crate::{Replica, Time};
+use crate::{Micros, Replica, Time};
 
 /// Maximum size of the entries in a probe, in bytes. A probe finds out where the logs match, so its
 /// entries may well be refused.
@@ -298,11 +298,12 @@ impl Progress {
     }
 
     /// Probes again if there are appends in flight and the follower has sent no news for two
-    /// heartbeat intervals. Returns whether it does.
+    /// heartbeat intervals, or more for a long entry. Returns whether it does.
     pub fn repair_silence(&mut self, replica: &Replica) -> bool {
         let Flow::Replicate { in_flight, news } = &self.flow else { return false };
         let patience = replica.config.heartbeat;
-        if in_flight.is_empty() || replica.now < *news + patience + patience {
+        let Some(oldest) = in_flight.front() else { return false };
+        if replica.now < *news + patience + patience + time_for(oldest.bytes, replica) {
             return false;
         }
         self.probe();
@@ -357,19 +358,19 @@ impl Progress {
         let entries = replica.log.slice(self.next, limit);
         let entries: Vec<_> =
             entries.take_while(|entry| entry.position.index <= end).cloned().collect();
-        self.note_sent(replica.now, previous_index, &entries);
+        self.note_sent(replica, previous_index, &entries);
         Next::Append(AppendEntries { previous, entries, commit: replica.commit_index })
     }
 
-    fn note_sent(&mut self, now: Time, previous: LogIndex, entries: &[messages::Entry]) {
+    fn note_sent(&mut self, replica: &Replica, previous: LogIndex, entries: &[messages::Entry]) {
+        let (now, bytes) = (replica.now, entries.iter().map(|entry| entry.size()).sum());
         match &mut self.flow {
-            Flow::Probe { asked } => *asked = Some(now),
+            Flow::Probe { asked } => *asked = Some(now + time_for(bytes, replica)),
             Flow::Replicate { in_flight, news } => {
                 if in_flight.is_empty() {
                     *news = now; // the wait for an answer begins
                 }
                 if let Some(last) = entries.last() {
-                    let bytes = entries.iter().map(|entry| entry.size()).sum();
                     in_flight.push_back(InFlight { previous, last: last.position.index, bytes });
                     self.next = last.position.index.next();
                 }
@@ -386,4 +387,10 @@ impl Progress {
     fn check(&self) {
         assert!(self.matched < self.next, "matched < next");
     }
+}
+
+/// Returns the time that long entries get to arrive and be stored: a heartbeat interval for each MiB.
+/// Otherwise they would be repeated faster than they travel.
+fn time_for(bytes: usize, replica: &Replica) -> Micros {
+    Micros((bytes >> 20) as u64 * replica.config.heartbeat.0)
 }

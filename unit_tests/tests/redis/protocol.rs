@@ -518,3 +518,24 @@ fn a_door_that_stops_answers_what_is_in_flight() {
     server.script.hold.add_permits(1);
     assert_eq!(busy.rest(), b"+OK\r\n");
 }
+
+#[test]
+fn long_requests_and_strings_need_their_level() {
+    for (level, mebibytes, expected) in [
+        (7, 4, "+OK"),
+        (7, 5, "-ERR string exceeds maximum allowed size"),
+        (7, 8, "-ERR a request of more than 7 MiB needs level 8"),
+        (8, 15, "+OK"),
+    ] {
+        let server = crate::resp_server::open_at(messages::Level(level), |settings| {
+            settings.max_request = 16 << 20
+        });
+        let (mut client, length) = (server.connect(), mebibytes << 20);
+        let value = "x".repeat(length);
+        client.send(
+            format!("*3\r\n$3\r\nset\r\n$1\r\na\r\n${length}\r\n{value}\r\nquit\r\n").as_bytes(),
+        );
+        let replies = String::from_utf8(client.rest()).unwrap();
+        assert!(replies.starts_with(expected), "level {level}, {mebibytes} MiB: {replies}");
+    }
+}
