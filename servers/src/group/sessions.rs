@@ -199,7 +199,14 @@ impl Sessions {
         let begin = reply.len();
         Answer::Reply(&[]).write(reply);
         let own = reply.len();
-        apply(reply);
+        if own > MOST_REPLIES / 2 {
+            // A machine may refuse to add to long replies, and only the node that answers has those.
+            let mut alone = Vec::new();
+            apply(&mut alone);
+            reply.append(&mut alone);
+        } else {
+            apply(reply);
+        }
         let slot = Slot::of_answer(&reply[own..]);
         slots.see(place, slot);
         self.bytes += slot.long_bytes();

@@ -169,7 +169,9 @@ fn replies_of_a_batch_are_bounded_and_the_table_is_the_same() {
     assert_eq!(alone.open(), id);
     let mut replies = vec![b'x'; 64 << 20];
     let before = replies.len();
-    let apply = |out: &mut Vec<u8>| out.extend_from_slice(b"reply");
+    let apply = |out: &mut Vec<u8>| {
+        out.extend(if out.len() > store::MAX_REPLY { b"error" } else { b"reply" })
+    };
     waits.sessions.execute(SessionId(id), CommandNumber(1), &mut replies, apply);
     assert_eq!(show(&replies[before..]), "not kept");
     assert_eq!(alone.answer(id, 1, "reply"), "reply reply");
