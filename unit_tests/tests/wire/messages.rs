@@ -288,7 +288,7 @@ fn a_longer_frame_than_allowed_is_refused() {
         frame::encode(&frames()[0].1, &[forward_of(bytes - around)])
     };
     let longest = frame_of(frame::MAX_FRAME);
-    assert_eq!(longest.len(), 8 * 1024 * 1024);
+    assert_eq!(longest.len(), 20 * 1024 * 1024);
     frame::decode(&longest).expect("as long as allowed");
     let length = frame::MAX_FRAME + 1;
     assert_eq!(frame::decode(&frame_of(length)), Err(DecodeError::Long { length }));

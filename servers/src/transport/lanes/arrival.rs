@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use tokio::io::AsyncReadExt;
 use tokio::net::TcpStream;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{sleep, timeout_at};
 
 use super::protocol::{Hello, Protocol, Said};
 use super::security::Security;
@@ -43,7 +43,7 @@ impl Arrival {
 }
 
 async fn hear_hello<P: Protocol>(handshake: Handshake) -> Arrived {
-    let deadline = Instant::now() + HELLO_LIMIT;
+    let deadline = sleep(HELLO_LIMIT).deadline();
     let mut socket = match timeout_at(deadline, handshake).await {
         Ok(Ok(socket)) => socket,
         Ok(Err(error)) if error.kind() == io::ErrorKind::PermissionDenied => {
