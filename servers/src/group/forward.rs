@@ -27,6 +27,12 @@ use crate::group::requests::{Avoid, Copy, Request, Requester, Requests, Stage};
 /// a busy leader does not get more work for being slow. Each MiB of a batch adds an interval.
 pub const SILENT_HEARTBEATS: u64 = 4;
 
+/// Size of the unanswered copies from which long batches wait here, in bytes. Otherwise they would overflow
+/// the connection, and this node would encode them again and again instead of following the log.
+const WINDOW: usize = 4 << 20;
+/// Size from which a batch is long, in bytes.
+const LONG: usize = 64 << 10;
+
 /// The copies that this node has sent and that may still be answered.
 #[derive(Debug)]
 pub struct Copies {
@@ -34,6 +40,8 @@ pub struct Copies {
     /// copy of an earlier boot never matches one of this boot.
     next: u64,
     out: BTreeMap<u64, Out>,
+    /// Size of the batches in `out`.
+    bytes: usize,
     heartbeat: Micros,
     client_timeout: Micros,
 }
@@ -42,6 +50,7 @@ pub struct Copies {
 #[derive(Debug)]
 struct Out {
     request: RequestId,
+    bytes: usize,
     /// The parts of a long reply that have arrived.
     answer: Vec<u8>,
 }
@@ -57,10 +66,21 @@ pub enum Replied {
 impl Copies {
     /// Creates an empty collection. The boot's counter leaves room for 2³² copies in each boot.
     pub fn new(boot: Boot, heartbeat: Micros, client_timeout: Micros) -> Copies {
-        Copies { next: ((boot.0 >> 32) << 32) + 1, out: BTreeMap::new(), heartbeat, client_timeout }
+        Copies {
+            next: ((boot.0 >> 32) << 32) + 1,
+            out: BTreeMap::new(),
+            bytes: 0,
+            heartbeat,
+            client_timeout,
+        }
     }
 
-    /// Returns a new copy of a request for a leader, unless the request avoids that one.
+    /// Returns whether a request must wait until earlier copies are answered.
+    pub(crate) fn holds_back(&self, request: &Request) -> bool {
+        request.bytes >= LONG && self.bytes >= WINDOW
+    }
+
+    /// Returns a new copy of a request for a leader, unless the request avoids that one or is held back.
     pub fn hand_out(
         &mut self,
         requests: &mut Requests,
@@ -74,14 +94,19 @@ impl Copies {
         {
             return None;
         }
+        if self.holds_back(&requests[id]) {
+            return None;
+        }
         // What is applied is committed, so every leader from now on knows that level, too.
         if applied < Level::FOURTH {
             requests.set_plain(id);
         }
         let number = self.next;
         self.next += 1;
-        self.out.insert(number, Out { request: id, answer: Vec::new() });
-        let mebibytes = (requests[id].bytes >> 20) as u64;
+        let bytes = requests[id].bytes;
+        self.bytes += bytes;
+        self.out.insert(number, Out { request: id, bytes, answer: Vec::new() });
+        let mebibytes = (bytes >> 20) as u64;
         let heartbeats = (SILENT_HEARTBEATS + mebibytes) << requests.hand_out(id);
         let repeat = now + Micros(heartbeats * self.heartbeat.0);
         Some(Forward {
@@ -187,7 +212,7 @@ impl Copies {
 
     /// Forgets a copy. A reply to it is ignored from now on.
     pub fn forget(&mut self, number: u64) {
-        self.out.remove(&number);
+        self.bytes -= self.out.remove(&number).map_or(0, |out| out.bytes);
     }
 
     /// Returns the number of copies that may still be answered.

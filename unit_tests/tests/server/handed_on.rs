@@ -78,3 +78,16 @@ fn a_batch_that_a_later_one_has_overtaken_still_takes_effect() {
     bench.run_for(200);
     assert_eq!(bench.history(2), ["b", "a"]);
 }
+
+#[test]
+fn long_batches_wait_for_each_other_at_a_follower_and_short_ones_pass() {
+    let mut bench = Bench::newest(3);
+    bench.hold(2, 1);
+    let long = "x".repeat(2 << 20);
+    let tokens = [&long, &long, &long, "a"].map(|text| bench.submit(2, vec![command(text)]));
+    bench.run_for(5);
+    assert_eq!(bench.forwards_sent(), 3);
+    bench.heal();
+    bench.run_for(200);
+    assert!(tokens.iter().all(|token| matches!(bench.outcome(*token), Some(Outcome::Done { .. }))));
+}

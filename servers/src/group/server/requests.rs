@@ -277,7 +277,12 @@ impl<M: StateMachine> Server<M> {
     pub(super) fn time_out(&mut self, id: RequestId) {
         let request = self.release(id).expect("it waits");
         if let Requester::Client(token) = request.requester {
-            let outcome = timed_out(&request, self.now, self.replica(), &self.peers);
+            let outcome = match request.stage {
+                Stage::Unplaced { .. } if self.copies.holds_back(&request) => {
+                    refused(&request, Outcome::Busy)
+                }
+                _ => timed_out(&request, self.now, self.replica(), &self.peers),
+            };
             self.outbox.replies.push((token, outcome));
         }
     }
