@@ -2,12 +2,12 @@
 
 use std::io;
 use std::net::SocketAddr;
-use std::pin::Pin;
+use std::pin::{Pin, pin};
 use std::time::Duration;
 
 use tokio::io::AsyncReadExt;
 use tokio::net::TcpStream;
-use tokio::time::{sleep, timeout_at};
+use tokio::time::{Sleep, sleep};
 
 use super::protocol::{Hello, Protocol, Said};
 use super::security::Security;
@@ -43,13 +43,13 @@ impl Arrival {
 }
 
 async fn hear_hello<P: Protocol>(handshake: Handshake) -> Arrived {
-    let deadline = sleep(HELLO_LIMIT).deadline();
-    let mut socket = match timeout_at(deadline, handshake).await {
-        Ok(Ok(socket)) => socket,
-        Ok(Err(error)) if error.kind() == io::ErrorKind::PermissionDenied => {
+    let mut limit = pin!(sleep(HELLO_LIMIT));
+    let mut socket = match before(limit.as_mut(), handshake).await {
+        Some(Ok(socket)) => socket,
+        Some(Err(error)) if error.kind() == io::ErrorKind::PermissionDenied => {
             return Arrived::Insecure(error);
         }
-        Ok(Err(_)) | Err(_) => return Arrived::Silent,
+        Some(Err(_)) | None => return Arrived::Silent,
     };
     let (mut said, mut greeting) = (Vec::new(), P::GREETING);
     loop {
@@ -62,10 +62,19 @@ async fn hear_hello<P: Protocol>(handshake: Handshake) -> Arrived {
         if heard > 0 {
             socket.say(std::mem::take(&mut greeting));
         }
-        match timeout_at(deadline, socket.read(&mut said[heard..])).await {
-            Ok(Ok(count @ 1..)) => said.truncate(heard + count),
+        match before(limit.as_mut(), socket.read(&mut said[heard..])).await {
+            Some(Ok(count @ 1..)) => said.truncate(heard + count),
             _ if heard == 0 => return Arrived::Silent,
             _ => return Arrived::Nonsense,
         }
+    }
+}
+
+/// Returns the result of a step, or `None` if the time for all steps is over first.
+async fn before<T>(limit: Pin<&mut Sleep>, step: impl Future<Output = T>) -> Option<T> {
+    tokio::select! {
+        biased;
+        result = step => Some(result),
+        () = limit => None,
     }
 }
