@@ -49,6 +49,7 @@
 //!
 //! - [`node`]: a node with a machine of your own; [`session`]: commands that take effect once, and
 //!   outcomes that can be asked for; [`testing`]: a cluster in one process;
+//! - [`batteries`]: a counter, map, set, list, queue and lock, without a machine of your own;
 //! - `simulation`: your machine in clusters that crash, lose and forget, from seeds;
 //! - [`store`]: the key-value machine.
 //!

@@ -1,6 +1,7 @@
 //! The library: replicates a state machine of your own. Users see it through the crate `raft`,
 //! which re-exports it and whose documentation shows how to begin.
 
+pub mod batteries;
 pub mod node;
 pub mod session;
 #[cfg(feature = "simulation")]

@@ -196,6 +196,10 @@ impl Node {
             .map(|inner| Node { inner })
     }
 
+    pub(crate) fn mailbox(&self) -> &Mailbox {
+        self.inner.mailbox()
+    }
+
     /// Proposes a command and waits until it is applied. All nodes apply the same commands in the
     /// same order. Works on every node, also on one that does not lead.
     ///
@@ -310,7 +314,9 @@ where
 }
 
 /// Runs blocking work on a thread of its own, so that any executor can wait for it.
-async fn aside<R: Send + 'static>(work: impl FnOnce() -> R + Send + 'static) -> io::Result<R> {
+pub(crate) async fn aside<R: Send + 'static>(
+    work: impl FnOnce() -> R + Send + 'static,
+) -> io::Result<R> {
     let (sender, result) = oneshot::channel();
     std::thread::Builder::new().spawn(move || sender.send(work()).map_err(|_| ()))?;
     result.await.map_err(|_| io::Error::other("a thread has panicked"))

@@ -1,0 +1,36 @@
+//! Replicated objects that are ready to use: [`Counter`], [`Map`], [`Set`], [`List`], [`Queue`] and
+//! [`Lock`].
+//!
+//! Start every node with the state machine [`Objects`], make [`Batteries`] from a node, and ask them
+//! for an object by its name: `Batteries::new(&node).counter("visits").add(1).await?`.
+//!
+//! Writes take effect exactly once, also when the leader changes, and reads are linearizable. Every
+//! call can fail with an [`Error`], which says whether it had an effect. `docs/batteries.md` has an
+//! example of each kind of object.
+
+mod client;
+mod counter;
+mod error;
+mod handle;
+mod list;
+mod lock;
+mod machine;
+mod map;
+mod queue;
+mod set;
+#[cfg(test)]
+mod tests;
+mod value;
+mod wire;
+
+pub use client::Batteries;
+pub use counter::Counter;
+pub use error::Error;
+pub use list::List;
+pub use lock::{Lock, Token};
+pub use machine::Objects;
+pub use map::Map;
+pub use queue::Queue;
+pub use set::Set;
+pub use value::{EncodesAs, Value};
+pub use wire::{Kind, MAX_NAME, MAX_VALUE};

@@ -1,0 +1,153 @@
+//! Gets commands and queries through the cluster. A command is proposed again only when it is
+//! certain that the earlier attempt will never be applied.
+
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use messages::Operation;
+use servers::node::mailbox::Mailbox;
+use tokio::sync::Semaphore;
+
+use super::Error;
+use crate::node::{aside, submit};
+use crate::{Node, Outcome, ProposeError, Session};
+
+/// Maximum number of writes under way. Each takes a session, and too many would end others.
+const MAX_WRITES: usize = 64;
+/// Time after which an unused session is given up: long before the cluster ends it, since a write
+/// in a session that has ended has no known outcome.
+const MAX_IDLE: Duration = Duration::from_secs(600);
+const DEFAULT_PATIENCE: Duration = Duration::from_secs(10);
+const PAUSE: Duration = Duration::from_millis(50);
+
+/// Access to the objects of a cluster through one of its nodes. Make one for a node and clone it:
+/// clones and their handles share sessions. Works on any async runtime.
+#[derive(Clone, Debug)]
+pub struct Batteries {
+    shared: Arc<Shared>,
+    patience: Duration,
+}
+
+#[derive(Debug)]
+struct Shared {
+    mailbox: Mailbox,
+    writes: Semaphore,
+    /// Sessions and the times of their last use, oldest first.
+    idle: Mutex<Vec<(Session, Instant)>>,
+}
+
+impl Batteries {
+    /// Uses a node that was started with [`Objects`](super::Objects). It need not lead.
+    pub fn new(node: &Node) -> Batteries {
+        let shared = Shared {
+            mailbox: node.mailbox().clone(),
+            writes: Semaphore::new(MAX_WRITES),
+            idle: Mutex::default(),
+        };
+        Batteries { shared: Arc::new(shared), patience: DEFAULT_PATIENCE }
+    }
+
+    /// Sets for how long a call makes new attempts while the cluster is unavailable; 10 s by
+    /// default. Each attempt can take [`Config::timeout`](crate::Config::timeout).
+    #[must_use]
+    pub fn with_patience(self, patience: Duration) -> Batteries {
+        Batteries { patience, ..self }
+    }
+
+    pub(super) async fn query(&self, query: Bytes) -> Result<Bytes, Error> {
+        let begun = Instant::now();
+        loop {
+            match submit(&self.shared.mailbox, Operation::Query(query.clone()), false).await {
+                Ok((reply, _)) => return Ok(reply),
+                Err(cause) => self.pause_or_give_up(begun, cause).await?,
+            }
+        }
+    }
+
+    pub(super) async fn propose(&self, command: Bytes) -> Result<Bytes, Error> {
+        let begun = Instant::now();
+        let _permit = match self.shared.writes.try_acquire() {
+            Ok(permit) => permit,
+            Err(_) => {
+                let permit = self.shared.writes.acquire().await.expect("it is never closed");
+                if begun.elapsed() >= self.patience {
+                    return Err(Error::Unavailable("too many writes are waiting".to_owned()));
+                }
+                permit
+            }
+        };
+        let mut session = self.session(begun).await?;
+        let reply = loop {
+            let cause = match session.propose(command.clone()).await {
+                Ok(applied) => break applied.reply,
+                Err(cause @ ProposeError::Unresolved { number, .. }) => {
+                    match self.resolve(&mut session, number, begun).await? {
+                        Some(reply) => break reply,
+                        None => cause,
+                    }
+                }
+                Err(ProposeError::AnswerNotKept) => return Err(Error::NotUnderstood),
+                Err(cause) => cause,
+            };
+            self.pause_or_give_up(begun, cause).await?;
+        };
+        self.idle().push((session, Instant::now()));
+        Ok(reply)
+    }
+
+    async fn session(&self, begun: Instant) -> Result<Session, Error> {
+        let newest = self.idle().pop();
+        if let Some((session, _)) = newest.filter(|(_, used)| used.elapsed() < MAX_IDLE) {
+            return Ok(session);
+        }
+        loop {
+            match Session::open(self.shared.mailbox.clone()).await {
+                Ok(session) => return Ok(session),
+                Err(cause) => self.pause_or_give_up(begun, cause).await?,
+            }
+        }
+    }
+
+    /// Returns the reply to a command, or `None` if it was not applied and never will be.
+    async fn resolve(
+        &self,
+        session: &mut Session,
+        number: u64,
+        begun: Instant,
+    ) -> Result<Option<Bytes>, Error> {
+        loop {
+            match session.outcome(number).await {
+                Ok(Outcome::Applied(reply)) => return reply.map(Some).ok_or(Error::NotUnderstood),
+                Ok(Outcome::NotApplied) => return Ok(None),
+                Ok(Outcome::Unknown) => {
+                    // The cluster has ended this session, and so those that were unused for longer.
+                    self.idle().clear();
+                    break;
+                }
+                Err(cause) => {
+                    if self.pause_or_give_up(begun, cause).await.is_err() {
+                        break;
+                    }
+                }
+            }
+        }
+        Err(Error::Unresolved { session: session.id(), number })
+    }
+
+    async fn pause_or_give_up(&self, begun: Instant, cause: ProposeError) -> Result<(), Error> {
+        if cause == ProposeError::Stopped || begun.elapsed() >= self.patience {
+            return Err(Error::unavailable(cause));
+        }
+        pause().await
+    }
+
+    fn idle(&self) -> MutexGuard<'_, Vec<(Session, Instant)>> {
+        self.shared.idle.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// Waits between two attempts; on a thread, since the caller's runtime may have no timer.
+async fn pause() -> Result<(), Error> {
+    aside(|| std::thread::sleep(PAUSE)).await.map_err(|error| Error::Unavailable(error.to_string()))
+}

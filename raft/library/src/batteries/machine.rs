@@ -1,0 +1,125 @@
+//! The state machine: objects by their names, and the ends of leases. A blank object is not kept.
+
+mod blocks;
+mod object;
+mod snapshot;
+
+use std::collections::BTreeSet;
+use std::hash::Hasher as _;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use siphasher::sip::SipHasher13;
+
+use self::blocks::Blocks;
+use self::object::Object;
+use self::snapshot::Records;
+use super::wire::{self, MAX_NAME, MAX_VALUE, Read, Refusal, Request, Write};
+use crate::{At, Chunks, LogTime, StateMachine, Unreadable};
+
+/// Maximum number of locks with ended leases that one entry removes. The others count as absent.
+const REMOVED_AT_ONCE: usize = 64;
+
+/// The state machine behind [`Batteries`](super::Batteries). Start every node with
+/// `Objects::default()`.
+#[derive(Clone, Debug, Default)]
+pub struct Objects {
+    /// Log time of the last entry.
+    now: u64,
+    by_name: Blocks<(Bytes, Arc<Object>)>,
+    /// The end of the lease and the name of every lock in `by_name`.
+    lease_ends: BTreeSet<(u64, Bytes)>,
+}
+
+impl Objects {
+    fn write(&mut self, at: At, command: &[u8]) -> Result<Vec<u8>, Refusal> {
+        let (kind, name, write): Request<Write> =
+            wire::decode(command).ok_or(Refusal::NotUnderstood)?;
+        if name.len() > MAX_NAME || write.largest_stored() > MAX_VALUE {
+            return Err(Refusal::NotUnderstood);
+        }
+        let found = self.remove(&name).filter(|object| !object.is_blank(self.now));
+        let mut object = found.unwrap_or_else(|| Arc::new(Object::blank(kind)));
+        let reply = object.require(kind).and_then(|()| Arc::make_mut(&mut object).write(at, write));
+        if !object.is_blank(self.now) {
+            self.insert(name, object);
+        }
+        reply
+    }
+
+    fn read(&self, query: &[u8]) -> Result<Vec<u8>, Refusal> {
+        let (kind, name, read): Request<Read> =
+            wire::decode(query).ok_or(Refusal::NotUnderstood)?;
+        match self.by_name.value(&name).filter(|object| !object.is_blank(self.now)) {
+            Some(object) => object.require(kind).and_then(|()| object.read(read)),
+            None => Object::blank(kind).read(read),
+        }
+    }
+
+    fn insert(&mut self, name: Bytes, object: Arc<Object>) {
+        if let Object::Lock(Some(lease)) = *object {
+            self.lease_ends.insert((lease.end, name.clone()));
+        }
+        self.by_name.put(name, Some(object));
+    }
+
+    fn remove(&mut self, name: &Bytes) -> Option<Arc<Object>> {
+        let object = self.by_name.put(name.clone(), None)?;
+        if let Object::Lock(Some(lease)) = *object {
+            self.lease_ends.remove(&(lease.end, name.clone()));
+        }
+        Some(object)
+    }
+}
+
+impl StateMachine for Objects {
+    fn apply(&mut self, at: At, command: &[u8], reply: &mut Vec<u8>) {
+        self.now = at.time.0;
+        reply.extend(self.write(at, command).unwrap_or_else(wire::refuse));
+    }
+
+    fn advance(&mut self, at: At) {
+        self.now = at.time.0;
+        let ended = self.lease_ends.iter().take_while(|(end, _)| *end <= self.now);
+        let names: Vec<Bytes> = ended.take(REMOVED_AT_ONCE).map(|(_, name)| name.clone()).collect();
+        for name in names {
+            self.remove(&name);
+        }
+    }
+
+    fn next_due(&self) -> Option<LogTime> {
+        self.lease_ends.first().map(|&(end, _)| LogTime(end))
+    }
+
+    fn is_due(&self, query: &[u8], now: LogTime) -> bool {
+        self.next_due().is_some_and(|due| due <= now)
+            && wire::decode::<Request<Read>>(query)
+                .and_then(|(_, name, _)| self.by_name.value(&name))
+                .is_some_and(|object| object.is_blank(now.0) && !object.is_blank(self.now))
+    }
+
+    fn query(&self, query: &[u8], reply: &mut Vec<u8>) {
+        reply.extend(self.read(query).unwrap_or_else(wire::refuse));
+    }
+
+    fn fresh(&self) -> Objects {
+        Objects::default()
+    }
+
+    fn snapshot(&mut self) -> Box<dyn Chunks> {
+        Box::new(Records::of(self))
+    }
+
+    fn restore(&mut self, chunk: &[u8]) -> Result<(), Unreadable> {
+        snapshot::restore(self, chunk).ok_or(Unreadable("a snapshot of batteries::Objects"))
+    }
+
+    /// Takes time for every item.
+    fn digest(&self) -> u64 {
+        let (mut records, mut hasher) = (Records::of(self), SipHasher13::new());
+        while let Some(chunk) = records.next() {
+            hasher.write(&chunk);
+        }
+        hasher.finish()
+    }
+}

@@ -1,0 +1,68 @@
+//! The handle of a queue.
+
+use std::marker::PhantomData;
+
+use super::handle::Handle;
+use super::value::{decode, encode};
+use super::wire::{Place, Read, Write};
+use super::{Batteries, EncodesAs, Error, Kind, Value};
+
+/// A replicated queue: first in, first out. Each item goes to one caller of [`pop`](Queue::pop).
+#[derive(Debug)]
+pub struct Queue<T>(Handle, PhantomData<fn() -> T>);
+
+impl<T> Clone for Queue<T> {
+    fn clone(&self) -> Self {
+        Queue(self.0.clone(), PhantomData)
+    }
+}
+
+impl Batteries {
+    /// Returns the queue with this name.
+    pub fn queue<T: Value>(&self, name: &str) -> Queue<T> {
+        Queue(Handle::new(self, Kind::Queue, name), PhantomData)
+    }
+}
+
+impl<T: Value> Queue<T> {
+    /// Appends an item, and returns the new length.
+    pub async fn push(&self, item: &(impl EncodesAs<T> + ?Sized)) -> Result<u64, Error> {
+        self.0.write(Write::Push(encode(item)?, None)).await
+    }
+
+    /// Appends an item if there are fewer than `capacity`. Returns whether it did.
+    pub async fn try_push(
+        &self,
+        item: &(impl EncodesAs<T> + ?Sized),
+        capacity: u64,
+    ) -> Result<bool, Error> {
+        let length: Option<u64> = self.0.write(Write::Push(encode(item)?, Some(capacity))).await?;
+        Ok(length.is_some())
+    }
+
+    /// Removes and returns the oldest item; does not wait for one. The item may be lost if this
+    /// call is cancelled.
+    pub async fn pop(&self) -> Result<Option<T>, Error> {
+        self.0.take(Place::Index(0)).await?.map(decode).transpose()
+    }
+
+    /// Returns the oldest item.
+    pub async fn peek(&self) -> Result<Option<T>, Error> {
+        self.0.item(Place::Index(0)).await?.map(decode).transpose()
+    }
+
+    /// Returns the number of items.
+    pub async fn len(&self) -> Result<u64, Error> {
+        self.0.read(Read::Length).await
+    }
+
+    /// Returns whether there are no items.
+    pub async fn is_empty(&self) -> Result<bool, Error> {
+        self.0.is_empty().await
+    }
+
+    /// Removes all items.
+    pub async fn clear(&self) -> Result<(), Error> {
+        self.0.write(Write::Clear).await
+    }
+}

@@ -1,0 +1,8 @@
+//! Tests of what users of the batteries are promised.
+
+mod cluster;
+mod encoding;
+mod examples;
+mod machine;
+
+type Tested = Result<(), Box<dyn std::error::Error>>;
