@@ -48,7 +48,9 @@ fn every_test_that_must_find_a_defect_exists() {
         let Detector::Test { target, name } = &defect.detector else { continue };
         let short = name.rsplit("::").next().unwrap();
         let folder = root().join("unit_tests");
-        let sources = texts(&folder.join("tests"), target);
+        let sources = [folder.join("tests"), root().join("raft/tests")]
+            .map(|tests| texts(&tests, target))
+            .concat();
         let is_function = sources.iter().any(|text| text.contains(&format!("fn {short}(")));
         let is_script = folder.join("scripts").join(target).join(short).exists();
         assert!(is_function || is_script, "{}: no test {name} in {target}", defect.name);

@@ -212,6 +212,34 @@ fn a_node_keeps_answered_writes_from_a_leader_that_a_copy_has_elected() {
     assert_eq!(ask(&mut client, &["GET", "key19"]), bulk("19"));
 }
 
+/// A second process for a node, with another folder and other ports.
+fn serve_beside(cluster: &Cluster, node: usize, data: &Path, ports: &Ports) -> Command {
+    let mut serve = raft();
+    serve
+        .arg("serve")
+        .arg("--config")
+        .arg(cluster.folder().join(format!("n{node}.toml")))
+        .envs(CALM);
+    serve.arg("--data").arg(data);
+    let [client, peer] = [0, 1].map(|number| ports.address(number).to_string());
+    serve.args(["--client-listen", &client, "--peer-listen", &peer]);
+    serve
+}
+
+#[test]
+fn an_empty_folder_does_not_take_the_name_of_a_living_voter() {
+    let (cluster, nodes) = filled();
+    let (empty, ports) = (cluster.folder().join("empty"), Ports::claim(2).expect("free ports"));
+    for node in nodes {
+        let mut second = Process::start(&mut serve_beside(&cluster, node, &empty, &ports));
+        let said = second.log_where(|line| {
+            line.contains("another process") || line.contains("takes this node in")
+        });
+        assert!(said.contains("this node waits"), "{said}");
+        assert_eq!(cluster.ask(node, &["SET", "still", "there"]), ok());
+    }
+}
+
 #[test]
 fn a_copy_of_a_node_refuses_to_run_beside_it() {
     let cluster = Cluster::start_new(3, &CALM);
@@ -222,15 +250,7 @@ fn a_copy_of_a_node_refuses_to_run_beside_it() {
         let copied = cluster.folder().join(format!("copy{node}"));
         copy(&cluster.data(node), &copied);
         let _ = fs::remove_file(copied.join("lock"));
-        let mut serve = raft();
-        serve
-            .arg("serve")
-            .arg("--config")
-            .arg(cluster.folder().join(format!("n{node}.toml")))
-            .envs(CALM);
-        serve.arg("--data").arg(&copied);
-        let [client, peer] = [0, 1].map(|number| ports.address(number).to_string());
-        serve.args(["--client-listen", &client, "--peer-listen", &peer]);
+        let mut serve = serve_beside(&cluster, node, &copied, &ports);
         failed(&serve.output().expect("it runs"), 65, "runs already");
     }
     fill(&cluster, 10..20);

@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, bail};
 
 use super::verdict::{self, Ended, Verdict};
-use super::workspace::Workspace;
+use super::workspace::{Workspace, package_of};
 
 /// Maximum run time of a detector. It is killed after that. Beside other work, it may get little of a processor.
 const LIMIT: Duration = Duration::from_secs(2_400);
@@ -27,7 +27,7 @@ pub enum Detector {
         /// Number of seeds.
         seeds: u64,
     },
-    /// `cargo test -p unit_tests --test TARGET NAME`: where random search misses the defect.
+    /// `cargo test -p PACKAGE --test TARGET NAME`: where random search misses the defect.
     Test {
         /// The test target.
         target: String,
@@ -46,12 +46,14 @@ impl FromStr for Detector {
                 let seeds = seeds.parse().with_context(|| format!("{seeds} is no number"))?;
                 Ok(Detector::Simulate { seeds })
             }
-            ["cargo", "test", "-p", "unit_tests", "--test", target, name] => {
+            ["cargo", "test", "-p", package, "--test", target, name]
+                if package == package_of(target) =>
+            {
                 Ok(Detector::Test { target: target.to_owned(), name: name.to_owned() })
             }
             _ => bail!(
                 "{text:?} is neither `simulate within N seeds` nor \
-                 `cargo test -p unit_tests --test TARGET NAME`"
+                 `cargo test -p PACKAGE --test TARGET NAME`"
             ),
         }
     }
@@ -62,7 +64,7 @@ impl fmt::Display for Detector {
         match self {
             Detector::Simulate { seeds } => write!(f, "simulate within {seeds} seeds"),
             Detector::Test { target, name } => {
-                write!(f, "cargo test -p unit_tests --test {target} {name}")
+                write!(f, "cargo test -p {} --test {target} {name}", package_of(target))
             }
         }
     }

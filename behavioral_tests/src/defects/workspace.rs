@@ -102,7 +102,7 @@ impl Workspace {
         Ok(self.folder.join("target").join(PROFILE).join("simulate"))
     }
 
-    /// Builds these test targets of `unit_tests`. Returns the program of each by the target's
+    /// Builds these test targets. Returns the program of each by the target's
     /// name.
     ///
     /// # Errors
@@ -112,10 +112,10 @@ impl Workspace {
             return Ok(BTreeMap::new());
         }
         let mut cargo = self.cargo("test");
-        cargo.args(["-p", "unit_tests", "--no-run"]);
+        cargo.arg("--no-run");
         cargo.arg("--message-format=json-render-diagnostics");
         for target in targets {
-            cargo.args(["--test", target]);
+            cargo.args(["-p", package_of(target), "--test", target]);
         }
         let output = built(cargo)?;
         let output = String::from_utf8_lossy(&output.stdout).into_owned();
@@ -147,6 +147,11 @@ impl Workspace {
         cargo.arg(self.folder.join("target")).stdin(Stdio::null());
         cargo
     }
+}
+
+/// Returns the package of a test target.
+pub fn package_of(target: &str) -> &'static str {
+    if target == "program" { "raft" } else { "unit_tests" }
 }
 
 /// Copies what cargo has built in the original workspace, unless the copy was built before: cargo
