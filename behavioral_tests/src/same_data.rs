@@ -66,8 +66,12 @@ fn show(address: &str) -> Result<(u64, Held)> {
     let mut held = Held::new();
     for key in keys {
         let Reply::Bulk(key) = key else { bail!("{address} names a key that is no string") };
-        let (value, until) =
-            (ask(&mut client, &[b"GET", &key])?, ask(&mut client, &[b"PEXPIRETIME", &key])?);
+        // Older programs lack `DUMP`, but they have only strings.
+        let value = match ask(&mut client, &[b"GET", &key])? {
+            Reply::Error(_) => ask(&mut client, &[b"DUMP", &key])?,
+            string => string,
+        };
+        let until = ask(&mut client, &[b"PEXPIRETIME", &key])?;
         held.insert(key, (value, until));
     }
     let after = applied(&mut client)?;

@@ -39,8 +39,11 @@ impl Level {
     /// order on all nodes. Frames may be longer.
     pub const EIGHTH: Level = Level(8);
 
+    /// The store has hashes, lists, sets and sorted sets.
+    pub const NINTH: Level = Level(9);
+
     /// The highest level that this program supports.
-    pub const NEWEST: Level = Level::EIGHTH;
+    pub const NEWEST: Level = Level::NINTH;
 }
 
 impl Default for Level {

@@ -1,12 +1,14 @@
 //! The documents agree with the program: its keys, its commands, its exit codes. And their links lead
 //! somewhere.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
 
 use config::{KEYS, Key};
 use console::exit;
+use store::categories::Categories;
+use store::commands;
 
 fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("a workspace").to_owned()
@@ -62,13 +64,18 @@ fn every_key_stands_in_the_table_as_the_program_has_it() {
         table.push_str(&row.replace("|  |", "| |"));
         table.push('\n');
     }
-    let name = "docs/configuration.md";
-    let written = page(name);
-    let (before, rest) = written.split_once("<!-- keys -->\n").expect("where the table begins");
-    let (found, after) = rest.split_once("<!-- end of keys -->").expect("where the table ends");
+    holds_table("docs/configuration.md", "keys", &table);
+}
+
+/// Compares the table between two marks of a page.
+fn holds_table(name: &str, mark: &str, table: &str) {
+    let (written, begin, end) =
+        (page(name), format!("<!-- {mark} -->\n"), format!("<!-- end of {mark} -->"));
+    let (before, rest) = written.split_once(&begin).expect("where the table begins");
+    let (found, after) = rest.split_once(&end).expect("where the table ends");
     if std::env::var_os("UPDATE_GOLDENFILES").is_some() {
-        let text = format!("{before}<!-- keys -->\n{table}<!-- end of keys -->{after}");
-        return fs::write(root().join(name), text).expect("a page");
+        return fs::write(root().join(name), [before, &begin, table, &end, after].concat())
+            .expect("a page");
     }
     assert_eq!(found, table, "UPDATE_GOLDENFILES=1 cargo test --test documents writes it anew");
 }
@@ -83,6 +90,25 @@ fn first_column(page: &str) -> BTreeSet<String> {
 
 #[test]
 fn every_command_is_described_and_every_one_described_exists() {
+    let mut table =
+        String::from("| commands | category | they | from level |\n|---|---|---|---:|\n");
+    for category in "string bitmap hash list set sortedset geo hyperloglog keyspace".split(' ') {
+        let mut rows = BTreeMap::<_, BTreeSet<_>>::new();
+        for command in commands::all() {
+            if commands::categories(command).meets(Categories::named(category.as_bytes()).unwrap())
+            {
+                let row = (if command.is_write() { "write" } else { "read" }, command.level);
+                rows.entry(row).or_default().insert(command.name.to_uppercase());
+            }
+        }
+        for ((they, level), names) in rows {
+            table += &format!(
+                "| `{}` | {category} | {they} | {level} |\n",
+                Vec::from_iter(names).join("` `")
+            );
+        }
+    }
+    holds_table("docs/commands.md", "commands", &table);
     let known: BTreeSet<String> = redis_server::commands().into_iter().map(str::to_owned).collect();
     assert_eq!(first_column(&page("docs/commands.md")), known);
 }

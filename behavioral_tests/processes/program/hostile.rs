@@ -70,7 +70,7 @@ fn broken_requests_get_the_error_that_redis_gives_and_are_counted() {
     let endless = [b"*".to_vec(), vec![b'1'; 1 << 20]].concat();
     let cases: [(&[u8], &str); 9] = [
         (b"*x\r\n", "invalid multibulk length"),
-        (b"*1048577\r\n", "invalid multibulk length"),
+        (b"*4194305\r\n", "invalid multibulk length"),
         (&nested, "expected '$', got '*'"),
         (b"*2\r\n$3\r\nGET\r\n$4294967296\r\n", "invalid bulk length"),
         (b"*2\r\n$3\r\nGET\r\n$-2\r\n", "invalid bulk length"),

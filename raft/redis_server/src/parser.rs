@@ -19,7 +19,7 @@ pub use super::protocol::ProtocolError;
 pub const MAX_LINE: usize = 64 << 10;
 
 /// Maximum number of arguments of a request, as in Redis.
-pub const MAX_ARGUMENTS: i64 = 1 << 20;
+pub const MAX_ARGUMENTS: i64 = 1 << 22;
 
 /// Maximum number of arguments before a client has logged in, as in Redis.
 const UNAUTHENTICATED_ARGUMENTS: i64 = 10;

@@ -171,7 +171,9 @@ fn whole(bytes: &[u8]) -> Option<usize> {
         let number = || parse_decimal(line.get(1..line.len() - 2)?);
         left -= 1;
         match line[0] {
-            b'%' => left = left.checked_add(usize::try_from(number()?).ok()?.checked_mul(2)?)?,
+            b'%' | b'&' => {
+                left = left.checked_add(usize::try_from(number()?).ok()?.checked_mul(2)?)?
+            }
             b'*' | b'~' => left = left.checked_add(usize::try_from(number()?).unwrap_or(0))?,
             b'$' | b'=' => at += body_length(line),
             _ => {}
@@ -189,15 +191,23 @@ pub fn put(reply: &[u8], protocol: Protocol, out: &mut Vec<u8>) {
     if scope::is_unknown(reply) {
         return reply::error(out, LEVEL_TOO_LOW);
     }
-    let mut rest = reply;
+    let (mut rest, mut paired) = (reply, 0_usize);
     while let Some(end) = line_end(rest) {
+        if paired > 0 && paired.is_multiple_of(2) {
+            reply::array(out, 2);
+        }
+        paired = paired.saturating_sub(1);
         let (kind, text) = (rest[0], &rest[1..end - 2]);
         let body = if matches!(kind, b'$' | b'=') { body_length(&rest[..end]) } else { 0 };
         let (item, after) = rest.split_at(rest.len().min(end + body));
         let count = || parse_decimal(text).unwrap_or(0).max(0) as usize;
         match (protocol, kind) {
             (Protocol::Resp3, b'$' | b'*') if text == b"-1" => protocol.put_null(out),
-            (Protocol::Resp2, b'%') => protocol.put_map(count(), out),
+            (Protocol::Resp3, b'&') => {
+                reply::array(out, count());
+                paired = 2 * count();
+            }
+            (Protocol::Resp2, b'%' | b'&') => protocol.put_map(count(), out),
             (Protocol::Resp2, b'~') => reply::array(out, count()),
             (Protocol::Resp2, b'#') => reply::boolean(out, text == b"t"),
             (Protocol::Resp2, b',' | b'(') => reply::bulk(out, text),

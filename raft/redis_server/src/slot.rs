@@ -68,6 +68,10 @@ impl Slot {
             _ => Level::FIRST,
         };
         let in_session = matches!(self, Slot::Once(_));
-        (level > Level::FIRST || scope != Scope::default()).then_some(Scope { in_session, ..scope })
+        (level > Level::FIRST || scope != Scope::default()).then_some(Scope {
+            in_session,
+            level,
+            ..scope
+        })
     }
 }

@@ -288,7 +288,8 @@ impl Transaction {
         let mut encoded = transactions::encode(watched, commands.iter().map(AsRef::as_ref));
         let of_user = Slot::Exec.stated(Scope { user: self.after.user, ..Scope::default() });
         // So a cluster whose level is too low for one command executes none.
-        if let Some(scope) = self.commands().find_map(|(.., scope)| scope).or(of_user) {
+        let scopes = self.commands().filter_map(|(.., scope)| scope);
+        if let Some(scope) = scopes.max_by_key(|scope| scope.level).or(of_user) {
             encoded = scope.around(&encoded);
         }
         let encoded = Bytes::from(encoded);

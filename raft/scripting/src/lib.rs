@@ -36,6 +36,7 @@ use std::sync::{Mutex, PoisonError};
 pub use budget::{Budget, Exhausted, MAX_STEPS};
 pub use header::{Flags, library_name, script_flags};
 use interpreter::Interpreter;
+pub use numbers::print_exactly;
 
 /// A SHA-1 in lower-case hexadecimal digits.
 pub type Sha = [u8; 40];

@@ -42,24 +42,34 @@ pub const BIT: Library = &[
 
 /// Prints a number as `%g` of C does, with so many significant digits, from 1 to [`EXACT`].
 pub fn print(number: f64, digits: usize, budget: &Budget) -> Outcome<String> {
+    budget.spend(if is_whole(number, digits) { VALUE } else { FRACTION })?;
+    Ok(general(number, digits))
+}
+
+/// Prints a number as `%.17g` of C does.
+pub fn print_exactly(number: f64) -> String {
+    general(number, EXACT)
+}
+
+fn is_whole(number: f64, digits: usize) -> bool {
     let whole = number as i64;
-    if (whole as f64).to_bits() == number.to_bits()
-        && whole.unsigned_abs() < 10_u64.pow(digits as u32)
-    {
-        budget.spend(VALUE)?;
-        return Ok(whole.to_string());
+    (whole as f64).to_bits() == number.to_bits() && whole.unsigned_abs() < 10_u64.pow(digits as u32)
+}
+
+fn general(number: f64, digits: usize) -> String {
+    if is_whole(number, digits) {
+        return (number as i64).to_string();
     }
-    budget.spend(FRACTION)?;
     let scientific = format!("{number:.*e}", digits - 1);
     let Some((mantissa, exponent)) = scientific.split_once('e') else {
-        return Ok(scientific.to_lowercase());
+        return scientific.to_lowercase();
     };
     let exponent: i32 = exponent.parse().unwrap_or(0);
-    Ok(if (-4..digits as i32).contains(&exponent) {
+    if (-4..digits as i32).contains(&exponent) {
         without_zeros(&format!("{number:.*}", (digits as i32 - 1 - exponent) as usize)).to_owned()
     } else {
         format!("{}e{exponent:+03}", without_zeros(mantissa))
-    })
+    }
 }
 
 fn without_zeros(text: &str) -> &str {

@@ -1,5 +1,5 @@
 //! Replies as Lua values and Lua values as replies, by the rules of Redis. Replies are RESP3 with the
-//! two nils of RESP2; a script sees them in the protocol that it has chosen.
+//! two nils of RESP2, and `&` for an array of pairs; a script sees them in the protocol that it has chosen.
 
 use mlua::{IntoLua, Lua, Table, Value};
 
@@ -72,9 +72,19 @@ pub fn read(call: &Call, rest: &mut &[u8]) -> Outcome<Value> {
             }
             tag(if *kind == b'%' { "map" } else { "set" }, Value::Table(table))
         }
-        (b'*' | b'%' | b'~', _) => {
+        (b'&', true) => {
             let table = call.new_table()?;
-            for index in 1..=number()? as usize * if *kind == b'%' { 2 } else { 1 } {
+            for index in 1..=number()? as usize {
+                let pair = call.new_table()?;
+                pair.raw_seti(1, read(call, rest)?)?;
+                pair.raw_seti(2, read(call, rest)?)?;
+                table.raw_seti(index, pair)?;
+            }
+            Ok(Value::Table(table))
+        }
+        (b'*' | b'%' | b'~' | b'&', _) => {
+            let table = call.new_table()?;
+            for index in 1..=number()? as usize * if matches!(kind, b'%' | b'&') { 2 } else { 1 } {
                 table.raw_seti(index, read(call, rest)?)?;
             }
             Ok(Value::Table(table))

@@ -97,6 +97,11 @@ impl<'a> Arguments<'a> {
     pub fn shift(&mut self) -> &'a [u8] {
         self.next().unwrap_or_default()
     }
+
+    /// Returns the next arguments, as [`shift`](Self::shift) does.
+    pub(crate) fn several<const N: usize>(&mut self) -> [&'a [u8]; N] {
+        [(); N].map(|()| self.shift())
+    }
 }
 
 impl<'a> Iterator for Arguments<'a> {
@@ -114,7 +119,8 @@ impl<'a> Iterator for Arguments<'a> {
 
 impl ExactSizeIterator for Arguments<'_> {}
 
-fn take_argument<'a>(rest: &mut &'a [u8]) -> Option<&'a [u8]> {
+#[inline]
+pub(crate) fn take_argument<'a>(rest: &mut &'a [u8]) -> Option<&'a [u8]> {
     let length = take_number(rest)?;
     let (argument, after) = rest.split_at_checked(length)?;
     *rest = after;

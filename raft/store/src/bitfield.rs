@@ -114,10 +114,11 @@ fn written_end(steps: &[(Field, Operation)]) -> u64 {
 }
 
 fn bitfield_ro(view: View, arguments: &mut Arguments, reply: &mut Vec<u8>) -> Handled {
-    let (string, steps) = (view.get(arguments.shift()), parse(arguments)?);
+    let (string, steps) = (view.string(arguments.shift()), parse(arguments)?);
     if written_end(&steps) > 0 {
         return Err("ERR BITFIELD_RO only supports the GET subcommand");
     }
+    let string = string?;
     reply::array(reply, steps.len());
     steps.iter().for_each(|(field, _)| reply::integer(reply, field.read(string)));
     Ok(())
@@ -126,7 +127,7 @@ fn bitfield_ro(view: View, arguments: &mut Arguments, reply: &mut Vec<u8>) -> Ha
 fn bitfield(store: &mut Store, arguments: &mut Arguments, reply: &mut Vec<u8>) -> Handled {
     let (key, steps) = (arguments.shift(), parse(arguments)?);
     let length = bits::length_for(written_end(&steps))?;
-    if store.get(key).map_or(0, <[u8]>::len) < length {
+    if store.string(key)?.map_or(0, <[u8]>::len) < length {
         store.change(key, |pair| pair.write_at(length, &[]));
     }
     reply::array(reply, steps.len());

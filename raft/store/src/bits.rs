@@ -50,8 +50,8 @@ pub fn set_bit(string: &mut [u8], offset: u64, on: bool) {
 }
 
 fn getbit(view: View, arguments: &mut Arguments, reply: &mut Vec<u8>) -> Handled {
-    let string = view.get(arguments.shift()).unwrap_or_default();
-    reply::boolean(reply, bit(string, offset(arguments.shift(), 1)?));
+    let (key, offset) = (arguments.shift(), offset(arguments.shift(), 1)?);
+    reply::boolean(reply, bit(view.string(key)?.unwrap_or_default(), offset));
     Ok(())
 }
 
@@ -63,7 +63,7 @@ fn setbit(store: &mut Store, arguments: &mut Arguments, reply: &mut Vec<u8>) -> 
         b"1" => true,
         _ => return Err("ERR bit is not an integer or out of range"),
     };
-    let string = store.get(key).unwrap_or_default();
+    let string = store.string(key)?.unwrap_or_default();
     let before = bit(string, offset);
     if before != on || string.len() < length {
         store.change(key, |pair| set_bit(pair.padded(length), offset, on));
@@ -94,7 +94,7 @@ fn split(string: &[u8], bits: Range<u64>) -> (Range<u64>, &[u8], Range<u64>) {
 }
 
 fn bitcount(view: View, arguments: &mut Arguments, reply: &mut Vec<u8>) -> Handled {
-    let string = view.get(arguments.shift());
+    let string = view.string(arguments.shift())?;
     let bits = match (string, arguments.len()) {
         (None, _) => 0..0,
         (Some(string), 0) => bits_between(0, -1, 8, string),
@@ -116,7 +116,7 @@ fn bitpos(view: View, arguments: &mut Arguments, reply: &mut Vec<u8>) -> Handled
     if !matches!(wanted, 0 | 1) {
         return Err("ERR The bit argument must be 1 or 0.");
     }
-    let found = match view.get(key) {
+    let found = match view.string(key)? {
         Some(string) => find(string, wanted == 1, arguments)?,
         None => (wanted == 0).then_some(0),
     };
@@ -142,7 +142,8 @@ fn find(string: &[u8], wanted: bool, range: &mut Arguments) -> Handled<Option<u6
 
 fn bitop(store: &mut Store, arguments: &mut Arguments, reply: &mut Vec<u8>) -> Handled {
     let (operation, target) = (arguments.shift(), arguments.shift());
-    let strings: Vec<&[u8]> = arguments.map(|key| store.get(key).unwrap_or_default()).collect();
+    let strings: Vec<&[u8]> =
+        arguments.clone().map(|key| store.get(key).unwrap_or_default()).collect();
     let longest = strings.iter().map(|string| string.len()).max().unwrap_or(0);
     if longest as u64 * strings.len() as u64 > MAX_OPERANDS {
         return Err("ERR BITOP would read more than 1 GiB: combine fewer keys at a time");
@@ -155,6 +156,7 @@ fn bitop(store: &mut Store, arguments: &mut Arguments, reply: &mut Vec<u8>) -> H
         b"NOT" => return Err("ERR BITOP NOT must be called with a single source key."),
         _ => return Err(SYNTAX_ERROR),
     };
+    arguments.try_for_each(|key| store.string(key).map(drop))?;
     if result.is_empty() {
         store.remove(target);
     } else {

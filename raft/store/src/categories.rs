@@ -42,6 +42,18 @@ pub const WRITE: Categories = known("write");
 pub const STRING: Categories = known("string");
 /// Commands on the bits of strings.
 pub const BITMAP: Categories = known("bitmap");
+/// Commands on hashes.
+pub const HASH: Categories = known("hash");
+/// Commands on lists.
+pub const LIST: Categories = known("list");
+/// Commands on sets.
+pub const SET: Categories = known("set");
+/// Commands on sorted sets.
+pub const SORTED_SET: Categories = known("sortedset");
+/// Commands on places.
+pub const GEO: Categories = known("geo");
+/// Commands on HyperLogLogs.
+pub const HYPERLOGLOG: Categories = known("hyperloglog");
 /// Commands for operators.
 pub const ADMIN: Categories = known("admin");
 /// Commands that take constant time for each argument.

@@ -2,6 +2,8 @@
 //! keys, the others hold keys. Everything on which commands or expiry depend must be included:
 //! versions, deadlines, the log's time.
 
+mod collections;
+
 use std::collections::VecDeque;
 use std::iter::Peekable;
 
@@ -36,6 +38,8 @@ pub struct StoreChunks {
     first: VecDeque<Vec<u8>>,
     /// The pairs that are left, by database. The last one is written first.
     databases: Vec<Peekable<Frozen<Pair>>>,
+    /// The collections among the pairs that were taken last.
+    collections: collections::Unwritten,
 }
 
 impl StoreChunks {
@@ -51,7 +55,7 @@ impl StoreChunks {
         first.extend(store.users.encode());
         first.extend(store.scripts.chunks());
         let databases = store.databases.iter_mut().map(|each| each.pairs.freeze().peekable());
-        StoreChunks { first, databases: databases.collect() }
+        StoreChunks { first, databases: databases.collect(), collections: Default::default() }
     }
 }
 
@@ -75,21 +79,23 @@ fn read_layout(store: &mut Store, numbers: &[u8]) -> Option<()> {
 
 impl Chunks for StoreChunks {
     fn next(&mut self) -> Option<Vec<u8>> {
-        if let Some(first) = self.first.pop_front() {
-            return Some(first);
+        if let Some(chunk) = self.first.pop_front().or_else(|| self.collections.next_chunk()) {
+            return Some(chunk);
         }
         while self.databases.pop_if(|left| left.peek().is_none()).is_some() {}
         let (left, lower) = self.databases.split_last_mut()?;
         let database = [lower.len() as u8];
         let mut size = 0;
         let mut fits = |pair: &Pair| {
-            size += pair.key().len() + pair.string().len() + 24;
+            size += pair.size() + 24;
             size <= CHUNK
         };
         let mut pairs = vec![left.next()?];
         if fits(&pairs[0]) {
             pairs.extend(std::iter::from_fn(|| left.next_if(|pair| fits(pair))));
         }
+        self.collections.database = database[0];
+        self.collections.pairs.extend(pairs.extract_if(.., |pair| pair.collection().is_some()));
         let numbers: Vec<_> = pairs
             .iter()
             .map(|pair| {
@@ -127,29 +133,52 @@ pub fn read(store: &mut Store, chunk: &[u8]) -> Option<()> {
         (LIBRARY_CHUNK, _) => store.scripts.libraries.read(parts),
         (LAYOUT, 1) if store.is_empty() => read_layout(store, parts.shift()),
         (users::MARK, _) => Users::decode(chunk).map(|users| store.set_users(users)),
-        (PAIRS, count) if count % 4 < 2 => {
-            let database = if count % 4 == 1 { parts.shift() } else { &[0] };
-            let &[database @ 0..DATABASES] = database else { return None };
-            while let Some(key) = parts.next() {
-                store.in_database(database, |store| read_pair(store, key, &mut parts))?;
-            }
-            Some(())
+        (PAIRS, count) if count % 4 == 0 => read_keys(store, &[0], parts, read_pair),
+        (PAIRS, count) if count % 4 == 1 => read_keys(store, parts.shift(), parts, read_pair),
+        (collections::MARK, count) if count % 5 == 1 => {
+            read_keys(store, parts.shift(), parts, collections::read_record)
         }
         _ => None,
     }
 }
 
-/// Restores a key, even if it has expired: it is removed by the same log entry as on other nodes.
+/// Restores keys, even those that have expired: they are removed by the same log entry as on other nodes.
+fn read_keys(
+    store: &mut Store,
+    database: &[u8],
+    mut parts: Arguments,
+    read: fn(&mut Store, &[u8], &mut Arguments) -> Option<()>,
+) -> Option<()> {
+    let &[database @ 0..DATABASES] = database else { return None };
+    while let Some(key) = parts.next() {
+        store.in_database(database, |store| read(store, key, &mut parts))?;
+    }
+    Some(())
+}
+
 fn read_pair(store: &mut Store, key: &[u8], parts: &mut Arguments) -> Option<()> {
-    let (string, version) = (parts.shift(), number(parts.shift())?);
+    let string = parts.shift();
+    with_stamps(store, parts, |store, deadline| {
+        store.write(key, Some(string), |pair| pair.deadline = deadline);
+        Some(())
+    })
+}
+
+/// Takes a key's version and deadline, and writes as the command of that version.
+fn with_stamps(
+    store: &mut Store,
+    parts: &mut Arguments,
+    write: impl FnOnce(&mut Store, Option<Deadline>) -> Option<()>,
+) -> Option<()> {
+    let version = number(parts.shift())?;
     let deadline = match parts.shift() {
         [] => None,
         bytes => Some(deadline(store, number(bytes)?)?),
     };
     let last = std::mem::replace(&mut store.revision, version);
-    store.write(key, Some(string), |pair| pair.deadline = deadline);
+    let written = write(store, deadline);
     store.revision = last;
-    Some(())
+    written
 }
 
 /// Decodes a deadline. Only in a log that records wall clocks can a deadline refer to them.

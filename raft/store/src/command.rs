@@ -41,14 +41,19 @@ pub enum Action {
 type Write = fn(&mut Store, &mut Arguments, &mut Vec<u8>);
 type Read = fn(View<'_>, &mut Arguments, &mut Vec<u8>);
 
-/// The result of a handler that may fail before it appends anything, with the text of an error.
+/// The result of a handler that may fail before it changes anything, with the text of an error.
 pub type Handled<T = ()> = Result<T, &'static str>;
+/// The same, if the text may depend on the request.
+pub type Worded<T = ()> = Result<T, String>;
 
-/// Adapts a handler that returns [`Handled`] to a row.
+/// Adapts a handler that returns [`Handled`] to a row, and passes it any further arguments. An error
+/// replaces what the handler has appended.
 macro_rules! fallible {
-    ($handler:expr) => {
+    ($handler:expr $(, $more:expr)*) => {
         |store, arguments, reply| {
-            if let Err(text) = $handler(store, arguments, reply) {
+            let begin = reply.len();
+            if let Err(text) = $handler(store, arguments, reply $(, $more)*) {
+                reply.truncate(begin);
                 $crate::reply::error(reply, text.as_ref());
             }
         }
@@ -59,6 +64,12 @@ pub(crate) use fallible;
 /// Parses an argument that must be an integer.
 pub fn integer(argument: &[u8]) -> Handled<i64> {
     reply::parse_decimal(argument).ok_or(reply::NOT_AN_INTEGER)
+}
+
+/// Parses an argument that must be an integer of at least `least`.
+pub fn at_least(least: u8, argument: &[u8], error: &'static str) -> Handled<usize> {
+    let number = reply::parse_decimal(argument).filter(|number| *number >= least.into());
+    number.map(|number| number as usize).ok_or(error)
 }
 
 /// The arguments after a command's name that are keys.
@@ -80,17 +91,35 @@ pub enum Keys {
     Unnamed,
     /// As many behind the second as that says; but a script may act on any other key, too.
     Declared,
+    /// As many behind the first as that says.
+    Counted,
+    /// The first, and as many behind the second as that says.
+    FirstAndCounted,
+    /// The first, and the one behind `STORE`; but patterns may name any other key, too.
+    Sort,
+    /// The first, and the one behind `STORE` or `STOREDIST`.
+    Radius,
 }
 
 impl Keys {
     /// Returns the keys among the arguments after the name; `None` if the command acts on keys that
     /// it does not name.
     pub fn of(self, arguments: Arguments<'_>) -> Option<impl Iterator<Item = &[u8]>> {
-        (!matches!(self, Keys::Unnamed | Keys::Declared)).then(|| self.named(arguments))
+        (!matches!(self, Keys::Unnamed | Keys::Declared | Keys::Sort))
+            .then(|| self.named(arguments))
     }
 
     /// Returns the keys among the arguments after the name, whether or not the command acts on others.
     pub fn named(self, arguments: Arguments<'_>) -> impl Iterator<Item = &[u8]> {
+        let counted = |at: usize| {
+            let count = arguments.clone().nth(at).and_then(reply::parse_decimal);
+            let count =
+                count.filter(|count| (0..arguments.len() as i64 - at as i64).contains(count));
+            (at + 1, count.unwrap_or(0) as usize, 1)
+        };
+        let stored = |options| {
+            place_of_target(arguments.clone(), options).map_or((0, 0, 1), |at| (at, 1, 1))
+        };
         let (skipped, count, step) = match self {
             Keys::None | Keys::Unnamed => (0, 0, 1),
             Keys::First => (0, 1, 1),
@@ -98,14 +127,30 @@ impl Keys {
             Keys::Rest => (1, arguments.len(), 1),
             Keys::All => (0, arguments.len(), 1),
             Keys::Pairs => (0, arguments.len(), 2),
-            Keys::Declared => {
-                let count = arguments.clone().nth(1).and_then(reply::parse_decimal);
-                let count = count.filter(|count| (0..arguments.len() as i64 - 1).contains(count));
-                (2, count.unwrap_or(0) as usize, 1)
-            }
+            Keys::Counted => counted(0),
+            Keys::Declared | Keys::FirstAndCounted => counted(1),
+            Keys::Sort => stored(1),
+            Keys::Radius => stored(4),
         };
-        arguments.skip(skipped).take(count).step_by(step)
+        let has_first = matches!(self, Keys::FirstAndCounted | Keys::Sort | Keys::Radius);
+        arguments
+            .clone()
+            .take(has_first.into())
+            .chain(arguments.skip(skipped).take(count).step_by(step))
     }
+}
+
+/// Returns the place of the key in which a result is stored, if options begin at `first`.
+fn place_of_target(arguments: Arguments, first: usize) -> Option<usize> {
+    let (mut options, mut target) = (arguments.enumerate().skip(first), None);
+    while let Some((_, option)) = options.next() {
+        match &option.to_ascii_uppercase()[..] {
+            b"STORE" | b"STOREDIST" => target = options.next().or(target),
+            b"BY" | b"GET" => _ = options.next(),
+            _ => {}
+        }
+    }
+    target.map(|(at, _)| at)
 }
 
 const fn row(name: &'static str, arity: i32, keys: Keys, action: Action) -> Command {

@@ -8,12 +8,13 @@ use messages::Level;
 
 use super::arguments::Arguments;
 use super::categories::{
-    ADMIN, BITMAP, Categories, KEYSPACE, NONE, READ, SCRIPTING, STRING, WRITE,
+    ADMIN, BITMAP, Categories, GEO, HASH, HYPERLOGLOG, KEYSPACE, LIST, NONE, READ, SCRIPTING, SET,
+    SORTED_SET, STRING, WRITE,
 };
 use super::scope::Scope;
 use super::{
-    bitfield, bits, databases, expiry, floats, keys, lcs, ranges, reply, scan, scripts, serialized,
-    strings, users,
+    bitfield, bits, databases, expiry, floats, geo, hashes, hyperloglog, keys, lcs, lists, ranges,
+    reply, scan, scripts, serialized, sets, sort, sorted_sets, strings, users,
 };
 
 pub use super::command::{Action, Command, Keys, takes};
@@ -39,10 +40,21 @@ const TABLES: &[Table] = &[
     (SCRIPTING, scripts::COMMANDS),
     (SCRIPTING, scripts::FUNCTION),
     (ADMIN, users::COMMANDS),
+    (HASH, hashes::COMMANDS),
+    (LIST, lists::COMMANDS),
+    (SET, sets::COMMANDS),
+    (SORTED_SET, sorted_sets::COMMANDS),
+    (SORTED_SET, sorted_sets::ranges::COMMANDS),
+    (SORTED_SET, sorted_sets::combined::COMMANDS),
+    (LIST, sort::COMMANDS),
+    (GEO, geo::COMMANDS),
+    (GEO, geo::search::COMMANDS),
+    (HYPERLOGLOG, hyperloglog::COMMANDS),
+    (NONE, keys::MEMORY),
 ];
 
 /// Slots of the lookup: a power of two, well above the number of commands.
-const SLOTS: usize = 512;
+const SLOTS: usize = 1024;
 
 static INDEX: [Option<Listed>; SLOTS] = index(TABLES);
 

@@ -2,12 +2,12 @@
 
 use messages::Level;
 
-use super::Store;
 use super::arguments::Arguments;
 use super::categories::{DANGEROUS, FAST};
 use super::command::{Command, Handled, Keys, fallible, integer, since, write};
 use super::reply::{self, SYNTAX_ERROR};
 use super::scope::DATABASES;
+use super::{Store, work};
 
 pub(crate) const COMMANDS: &[Command] = &since(
     Level::EIGHTH,
@@ -83,6 +83,7 @@ fn copy(store: &mut Store, arguments: &mut Arguments, reply: &mut Vec<u8>) -> Ha
     let is_free = replaces || !store.view().of_database(target).contains(new);
     let copied = store.pair(old).filter(|_| is_free).cloned();
     if let Some(pair) = &copied {
+        store.view().spend(pair.collection().map_or(0, work::of));
         store.in_database(target, |store| store.set_like(new, pair));
     }
     reply::boolean(reply, copied.is_some());

@@ -1,12 +1,13 @@
 //! A store as Redis commands, as `redis-cli --pipe` sends them to any store. Executed in order they
-//! make the same keys, strings and times to live. Must never write a request that a server with
-//! the default limits refuses.
+//! make the same keys, values and times to live. Must never write a request that a server with
+//! the default limits refuses, unless a single element of a collection needs that.
 
 use std::io::{self, Write};
 
+use super::collection::{Collection, Element, Kind};
 use super::pair::Pair;
 use super::scope::DATABASES;
-use super::{Store, reply};
+use super::{Store, reply, scores};
 
 /// Maximum size of a string in one request, in bytes. The rest of a longer one is appended.
 const CHUNK: usize = 512 << 10;
@@ -43,18 +44,45 @@ fn put_pair(store: &Store, pair: &Pair, out: &mut Vec<u8>) {
     let until = pair.deadline.map(|deadline| deadline.moment().on_wall(store.now).to_string());
     // A long key leaves less room for the string.
     let chunk = CHUNK.saturating_sub(key.len()).max(1 << 10);
-    let Some((first, rest)) = string.split_at_checked(chunk).filter(|(_, rest)| !rest.is_empty())
-    else {
+    if let Some(collection) = pair.collection() {
+        put_collection(collection, chunk, out);
+    } else if string.len() > chunk {
+        put(&[b"SET", key, &string[..chunk]], out);
+        string[chunk..].chunks(chunk).for_each(|more| put(&[b"APPEND", key, more], out));
+    } else {
         return match &until {
             Some(until) => put(&[b"SET", key, string, b"PXAT", until.as_bytes()], out),
             None => put(&[b"SET", key, string], out),
         };
-    };
-    put(&[b"SET", key, first], out);
-    rest.chunks(chunk).for_each(|more| put(&[b"APPEND", key, more], out));
+    }
     // Last, since to append to a key that has expired meanwhile would make it anew, with a part.
     if let Some(until) = until {
         put(&[b"PEXPIREAT", key, until.as_bytes()], out);
+    }
+}
+
+/// Writes requests with about `chunk` bytes of elements each, or with one that is larger.
+fn put_collection(all: &Collection, chunk: usize, out: &mut Vec<u8>) {
+    /// More than the lengths and the score of an element take in a request.
+    const FRAMING: usize = 48;
+    put(&[b"DEL", all.key()], out);
+    let name = ["HSET", "RPUSH", "SADD", "ZADD"][all.kind() as usize];
+    let mut elements = all.iter().peekable();
+    while elements.peek().is_some() {
+        let (mut words, mut size): (Vec<Vec<u8>>, _) = (vec![name.into(), all.key().into()], 0);
+        while let Some(element @ Element { member, value }) =
+            elements.next_if(|next| size == 0 || size + next.size() <= chunk)
+        {
+            size += element.size() + FRAMING;
+            match all.kind() {
+                Kind::Hash => words.extend([member.into(), value.into()]),
+                Kind::SortedSet => {
+                    words.extend([scores::print(element.score()).into(), member.into()])
+                }
+                Kind::List | Kind::Set => words.push(member.into()),
+            }
+        }
+        put(&Vec::from_iter(words.iter().map(Vec::as_slice)), out);
     }
 }
 

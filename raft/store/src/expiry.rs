@@ -242,6 +242,9 @@ fn getex(store: &mut Store, arguments: &mut Arguments, reply: &mut Vec<u8>) {
     let Some(pair) = store.pair(key) else {
         return reply::null(reply);
     };
+    if let Err(text) = store.string(key) {
+        return reply::error(reply, text);
+    }
     let has_deadline = pair.deadline.is_some();
     let Some(lifetime) = lasting.lifetime(store.now, "getex", reply) else { return };
     reply::bulk(reply, pair.string());

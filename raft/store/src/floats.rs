@@ -8,7 +8,7 @@ use rustc_apfloat::{Float, Round, Status};
 use super::arguments::Arguments;
 use super::categories::FAST;
 use super::command::{Command, Handled, Keys, fallible, since, write};
-use super::{Lifetime, Store, reply};
+use super::{Lifetime, Store, reply, scores};
 
 pub const COMMANDS: &[Command] = &since(
     Level::EIGHTH,
@@ -26,19 +26,20 @@ const EXPONENT_OF_INTEGERS: u32 = 16383 + 63;
 
 fn incrbyfloat(store: &mut Store, arguments: &mut Arguments, reply: &mut Vec<u8>) -> Handled {
     let key = arguments.shift();
-    let numbers = parse(store.get(key).unwrap_or(b"0")).zip(parse(arguments.shift()));
-    let (old, more) = numbers.ok_or("ERR value is not a valid float")?;
-    let sum = (old + more).value;
-    if !sum.is_finite() {
-        return Err("ERR increment would produce NaN or Infinity");
-    }
-    let text = print(sum);
+    let numbers = parse(store.string(key)?.unwrap_or(b"0")).zip(parse(arguments.shift()));
+    let (old, more) = numbers.ok_or(scores::NOT_A_FLOAT)?;
+    let text = sum(old, more)?;
     store.set(key, text.as_bytes(), Lifetime::AsBefore);
     reply::bulk(reply, text.as_bytes());
     Ok(())
 }
 
-fn parse(bytes: &[u8]) -> Option<LongDouble> {
+pub fn sum(one: LongDouble, other: LongDouble) -> Handled<String> {
+    let sum = (one + other).value;
+    sum.is_finite().then(|| print(sum)).ok_or("ERR increment would produce NaN or Infinity")
+}
+
+pub fn parse(bytes: &[u8]) -> Option<LongDouble> {
     let text = str::from_utf8(bytes).ok().filter(|text| text.len() < TOO_LONG)?;
     let roughly = text.parse::<f64>().ok().filter(|number| !number.is_nan())?;
     if !bytes.iter().any(u8::is_ascii_digit) {

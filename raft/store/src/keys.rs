@@ -4,7 +4,8 @@ use messages::Level;
 
 use super::arguments::Arguments;
 use super::categories::{DANGEROUS, FAST};
-use super::command::{Command, Handled, Keys, container, fallible, read, since, write};
+use super::collection::Kind;
+use super::command::{Command, Handled, Keys, container, fallible, integer, read, since, write};
 use super::pair::Pair;
 use super::reply::{self, SYNTAX_ERROR};
 use super::view::View;
@@ -48,16 +49,58 @@ const OBJECT_HELP: &[&str] = &[
     "REFCOUNT: 1, since keys share no values.",
 ];
 
+pub const MEMORY: &[Command] = &since(Level::NINTH, [container("memory", MEMORY_ROWS)]);
+
+const MEMORY_ROWS: &[Command] = &since(
+    Level::NINTH,
+    [
+        read("memory|usage", -3, Keys::First, fallible!(usage)),
+        read("memory|help", 2, Keys::None, |_, _, reply| reply::lines(reply, MEMORY_HELP)),
+    ],
+);
+
+const MEMORY_HELP: &[&str] =
+    &["MEMORY USAGE <key> [SAMPLES <count>]", "Estimates the bytes that a key takes on each node."];
+
 /// Maximum length of a string that Redis encodes as `embstr`.
 const EMBEDDED: usize = 44;
 
 fn encoding(view: View, arguments: &mut Arguments, reply: &mut Vec<u8>) {
-    let name = view.get(arguments.shift()).map(|string| match reply::parse_decimal(string) {
-        Some(_) => "int",
-        None if string.len() <= EMBEDDED => "embstr",
+    let is_integer = |text| reply::parse_decimal(text).is_some();
+    let name = view.pair(arguments.shift()).map(|pair| match pair.collection() {
+        None if is_integer(pair.string()) => "int",
+        None if pair.string().len() <= EMBEDDED => "embstr",
         None => "raw",
+        Some(all) => match (all.kind(), all.is_large()) {
+            (Kind::List, _) => "quicklist",
+            (Kind::Hash | Kind::SortedSet, false) => "listpack",
+            (Kind::SortedSet, true) => "skiplist",
+            (Kind::Set, false) if all.iter().all(|each| is_integer(each.member)) => "intset",
+            (Kind::Hash | Kind::Set, _) => "hashtable",
+        },
     });
     reply::optional_bulk(reply, name.map(str::as_bytes));
+}
+
+/// Estimates from the content alone, since scripts must see the same on all nodes.
+fn usage(view: View, arguments: &mut Arguments, reply: &mut Vec<u8>) -> Handled {
+    const OF_KEY: usize = 56;
+    const OF_ELEMENT_IN_TREE: usize = 24;
+    let key = arguments.shift();
+    while let Some(option) = arguments.next() {
+        let samples = arguments.next().filter(|_| option.eq_ignore_ascii_case(b"SAMPLES"));
+        u64::try_from(integer(samples.ok_or(SYNTAX_ERROR)?)?).or(Err(SYNTAX_ERROR))?;
+    }
+    match view.pair(key) {
+        Some(pair) => {
+            let large = pair.collection().filter(|all| all.is_large());
+            let trees = 1 + usize::from(large.is_some_and(|all| all.kind() == Kind::SortedSet));
+            let each = pair.size() + large.map_or(0, |all| all.len() * OF_ELEMENT_IN_TREE);
+            reply::count(reply, OF_KEY + trees * each);
+        }
+        None => reply::null(reply),
+    }
+    Ok(())
 }
 
 fn refcount(view: View, arguments: &mut Arguments, reply: &mut Vec<u8>) {

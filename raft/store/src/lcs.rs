@@ -14,7 +14,11 @@ pub const COMMANDS: &[Command] =
 const MAX_CELLS: usize = 1 << 24;
 
 fn lcs(view: View, arguments: &mut Arguments, reply: &mut Vec<u8>) -> Handled {
-    let [one, other] = [(); 2].map(|()| view.get(arguments.shift()).unwrap_or_default());
+    let [Ok(one), Ok(other)] =
+        arguments.several().map(|key| view.string(key).map(Option::unwrap_or_default))
+    else {
+        return Err("ERR The specified keys must contain string values");
+    };
     let (mut wants_length, mut wants_runs, mut with_lengths, mut shortest) =
         (false, false, false, 0);
     while let Some(option) = arguments.next() {

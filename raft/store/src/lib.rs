@@ -5,6 +5,9 @@
 //! - [`arguments`], [`scope`]: encoding of requests in the log;
 //! - [`command`]: a row in a table of commands; [`commands`]: all commands by name;
 //! - [`strings`], [`ranges`], [`bits`], [`bitfield`], [`floats`], [`lcs`]: commands on strings;
+//! - [`hashes`], [`lists`], [`sets`], [`sorted_sets`], [`sort`], [`geo`], [`hyperloglog`]: commands on these;
+//!   [`elements`], [`algebra`], [`scores`], [`draws`], [`work`]: what they share;
+//! - [`collection`]: the four types in memory; [`typed`]: a key's value as one of them;
 //! - [`keys`], [`expiry`], [`scan`], [`serialized`], [`databases`]: commands on keys of any type;
 //! - [`users`], [`categories`]: who may run which commands;
 //! - [`view`]: the store as seen at a moment;
@@ -17,39 +20,54 @@
 //! - [`pair`]: a key with its value; [`removals`]: versions of removed keys; [`chunks`]:
 //!   snapshots; [`dump`]: the store as Redis commands; [`glob`]: patterns of `KEYS`.
 
+mod algebra;
 pub mod arguments;
 mod bitfield;
 mod bits;
 pub mod categories;
 mod chunks;
+mod collection;
 mod command;
 pub mod commands;
 mod database;
 pub mod databases;
 mod deadline;
+mod draws;
 pub mod dump;
+mod elements;
 mod expiry;
 mod floats;
+mod geo;
 pub mod glob;
 mod hasher;
+mod hashes;
+mod hyperloglog;
 mod keys;
 mod lcs;
+mod lists;
 mod pair;
 mod ranges;
 mod removals;
 pub mod reply;
 mod scan;
 pub mod scope;
+mod scores;
 mod scripts;
 mod serialized;
+mod sets;
+mod sort;
+mod sorted_sets;
 mod strings;
 pub mod table;
 pub mod transactions;
+mod typed;
 pub mod users;
 mod view;
+mod work;
 
 use std::hint::black_box;
 use std::sync::Arc;
+use std::sync::atomic::AtomicUsize;
 
 use messages::{Level, LogTime};
 use servers::machine::{Applied, Chunks, MAX_PREFETCH, StateMachine, Unreadable};
@@ -59,6 +77,7 @@ use chunks::StoreChunks;
 use commands::{Action, Command};
 use database::Database;
 use deadline::{Clock, Deadline, Deadlines};
+use draws::Draws;
 use hasher::Hasher;
 use pair::Pair;
 use removals::Removals;
@@ -107,6 +126,9 @@ pub struct Store {
     /// Revision of the command that is being applied or was applied last. No key has a higher
     /// version.
     revision: u64,
+    draws: Draws,
+    /// The [`work`] of commands, until a script pays for it.
+    work: AtomicUsize,
 }
 
 impl Store {
@@ -181,7 +203,7 @@ impl Store {
     }
 
     /// Gives `key` a new string, if there is one, and then changes its pair. All changes of pairs go
-    /// through here, since this updates deadlines and versions.
+    /// through here or [`edit`](Store::edit), since these update deadlines and versions.
     fn write(&mut self, key: &[u8], string: Option<&[u8]>, change: impl FnOnce(&mut Pair)) {
         let Store { hasher, now, revision, .. } = *self;
         let Database { pairs, deadlines, .. } = self.database();
@@ -220,7 +242,10 @@ impl Store {
 
     /// Gives `key` the value and the deadline of another pair.
     fn set_like(&mut self, key: &[u8], other: &Pair) {
-        self.write(key, Some(other.string()), |pair| pair.deadline = other.deadline);
+        match other.collection() {
+            Some(all) => _ = self.set_collection(key, all.renamed(key), other.deadline),
+            None => self.write(key, Some(other.string()), |pair| pair.deadline = other.deadline),
+        }
     }
 
     /// Removes a key. Returns its pair, unless that had expired.
@@ -284,12 +309,14 @@ impl Store {
     /// Returns the scope and the arguments of a request. Appends an error and returns `None` if the
     /// bytes are none.
     fn decode<'a>(&self, bytes: &'a [u8], reply: &mut Vec<u8>) -> Option<(Scope, Arguments<'a>)> {
-        let Some(mut request) = Arguments::decode(bytes) else {
+        let Some(request) = Arguments::decode(bytes) else {
             reply::error(reply, "ERR the request is not a list of arguments");
             return None;
         };
-        let scope = if self.level >= Level::EIGHTH { Scope::take(&mut request) } else { None };
-        Some((scope.unwrap_or_default(), request))
+        let mut within = request.clone();
+        let scope =
+            Scope::take(&mut within).filter(|scope| self.level >= scope.level.max(Level::EIGHTH));
+        Some(scope.map_or((Scope::default(), request), |scope| (scope, within)))
     }
 
     /// Executes one command in the present scope.
@@ -297,7 +324,11 @@ impl Store {
         let Some((command, mut arguments)) = self.command(request.clone(), reply) else { return };
         match command.action {
             Action::Write(handler) => match self.view().check(command, &arguments) {
-                Ok(()) => handler(self, &mut arguments, reply),
+                Ok(()) => {
+                    let was_writing = std::mem::replace(&mut self.draws.is_writing, true);
+                    handler(self, &mut arguments, reply);
+                    self.draws.is_writing = was_writing;
+                }
                 Err(denial) => denial.put(reply),
             },
             Action::Read(_) => self.view().execute(request, reply),
@@ -337,6 +368,7 @@ impl StateMachine for Store {
         self.revision = at.revision();
         let Some((scope, request)) = self.decode(command, reply) else { return };
         self.scope = scope;
+        self.draws = Draws::default();
         users::owner::put(self.view(), reply);
         match Transaction::of(&request) {
             Some(transaction) => {

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use super::collection::Collection;
 use super::deadline::Deadline;
 
 const MULTIPLIER: u64 = 0x9e37_79b9_7f4a_7c15;
@@ -25,15 +26,19 @@ const _: () = assert!(size_of::<Option<Pair>>() <= 40, "every key takes this in 
 #[derive(Clone, Debug)]
 enum Body {
     /// The key, then the string, so that finding the key also fetches the string.
-    Short { key_length: u16, bytes: Box<[u8]> },
+    Short {
+        key_length: u16,
+        bytes: Box<[u8]>,
+    },
     /// Shared with snapshots, so that a change of a neighbour in the table does not copy it.
-    Long(Arc<Keyed<Vec<u8>>>),
+    Long(Arc<Keyed>),
+    Collection(Collection),
 }
 
 #[derive(Clone, Debug)]
-struct Keyed<V> {
+struct Keyed {
     key: Box<[u8]>,
-    value: V,
+    value: Vec<u8>,
 }
 
 impl Body {
@@ -52,30 +57,52 @@ impl Pair {
         Pair { body: Body::new(key, string), deadline: None, version: 0 }
     }
 
+    pub fn holding(collection: Collection, deadline: Option<Deadline>) -> Pair {
+        Pair { body: Body::Collection(collection), deadline, version: 0 }
+    }
+
     pub fn key(&self) -> &[u8] {
         match &self.body {
             Body::Short { key_length, bytes } => &bytes[..usize::from(*key_length)],
             Body::Long(long) => &long.key,
+            Body::Collection(collection) => collection.key(),
         }
     }
 
     /// The name of the value's type, as `TYPE` tells it.
     pub fn type_name(&self) -> &'static str {
-        match self.body {
-            Body::Short { .. } | Body::Long(_) => "string",
-        }
+        self.collection().map_or("string", |collection| collection.kind().name())
     }
 
-    pub fn string(&self) -> &[u8] {
+    pub fn collection(&self) -> Option<&Collection> {
+        if let Body::Collection(collection) = &self.body { Some(collection) } else { None }
+    }
+
+    pub fn collection_mut(&mut self) -> Option<&mut Collection> {
+        if let Body::Collection(collection) = &mut self.body { Some(collection) } else { None }
+    }
+
+    pub fn as_string(&self) -> Option<&[u8]> {
         match &self.body {
-            Body::Short { key_length, bytes } => &bytes[usize::from(*key_length)..],
-            Body::Long(long) => &long.value,
+            Body::Short { key_length, bytes } => Some(&bytes[usize::from(*key_length)..]),
+            Body::Long(long) => Some(&long.value),
+            Body::Collection(_) => None,
         }
     }
 
-    /// Replaces the string, in place if its length stays.
+    /// The string, which is empty for a collection.
+    pub fn string(&self) -> &[u8] {
+        self.as_string().unwrap_or_default()
+    }
+
+    /// Size of the key and the value, in bytes.
+    pub fn size(&self) -> usize {
+        self.key().len() + self.collection().map_or(self.string().len(), Collection::size)
+    }
+
+    /// Replaces the value by a string, in place if it was one of the same length.
     pub fn set(&mut self, string: &[u8]) {
-        if string.len() == self.string().len() {
+        if self.as_string().is_some_and(|old| old.len() == string.len()) {
             self.padded(0).copy_from_slice(string);
         } else {
             self.body = Body::new(self.key(), string);
@@ -96,6 +123,7 @@ impl Pair {
                 string.resize(length.max(string.len()), 0);
                 string
             }
+            Body::Collection(_) => unreachable!("commands check the type first"),
         }
     }
 
@@ -105,15 +133,19 @@ impl Pair {
         self.padded(end)[offset..end].copy_from_slice(bytes);
     }
 
-    /// Returns a hash of key, string, deadline and version.
+    /// Returns a hash of key, value, deadline and version.
     pub fn digest(&self) -> u64 {
-        let pair = fold(fold(hash_key(self.key()), hash(0, self.string())), self.version);
+        let value = self.collection().map_or(hash(0, self.string()), |all| {
+            let form = fold(fold(0, all.kind() as u64), all.is_large().into());
+            all.iter().fold(form, |before, each| hash(hash(before, each.member), each.value))
+        });
+        let pair = fold(fold(hash_key(self.key()), value), self.version);
         self.deadline.map_or(pair, |deadline| fold(pair, deadline.number()))
     }
 }
 
 /// Returns a hash of a key. Must be the same on all nodes and in all versions, as it decides in
-/// which bucket a removal is recorded.
+/// which bucket a removal is recorded, and the order of large hashes and sets.
 pub fn hash_key(key: &[u8]) -> u64 {
     hash(MULTIPLIER, key)
 }

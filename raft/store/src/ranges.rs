@@ -34,8 +34,9 @@ pub fn is_reversed(first: i64, last: i64) -> bool {
 }
 
 fn getrange(view: View, arguments: &mut Arguments, reply: &mut Vec<u8>) -> Handled {
-    let string = view.get(arguments.shift()).unwrap_or_default();
+    let key = arguments.shift();
     let (first, last) = (integer(arguments.shift())?, integer(arguments.shift())?);
+    let string = view.string(key)?.unwrap_or_default();
     let range = if is_reversed(first, last) { 0..0 } else { between(first, last, string.len()) };
     reply::bulk(reply, &string[range]);
     Ok(())
@@ -44,6 +45,7 @@ fn getrange(view: View, arguments: &mut Arguments, reply: &mut Vec<u8>) -> Handl
 fn setrange(store: &mut Store, arguments: &mut Arguments, reply: &mut Vec<u8>) -> Handled {
     let (key, offset, bytes) = (arguments.shift(), arguments.shift(), arguments.shift());
     let offset = u64::try_from(integer(offset)?).or(Err("ERR offset is out of range"))?;
+    store.string(key)?;
     if !bytes.is_empty() {
         if offset + bytes.len() as u64 > MAX_VALUE as u64 {
             return Err(TOO_LONG);

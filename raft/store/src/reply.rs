@@ -1,7 +1,7 @@
 //! Replies, with the error messages of Redis. Each function appends one reply or one part of it.
 //!
 //! Replies are replicated state, so they do not depend on a client's protocol. They are RESP3, except
-//! that nil has the two forms of RESP2. So a server can make both protocols of them.
+//! that nil has the two forms of RESP2, and for [`pairs`]. So a server can make both protocols of them.
 
 use super::arguments::Arguments;
 
@@ -72,6 +72,22 @@ pub fn optional_bulk(reply: &mut Vec<u8>, bytes: Option<&[u8]>) {
 /// Appends nil.
 pub fn null(reply: &mut Vec<u8>) {
     reply.extend_from_slice(NULL);
+}
+
+/// Appends nil where an array was expected.
+pub fn null_array(reply: &mut Vec<u8>) {
+    header(reply, b'*', -1);
+}
+
+/// Appends a floating-point number.
+pub fn double(reply: &mut Vec<u8>, text: &str) {
+    line(reply, b',', text.as_bytes());
+}
+
+/// Appends the header of an array of pairs, which are arrays of two in RESP3 and not nested in RESP2.
+/// The caller appends two strings or numbers for each.
+pub fn pairs(reply: &mut Vec<u8>, pairs: usize) {
+    header(reply, b'&', pairs as i64);
 }
 
 /// Appends the header of an array; the caller appends its `length` elements.

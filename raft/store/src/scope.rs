@@ -1,6 +1,8 @@
 //! The scope of a request: what its connection had chosen, the database and the user. In the log, two
-//! arguments before the command's name state it. Below [`Level::EIGHTH`](messages::Level::EIGHTH)
+//! arguments before the command's name state it. Below [`Level::EIGHTH`], or below the level that they state,
 //! they make the request an unknown command, for old and new programs alike.
+
+use messages::Level;
 
 use super::arguments::{Arguments, number_size, put_number};
 use super::users::UserId;
@@ -20,6 +22,8 @@ pub struct Scope {
     pub user: UserId,
     /// Whether a session keeps the reply. Only stated together with a user.
     pub in_session: bool,
+    /// The level that the request needs. Only stated if it is above [`Level::EIGHTH`].
+    pub level: Level,
 }
 
 impl Scope {
@@ -28,6 +32,12 @@ impl Scope {
         let mut rest = request.clone();
         rest.next().filter(|name| *name == NAME)?;
         let &[database @ 0..DATABASES, ref more @ ..] = rest.next()? else { return None };
+        let (more, level) = match more {
+            [before @ .., level @ (9..)] if matches!(before.len(), 0 | 5) => {
+                (before, Level((*level).into()))
+            }
+            _ => (more, Level::FIRST),
+        };
         let (in_session, user) = match more {
             [] => (false, UserId::ANONYMOUS),
             [in_session @ (0 | 1), user @ ..] => {
@@ -36,14 +46,15 @@ impl Scope {
             _ => return None,
         };
         *request = rest;
-        Some(Scope { database, user, in_session })
+        Some(Scope { database, user, in_session, level })
     }
 
     /// Appends `request` with this scope to `out`, encoded as in the log.
     pub fn encode(self, request: &Arguments, out: &mut Vec<u8>) {
         put_number(out, 2 + request.len());
-        let mut fields = [self.database, self.in_session.into(), 0, 0, 0, 0];
-        fields[2..].copy_from_slice(&self.user.0.to_le_bytes());
+        let mut fields = [self.database, self.in_session.into(), 0, 0, 0, 0, 0];
+        fields[2..6].copy_from_slice(&self.user.0.to_le_bytes());
+        fields[self.bytes_before_level()] = self.level.0 as u8;
         for argument in [NAME, &fields[..self.stated_bytes()]] {
             put_number(out, argument.len());
             out.extend_from_slice(argument);
@@ -57,6 +68,10 @@ impl Scope {
     }
 
     fn stated_bytes(self) -> usize {
+        self.bytes_before_level() + usize::from(self.level > Level::EIGHTH)
+    }
+
+    fn bytes_before_level(self) -> usize {
         if self.user == UserId::ANONYMOUS { 1 } else { 6 }
     }
 

@@ -14,7 +14,7 @@ use messages::Level;
 use scripting::{Engine, Flags, Program, Run, Sha};
 
 use super::arguments::Arguments;
-use super::command::{Command, Keys, container, integer, read, since, write};
+use super::command::{Command, Keys, Worded, container, integer, read, since, write};
 use super::keys::is_flush_mode;
 use super::view::View;
 use super::{Store, pair, reply};
@@ -77,9 +77,6 @@ pub const SCRIPT_CHUNK: &[u8] = b"script";
 /// Marks a chunk of a snapshot with one library.
 pub const LIBRARY_CHUNK: &[u8] = b"library";
 
-/// A result, or the text of an error reply.
-type Checked<T = ()> = Result<T, String>;
-
 /// The scripts and functions of a store.
 #[derive(Debug, Default)]
 pub struct Scripts {
@@ -130,15 +127,15 @@ struct Target {
 }
 
 /// Takes the first two arguments of a request, and finds what they name.
-type Find = fn(&mut Access, &mut Arguments) -> Checked<Target>;
+type Find = fn(&mut Access, &mut Arguments) -> Worded<Target>;
 
 impl Target {
-    fn script(source: Source, keys: usize) -> Checked<Target> {
+    fn script(source: Source, keys: usize) -> Worded<Target> {
         Ok(Target { flags: scripting::script_flags(&source.text)?, source, function: None, keys })
     }
 }
 
-fn by_source(access: &mut Access, arguments: &mut Arguments) -> Checked<Target> {
+fn by_source(access: &mut Access, arguments: &mut Arguments) -> Worded<Target> {
     let text = arguments.shift();
     let keys = key_count(integer(arguments.shift())?, arguments)?;
     let source = match access {
@@ -148,13 +145,13 @@ fn by_source(access: &mut Access, arguments: &mut Arguments) -> Checked<Target> 
     Target::script(source, keys)
 }
 
-fn by_sha(access: &mut Access, arguments: &mut Arguments) -> Checked<Target> {
+fn by_sha(access: &mut Access, arguments: &mut Arguments) -> Worded<Target> {
     let sha = parse_sha(arguments.shift()).ok_or(NO_SCRIPT)?;
     let keys = key_count(integer(arguments.shift())?, arguments)?;
     Target::script(access.view().store.scripts.cache.get(&sha).ok_or(NO_SCRIPT)?.clone(), keys)
 }
 
-fn by_name(access: &mut Access, arguments: &mut Arguments) -> Checked<Target> {
+fn by_name(access: &mut Access, arguments: &mut Arguments) -> Worded<Target> {
     let name = String::from_utf8_lossy(arguments.shift()).to_ascii_lowercase();
     let library =
         access.view().store.scripts.libraries.owner(&name).ok_or("ERR Function not found")?;
@@ -171,7 +168,7 @@ fn parse_sha(argument: &[u8]) -> Option<Sha> {
     Sha::try_from(argument).ok().map(|sha| sha.map(|digit| digit.to_ascii_lowercase()))
 }
 
-fn key_count(count: i64, rest: &Arguments) -> Checked<usize> {
+fn key_count(count: i64, rest: &Arguments) -> Worded<usize> {
     match usize::try_from(count) {
         Ok(count) if count <= rest.len() => Ok(count),
         Ok(_) => Err("ERR Number of keys can't be greater than number of args".into()),
@@ -190,7 +187,7 @@ fn try_run(
     find: Find,
     arguments: &mut Arguments,
     reply: &mut Vec<u8>,
-) -> Checked {
+) -> Worded {
     let is_write = matches!(access, Access::Write(_));
     let budget = access.view().store.scripts.allowance.grant(is_write)?;
     let Target { source, function, flags, keys } = find(&mut access, arguments)?;
@@ -214,7 +211,7 @@ fn try_run(
 }
 
 /// Adds a script to the cache, if it compiles.
-fn keep(store: &mut Store, text: &[u8], is_loaded: bool) -> Checked<Source> {
+fn keep(store: &mut Store, text: &[u8], is_loaded: bool) -> Worded<Source> {
     let source = Source::new(text);
     if store.scripts.cache.get(&source.sha).is_none() {
         scripting::script_flags(text)?;

@@ -1,17 +1,20 @@
 //! `DUMP` and `RESTORE`, in the format of Redis, so that keys can move between the two: a type, the
 //! value as in an RDB file, that format's version, and a checksum.
 
+mod collections;
+
 use crc::{CRC_64_REDIS, Crc};
 use messages::Level;
 
 use super::arguments::Arguments;
 use super::categories::DANGEROUS;
 use super::command::{Command, Handled, Keys, fallible, integer, read, since, write};
+use super::elements::REPLY_TOO_LONG;
 use super::expiry::{Form, RequestedTtl};
 use super::reply::{self, SYNTAX_ERROR};
 use super::strings::TOO_LONG;
 use super::view::View;
-use super::{MAX_VALUE, Store};
+use super::{MAX_VALUE, Store, work};
 
 pub const COMMANDS: &[Command] = &since(
     Level::EIGHTH,
@@ -39,9 +42,19 @@ const INTEGER_32: u8 = 0xc2;
 const COMPRESSED: u8 = 0xc3;
 
 fn dump(view: View, arguments: &mut Arguments, reply: &mut Vec<u8>) {
-    let Some(string) = view.get(arguments.shift()) else { return reply::null(reply) };
-    let mut payload = vec![STRING];
-    put_string(string, &mut payload);
+    let Some(pair) = view.pair(arguments.shift()) else { return reply::null(reply) };
+    let mut payload = Vec::new();
+    match pair.collection() {
+        Some(all) if all.size() > MAX_VALUE => return reply::error(reply, REPLY_TOO_LONG),
+        Some(all) => {
+            view.spend(work::of(all));
+            collections::put(all, &mut payload);
+        }
+        None => {
+            payload.push(STRING);
+            put_string(pair.string(), &mut payload);
+        }
+    }
     reply::bulk(reply, &sealed(payload));
 }
 
@@ -56,12 +69,16 @@ pub fn put_string(string: &[u8], payload: &mut Vec<u8>) {
         payload.push(form);
         payload.extend(&number.to_le_bytes()[..bytes]);
     } else {
-        match (string.len() as u32).to_be_bytes() {
-            [0, 0, 0, low @ 0..LENGTH_14] => payload.push(low),
-            [0, 0, high @ 0..LENGTH_14, low] => payload.extend([LENGTH_14 | high, low]),
-            length => payload.extend([LENGTH_32].into_iter().chain(length)),
-        }
+        put_length(string.len(), payload);
         payload.extend(string);
+    }
+}
+
+fn put_length(length: usize, payload: &mut Vec<u8>) {
+    match (length as u32).to_be_bytes() {
+        [0, 0, 0, low @ 0..LENGTH_14] => payload.push(low),
+        [0, 0, high @ 0..LENGTH_14, low] => payload.extend([LENGTH_14 | high, low]),
+        length => payload.extend([LENGTH_32].into_iter().chain(length)),
     }
 }
 
@@ -84,12 +101,21 @@ fn restore(store: &mut Store, arguments: &mut Arguments, reply: &mut Vec<u8>) ->
         _ => RequestedTtl::For(form, time),
     };
     let value = checked(payload).ok_or(DAMAGED)?;
-    let string = value.strip_prefix(&[STRING]).and_then(string).ok_or("ERR Bad data format")?;
+    let collection = (store.level >= Level::NINTH).then(|| collections::read(key, value)).flatten();
+    store.view().spend(collection.as_ref().map_or(0, work::of));
+    let string = match collection {
+        Some(_) => Vec::new(),
+        None => value.strip_prefix(&[STRING]).and_then(string).ok_or("ERR Bad data format")?,
+    };
     if string.len() > MAX_VALUE {
         return Err(TOO_LONG);
     }
     if let Some(lifetime) = lasting.lifetime(store.now, "restore", reply) {
         store.set(key, &string, lifetime);
+        // Unless its time is over, the key is there now, with its deadline.
+        if let Some((collection, pair)) = collection.zip(store.pair(key)) {
+            store.set_collection(key, collection, pair.deadline);
+        }
         reply::ok(reply);
     }
     Ok(())
@@ -194,6 +220,20 @@ mod tests {
 
     proptest! {
         #![proptest_config(ProptestConfig { cases: 5_000, rng_seed: RngSeed::Fixed(1), ..ProptestConfig::default() })]
+
+        #[test]
+        fn garbage_is_refused_or_a_collection_that_can_be_dumped(form in 1..20_u8, mut rest: Vec<u8>) {
+            rest.truncate(rest.len() % 12);
+            let size = rest.len() as u8 + 7;
+            let listpack = [&[size, size, 0, 0, 0, 0, 0][..], &rest, &[0xff]].concat();
+            for value in [&rest, &listpack].map(|body| [&[][..], &[1], &[1, 2]].map(|start| [&[form], start, body].concat())).as_flattened() {
+                if let Some(all) = collections::read(b"key", value) {
+                    let mut again = Vec::new();
+                    collections::put(&all, &mut again);
+                    prop_assert!(collections::read(b"key", &again).unwrap().iter().eq(all.iter()));
+                }
+            }
+        }
 
         #[test]
         fn garbage_takes_no_memory_that_it_only_claims(form in 0x3e..0xc5_u8, rest: Vec<u8>) {

@@ -5,42 +5,40 @@ use messages::Level;
 
 use super::arguments::Arguments;
 use super::categories::FAST;
-use super::command::{Command, Keys, read, write};
+use super::command::{Command, Handled, Keys, fallible, integer, read, write};
 use super::expiry::{Form, RequestedTtl};
-use super::pair::Pair;
-use super::reply::{self, DECIMAL, NOT_AN_INTEGER, SYNTAX_ERROR};
+use super::reply::{self, DECIMAL, SYNTAX_ERROR};
 use super::view::View;
 use super::{FIRST_MAX_VALUE, Lifetime, MAX_REPLY, MAX_VALUE, Store};
 
 pub const COMMANDS: &[Command] = &[
-    read("get", 2, Keys::First, get).with(FAST),
+    read("get", 2, Keys::First, fallible!(get)).with(FAST),
     write("set", -3, Keys::First, set),
     write("setnx", 3, Keys::First, setnx).with(FAST),
     write("setex", 4, Keys::First, setex),
     write("psetex", 4, Keys::First, psetex),
-    write("getset", 3, Keys::First, getset).with(FAST),
-    write("getdel", 2, Keys::First, getdel).with(FAST),
-    write("append", 3, Keys::First, append).with(FAST),
-    read("strlen", 2, Keys::First, strlen).with(FAST),
+    write("getset", 3, Keys::First, fallible!(getset)).with(FAST),
+    write("getdel", 2, Keys::First, fallible!(getdel)).with(FAST),
+    write("append", 3, Keys::First, fallible!(append)).with(FAST),
+    read("strlen", 2, Keys::First, fallible!(strlen)).with(FAST),
     read("mget", -2, Keys::All, mget).with(FAST),
     write("mset", -3, Keys::Pairs, mset),
     write("msetnx", -3, Keys::Pairs, msetnx),
-    write("incr", 2, Keys::First, |store, rest, reply| add(store, rest.shift(), 1, reply))
-        .with(FAST),
-    write("decr", 2, Keys::First, |store, rest, reply| add(store, rest.shift(), -1, reply))
-        .with(FAST),
-    write("incrby", 3, Keys::First, incrby).with(FAST),
-    write("decrby", 3, Keys::First, decrby).with(FAST),
+    write("incr", 2, Keys::First, fallible!(step, 1)).with(FAST),
+    write("decr", 2, Keys::First, fallible!(step, -1)).with(FAST),
+    write("incrby", 3, Keys::First, fallible!(incrby)).with(FAST),
+    write("decrby", 3, Keys::First, fallible!(decrby)).with(FAST),
 ];
 
 pub const TOO_LONG: &str = "ERR string exceeds maximum allowed size (proto-max-bulk-len)";
+pub const OVERFLOW: &str = "ERR increment or decrement would overflow";
 
-fn get(view: View, arguments: &mut Arguments, reply: &mut Vec<u8>) {
-    reply::optional_bulk(reply, view.get(arguments.shift()));
+fn get(view: View, arguments: &mut Arguments, reply: &mut Vec<u8>) -> Handled {
+    view.string(arguments.shift()).map(|string| reply::optional_bulk(reply, string))
 }
 
-fn strlen(view: View, arguments: &mut Arguments, reply: &mut Vec<u8>) {
-    reply::count(reply, view.get(arguments.shift()).map_or(0, <[u8]>::len));
+fn strlen(view: View, arguments: &mut Arguments, reply: &mut Vec<u8>) -> Handled {
+    view.string(arguments.shift()).map(|string| reply::count(reply, string.map_or(0, <[u8]>::len)))
 }
 
 fn mget(view: View, arguments: &mut Arguments, reply: &mut Vec<u8>) {
@@ -121,7 +119,10 @@ fn set(store: &mut Store, arguments: &mut Arguments, reply: &mut Vec<u8>) {
     }
     let Some(lifetime) = options.lasting.lifetime(store.now, "set", reply) else { return };
     if options.wants_old {
-        reply::optional_bulk(reply, store.get(key));
+        match store.string(key) {
+            Ok(old) => reply::optional_bulk(reply, old),
+            Err(text) => return reply::error(reply, text),
+        }
     }
     let condition = options.condition;
     let sets = condition == Condition::Always || condition.holds(store.contains(key));
@@ -172,18 +173,21 @@ fn setnx(store: &mut Store, arguments: &mut Arguments, reply: &mut Vec<u8>) {
     reply::boolean(reply, sets);
 }
 
-fn getset(store: &mut Store, arguments: &mut Arguments, reply: &mut Vec<u8>) {
+fn getset(store: &mut Store, arguments: &mut Arguments, reply: &mut Vec<u8>) -> Handled {
     let (key, value) = (arguments.shift(), arguments.shift());
     if value.len() > max_value(store) {
-        return reply::error(reply, TOO_LONG);
+        return Err(TOO_LONG);
     }
-    reply::optional_bulk(reply, store.get(key));
+    reply::optional_bulk(reply, store.string(key)?);
     store.set(key, value, Lifetime::Endless);
+    Ok(())
 }
 
-fn getdel(store: &mut Store, arguments: &mut Arguments, reply: &mut Vec<u8>) {
-    let old = store.remove(arguments.shift());
-    reply::optional_bulk(reply, old.as_ref().map(Pair::string));
+fn getdel(store: &mut Store, arguments: &mut Arguments, reply: &mut Vec<u8>) -> Handled {
+    let key = arguments.shift();
+    reply::optional_bulk(reply, store.string(key)?);
+    store.remove(key);
+    Ok(())
 }
 
 /// Returns whether the arguments are pairs of keys and values. Appends an error if they are not, or
@@ -223,41 +227,34 @@ fn msetnx(store: &mut Store, arguments: &mut Arguments, reply: &mut Vec<u8>) {
     }
 }
 
-fn append(store: &mut Store, arguments: &mut Arguments, reply: &mut Vec<u8>) {
+fn append(store: &mut Store, arguments: &mut Arguments, reply: &mut Vec<u8>) -> Handled {
     let (key, more) = (arguments.shift(), arguments.shift());
-    let length = store.get(key).map_or(0, <[u8]>::len) + more.len();
+    let length = store.string(key)?.map_or(0, <[u8]>::len) + more.len();
     if length > max_value(store) {
-        return reply::error(reply, TOO_LONG);
+        return Err(TOO_LONG);
     }
     store.change(key, |pair| pair.write_at(length - more.len(), more));
     reply::count(reply, length);
+    Ok(())
 }
 
-fn incrby(store: &mut Store, arguments: &mut Arguments, reply: &mut Vec<u8>) {
-    let key = arguments.shift();
-    match reply::parse_decimal(arguments.shift()) {
-        Some(by) => add(store, key, by, reply),
-        None => reply::error(reply, NOT_AN_INTEGER),
-    }
+fn step(store: &mut Store, arguments: &mut Arguments, reply: &mut Vec<u8>, by: i64) -> Handled {
+    add(store, arguments.shift(), by, reply)
 }
 
-fn decrby(store: &mut Store, arguments: &mut Arguments, reply: &mut Vec<u8>) {
-    let key = arguments.shift();
-    match reply::parse_decimal(arguments.shift()) {
-        Some(i64::MIN) => reply::error(reply, "ERR decrement would overflow"),
-        Some(by) => add(store, key, -by, reply),
-        None => reply::error(reply, NOT_AN_INTEGER),
-    }
+fn incrby(store: &mut Store, arguments: &mut Arguments, reply: &mut Vec<u8>) -> Handled {
+    add(store, arguments.shift(), integer(arguments.shift())?, reply)
 }
 
-fn add(store: &mut Store, key: &[u8], by: i64, reply: &mut Vec<u8>) {
-    let Some(old) = store.get(key).map_or(Some(0), reply::parse_decimal) else {
-        return reply::error(reply, NOT_AN_INTEGER);
-    };
-    let Some(new) = old.checked_add(by) else {
-        return reply::error(reply, "ERR increment or decrement would overflow");
-    };
+fn decrby(store: &mut Store, arguments: &mut Arguments, reply: &mut Vec<u8>) -> Handled {
+    let (key, by) = (arguments.shift(), integer(arguments.shift())?);
+    add(store, key, by.checked_neg().ok_or("ERR decrement would overflow")?, reply)
+}
+
+fn add(store: &mut Store, key: &[u8], by: i64, reply: &mut Vec<u8>) -> Handled {
+    let new = store.string(key)?.map_or(Ok(0), integer)?.checked_add(by).ok_or(OVERFLOW)?;
     let mut digits = [0; DECIMAL];
     store.set(key, reply::decimal(new, &mut digits), Lifetime::AsBefore);
     reply::integer(reply, new);
+    Ok(())
 }

@@ -53,8 +53,9 @@ impl<'a> View<'a> {
         (!is_due(pair, self.now)).then_some(pair)
     }
 
+    /// Returns the string of a key; `None` also if it holds another type.
     pub fn get(self, key: &[u8]) -> Option<&'a [u8]> {
-        self.pair(key).map(Pair::string)
+        self.pair(key)?.as_string()
     }
 
     pub fn contains(self, key: &[u8]) -> bool {

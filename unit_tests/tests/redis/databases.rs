@@ -68,3 +68,25 @@ fn before_an_upgrade_nothing_new_takes_effect_and_the_error_says_what_to_do() {
         assert_eq!(replies(&server, "exists a"), ":1", "{sent}");
     }
 }
+
+#[test]
+fn below_level_9_a_transaction_with_a_collection_has_no_effect() {
+    let server = open_at(Level::EIGHTH, |_| {});
+    for sent in ["hgetall h", "multi; setbit a 1 1; hset h f v; setbit a 2 1; exec"] {
+        assert!(replies(&server, sent).ends_with("not applied: run `raft upgrade`"), "{sent}");
+    }
+    assert_eq!(replies(&server, "dbsize"), ":0");
+}
+
+#[test]
+fn only_a_change_of_a_collection_fails_a_transaction_that_watches_it() {
+    let server = open(|_| {});
+    for (change, end) in
+        [("sadd s 1", "*0"), ("srem s 3", "*0"), ("sadd s 2", "*-1"), ("spop s 2", "*-1")]
+    {
+        assert!(
+            replies(&server, &format!("sadd s 1; watch s; {change}; multi; exec")).ends_with(end),
+            "{change}"
+        );
+    }
+}

@@ -10,8 +10,10 @@ mod steps;
 
 mod databases;
 mod foreign_requests;
+mod forms;
 mod parity;
 mod protocol;
+mod random_collections;
 mod random_commands;
 mod random_keys;
 mod random_transactions;

@@ -301,7 +301,7 @@ fn requests_over_the_limit_are_refused_after_the_replies_before_them() {
     for (bytes, error) in [
         (&b"*2\r\n$3\r\nget\r\n$1048577\r\n"[..], "invalid bulk length"),
         (b"*2\r\n$3\r\nget\r\n$4294967296\r\n", "invalid bulk length"),
-        (b"*1048577\r\n", "invalid multibulk length"),
+        (b"*4194305\r\n", "invalid multibulk length"),
         (&b"*1\r\n".repeat(200_000), "expected '$', got '*'"),
         (&vec![b'x'; 1 << 20], "too big inline request"),
         (

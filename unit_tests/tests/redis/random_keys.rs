@@ -1,11 +1,9 @@
 //! Random commands on databases, parts of strings, bits and floats, sent to a running Redis 7.0 and to
 //! our server, in both protocols. All replies must be equal, byte for byte.
 
+use crate::forms;
 use crate::redis::Redis;
-use crate::resp_server::{Random, open, request};
-
-const COMMANDS: usize = 100_000;
-const PIPELINE: usize = 100;
+use crate::resp_server::{open, request};
 
 /// Requests, in which a capital letter stands for one of its [`CHOICES`].
 const FORMS: &str = "select D; hello P; multi; exec; exec; exec; dbsize; flushdb; swapdb E E; move K E; \
@@ -43,42 +41,10 @@ const CHOICES: [(&str, &str); 14] = [
     ("W", "wrap sat SAT fail x"),
 ];
 
-fn draw(random: &mut Random, forms: &[&'static str]) -> Vec<&'static str> {
-    let form = random.pick(forms);
-    let word = |word| match CHOICES.iter().find(|(letter, _)| *letter == word) {
-        Some((_, choices)) => random.pick(&choices.split(' ').collect::<Vec<_>>()),
-        None => word,
-    };
-    form.split(' ').map(word).collect()
-}
-
 #[test]
 #[ignore = "needs redis-server; .ci/run installs it and runs this"]
 fn replies_are_those_of_redis() {
-    let (mut redis, server) = (Redis::start(), open(|_| {}));
-    let (mut theirs, mut ours) = (redis.connect(), server.connect());
-    let (mut random, forms) = (Random(1), FORMS.split("; ").collect::<Vec<_>>());
-    for _ in 0..COMMANDS / PIPELINE {
-        let mut sent = Vec::new();
-        for _ in 0..PIPELINE {
-            let words = draw(&mut random, &forms);
-            // The reply to `HELLO` has the connection's id, so it must not be part of another.
-            sent.extend((words[0] == "hello").then(|| vec!["exec"]));
-            sent.push(words);
-        }
-        let bytes: Vec<u8> = sent.iter().flat_map(|words| request(words)).collect();
-        theirs.send(&bytes);
-        ours.send(&bytes);
-        for (at, words) in sent.iter().enumerate() {
-            let [expected, reply] =
-                [theirs.reply(), ours.reply()].map(|bytes| bytes.escape_ascii().to_string());
-            assert!(
-                words[0] == "hello" || reply == expected,
-                "{reply}, not {expected}: {:?}",
-                &sent[..=at]
-            );
-        }
-    }
+    forms::compare(FORMS, &CHOICES);
 }
 
 #[test]
@@ -99,5 +65,30 @@ fn keys_move_from_redis_and_back_by_dump_and_restore() {
         assert_eq!(theirs.reply(), b"+OK\r\n");
         assert!(theirs.call("get copy") == theirs.call("get a"));
         assert!(ours.call("get copy") == theirs.call("get a"));
+    }
+    let integers = "0 127 128 -1 4095 -4096 4096 -70000 9000000 -5000000000";
+    let texts = [1, 63, 64, 126, 4095, 4096, 16_377, 16_378, 16_379]
+        .map(|length| format!("0.5 {}", "x".repeat(length)))
+        .join(" ");
+    let many = (0..2_000).map(|number| number.to_string()).collect::<Vec<_>>().join(" ");
+    for members in ["1 -2", "inf a -0.1 b", integers, &texts, &many] {
+        for (add, read) in [
+            ("hset", "hgetall copy"),
+            ("rpush", "lrange copy 0 -1"),
+            ("sadd", "smembers copy"),
+            ("zadd", "zrange copy 0 -1 withscores"),
+            ("pfadd", "pfcount copy"),
+        ] {
+            theirs.call("del copy");
+            theirs.call(&format!("{add} copy {members}"));
+            let expected = forms::comparable(read, &theirs.call(read));
+            ours.send(&restore(theirs.call("dump copy")));
+            assert_eq!(ours.reply(), b"+OK\r\n");
+            theirs.send(&restore(ours.call("dump copy")));
+            assert_eq!(theirs.reply(), b"+OK\r\n");
+            for reply in [ours.call(read), theirs.call(read)] {
+                assert!(forms::comparable(read, &reply) == expected, "{add} {members:.40}");
+            }
+        }
     }
 }

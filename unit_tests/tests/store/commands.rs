@@ -111,7 +111,7 @@ fn what_is_not_there_is_said_as_redis_says_it() {
         &mut Store::new(),
         "get => -ERR wrong number of arguments for 'get' command
          GET a b => -ERR wrong number of arguments for 'get' command
-         lpush a b => -ERR unknown command 'lpush', with args beginning with: 'a' 'b' 
+         nopush a b => -ERR unknown command 'nopush', with args beginning with: 'a' 'b' 
          function load x => -ERR unknown subcommand 'load'. Try FUNCTION HELP.",
     );
 }

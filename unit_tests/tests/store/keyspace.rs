@@ -27,7 +27,7 @@ pub fn restored(store: &mut Store) -> Store {
 }
 
 /// Encodes a line such as `get a`, or `3: get a` for database 3.
-fn request(line: &str) -> Vec<u8> {
+pub fn request(line: &str) -> Vec<u8> {
     match line.split_once(": ") {
         Some((number, line)) => {
             Scope { database: number.parse().unwrap(), ..Scope::default() }.around(&request(line))
@@ -36,7 +36,7 @@ fn request(line: &str) -> Vec<u8> {
     }
 }
 
-fn run(store: &mut Store, line: &str) -> String {
+pub fn run(store: &mut Store, line: &str) -> String {
     let mut reply = Vec::new();
     store.apply(at(1), &request(line), &mut reply);
     String::from_utf8_lossy(&reply).trim_end().replace("\r\n", " ")

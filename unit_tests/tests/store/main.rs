@@ -1,5 +1,6 @@
 //! The key-value store and the table of sessions as state machines.
 
+mod collections;
 mod commands;
 mod expiry;
 mod keyspace;

@@ -49,7 +49,7 @@ fn garbage_gets_the_words_of_redis() {
         (b"*\r\n", "invalid multibulk length"),
         (b"*+1\r\n", "invalid multibulk length"),
         (b"*01\r\n", "invalid multibulk length"),
-        (b"*1048577\r\n", "invalid multibulk length"),
+        (b"*4194305\r\n", "invalid multibulk length"),
         (b"*99999999999999999999999\r\n", "invalid multibulk length"),
         (b"*1\r\n$-1\r\n", "invalid bulk length"),
         (b"*1\r\n$x\r\n", "invalid bulk length"),

@@ -3,7 +3,7 @@
 use messages::Level;
 
 use super::libraries::{Libraries, Library};
-use super::{Checked, NOT_BUSY, Scripts, Source};
+use super::{NOT_BUSY, Scripts, Source, Worded};
 use crate::arguments::Arguments;
 use crate::categories::WRITE;
 use crate::command::{Command, Keys, fallible, since, write};
@@ -48,7 +48,7 @@ const HELP: &[&str] = &[
 /// The type of a library in an RDB file.
 const LIBRARY: u8 = 0xf5;
 
-fn define(scripts: &Scripts, name: String, text: &[u8]) -> Checked<Library> {
+fn define(scripts: &Scripts, name: String, text: &[u8]) -> Worded<Library> {
     let (source, budget) = (Source::new(text), scripts.allowance.grant(true)?);
     let functions = scripts.engine.define(source.program(), &budget);
     scripts.allowance.settle(true, &budget);
@@ -56,7 +56,7 @@ fn define(scripts: &Scripts, name: String, text: &[u8]) -> Checked<Library> {
     Ok(Library::new(name, source, functions.ok_or("ERR No functions registered")?))
 }
 
-fn load(store: &mut Store, arguments: &mut Arguments, reply: &mut Vec<u8>) -> Checked {
+fn load(store: &mut Store, arguments: &mut Arguments, reply: &mut Vec<u8>) -> Worded {
     let options = arguments.len() - 1;
     if let Some(other) =
         arguments.take(options).find(|option| !option.eq_ignore_ascii_case(b"REPLACE"))
@@ -82,7 +82,7 @@ fn delete(store: &mut Store, arguments: &mut Arguments, reply: &mut Vec<u8>) {
     }
 }
 
-fn at_most_one(arguments: &Arguments, subcommand: &str) -> Checked {
+fn at_most_one(arguments: &Arguments, subcommand: &str) -> Worded {
     let text = "ERR unknown subcommand or wrong number of arguments for";
     if arguments.len() > 1 {
         Err(format!("{text} '{subcommand}'. Try FUNCTION HELP."))
@@ -91,7 +91,7 @@ fn at_most_one(arguments: &Arguments, subcommand: &str) -> Checked {
     }
 }
 
-fn flush(store: &mut Store, arguments: &mut Arguments, reply: &mut Vec<u8>) -> Checked {
+fn flush(store: &mut Store, arguments: &mut Arguments, reply: &mut Vec<u8>) -> Worded {
     at_most_one(arguments, "flush")?;
     store.scripts.libraries =
         is_flush_mode(arguments).then(Libraries::default).ok_or(BAD_FUNCTION_FLUSH)?;
@@ -108,7 +108,7 @@ fn dump(store: &mut Store, _: &mut Arguments, reply: &mut Vec<u8>) {
     reply::bulk(reply, &serialized::sealed(payload));
 }
 
-fn restore(store: &mut Store, arguments: &mut Arguments, reply: &mut Vec<u8>) -> Checked {
+fn restore(store: &mut Store, arguments: &mut Arguments, reply: &mut Vec<u8>) -> Worded {
     let payload = arguments.shift();
     at_most_one(arguments, "restore")?;
     let policy = arguments.next().unwrap_or(b"APPEND").to_ascii_uppercase();
@@ -139,7 +139,7 @@ fn restore(store: &mut Store, arguments: &mut Arguments, reply: &mut Vec<u8>) ->
     Ok(())
 }
 
-fn list(store: &mut Store, arguments: &mut Arguments, reply: &mut Vec<u8>) -> Checked {
+fn list(store: &mut Store, arguments: &mut Arguments, reply: &mut Vec<u8>) -> Worded {
     let (mut with_code, mut pattern) = (false, None);
     while let Some(option) = arguments.next() {
         match &option.to_ascii_uppercase()[..] {

@@ -175,12 +175,14 @@ impl Host for Caller<'_> {
         let Ok((command, arguments)) = admitted else { return Ok(()) };
         budget.spend(prices::of_work(self.view(), command, arguments.clone()))?;
         let before = prices::of_growing(self.view(), command, arguments.clone());
+        self.view().take_spent(); // by earlier commands, or by queries of this node alone
         match &mut self.access {
             Access::Write(store) => {
                 store.in_database(self.database, |store| store.execute(request, reply))
             }
             Access::Read(view) => view.of_database(self.database).execute(request, reply),
         }
+        budget.spend(self.view().take_spent().saturating_mul(prices::OF_UNIT))?;
         budget.spend(prices::of_growing(self.view(), command, arguments).saturating_sub(before))
     }
 

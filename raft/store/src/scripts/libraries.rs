@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use scripting::{Definition, Definitions, Flags};
 
-use super::{Checked, LIBRARY_CHUNK, Source};
+use super::{LIBRARY_CHUNK, Source, Worded};
 use crate::arguments::{self, Arguments};
 
 /// Maximum size of all libraries with their definitions, in bytes.
@@ -65,7 +65,7 @@ impl Libraries {
         self.0.remove(name).is_some()
     }
 
-    pub(super) fn insert(&mut self, library: Library) -> Checked {
+    pub(super) fn insert(&mut self, library: Library) -> Worded {
         if let Some((_, taken)) =
             library.functions.iter().find(|(name, _)| self.owner(name).is_some())
         {

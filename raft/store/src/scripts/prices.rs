@@ -1,10 +1,15 @@
 //! What a script pays, in steps, for a command whose work exceeds the size of its arguments and its
 //! reply. Prices decide where a script ends, so they must depend only on replicated state.
 
+use messages::Level;
+
 use crate::arguments::Arguments;
 use crate::command::Command;
 use crate::reply::parse_decimal;
 use crate::view::View;
+
+/// The price of a unit of [`crate::work`].
+pub const OF_UNIT: usize = 16;
 
 /// The price that is known before the command runs.
 pub fn of_work(view: View, command: &Command, arguments: Arguments) -> usize {
@@ -21,13 +26,16 @@ pub fn of_work(view: View, command: &Command, arguments: Arguments) -> usize {
         }
         "randomkey" => keys.min(100) * 8,
         "lcs" => lengths().map(|length| length + 1).fold(1, usize::saturating_mul) / 2,
-        "incrbyfloat" => 400 + (lengths().sum::<usize>() + arguments.length()) * 20,
+        "incrbyfloat" | "hincrbyfloat" => {
+            400 + (lengths().sum::<usize>() + arguments.length()) * 20
+        }
         "restore" => arguments.length() * 4,
         "dump" => lengths().sum::<usize>() / 2,
         "bitop" => lengths().max().unwrap_or(0).saturating_mul(arguments.len()) / 8,
         "bitcount" | "bitpos" | "copy" | "move" | "rename" | "renamenx" | "mget" => {
             lengths().sum::<usize>() / 8
         }
+        _ if command.level >= Level::NINTH => arguments.len() * OF_UNIT,
         _ => 0,
     }
 }

@@ -85,6 +85,12 @@ impl View<'_> {
         self.store.users.check(self.scope.user, Attempt::of(command, arguments.clone()))
     }
 
+    pub(crate) fn may_read_any_key(self) -> bool {
+        let users = &self.store.users;
+        users.are_initial()
+            || users.get(self.scope.user).is_some_and(|user| user.may_read_any_key())
+    }
+
     /// Checks a query for the versions of keys. A backup begins with one, so operators may always ask.
     pub(crate) fn check_watch(self, arguments: Arguments<'_>) -> Result<(), Denial<'_>> {
         if self.store.users.are_initial() || self.scope.user == UserId::OPERATOR {

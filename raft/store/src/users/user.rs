@@ -127,6 +127,10 @@ impl User {
         self.grants.iter().rfind(names_it).map_or(self.all_commands, |grant| grant.allows)
     }
 
+    pub(super) fn may_read_any_key(&self) -> bool {
+        self.keys.iter().any(|keys| keys.pattern == b"*")
+    }
+
     pub(super) fn may_access(&self, key: &[u8], writes: bool) -> bool {
         let mut patterns = self.keys.iter().filter(|keys| keys.may_write || !writes);
         // As a pattern of `KEYS`, a star does not match the empty key.

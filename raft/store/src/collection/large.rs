@@ -1,0 +1,105 @@
+//! The form of a large collection: one tree, or two for a sorted set.
+
+use std::ops::Range;
+
+use super::tree::Tree;
+use super::{Element, Kind};
+use crate::{pair, scan};
+
+#[derive(Clone, Debug)]
+pub struct Large {
+    pub kind: Kind,
+    pub key: Box<[u8]>,
+    /// Size of the encoded elements, in bytes.
+    pub size: usize,
+    /// The elements of a hash, a set or a sorted set, tagged and ordered by [`cursor`].
+    pub by_cursor: Tree,
+    /// The elements of a list, or those of a sorted set, tagged and ordered by [`score_tag`].
+    in_order: Tree,
+}
+
+/// Returns the cursor at which a scan meets a member. It needs no secret: members that collide do not
+/// make a tree deeper.
+pub fn cursor(member: &[u8]) -> u64 {
+    pair::hash_key(member) >> scan::DROPPED_BITS
+}
+
+/// Returns a number that rises with the score, the same for both zeros.
+pub fn score_tag(score: f64) -> u64 {
+    let bits = (score + 0.0).to_bits();
+    if score < 0.0 { !bits } else { bits | 1 << 63 }
+}
+
+impl Large {
+    pub fn new(kind: Kind, key: &[u8]) -> Large {
+        let empty = Tree::default();
+        Large { kind, key: key.into(), size: 0, by_cursor: empty.clone(), in_order: empty }
+    }
+
+    /// The elements in the order that replies show.
+    pub fn shown(&self) -> &Tree {
+        match self.kind {
+            Kind::Hash | Kind::Set => &self.by_cursor,
+            Kind::List | Kind::SortedSet => &self.in_order,
+        }
+    }
+
+    pub fn value(&self, member: &[u8]) -> Option<&[u8]> {
+        self.by_cursor.search(cursor(member), member).1
+    }
+
+    pub fn place_of(&self, member: &[u8]) -> Option<usize> {
+        let (at, value) = self.by_cursor.search(cursor(member), member);
+        let element = Element { member, value: value? };
+        Some(if self.kind == Kind::SortedSet { self.place_by_score(element) } else { at })
+    }
+
+    fn place_by_score(&self, element: Element) -> usize {
+        self.in_order.search(score_tag(element.score()), element.member).0
+    }
+
+    pub fn put(&mut self, new: Element) -> bool {
+        let tag = cursor(new.member);
+        let (at, old) = self.by_cursor.search(tag, new.member);
+        let old = old.map(|value| Element { value, ..new });
+        if old == Some(new) {
+            return false;
+        }
+        if self.kind == Kind::SortedSet {
+            if let Some(at) = old.map(|old| self.place_by_score(old)) {
+                self.in_order.remove(at..at + 1);
+            }
+            self.in_order.insert(self.place_by_score(new), score_tag(new.score()), new);
+        }
+        let old_size = old.map(Element::encoded_size);
+        self.size = self.size + new.encoded_size() - old_size.unwrap_or(0);
+        if old_size == Some(new.encoded_size()) {
+            self.by_cursor.overwrite(at, new.value);
+        } else {
+            self.by_cursor.remove(at..at + usize::from(old_size.is_some()));
+            self.by_cursor.insert(at, tag, new);
+        }
+        old_size.is_none()
+    }
+
+    pub fn insert(&mut self, at: usize, element: Element) {
+        self.size += element.encoded_size();
+        self.in_order.insert(at, 0, element);
+    }
+
+    pub fn remove(&mut self, places: Range<usize>) {
+        self.size -=
+            self.shown().elements(places.clone()).map(Element::encoded_size).sum::<usize>();
+        match self.kind {
+            Kind::Hash | Kind::Set => self.by_cursor.remove(places),
+            Kind::List => self.in_order.remove(places),
+            Kind::SortedSet => {
+                for Element { member, .. } in self.in_order.elements(places.clone()) {
+                    let (at, _) = self.by_cursor.search(cursor(member), member);
+                    self.by_cursor.remove(at..at + 1);
+                }
+                self.in_order.remove(places);
+            }
+        }
+    }
+}

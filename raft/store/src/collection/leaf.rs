@@ -1,0 +1,113 @@
+//! A leaf of the tree: a few elements in one allocation, each with a tag.
+
+use std::ops::Range;
+
+use super::Element;
+
+/// Maximum number of elements.
+const SLOTS: usize = 64;
+/// Maximum size of several elements, in bytes. A larger one is alone, so no neighbour's change moves it.
+const BYTES: usize = 4 << 10;
+
+#[derive(Clone, Debug, Default)]
+pub struct Leaf {
+    slots: Vec<Slot>,
+    bytes: Vec<u8>,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Slot {
+    tag: u64,
+    start: u32,
+    member_length: u32,
+}
+
+impl Leaf {
+    pub fn len(&self) -> usize {
+        self.slots.len()
+    }
+
+    pub fn tag(&self, at: usize) -> u64 {
+        self.slots[at].tag
+    }
+
+    pub fn get(&self, at: usize) -> Element<'_> {
+        let bytes = &self.bytes[self.start(at)..self.start(at + 1)];
+        let (member, value) = bytes.split_at(self.slots[at].member_length as usize);
+        Element { member, value }
+    }
+
+    fn start(&self, at: usize) -> usize {
+        self.slots.get(at).map_or(self.bytes.len(), |slot| slot.start as usize)
+    }
+
+    /// Counts the elements before this tag and member, if all are in that order.
+    pub fn rank(&self, tag: u64, member: &[u8]) -> usize {
+        // Unlike a binary search, this lets the processor fetch all slots at once.
+        let lower = self.slots.iter().take_while(|slot| slot.tag < tag).count();
+        let is_before = |at: &usize| self.tag(*at) == tag && self.get(*at).member < member;
+        lower + (lower..self.len()).take_while(is_before).count()
+    }
+
+    /// Inserts an element. Returns the leaves that must follow this one, if it had no room.
+    pub fn insert(&mut self, at: usize, tag: u64, element: Element) -> Vec<Leaf> {
+        let length = self.len();
+        if length == 0 || (length < SLOTS && self.bytes.len() + element.size() <= BYTES) {
+            self.place(at, tag, element);
+            return Vec::new();
+        }
+        // What grows at an end leaves full leaves behind.
+        let cut = if at == 0 || at == length { at } else { length / 2 };
+        let mut right = self.split_off(cut);
+        if at == 0 || at < cut {
+            self.insert(at, tag, element).into_iter().chain([right]).collect()
+        } else {
+            let more = right.insert(at - cut, tag, element);
+            [right].into_iter().chain(more).collect()
+        }
+    }
+
+    fn place(&mut self, at: usize, tag: u64, element: Element) {
+        let (start, size) = (self.start(at), element.size());
+        self.bytes.reserve(size);
+        self.bytes.extend_from_slice(element.member);
+        self.bytes.extend_from_slice(element.value);
+        self.bytes[start..].rotate_right(size);
+        self.slots[at..].iter_mut().for_each(|slot| slot.start += size as u32);
+        let member_length = element.member.len() as u32;
+        self.slots.insert(at, Slot { tag, start: start as u32, member_length });
+    }
+
+    /// Replaces a value by one of the same length.
+    pub fn overwrite(&mut self, at: usize, value: &[u8]) {
+        let end = self.start(at + 1);
+        self.bytes[end - value.len()..end].copy_from_slice(value);
+    }
+
+    pub fn remove(&mut self, places: Range<usize>) {
+        let size = self.bytes.drain(self.start(places.start)..self.start(places.end)).len();
+        self.slots[places.end..].iter_mut().for_each(|slot| slot.start -= size as u32);
+        self.slots.drain(places);
+    }
+
+    fn split_off(&mut self, at: usize) -> Leaf {
+        if at == 0 {
+            return std::mem::take(self);
+        }
+        let start = self.start(at);
+        let mut right =
+            Leaf { slots: self.slots.split_off(at), bytes: self.bytes.split_off(start) };
+        right.slots.iter_mut().for_each(|slot| slot.start -= start as u32);
+        right
+    }
+
+    /// Returns whether one leaf could hold both and still have room.
+    pub fn fits_with(&self, other: &Leaf) -> bool {
+        self.len() + other.len() <= SLOTS * 3 / 4
+            && self.bytes.len() + other.bytes.len() <= BYTES * 3 / 4
+    }
+
+    pub fn append(&mut self, other: &Leaf) {
+        (0..other.len()).for_each(|at| self.place(self.len(), other.tag(at), other.get(at)));
+    }
+}

@@ -1,0 +1,130 @@
+//! Points on the earth, with the radius and the 52-bit geohashes of Redis. Trigonometry comes from `libm`,
+//! whose results are the same on all nodes.
+
+use std::collections::BTreeSet;
+use std::f64::consts::FRAC_PI_2;
+use std::ops::Range;
+
+/// In metres.
+const RADIUS: f64 = 6_372_797.560_856;
+/// Bits of each coordinate in a hash.
+const BITS: u32 = 26;
+const CELLS: f64 = (1 << BITS) as f64;
+
+const LONGITUDES: Axis = Axis(180.0);
+/// Those of the Web Mercator projection.
+const LATITUDES: Axis = Axis(85.051_128_78);
+
+/// The degrees from minus this to this, in equal cells.
+#[derive(Clone, Copy)]
+struct Axis(f64);
+
+impl Axis {
+    fn cell(self, degrees: f64) -> i64 {
+        ((degrees + self.0) / (2.0 * self.0) * CELLS).floor() as i64
+    }
+
+    fn middle(self, cell: u64) -> f64 {
+        let edge = |cell: u64| cell as f64 / CELLS * (2.0 * self.0) - self.0;
+        ((edge(cell) + edge(cell + 1)) / 2.0).min(self.0)
+    }
+}
+
+fn interleave(column: i64, row: i64) -> u64 {
+    let spread = |cell: i64| (0..32).map(|bit| (cell as u64 >> bit & 1) << (2 * bit)).sum::<u64>();
+    spread(column) << 1 | spread(row)
+}
+
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Point {
+    pub longitude: f64,
+    pub latitude: f64,
+}
+
+impl Point {
+    pub fn is_valid(self) -> bool {
+        self.longitude.abs() <= LONGITUDES.0 && self.latitude.abs() <= LATITUDES.0
+    }
+
+    pub fn of_score(score: f64) -> Point {
+        let gather = |hash: u64| (0..32).map(|bit| (hash >> (2 * bit) & 1) << bit).sum();
+        let hash = score as u64;
+        Point {
+            longitude: LONGITUDES.middle(gather(hash >> 1)),
+            latitude: LATITUDES.middle(gather(hash)),
+        }
+    }
+
+    pub fn score(self) -> f64 {
+        interleave(LONGITUDES.cell(self.longitude), LATITUDES.cell(self.latitude)) as f64
+    }
+
+    /// Returns the usual geohash, which covers the poles. Its last digit is always 0.
+    pub fn geohash(self) -> [u8; 11] {
+        let hash = interleave(LONGITUDES.cell(self.longitude), Axis(90.0).cell(self.latitude));
+        let digits = hash >> 2 << 5;
+        std::array::from_fn(|at| {
+            b"0123456789bcdefghjkmnpqrstuvwxyz"[(digits >> (50 - 5 * at)) as usize % 32]
+        })
+    }
+
+    /// Returns the distance in metres, by the haversine formula.
+    pub fn distance(self, other: Point) -> f64 {
+        let (from, to) = (self.latitude.to_radians(), other.latitude.to_radians());
+        let across = libm::sin((other.longitude.to_radians() - self.longitude.to_radians()) / 2.0);
+        if across == 0.0 {
+            return RADIUS * (to - from).abs();
+        }
+        let along = libm::sin((to - from) / 2.0);
+        let haversine = along * along + libm::cos(from) * libm::cos(to) * across * across;
+        2.0 * RADIUS * libm::asin(haversine.sqrt().min(1.0))
+    }
+}
+
+/// An area around a centre, in metres.
+#[derive(Clone, Copy, Debug)]
+pub enum Area {
+    Circle { radius: f64 },
+    Box { width: f64, height: f64 },
+}
+
+impl Area {
+    pub fn contains(self, centre: Point, point: Point) -> bool {
+        match self {
+            Area::Circle { radius } => centre.distance(point) <= radius,
+            Area::Box { width, height } => {
+                let corner = Point { latitude: point.latitude, ..centre };
+                corner.distance(centre) <= height / 2.0 && point.distance(corner) <= width / 2.0
+            }
+        }
+    }
+
+    /// Returns a few rising ranges of scores, which hold all points of the area and some around it.
+    pub fn cover(self, centre: Point) -> impl Iterator<Item = Range<u64>> {
+        let (east, north) = match self {
+            Area::Circle { radius } => (radius, radius),
+            Area::Box { width, height } => (width / 2.0, height / 2.0),
+        };
+        let north = (north / RADIUS).to_degrees().min(180.0);
+        // A metre spans most degrees of longitude at the latitude next to a pole.
+        let narrowest = libm::cos((centre.latitude.abs() + north).min(LATITUDES.0).to_radians());
+        let chord = libm::sin((east / RADIUS / 2.0).min(FRAC_PI_2)) / narrowest;
+        let east = 2.0 * libm::asin(chord.min(1.0)).to_degrees();
+        let cells = |axis: Axis, middle: f64, reach: f64| {
+            (axis.cell(middle - reach) - 1, axis.cell(middle + reach) + 1)
+        };
+        let (left, right) = cells(LONGITUDES, centre.longitude, east);
+        let (bottom, top) = cells(LATITUDES, centre.latitude, north);
+        let coarse = (right - left).max(top - bottom).ilog2().clamp(1, BITS) - 1;
+        let last = (1 << (BITS - coarse)) - 1;
+        let rows = (bottom >> coarse).max(0)..=(top >> coarse).min(last);
+        let squares = (left >> coarse..=right >> coarse)
+            .flat_map(|column| rows.clone().map(move |row| interleave(column & last, row)));
+        let squares = BTreeSet::from_iter(squares).into_iter();
+        // The highest longitude and latitude themselves lie one cell beyond the grid.
+        let edges = 1 << (2 * BITS)..4 << (2 * BITS);
+        squares
+            .map(move |square| square << (2 * coarse)..(square + 1) << (2 * coarse))
+            .chain([edges])
+    }
+}

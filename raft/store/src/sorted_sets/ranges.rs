@@ -1,0 +1,182 @@
+//! Commands on ranges of sorted sets: by rank, by score or by member.
+
+use std::ops::Range;
+
+use messages::Level;
+
+use crate::arguments::Arguments;
+use crate::categories::FAST;
+use crate::collection::End::{Back, Front};
+use crate::collection::Kind::SortedSet;
+use crate::collection::{Collection, End};
+use crate::command::{Command, Handled, Keys, fallible, integer, read, since, write};
+use crate::elements::{self, Shape, Span};
+use crate::reply::{self, SYNTAX_ERROR};
+use crate::view::View;
+use crate::{Store, scores, work};
+
+pub const COMMANDS: &[Command] = &since(
+    Level::NINTH,
+    [
+        read("zrange", -4, Keys::First, fallible!(list, None)),
+        read("zrevrange", -4, Keys::First, fallible!(list, Some((By::Rank, Back)))),
+        read("zrangebyscore", -4, Keys::First, fallible!(list, Some((By::Score, Front)))),
+        read("zrevrangebyscore", -4, Keys::First, fallible!(list, Some((By::Score, Back)))),
+        read("zrangebylex", -4, Keys::First, fallible!(list, Some((By::Member, Front)))),
+        read("zrevrangebylex", -4, Keys::First, fallible!(list, Some((By::Member, Back)))),
+        read("zcount", 4, Keys::First, fallible!(count, By::Score)).with(FAST),
+        read("zlexcount", 4, Keys::First, fallible!(count, By::Member)).with(FAST),
+        write("zrangestore", -5, Keys::Two, fallible!(zrangestore)),
+        write("zremrangebyrank", 4, Keys::First, fallible!(remove, By::Rank)),
+        write("zremrangebyscore", 4, Keys::First, fallible!(remove, By::Score)),
+        write("zremrangebylex", 4, Keys::First, fallible!(remove, By::Member)),
+    ],
+);
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum By {
+    Rank,
+    Score,
+    Member,
+}
+
+/// A cut through a sorted set. The flags say whether what is equal lies before it.
+#[derive(Clone, Copy)]
+enum Cut<'a> {
+    At(End),
+    Score(f64, bool),
+    Member(&'a [u8], bool),
+}
+
+impl Cut<'_> {
+    fn parse(by: By, bound: &[u8], is_upper: bool) -> Handled<Cut<'_>> {
+        let score = |text| scores::parse_bound(text).ok_or("ERR min or max is not a float");
+        Ok(match (by, bound) {
+            (By::Score, [b'(', text @ ..]) => Cut::Score(score(text)?, !is_upper),
+            (By::Score, text) => Cut::Score(score(text)?, is_upper),
+            (_, b"-") => Cut::At(Front),
+            (_, b"+") => Cut::At(Back),
+            (_, [b'(', member @ ..]) => Cut::Member(member, !is_upper),
+            (_, [b'[', member @ ..]) => Cut::Member(member, is_upper),
+            _ => return Err("ERR min or max not valid string range item"),
+        })
+    }
+
+    fn place(self, set: &Collection) -> usize {
+        match self {
+            Cut::At(Front) => 0,
+            Cut::At(Back) => set.len(),
+            Cut::Score(score, or_equal) => set.count_below(score, or_equal),
+            // By places, not along the tree: members of different scores are in no order, and all nodes
+            // must still find the same.
+            Cut::Member(bound, or_equal) => {
+                let mut open = 0..set.len();
+                while !open.is_empty() {
+                    let middle = open.start.midpoint(open.end);
+                    let order = set.get(middle).member.cmp(bound);
+                    let is_before = order.is_lt() || (or_equal && order.is_eq());
+                    open = if is_before { middle + 1..open.end } else { open.start..middle };
+                }
+                open.start
+            }
+        }
+    }
+}
+
+/// Returns a sorted set, and its places between two bounds that are given as seen from an end.
+fn between<'a>(
+    view: View<'a>,
+    [key, first, last]: [&[u8]; 3],
+    by: By,
+    from: End,
+) -> Handled<(&'a Collection, Range<usize>)> {
+    if by == By::Rank {
+        let (span, set) = (Span::parse(first, last)?, view.collection(key, SortedSet)?);
+        let ranks = span.among(set.len());
+        return Ok((set, from.part(0..set.len(), ranks.start, ranks.len())));
+    }
+    let (lower, upper) = if from == Front { (first, last) } else { (last, first) };
+    let cuts = [Cut::parse(by, lower, false)?, Cut::parse(by, upper, true)?];
+    let set = view.collection(key, SortedSet)?;
+    let [start, end] = cuts.map(|cut| cut.place(set));
+    Ok((set, start.min(end)..end))
+}
+
+/// What `ZRANGE` and its relatives have selected.
+struct Selection<'a> {
+    set: &'a Collection,
+    places: Range<usize>,
+    from: End,
+    shape: Shape,
+}
+
+/// `named` is what the command's name says, so that no option may.
+fn select<'a>(
+    view: View<'a>,
+    arguments: &mut Arguments,
+    named: Option<(By, End)>,
+    stores: bool,
+) -> Handled<Selection<'a>> {
+    let (bounds, (mut by, mut from)) = (arguments.several(), named.unzip());
+    let (mut shape, mut skipped, mut count) = (Shape::Members, 0, -1);
+    while let Some(option) = arguments.next() {
+        match &option.to_ascii_uppercase()[..] {
+            b"WITHSCORES" if !stores => shape = Shape::WithScores,
+            b"LIMIT" if arguments.len() >= 2 => {
+                (skipped, count) = (integer(arguments.shift())?, integer(arguments.shift())?)
+            }
+            b"REV" if from.is_none() => from = Some(Back),
+            b"BYSCORE" if by.is_none() => by = Some(By::Score),
+            b"BYLEX" if by.is_none() => by = Some(By::Member),
+            _ => return Err(SYNTAX_ERROR),
+        }
+    }
+    let (by, from) = (by.unwrap_or(By::Rank), from.unwrap_or(Front));
+    match by {
+        By::Rank if count == -1 => skipped = 0,
+        By::Rank => {
+            return Err(
+                "ERR syntax error, LIMIT is only supported in combination with either BYSCORE or BYLEX",
+            );
+        }
+        By::Member if shape == Shape::WithScores => {
+            return Err("ERR syntax error, WITHSCORES not supported in combination with BYLEX");
+        }
+        By::Member | By::Score => {}
+    }
+    let (set, places) = between(view, bounds, by, from)?;
+    let [skipped, count] =
+        [skipped, count].map(|number| usize::try_from(number).unwrap_or(usize::MAX));
+    Ok(Selection { set, places: from.part(places, skipped, count), from, shape })
+}
+
+fn list(
+    view: View,
+    arguments: &mut Arguments,
+    reply: &mut Vec<u8>,
+    named: Option<(By, End)>,
+) -> Handled {
+    let Selection { set, places, from, shape } = select(view, arguments, named, false)?;
+    elements::put_all(view, reply, shape, places.len(), set.elements(places, from))
+}
+
+fn zrangestore(store: &mut Store, arguments: &mut Arguments, reply: &mut Vec<u8>) -> Handled {
+    let target = arguments.shift();
+    let Selection { set, places, .. } = select(store.view(), arguments, None, true)?;
+    let mut copy = Collection::new(SortedSet, target);
+    copy.extend(set.elements(places, Front));
+    store.view().spend(work::of(&copy));
+    reply::count(reply, store.set_collection(target, copy, None));
+    Ok(())
+}
+
+fn count(view: View, arguments: &mut Arguments, reply: &mut Vec<u8>, by: By) -> Handled {
+    between(view, arguments.several(), by, Front)
+        .map(|(_, places)| reply::count(reply, places.len()))
+}
+
+fn remove(store: &mut Store, arguments: &mut Arguments, reply: &mut Vec<u8>, by: By) -> Handled {
+    let bounds @ [key, _, _] = arguments.several();
+    let (_, places) = between(store.view(), bounds, by, Front)?;
+    store.edit(key, SortedSet, |set| set.remove(places)).map(|count| reply::count(reply, count))
+}

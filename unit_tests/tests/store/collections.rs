@@ -1,0 +1,258 @@
+//! Hashes, lists, sets and sorted sets are the same on every node, whatever snapshots and queries it has seen.
+
+use std::collections::BTreeSet;
+use std::ops::Range;
+
+use messages::Level;
+use redis_server::parser::{Parser, Progress};
+use servers::machine::StateMachine;
+use store::scope::Scope;
+use store::{Store, arguments};
+
+use crate::keyspace::{at, request, restored, run, upgraded};
+
+const READS: [&str; 4] = ["hgetall h", "lrange l 0 -1", "smembers s", "zrange z 0 -1 withscores"];
+
+fn numbers(range: Range<usize>) -> String {
+    range.map(|number| format!(" {number} {number}")).collect()
+}
+
+fn add(store: &mut Store, range: Range<usize>) {
+    for start in ["hset h", "rpush l", "sadd s", "zadd z"] {
+        assert!(run(store, &format!("{start}{}", numbers(range.clone()))).starts_with(':'));
+    }
+}
+
+fn remove(store: &mut Store, range: Range<usize>) {
+    for start in ["hdel h", "srem s", "zrem z"] {
+        run(store, &format!("{start}{}", numbers(range.clone())));
+    }
+}
+
+fn filled(count: usize) -> Store {
+    let mut store = upgraded(Store::new());
+    add(&mut store, 0..count);
+    store
+}
+
+fn contents(store: &mut Store) -> [String; 4] {
+    READS.map(|line| run(store, line))
+}
+
+/// The numbers among the strings of a reply.
+fn members(reply: &str) -> Vec<u64> {
+    reply.split(' ').filter_map(|word| word.parse().ok()).collect()
+}
+
+#[test]
+fn a_node_restored_from_a_snapshot_shows_the_same_order_ever_after() {
+    for count in [30, 300] {
+        let mut store = filled(count);
+        remove(&mut store, 20..count);
+        let mut copy = restored(&mut store);
+        for store in [&mut store, &mut copy] {
+            add(store, 500..510);
+            run(store, "spop s 3");
+        }
+        assert_eq!((contents(&mut copy), copy.digest()), (contents(&mut store), store.digest()));
+    }
+}
+
+#[test]
+fn a_snapshot_has_short_chunks_and_no_later_change() {
+    let mut store = filled(20_000);
+    // So many keys expire before it that it is still there.
+    (0..100).for_each(|key| drop(run(&mut store, &format!("set {key} 1 px 1"))));
+    run(&mut store, "pexpire l 2");
+    run(&mut store, "copy z z db 3");
+    store.advance(at(9));
+    let (digest, mut chunks, mut copy) = (store.digest(), store.snapshot(), store.fresh());
+    remove(&mut store, 0..99);
+    copy.raise_level(Level::NEWEST);
+    while let Some(chunk) = chunks.next() {
+        assert!(chunk.len() < 100 << 10);
+        copy.restore(&chunk).unwrap();
+    }
+    assert_eq!(copy.digest(), digest);
+    assert_eq!(run(&mut store, "3: zcard z"), ":20000");
+}
+
+#[test]
+fn a_digest_shows_type_order_members_and_values() {
+    let lines = [
+        "rpush k a b",
+        "rpush k b a",
+        "sadd k a b",
+        "hset k a b",
+        "hset k a c",
+        "zadd k 1 a",
+        "zadd k 2 a",
+    ];
+    let digests = lines.map(|line| {
+        let mut store = upgraded(Store::new());
+        run(&mut store, line);
+        store.digest()
+    });
+    assert_eq!(BTreeSet::from(digests).len(), lines.len());
+}
+
+#[test]
+fn draws_differ_from_each_other_but_not_between_nodes() {
+    let (mut asked, mut other) = (filled(200), filled(200));
+    let draws = (0..4_000).map(|_| {
+        let mut reply = Vec::new();
+        asked.query(&request("srandmember s"), &mut reply);
+        reply
+    });
+    assert_eq!(draws.collect::<BTreeSet<_>>().len(), 200);
+    for line in
+        ["srandmember s 150", "eval return(redis.call('hrandfield','h',150)) 0", "spop s 150"]
+    {
+        let reply = run(&mut asked, line);
+        assert_eq!(reply, run(&mut other, line));
+        assert_eq!(BTreeSet::from_iter(members(&reply)).len(), 150);
+    }
+    assert_eq!(run(&mut asked, "scard s"), ":50");
+}
+
+#[test]
+fn a_script_pays_for_its_own_work_alone() {
+    let script =
+        "eval for\ti=1,999\tdo\tredis.call('sintercard',2,'s','s')redis.call('incr','n')end 0";
+    let rounds = [0, 9].map(|queries| {
+        let mut store = filled(2_000);
+        (0..queries).for_each(|_| store.query(&request("sunion s s"), &mut Vec::new()));
+        assert!(run(&mut store, script).starts_with('-'));
+        members(&run(&mut store, "get n"))[0]
+    });
+    assert_eq!(rounds[0], rounds[1]);
+}
+
+#[test]
+fn a_scan_sees_each_lasting_member_once_and_any_node_goes_on_from_its_cursor() {
+    for (scan, words) in [("hscan h", 2), ("sscan s", 1), ("zscan z", 2)] {
+        let (mut store, mut cursor, mut seen) = (filled(500), 0, Vec::new());
+        for change in [add, remove].iter().cycle() {
+            let reply = members(&run(&mut store, &format!("{scan} {cursor} count 90")));
+            assert!(reply.len() <= 1 + 90 * words && reply[0] < 1 << 53);
+            seen.extend(reply[1..].iter().copied().step_by(words).filter(|member| *member < 500));
+            cursor = reply[0];
+            if cursor == 0 {
+                break;
+            }
+            change(&mut store, 500..900);
+            store = restored(&mut store);
+        }
+        seen.sort_unstable();
+        assert_eq!(seen, Vec::from_iter(0..500));
+    }
+}
+
+#[test]
+fn a_dump_makes_the_same_collections_also_if_it_is_loaded_twice() {
+    let (mut store, mut copy, mut dump) = (filled(12_000), filled(1), Vec::new());
+    run(&mut store, "zadd z -inf a 0.1 b");
+    run(&mut store, "pexpire z 500");
+    store::dump::write(&store, &mut dump).unwrap();
+    let (mut parser, mut rest, mut command) = (Parser::new(1 << 20), &dump[..], Vec::new());
+    while let Progress::Request = parser.read(&mut rest, &mut command).unwrap() {
+        copy.apply(at(1), &std::mem::take(&mut command), &mut Vec::new());
+    }
+    assert!(contents(&mut copy) == contents(&mut store));
+    assert_eq!(run(&mut copy, "pttl z"), ":500");
+}
+
+#[test]
+fn level_8_knows_no_collections() {
+    let (mut old, mut dumped) = (Store::new(), Vec::new());
+    old.raise_level(Level::EIGHTH);
+    filled(1).query(&request("dump s"), &mut dumped);
+    let payload = redis_server::replies::body(&dumped).unwrap();
+    for (command, error) in [
+        (arguments::encode([&b"restore"[..], b"s", b"0", payload]), "-ERR Bad data format"),
+        (
+            Scope { level: Level::NINTH, ..Scope::default() }.around(&request("set a 1")),
+            "-ERR unknown command 'raft.in'",
+        ),
+        (request("eval return(redis.pcall('sadd','s',1)) 0"), "-ERR Unknown Redis command"),
+    ] {
+        let mut reply = Vec::new();
+        old.apply(at(1), &command, &mut reply);
+        assert!(reply.starts_with(error.as_bytes()), "{}", reply.escape_ascii());
+    }
+}
+
+#[test]
+fn what_is_too_much_is_refused_and_changes_nothing() {
+    let mut store = filled(5_000);
+    let push = format!("lpush l {}", "x".repeat(14 << 20));
+    (0..5).for_each(|_| drop(run(&mut store, &push)));
+    for (line, reply) in [
+        ("lpop l 5", "-ERR reply exceeds 64 MiB"),
+        ("lmpop 1 l left count 5", "-ERR reply exceeds 64 MiB"),
+        ("dump l", "-ERR reply exceeds 64 MiB"),
+        ("srandmember s -9223372036854775807", "-ERR value is out of range"),
+        (&format!("sunionstore l{}", " s".repeat(7_000)), "-ERR the command would visit"),
+        (&format!("sort s store l{}", " get #".repeat(7_000)), "-ERR the command would visit"),
+        ("llen l", ":10005"),
+    ] {
+        assert!(run(&mut store, line).starts_with(reply), "{line:.30}");
+    }
+}
+
+#[test]
+fn a_user_reaches_no_other_keys_through_options() {
+    let mut store = filled(3);
+    assert_eq!(run(&mut store, "acl setuser default resetkeys ~z"), "+OK");
+    for line in [
+        "sort z store z get store store l",
+        "sort z by l*",
+        "sort_ro z get *",
+        "zunionstore l 1 z",
+        "zunion 2 z s",
+        "georadiusbymember z 1 1 m storedist l",
+        "georadius z 1 1 1 m store z store l",
+        "lmpop 1 l left",
+    ] {
+        assert!(run(&mut store, line).contains("permissions"), "{line}");
+    }
+    assert_eq!(run(&mut store, "sort z by store store z"), ":3");
+}
+
+#[test]
+fn a_search_finds_places_beyond_the_date_line_and_the_poles() {
+    let mut store = upgraded(Store::new());
+    run(&mut store, "geoadd g 179.9 0 1 -179.9 0 2 180 0 3 10 85 4 -170 85 5 0 -85.05112878 6");
+    for (area, found) in [
+        ("-180 0 byradius 12", 1..4),
+        ("179 0 bybox 300 1", 1..4),
+        ("10 84 byradius 1300", 4..6),
+        ("0 0 byradius inf", 1..7),
+    ] {
+        let reply = run(&mut store, &format!("geosearch g fromlonlat {area} km"));
+        assert_eq!(BTreeSet::from_iter(members(&reply)), found.collect(), "{area}");
+    }
+}
+
+#[test]
+fn a_hyperloglog_counts_closely_and_survives_any_byte() {
+    for count in [50, 50_000] {
+        let mut store = upgraded(Store::new());
+        (0..10).for_each(|part| {
+            drop(run(
+                &mut store,
+                &format!("pfadd p{}", numbers(part * count / 10..(part + 1) * count / 10)),
+            ))
+        });
+        let estimate: usize = run(&mut store, "pfcount p")[1..].parse().unwrap();
+        assert!(estimate.abs_diff(count) <= count / 50, "{estimate}");
+        for byte in 0..256 {
+            run(&mut store, "copy p q replace");
+            run(&mut store, &format!("bitfield q set u8 #{} {byte}", byte % 23));
+            let reply = run(&mut store, ["pfadd q a", "pfcount q"][byte % 2]);
+            assert!(
+                [":", "-WRONGTYPE", "-INVALIDOBJ"].iter().any(|start| reply.starts_with(start))
+            );
+        }
+    }
+}
