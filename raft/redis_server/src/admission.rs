@@ -78,7 +78,8 @@ impl Admission {
                 let is_stranger = checked == Err(Denial::Stranger);
                 routing::deny(transactions, slot, request, is_stranger, &mut error);
                 bytes.splice(begin.., error);
-                return Ok(Slot::Denied { ends: is_stranger && !login.is_anonymous() });
+                let ends = is_stranger && !login.is_anonymous();
+                return Ok(Slot::Denied { ends, name: slot.name() });
             }
         }
         transactions.scope.user = login.stated();

@@ -1,15 +1,16 @@
 //! The table of the commands that the server answers itself. `store::commands` has the others.
 
-use messages::Level;
 use store::arguments::Arguments;
 use store::categories::{ADMIN, CONNECTION, Categories, DANGEROUS, FAST, NONE, TRANSACTION};
-use store::commands::{Invalid, Keys, takes};
-use store::reply;
+use store::commands::{Keys, takes};
 use store::users::Attempt;
+use store::{MAX_REPLY, reply};
 
 use super::fetch::Fetch;
 use super::state::{Call, ConnectionState, Node};
-use super::{acl, backup, info, members, own, parameters, role};
+use super::{
+    acl, backup, catalog, clients, info, latency, members, own, parameters, role, slowlog,
+};
 
 /// A command, or a subcommand, which is named `container|subcommand`.
 #[derive(Clone, Copy, Debug)]
@@ -17,9 +18,9 @@ pub struct Command {
     /// The name in lower case, as error replies print it.
     pub name: &'static str,
     /// Number of words in a request, in the notation of Redis. The container's name counts, too.
-    arity: i32,
+    pub arity: i32,
     /// The categories, without those that follow from them.
-    marks: Categories,
+    pub marks: Categories,
     pub kind: Kind,
     /// Appends the reply, and may change the connection's state.
     handler: Handler,
@@ -40,6 +41,10 @@ pub enum Kind {
     Login,
     /// The command tells of the users.
     Users,
+    /// The command tells of connections or their requests, or closes connections.
+    Others,
+    /// The reply may be a thousand times as long as the request.
+    Report,
     /// The command has subcommands.
     Container(&'static [Command]),
     /// The command belongs to a session, and the log determines its reply.
@@ -64,7 +69,7 @@ pub enum SessionCommand {
     Outcome,
 }
 
-use Kind::{Container, Mode, Plain, Session};
+use Kind::{Container, Mode, Others, Plain, Report, Session};
 
 /// The commands that the server answers itself.
 pub static COMMANDS: &[Command] = &[
@@ -77,8 +82,9 @@ pub static COMMANDS: &[Command] = &[
     command("auth", -2, CONNECTION.and(FAST), Kind::Login, ConnectionState::auth),
     command("acl", -2, NONE, Container(ACL), ConnectionState::done),
     command("client", -2, NONE, Container(CLIENT), ConnectionState::done),
-    // Without a subcommand, Redis lists all commands with their flags. Clients do not need that.
-    command("command", -1, CONNECTION, Container(COMMAND), |_, call| reply::array(call.out, 0)),
+    command("command", -1, CONNECTION, Container(COMMAND), catalog::info),
+    command("slowlog", -2, NONE, Container(SLOWLOG), ConnectionState::done),
+    command("latency", -2, NONE, Container(LATENCY), ConnectionState::done),
     command("config", -2, NONE, Container(CONFIG), ConnectionState::done),
     command("info", -1, DANGEROUS, Kind::Fetch(Fetch::Keyspace), info::info),
     command("role", 1, ADMIN.and(FAST), Plain, role::role),
@@ -125,20 +131,50 @@ const CLIENT: &[Command] = &[
     command("client|setname", 3, CONNECTION, Plain, ConnectionState::client_setname),
     command("client|getname", 2, CONNECTION, Plain, ConnectionState::client_getname),
     command("client|id", 2, CONNECTION, Plain, |state, call| {
-        reply::integer(call.out, state.id as i64)
+        reply::integer(call.out, state.client.id as i64)
     }),
     command("client|setinfo", 4, CONNECTION, Plain, ConnectionState::client_setinfo),
+    command("client|info", 2, CONNECTION, Others, clients::info),
+    command("client|list", -2, CONNECTION.and(ADMIN), Others, clients::list),
+    command("client|kill", -3, CONNECTION.and(ADMIN), Others, clients::kill),
+    command("client|no-evict", 3, CONNECTION.and(ADMIN), Plain, clients::no_evict),
+    command("client|reply", 3, CONNECTION, Plain, clients::set_replying),
+    command("client|help", 2, CONNECTION, Plain, |_, call| reply::lines(call.out, clients::HELP)),
 ];
 
 const COMMAND: &[Command] = &[
-    command("command|count", 2, CONNECTION, Plain, command_count),
-    command("command|docs", -2, CONNECTION, Plain, |state, call| {
-        state.protocol.put_map(0, call.out)
-    }),
-    command("command|getkeys", -4, CONNECTION, Plain, command_getkeys),
+    command("command|count", 2, CONNECTION, Plain, catalog::count),
+    command("command|info", -2, CONNECTION, Report, catalog::info),
+    command("command|docs", -2, CONNECTION, Report, catalog::docs),
+    command("command|list", -2, CONNECTION, Report, catalog::list),
+    command("command|getkeys", -4, CONNECTION, Plain, catalog::getkeys),
+    command("command|getkeysandflags", -4, CONNECTION, Plain, catalog::getkeysandflags),
+    command("command|help", 2, CONNECTION, Plain, |_, call| reply::lines(call.out, catalog::HELP)),
 ];
 
-const CONFIG: &[Command] = &[command("config|get", -3, ADMIN, Plain, parameters::config_get)];
+const CONFIG: &[Command] = &[
+    command("config|get", -3, ADMIN, Plain, parameters::config_get),
+    command("config|set", -4, ADMIN, Mode, parameters::config_set),
+    command("config|resetstat", 2, ADMIN, Plain, parameters::config_resetstat),
+    command("config|help", 2, NONE, Plain, |_, call| reply::lines(call.out, parameters::HELP)),
+];
+
+const SLOWLOG: &[Command] = &[
+    command("slowlog|get", -2, ADMIN, Others, slowlog::get),
+    command("slowlog|len", 2, ADMIN, Plain, slowlog::len),
+    command("slowlog|reset", 2, ADMIN, Plain, slowlog::reset),
+    command("slowlog|help", 2, NONE, Plain, |_, call| reply::lines(call.out, slowlog::HELP)),
+];
+
+const LATENCY: &[Command] = &[
+    command("latency|latest", 2, ADMIN, Plain, latency::latest),
+    command("latency|history", 3, ADMIN, Report, latency::history),
+    command("latency|graph", 3, ADMIN, Report, latency::graph),
+    command("latency|doctor", 2, ADMIN, Plain, latency::doctor),
+    command("latency|reset", -2, ADMIN, Plain, latency::reset),
+    command("latency|histogram", -2, ADMIN, Report, latency::histogram),
+    command("latency|help", 2, NONE, Plain, |_, call| reply::lines(call.out, latency::HELP)),
+];
 
 const BACKUP: &[Command] = &[
     command("raft.backup|begin", 2, ADMIN, Kind::Fetch(Fetch::Backup), backup::on_begin),
@@ -179,38 +215,6 @@ const fn command(
     Command { name, arity, marks, kind, handler }
 }
 
-fn command_count(_: &mut ConnectionState, call: Call) {
-    reply::count(call.out, super::commands().len());
-}
-
-/// Replies with the keys in a request.
-fn command_getkeys(_: &mut ConnectionState, call: Call) {
-    let Call { mut arguments, out, .. } = call;
-    let count = arguments.len();
-    let resolved = store::commands::resolve(arguments.clone(), Level::NEWEST);
-    let name = arguments.shift();
-    let (stored, arguments) = match resolved {
-        Ok((command, arguments)) => (Some(command), arguments),
-        Err(Invalid::For(command)) => (Some(command), arguments),
-        Err(Invalid::Unknown) => (None, arguments),
-    };
-    let (keys, arity) = match (stored, find(name)) {
-        (Some(command), _) => (command.keys, command.arity),
-        (None, Some(command)) => (command.keys(), command.arity),
-        (None, None) => return reply::error(out, "ERR Invalid command specified"),
-    };
-    if matches!(keys, Keys::None | Keys::Unnamed) {
-        return reply::error(out, "ERR The command has no key arguments");
-    }
-    if !takes(arity, count) {
-        let error = "ERR Invalid number of arguments specified for command";
-        return reply::error(out, error);
-    }
-    let keys: Vec<&[u8]> = keys.named(arguments).collect();
-    reply::array(out, keys.len());
-    keys.iter().for_each(|key| reply::bulk(out, key));
-}
-
 /// Finds a command by its name, in any case.
 pub fn find(name: &[u8]) -> Option<&'static Command> {
     COMMANDS.iter().find(|command| name.eq_ignore_ascii_case(command.name.as_bytes()))
@@ -231,14 +235,18 @@ pub fn runnable() -> impl Iterator<Item = (&'static str, Categories)> {
 }
 
 impl Command {
-    fn keys(&self) -> Keys {
+    pub fn keys(&self) -> Keys {
         if matches!(self.kind, Kind::Watch) { Keys::All } else { Keys::None }
+    }
+
+    /// Returns whether everybody may send the command.
+    pub fn is_free(&self) -> bool {
+        matches!(self.kind, Kind::Login | Kind::Reset | Kind::Quit)
     }
 
     /// Returns what a request needs the right to; `None` if everybody may send it.
     pub fn attempt<'a>(&self, request: Arguments<'a>) -> Option<Attempt<'a>> {
-        let is_free = matches!(self.kind, Kind::Login | Kind::Reset | Kind::Quit);
-        (!is_free).then(|| Attempt {
+        (!self.is_free()).then(|| Attempt {
             name: self.name,
             categories: self.marks.completed(),
             keys: self.keys(),
@@ -281,8 +289,20 @@ impl Command {
 
     /// Executes a request that was accepted, and appends the reply.
     pub fn run(&self, state: &mut ConnectionState, node: &Node, request: &[u8], out: &mut Vec<u8>) {
+        if self.may_be_long() && out.len() > MAX_REPLY {
+            return reply::error(
+                out,
+                "ERR the replies before this one exceed 64 MiB; not executed",
+            );
+        }
         let arguments = self.arguments(Arguments::again(request));
         (self.handler)(state, Call { node, arguments, out });
+    }
+
+    /// Returns whether many such requests at once could fill the memory with replies. The only
+    /// container that is executed is `COMMAND`.
+    fn may_be_long(&self) -> bool {
+        matches!(self.kind, Others | Report | Container(_))
     }
 
     /// Returns whether the command or one of its subcommands belongs to sessions.
@@ -294,7 +314,8 @@ impl Command {
         }
     }
 
-    /// Returns whether a batch must end with this command, because later requests depend on it.
+    /// Returns whether a batch must end with this command, because later requests depend on it,
+    /// or because it keeps the node busy.
     pub fn ends_batch(&self) -> bool {
         let is_last = matches!(
             self.kind,
@@ -303,7 +324,7 @@ impl Command {
                 | Kind::Quit
                 | Kind::Fetch(Fetch::Backup | Fetch::Part)
         );
-        is_last || self.is_order()
+        is_last || self.may_be_long() || self.is_order()
     }
 
     /// Returns whether the command or its subcommands are orders to the leader.

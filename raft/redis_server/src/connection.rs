@@ -1,7 +1,7 @@
 //! One client's connection: collects a batch, has it executed, and sends all its replies together.
 //! Must never have two batches in flight, and never close because an outcome is unknown.
 
-use std::collections::VecDeque;
+use std::cell::Cell;
 use std::future::poll_fn;
 use std::io;
 use std::pin::{Pin, pin};
@@ -12,21 +12,22 @@ use std::time::Duration;
 use messages::{Level, Operation};
 use servers::group::api::{ANY_AGE, Batch, Outcome};
 use servers::net::socket::Socket;
-use states::{Micros, Time};
+use states::Time;
 use store::{reply, scope};
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt, ReadBuf};
 
 use super::access::{Ask, PROTECTED};
 use super::admission::Told;
+use super::ahead::Ahead;
 use super::fetch::Fetched;
-use super::login::Login;
-use super::protocol::ProtocolError;
+use super::protocol::{Protocol, ProtocolError};
 use super::replies::{self, Asked, Replies};
 use super::requests::{Requests, scope_query};
+use super::roster::{Client, Holding};
 use super::slot::Slot;
 use super::state::{ConnectionState, Node};
 use super::transactions::NO_DATABASE;
-use super::{Backend, Place, RedisServer, routing};
+use super::{Backend, Place, RedisServer, latency, routing, slowlog};
 
 /// Number of bytes read ahead at which reading pauses while a batch is in flight.
 const MAX_AHEAD: usize = 256 << 10;
@@ -39,9 +40,6 @@ const MAX_AHEAD_UNREAD: usize = 16 << 20;
 /// Time that a request waits for a majority if an earlier one of the connection waited in vain.
 /// Without it, clients would repeat requests as fast as they can.
 const SHORT_WAIT: Duration = Duration::from_millis(100);
-
-/// Time after the first read of a chunk within which further reads count as the same arrival.
-const SAME_ARRIVAL: Micros = Micros(1000);
 
 /// Capacity of the reply buffer that is kept for the next batch, in bytes.
 const KEPT: usize = 16 << 10;
@@ -70,70 +68,28 @@ pub struct Connection<B> {
     out: Vec<u8>,
 }
 
-/// Bytes that arrived before they could be parsed, in chunks by time of arrival.
-#[derive(Default)]
-struct Ahead {
-    chunks: VecDeque<Chunk>,
-    bytes: usize,
-}
+/// A part of one of the server's sums, until dropped. `CLIENT KILL` ends a task wherever it waits.
+struct Counted<'a>(&'a Cell<usize>, usize);
 
-struct Chunk {
-    at: Time,
-    bytes: Vec<u8>,
-    read: usize,
-}
-
-impl Ahead {
-    fn push(&mut self, at: Time, bytes: &[u8]) {
-        self.bytes += bytes.len();
-        match self.chunks.back_mut() {
-            Some(last) if at - last.at < SAME_ARRIVAL => last.bytes.extend_from_slice(bytes),
-            _ => self.chunks.push_back(Chunk { at, bytes: bytes.to_vec(), read: 0 }),
-        }
-    }
-
-    /// Moves requests into `requests` until that is full or nothing is left.
-    fn read(&mut self, requests: &mut Requests) {
-        while !requests.is_full() {
-            let Some(chunk) = self.chunks.front_mut() else { return };
-            let mut rest = &chunk.bytes[chunk.read..];
-            let before = rest.len();
-            requests.read(&mut rest, chunk.at);
-            self.bytes -= before - rest.len();
-            chunk.read = chunk.bytes.len() - rest.len();
-            if rest.is_empty() {
-                self.chunks.pop_front();
-            }
-        }
+impl Counted<'_> {
+    fn new(sum: &Cell<usize>, part: usize) -> Counted<'_> {
+        sum.update(|sum| sum + part);
+        Counted(sum, part)
     }
 }
 
-/// Counts replies that are being sent, until dropped.
-struct Unsent {
-    server: Rc<RedisServer>,
-    bytes: usize,
-}
-
-impl Unsent {
-    fn count(server: &Rc<RedisServer>, bytes: usize) -> Unsent {
-        server.unsent.update(|unsent| unsent + bytes);
-        Unsent { server: Rc::clone(server), bytes }
-    }
-}
-
-impl Drop for Unsent {
+impl Drop for Counted<'_> {
     fn drop(&mut self) {
-        self.server.unsent.update(|unsent| unsent - self.bytes);
+        self.0.update(|sum| sum - self.1);
     }
 }
 
 impl<B: Backend> Connection<B> {
-    pub(super) fn new(stream: Socket, place: Place, backend: Rc<B>) -> Connection<B> {
-        let login =
-            Rc::new(Login::new(Rc::clone(&place.server.guard), stream.tcp().peer_addr().ok()));
+    pub(super) fn new(stream: Socket, place: Place, client: Rc<Client>, backend: Rc<B>) -> Self {
+        let login = Rc::clone(&client.login);
         Connection {
             stream,
-            state: ConnectionState::new(place.id, Rc::clone(&login)),
+            state: ConnectionState::new(client),
             requests: Requests::new(
                 place.server.settings.max_request,
                 backend.status().level,
@@ -168,6 +124,7 @@ impl<B: Backend> Connection<B> {
             if self.requests.is_empty() && self.requests.broken.is_none() {
                 return Ok(());
             }
+            self.show();
             let outcome = match self.requests.batch(self.state.reads_stale) {
                 Some(batch) => match self.submit_if_it_fits(batch).await? {
                     None => return self.close_with(NEEDS_LEVEL).await,
@@ -200,6 +157,24 @@ impl<B: Backend> Connection<B> {
                 return self.linger().await;
             }
         }
+    }
+
+    /// Updates what `CLIENT LIST` tells of this connection.
+    fn show(&self) {
+        let client = &self.state.client;
+        if let Some((slot, arrived)) = self.requests.last() {
+            client.active.set(arrived);
+            client.command.update(|before| slot.name().unwrap_or(before));
+        }
+        client.holding.set(Holding {
+            database: self.requests.transactions.scope.database,
+            is_resp3: self.state.protocol == Protocol::Resp3,
+            reads_stale: self.state.reads_stale.is_some(),
+            queued: self.requests.transactions.queued(),
+            unparsed_bytes: self.ahead.bytes,
+            request_bytes: self.requests.size(),
+            reply_bytes: self.out.len(),
+        });
     }
 
     async fn close_with(&mut self, error: &[u8]) -> io::Result<()> {
@@ -279,6 +254,7 @@ impl<B: Backend> Connection<B> {
         ready!(Pin::new(&mut self.stream).poll_read(cx, &mut buffer))?;
         let mut bytes = buffer.filled();
         self.ended = bytes.is_empty();
+        server.statistics.borrow_mut().received_bytes += bytes.len() as u64;
         let now = (server.settings.clock)();
         if !in_flight {
             self.requests.read(&mut bytes, now);
@@ -294,8 +270,9 @@ impl<B: Backend> Connection<B> {
     async fn submit(&mut self, batch: Batch) -> io::Result<Outcome> {
         let backend = Rc::clone(&self.backend);
         let server = Rc::clone(&self.place.server);
+        let writes = batch.operations.iter().any(Operation::is_command);
         let mut outcome = pin!(execute(&*backend, &server, batch, self.gave_up));
-        server.waiting.update(|waiting| waiting + 1);
+        let _counted = Counted::new(&server.waiting, 1);
         let answer = loop {
             let reads = !self.ended && self.ahead.bytes < MAX_AHEAD;
             tokio::select! {
@@ -308,7 +285,11 @@ impl<B: Backend> Connection<B> {
                 }
             }
         };
-        server.waiting.update(|waiting| waiting - 1);
+        match answer {
+            Ok(Outcome::Done { .. }) | Err(_) => {}
+            Ok(_) if writes => server.statistics.borrow_mut().failed_proposals += 1,
+            Ok(_) => server.statistics.borrow_mut().failed_reads += 1,
+        }
         if let Ok(Outcome::NoLeader { .. } | Outcome::Uncertain { .. }) = answer {
             self.gave_up = Some((server.settings.clock)());
         }
@@ -321,12 +302,14 @@ impl<B: Backend> Connection<B> {
         let status = || self.backend.status();
         let describe = |files| self.backend.describe(server, files);
         let history = || self.backend.history();
+        let took = (server.settings.clock)() - self.state.client.active.get();
         let node =
-            Node { server, status: &status, describe: &describe, history: &history, fetched };
+            Node { server, status: &status, describe: &describe, history: &history, fetched, took };
         let mut replies = Replies::with(outcome, server.settings.unavailable);
         let mut executed = self.requests.executed();
         let (mut watched, mut unselected) = (None, None);
         for (slot, request) in self.requests.slots() {
+            let begin = self.out.len();
             match slot {
                 Slot::Store(command) => {
                     let asked = Asked { name: command.name, writes: command.is_write() };
@@ -338,7 +321,7 @@ impl<B: Backend> Connection<B> {
                     command.run(&mut self.state, &node, request, &mut self.out);
                 }
                 Slot::Invalid => routing::refuse(request, &mut self.out),
-                Slot::Denied { ends } => {
+                Slot::Denied { ends, .. } => {
                     self.out.extend_from_slice(request);
                     self.state.ends |= ends;
                 }
@@ -373,8 +356,14 @@ impl<B: Backend> Connection<B> {
                     once.answer(&mut replies, user, self.state.protocol, &mut self.out);
                 }
             }
+            node.count(slot, request, &self.out[begin..]);
+            if !self.state.replying.advance() {
+                self.out.truncate(begin);
+            }
         }
         drop(executed);
+        slowlog::note(server, &self.state.client, &self.requests, took);
+        latency::note(server, took);
         if let Some(scope) = unselected {
             self.requests.transactions.scope = scope;
         }
@@ -399,8 +388,10 @@ impl<B: Backend> Connection<B> {
 
     /// Sends `out` to the client, and reads ahead meanwhile.
     async fn write(&mut self) -> io::Result<()> {
-        let stall = self.place.server.settings.write_stall;
-        let _counted = Unsent::count(&self.place.server, self.out.len());
+        let server = Rc::clone(&self.place.server);
+        let stall = server.settings.write_stall;
+        let _counted = Counted::new(&server.unsent, self.out.len());
+        self.show();
         let mut written = 0;
         loop {
             let mut step = poll_fn(|cx| self.poll_write(cx, written));
@@ -413,9 +404,11 @@ impl<B: Backend> Connection<B> {
                 break;
             }
             written += wrote;
+            server.statistics.borrow_mut().sent_bytes += wrote as u64;
         }
         self.out.clear();
         self.out.shrink_to(KEPT);
+        self.show();
         Ok(())
     }
 

@@ -90,7 +90,7 @@ impl ConnectionState {
         reply::bulk(out, b"proto");
         reply::integer(out, version);
         reply::bulk(out, b"id");
-        reply::integer(out, self.id as i64);
+        reply::integer(out, self.client.id as i64);
         reply::bulk(out, b"mode");
         reply::bulk(out, b"standalone");
         reply::bulk(out, b"role");
@@ -135,15 +135,16 @@ impl ConnectionState {
             reply::error(out, &format!("ERR Client names cannot be over {MAX_NAME} bytes."));
             return false;
         }
-        self.name = name.to_vec();
+        self.client.name.replace(String::from_utf8_lossy(name).into_owned());
         true
     }
 
     pub fn client_getname(&mut self, call: Call) {
-        if self.name.is_empty() {
+        let name = self.client.name.borrow();
+        if name.is_empty() {
             self.protocol.put_null(call.out);
         } else {
-            reply::bulk(call.out, &self.name);
+            reply::bulk(call.out, name.as_bytes());
         }
     }
 

@@ -10,16 +10,22 @@ use store::arguments::Arguments;
 
 use super::protocol::REDIS_VERSION;
 use super::state::{Call, ConnectionState, Node};
+use super::statistics::Calls;
+use super::{process, role};
 
 /// Function that appends the lines of one section.
 type Section = fn(&Node, &Status, &mut String) -> std::fmt::Result;
 
-const SECTIONS: [(&str, Section); 8] = [
+const SECTIONS: [(&str, Section); 12] = [
     ("Server", server),
     ("Clients", clients),
     ("Memory", memory),
     ("Persistence", persistence),
+    ("Stats", stats),
     ("Replication", replication),
+    ("CPU", cpu),
+    ("Commandstats", commandstats),
+    ("Errorstats", errorstats),
     ("Cluster", cluster),
     ("Keyspace", keyspace),
     ("Raft", raft),
@@ -30,19 +36,16 @@ pub fn info(state: &mut ConnectionState, call: Call) {
     state.protocol.put_text(&report(call.node, call.arguments), call.out);
 }
 
-/// Returns the requested sections, each once and in the order of `SECTIONS`, or all if none is
-/// named.
+/// Returns the requested sections, each once and in the order of `SECTIONS`. As in Redis, the
+/// default is all but `Commandstats`.
 fn report(node: &Node, asked: Arguments) -> String {
     let status = (node.status)();
-    let every = asked.len() == 0
-        || asked.clone().any(|name| {
-            [&b"default"[..], b"all", b"everything"]
-                .iter()
-                .any(|all| name.eq_ignore_ascii_case(all))
-        });
+    let names = |name: &str| asked.clone().any(|asked| asked.eq_ignore_ascii_case(name.as_bytes()));
+    let every = names("all") || names("everything");
+    let usual = asked.len() == 0 || names("default");
     let mut text = String::new();
     for (name, section) in SECTIONS {
-        if every || asked.clone().any(|asked| asked.eq_ignore_ascii_case(name.as_bytes())) {
+        if every || names(name) || (usual && name != "Commandstats") {
             let gap = if text.is_empty() { "" } else { "\r\n" };
             let written =
                 write!(text, "{gap}# {name}\r\n").and_then(|()| section(node, &status, &mut text));
@@ -60,27 +63,41 @@ fn server(node: &Node, _: &Status, text: &mut String) -> std::fmt::Result {
     write!(text, "redis_mode:standalone\r\n")?;
     write!(text, "arch_bits:{}\r\n", usize::BITS)?;
     write!(text, "process_id:{}\r\n", std::process::id())?;
+    write!(text, "run_id:{}\r\n", node.server.run_id)?;
     write!(text, "tcp_port:{}\r\n", settings.port)?;
-    write!(text, "uptime_in_seconds:{}\r\n", uptime / 1_000_000)
+    write!(text, "server_time_usec:{}\r\n", (settings.wall)().0)?;
+    write!(text, "uptime_in_seconds:{}\r\n", uptime / 1_000_000)?;
+    write!(text, "uptime_in_days:{}\r\n", uptime / 86_400_000_000)
 }
 
 fn clients(node: &Node, _: &Status, text: &mut String) -> std::fmt::Result {
     write!(text, "connected_clients:{}\r\n", node.server.connected())?;
+    write!(text, "blocked_clients:0\r\n")?;
     write!(text, "maxclients:{}\r\n", node.server.settings.max_clients)
 }
 
 fn memory(_: &Node, _: &Status, text: &mut String) -> std::fmt::Result {
-    let used = resident_bytes().unwrap_or(0);
-    write!(text, "used_memory:{used}\r\n")?;
-    write!(text, "used_memory_rss:{used}\r\n")?;
-    write!(text, "maxmemory:0\r\n")
+    let (used, peak) = process::memory().unwrap_or_default();
+    let sizes = [
+        ("used_memory", used),
+        ("used_memory_rss", used),
+        ("used_memory_peak", peak),
+        ("maxmemory", 0),
+    ];
+    for (name, bytes) in sizes {
+        write!(text, "{name}:{bytes}\r\n")?;
+        write!(text, "{name}_human:{}\r\n", human(bytes))?;
+    }
+    write!(text, "maxmemory_policy:noeviction\r\n")
 }
 
-/// Returns the process's resident memory in bytes, as the kernel counts it.
-fn resident_bytes() -> Option<u64> {
-    let pages = std::fs::read_to_string("/proc/self/statm").ok()?;
-    let pages: u64 = pages.split(' ').nth(1)?.parse().ok()?;
-    Some(pages * rustix::param::page_size() as u64)
+/// Returns a size as Redis prints it, such as `1.50M`.
+fn human(bytes: u64) -> String {
+    let units = [(40, 'T'), (30, 'G'), (20, 'M'), (10, 'K')];
+    match units.into_iter().find(|(bits, _)| bytes >> bits > 0) {
+        Some((bits, unit)) => format!("{:.2}{unit}", bytes as f64 / (1u64 << bits) as f64),
+        None => format!("{bytes}B"),
+    }
 }
 
 /// Appends that the log is loaded, which is always true on a node that answers.
@@ -88,9 +105,54 @@ fn persistence(_: &Node, _: &Status, text: &mut String) -> std::fmt::Result {
     write!(text, "loading:0\r\n")
 }
 
-fn replication(_: &Node, status: &Status, text: &mut String) -> std::fmt::Result {
-    let role = if status.role == Role::Leader { "master" } else { "slave" };
-    write!(text, "role:{role}\r\n")
+fn stats(node: &Node, _: &Status, text: &mut String) -> std::fmt::Result {
+    let statistics = node.server.statistics.borrow();
+    write!(text, "total_connections_received:{}\r\n", statistics.connections)?;
+    write!(text, "total_commands_processed:{}\r\n", statistics.total().count)?;
+    write!(text, "total_net_input_bytes:{}\r\n", statistics.received_bytes)?;
+    write!(text, "total_net_output_bytes:{}\r\n", statistics.sent_bytes)?;
+    write!(text, "rejected_connections:{}\r\n", statistics.rejected_connections)?;
+    write!(text, "evicted_keys:0\r\n")?;
+    write!(text, "total_error_replies:{}\r\n", statistics.errors)
+}
+
+fn replication(node: &Node, status: &Status, text: &mut String) -> std::fmt::Result {
+    if status.role == Role::Leader {
+        let followers = node.server.heard(&status.peers).count();
+        return write!(text, "role:master\r\nconnected_slaves:{followers}\r\n");
+    }
+    write!(text, "role:slave\r\n")?;
+    if let Some((host, port)) = status.leader.and_then(|id| role::address(node.server, status, id))
+    {
+        write!(text, "master_host:{host}\r\n")?;
+        write!(text, "master_port:{port}\r\n")?;
+    }
+    write!(text, "master_link_status:{}\r\n", if status.leader.is_some() { "up" } else { "down" })?;
+    write!(text, "slave_read_only:0\r\n")?;
+    write!(text, "connected_slaves:0\r\n")
+}
+
+fn cpu(_: &Node, _: &Status, text: &mut String) -> std::fmt::Result {
+    let Some((user, system)) = process::processor_time() else { return Ok(()) };
+    write!(text, "used_cpu_sys:{system:.6}\r\n")?;
+    write!(text, "used_cpu_user:{user:.6}\r\n")
+}
+
+fn commandstats(node: &Node, _: &Status, text: &mut String) -> std::fmt::Result {
+    for (name, calls) in node.server.statistics.borrow().commands() {
+        let Calls { count, micros, rejected, failed, .. } = calls;
+        let each = micros as f64 / count.max(1) as f64;
+        write!(text, "cmdstat_{name}:calls={count},usec={micros},usec_per_call={each:.2},")?;
+        write!(text, "rejected_calls={rejected},failed_calls={failed}\r\n")?;
+    }
+    Ok(())
+}
+
+fn errorstats(node: &Node, _: &Status, text: &mut String) -> std::fmt::Result {
+    for (code, count) in &node.server.statistics.borrow().errors_by_code {
+        write!(text, "errorstat_{code}:count={count}\r\n")?;
+    }
+    Ok(())
 }
 
 fn cluster(_: &Node, _: &Status, text: &mut String) -> std::fmt::Result {

@@ -8,7 +8,9 @@
 //!   fetch; [`backup`]: backups that clients read;
 //! - [`state`]: the state of a connection; [`greeting`], [`info`], [`own`], [`parameters`],
 //!   [`role`]: commands that the server answers itself;
-//! - [`commands`](mod@commands): the table of these commands;
+//! - [`commands`](mod@commands): the table of these commands; [`catalog`]: `COMMAND`;
+//! - [`roster`], [`clients`]: all connections, and `CLIENT`; [`statistics`], [`slowlog`], [`latency`],
+//!   [`process`]: what is measured; [`adjustable`]: what `CONFIG SET` changes;
 //! - [`foreign`]: requests of other protocols; [`inline`], [`parser`]: bytes to requests;
 //! - [`replies`]: replies of the store; [`once`]: commands of sessions; [`slot`]: the part that
 //!   answers a request;
@@ -17,36 +19,49 @@
 //! - [`access`], [`login`], [`admission`]: who gets in, for the node, a connection and a request;
 //!   [`acl`], [`rules`], [`denials`]: the command `ACL`;
 //! - [`requests`]: requests to one batch; [`connection`]: reads, submits and answers one batch at a
-//!   time;
+//!   time; [`ahead`]: what it reads meanwhile;
+//! - [`http`], [`metrics`], [`exposition`]: what Prometheus and probes ask, at a port of its own;
 //! - [`sentinel`]: what clients ask to find the leader, at a port of its own.
 
 mod access;
 mod acl;
+mod adjustable;
 mod admission;
+mod ahead;
 mod backup;
+mod catalog;
+mod clients;
 mod commands;
 mod connection;
 mod denials;
+mod exposition;
 mod fetch;
 mod foreign;
 mod greeting;
+pub mod http;
 mod info;
 mod inline;
+mod latency;
 mod login;
 mod members;
+mod metrics;
 mod once;
 mod own;
 pub mod parameters;
 pub mod parser;
+mod process;
 mod protocol;
 pub mod replies;
 mod requests;
 mod role;
+mod roster;
 mod routing;
 mod rules;
 pub mod sentinel;
 mod slot;
+mod slowlog;
 mod state;
+mod statistics;
 mod transactions;
 
 use std::cell::{Cell, RefCell};
@@ -71,8 +86,13 @@ use tokio::sync::Notify;
 
 pub use access::Access;
 use access::Guard;
+use adjustable::Adjustable;
 use commands::{Kind, SessionCommand};
 use foreign::Strangers;
+use latency::Spikes;
+use roster::{Client, Roster};
+use slowlog::SlowLog;
+use statistics::Statistics;
 
 /// Maximum number of bytes of one read. All connections share one buffer of this size.
 const READ: usize = 64 << 10;
@@ -204,6 +224,14 @@ pub struct RedisServer {
     settings: Settings,
     guard: Rc<Guard>,
     started: Time,
+    started_at: WallTime,
+    /// Differs after each start, so that tools notice one.
+    run_id: String,
+    roster: Roster,
+    adjustable: Adjustable,
+    statistics: RefCell<Statistics>,
+    slowlog: RefCell<SlowLog>,
+    spikes: RefCell<Spikes>,
     connected: Cell<usize>,
     waiting: Cell<usize>,
     unsent: Cell<usize>,
@@ -226,6 +254,13 @@ impl RedisServer {
         RedisServer {
             guard: Rc::new(Guard::new(&settings.access)),
             started: (settings.clock)(),
+            started_at: (settings.wall)(),
+            run_id: (0..40).map(|_| char::from(access::hex_digit(rand::random()))).collect(),
+            roster: Roster::default(),
+            adjustable: Adjustable::default(),
+            statistics: RefCell::default(),
+            slowlog: RefCell::default(),
+            spikes: RefCell::default(),
             settings,
             connected: Cell::new(0),
             waiting: Cell::new(0),
@@ -338,6 +373,10 @@ impl RedisServer {
         accepted.ok()
     }
 
+    fn unix_seconds(&self) -> i64 {
+        ((self.settings.wall)().0 / 1_000_000) as i64
+    }
+
     fn count_refused(&self) {
         self.refused.set(self.refused.get() + 1);
     }
@@ -345,8 +384,10 @@ impl RedisServer {
     /// Returns a place for one more client, or `None` if there are too many.
     fn admit(self: &Rc<Self>) -> Option<Place> {
         if self.connected.get() >= self.settings.max_clients {
+            self.statistics.borrow_mut().rejected_connections += 1;
             return None;
         }
+        self.statistics.borrow_mut().connections += 1;
         self.connected.set(self.connected.get() + 1);
         self.last_id.set(self.last_id.get() + 1);
         Some(Place { server: Rc::clone(self), id: self.last_id.get() })
@@ -361,6 +402,7 @@ struct Place {
 
 impl Drop for Place {
     fn drop(&mut self) {
+        self.server.roster.remove(self.id);
         self.server.connected.set(self.server.connected.get() - 1);
     }
 }
@@ -405,12 +447,14 @@ fn welcome<B: Backend>(stream: TcpStream, server: &Rc<RedisServer>, backend: &Rc
     let _ = stream.set_nodelay(true);
     match server.admit() {
         Some(place) => {
-            let backend = Rc::clone(backend);
-            tokio::task::spawn_local(async move {
+            let listed = Rc::new(Client::new(&place, &stream));
+            let (client, backend) = (Rc::clone(&listed), Rc::clone(backend));
+            let task = tokio::task::spawn_local(async move {
                 if let Some(socket) = place.server.secure(stream).await {
-                    connection::Connection::new(socket, place, backend).run().await;
+                    connection::Connection::new(socket, place, client, backend).run().await;
                 }
             });
+            server.roster.add(listed, task.abort_handle());
         }
         None => {
             server.count_refused();

@@ -146,7 +146,7 @@ impl Login {
                 Kind::Fetch(Fetch::Order | Fetch::Level) => {
                     self.guard.is_mirrored.then_some(Ask::BeforeOrder)
                 }
-                Kind::Fetch(Fetch::Snapshot) => in_doubt.then_some(Ask::UnlessAlone),
+                Kind::Fetch(Fetch::Snapshot) | Kind::Others => in_doubt.then_some(Ask::UnlessAlone),
                 _ => None,
             },
             _ if slot.changes_users() && self.is_anonymous() => Some(Ask::Always),

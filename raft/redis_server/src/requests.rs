@@ -159,6 +159,16 @@ impl Requests {
         self.held.is_empty()
     }
 
+    /// Returns the size of all requests, in bytes.
+    pub fn size(&self) -> usize {
+        self.bytes.len()
+    }
+
+    /// Returns the batch's last request, and when it arrived.
+    pub fn last(&self) -> Option<(Slot, Time)> {
+        self.held[..self.batch].last().map(|held| (held.slot, held.at))
+    }
+
     /// Reads requests from the front of `input`, which arrived at `at`, until the batch is full.
     pub fn read(&mut self, input: &mut &[u8], at: Time) {
         while !self.is_full() && !input.is_empty() {
@@ -196,7 +206,7 @@ impl Requests {
             Slot::Own(command) => command.ends_batch(),
             Slot::Exec => transaction.is_some_and(|transaction| transaction.ends_batch),
             Slot::Watch => true, // `EXEC` must name the versions, so they must arrive first
-            Slot::Denied { ends } => ends,
+            Slot::Denied { ends, .. } => ends,
             Slot::Store(_) | Slot::Once(_) => slot.changes_users(),
             Slot::Select | Slot::Invalid | Slot::Said(_) => false,
         };

@@ -84,6 +84,8 @@ pub fn route(transactions: &mut Transactions, slot: Slot, request: &[u8]) -> Slo
         | Kind::Mode
         | Kind::Login
         | Kind::Users
+        | Kind::Report
+        | Kind::Others
         | Kind::Container(_)
         | Kind::Session(_) => {
             return transactions.queue(request, slot);

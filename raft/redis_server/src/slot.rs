@@ -24,6 +24,8 @@ pub enum Slot {
     Denied {
         /// Whether the connection closes, since its login holds no longer.
         ends: bool,
+        /// The command that was asked for.
+        name: Option<&'static str>,
     },
     /// The server itself, with this reply, whatever happens to the other requests.
     Said(&'static [u8]),
@@ -38,6 +40,22 @@ pub enum Slot {
 }
 
 impl Slot {
+    /// Returns the name of the command that is executed; `None` if the request is refused or queued.
+    pub fn name(self) -> Option<&'static str> {
+        Some(match self {
+            Slot::Store(command) => command.name,
+            Slot::Own(command) => command.name,
+            Slot::Once(Once::Open) => "raft.session|open",
+            Slot::Once(Once::Close(_)) => "raft.session|close",
+            Slot::Once(Once::Do { .. }) => "raft.do",
+            Slot::Once(Once::Outcome { .. }) => "raft.outcome",
+            Slot::Watch => "watch",
+            Slot::Select => "select",
+            Slot::Exec => "exec",
+            Slot::Invalid | Slot::Denied { .. } | Slot::Said(_) => return None,
+        })
+    }
+
     /// Returns what a request needs the right to: its command, and the one within a `RAFT.DO`.
     pub fn attempts(self, request: &[u8]) -> impl Iterator<Item = Attempt<'_>> {
         let all = Arguments::again(request);

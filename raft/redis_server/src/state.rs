@@ -11,21 +11,24 @@ use store::{databases, reply};
 
 use super::RedisServer;
 use super::backup::Backup;
+use super::clients::Replying;
 use super::fetch::Fetched;
 use super::login::Login;
 use super::protocol::Protocol;
+use super::roster::Client;
+use super::slot::Slot;
 
 /// The highest bound that clients may set for old reads, in milliseconds: a day.
 const LONGEST_STALENESS: i64 = 86_400_000;
 
 /// State that a connection keeps between its requests.
 pub struct ConnectionState {
-    /// Number of the connection, which clients see as its id.
-    pub id: u64,
+    /// What other connections see of this one.
+    pub client: Rc<Client>,
     /// Who the client is.
     pub login: Rc<Login>,
-    /// Name that the client gave to the connection.
-    pub name: Vec<u8>,
+    /// Which replies the client wants.
+    pub replying: Replying,
     /// Version of RESP that the client uses.
     pub protocol: Protocol,
     /// Reads may be answered from this node's own state if it is at most so old.
@@ -50,6 +53,15 @@ pub struct Node<'a> {
     pub history: &'a dyn Fn() -> Option<String>,
     /// Information that was fetched for the batch.
     pub fetched: &'a Fetched,
+    /// Time from the batch's arrival to its outcome.
+    pub took: Micros,
+}
+
+impl Node<'_> {
+    /// Counts a request of the batch that got this reply.
+    pub fn count(&self, slot: Slot, request: &[u8], reply: &[u8]) {
+        self.server.statistics.borrow_mut().count(slot, request, reply, self.took);
+    }
 }
 
 /// A request that the server answers itself.
@@ -60,13 +72,18 @@ pub struct Call<'a> {
     pub out: &'a mut Vec<u8>,
 }
 
+/// Returns the beginning of a client's word in quotes, for an error.
+pub fn quoted(word: &[u8]) -> String {
+    format!("'{}'", String::from_utf8_lossy(reply::quotable(word, 128)))
+}
+
 impl ConnectionState {
     /// Creates the state of a new connection.
-    pub fn new(id: u64, login: Rc<Login>) -> ConnectionState {
+    pub fn new(client: Rc<Client>) -> ConnectionState {
         ConnectionState {
-            id,
-            login,
-            name: Vec::new(),
+            login: Rc::clone(&client.login),
+            client,
+            replying: Replying::On,
             protocol: Protocol::Resp2,
             reads_stale: None,
             ends: false,
@@ -99,7 +116,9 @@ impl ConnectionState {
     /// write.
     pub fn reset(&mut self, call: Call) {
         self.login.log_out();
-        let new = ConnectionState::new(self.id, Rc::clone(&self.login));
+        self.client.name.take();
+        self.client.no_evict.set(false);
+        let new = ConnectionState::new(Rc::clone(&self.client));
         *self = ConnectionState { position: self.position, ..new };
         reply::status(call.out, "RESET");
     }

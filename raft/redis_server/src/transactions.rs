@@ -96,6 +96,11 @@ impl Transactions {
         self.open.is_some()
     }
 
+    /// Returns the number and the size of the requests that are being queued.
+    pub fn queued(&self) -> Option<(usize, usize)> {
+        self.open.as_ref().map(|open| (open.queued.len(), open.size()))
+    }
+
     /// Begins to queue requests.
     pub fn open(&mut self) {
         self.open =
@@ -338,6 +343,7 @@ impl Transaction {
         let mut parts = parts.iter();
         reply::array(out, self.queued.len());
         for (slot, request) in self.queued() {
+            let begin = out.len();
             match slot {
                 Slot::Store(_) => {
                     let part = parts.next().expect("as many as commands");
@@ -357,6 +363,7 @@ impl Transaction {
                     unreachable!("never queued")
                 }
             }
+            node.count(slot, request, &out[begin..]);
         }
     }
 }

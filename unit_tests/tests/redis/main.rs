@@ -8,6 +8,7 @@ mod resp_server;
 #[path = "../support/steps.rs"]
 mod steps;
 
+mod catalog;
 mod databases;
 mod foreign_requests;
 mod forms;
@@ -19,5 +20,6 @@ mod random_keys;
 mod random_transactions;
 mod scripts;
 mod sessions;
+mod tools;
 mod transactions;
 mod users;

@@ -348,8 +348,6 @@ fn clients_libraries_find_what_they_look_for() {
             "client maint_notifications on",
             "-ERR unknown subcommand 'maint_notifications'. Try CLIENT HELP.\r\n",
         ),
-        ("command", "*0\r\n"),
-        ("command docs", "*0\r\n"),
         ("config get appendonly", "*2\r\n$10\r\nappendonly\r\n$3\r\nyes\r\n"),
         ("select 16", "-ERR DB index is out of range\r\n"),
         ("reset", "+RESET\r\n"),
@@ -396,6 +394,10 @@ fn info_says_what_is_so() {
         "redis_mode:standalone",
         "arch_bits:64",
         "loading:0",
+        "uptime_in_days:0",
+        "maxmemory_policy:noeviction",
+        "maxmemory_human:0B",
+        "total_connections_received:1",
         "role:master",
         "cluster_enabled:0",
         "connected_clients:1",
@@ -428,7 +430,9 @@ fn info_says_what_is_so() {
         assert!(all.lines().any(|given| given == line), "no line {line} in {all}");
     }
     assert!(all.contains("raft_version:"));
-    assert_eq!(client.text("info everything").lines().count(), all.lines().count());
+    assert!(
+        client.text("info everything").contains("cmdstat_info:") && !all.contains("Commandstats")
+    );
     let one = client.text("info PERSISTENCE");
     assert_eq!(one, "$26\r\n# Persistence\r\nloading:0\r\n\r\n");
     assert_eq!(client.text("info nosuch"), "$0\r\n\r\n");

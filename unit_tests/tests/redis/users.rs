@@ -19,7 +19,7 @@ const NO_LEADER: Outcome = Outcome::NoLeader { waited: 0, heard: 1, members: 3 }
 
 /// Sends each `request => reply`, and checks that the reply begins so. A blank stands for a line end.
 #[track_caller]
-fn talk(client: &mut Client<TcpStream>, lines: &str) {
+pub fn talk(client: &mut Client<TcpStream>, lines: &str) {
     for line in lines.lines() {
         let (request, expected) = line.trim().split_once(" => ").expect("an arrow");
         let reply = client.text(request).replace("\r\n", " ");
@@ -32,7 +32,7 @@ fn with_password() -> Open {
 }
 
 /// Returns a connection of `default`, and one of a new user `ann` with these rules.
-fn with_ann(server: &Open, rules: &str) -> [Client<TcpStream>; 2] {
+pub fn with_ann(server: &Open, rules: &str) -> [Client<TcpStream>; 2] {
     let [mut admin, mut ann] = [server.connect(), server.connect()];
     talk(&mut admin, &format!("acl setuser ann on >pw {rules} => +OK"));
     talk(&mut ann, "auth ann pw => +OK");

@@ -1,0 +1,93 @@
+//! The parameters that `CONFIG SET` changes, at one node until it stops. None may have an effect on
+//! what an entry of the log does.
+
+use std::cell::Cell;
+use std::ops::RangeInclusive;
+
+use store::reply::parse_decimal;
+
+/// The place of a parameter in [`ROWS`].
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub struct Parameter(usize);
+
+pub const SLOWLOG_THRESHOLD: Parameter = Parameter(0);
+pub const SLOWLOG_LENGTH: Parameter = Parameter(1);
+pub const LATENCY_THRESHOLD: Parameter = Parameter(2);
+
+enum Takes {
+    Integer(RangeInclusive<i64>),
+    Size,
+}
+
+use Takes::{Integer, Size};
+
+const COUNT: Takes = Integer(0..=i64::MAX);
+const INT: i64 = i32::MAX as i64;
+
+/// Names, default and values of each parameter.
+const ROWS: &[(&[&str], i64, Takes)] = &[
+    (&["slowlog-log-slower-than"], 10_000, Integer(-1..=i64::MAX)),
+    (&["slowlog-max-len"], 128, COUNT),
+    (&["latency-monitor-threshold"], 0, COUNT),
+    // Redis chooses encodings by these. They are only remembered, for the tools that set them.
+    (&["list-max-listpack-size", "list-max-ziplist-size"], -2, Integer(-INT - 1..=INT)),
+    (&["list-compress-depth"], 0, Integer(0..=INT)),
+    (&["hash-max-listpack-entries", "hash-max-ziplist-entries"], 512, COUNT),
+    (&["hash-max-listpack-value", "hash-max-ziplist-value"], 64, Size),
+    (&["zset-max-listpack-entries", "zset-max-ziplist-entries"], 128, COUNT),
+    (&["zset-max-listpack-value", "zset-max-ziplist-value"], 64, Size),
+    (&["set-max-intset-entries"], 512, COUNT),
+    (&["hll-sparse-max-bytes"], 3_000, Size),
+];
+
+impl Parameter {
+    /// Returns each name with its parameter.
+    pub fn all() -> impl Iterator<Item = (&'static str, Parameter)> {
+        let rows = ROWS.iter().enumerate();
+        rows.flat_map(|(at, (names, ..))| names.iter().map(move |name| (*name, Parameter(at))))
+    }
+
+    /// Parses a value. The error is the reason, in the words of Redis.
+    pub fn parse(self, text: &[u8]) -> Result<i64, String> {
+        let (.., Integer(range)) = &ROWS[self.0] else {
+            return size(text).ok_or_else(|| "argument must be a memory value".into());
+        };
+        let value = parse_decimal(text).ok_or("argument couldn't be parsed into an integer")?;
+        range.contains(&value).then_some(value).ok_or_else(|| {
+            format!("argument must be between {} and {} inclusive", range.start(), range.end())
+        })
+    }
+}
+
+fn size(text: &[u8]) -> Option<i64> {
+    let (digits, unit) = text.split_at(text.iter().take_while(|c| c.is_ascii_digit()).count());
+    parse_decimal(digits)?.checked_mul(match &unit.to_ascii_lowercase()[..] {
+        b"" | b"b" => 1,
+        b"k" => 1_000,
+        b"kb" => 1 << 10,
+        b"m" => 1_000_000,
+        b"mb" => 1 << 20,
+        b"g" => 1_000_000_000,
+        b"gb" => 1 << 30,
+        _ => return None,
+    })
+}
+
+/// The values in force.
+pub struct Adjustable([Cell<i64>; ROWS.len()]);
+
+impl Default for Adjustable {
+    fn default() -> Adjustable {
+        Adjustable(std::array::from_fn(|at| Cell::new(ROWS[at].1)))
+    }
+}
+
+impl Adjustable {
+    pub fn get(&self, Parameter(at): Parameter) -> i64 {
+        self.0[at].get()
+    }
+
+    pub fn set(&self, Parameter(at): Parameter, value: i64) {
+        self.0[at].set(value);
+    }
+}

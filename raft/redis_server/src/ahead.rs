@@ -1,0 +1,48 @@
+//! What a connection has read while it could not take requests.
+
+use std::collections::VecDeque;
+
+use states::{Micros, Time};
+
+use super::requests::Requests;
+
+/// Time after the first read of a chunk within which further reads count as the same arrival.
+const SAME_ARRIVAL: Micros = Micros(1000);
+
+/// Bytes that arrived before they could be parsed, in chunks by time of arrival.
+#[derive(Default)]
+pub struct Ahead {
+    chunks: VecDeque<Chunk>,
+    pub bytes: usize,
+}
+
+struct Chunk {
+    at: Time,
+    bytes: Vec<u8>,
+    read: usize,
+}
+
+impl Ahead {
+    pub fn push(&mut self, at: Time, bytes: &[u8]) {
+        self.bytes += bytes.len();
+        match self.chunks.back_mut() {
+            Some(last) if at - last.at < SAME_ARRIVAL => last.bytes.extend_from_slice(bytes),
+            _ => self.chunks.push_back(Chunk { at, bytes: bytes.to_vec(), read: 0 }),
+        }
+    }
+
+    /// Moves requests into `requests` until that is full or nothing is left.
+    pub fn read(&mut self, requests: &mut Requests) {
+        while !requests.is_full() {
+            let Some(chunk) = self.chunks.front_mut() else { return };
+            let mut rest = &chunk.bytes[chunk.read..];
+            let before = rest.len();
+            requests.read(&mut rest, chunk.at);
+            self.bytes -= before - rest.len();
+            chunk.read = chunk.bytes.len() - rest.len();
+            if rest.is_empty() {
+                self.chunks.pop_front();
+            }
+        }
+    }
+}

@@ -1,0 +1,193 @@
+//! `COMMAND`: describes the rows of the store's tables and of the server's, in the form of Redis 7.0.
+
+mod flags;
+mod key_specs;
+mod key_uses;
+mod rows;
+
+use store::arguments::Arguments;
+use store::categories::{Categories, NAMES, SCRIPTING};
+use store::commands::takes;
+use store::{glob, reply};
+
+use super::replies;
+use super::state::{Call, ConnectionState};
+use rows::Row;
+
+pub const HELP: &[&str] = &[
+    "COMMAND [<subcommand> [<argument> ...]]",
+    "INFO [<name> ...], or no subcommand: arity, flags, keys and categories of commands.",
+    "DOCS [<name> ...]: their groups, and how they are executed.",
+    "COUNT: the number of commands.",
+    "LIST [FILTERBY ACLCAT <category> | PATTERN <pattern> | MODULE <name>]: their names.",
+    "GETKEYS <command> <argument> ...: the keys in a request.",
+    "GETKEYSANDFLAGS <command> <argument> ...: those keys, and what is done with each.",
+];
+
+/// Maximum number of names in a request. A description is a hundred times as long as its name.
+const MOST_NAMES: usize = 1024;
+
+/// The groups of Redis's documentation, by category.
+const GROUPS: [(&str, &str); 12] = [
+    ("keyspace", "generic"),
+    ("string", "string"),
+    ("bitmap", "bitmap"),
+    ("hash", "hash"),
+    ("list", "list"),
+    ("set", "set"),
+    ("sortedset", "sorted-set"),
+    ("geo", "geo"),
+    ("hyperloglog", "hyperloglog"),
+    ("scripting", "scripting"),
+    ("transaction", "transactions"),
+    ("connection", "connection"),
+];
+
+pub fn count(_: &mut ConnectionState, call: Call) {
+    reply::count(call.out, rows::all().len());
+}
+
+/// Returns the rows that a request names, or all. Returns `None` and appends the error if they are
+/// too many.
+fn asked(call: &mut Call) -> Option<Vec<Option<&'static Row>>> {
+    match call.arguments.len() {
+        0 => Some(rows::all().iter().map(Some).collect()),
+        1..=MOST_NAMES => Some(call.arguments.clone().map(rows::find).collect()),
+        _ => {
+            reply::error(call.out, &format!("ERR COMMAND takes at most {MOST_NAMES} names"));
+            None
+        }
+    }
+}
+
+/// Executes `COMMAND` and `COMMAND INFO [name...]`.
+pub fn info(state: &mut ConnectionState, mut call: Call) {
+    let Some(rows) = asked(&mut call) else { return };
+    let mut out = Vec::new();
+    reply::array(&mut out, rows.len());
+    for row in rows {
+        match row {
+            Some(row) => put_info(row, &mut out),
+            None => reply::null(&mut out),
+        }
+    }
+    replies::put(&out, state.protocol, call.out);
+}
+
+fn put_info(row: &Row, out: &mut Vec<u8>) {
+    let specs = key_specs::of(row);
+    reply::array(out, 10);
+    reply::bulk(out, row.name.as_bytes());
+    reply::integer(out, row.arity.into());
+    put_words(flags::of(row, &specs), out);
+    key_specs::fixed_range(&specs).into_iter().for_each(|number| reply::integer(out, number));
+    put_words(NAMES.iter().filter(|name| row.is_in(name)).map(|name| format!("@{name}")), out);
+    reply::set(out, 0); // tips are for clusters with shards
+    reply::set(out, specs.len());
+    specs.iter().for_each(|spec| spec.put(out));
+    match row.subcommands.len() {
+        0 => reply::set(out, 0),
+        count => reply::array(out, count),
+    }
+    row.subcommands.iter().for_each(|row| put_info(row, out));
+}
+
+fn put_words(words: impl IntoIterator<Item: AsRef<str>>, out: &mut Vec<u8>) {
+    let words = Vec::from_iter(words);
+    reply::set(out, words.len());
+    words.iter().for_each(|word| reply::status(out, word.as_ref()));
+}
+
+/// Executes `COMMAND DOCS [name...]`.
+pub fn docs(state: &mut ConnectionState, mut call: Call) {
+    let Some(rows) = asked(&mut call) else { return };
+    let mut out = Vec::new();
+    put_docs(rows.into_iter().flatten().collect(), &mut out);
+    replies::put(&out, state.protocol, call.out);
+}
+
+fn put_docs(rows: Vec<&Row>, out: &mut Vec<u8>) {
+    reply::map(out, rows.len());
+    for row in rows {
+        let typical = row.subcommands.first().unwrap_or(row);
+        let group = GROUPS.iter().find(|(category, _)| typical.is_in(category));
+        let group = group.map_or("server", |(_, group)| group);
+        reply::bulk(out, row.name.as_bytes());
+        reply::map(out, if row.subcommands.is_empty() { 2 } else { 3 });
+        for word in ["summary", row.summary, "group", group] {
+            reply::bulk(out, word.as_bytes());
+        }
+        if !row.subcommands.is_empty() {
+            reply::bulk(out, b"subcommands");
+            put_docs(row.subcommands.iter().collect(), out);
+        }
+    }
+}
+
+/// Executes `COMMAND LIST [FILTERBY kind value]`.
+pub fn list(_: &mut ConnectionState, call: Call) {
+    let words: Vec<Vec<u8>> = call.arguments.take(4).map(<[u8]>::to_ascii_lowercase).collect();
+    let mut rows: Vec<&Row> = rows::with_subcommands().collect();
+    match words.iter().map(Vec::as_slice).collect::<Vec<_>>()[..] {
+        [] => {}
+        [b"filterby", b"module", _] => rows.clear(),
+        [b"filterby", b"aclcat", name] => {
+            let category = Categories::named(name);
+            rows.retain(|row| category.is_some_and(|category| row.categories.meets(category)));
+        }
+        [b"filterby", b"pattern", pattern] => {
+            rows.retain(|row| glob::matches(pattern, row.name.as_bytes()));
+        }
+        _ => return reply::error(call.out, reply::SYNTAX_ERROR),
+    }
+    reply::array(call.out, rows.len());
+    rows.iter().for_each(|row| reply::bulk(call.out, row.name.as_bytes()));
+}
+
+/// Returns the row and the keys of the request that is asked about, and leaves its arguments.
+fn keys<'a>(call: &mut Call<'a>) -> Result<(&'static Row, Vec<&'a [u8]>), &'static str> {
+    let count = call.arguments.len();
+    let row = rows::take(&mut call.arguments).ok_or("ERR Invalid command specified")?;
+    if key_specs::of(row).is_empty() {
+        return Err("ERR The command has no key arguments");
+    }
+    if !takes(row.arity, count) {
+        return Err("ERR Invalid number of arguments specified for command");
+    }
+    let keys: Vec<&[u8]> = row.keys.named(call.arguments.clone()).collect();
+    if keys.is_empty() && !row.categories.meets(SCRIPTING) {
+        return Err("ERR Invalid arguments specified for command");
+    }
+    Ok((row, keys))
+}
+
+pub fn getkeys(_: &mut ConnectionState, mut call: Call) {
+    match keys(&mut call) {
+        Ok((_, keys)) => {
+            reply::array(call.out, keys.len());
+            keys.iter().for_each(|key| reply::bulk(call.out, key));
+        }
+        Err(text) => reply::error(call.out, text),
+    }
+}
+
+pub fn getkeysandflags(state: &mut ConnectionState, mut call: Call) {
+    let (row, keys) = match keys(&mut call) {
+        Ok(found) => found,
+        Err(text) => return reply::error(call.out, text),
+    };
+    let (first, others) = key_uses::of_request(row, call.arguments);
+    let mut out = Vec::new();
+    reply::array(&mut out, keys.len());
+    for (number, key) in keys.iter().enumerate() {
+        reply::array(&mut out, 2);
+        reply::bulk(&mut out, key);
+        put_words(if number == 0 { first } else { others }, &mut out);
+    }
+    replies::put(&out, state.protocol, call.out);
+}
+
+/// Returns the name of the command or subcommand of a request, valid or not.
+pub fn name_of(request: &[u8]) -> Option<&'static str> {
+    rows::take(&mut Arguments::decode(request)?).map(|row| row.name)
+}

@@ -1,0 +1,124 @@
+//! Key specifications, by which clients find the keys in a request.
+
+use store::commands::Keys;
+use store::reply;
+
+use super::key_uses::{self, READS, Use};
+use super::put_words;
+use super::rows::Row;
+
+/// Some keys of a command, and what it does with them.
+pub struct KeySpec {
+    place: Place,
+    pub used: Use,
+}
+
+/// Where keys are. The command's name is word 0.
+#[derive(Clone, Copy)]
+enum Place {
+    /// Every `step`th word from `first` to `last`, which may be [`END`].
+    Range { first: i64, last: i64, step: i64 },
+    /// Behind this word, which is their number.
+    Counted(i64),
+    /// Behind an option, which is searched from this word on.
+    Behind(&'static str, i64),
+    /// Only the server can tell.
+    Unknown,
+}
+
+use Place::{Behind, Counted, Range, Unknown};
+
+const END: i64 = -1;
+
+/// Returns the places of the keys that no option introduces. `at` is the word after the name.
+fn places(keys: Keys, at: i64) -> Vec<Place> {
+    let range = |first, last| Range { first, last, step: 1 };
+    match keys {
+        Keys::None | Keys::Unnamed => vec![],
+        Keys::First => vec![range(at, at)],
+        Keys::Two => vec![range(at, at + 1)],
+        Keys::Rest => vec![range(at + 1, END)],
+        Keys::All => vec![range(at, END)],
+        Keys::Pairs => vec![Range { first: at, last: END, step: 2 }],
+        Keys::Declared => vec![Counted(at + 1)],
+    }
+}
+
+pub fn of(row: &Row) -> Vec<KeySpec> {
+    let (of_first, of_others) = key_uses::of(row);
+    let mut places = places(row.keys, row.name.split('|').count() as i64);
+    if let [Range { first, last, step }] = places[..]
+        && first != last
+        && of_first != of_others
+    {
+        places = vec![Range { first, last: first, step }, Range { first: first + 1, last, step }];
+    }
+    let targets = |from| ["STORE", "STOREDIST"].map(|option| (Behind(option, from), of_others));
+    let optional: &[(Place, Use)] = match row.name {
+        "georadius" => &targets(6),
+        "georadiusbymember" => &targets(5),
+        "sort" => &[(Unknown, READS), (Unknown, of_others)],
+        "sort_ro" => &[(Unknown, READS)],
+        _ => &[],
+    };
+    let all = places.into_iter().zip([of_first, of_others]).chain(optional.iter().copied());
+    all.map(|(place, used)| KeySpec { place, used }).collect()
+}
+
+/// Returns the first word, the last word and the step of the keys whose places never change.
+pub fn fixed_range(specs: &[KeySpec]) -> [i64; 3] {
+    let ranges = specs.iter().filter_map(|spec| match spec.place {
+        Range { first, last, step } => Some([first, last, step]),
+        _ => None,
+    });
+    ranges.reduce(|[first, _, step], [_, last, _]| [first, last, step]).unwrap_or_default()
+}
+
+impl KeySpec {
+    pub fn is_movable(&self) -> bool {
+        !matches!(self.place, Range { .. })
+    }
+
+    pub fn put(&self, out: &mut Vec<u8>) {
+        reply::map(out, 3);
+        reply::bulk(out, b"flags");
+        put_words(self.used, out);
+        reply::bulk(out, b"begin_search");
+        match self.place {
+            Range { first: at, .. } | Counted(at) => put_search("index", &[("index", at)], out),
+            Behind(option, from) => {
+                begin_search("keyword", 2, out);
+                for word in ["keyword", option, "startfrom"] {
+                    reply::bulk(out, word.as_bytes());
+                }
+                reply::integer(out, from);
+            }
+            Unknown => put_search("unknown", &[], out),
+        }
+        reply::bulk(out, b"find_keys");
+        let range = |last, step| [("lastkey", last), ("keystep", step), ("limit", 0)];
+        match self.place {
+            Range { last: END, step, .. } => put_search("range", &range(END, step), out),
+            Range { first, last, step } => put_search("range", &range(last - first, step), out),
+            Behind(..) => put_search("range", &range(0, 1), out),
+            Counted(_) => {
+                put_search("keynum", &[("keynumidx", 0), ("firstkey", 1), ("keystep", 1)], out);
+            }
+            Unknown => put_search("unknown", &[], out),
+        }
+    }
+}
+
+fn begin_search(kind: &str, fields: usize, out: &mut Vec<u8>) {
+    reply::map(out, 2);
+    ["type", kind, "spec"].iter().for_each(|word| reply::bulk(out, word.as_bytes()));
+    reply::map(out, fields);
+}
+
+fn put_search(kind: &str, fields: &[(&str, i64)], out: &mut Vec<u8>) {
+    begin_search(kind, fields.len(), out);
+    for (name, number) in fields {
+        reply::bulk(out, name.as_bytes());
+        reply::integer(out, *number);
+    }
+}

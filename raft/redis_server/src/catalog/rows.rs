@@ -1,0 +1,110 @@
+//! The commands of the store and those of the server, as one list.
+
+use std::sync::LazyLock;
+
+use store::arguments::Arguments;
+use store::categories::{Categories, NONE};
+use store::commands::{self as stored, Keys};
+
+use crate::commands::{self, Kind};
+
+const CONTAINER: &str = "Has subcommands.";
+const LOGGED: &str = "Enters the log, and is answered when a majority has it on disk.";
+
+/// A command or a subcommand.
+pub struct Row {
+    pub name: &'static str,
+    pub arity: i32,
+    pub categories: Categories,
+    pub keys: Keys,
+    pub summary: &'static str,
+    /// Whether the store executes it.
+    pub is_stored: bool,
+    pub is_write: bool,
+    /// Whether clients may send it before they have logged in.
+    pub is_free: bool,
+    pub subcommands: Vec<Row>,
+}
+
+impl Row {
+    fn stored(command: &stored::Command) -> Row {
+        let (categories, summary) = match command.rows {
+            [] if command.is_write() => (stored::categories(command), LOGGED),
+            [] => (stored::categories(command), "Reads the store, and does not enter the log."),
+            _ => (NONE.completed(), CONTAINER),
+        };
+        Row {
+            name: command.name,
+            arity: command.arity,
+            categories,
+            keys: command.keys,
+            summary,
+            is_stored: true,
+            is_write: command.is_write(),
+            is_free: false,
+            subcommands: command.rows.iter().map(Row::stored).collect(),
+        }
+    }
+
+    fn own(command: &commands::Command) -> Row {
+        let (summary, subcommands) = match command.kind {
+            Kind::Container(rows) => (CONTAINER, rows.iter().map(Row::own).collect()),
+            Kind::Session(_) => (LOGGED, Vec::new()),
+            _ => ("Is handled by the node that the client is connected to.", Vec::new()),
+        };
+        Row {
+            name: command.name,
+            arity: command.arity,
+            categories: command.marks.completed(),
+            keys: command.keys(),
+            summary,
+            is_stored: false,
+            is_write: false,
+            is_free: command.is_free(),
+            subcommands,
+        }
+    }
+
+    pub fn is_in(&self, category: &str) -> bool {
+        Categories::named(category.as_bytes()).is_some_and(|named| self.categories.meets(named))
+    }
+
+    /// Returns whether the row has one of these names, which spaces separate.
+    pub fn is_among(&self, names: &str) -> bool {
+        names.split(' ').any(|name| name == self.name)
+    }
+}
+
+/// Returns all commands, in alphabetical order.
+pub fn all() -> &'static [Row] {
+    static ALL: LazyLock<Vec<Row>> = LazyLock::new(|| {
+        let mut rows: Vec<Row> = stored::all().iter().map(Row::stored).collect();
+        for own in commands::COMMANDS.iter().map(Row::own) {
+            match rows.iter_mut().find(|row| row.name == own.name) {
+                Some(shared) => shared.subcommands.extend(own.subcommands),
+                None => rows.push(own),
+            }
+        }
+        rows.sort_by_key(|row| row.name);
+        rows
+    });
+    &ALL
+}
+
+pub fn with_subcommands() -> impl Iterator<Item = &'static Row> {
+    all().iter().flat_map(|row| std::iter::once(row).chain(&row.subcommands))
+}
+
+/// Finds `command` or `command|subcommand`, in any case.
+pub fn find(name: &[u8]) -> Option<&'static Row> {
+    with_subcommands().find(|row| name.eq_ignore_ascii_case(row.name.as_bytes()))
+}
+
+/// Takes the words that name a row from the front of a request.
+pub fn take(request: &mut Arguments) -> Option<&'static Row> {
+    let row = find(request.shift()).filter(|row| !row.name.contains('|'))?;
+    if row.subcommands.is_empty() || request.len() == 0 {
+        return Some(row);
+    }
+    find(&[row.name.as_bytes(), b"|", request.shift()].concat())
+}

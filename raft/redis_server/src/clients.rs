@@ -1,0 +1,174 @@
+//! The subcommands of `CLIENT` that show, close and silence connections of this node.
+
+use std::collections::BTreeSet;
+use std::rc::Rc;
+
+use store::arguments::Arguments;
+use store::reply::{self, SYNTAX_ERROR, parse_decimal};
+
+use super::RedisServer;
+use super::roster::Client;
+use super::state::{Call, ConnectionState, quoted};
+
+pub const HELP: &[&str] = &[
+    "CLIENT <subcommand> [<argument> ...]",
+    "ID, INFO: the number of this connection, all about it.",
+    "SETNAME <name>, GETNAME: its name.",
+    "LIST [TYPE <type> | ID <id> ...]: the connections of this node.",
+    "KILL <host:port>: closes one of them.",
+    "KILL <filter> <value> ...: closes all that match ID, ADDR, LADDR, USER, TYPE and SKIPME.",
+    "REPLY ON | OFF | SKIP: sends all replies, none, or all but the next.",
+    "NO-EVICT ON | OFF: only sets a flag, since no client is evicted.",
+    "SETINFO LIB-NAME | LIB-VER <value>: does nothing.",
+];
+
+/// Which replies a client wants.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Replying {
+    On,
+    Off,
+    SkipThisAndNext,
+    SkipThis,
+}
+
+impl Replying {
+    /// Goes on to the next request. Returns whether the reply to this one is sent.
+    pub fn advance(&mut self) -> bool {
+        match self {
+            Replying::On => return true,
+            Replying::Off => {}
+            Replying::SkipThisAndNext => *self = Replying::SkipThis,
+            Replying::SkipThis => *self = Replying::On,
+        }
+        false
+    }
+}
+
+pub fn set_replying(state: &mut ConnectionState, mut call: Call) {
+    state.replying = match &call.arguments.shift().to_ascii_lowercase()[..] {
+        b"on" => Replying::On,
+        b"skip" if state.replying != Replying::Off => Replying::SkipThisAndNext,
+        b"off" | b"skip" => Replying::Off,
+        _ => return reply::error(call.out, SYNTAX_ERROR),
+    };
+    reply::ok(call.out);
+}
+
+pub fn no_evict(state: &mut ConnectionState, mut call: Call) {
+    match &call.arguments.shift().to_ascii_lowercase()[..] {
+        word @ (b"on" | b"off") => state.client.no_evict.set(word == b"on"),
+        _ => return reply::error(call.out, SYNTAX_ERROR),
+    }
+    reply::ok(call.out);
+}
+
+pub fn info(state: &mut ConnectionState, call: Call) {
+    state.protocol.put_text(&state.client.line((call.node.server.settings.clock)()), call.out);
+}
+
+pub fn list(state: &mut ConnectionState, call: Call) {
+    match listed(call.node.server, call.arguments) {
+        Ok(clients) => {
+            let now = (call.node.server.settings.clock)();
+            let lines: String = clients.iter().map(|client| client.line(now)).collect();
+            state.protocol.put_text(&lines, call.out);
+        }
+        Err(text) => reply::error(call.out, &text),
+    }
+}
+
+fn listed(server: &RedisServer, mut arguments: Arguments) -> Result<Vec<Rc<Client>>, String> {
+    let mut clients = server.roster.all();
+    match (arguments.next().map(<[u8]>::to_ascii_lowercase).as_deref(), arguments.len()) {
+        (None, _) => {}
+        (Some(b"type"), 1) if is_normal(arguments.shift())? => {}
+        (Some(b"type"), 1) => clients.clear(),
+        (Some(b"id"), 1..) => {
+            let ids: Option<BTreeSet<i64>> = arguments.map(parse_decimal).collect();
+            let ids = ids.ok_or("ERR Invalid client ID")?;
+            clients.retain(|client| ids.contains(&(client.id as i64)));
+        }
+        _ => return Err(SYNTAX_ERROR.into()),
+    }
+    Ok(clients)
+}
+
+/// Parses a type of client. Other nodes are no clients, so all are normal.
+fn is_normal(kind: &[u8]) -> Result<bool, String> {
+    match &kind.to_ascii_lowercase()[..] {
+        b"normal" => Ok(true),
+        b"master" | b"replica" | b"slave" | b"pubsub" => Ok(false),
+        _ => Err(format!("ERR Unknown client type {}", quoted(kind))),
+    }
+}
+
+/// The connections that `CLIENT KILL` closes.
+#[derive(Default)]
+struct Filter<'a> {
+    id: Option<u64>,
+    address: Option<&'a [u8]>,
+    local_address: Option<&'a [u8]>,
+    user: Option<&'a [u8]>,
+    is_of_other_type: bool,
+    includes_caller: bool,
+}
+
+impl<'a> Filter<'a> {
+    fn parse(server: &RedisServer, mut arguments: Arguments<'a>) -> Result<Filter<'a>, String> {
+        let mut filter = Filter::default();
+        if arguments.len() == 1 {
+            return Ok(Filter { address: arguments.next(), includes_caller: true, ..filter });
+        }
+        while let Some(name) = arguments.next() {
+            let value = arguments.next().ok_or(SYNTAX_ERROR)?;
+            match &name.to_ascii_lowercase()[..] {
+                b"id" => {
+                    let id = parse_decimal(value).filter(|id| *id > 0);
+                    filter.id = Some(id.ok_or("ERR client-id should be greater than 0")? as u64);
+                }
+                b"addr" => filter.address = Some(value),
+                b"laddr" => filter.local_address = Some(value),
+                b"user" if server.guard.mirror.users().named(value).is_none() => {
+                    return Err(format!("ERR No such user {}", quoted(value)));
+                }
+                b"user" => filter.user = Some(value),
+                b"type" => filter.is_of_other_type = !is_normal(value)?,
+                b"skipme" if value.eq_ignore_ascii_case(b"yes") => filter.includes_caller = false,
+                b"skipme" if value.eq_ignore_ascii_case(b"no") => filter.includes_caller = true,
+                _ => return Err(SYNTAX_ERROR.into()),
+            }
+        }
+        Ok(filter)
+    }
+
+    fn matches(&self, client: &Client, caller: &Client) -> bool {
+        !self.is_of_other_type
+            && (self.includes_caller || client.id != caller.id)
+            && self.id.is_none_or(|id| id == client.id)
+            && self.address.is_none_or(|address| address == client.address.as_bytes())
+            && self.local_address.is_none_or(|address| address == client.local_address.as_bytes())
+            && self.user.is_none_or(|user| user == client.user())
+    }
+}
+
+pub fn kill(state: &mut ConnectionState, call: Call) {
+    let server = call.node.server;
+    let filter = match Filter::parse(server, call.arguments.clone()) {
+        Ok(filter) => filter,
+        Err(text) => return reply::error(call.out, &text),
+    };
+    let mut clients = server.roster.all();
+    clients.retain(|client| filter.matches(client, &state.client));
+    for client in &clients {
+        if client.id == state.client.id {
+            state.ends = true;
+        } else if let Some(task) = server.roster.remove(client.id) {
+            task.abort();
+        }
+    }
+    match (call.arguments.len(), clients.len()) {
+        (1, 0) => reply::error(call.out, "ERR No such client"),
+        (1, _) => reply::ok(call.out),
+        (_, count) => reply::count(call.out, count),
+    }
+}

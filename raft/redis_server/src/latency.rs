@@ -1,0 +1,128 @@
+//! `LATENCY`: the seconds in which a request took long at this node, and how long commands take.
+
+use std::collections::{BTreeSet, VecDeque};
+
+use states::Micros;
+use store::reply;
+
+use super::RedisServer;
+use super::adjustable::LATENCY_THRESHOLD;
+use super::state::{Call, ConnectionState, quoted};
+
+pub const HELP: &[&str] = &[
+    "LATENCY <subcommand> [<argument> ...]",
+    "LATEST: the last and the highest spike at this node. The only event is 'command'.",
+    "HISTORY <event>, GRAPH <event>: the latest spikes, as numbers or as bars.",
+    "DOCTOR: a summary of them.",
+    "RESET [<event> ...]: forgets them.",
+    "HISTOGRAM [<command> ...]: how many calls took how long.",
+];
+
+const EVENT: &[u8] = b"command";
+const MOST_SPIKES: usize = 160;
+/// Length of the longest bar of a graph.
+const BAR: i64 = 40;
+
+/// Times in milliseconds that reached `latency-monitor-threshold`.
+#[derive(Default)]
+pub struct Spikes {
+    /// Seconds since 1970, each with its longest time; oldest first.
+    latest: VecDeque<(i64, i64)>,
+    highest: i64,
+}
+
+/// Records the time of a batch if it is a spike.
+pub fn note(server: &RedisServer, took: Micros) {
+    let took = (took.0 / 1_000) as i64;
+    if !(1..=took).contains(&server.adjustable.get(LATENCY_THRESHOLD)) {
+        return;
+    }
+    let (mut spikes, now) = (server.spikes.borrow_mut(), server.unix_seconds());
+    spikes.highest = spikes.highest.max(took);
+    match spikes.latest.back_mut() {
+        Some((second, longest)) if *second == now => *longest = took.max(*longest),
+        _ => spikes.latest.push_back((now, took)),
+    }
+    if spikes.latest.len() > MOST_SPIKES {
+        spikes.latest.pop_front();
+    }
+}
+
+pub fn latest(_: &mut ConnectionState, call: Call) {
+    let spikes = call.node.server.spikes.borrow();
+    let Some(&(second, took)) = spikes.latest.back() else { return reply::array(call.out, 0) };
+    reply::array(call.out, 1);
+    reply::array(call.out, 4);
+    reply::bulk(call.out, EVENT);
+    [second, took, spikes.highest].into_iter().for_each(|number| reply::integer(call.out, number));
+}
+
+pub fn history(_: &mut ConnectionState, mut call: Call) {
+    if call.arguments.shift() != EVENT {
+        return reply::array(call.out, 0);
+    }
+    let spikes = call.node.server.spikes.borrow();
+    reply::array(call.out, spikes.latest.len());
+    for &(second, took) in &spikes.latest {
+        reply::array(call.out, 2);
+        reply::integer(call.out, second);
+        reply::integer(call.out, took);
+    }
+}
+
+pub fn graph(state: &mut ConnectionState, mut call: Call) {
+    let (server, event) = (call.node.server, call.arguments.shift());
+    let (spikes, now) = (server.spikes.borrow(), server.unix_seconds());
+    if event != EVENT || spikes.latest.is_empty() {
+        let text = format!("ERR No samples available for event {}", quoted(event));
+        return reply::error(call.out, &text);
+    }
+    let line = |&(second, took): &(i64, i64)| {
+        let bar = "#".repeat((took * BAR / spikes.highest).max(1) as usize);
+        format!("{:>6} s ago {took:>6} ms {bar}\n", now - second)
+    };
+    state.protocol.put_text(&spikes.latest.iter().map(line).collect::<String>(), call.out);
+}
+
+pub fn doctor(state: &mut ConnectionState, call: Call) {
+    let spikes = call.node.server.spikes.borrow();
+    let text = match (spikes.latest.len(), call.node.server.adjustable.get(LATENCY_THRESHOLD)) {
+        (0, 0) => "To record spikes: CONFIG SET latency-monitor-threshold <milliseconds>\n".into(),
+        (0, threshold) => format!("No request took {threshold} ms or more.\n"),
+        (count, _) => format!(
+            "Spikes: {count}, the highest of {} ms. SLOWLOG GET shows slow requests, and \
+             `raft status` slow disks and silent nodes.\n",
+            spikes.highest
+        ),
+    };
+    state.protocol.put_text(&text, call.out);
+}
+
+pub fn reset(_: &mut ConnectionState, mut call: Call) {
+    let is_meant = call.arguments.len() == 0 || call.arguments.any(|event| event == EVENT);
+    reply::boolean(call.out, is_meant && !call.node.server.spikes.take().latest.is_empty());
+}
+
+pub fn histogram(state: &mut ConnectionState, call: Call) {
+    let asked: BTreeSet<Vec<u8>> = call.arguments.map(<[u8]>::to_ascii_lowercase).collect();
+    let is_asked = |name: &str| asked.is_empty() || asked.contains(name.as_bytes());
+    let mut commands = call.node.server.statistics.borrow().commands();
+    commands.retain(|name, calls| {
+        calls.count > 0 && (is_asked(name) || name.split('|').next().is_some_and(is_asked))
+    });
+    state.protocol.put_map(commands.len(), call.out);
+    for (name, calls) in commands {
+        let mut steps: Vec<_> = calls.histogram().filter(|(_, count)| *count > 0).collect();
+        steps.dedup_by_key(|(_, count)| *count);
+        reply::bulk(call.out, name.as_bytes());
+        state.protocol.put_map(2, call.out);
+        reply::bulk(call.out, b"calls");
+        reply::integer(call.out, calls.count as i64);
+        reply::bulk(call.out, b"histogram_usec");
+        state.protocol.put_map(steps.len(), call.out);
+        for (bound, count) in steps {
+            reply::integer(call.out, bound as i64);
+            reply::integer(call.out, count as i64);
+        }
+    }
+}

@@ -1,0 +1,119 @@
+//! The open connections of a node, as other connections see them.
+
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::os::fd::{AsRawFd, RawFd};
+use std::rc::Rc;
+
+use states::Time;
+use store::users::DEFAULT_NAME;
+use tokio::net::TcpStream;
+use tokio::task::AbortHandle;
+
+use super::Place;
+use super::login::Login;
+
+/// The connections by their ids, each with its task.
+#[derive(Default)]
+pub struct Roster(RefCell<BTreeMap<u64, (Rc<Client>, AbortHandle)>>);
+
+impl Roster {
+    pub fn add(&self, client: Rc<Client>, task: AbortHandle) {
+        self.0.borrow_mut().insert(client.id, (client, task));
+    }
+
+    /// Removes a connection, and returns its task.
+    pub fn remove(&self, id: u64) -> Option<AbortHandle> {
+        self.0.borrow_mut().remove(&id).map(|(_, task)| task)
+    }
+
+    /// Returns all connections, oldest first.
+    pub fn all(&self) -> Vec<Rc<Client>> {
+        self.0.borrow().values().map(|(client, _)| Rc::clone(client)).collect()
+    }
+}
+
+/// One connection.
+pub struct Client {
+    pub id: u64,
+    pub login: Rc<Login>,
+    pub address: String,
+    pub local_address: String,
+    descriptor: RawFd,
+    opened: Time,
+    /// Name that the client gave to the connection.
+    pub name: RefCell<String>,
+    pub no_evict: Cell<bool>,
+    /// When the last request arrived.
+    pub active: Cell<Time>,
+    /// The last command that was executed or begun.
+    pub command: Cell<&'static str>,
+    pub holding: Cell<Holding>,
+}
+
+/// A copy of what a connection's task owns.
+#[derive(Clone, Copy, Default)]
+pub struct Holding {
+    pub database: u8,
+    pub is_resp3: bool,
+    pub reads_stale: bool,
+    /// Number and size of the requests that are queued after `MULTI`.
+    pub queued: Option<(usize, usize)>,
+    pub unparsed_bytes: usize,
+    pub request_bytes: usize,
+    pub reply_bytes: usize,
+}
+
+impl Client {
+    pub(super) fn new(place: &Place, stream: &TcpStream) -> Client {
+        let text = |address: Option<SocketAddr>| address.map_or("?:0".into(), |at| at.to_string());
+        let (peer, now) = (stream.peer_addr().ok(), (place.server.settings.clock)());
+        Client {
+            id: place.id,
+            login: Rc::new(Login::new(Rc::clone(&place.server.guard), peer)),
+            address: text(peer),
+            local_address: text(stream.local_addr().ok()),
+            descriptor: stream.as_raw_fd(),
+            opened: now,
+            name: RefCell::default(),
+            no_evict: Cell::new(false),
+            active: Cell::new(now),
+            command: Cell::new("NULL"),
+            holding: Cell::default(),
+        }
+    }
+
+    /// Returns the user's name, which is empty if the user was deleted.
+    pub fn user(&self) -> Vec<u8> {
+        let anonymous = self.login.is_anonymous().then(|| DEFAULT_NAME.to_vec());
+        anonymous.or_else(|| self.login.name()).unwrap_or_default()
+    }
+
+    /// Returns the line of `CLIENT LIST`. Libraries fail without the fields that are always 0 here.
+    pub fn line(&self, now: Time) -> String {
+        let Client { id, address, local_address, descriptor, .. } = self;
+        let holding = self.holding.get();
+        let Holding { database, queued, unparsed_bytes, request_bytes, reply_bytes, .. } = holding;
+        let [age, idle] = [self.opened, self.active.get()].map(|then| (now - then).0 / 1_000_000);
+        let flags =
+            [('x', queued.is_some()), ('r', holding.reads_stale), ('e', self.no_evict.get())];
+        let flags: String = flags.iter().filter_map(|(flag, on)| on.then_some(flag)).collect();
+        let flags = if flags.is_empty() { "N" } else { &flags };
+        let (queued, queued_bytes) = queued.map_or((-1, 0), |(count, size)| (count as i64, size));
+        format!(
+            "id={id} addr={address} laddr={local_address} fd={descriptor} name={name} age={age} \
+             idle={idle} flags={flags} db={database} sub=0 psub=0 ssub=0 multi={queued} \
+             qbuf={unparsed_bytes} qbuf-free=0 argv-mem={request_bytes} multi-mem={queued_bytes} \
+             obl=0 oll={blocks} omem={reply_bytes} tot-mem={total} events={events} cmd={command} \
+             user={user} redir=-1 resp={version}\n",
+            name = self.name.borrow(),
+            blocks = reply_bytes.min(1),
+            total = unparsed_bytes + request_bytes + queued_bytes + reply_bytes,
+            events = if reply_bytes > 0 { "rw" } else { "r" },
+            command = self.command.get(),
+            user = String::from_utf8_lossy(&self.user()),
+            version = if holding.is_resp3 { 3 } else { 2 },
+        )
+    }
+}

@@ -1,0 +1,126 @@
+//! Counts what the clients of this node do. Each request passes here, so counting must not allocate,
+//! hash or read a clock, except when a command or an error comes for the first time.
+
+use std::collections::BTreeMap;
+
+use states::Micros;
+
+use super::catalog;
+use super::slot::Slot;
+
+/// Number of buckets with a bound. The bounds are the powers of two from 1 µs to 18 minutes.
+const BUCKETS: usize = 31;
+/// Maximum number of error codes that are told apart, since scripts can invent them.
+const MOST_CODES: usize = 128;
+/// Maximum size of an error code, in bytes.
+const LONGEST_CODE: usize = 32;
+
+/// Counts since the node's start or the last `CONFIG RESETSTAT`.
+#[derive(Default)]
+pub struct Statistics {
+    pub connections: u64,
+    /// Connections beyond `max_clients`.
+    pub rejected_connections: u64,
+    pub received_bytes: u64,
+    pub sent_bytes: u64,
+    /// Batches with writes that were refused, or whose outcome is unknown.
+    pub failed_proposals: u64,
+    /// Batches of reads that were refused.
+    pub failed_reads: u64,
+    pub errors: u64,
+    pub errors_by_code: BTreeMap<String, u64>,
+    /// By the address and length of the name, which compare faster than its letters.
+    commands: BTreeMap<(usize, usize), (&'static str, Box<Calls>)>,
+}
+
+/// The requests of one command.
+#[derive(Default)]
+pub struct Calls {
+    pub count: u64,
+    /// Those of `count` that were answered with an error.
+    pub failed: u64,
+    /// Further ones that were malformed or forbidden.
+    pub rejected: u64,
+    /// Sum of the times from arrival to reply.
+    pub micros: u64,
+    buckets: [u64; BUCKETS],
+}
+
+impl Calls {
+    pub fn add(&mut self, other: &Calls) {
+        self.count += other.count;
+        self.failed += other.failed;
+        self.rejected += other.rejected;
+        self.micros += other.micros;
+        self.buckets.iter_mut().zip(other.buckets).for_each(|(sum, more)| *sum += more);
+    }
+
+    /// Returns bounds in microseconds, each with the number of calls that took no longer.
+    pub fn histogram(&self) -> impl Iterator<Item = (u64, u64)> {
+        self.buckets.iter().enumerate().scan(0, |sum, (power, count)| {
+            *sum += count;
+            Some((1 << power, *sum))
+        })
+    }
+}
+
+impl Statistics {
+    /// Counts a request that got this reply after `took`.
+    pub fn count(&mut self, slot: Slot, request: &[u8], reply: &[u8], Micros(took): Micros) {
+        let error = reply.strip_prefix(b"-");
+        if let Some(name) = slot.name() {
+            let calls = self.calls(name);
+            calls.count += 1;
+            calls.failed += u64::from(error.is_some());
+            calls.micros += took;
+            if let Some(bucket) = calls.buckets.get_mut(took.next_power_of_two().ilog2() as usize) {
+                *bucket += 1;
+            }
+        }
+        let Some(error) = error else { return };
+        self.count_error(error);
+        let rejected = match slot {
+            Slot::Denied { name, .. } => name,
+            Slot::Invalid | Slot::Said(_) => catalog::name_of(request),
+            _ => None,
+        };
+        if let Some(name) = rejected {
+            self.calls(name).rejected += 1;
+        }
+    }
+
+    fn calls(&mut self, name: &'static str) -> &mut Calls {
+        let entry = self.commands.entry((name.as_ptr().addr(), name.len()));
+        &mut entry.or_insert_with(|| (name, Box::default())).1
+    }
+
+    fn count_error(&mut self, error: &[u8]) {
+        self.errors += 1;
+        let word = error.split(u8::is_ascii_whitespace).next().unwrap_or_default();
+        let is_code =
+            (1..=LONGEST_CODE).contains(&word.len()) && word.iter().all(u8::is_ascii_uppercase);
+        let code = str::from_utf8(word).ok().filter(|_| is_code).unwrap_or("ERR");
+        if let Some(count) = self.errors_by_code.get_mut(code) {
+            *count += 1;
+        } else if self.errors_by_code.len() < MOST_CODES {
+            self.errors_by_code.insert(code.to_owned(), 1);
+        }
+    }
+
+    /// Returns the commands that were used.
+    pub fn commands(&self) -> BTreeMap<&'static str, Calls> {
+        // A name may have several addresses.
+        let mut by_name = BTreeMap::<_, Calls>::new();
+        for (name, calls) in self.commands.values() {
+            by_name.entry(*name).or_default().add(calls);
+        }
+        by_name
+    }
+
+    /// Returns the sum of all commands.
+    pub fn total(&self) -> Calls {
+        let mut total = Calls::default();
+        self.commands.values().for_each(|(_, calls)| total.add(calls));
+        total
+    }
+}
