@@ -13,8 +13,9 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread;
 
 use client::Reply;
-use common::Ports;
-use common::cluster::{CALM, Cluster};
+use common::cluster::{CALM, Cluster, await_some};
+use common::http::{get, metric, monitored};
+use common::{Ports, Process};
 
 const SCRIPTS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../behavioral_tests/processes/clients");
 
@@ -212,4 +213,52 @@ fn clients_send_a_count_again_as_readme_says() {
     assert_eq!(dying.receives(&mut python("resend_redis_py.py"), "advised"), 1);
     assert_eq!(dying.receives(&mut node("resend_node_redis.cjs"), "defaults"), 1);
     assert_eq!(dying.receives(&mut node("resend_node_redis.cjs"), "advised"), 1);
+}
+
+#[test]
+#[ignore = "needs promtool; .ci/run installs it"]
+fn prometheus_finds_no_fault_in_the_metrics() {
+    let (cluster, http) = monitored(3);
+    let file = tempfile::NamedTempFile::new().expect("a file");
+    for node in cluster.all() {
+        cluster.ask(node, &["SET", "a", "x"]);
+        cluster.ask(node, &["INCR", "a"]);
+        std::fs::write(&file, get(http(node), "/metrics").1).expect("room");
+        let page = file.reopen().expect("it exists");
+        succeed(Command::new("promtool").args(["check", "metrics"]).stdin(page));
+    }
+}
+
+#[test]
+#[ignore = "needs prometheus-redis-exporter; .ci/run installs it"]
+fn the_exporter_for_redis_reads_every_node() {
+    let (cluster, _) = cluster();
+    for node in cluster.all() {
+        cluster.ask(node, &["CONFIG", "SET", "slowlog-log-slower-than", "0"]);
+        cluster.ask(node, &["SET", "a", "1"]);
+        cluster.caught_up();
+        let ports = Ports::claim(1).expect("a free port");
+        let address = ports.address(0);
+        let mut exporter = Process::start(
+            Command::new("prometheus-redis-exporter")
+                .args(["-redis.addr", &cluster.address(node), "-export-client-list"])
+                .args(["-web.listen-address", &address.to_string()])
+                .stdout(Stdio::piped())
+                .stderr(Stdio::piped()),
+        );
+        await_some("the exporter", || TcpStream::connect(address).ok());
+        for name in ["up", r#"db_keys{db="db0"}"#, r#"commands_total{cmd="set"}"#] {
+            assert_eq!(metric(address, &format!("redis_{name}")), 1.0, "{name}");
+        }
+        for name in ["slowlog_length", "memory_used_peak_bytes", "net_input_bytes_total"] {
+            assert!(metric(address, &format!("redis_{name}")) > 0.0, "{name}");
+        }
+        let (_, page) = get(address, "/metrics");
+        for part in ["\"noeviction\"", "name=\"redis_exporter\"", "redis_cpu_user_seconds_total"] {
+            assert!(page.contains(part), "no {part} in {page}");
+        }
+        exporter.kill();
+        let log = exporter.whole_log().join("\n");
+        assert!(!log.contains("level=error"), "{log}");
+    }
 }

@@ -31,7 +31,7 @@ fn default_of(key: &Key) -> String {
     if key.required {
         return "must be set".into();
     }
-    if key.name.ends_with(".listen") {
+    if matches!(key.name, "client.listen" | "peer.listen") {
         return "this member's address".into();
     }
     let loaded = config::read(Path::new("n1.toml"), FILE, |_| None, &[]).expect("a configuration");

@@ -8,6 +8,7 @@ mod chaos;
 mod counts;
 mod forwarding;
 mod long_values;
+mod monitoring;
 mod restarts;
 mod sentinel;
 mod snapshots;

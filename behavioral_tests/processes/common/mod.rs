@@ -4,6 +4,7 @@
 #![allow(dead_code, reason = "each test uses its part")]
 
 pub mod cluster;
+pub mod http;
 pub mod load;
 pub mod namespace;
 

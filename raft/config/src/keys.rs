@@ -60,8 +60,13 @@ impl Key {
     }
 }
 
-/// The value of `client.sentinel` with which a node does not answer as a sentinel.
+/// The value of `client.sentinel` and `http.listen` with which a node does not listen there.
 pub const OFF: &str = "off";
+
+fn address_or_off(value: &Value) -> Result<String, String> {
+    let is_off = text(value).is_some_and(|text| text.eq_ignore_ascii_case(OFF));
+    if is_off { Ok(OFF.to_owned()) } else { address(value) }
+}
 
 /// All keys, in the order of the file.
 pub static KEYS: &[Key] = &[
@@ -240,8 +245,7 @@ pub static KEYS: &[Key] = &[
         comment: "the address at which clients of Redis Sentinel find the leader, or \"off\"; default: that \
                   for clients, at the port + 20000",
         read: |config, value| {
-            let is_off = text(value).is_some_and(|text| text.eq_ignore_ascii_case(OFF));
-            config.sentinel = if is_off { OFF.to_owned() } else { address(value)? };
+            config.sentinel = address_or_off(value)?;
             Ok(())
         },
         show: |config| quoted(&config.sentinel),
@@ -256,6 +260,17 @@ pub static KEYS: &[Key] = &[
             Ok(())
         },
         show: |config| quoted(&config.sentinel_name),
+    },
+    Key {
+        name: "http.listen",
+        short: "http-listen",
+        required: false,
+        comment: "the address of /metrics, /livez and /readyz, or \"off\"",
+        read: |config, value| {
+            config.http_listen = address_or_off(value)?;
+            Ok(())
+        },
+        show: |config| quoted(&config.http_listen),
     },
     Key {
         name: "tls.clients",

@@ -77,6 +77,8 @@ pub struct Config {
     pub sentinel: String,
     /// The name by which they ask for it.
     pub sentinel_name: String,
+    /// Address of `/metrics`, `/livez` and `/readyz`, `HOST:PORT`, or [`OFF`].
+    pub http_listen: String,
     /// Encryption.
     pub tls: tls::Tls,
     /// Interval of a leader's heartbeats.
@@ -206,6 +208,7 @@ impl Default for Config {
             unavailable: Unavailable::default(),
             sentinel: OFF.to_owned(),
             sentinel_name: "mymaster".to_owned(),
+            http_listen: OFF.to_owned(),
             tls: tls::Tls::default(),
             heartbeat: Duration::from_millis(50),
             election: Duration::from_millis(300),
@@ -373,6 +376,12 @@ impl Reading {
         }
         if address::are_same(&config.client_listen, &config.peer_listen) {
             return Err(self.wrong("peer.listen", "an address other than client.listen"));
+        }
+        let taken = [&config.client_listen, &config.peer_listen, &config.sentinel];
+        if config.http_listen != OFF
+            && taken.iter().any(|other| address::are_same(other, &config.http_listen))
+        {
+            return Err(self.wrong("http.listen", "an address that this node has no other use for"));
         }
         #[cfg(feature = "libzmq")]
         if config.transport == Transport::LibZmq && config.tls.peers != tls::Mode::Off {

@@ -71,6 +71,7 @@ fn a_short_file_is_filled_up_with_the_documented_defaults() {
         unavailable: Unavailable::ClusterDown,
         sentinel: "127.0.0.1:27001".into(),
         sentinel_name: "mymaster".into(),
+        http_listen: "off".into(),
         tls: crate::tls::Tls::default(),
         heartbeat: Duration::from_millis(50),
         election: Duration::from_millis(300),
@@ -83,6 +84,14 @@ fn a_short_file_is_filled_up_with_the_documented_defaults() {
         log_format: LogFormat::Text,
     };
     assert_eq!(read(FILE).expect("a good file").config, expected);
+}
+
+#[test]
+fn monitoring_needs_a_port_of_its_own() {
+    for port in [7001, 17001, 27001] {
+        let message = mistake(&format!("[http]\nlisten = \"127.0.0.1:{port}\"\n"));
+        assert!(message.starts_with("conf/n1.toml:20: http.listen = "), "{message}");
+    }
 }
 
 fn log_level(name: &str) -> crate::LevelFilter {

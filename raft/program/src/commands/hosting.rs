@@ -14,6 +14,7 @@ use client::status::{self, Name, Names};
 use config::limits::{self, Files};
 use config::{Config, Transport};
 use messages::{Level, LogPosition, NodeId};
+use redis_server::http::Http;
 use redis_server::sentinel::Sentinel;
 use redis_server::{Access, Backend, RedisServer};
 use rustix::net::sockopt;
@@ -86,11 +87,12 @@ pub fn start<M: StateMachine + 'static>(
     }
     let sentinel = listen::for_sentinel(config);
     let sentinel = sentinel.map(|claimed| (claimed, config.sentinel_name.clone()));
+    let http = listen::for_http(&config.http_listen)?;
     let names = names(config, identity);
     let (data, segment, rate) = (config.data.clone(), config.segment, config.snapshot_rate);
     let serve = move |mailbox| {
         let clients = Clients { mailbox, names, data, segment, rate };
-        serve_clients(listener, sentinel, server, clients)
+        serve_clients(listener, sentinel, http, server, clients)
     };
     let mut settings = node_settings(config, tls, on_leadership);
     settings.network = settings.network.with_members(known.more);
@@ -202,6 +204,7 @@ fn notice_vanished(listener: &TcpListener) -> io::Result<()> {
 async fn serve_clients(
     claimed: Claimed,
     sentinel: Option<(Claimed, String)>,
+    http: Option<Claimed>,
     settings: redis_server::Settings,
     clients: Clients,
 ) {
@@ -224,6 +227,14 @@ async fn serve_clients(
     {
         let sentinel = Sentinel::new(name, Rc::clone(&server), Rc::clone(&clients));
         tokio::task::spawn_local(sentinel.serve(listeners, mailbox.leadership()));
+    }
+    match http.map(Claimed::listen) {
+        Some(Ok(listeners)) => {
+            let http = Http::new(Rc::clone(&server), Rc::clone(&clients));
+            tokio::task::spawn_local(http.serve(listeners, mailbox.leadership()));
+        }
+        Some(Err(error)) => log::error!("cannot answer at http.listen: {error}"),
+        None => {}
     }
     let serving = redis_server::serve(listeners, Rc::clone(&server), clients);
     tokio::join!(serving, stopping, tell_of_leaders(&mailbox, &server));

@@ -24,16 +24,25 @@ pub fn port(address: &str) -> u16 {
 
 /// Listens for clients. `prepare` sets the options of the sockets.
 pub fn for_clients(address: &str, prepare: Prepare) -> Result<Claimed, Failure> {
+    claim(address, prepare, "clients", "client.listen")
+}
+
+/// Listens for Prometheus and probes, if that is configured.
+pub fn for_http(address: &str) -> Result<Option<Claimed>, Failure> {
+    (address != OFF).then(|| claim(address, |_| Ok(()), "HTTP", "http.listen")).transpose()
+}
+
+fn claim(address: &str, prepare: Prepare, what: &str, key: &str) -> Result<Claimed, Failure> {
     Claimed::claim(address, prepare).map_err(|error| {
         let why = match error.kind() {
             io::ErrorKind::AddrInUse => format!(
-                "port {} is in use{}; stop what listens there, or change client.listen",
+                "port {} is in use{}; stop what listens there, or change {key}",
                 port(address),
                 outgoing::about(address)
             ),
-            _ => format!("{error}; change client.listen"),
+            _ => format!("{error}; change {key}"),
         };
-        Failure::new(exit::FAILED, format!("cannot listen for clients at {address}: {why}"))
+        Failure::new(exit::FAILED, format!("cannot listen for {what} at {address}: {why}"))
     })
 }
 
