@@ -360,6 +360,7 @@ fn check_config_says_where_each_value_comes_from() {
         ("client.unavailable = \"clusterdown\"", "default".into()),
         ("client.sentinel = \"127.0.0.1:31001\"", member),
         ("client.sentinel_name = \"mymaster\"", "default".into()),
+        ("http.listen = \"off\"", "default".into()),
         ("tls.clients = \"off\"", "default".into()),
         ("tls.peers = \"off\"", "default".into()),
         ("tls.certificate = \"\"", "default".into()),
