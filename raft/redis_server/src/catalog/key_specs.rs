@@ -35,11 +35,13 @@ fn places(keys: Keys, at: i64) -> Vec<Place> {
     let range = |first, last| Range { first, last, step: 1 };
     match keys {
         Keys::None | Keys::Unnamed => vec![],
-        Keys::First => vec![range(at, at)],
+        Keys::First | Keys::Sort | Keys::Radius => vec![range(at, at)],
         Keys::Two => vec![range(at, at + 1)],
         Keys::Rest => vec![range(at + 1, END)],
         Keys::All => vec![range(at, END)],
         Keys::Pairs => vec![Range { first: at, last: END, step: 2 }],
+        Keys::Counted => vec![Counted(at)],
+        Keys::FirstAndCounted => vec![range(at, at), Counted(at + 1)],
         Keys::Declared => vec![Counted(at + 1)],
     }
 }
