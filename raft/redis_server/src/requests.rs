@@ -210,7 +210,7 @@ impl Requests {
             Slot::Store(_) | Slot::Once(_) => slot.changes_users(),
             Slot::Select | Slot::Invalid | Slot::Said(_) => false,
         };
-        let scope = slot.stated(self.transactions.scope);
+        let scope = self.transactions.scope_of(slot);
         self.held.push(Held { slot, scope, end, executed, kind, at, ends_batch });
         self.take_in();
     }

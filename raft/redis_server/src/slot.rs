@@ -78,7 +78,7 @@ impl Slot {
         matches!(self, Slot::Store(command) | Slot::Once(Once::Do { command, .. }) if command.changes_users())
     }
 
-    /// Returns the scope if the request must state it. A new command always does, so that a cluster
+    /// Returns the scope if the request must state it. A new command does, so that a cluster
     /// whose level is too low refuses it in a way that is recognized.
     pub fn stated(self, scope: Scope) -> Option<Scope> {
         let level = match self {

@@ -91,6 +91,12 @@ impl Transactions {
         }
     }
 
+    /// Returns the scope that a single request must state. A level that the log has reached needs none.
+    pub fn scope_of(&self, slot: Slot) -> Option<Scope> {
+        slot.stated(self.scope)
+            .filter(|scope| scope.level > self.level || self.scope != Scope::default())
+    }
+
     /// Returns whether requests are being queued.
     pub fn is_open(&self) -> bool {
         self.open.is_some()

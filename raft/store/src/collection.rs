@@ -43,7 +43,8 @@ pub struct Element<'a> {
 
 impl Element<'_> {
     pub fn bare(member: &[u8]) -> Element<'_> {
-        Element { member, value: &[] }
+        // Not `&[]`, whose address is in no page: that slows the masked loads of `memcmp`.
+        Element { member, value: &member[..0] }
     }
 
     /// The score. Members of sets have the score 1.

@@ -1,5 +1,6 @@
 //! A leaf of the tree: a few elements in one allocation, each with a tag.
 
+use std::cmp::Ordering;
 use std::ops::Range;
 
 use super::Element;
@@ -41,12 +42,22 @@ impl Leaf {
         self.slots.get(at).map_or(self.bytes.len(), |slot| slot.start as usize)
     }
 
-    /// Counts the elements before this tag and member, if all are in that order.
-    pub fn rank(&self, tag: u64, member: &[u8]) -> usize {
-        // Unlike a binary search, this lets the processor fetch all slots at once.
-        let lower = self.slots.iter().take_while(|slot| slot.tag < tag).count();
-        let is_before = |at: &usize| self.tag(*at) == tag && self.get(*at).member < member;
-        lower + (lower..self.len()).take_while(is_before).count()
+    /// Returns the place of this tag and member, if all are in that order, and their value if they are there.
+    pub fn search(&self, tag: u64, member: &[u8]) -> (usize, Option<&[u8]>) {
+        /// Unlike a binary search, a look at every so many slots lets the processor fetch them all at once.
+        const STRIDE: usize = 8;
+        let mut at = STRIDE
+            * self.slots.chunks_exact(STRIDE).filter(|slots| slots[STRIDE - 1].tag < tag).count();
+        at += self.slots[at..].iter().take(STRIDE).filter(|slot| slot.tag < tag).count();
+        while at < self.len() && self.tag(at) == tag {
+            let found = self.get(at);
+            match found.member.cmp(member) {
+                Ordering::Less => at += 1,
+                Ordering::Equal => return (at, Some(found.value)),
+                Ordering::Greater => break,
+            }
+        }
+        (at, None)
     }
 
     /// Inserts an element. Returns the leaves that must follow this one, if it had no room.

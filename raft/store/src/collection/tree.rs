@@ -73,20 +73,25 @@ impl Tree {
     }
 
     /// In a tree ordered by tag and member, returns the place of these, and their value if they are there.
+    #[inline(always)] // most callers need only one of the two
     pub fn search(&self, tag: u64, member: &[u8]) -> (usize, Option<&[u8]>) {
-        match &*self.node {
-            Node::Leaf(leaf) => {
-                let at = leaf.rank(tag, member);
-                let found = (at < leaf.len() && leaf.tag(at) == tag).then(|| leaf.get(at));
-                (at, found.filter(|found| found.member == member).map(|found| found.value))
-            }
-            Node::Branch(children) => {
-                let child = children[1..].partition_point(|child| {
-                    child.first_tag < tag
-                        || (child.first_tag == tag && child.get(0).member <= member)
-                });
-                let (within, value) = children[child].search(tag, member);
-                (total(&children[..child]) + within, value)
+        let (mut tree, mut before) = (self, 0);
+        loop {
+            match &*tree.node {
+                Node::Leaf(leaf) => {
+                    let (at, value) = leaf.search(tag, member);
+                    return (before + at, value);
+                }
+                Node::Branch(children) => {
+                    // Tags alone are compared without a branch, and mostly they decide.
+                    let mut child = children[1..].partition_point(|child| child.first_tag <= tag);
+                    if children[child].first_tag == tag {
+                        child = children[1..=child].partition_point(|child| {
+                            child.first_tag < tag || child.get(0).member <= member
+                        });
+                    }
+                    (tree, before) = (&children[child], before + total(&children[..child]));
+                }
             }
         }
     }
