@@ -107,7 +107,10 @@ fn changes(settings: &Settings, mut words: Arguments) -> Result<Vec<(Parameter, 
         let failed = |why: &str| {
             format!("ERR CONFIG SET failed (possibly related to argument {name}) - {why}")
         };
-        if all(settings).iter().any(|(name, _)| is_it(name)) {
+        if let Some((_, value)) = all(settings).iter().find(|(name, _)| is_it(name)) {
+            if words.shift().eq_ignore_ascii_case(value.as_bytes()) {
+                continue;
+            }
             return Err(failed("can't set immutable config"));
         }
         let Some((_, parameter)) = Parameter::all().find(|(name, _)| is_it(name)) else {

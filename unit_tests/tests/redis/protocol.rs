@@ -543,3 +543,11 @@ fn long_requests_and_strings_need_their_level() {
         assert!(replies.starts_with(expected), "level {level}, {mebibytes} MiB: {replies}");
     }
 }
+
+#[test]
+fn a_fixed_parameter_can_be_set_only_to_its_value() {
+    let server = open(|_| {});
+    let mut client = server.connect();
+    assert_eq!(client.call("config set maxmemory-policy NOEVICTION"), b"+OK\r\n");
+    assert!(client.call("config set maxmemory-policy allkeys-lru").starts_with(b"-ERR"));
+}
