@@ -256,3 +256,18 @@ fn a_hyperloglog_counts_closely_and_survives_any_byte() {
         }
     }
 }
+
+#[test]
+fn the_estimate_of_memory_follows_the_content() {
+    let usage =
+        |count| run(&mut filled(count), "memory usage h samples 0")[1..].parse::<usize>().unwrap();
+    assert!(usage(1) < 100 && (8_000..80_000).contains(&usage(1_000)));
+    assert_eq!(run(&mut filled(1), "memory usage none"), "$-1");
+}
+
+/// Logs and snapshots of level 9 rely on the limits of the small form, the hash of members and the draws.
+#[test]
+fn orders_and_draws_stay_what_they_were() {
+    let popped = [128, 129].map(|count| members(&run(&mut filled(count), "spop s 3")));
+    assert_eq!(popped, [[52, 85, 49], [71, 78, 66]]);
+}
