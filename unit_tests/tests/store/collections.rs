@@ -203,9 +203,9 @@ fn what_is_too_much_is_refused_and_changes_nothing() {
 #[test]
 fn a_user_reaches_no_other_keys_through_options() {
     let mut store = filled(3);
-    assert_eq!(run(&mut store, "acl setuser default resetkeys ~z"), "+OK");
+    assert_eq!(run(&mut store, "acl setuser default resetkeys ~z ~store"), "+OK");
     for line in [
-        "sort z store z get store store l",
+        "sort z store z by store store l",
         "sort z by l*",
         "sort_ro z get *",
         "zunionstore l 1 z",
@@ -244,6 +244,8 @@ fn a_hyperloglog_counts_closely_and_survives_any_byte() {
                 &format!("pfadd p{}", numbers(part * count / 10..(part + 1) * count / 10)),
             ))
         });
+        run(&mut store, &format!("pfadd half{}", numbers(0..count / 2)));
+        run(&mut store, "pfmerge p half");
         let estimate: usize = run(&mut store, "pfcount p")[1..].parse().unwrap();
         assert!(estimate.abs_diff(count) <= count / 50, "{estimate}");
         for byte in 0..256 {
