@@ -1,8 +1,7 @@
 //! The limit of a run, in steps. An instruction is a step; other work and memory have prices in steps.
 //! Memory is paid for when it is asked for, so neither garbage nor the allocator has a say.
 
-use std::sync::atomic::AtomicI64;
-use std::sync::atomic::Ordering::Relaxed;
+use std::cell::Cell;
 
 /// Maximum number of steps in one run.
 pub const MAX_STEPS: u32 = 1 << 23;
@@ -16,9 +15,9 @@ pub(crate) const VALUE: usize = 12;
 /// The price of printing a number that is no integer.
 pub(crate) const FRACTION: usize = 80;
 
-/// The steps that a run has left. Only one thread at a time may spend them.
+/// The steps that a run has left.
 #[derive(Debug, Default)]
-pub struct Budget(AtomicI64);
+pub struct Budget(Cell<i64>);
 
 /// A run has asked for more steps than it had.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -27,12 +26,12 @@ pub struct Exhausted;
 impl Budget {
     /// A budget of so many steps.
     pub fn new(steps: u32) -> Budget {
-        Budget(AtomicI64::new(steps.into()))
+        Budget(Cell::new(steps.into()))
     }
 
     /// Number of steps that are left.
     pub fn left(&self) -> u32 {
-        u32::try_from(self.0.load(Relaxed)).unwrap_or(0)
+        u32::try_from(self.0.get()).unwrap_or(0)
     }
 
     /// Takes steps.
@@ -40,8 +39,8 @@ impl Budget {
     /// # Errors
     /// If too few are left, and ever after.
     pub fn spend(&self, steps: usize) -> Result<(), Exhausted> {
-        let left = self.0.load(Relaxed).saturating_sub_unsigned(steps as u64);
-        self.0.store(left, Relaxed);
+        let left = self.0.get().saturating_sub_unsigned(steps as u64);
+        self.0.set(left);
         if left < 0 { Err(Exhausted) } else { Ok(()) }
     }
 
@@ -54,10 +53,10 @@ impl Budget {
     }
 
     pub(crate) fn is_exhausted(&self) -> bool {
-        self.0.load(Relaxed) < 0
+        self.0.get() < 0
     }
 
     pub(crate) fn adopt(&self, other: &Budget) {
-        self.0.store(other.0.load(Relaxed), Relaxed);
+        self.0.set(other.0.get());
     }
 }

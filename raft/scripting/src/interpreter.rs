@@ -2,7 +2,7 @@
 //! or a compilation: weak tables, the order of `pairs` and the depth of the stack would show it.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::rc::Rc;
 
 use mlua::{
     Error, Function, HookTriggers, IntoLuaMulti, Lua, LuaOptions, MultiValue, RegistryKey, StdLib,
@@ -68,7 +68,7 @@ pub struct Interpreter {
     compiled: BTreeMap<(Sha, bool), (Vec<u8>, RegistryKey)>,
     /// Size of all these sources, in bytes.
     sources: usize,
-    context: Arc<Context>,
+    context: Rc<Context>,
     /// Bytes in use after the last collection.
     kept: usize,
     lua: Lua,
@@ -78,19 +78,19 @@ impl Interpreter {
     pub fn new() -> mlua::Result<Interpreter> {
         let lua = Lua::new_with(StdLib::STRING | StdLib::TABLE | StdLib::MATH, LuaOptions::new())?;
         lua.gc_stop();
-        let context = Arc::new(Context::default());
+        let context = Rc::new(Context::default());
         let natives = lua.create_table()?;
         for (name, library) in LIBRARIES {
             natives.raw_set(*name, context.export(&lua, library)?)?;
         }
         natives.raw_get::<Table>("cjson")?.raw_set("null", Value::NULL)?;
-        let payer = Arc::clone(&context);
+        let payer = Rc::clone(&context);
         let pay = lua
             .create_function(move |_, steps: f64| Ok(payer.budget.spend(steps as usize).is_ok()))?;
         let given =
             (natives, pay, lua.create_function(locate)?, BYTES_A_STEP, FEW, HOOK_PERIOD, LONG);
         let entry = lua.load(SANDBOX).set_name("=sandbox").call(given)?;
-        let payer = Arc::clone(&context);
+        let payer = Rc::clone(&context);
         lua.set_global_hook(
             HookTriggers::new().every_nth_instruction(HOOK_PERIOD),
             move |_, _| {

@@ -30,8 +30,8 @@ mod structs;
 #[cfg(test)]
 mod tests;
 
+use std::cell::RefCell;
 use std::collections::BTreeMap;
-use std::sync::{Mutex, PoisonError};
 
 pub use budget::{Budget, Exhausted, MAX_STEPS};
 pub use header::{Flags, library_name, script_flags};
@@ -104,9 +104,10 @@ pub struct Definition {
 /// The functions of a library, by their names in lower case.
 pub type Definitions = BTreeMap<String, Definition>;
 
-/// Compiles and runs programs. It is only a cache: a new one gives the same results.
+/// Compiles and runs programs. It is only a cache: a new one gives the same results. It stays
+/// on its thread, since mlua would otherwise take a lock for every value.
 #[derive(Debug, Default)]
-pub struct Engine(Mutex<Option<Box<Interpreter>>>);
+pub struct Engine(RefCell<Option<Box<Interpreter>>>);
 
 impl Engine {
     /// Compiles a script.
@@ -135,14 +136,13 @@ impl Engine {
     }
 
     fn with<T>(&self, budget: &Budget, act: impl FnOnce(&mut Interpreter) -> T) -> T {
-        let mut slot = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let new = || Box::new(Interpreter::new().expect("the sandbox is valid Lua"));
-        let interpreter = slot.get_or_insert_with(new);
+        let mut interpreter = self.0.take().unwrap_or_else(new); // a panic drops it
         interpreter.budget().adopt(budget);
-        let result = act(interpreter);
+        let result = act(&mut interpreter);
         budget.adopt(interpreter.budget());
-        if !interpreter.tidy() {
-            *slot = None;
+        if interpreter.tidy() {
+            self.0.replace(Some(interpreter));
         }
         result
     }

@@ -5,8 +5,8 @@
 //! and a table, or `false` and an error for Lua to raise: mlua's own errors are no strings. It must
 //! never run Lua code, so it uses no metamethods.
 
-use std::cell::RefCell;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::cell::{RefCell, RefMut};
+use std::rc::Rc;
 
 use mlua::{BorrowedBytes, IntoLua, Lua, MultiValue, Table, Value};
 
@@ -96,19 +96,19 @@ impl Settings {
 #[derive(Debug, Default)]
 pub struct Context {
     pub budget: Budget,
-    settings: Mutex<Settings>,
+    settings: RefCell<Settings>,
 }
 
 impl Context {
-    pub fn settings(&self) -> MutexGuard<'_, Settings> {
-        self.settings.lock().unwrap_or_else(PoisonError::into_inner)
+    pub fn settings(&self) -> RefMut<'_, Settings> {
+        self.settings.borrow_mut()
     }
 
     /// Returns a table of the library's functions.
-    pub fn export(self: &Arc<Context>, lua: &Lua, library: Library) -> mlua::Result<Table> {
+    pub fn export(self: &Rc<Context>, lua: &Lua, library: Library) -> mlua::Result<Table> {
         let table = lua.create_table()?;
         for &(name, native) in library {
-            let context = Arc::clone(self);
+            let context = Rc::clone(self);
             let function = lua.create_function(move |lua, (count, values)| {
                 context.call(lua, name, count, values, native)
             })?;

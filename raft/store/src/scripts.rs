@@ -83,8 +83,10 @@ pub struct Scripts {
     pub cache: Cache,
     pub libraries: Libraries,
     pub allowance: Allowance,
-    /// Shared, since a script changes the store that holds it.
-    engine: Arc<Engine>,
+}
+
+thread_local! {
+    static ENGINE: Engine = Engine::default();
 }
 
 impl Scripts {
@@ -195,8 +197,7 @@ fn try_run(
         return Err("ERR Can not execute a script with write flag using *_ro command.".into());
     }
     let View { store, now, scope } = access.view();
-    let (engine, spent) =
-        (Arc::clone(&store.scripts.engine), store.scripts.allowance.spent(is_write));
+    let spent = store.scripts.allowance.spent(is_write);
     let seed =
         store.hasher.hash([now.time.0, store.revision, spent].map(u64::to_le_bytes).as_flattened());
     let arguments: Vec<&[u8]> = arguments.collect();
@@ -205,7 +206,7 @@ fn try_run(
         Run { program: source.program(), function: function.as_deref(), keys, arguments, seed };
     let may_write = is_write && !flags.is_some_and(Flags::is_read_only);
     let mut caller = Caller { access, database: scope.database, may_write };
-    engine.run(run, &mut caller, &budget, reply);
+    ENGINE.with(|engine| engine.run(run, &mut caller, &budget, reply));
     caller.access.view().store.scripts.allowance.settle(is_write, &budget);
     Ok(())
 }
@@ -215,7 +216,7 @@ fn keep(store: &mut Store, text: &[u8], is_loaded: bool) -> Worded<Source> {
     let source = Source::new(text);
     if store.scripts.cache.get(&source.sha).is_none() {
         scripting::script_flags(text)?;
-        store.scripts.engine.check(source.program())?;
+        ENGINE.with(|engine| engine.check(source.program()))?;
     }
     store.scripts.cache.insert(source.clone(), is_loaded, store.revision);
     Ok(source)

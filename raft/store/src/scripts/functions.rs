@@ -3,7 +3,7 @@
 use messages::Level;
 
 use super::libraries::{Libraries, Library};
-use super::{NOT_BUSY, Scripts, Source, Worded};
+use super::{ENGINE, NOT_BUSY, Scripts, Source, Worded};
 use crate::arguments::Arguments;
 use crate::categories::WRITE;
 use crate::command::{Command, Keys, fallible, since, write};
@@ -50,7 +50,7 @@ const LIBRARY: u8 = 0xf5;
 
 fn define(scripts: &Scripts, name: String, text: &[u8]) -> Worded<Library> {
     let (source, budget) = (Source::new(text), scripts.allowance.grant(true)?);
-    let functions = scripts.engine.define(source.program(), &budget);
+    let functions = ENGINE.with(|engine| engine.define(source.program(), &budget));
     scripts.allowance.settle(true, &budget);
     let functions = Some(functions?).filter(|functions| !functions.is_empty());
     Ok(Library::new(name, source, functions.ok_or("ERR No functions registered")?))
