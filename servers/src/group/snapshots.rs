@@ -3,6 +3,7 @@
 //! which follower needs a snapshot.
 
 mod chunks;
+mod lull;
 mod receiving;
 mod sending;
 
@@ -19,11 +20,14 @@ use crate::storage::snapshot_files::{InPlace, Stored, Taken, Whole};
 
 pub(crate) use self::chunks::Marked;
 pub use self::chunks::{Replicated, all_chunks, file, machine_chunks, restore};
+use self::lull::Lull;
 pub(crate) use self::receiving::Receiving;
 pub(crate) use self::sending::Sending;
 
 /// Time without another attempt after a snapshot failed for lack of disk space.
 const RETRY: Micros = Micros(1_000_000);
+/// Factor by which the log must have grown less for a snapshot in a lull.
+const EARLIER_IN_A_LULL: u64 = 8;
 
 /// Work on snapshots that the driver passes to the snapshot thread.
 pub enum Task {
@@ -110,6 +114,7 @@ pub(crate) struct Snapshots {
     growth: u64,
     /// Configured limit of the log in memory, in bytes.
     pinned_bytes: usize,
+    lull: Lull,
 }
 
 /// State of a snapshot of this node's state machine that is not in place yet.
@@ -132,6 +137,12 @@ impl Snapshots {
     /// Returns the growth of the log after which the next snapshot is taken, in bytes.
     pub fn due_after(&self) -> u64 {
         self.newest().map_or(0, |(_, size)| *size).max(self.growth)
+    }
+
+    /// Returns the growth of the log from which on a snapshot is taken in a lull, in bytes. Else a
+    /// store that was filled and is then only read would keep a log of its own size in memory.
+    fn due_in_a_lull_after(&self) -> u64 {
+        (self.due_after() / EARLIER_IN_A_LULL).max(self.growth)
     }
 
     /// Returns the limit of the log in memory: the larger the snapshots are, the more may stay for
@@ -160,7 +171,9 @@ impl Snapshots {
         applier: &mut Applier<impl StateMachine>,
     ) -> Option<Task> {
         let newest = self.newest().map_or(LogPosition::ZERO, |(meta, _)| meta.position);
-        let is_due = applier.logged() >= self.due_after() || self.wanted > newest.index;
+        let is_lull = self.lull.note(now, applier.logged(), self.growth);
+        let due_after = if is_lull { self.due_in_a_lull_after() } else { self.due_after() };
+        let is_due = applier.logged() >= due_after || self.wanted > newest.index;
         if self.taking.is_some() || now < self.retry || !is_due {
             return None;
         }

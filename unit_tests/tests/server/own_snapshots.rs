@@ -104,3 +104,24 @@ fn what_is_kept_for_followers_grows_with_the_snapshots() {
     node.kept(whole);
     assert_eq!(limits(&node), (size, 4 * size));
 }
+
+/// A store that was filled and is then only read does not keep a log of its own size in memory.
+#[test]
+fn in_a_lull_one_is_taken_before_the_log_is_as_large_as_the_last() {
+    let mut node = Alone::with_snapshot_bytes(1_000);
+    node.apply(1);
+    let mut large = node.received(at(1, 1));
+    large.size = 16_000;
+    node.kept(large);
+    node.pass(3_000);
+    node.apply(4);
+    node.pass(3_000);
+    assert_eq!(node.taken(), None, "less than an eighth is not worth a snapshot");
+    for _ in 0..20 {
+        node.apply(1);
+        node.pass(500);
+    }
+    assert_eq!(node.taken(), None, "clients still write");
+    node.pass(1_000);
+    assert_eq!(node.taken().map(|position| position.index), Some(node.server.applied()));
+}

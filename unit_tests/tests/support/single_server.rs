@@ -87,6 +87,14 @@ impl Alone {
         }
     }
 
+    /// Lets time pass, with a turn every 100 ms.
+    pub fn pass(&mut self, millis: u64) {
+        for _ in 0..millis / 100 {
+            self.now = self.now + Micros(100_000);
+            self.turn();
+        }
+    }
+
     /// The position of the snapshot that the server has requested since the last call, if any.
     /// Begins to write it.
     pub fn taken(&mut self) -> Option<LogPosition> {
