@@ -5,6 +5,7 @@
 mod large;
 mod leaf;
 mod packed;
+mod prefetch;
 mod tree;
 
 use std::ops::Range;
@@ -12,6 +13,7 @@ use std::sync::Arc;
 
 use large::Large;
 use packed::Packed;
+pub use prefetch::prefetch;
 
 use super::reply;
 

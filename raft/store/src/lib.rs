@@ -397,18 +397,25 @@ impl StateMachine for Store {
     /// argument. And most use the same database as the others.
     fn prefetch(&self, commands: &[&[u8]]) {
         let mut hashes = [0; MAX_PREFETCH];
+        let mut requests = [(); MAX_PREFETCH].map(|()| Arguments::none());
         let mut scope = Scope::default();
-        for (hash, command) in hashes.iter_mut().zip(commands) {
-            let mut request = Arguments::again(command);
-            scope = Scope::take(&mut request).unwrap_or_default();
+        for ((hash, request), command) in hashes.iter_mut().zip(&mut requests).zip(commands) {
+            *request = Arguments::again(command);
+            scope = Scope::take(request).unwrap_or_default();
             *hash = self.hasher.hash(request.nth(1).unwrap_or_default());
         }
         let pairs = View { scope, ..self.view() }.database().pairs.likely(hashes);
-        let pairs = pairs.into_iter().flatten();
         // Reads a byte of each key and string, so that their memory is fetched, too. `black_box`
         // keeps the compiler from removing the reads.
         let ends = |pair: &Pair| [pair.key().first().copied(), pair.string().last().copied()];
-        black_box(pairs.flat_map(ends).flatten().fold(0, |all, byte| all ^ byte));
+        let bytes = pairs.into_iter().flatten().flat_map(ends).flatten();
+        black_box(bytes.fold(0, |all, byte| all ^ byte));
+        let command = |at: usize| Some((pairs[at]?.collection()?, requests[at].clone()));
+        if commands.len() > 1
+            && (0..commands.len().min(MAX_PREFETCH)).any(|at| command(at).is_some())
+        {
+            collection::prefetch::<MAX_PREFETCH>(std::array::from_fn(command));
+        }
     }
 
     fn query(&self, query: &[u8], reply: &mut Vec<u8>) {

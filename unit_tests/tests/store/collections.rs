@@ -58,6 +58,21 @@ fn a_node_restored_from_a_snapshot_shows_the_same_order_ever_after() {
     }
 }
 
+/// Prefetching sees commands before anybody has checked them.
+#[test]
+fn prefetching_takes_any_arguments_and_changes_nothing() {
+    let (store, words) = (filled(2_000), ["0", "1999", "2000", "-inf", "inf", "nan", "x", ""]);
+    let digest = store.digest();
+    for (one, other) in words.iter().flat_map(|one| words.map(|other| (one, other))) {
+        let requests = ["h", "l", "s", "z"].map(|key| ["any", key, one, other].map(str::as_bytes));
+        let beginnings =
+            |words: [&[u8]; 4]| [1, 2, 3, 4].map(|n| arguments::encode(words[..n].to_vec()));
+        let commands = requests.map(beginnings);
+        store.prefetch(&commands.iter().flatten().map(Vec::as_slice).collect::<Vec<_>>());
+    }
+    assert_eq!(store.digest(), digest);
+}
+
 #[test]
 fn a_snapshot_has_short_chunks_and_no_later_change() {
     let mut store = filled(20_000);

@@ -6,9 +6,12 @@ use std::ops::Range;
 use super::Element;
 
 /// Maximum number of elements.
-const SLOTS: usize = 64;
+const SLOTS: usize = 32;
 /// Maximum size of several elements, in bytes. A larger one is alone, so no neighbour's change moves it.
 const BYTES: usize = 4 << 10;
+/// Number of slots in a cache line. Unlike a binary search, a look at each line lets the processor fetch
+/// them all at once.
+const STRIDE: usize = 4;
 
 #[derive(Clone, Debug, Default)]
 pub struct Leaf {
@@ -42,13 +45,26 @@ impl Leaf {
         self.slots.get(at).map_or(self.bytes.len(), |slot| slot.start as usize)
     }
 
+    /// Counts the elements with a lower tag, if all are in that order.
+    pub fn count_below(&self, tag: u64) -> usize {
+        let strides = self.slots.chunks_exact(STRIDE).filter(|slots| slots[STRIDE - 1].tag < tag);
+        let at = STRIDE * strides.count();
+        at + self.slots[at..].iter().take(STRIDE).filter(|slot| slot.tag < tag).count()
+    }
+
+    /// Reads from each cache line of the slots.
+    pub fn touch_slots(&self) -> u64 {
+        self.slots.iter().step_by(STRIDE).fold(0, |all, slot| all ^ slot.tag)
+    }
+
+    /// Reads both ends of the element at a place, if there is one.
+    pub fn touch(&self, at: usize) -> [Option<u8>; 2] {
+        [self.start(at), self.start(at + 1).saturating_sub(1)].map(|at| self.bytes.get(at).copied())
+    }
+
     /// Returns the place of this tag and member, if all are in that order, and their value if they are there.
     pub fn search(&self, tag: u64, member: &[u8]) -> (usize, Option<&[u8]>) {
-        /// Unlike a binary search, a look at every so many slots lets the processor fetch them all at once.
-        const STRIDE: usize = 8;
-        let mut at = STRIDE
-            * self.slots.chunks_exact(STRIDE).filter(|slots| slots[STRIDE - 1].tag < tag).count();
-        at += self.slots[at..].iter().take(STRIDE).filter(|slot| slot.tag < tag).count();
+        let mut at = self.count_below(tag);
         while at < self.len() && self.tag(at) == tag {
             let found = self.get(at);
             match found.member.cmp(member) {

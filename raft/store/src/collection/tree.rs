@@ -2,6 +2,7 @@
 //! A clone shares all nodes, and a change copies only those on its path. The shape depends on the
 //! tree's history, which a snapshot does not keep: no result may depend on it.
 
+use std::hint::black_box;
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -84,7 +85,7 @@ impl Tree {
                 }
                 Node::Branch(children) => {
                     // Tags alone are compared without a branch, and mostly they decide.
-                    let mut child = children[1..].partition_point(|child| child.first_tag <= tag);
+                    let mut child = last_not_above(children, tag);
                     if children[child].first_tag == tag {
                         child = children[1..=child].partition_point(|child| {
                             child.first_tag < tag || child.get(0).member <= member
@@ -94,6 +95,33 @@ impl Tree {
                 }
             }
         }
+    }
+
+    /// Fetches the elements with these tags from their trees, and returns them or their neighbours. All
+    /// searches take each step together, so that the processor waits for memory once for all of them.
+    pub fn prefetch<const N: usize>(
+        mut searches: [Option<(&Tree, u64)>; N],
+    ) -> [Option<Element<'_>>; N] {
+        let mut leaves = [None; N];
+        while searches.iter().any(Option::is_some) {
+            let nodes = searches.map(|search| search.map(|(tree, tag)| (&*tree.node, tag)));
+            black_box(nodes.map(|node| matches!(node, Some((Node::Leaf(_), _)))));
+            for (at, node) in nodes.into_iter().enumerate() {
+                searches[at] = None;
+                match node {
+                    Some((Node::Leaf(leaf), tag)) => leaves[at] = Some((leaf, tag)),
+                    Some((Node::Branch(children), tag)) => {
+                        searches[at] = Some((&children[last_not_above(children, tag)], tag));
+                    }
+                    None => {}
+                }
+            }
+        }
+        black_box(leaves.map(|leaf| leaf.map(|(leaf, _)| leaf.touch_slots())));
+        let places = leaves.map(|leaf| leaf.map(|(leaf, tag)| (leaf, leaf.count_below(tag))));
+        black_box(places.map(|place| place.map(|(leaf, at)| leaf.touch(at))));
+        places
+            .map(|place| place.filter(|(leaf, at)| *at < leaf.len()).map(|(leaf, at)| leaf.get(at)))
     }
 
     /// Replaces a value by one of the same length.
@@ -208,6 +236,11 @@ impl Node {
 
 fn total(trees: &[Tree]) -> usize {
     trees.iter().map(Tree::len).sum()
+}
+
+/// Returns the last child whose first tag is not above this one, or else the first child.
+fn last_not_above(children: &[Tree], tag: u64) -> usize {
+    children[1..].partition_point(|child| child.first_tag <= tag)
 }
 
 /// Returns the child that has a place, and the place within it. The end belongs to the last child.
