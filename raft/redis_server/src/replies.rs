@@ -216,9 +216,27 @@ pub fn put(reply: &[u8], protocol: Protocol, out: &mut Vec<u8>) {
             }
             _ => out.extend_from_slice(item),
         }
+        let (strings, after) = after.split_at(if paired == 0 { short_strings(after) } else { 0 });
+        out.extend_from_slice(strings);
         rest = after;
     }
     out.extend_from_slice(rest);
+}
+
+/// Returns the size of the short bulk strings at the front. Most replies of collections consist of them,
+/// and both protocols take them as they are.
+fn short_strings(replies: &[u8]) -> usize {
+    let mut rest = replies;
+    loop {
+        let size = match *rest {
+            [b'$', ones @ b'0'..=b'9', b'\r', ..] => 6 + (ones - b'0'),
+            [b'$', tens @ b'1'..=b'9', ones @ b'0'..=b'9', b'\r', ..] => {
+                7 + (tens - b'0') * 10 + (ones - b'0')
+            }
+            _ => return replies.len() - rest.len(),
+        };
+        rest = rest.get(size.into()..).unwrap_or_default();
+    }
 }
 
 /// Returns the number of bytes after the line `$len`, the final line end included.

@@ -112,6 +112,9 @@ pub fn lines(reply: &mut Vec<u8>, lines: &[&str]) {
 }
 
 fn header(reply: &mut Vec<u8>, kind: u8, number: i64) {
+    if let Ok(digit @ 0..10) = u8::try_from(number) {
+        return reply.extend_from_slice(&[kind, b'0' + digit, b'\r', b'\n']);
+    }
     let mut digits = [0; DECIMAL];
     reply.push(kind);
     reply.extend_from_slice(decimal(number, &mut digits));
