@@ -112,10 +112,10 @@ impl Workspace {
             return Ok(BTreeMap::new());
         }
         let mut cargo = self.cargo("test");
-        cargo.arg("--no-run");
+        cargo.args(["--no-run", "--workspace"]); // the features that the copied dependencies have
         cargo.arg("--message-format=json-render-diagnostics");
         for target in targets {
-            cargo.args(["-p", package_of(target), "--test", target]);
+            cargo.args(["--test", target]);
         }
         let output = built(cargo)?;
         let output = String::from_utf8_lossy(&output.stdout).into_owned();
