@@ -23,14 +23,16 @@ pub struct Pair {
 const _: () = assert!(size_of::<Option<Pair>>() <= 40, "every key takes this in the table");
 
 /// The forms of a key and its value in memory. No reply may depend on the form of a string.
+///
+/// All are shared with snapshots. Else a change of a neighbour in the table would copy them, and the
+/// originals would leave holes that the allocator cannot give back.
 #[derive(Clone, Debug)]
 enum Body {
     /// The key, then the string, so that finding the key also fetches the string.
     Short {
         key_length: u16,
-        bytes: Box<[u8]>,
+        bytes: Arc<[u8]>,
     },
-    /// Shared with snapshots, so that a change of a neighbour in the table does not copy it.
     Long(Arc<Keyed>),
     Collection(Collection),
 }
@@ -117,7 +119,9 @@ impl Pair {
             self.body = Body::new(self.key(), &string);
         }
         match &mut self.body {
-            Body::Short { key_length, bytes } => &mut bytes[usize::from(*key_length)..],
+            Body::Short { key_length, bytes } => {
+                &mut Arc::make_mut(bytes)[usize::from(*key_length)..]
+            }
             Body::Long(long) => {
                 let string = &mut Arc::make_mut(long).value;
                 string.resize(length.max(string.len()), 0);

@@ -2,6 +2,7 @@
 //! value has its length before it. Snapshots encode elements in the same way.
 
 use std::ops::Range;
+use std::sync::Arc;
 
 use super::{Element, Kind};
 use crate::arguments::{number_size, put_number, take_argument};
@@ -17,7 +18,7 @@ const HEADER: usize = 6;
 
 #[derive(Clone, Debug)]
 pub struct Packed {
-    bytes: Box<[u8]>,
+    bytes: Arc<[u8]>,
 }
 
 impl<'a> Element<'a> {
