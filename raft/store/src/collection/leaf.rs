@@ -96,10 +96,12 @@ impl Leaf {
 
     fn place(&mut self, at: usize, tag: u64, element: Element) {
         let (start, size) = (self.start(at), element.size());
-        self.bytes.reserve(size);
-        self.bytes.extend_from_slice(element.member);
-        self.bytes.extend_from_slice(element.value);
-        self.bytes[start..].rotate_right(size);
+        let end = self.bytes.len();
+        self.bytes.resize(end + size, 0);
+        self.bytes.copy_within(start..end, start + size);
+        let (member, value) = self.bytes[start..start + size].split_at_mut(element.member.len());
+        member.copy_from_slice(element.member);
+        value.copy_from_slice(element.value);
         self.slots[at..].iter_mut().for_each(|slot| slot.start += size as u32);
         let member_length = element.member.len() as u32;
         self.slots.insert(at, Slot { tag, start: start as u32, member_length });
@@ -122,10 +124,14 @@ impl Leaf {
             return std::mem::take(self);
         }
         let start = self.start(at);
-        let mut right =
-            Leaf { slots: self.slots.split_off(at), bytes: self.bytes.split_off(start) };
-        right.slots.iter_mut().for_each(|slot| slot.start -= start as u32);
-        right
+        // Room for as much as this leaf has, which the new one will mostly need.
+        let mut slots = Vec::with_capacity(self.len());
+        let mut bytes = Vec::with_capacity(self.bytes.len().min(BYTES));
+        let moved = |slot: Slot| Slot { start: slot.start - start as u32, ..slot };
+        slots.extend(self.slots.drain(at..).map(moved));
+        bytes.extend_from_slice(&self.bytes[start..]);
+        self.bytes.truncate(start);
+        Leaf { slots, bytes }
     }
 
     /// Returns whether one leaf could hold both and still have room.
