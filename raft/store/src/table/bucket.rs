@@ -10,8 +10,9 @@ const WORDS: usize = 3;
 /// are compared one by one.
 const LANES: usize = 8 * WORDS;
 
-/// Number of places for elements by which a bucket grows.
-const STEP: usize = 4;
+/// Number of places for elements by which a bucket grows. Multiples of three pairs nearly fill the
+/// sizes that mimalloc hands out.
+const STEP: usize = 3;
 
 const LOWEST: u64 = u64::from_ne_bytes([1; 8]);
 const HIGHEST: u64 = LOWEST << 7;
