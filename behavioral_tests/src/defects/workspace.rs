@@ -204,19 +204,23 @@ fn files(root: &Path) -> Result<BTreeSet<String>> {
     let output = git.output().context("cannot run git")?;
     ensure!(output.status.success(), "git ls-files: {}", String::from_utf8_lossy(&output.stderr));
     let names = String::from_utf8(output.stdout).context("names of files in UTF-8")?;
-    let exists = |name: &&str| !name.is_empty() && root.join(name).is_file();
+    let exists = |name: &&str| !name.is_empty() && root.join(name).exists();
     Ok(names.split('\0').filter(exists).map(str::to_owned).collect())
 }
 
-/// Copies a file, unless both are equal: a new modification time would make cargo build it again.
+/// Copies a file or a link, unless both are equal: a new modification time would make cargo build it again.
 fn copy_file(from: &Path, to: &Path) -> Result<()> {
+    fs::create_dir_all(to.parent().context("a file lies in a folder")?)?;
+    if let Ok(target) = fs::read_link(from) {
+        drop(fs::remove_file(to)); // fails if there is none yet
+        return Ok(std::os::unix::fs::symlink(target, to)?);
+    }
     let bytes = fs::read(from)?;
     match fs::read(to) {
         Ok(old) if old == bytes => return Ok(()),
         Err(error) if error.kind() != ErrorKind::NotFound => return Err(error.into()),
         Ok(_) | Err(_) => {}
     }
-    fs::create_dir_all(to.parent().context("a file lies in a folder")?)?;
     Ok(fs::write(to, bytes)?)
 }
 
@@ -224,7 +228,7 @@ fn copy_file(from: &Path, to: &Path) -> Result<()> {
 fn remove_others(source: &Path, folder: &Path, files: &BTreeSet<String>) -> Result<()> {
     for file in fs::read_dir(folder)? {
         let path = file?.path();
-        if path.is_dir() {
+        if path.is_dir() && !path.is_symlink() {
             remove_others(source, &path, files)?;
             drop(fs::remove_dir(&path)); // fails if it is not empty, and must stay then
         } else {
