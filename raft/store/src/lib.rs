@@ -398,11 +398,14 @@ impl StateMachine for Store {
     fn prefetch(&self, commands: &[&[u8]]) {
         let mut hashes = [0; MAX_PREFETCH];
         let mut requests = [(); MAX_PREFETCH].map(|()| Arguments::none());
-        let mut scope = Scope::default();
+        let (mut scope, mut last) = (Scope::default(), None);
         for ((hash, request), command) in hashes.iter_mut().zip(&mut requests).zip(commands) {
             *request = Arguments::again(command);
             scope = Scope::take(request).unwrap_or_default();
-            *hash = self.hasher.hash(request.nth(1).unwrap_or_default());
+            let key = request.clone().nth(1).unwrap_or_default();
+            // The commands of a pipeline often go to one collection.
+            let known = last.filter(|(before, _)| *before == key);
+            *hash = last.insert(known.unwrap_or_else(|| (key, self.hasher.hash(key)))).1;
         }
         let pairs = View { scope, ..self.view() }.database().pairs.likely(hashes);
         // Reads a byte of each key and string, so that their memory is fetched, too. `black_box`

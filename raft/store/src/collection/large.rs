@@ -50,36 +50,23 @@ impl Large {
 
     pub fn place_of(&self, member: &[u8]) -> Option<usize> {
         let (at, value) = self.by_cursor.search(cursor(member), member);
-        let element = Element { member, value: value? };
-        Some(if self.kind == Kind::SortedSet { self.place_by_score(element) } else { at })
-    }
-
-    fn place_by_score(&self, element: Element) -> usize {
-        self.in_order.search(score_tag(element.score()), element.member).0
+        let score = Element { member, value: value? }.score();
+        let is_sorted = self.kind == Kind::SortedSet;
+        Some(if is_sorted { self.in_order.search(score_tag(score), member).0 } else { at })
     }
 
     pub fn put(&mut self, new: Element) -> bool {
-        let tag = cursor(new.member);
-        let (at, old) = self.by_cursor.search(tag, new.member);
-        let old = old.map(|value| Element { value, ..new });
-        if old == Some(new) {
-            return false;
-        }
+        let mut old = None;
+        let see_old = |each: Element| old = Some((each.encoded_size(), score_tag(each.score())));
+        self.by_cursor.put(cursor(new.member), new, see_old);
+        self.size = self.size + new.encoded_size() - old.map_or(0, |(size, _)| size);
         if self.kind == Kind::SortedSet {
-            if let Some(at) = old.map(|old| self.place_by_score(old)) {
-                self.in_order.remove(at..at + 1);
+            if let Some((_, tag)) = old {
+                self.in_order.delete(tag, new.member);
             }
-            self.in_order.insert(self.place_by_score(new), score_tag(new.score()), new);
+            self.in_order.put(score_tag(new.score()), new, |_| ());
         }
-        let old_size = old.map(Element::encoded_size);
-        self.size = self.size + new.encoded_size() - old_size.unwrap_or(0);
-        if old_size == Some(new.encoded_size()) {
-            self.by_cursor.overwrite(at, new.value);
-        } else {
-            self.by_cursor.remove(at..at + usize::from(old_size.is_some()));
-            self.by_cursor.insert(at, tag, new);
-        }
-        old_size.is_none()
+        old.is_none()
     }
 
     pub fn insert(&mut self, at: usize, element: Element) {
@@ -95,8 +82,7 @@ impl Large {
             Kind::List => self.in_order.remove(places),
             Kind::SortedSet => {
                 for Element { member, .. } in self.in_order.elements(places.clone()) {
-                    let (at, _) = self.by_cursor.search(cursor(member), member);
-                    self.by_cursor.remove(at..at + 1);
+                    self.by_cursor.delete(cursor(member), member);
                 }
                 self.in_order.remove(places);
             }

@@ -1,71 +1,94 @@
-//! A leaf of the tree: a few elements in one allocation, each with a tag.
+//! A leaf of the tree: a few elements, each with a tag.
 
 use std::cmp::Ordering;
 use std::ops::Range;
 
 use super::Element;
 
-/// Maximum number of elements.
-const SLOTS: usize = 32;
+/// Number of elements that one round of [`count_leading`] looks at.
+const ROUND: usize = 6;
+/// Maximum number of a leaf's elements, and of a branch's children.
+pub const WIDTH: usize = ROUND * ROUND;
 /// Maximum size of several elements, in bytes. A larger one is alone, so no neighbour's change moves it.
 const BYTES: usize = 4 << 10;
-/// Number of slots in a cache line. Unlike a binary search, a look at each line lets the processor fetch
-/// them all at once.
-const STRIDE: usize = 4;
+/// Size of a cache line, in bytes.
+const LINE: usize = 64;
 
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug)]
 pub struct Leaf {
-    slots: Vec<Slot>,
+    len: usize,
     bytes: Vec<u8>,
+    /// Not behind a pointer, which would be one more wait for memory.
+    slots: [Slot; WIDTH],
 }
 
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Default)]
 struct Slot {
     tag: u64,
     start: u32,
     member_length: u32,
 }
 
+/// Like `partition_point`, for up to [`WIDTH`] items. It waits for memory in two rounds, and not in six.
+#[inline]
+pub fn count_leading<T>(items: &[T], leads: impl Fn(&T) -> bool) -> usize {
+    let Some(last) = items.len().checked_sub(1) else { return 0 };
+    let leads = |at: usize| usize::from(leads(&items[at.min(last)]));
+    let first = ROUND * (1..ROUND).map(|round| leads(ROUND * round - 1)).sum::<usize>();
+    (first + (0..ROUND).map(|at| leads(first + at)).sum::<usize>()).min(items.len())
+}
+
+impl Default for Leaf {
+    fn default() -> Leaf {
+        Leaf { len: 0, bytes: Vec::new(), slots: [Slot::default(); WIDTH] }
+    }
+}
+
 impl Leaf {
     pub fn len(&self) -> usize {
-        self.slots.len()
+        self.len
     }
 
     pub fn tag(&self, at: usize) -> u64 {
         self.slots[at].tag
     }
 
+    #[inline(always)]
     pub fn get(&self, at: usize) -> Element<'_> {
-        let bytes = &self.bytes[self.start(at)..self.start(at + 1)];
-        let (member, value) = bytes.split_at(self.slots[at].member_length as usize);
+        let Slot { start, member_length, .. } = self.slots[at];
+        let bytes = &self.bytes[start as usize..self.start(at + 1)];
+        let (member, value) = bytes.split_at(member_length as usize);
         Element { member, value }
     }
 
     fn start(&self, at: usize) -> usize {
-        self.slots.get(at).map_or(self.bytes.len(), |slot| slot.start as usize)
+        if at < self.len { self.slots[at].start as usize } else { self.bytes.len() }
     }
 
     /// Counts the elements with a lower tag, if all are in that order.
     pub fn count_below(&self, tag: u64) -> usize {
-        let strides = self.slots.chunks_exact(STRIDE).filter(|slots| slots[STRIDE - 1].tag < tag);
-        let at = STRIDE * strides.count();
-        at + self.slots[at..].iter().take(STRIDE).filter(|slot| slot.tag < tag).count()
+        count_leading(&self.slots[..self.len], |slot| slot.tag < tag)
     }
 
     /// Reads from each cache line of the slots.
     pub fn touch_slots(&self) -> u64 {
-        self.slots.iter().step_by(STRIDE).fold(0, |all, slot| all ^ slot.tag)
+        let slots = self.slots.iter().step_by(LINE / size_of::<Slot>());
+        slots.fold(self.len as u64, |all, slot| all ^ slot.tag)
     }
 
-    /// Reads both ends of the element at a place, if there is one.
-    pub fn touch(&self, at: usize) -> [Option<u8>; 2] {
-        [self.start(at), self.start(at + 1).saturating_sub(1)].map(|at| self.bytes.get(at).copied())
+    /// Reads from the element at a place, and from the next ones if they will move.
+    #[inline]
+    pub fn touch(&self, at: usize, will_move: bool) -> u8 {
+        let bytes = &self.bytes[self.start(at)..self.start(if will_move { WIDTH } else { at + 1 })];
+        let lines = if will_move { 8 } else { 1 };
+        let touched = (0..lines).map(|line| line * LINE).chain([bytes.len().wrapping_sub(1)]);
+        touched.fold(0, |all, at| all ^ bytes.get(at).unwrap_or(&0))
     }
 
     /// Returns the place of this tag and member, if all are in that order, and their value if they are there.
     pub fn search(&self, tag: u64, member: &[u8]) -> (usize, Option<&[u8]>) {
         let mut at = self.count_below(tag);
-        while at < self.len() && self.tag(at) == tag {
+        while at < self.len && self.tag(at) == tag {
             let found = self.get(at);
             match found.member.cmp(member) {
                 Ordering::Less => at += 1,
@@ -78,8 +101,8 @@ impl Leaf {
 
     /// Inserts an element. Returns the leaves that must follow this one, if it had no room.
     pub fn insert(&mut self, at: usize, tag: u64, element: Element) -> Vec<Leaf> {
-        let length = self.len();
-        if length == 0 || (length < SLOTS && self.bytes.len() + element.size() <= BYTES) {
+        let length = self.len;
+        if length == 0 || (length < WIDTH && self.bytes.len() + element.size() <= BYTES) {
             self.place(at, tag, element);
             return Vec::new();
         }
@@ -102,45 +125,60 @@ impl Leaf {
         let (member, value) = self.bytes[start..start + size].split_at_mut(element.member.len());
         member.copy_from_slice(element.member);
         value.copy_from_slice(element.value);
-        self.slots[at..].iter_mut().for_each(|slot| slot.start += size as u32);
         let member_length = element.member.len() as u32;
-        self.slots.insert(at, Slot { tag, start: start as u32, member_length });
+        let mut moving = Slot { tag, start: start as u32, member_length };
+        self.len += 1;
+        for slot in &mut self.slots[at..self.len] {
+            moving = std::mem::replace(slot, moving);
+            moving.start = moving.start.wrapping_add(size as u32); // the last one was unused
+        }
     }
 
-    /// Replaces a value by one of the same length.
-    pub fn overwrite(&mut self, at: usize, value: &[u8]) {
-        let end = self.start(at + 1);
-        self.bytes[end - value.len()..end].copy_from_slice(value);
+    /// Gives the element at a place another value. Returns leaves as [`insert`](Leaf::insert) does.
+    pub fn replace(&mut self, at: usize, element: Element) -> Vec<Leaf> {
+        let (tag, end) = (self.tag(at), self.start(at + 1));
+        if end - self.start(at) == element.size() {
+            self.bytes[end - element.value.len()..end].copy_from_slice(element.value);
+            return Vec::new();
+        }
+        self.remove(at..at + 1);
+        self.insert(at, tag, element)
     }
 
     pub fn remove(&mut self, places: Range<usize>) {
         let size = self.bytes.drain(self.start(places.start)..self.start(places.end)).len();
-        self.slots[places.end..].iter_mut().for_each(|slot| slot.start -= size as u32);
-        self.slots.drain(places);
+        for from in places.end..self.len {
+            let slot = self.slots[from];
+            self.slots[from - places.len()] = Slot { start: slot.start - size as u32, ..slot };
+        }
+        self.len -= places.len();
     }
 
     fn split_off(&mut self, at: usize) -> Leaf {
         if at == 0 {
             return std::mem::take(self);
         }
-        let start = self.start(at);
         // Room for as much as this leaf has, which the new one will mostly need.
-        let mut slots = Vec::with_capacity(self.len());
-        let mut bytes = Vec::with_capacity(self.bytes.len().min(BYTES));
-        let moved = |slot: Slot| Slot { start: slot.start - start as u32, ..slot };
-        slots.extend(self.slots.drain(at..).map(moved));
-        bytes.extend_from_slice(&self.bytes[start..]);
-        self.bytes.truncate(start);
-        Leaf { slots, bytes }
+        let bytes = Vec::with_capacity(self.bytes.len().min(BYTES));
+        let mut right = Leaf { bytes, ..Leaf::default() };
+        right.append(self, at);
+        self.remove(at..self.len);
+        right
     }
 
     /// Returns whether one leaf could hold both and still have room.
     pub fn fits_with(&self, other: &Leaf) -> bool {
-        self.len() + other.len() <= SLOTS * 3 / 4
+        self.len + other.len <= WIDTH * 3 / 4
             && self.bytes.len() + other.bytes.len() <= BYTES * 3 / 4
     }
 
-    pub fn append(&mut self, other: &Leaf) {
-        (0..other.len()).for_each(|at| self.place(self.len(), other.tag(at), other.get(at)));
+    /// Appends the elements of another leaf from a place on.
+    pub fn append(&mut self, other: &Leaf, first: usize) {
+        let (from, to) = (other.start(first), self.bytes.len());
+        self.bytes.extend_from_slice(&other.bytes[from..]);
+        for slot in &other.slots[first..other.len] {
+            self.slots[self.len] = Slot { start: slot.start - from as u32 + to as u32, ..*slot };
+            self.len += 1;
+        }
     }
 }

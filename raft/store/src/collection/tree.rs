@@ -7,38 +7,44 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use super::Element;
-use super::leaf::Leaf;
-
-/// Maximum number of children.
-const FANOUT: usize = 32;
+use super::leaf::{Leaf, WIDTH, count_leading};
 
 /// A tree or a subtree. Only a whole tree can be empty.
 #[derive(Clone, Debug)]
 pub struct Tree {
     len: usize,
     first_tag: u64,
-    node: Arc<Node>,
+    node: Node,
 }
 
 #[derive(Clone, Debug)]
 enum Node {
-    Leaf(Leaf),
-    Branch(Vec<Tree>),
+    Leaf(Arc<Leaf>),
+    Branch(Arc<Vec<Tree>>),
+}
+
+/// What leads to a leaf.
+#[derive(Clone, Copy)]
+enum Way<'a> {
+    Place(usize),
+    /// A tag and a member, in a tree that is ordered by these.
+    Key(u64, &'a [u8]),
 }
 
 impl Default for Tree {
     fn default() -> Tree {
-        Tree { len: 0, first_tag: 0, node: Arc::new(Node::Leaf(Leaf::default())) }
+        Tree::of_leaf(Leaf::default())
     }
 }
 
 impl Tree {
-    fn of(node: Node) -> Tree {
-        let len = match &node {
-            Node::Leaf(leaf) => leaf.len(),
-            Node::Branch(children) => total(children),
-        };
-        Tree { len, first_tag: node.first_tag(), node: Arc::new(node) }
+    fn of_leaf(leaf: Leaf) -> Tree {
+        Tree { len: leaf.len(), first_tag: leaf.tag(0), node: Node::Leaf(Arc::new(leaf)) }
+    }
+
+    fn of_children(children: Vec<Tree>) -> Tree {
+        let (len, first_tag) = (total(&children), children[0].first_tag);
+        Tree { len, first_tag, node: Node::Branch(Arc::new(children)) }
     }
 
     pub fn len(&self) -> usize {
@@ -64,7 +70,7 @@ impl Tree {
 
     /// Returns the leaf of a place, and the place within it.
     fn leaf(&self, at: usize) -> (&Leaf, usize) {
-        match &*self.node {
+        match &self.node {
             Node::Leaf(leaf) => (leaf, at),
             Node::Branch(children) => {
                 let (child, within) = locate(children, at);
@@ -78,19 +84,13 @@ impl Tree {
     pub fn search(&self, tag: u64, member: &[u8]) -> (usize, Option<&[u8]>) {
         let (mut tree, mut before) = (self, 0);
         loop {
-            match &*tree.node {
+            match &tree.node {
                 Node::Leaf(leaf) => {
                     let (at, value) = leaf.search(tag, member);
                     return (before + at, value);
                 }
                 Node::Branch(children) => {
-                    // Tags alone are compared without a branch, and mostly they decide.
-                    let mut child = last_not_above(children, tag);
-                    if children[child].first_tag == tag {
-                        child = children[1..=child].partition_point(|child| {
-                            child.first_tag < tag || child.get(0).member <= member
-                        });
-                    }
+                    let child = child_of(children, tag, member);
                     (tree, before) = (&children[child], before + total(&children[..child]));
                 }
             }
@@ -101,73 +101,108 @@ impl Tree {
     /// searches take each step together, so that the processor waits for memory once for all of them.
     pub fn prefetch<const N: usize>(
         mut searches: [Option<(&Tree, u64)>; N],
+        will_move: bool,
     ) -> [Option<Element<'_>>; N] {
         let mut leaves = [None; N];
         while searches.iter().any(Option::is_some) {
-            let nodes = searches.map(|search| search.map(|(tree, tag)| (&*tree.node, tag)));
-            black_box(nodes.map(|node| matches!(node, Some((Node::Leaf(_), _)))));
-            for (at, node) in nodes.into_iter().enumerate() {
-                searches[at] = None;
-                match node {
-                    Some((Node::Leaf(leaf), tag)) => leaves[at] = Some((leaf, tag)),
-                    Some((Node::Branch(children), tag)) => {
-                        searches[at] = Some((&children[last_not_above(children, tag)], tag));
+            for (search, found) in searches.iter_mut().zip(&mut leaves) {
+                let Some((tree, tag)) = search.take() else { continue };
+                match &tree.node {
+                    Node::Leaf(leaf) => *found = Some((&**leaf, tag)),
+                    Node::Branch(children) => {
+                        *search = Some((&children[last_not_above(children, tag)], tag));
                     }
-                    None => {}
                 }
             }
         }
         black_box(leaves.map(|leaf| leaf.map(|(leaf, _)| leaf.touch_slots())));
         let places = leaves.map(|leaf| leaf.map(|(leaf, tag)| (leaf, leaf.count_below(tag))));
-        black_box(places.map(|place| place.map(|(leaf, at)| leaf.touch(at))));
+        black_box(places.map(|place| place.map(|(leaf, at)| leaf.touch(at, will_move))));
         places
             .map(|place| place.filter(|(leaf, at)| *at < leaf.len()).map(|(leaf, at)| leaf.get(at)))
     }
 
-    /// Replaces a value by one of the same length.
-    pub fn overwrite(&mut self, at: usize, value: &[u8]) {
-        match Arc::make_mut(&mut self.node) {
-            Node::Leaf(leaf) => leaf.overwrite(at, value),
-            Node::Branch(children) => {
-                let (child, within) = locate(children, at);
-                children[child].overwrite(within, value);
-            }
-        }
+    pub fn insert(&mut self, at: usize, tag: u64, element: Element) {
+        self.edit(Way::Place(at), |leaf, at, _| leaf.insert(at, tag, element));
     }
 
-    pub fn insert(&mut self, at: usize, tag: u64, element: Element) {
-        let mut siblings = self.grow(at, tag, element);
+    /// In a tree ordered by tag and member, adds an element, or shows the old one and replaces it.
+    pub fn put(&mut self, tag: u64, element: Element, see_old: impl FnOnce(Element)) {
+        self.edit(Way::Key(tag, element.member), |leaf, at, is_there| {
+            if !is_there {
+                return leaf.insert(at, tag, element);
+            }
+            see_old(leaf.get(at));
+            leaf.replace(at, element)
+        });
+    }
+
+    /// In a tree ordered by tag and member, removes these.
+    pub fn delete(&mut self, tag: u64, member: &[u8]) {
+        self.edit(Way::Key(tag, member), |leaf, at, is_there| {
+            leaf.remove(at..at + usize::from(is_there));
+            Vec::new()
+        });
+    }
+
+    /// Changes one leaf. `change` gets the place in it, and whether the way's key is there. It returns
+    /// the leaves that must follow this one.
+    fn edit(&mut self, way: Way, change: impl FnOnce(&mut Leaf, usize, bool) -> Vec<Leaf>) {
+        let mut siblings = self.edit_below(way, change);
         if !siblings.is_empty() {
             siblings.insert(0, self.clone());
-            *self = Tree::of(Node::Branch(siblings));
+            *self = Tree::of_children(siblings);
         }
+        self.lower_root();
     }
 
-    /// Inserts an element. Returns the subtrees that must follow this one, if it had no room.
-    fn grow(&mut self, at: usize, tag: u64, element: Element) -> Vec<Tree> {
-        let mut siblings = Vec::new();
-        match Arc::make_mut(&mut self.node) {
+    /// Returns the subtrees that must follow this one, if it had no room. It may be left empty.
+    fn edit_below(
+        &mut self,
+        way: Way,
+        change: impl FnOnce(&mut Leaf, usize, bool) -> Vec<Leaf>,
+    ) -> Vec<Tree> {
+        let children = match &mut self.node {
+            Node::Branch(children) => Arc::make_mut(children),
             Node::Leaf(leaf) => {
-                siblings.extend(
-                    leaf.insert(at, tag, element).into_iter().map(Node::Leaf).map(Tree::of),
-                );
+                let leaf = Arc::make_mut(leaf);
+                let (at, value) = match way {
+                    Way::Place(at) => (at, None),
+                    Way::Key(tag, member) => leaf.search(tag, member),
+                };
+                let is_there = value.is_some();
+                let more = change(leaf, at, is_there);
+                (self.len, self.first_tag) = (leaf.len(), leaf.tag(0));
+                return Vec::from_iter(more.into_iter().map(Tree::of_leaf));
             }
-            Node::Branch(children) => {
+        };
+        let (child, way) = match way {
+            Way::Place(at) => {
                 let (child, within) = locate(children, at);
-                let more = children[child].grow(within, tag, element);
-                if !more.is_empty() {
-                    let last = child + more.len();
-                    children.splice(child + 1..child + 1, more);
-                    merge_around(children, child..last + 1);
-                }
-                if children.len() > FANOUT {
-                    siblings.push(Tree::of(Node::Branch(children.split_off(children.len() / 2))));
-                }
+                (child, Way::Place(within))
             }
+            Way::Key(tag, member) => (child_of(children, tag, member), way),
+        };
+        let before = children[child].len;
+        let more = children[child].edit_below(way, change);
+        let after = children[child].len;
+        self.len = self.len + after + total(&more) - before;
+        if after == 0 {
+            children.remove(child);
+        } else if !more.is_empty() {
+            let last = child + more.len();
+            children.splice(child + 1..child + 1, more);
+            merge_around(children, child..last + 1);
+        } else if after < before && children[child].is_sparse() {
+            merge_around(children, child..child + 1);
         }
-        self.len = self.len + 1 - total(&siblings);
-        self.first_tag = self.node.first_tag();
-        siblings
+        self.first_tag = children.first().map_or(0, |first| first.first_tag);
+        if children.len() <= WIDTH {
+            return Vec::new();
+        }
+        let right = Tree::of_children(children.split_off(children.len() / 2));
+        self.len -= right.len;
+        vec![right]
     }
 
     pub fn remove(&mut self, places: Range<usize>) {
@@ -176,19 +211,28 @@ impl Tree {
         } else if !places.is_empty() {
             self.shrink(places);
         }
-        while let Node::Branch(children) = &*self.node
-            && let [only] = &children[..]
+        self.lower_root();
+    }
+
+    /// Removes branches at the top that have one child or none.
+    fn lower_root(&mut self) {
+        while let Node::Branch(children) = &self.node
+            && children.len() <= 1
         {
-            *self = only.clone();
+            *self = children.first().cloned().unwrap_or_default();
         }
     }
 
     /// Removes some elements, but not all.
     fn shrink(&mut self, places: Range<usize>) {
         self.len -= places.len();
-        match Arc::make_mut(&mut self.node) {
-            Node::Leaf(leaf) => leaf.remove(places),
+        match &mut self.node {
+            Node::Leaf(leaf) => {
+                Arc::make_mut(leaf).remove(places);
+                self.first_tag = leaf.tag(0);
+            }
             Node::Branch(children) => {
+                let children = Arc::make_mut(children);
                 let (first, mut within) = locate(children, places.start);
                 let (mut child, mut left) = (first, places.len());
                 while left > 0 {
@@ -202,36 +246,37 @@ impl Tree {
                     (within, left) = (0, left - taken);
                 }
                 merge_around(children, first..child);
+                self.first_tag = children[0].first_tag;
             }
         }
-        self.first_tag = self.node.first_tag();
     }
-}
 
-impl Node {
-    fn first_tag(&self) -> u64 {
-        match self {
-            Node::Leaf(leaf) => leaf.tag(0),
-            Node::Branch(children) => children[0].first_tag,
+    /// Returns whether two like this would be merged. Otherwise its neighbours are not worth fetching.
+    fn is_sparse(&self) -> bool {
+        match &self.node {
+            Node::Leaf(leaf) => leaf.fits_with(leaf),
+            Node::Branch(children) => fit_together(children, children),
         }
     }
 
-    /// Returns one node for two neighbours, if it would still have room.
-    fn merged(&self, right: &Node) -> Option<Node> {
-        match (self, right) {
+    /// Returns one tree for two neighbours, if it would still have room.
+    fn merged(&self, right: &Tree) -> Option<Tree> {
+        match (&self.node, &right.node) {
             (Node::Leaf(left), Node::Leaf(right)) if left.fits_with(right) => {
-                let mut both = left.clone();
-                both.append(right);
-                Some(Node::Leaf(both))
+                let mut both = Leaf::clone(left);
+                both.append(right, 0);
+                Some(Tree::of_leaf(both))
             }
-            (Node::Branch(left), Node::Branch(right))
-                if left.len() + right.len() <= FANOUT * 3 / 4 =>
-            {
-                Some(Node::Branch([&left[..], right].concat()))
+            (Node::Branch(left), Node::Branch(right)) if fit_together(left, right) => {
+                Some(Tree::of_children([&left[..], right].concat()))
             }
             _ => None,
         }
     }
+}
+
+fn fit_together(left: &[Tree], right: &[Tree]) -> bool {
+    left.len() + right.len() <= WIDTH * 3 / 4
 }
 
 fn total(trees: &[Tree]) -> usize {
@@ -239,8 +284,21 @@ fn total(trees: &[Tree]) -> usize {
 }
 
 /// Returns the last child whose first tag is not above this one, or else the first child.
+#[inline]
 fn last_not_above(children: &[Tree], tag: u64) -> usize {
-    children[1..].partition_point(|child| child.first_tag <= tag)
+    count_leading(&children[1..], |child| child.first_tag <= tag)
+}
+
+/// Returns the child to which a tag and a member belong.
+#[inline]
+fn child_of(children: &[Tree], tag: u64, member: &[u8]) -> usize {
+    // Tags alone are compared without a branch, and mostly they decide.
+    let last = last_not_above(children, tag);
+    if children[last].first_tag != tag {
+        return last;
+    }
+    children[1..=last]
+        .partition_point(|child| child.first_tag < tag || child.get(0).member <= member)
 }
 
 /// Returns the child that has a place, and the place within it. The end belongs to the last child.
@@ -256,8 +314,8 @@ fn locate(children: &[Tree], mut at: usize) -> (usize, usize) {
 /// Merges changed children with their neighbours where both are small.
 fn merge_around(children: &mut Vec<Tree>, changed: Range<usize>) {
     for right in (changed.start.max(1)..children.len().min(changed.end + 1)).rev() {
-        if let Some(both) = children[right - 1].node.merged(&children[right].node) {
-            children[right - 1] = Tree::of(both);
+        if let Some(both) = children[right - 1].merged(&children[right]) {
+            children[right - 1] = both;
             children.remove(right);
         }
     }
@@ -269,7 +327,7 @@ mod tests {
     use crate::pair::fold;
 
     fn leaves(tree: &Tree) -> usize {
-        match &*tree.node {
+        match &tree.node {
             Node::Leaf(_) => 1,
             Node::Branch(children) => children.iter().map(leaves).sum(),
         }
@@ -277,23 +335,32 @@ mod tests {
 
     #[test]
     fn a_tree_is_a_sorted_sequence_and_its_clones_stay_as_they_were() {
-        let (mut tree, mut plain, mut clones) = (Tree::default(), Vec::new(), Vec::new());
-        let filler = [7; 5_000];
+        let (mut tree, mut clones) = (Tree::default(), Vec::new());
+        let mut plain: Vec<(u64, [u8; 2], &[u8])> = Vec::new();
         for step in 0..60_000_u64 {
             let draw = |which, below: usize| fold(fold(step, 0), which) as usize % below;
             let (tag, member) = (draw(1, 40) as u64, (draw(2, 900) as u16).to_be_bytes());
-            let value = &filler[..[0, 0, 0, 9, 9, 300, 2_000, 5_000][draw(3, 8)]];
+            let value = &[7; 5_000][..[0, 0, 0, 9, 9, 300, 2_000, 5_000][draw(3, 8)]];
             let place =
                 plain.binary_search_by_key(&(tag, member), |&(tag, member, _)| (tag, member));
             let (at, found) = tree.search(tag, &member);
             assert_eq!(found.map(|_| at).ok_or(at), place);
-            if draw(4, 20) == 0 || found.is_some() {
+            let element = Element { member: &member, value };
+            if draw(6, 3) == 0 {
+                let mut old = None;
+                tree.put(tag, element, |each| old = Some(each.value.len()));
+                assert_eq!(old, place.ok().map(|at| plain.remove(at).2.len()));
+                plain.insert(at, (tag, member, value));
+            } else if draw(6, 3) == 1 && draw(7, 2) == 0 && at < plain.len() {
+                let (tag, member, _) = plain.remove(at);
+                tree.delete(tag, &member);
+            } else if draw(4, 20) == 0 || found.is_some() {
                 let end =
                     plain.len().min(at + draw(5, if step % 20_000 > 19_000 { 2_000 } else { 4 }));
                 tree.remove(at..end);
                 plain.drain(at..end);
             } else {
-                tree.insert(at, tag, Element { member: &member, value });
+                tree.insert(at, tag, element);
                 plain.insert(at, (tag, member, value));
             }
             clones.extend((step % 2_777 == 0).then(|| (tree.clone(), plain.clone())));
@@ -313,5 +380,16 @@ mod tests {
         assert!(leaves(&tree) < tree.len() / 20);
         (0..400).for_each(|at| tree.remove(at..at + 49));
         assert!(leaves(&tree) < tree.len() / 10);
+    }
+
+    #[test]
+    fn deleted_members_leave_no_leaves_behind() {
+        let mut tree = Tree::default();
+        let tags = || (0..20_000).map(|number| (number, fold(number, 0)));
+        tags().for_each(|(_, tag)| tree.put(tag, Element::bare(b"x"), |_| ()));
+        tags().filter(|(number, _)| number % 50 > 0).for_each(|(_, tag)| tree.delete(tag, b"x"));
+        assert!(tree.len() == 400 && leaves(&tree) < 40);
+        tags().for_each(|(_, tag)| tree.delete(tag, b"x"));
+        assert_eq!((tree.len(), leaves(&tree)), (0, 1));
     }
 }
