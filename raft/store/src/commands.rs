@@ -63,7 +63,8 @@ const fn slot(name: &[u8]) -> usize {
     let last = name[name.len() - 1] | 0x20;
     let middle = name[name.len() / 2] | 0x20;
     let first = name[0] | 0x20;
-    (first as usize * 7 + middle as usize * 31 + last as usize * 3 + name.len() * 11) % SLOTS
+    let word = u32::from_le_bytes([first, middle, last, name.len() as u8]);
+    (word.wrapping_mul(0x9e37_79b9) >> (u32::BITS - SLOTS.ilog2())) as usize
 }
 
 const fn index(mut tables: &[Table]) -> [Option<Listed>; SLOTS] {
@@ -104,7 +105,8 @@ pub fn categories(command: &Command) -> Categories {
 fn listed(name: &[u8]) -> Option<Listed> {
     let mut slot = if name.is_empty() { return None } else { slot(name) };
     while let Some((category, command)) = INDEX[slot] {
-        if command.name.as_bytes().eq_ignore_ascii_case(name) {
+        let is_same = |(known, given): (u8, &u8)| known == given.to_ascii_lowercase();
+        if command.name.len() == name.len() && command.name.bytes().zip(name).all(is_same) {
             return Some((category, command));
         }
         slot = (slot + 1) % SLOTS;

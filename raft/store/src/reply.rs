@@ -54,6 +54,7 @@ pub fn boolean(reply: &mut Vec<u8>, yes: bool) {
 }
 
 /// Appends a bulk string.
+#[inline]
 pub fn bulk(reply: &mut Vec<u8>, bytes: &[u8]) {
     reply.reserve(bytes.len() + 16);
     header(reply, b'$', bytes.len() as i64);
@@ -84,6 +85,11 @@ pub fn double(reply: &mut Vec<u8>, text: &str) {
     line(reply, b',', text.as_bytes());
 }
 
+/// Appends a floating-point number without a fraction.
+pub(crate) fn whole_double(reply: &mut Vec<u8>, number: i64) {
+    header(reply, b',', number);
+}
+
 /// Appends the header of an array of pairs, which are arrays of two in RESP3 and not nested in RESP2.
 /// The caller appends two strings or numbers for each.
 pub fn pairs(reply: &mut Vec<u8>, pairs: usize) {
@@ -111,10 +117,19 @@ pub fn lines(reply: &mut Vec<u8>, lines: &[&str]) {
     lines.iter().for_each(|line| status(reply, line));
 }
 
+#[inline]
 fn header(reply: &mut Vec<u8>, kind: u8, number: i64) {
-    if let Ok(digit @ 0..10) = u8::try_from(number) {
-        return reply.extend_from_slice(&[kind, b'0' + digit, b'\r', b'\n']);
+    match u8::try_from(number) {
+        Ok(digit @ 0..10) => reply.extend_from_slice(&[kind, b'0' + digit, b'\r', b'\n']),
+        Ok(both @ 10..100) => {
+            reply.extend_from_slice(&[kind, b'0' + both / 10, b'0' + both % 10, b'\r', b'\n']);
+        }
+        _ => long_header(reply, kind, number),
     }
+}
+
+#[inline(never)]
+fn long_header(reply: &mut Vec<u8>, kind: u8, number: i64) {
     let mut digits = [0; DECIMAL];
     reply.push(kind);
     reply.extend_from_slice(decimal(number, &mut digits));
@@ -153,13 +168,13 @@ pub fn parse_decimal(text: &[u8]) -> Option<i64> {
         [] => return None,
         [b'0'] if !negative => return Some(0),
         [b'0', ..] => return None,
+        _ if digits.len() >= DECIMAL => return None, // fewer digits fit into 64 bits
         _ => {}
     }
-    digits.iter().try_fold(0i64, |number, digit| {
-        let digit = i64::from(digit.is_ascii_digit().then(|| digit - b'0')?);
-        let number = number.checked_mul(10)?;
-        if negative { number.checked_sub(digit) } else { number.checked_add(digit) }
-    })
+    let size = digits.iter().try_fold(0, |number: u64, digit| {
+        digit.is_ascii_digit().then(|| number * 10 + u64::from(digit - b'0'))
+    })?;
+    if negative { 0i64.checked_sub_unsigned(size) } else { size.try_into().ok() }
 }
 
 /// Appends the error for a wrong number of arguments.

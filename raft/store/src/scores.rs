@@ -9,6 +9,9 @@ pub const NOT_A_FLOAT: &str = "ERR value is not a valid float";
 
 /// Parses the bound of a range. It may be empty, begin with blanks, or be beyond what a double holds.
 pub fn parse_bound(text: &[u8]) -> Option<f64> {
+    if let Some(integer) = reply::parse_decimal(text) {
+        return Some(integer as f64);
+    }
     let text = if text.is_empty() { b"0" } else { text.trim_ascii_start() };
     str::from_utf8(text).ok()?.parse().ok().filter(|number: &f64| !number.is_nan())
 }
@@ -42,6 +45,10 @@ pub fn print_scanned(score: f64, is_large: bool) -> String {
 /// Appends a score, or nil.
 pub fn put(reply: &mut Vec<u8>, score: Option<f64>) {
     match score {
+        // Most scores are counts or times, which need no text of their own.
+        Some(score) if score != 0.0 && score.abs() < 1e17 && score as i64 as f64 == score => {
+            reply::whole_double(reply, score as i64);
+        }
         Some(score) => reply::double(reply, &print(score)),
         None => reply::null(reply),
     }

@@ -28,17 +28,9 @@ impl Replies {
 
     /// Takes the replies, as slices of one allocation.
     pub fn take(&mut self) -> Vec<Bytes> {
-        let all = Bytes::copy_from_slice(&self.buffer);
-        let mut start = 0;
-        let replies = self
-            .ends
-            .iter()
-            .map(|end| {
-                let reply = all.slice(start..*end);
-                start = *end;
-                reply
-            })
-            .collect();
+        let (mut rest, mut start) = (Bytes::copy_from_slice(&self.buffer), 0);
+        let split = |end: &usize| rest.split_to(end - std::mem::replace(&mut start, *end));
+        let replies = self.ends.iter().map(split).collect();
         self.clear();
         replies
     }
