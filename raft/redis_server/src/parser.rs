@@ -26,6 +26,11 @@ const UNAUTHENTICATED_ARGUMENTS: i64 = 10;
 /// Maximum size of an argument until then, in bytes. It is above all that [`short_line`] reads.
 const UNAUTHENTICATED_LENGTH: usize = 16 << 10;
 
+/// Number of arguments that may follow a long value, as in `SET key value NX GET EX 60`.
+const OPTIONS: usize = 4;
+/// Memory that is reserved for each of them, in bytes.
+const OPTION_SIZE: usize = 8;
+
 /// Maximum number of digits in a valid count or length.
 const MAX_DIGITS: usize = 20;
 
@@ -141,10 +146,14 @@ impl Parser {
         output: &mut Vec<u8>,
     ) -> Result<Progress, ProtocolError> {
         while let Some(&first) = input.first() {
-            if let Some(ended) = self.read_whole(input, output) {
+            let before = input.len();
+            self.read_whole_count(input, output);
+            while let Some(ended) = self.read_whole(input, output) {
                 if ended {
                     return self.end(output);
                 }
+            }
+            if input.len() < before {
                 continue;
             }
             let ended = match self.expects {
@@ -185,6 +194,18 @@ impl Parser {
     fn refuse(&mut self, protocol: &'static str, request: &[u8]) -> ProtocolError {
         self.foreign = request[..request.len().min(foreign::SHOWN)].to_vec();
         ProtocolError::Foreign(protocol)
+    }
+
+    /// Reads the count of arguments in one step if it is due, usual, and complete in `input`.
+    fn read_whole_count(&mut self, input: &mut &[u8], output: &mut Vec<u8>) {
+        if self.expects == Expects::Request
+            && !self.is_unauthenticated
+            && let Some((count, rest)) = short_line(input, b'*')
+        {
+            (self.expects, self.left, self.size) = (Expects::Dollar, count, number_size(count));
+            put_number(output, count);
+            *input = rest;
+        }
     }
 
     /// Reads an argument in one step if it is due and `input` contains all of it, as is usual.
@@ -330,6 +351,12 @@ impl Parser {
 
     fn on_body(&mut self, left: usize, input: &mut &[u8], output: &mut Vec<u8>) -> bool {
         let part = &input[..input.len().min(left)];
+        // Memory doubles as bytes arrive. The last step takes only what is needed, so that the log can keep it.
+        let is_last_step = left <= output.len() + 2 * part.len();
+        let is_only_value = self.left <= 1 + OPTIONS && output.len() < self.size;
+        if output.capacity() - output.len() < part.len() && is_last_step && is_only_value {
+            output.reserve_exact(left + OPTIONS * OPTION_SIZE);
+        }
         output.extend_from_slice(part);
         skip(input, part.len());
         self.expects = match left - part.len() {

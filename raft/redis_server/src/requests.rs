@@ -35,6 +35,8 @@ struct Held {
     slot: Slot,
     /// The scope that the request must state to the store.
     scope: Option<Scope>,
+    /// Size of what the store executes for the request, in bytes, and whether that is a command.
+    part: (usize, bool),
     /// Offset of the request's end in `Requests::bytes`.
     end: usize,
     /// Size of all transactions that are executed up to this request, in bytes.
@@ -116,6 +118,8 @@ pub struct Requests {
     pub parser: Parser,
     /// All requests, as encoded in the log.
     bytes: Vec<u8>,
+    /// What `bytes` held, if that is one long write whose memory the log shares.
+    alone: Option<Bytes>,
     held: Vec<Held>,
     /// Number of requests in the batch. At most one request is held beyond them.
     batch: usize,
@@ -138,6 +142,7 @@ impl Requests {
         Requests {
             parser: Parser::new(max_request),
             bytes: Vec::new(),
+            alone: None,
             held: Vec::new(),
             batch: 0,
             holds: Holds::Nothing,
@@ -161,7 +166,11 @@ impl Requests {
 
     /// Returns the size of all requests, in bytes.
     pub fn size(&self) -> usize {
-        self.bytes.len()
+        self.encoded().len()
+    }
+
+    fn encoded(&self) -> &[u8] {
+        self.alone.as_deref().unwrap_or(&self.bytes)
     }
 
     /// Returns the batch's last request, and when it arrived.
@@ -211,7 +220,9 @@ impl Requests {
             Slot::Select | Slot::Invalid | Slot::Said(_) => false,
         };
         let scope = self.transactions.scope_of(slot);
-        self.held.push(Held { slot, scope, end, executed, kind, at, ends_batch });
+        let part = Part::of(slot, &self.bytes[begin..], scope);
+        let part = part.map_or((0, false), |part| (part.size(), part.is_command));
+        self.held.push(Held { slot, scope, part, end, executed, kind, at, ends_batch });
         self.take_in();
     }
 
@@ -232,18 +243,12 @@ impl Requests {
 
     /// Returns the batch's requests, each with the part that answers it.
     pub fn slots(&self) -> impl Iterator<Item = (Slot, &[u8])> + Clone {
-        let mut begin = 0;
+        let (bytes, mut begin) = (self.encoded(), 0);
         self.held[..self.batch].iter().map(move |held| {
-            let request = &self.bytes[begin..held.end];
+            let request = &bytes[begin..held.end];
             begin = held.end;
             (held.slot, request)
         })
-    }
-
-    /// Returns the batch's slots, each with what the store executes for it.
-    fn parts(&self) -> impl Iterator<Item = (Slot, Option<Part<'_>>)> + Clone {
-        let slots = self.slots().zip(&self.held);
-        slots.map(|((slot, request), held)| (slot, Part::of(slot, request, held.scope)))
     }
 
     /// Returns the information that the node must fetch for the batch, transactions included.
@@ -284,37 +289,63 @@ impl Requests {
     }
 
     /// Returns the batch for the node, or `None` if the server can answer all requests itself.
-    pub fn batch(&self, stale: Option<Micros>) -> Option<Batch> {
-        // Commands and queries get an allocation each, of exactly the size needed: the log keeps
-        // the commands for long, and must not keep other memory with them.
-        let (commands, queries) = (Chunks::new(self, true), Chunks::new(self, false));
-        let operations = self.operations(commands, queries);
+    pub fn batch(&mut self, stale: Option<Micros>) -> Option<Batch> {
+        let operations = if self.is_one_long_write() {
+            let command = self.alone.insert(std::mem::take(&mut self.bytes).into());
+            vec![Operation::Command(command.clone())]
+        } else {
+            self.operations()
+        };
         let arrived = self.held.first()?.at;
         let watches = self.slots().any(|(slot, _)| matches!(slot, Slot::Watch));
         let stale = stale.filter(|_| !watches && !operations.iter().any(Operation::is_command));
         (!operations.is_empty()).then_some(Batch { arrived, operations, stale })
     }
 
-    fn operations(&self, mut commands: Chunks, mut queries: Chunks) -> Vec<Operation> {
+    /// Returns whether the memory of `bytes` holds hardly more than one write, as the log needs it.
+    fn is_one_long_write(&self) -> bool {
+        let [Held { slot: Slot::Store(command), scope: None, end, .. }] = self.held[..] else {
+            return false;
+        };
+        let is_all = end == self.bytes.len() && self.bytes.capacity() <= end + end / 8;
+        command.is_write() && end > KEPT && is_all
+    }
+
+    fn operations(&self) -> Vec<Operation> {
+        // Commands and queries get an allocation each, of exactly the size needed: the log keeps
+        // the commands for long, and must not keep other memory with them.
+        let (mut commands, mut queries) = (self.encode(true), self.encode(false));
         let mut operations = Vec::with_capacity(self.batch);
         let mut executed = self.executed();
-        for (slot, part) in self.parts() {
+        for &Held { slot, part: (size, _), .. } in &self.held[..self.batch] {
             match slot {
                 Slot::Store(command) if command.is_write() => {
-                    operations.push(Operation::Command(commands.take(part)));
+                    operations.push(Operation::Command(commands.split_to(size)));
                 }
                 Slot::Store(_) | Slot::Watch => {
-                    operations.push(Operation::Query(queries.take(part)));
+                    operations.push(Operation::Query(queries.split_to(size)));
                 }
                 Slot::Select => operations.push(scope_query()),
                 Slot::Exec => operations.extend(executed.next().and_then(Transaction::operation)),
                 Slot::Once(once) => {
-                    operations.push(once.operation(|| commands.take(part)));
+                    operations.push(once.operation(|| commands.split_to(size)));
                 }
                 Slot::Own(_) | Slot::Invalid | Slot::Denied { .. } | Slot::Said(_) => {}
             }
         }
         operations
+    }
+
+    /// Encodes all commands for the store, or all queries.
+    fn encode(&self, commands: bool) -> Bytes {
+        let is_wanted = |held: &Held| held.part.1 == commands;
+        let wanted = self.held[..self.batch].iter().filter(|held| is_wanted(held));
+        let mut bytes = Vec::with_capacity(wanted.map(|held| held.part.0).sum());
+        let requests = self.slots().zip(&self.held).filter(|(_, held)| is_wanted(held));
+        let parts =
+            requests.filter_map(|((slot, request), held)| Part::of(slot, request, held.scope));
+        parts.for_each(|part| part.encode(&mut bytes));
+        bytes.into()
     }
 
     /// Removes the batch. A request that was held beyond it begins the next one.
@@ -325,7 +356,9 @@ impl Requests {
             Some(last) => (self.held[last].end, self.held[last].executed),
             None => (0, 0),
         };
-        self.bytes.drain(..end);
+        if self.alone.take().is_none() {
+            self.bytes.drain(..end);
+        }
         self.held.drain(..self.batch);
         for held in &mut self.held {
             held.end -= end;
@@ -382,7 +415,7 @@ impl Part<'_> {
         Some(Part { request, scope, is_command })
     }
 
-    fn size(self) -> usize {
+    fn size(&self) -> usize {
         self.scope.map_or(self.request.size(), |scope| scope.size(&self.request))
     }
 
@@ -391,24 +424,5 @@ impl Part<'_> {
             Some(scope) => scope.encode(&self.request, out),
             None => self.request.encode(out),
         }
-    }
-}
-
-/// Allocation that is divided among requests.
-struct Chunks(Bytes);
-
-impl Chunks {
-    /// Encodes all commands for the store, or all queries.
-    fn new(requests: &Requests, commands: bool) -> Chunks {
-        let parts = requests.parts().filter_map(|(_, part)| part);
-        let parts = parts.filter(|part| part.is_command == commands);
-        let mut bytes = Vec::with_capacity(parts.clone().map(Part::size).sum());
-        parts.for_each(|part| part.encode(&mut bytes));
-        Chunks(Bytes::from(bytes))
-    }
-
-    /// Returns the bytes of this part, which must be the next one.
-    fn take(&mut self, part: Option<Part>) -> Bytes {
-        self.0.split_to(part.map_or(0, Part::size))
     }
 }

@@ -21,7 +21,7 @@ const ABORTED_BY_ARITY: &[u8] = b"-EXECABORT Transaction discarded because of: \
 
 /// Returns the part that would execute a request, whatever came before it.
 pub fn classify(request: &[u8]) -> Slot {
-    let Some(all) = Arguments::decode(request) else { return Slot::Invalid };
+    let all = Arguments::again(request);
     if let Ok((command, _)) = stored::resolve(all.clone(), Level::NEWEST) {
         return Slot::Store(command);
     }

@@ -45,8 +45,10 @@ struct Keyed {
 
 impl Body {
     fn new(key: &[u8], string: &[u8]) -> Body {
-        if key.len() + string.len() <= SHORT {
-            Body::Short { key_length: key.len() as u16, bytes: [key, string].concat().into() }
+        if let Some(both) = [0; SHORT].get_mut(..key.len() + string.len()) {
+            both[..key.len()].copy_from_slice(key);
+            both[key.len()..].copy_from_slice(string);
+            Body::Short { key_length: key.len() as u16, bytes: Arc::from(&*both) }
         } else {
             Body::Long(Arc::new(Keyed { key: key.into(), value: string.to_vec() }))
         }
@@ -102,12 +104,18 @@ impl Pair {
         self.key().len() + self.collection().map_or(self.string().len(), Collection::size)
     }
 
-    /// Replaces the value by a string, in place if it was one of the same length.
+    /// Replaces the value by a string, in place if it was one of the same length that no snapshot shares.
     pub fn set(&mut self, string: &[u8]) {
-        if self.as_string().is_some_and(|old| old.len() == string.len()) {
-            self.padded(0).copy_from_slice(string);
-        } else {
-            self.body = Body::new(self.key(), string);
+        let own = match &mut self.body {
+            Body::Short { key_length, bytes } => {
+                Arc::get_mut(bytes).map(|bytes| &mut bytes[usize::from(*key_length)..])
+            }
+            Body::Long(long) => Arc::get_mut(long).map(|long| &mut long.value[..]),
+            Body::Collection(_) => None,
+        };
+        match own.filter(|old| old.len() == string.len()) {
+            Some(old) => old.copy_from_slice(string),
+            None => self.body = Body::new(self.key(), string),
         }
     }
 

@@ -156,7 +156,9 @@ fn a_length_that_is_only_claimed_takes_no_memory() {
         let mut b = place.open(B);
         let mut stream = dealer(&mut *b, place.address(B), b"somebody").await;
         let length = (MAX_FRAME as u64).to_be_bytes();
-        stream.write_all(&[&[2], &length[..], &[7; 1_000]].concat()).expect("written");
+        stream.write_all(&[&[2], &length[..], &[7; 60_000]].concat()).expect("written");
+        assert_eq!(next_within(&mut *b, A_WHILE / 4).await, None);
+        stream.write_all(&[7; 10_000]).expect("written"); // beyond the usual buffer
         tokio::time::sleep(A_WHILE / 10).await; // until it has arrived
         let used = measure(|| assert_eq!(b.receive(), None));
         assert!(used.bytes_max > 0, "it was read");

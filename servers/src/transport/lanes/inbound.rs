@@ -434,20 +434,28 @@ impl<P: Protocol> Connection<P> {
         Ok(count)
     }
 
-    /// Reserves space for the rest of a frame. Never reserves more than has already arrived, or
-    /// than the usual size of a buffer, whatever length the other end claims.
+    /// Reserves space for the rest of a frame. Never reserves more than has already arrived plus the
+    /// usual size of a buffer, whatever length the other end claims. A long frame ends in a buffer of
+    /// just its size, since the log will keep that.
     fn make_room(&mut self, missing: usize) {
         if self.buffer.is_empty() && self.has_grown {
             self.buffer = BytesMut::new();
             self.has_grown = false;
         }
-        if self.buffer.capacity() == 0 {
-            self.buffer.reserve(BUFFER);
-        } else if missing > BUFFER {
-            self.buffer.reserve(missing.min(self.buffer.len().max(BUFFER)));
-            self.has_grown = true;
-        } else {
-            self.buffer.reserve(missing.max(LEAST_ROOM));
+        let (arrived, capacity) = (self.buffer.len(), self.buffer.capacity());
+        let whole = arrived + missing;
+        if whole <= BUFFER {
+            return self.buffer.reserve(if capacity == 0 {
+                BUFFER
+            } else {
+                missing.max(LEAST_ROOM)
+            });
+        }
+        let size = if missing <= arrived + BUFFER { whole } else { BUFFER.max(2 * arrived) };
+        if capacity < size && (size == whole || capacity == arrived) {
+            let mut own = BytesMut::with_capacity(size);
+            own.extend_from_slice(&self.buffer);
+            (self.buffer, self.has_grown) = (own, true);
         }
     }
 }
