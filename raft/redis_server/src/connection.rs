@@ -41,6 +41,9 @@ const MAX_AHEAD_UNREAD: usize = 16 << 20;
 /// Without it, clients would repeat requests as fast as they can.
 const SHORT_WAIT: Duration = Duration::from_millis(100);
 
+/// Number of bytes below which a read is taken to have emptied the socket.
+const SHORT_READ: usize = 4 << 10;
+
 /// Capacity of the reply buffer that is kept for the next batch, in bytes.
 const KEPT: usize = 16 << 10;
 
@@ -114,8 +117,13 @@ impl<B: Backend> Connection<B> {
         if self.place.server.guard.shuts_out(self.state.login.client) {
             return self.close_with(PROTECTED).await;
         }
+        // Polled once, so that the task is woken when the server stops, and no request pays for that.
+        let server = Rc::clone(&self.place.server);
+        let mut stopped = pin!(server.stopped());
+        let _ = poll_fn(|cx| Poll::Ready(stopped.as_mut().poll(cx))).await;
         loop {
-            self.collect().await?;
+            self.ahead.read(&mut self.requests);
+            poll_fn(|cx| self.poll_collect(cx)).await?;
             if let Some((ask, arrived)) = self.requests.take_parked() {
                 let told = self.ask_for_users(ask, arrived).await?;
                 self.requests.on_request(arrived, told);
@@ -135,15 +143,15 @@ impl<B: Backend> Connection<B> {
             if let Some(Outcome::Done { position: Some(position), .. }) = outcome {
                 self.state.position = Some(position);
             }
-            let (server, backup) = (&self.place.server, self.state.backup.as_ref());
+            let backup = self.state.backup.as_ref();
             if self.requests.changes_users() {
                 // The leader may have replied before this node has applied the change.
                 server.guard.ask_if_led(&*self.backend, (server.settings.clock)()).await;
             }
             let mut fetched =
-                Fetched::new(&self.requests.needs(), &*self.backend, server, backup).await;
+                Fetched::new(&self.requests.needs(), &*self.backend, &server, backup).await;
             if let Some(order) = self.requests.order() {
-                fetched.carry_out(order, server, &*self.backend).await;
+                fetched.carry_out(order, &server, &*self.backend).await;
             }
             self.compose(outcome.as_ref(), &fetched);
             self.requests.admission.reads_locally = self.state.reads_stale == Some(ANY_AGE);
@@ -218,36 +226,20 @@ impl<B: Backend> Connection<B> {
     /// Reads until there is a request, then until the socket has no more bytes or the batch is
     /// full. Leaves `requests` empty if the client closes the connection, or the server stops,
     /// before a request arrives.
-    async fn collect(&mut self) -> io::Result<()> {
-        self.ahead.read(&mut self.requests);
-        let server = Rc::clone(&self.place.server);
-        let mut stopped = pin!(server.stopped());
-        let mut waits = false;
-        if server.stopping.get() {
-            return Ok(());
-        }
-        while !self.requests.is_full() && !self.ended {
-            if waits && self.requests.is_empty() {
-                tokio::select! {
-                    biased;
-                    read = poll_fn(|cx| self.poll_read(cx, false)) => read?,
-                    () = &mut stopped => return Ok(()),
-                }
-            } else {
-                let read = poll_fn(|cx| Poll::Ready(self.poll_read(cx, false))).await;
-                match read {
-                    Poll::Ready(read) => read?,
-                    Poll::Pending if self.requests.is_empty() => waits = true,
-                    Poll::Pending => return Ok(()),
-                }
+    fn poll_collect(&mut self, cx: &mut Context) -> Poll<io::Result<()>> {
+        while !self.place.server.stopping.get() && !self.requests.is_full() && !self.ended {
+            match self.poll_read(cx, false)? {
+                Poll::Pending if self.requests.is_empty() => return Poll::Pending,
+                Poll::Ready(count) if self.requests.is_empty() || count >= SHORT_READ => {}
+                Poll::Ready(_) | Poll::Pending => break,
             }
         }
-        Ok(())
+        Poll::Ready(Ok(()))
     }
 
-    /// Reads once from the socket. Bytes that `requests` cannot take, because it is full or a batch
-    /// is in flight, are kept in `ahead`.
-    fn poll_read(&mut self, cx: &mut Context, in_flight: bool) -> Poll<io::Result<()>> {
+    /// Reads once from the socket, and returns the number of bytes. Those that `requests` cannot take,
+    /// because it is full or a batch is in flight, are kept in `ahead`.
+    fn poll_read(&mut self, cx: &mut Context, in_flight: bool) -> Poll<io::Result<usize>> {
         let server = &self.place.server;
         let mut buffer = server.buffer.borrow_mut();
         let mut buffer = ReadBuf::new(&mut buffer);
@@ -262,7 +254,7 @@ impl<B: Backend> Connection<B> {
         if !bytes.is_empty() {
             self.ahead.push(now, bytes);
         }
-        Poll::Ready(Ok(()))
+        Poll::Ready(Ok(buffer.filled().len()))
     }
 
     /// Has a batch executed. Reads ahead meanwhile, so that requests get their true time of
@@ -391,14 +383,16 @@ impl<B: Backend> Connection<B> {
         let server = Rc::clone(&self.place.server);
         let stall = server.settings.write_stall;
         let _counted = Counted::new(&server.unsent, self.out.len());
-        self.show();
         let mut written = 0;
         loop {
-            let mut step = poll_fn(|cx| self.poll_write(cx, written));
             // Most steps need no timer.
-            let wrote = match poll_fn(|cx| Poll::Ready(Pin::new(&mut step).poll(cx))).await {
+            let wrote = match poll_fn(|cx| Poll::Ready(self.poll_write(cx, written))).await {
                 Poll::Ready(wrote) => wrote?,
-                Poll::Pending => tokio::time::timeout(stall, step).await??,
+                Poll::Pending => {
+                    self.show();
+                    let step = poll_fn(|cx| self.poll_write(cx, written));
+                    tokio::time::timeout(stall, step).await??
+                }
             };
             if wrote == 0 {
                 break;
