@@ -284,6 +284,7 @@ impl<M: StateMachine + 'static> Driver<M> {
         let shapeless = counts.malformed + counts.unnamed; // dropped before the gate saw them
         status.refused_frames = shapeless + self.parts.gate.refused().total();
         self.look(&mut status);
+        self.parts.snapshot_thread.note_logged(status.usage.since_snapshot.used);
         let leadership = self.parts.server.leadership();
         self.parts.mailbox.publish(status, leadership);
         if leadership != self.leadership {

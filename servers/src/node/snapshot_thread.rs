@@ -1,8 +1,9 @@
 //! The thread for a folder's snapshots: writes, receives, reads and restores them, so that neither
-//! the writer thread nor the node's thread waits for that many bytes. Must never hurry: the disk is
-//! there for the log.
+//! the writer thread nor the node's thread waits for that many bytes. The disk is there for the log, so
+//! it must never hurry, unless the log would outgrow the snapshot.
 
 use std::collections::VecDeque;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread::JoinHandle;
@@ -20,6 +21,9 @@ use crate::storage::{Disk, OpenError, WalError};
 
 /// Pause after each chunk that is written.
 const REST: Duration = Duration::from_millis(2);
+/// Ratio of the log's growth to what is written of a snapshot, above which there is no pause. The log
+/// stays in memory until the snapshot is complete.
+const LEAD: u64 = 2;
 
 /// Result of the thread's work.
 pub enum Report<M> {
@@ -41,6 +45,7 @@ enum Order<M> {
 pub struct SnapshotThread<M> {
     orders: Option<mpsc::Sender<Order<M>>>,
     shared: Arc<Mutex<Shared<M>>>,
+    logged: Arc<AtomicU64>,
     thread: Option<JoinHandle<()>>,
 }
 
@@ -65,10 +70,22 @@ impl<M: StateMachine + 'static> SnapshotThread<M> {
     {
         let (orders, incoming) = mpsc::channel();
         let shared = Arc::new(Mutex::new(Shared { reports: VecDeque::new(), failed: None }));
-        let side = Side { snapshot_files, incoming, shared: Arc::clone(&shared), wake };
+        let logged = Arc::default();
+        let side = Side {
+            snapshot_files,
+            incoming,
+            shared: Arc::clone(&shared),
+            logged: Arc::clone(&logged),
+            wake,
+        };
         let thread =
             std::thread::Builder::new().name("snapshots".to_owned()).spawn(move || side.run())?;
-        Ok(SnapshotThread { orders: Some(orders), shared, thread: Some(thread) })
+        Ok(SnapshotThread { orders: Some(orders), shared, logged, thread: Some(thread) })
+    }
+
+    /// Tells by how many bytes the log has grown since the last snapshot began.
+    pub fn note_logged(&self, bytes: u64) {
+        self.logged.store(bytes, Ordering::Relaxed);
     }
 
     /// Queues a task. `fresh` creates the state into which a snapshot is restored, and is only
@@ -119,6 +136,7 @@ struct Side<M, D, W> {
     snapshot_files: SnapshotFiles<D>,
     incoming: mpsc::Receiver<Order<M>>,
     shared: Arc<Mutex<Shared<M>>>,
+    logged: Arc<AtomicU64>,
     wake: W,
 }
 
@@ -132,8 +150,9 @@ impl<M: StateMachine, D: Disk, W: Fn()> Side<M, D, W> {
 
     fn work(&mut self) -> Result<(), WalError> {
         loop {
-            let order = if self.snapshot_files.is_taking() {
-                match self.incoming.recv_timeout(REST) {
+            let order = if let Some(written) = self.snapshot_files.taken_so_far() {
+                let is_behind = self.logged.load(Ordering::Relaxed) / LEAD > written;
+                match self.incoming.recv_timeout(if is_behind { Duration::ZERO } else { REST }) {
                     Ok(order) => Some(order),
                     Err(RecvTimeoutError::Timeout) => None,
                     Err(RecvTimeoutError::Disconnected) => return Ok(()),

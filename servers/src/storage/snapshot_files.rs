@@ -89,6 +89,8 @@ struct Taking {
     draft: Draft,
     encoder: Encoder,
     chunks: Box<dyn Chunks>,
+    /// The last encoded chunk. Its memory serves the next one.
+    bytes: Vec<u8>,
 }
 
 /// A file that is being written.
@@ -176,7 +178,7 @@ impl<D: Disk> SnapshotFiles<D> {
         let begun = self.begin("taken", meta).and_then(|draft| {
             let encoder = Encoder::default();
             let head = encoder.head(self.cluster, meta);
-            let taking = self.taking.insert(Taking { draft, encoder, chunks });
+            let taking = self.taking.insert(Taking { draft, encoder, chunks, bytes: Vec::new() });
             taking.draft.write(&mut self.disk, &head)
         });
         self.or_no_space(begun.map(|()| None))
@@ -208,6 +210,11 @@ impl<D: Disk> SnapshotFiles<D> {
         self.taking.is_some()
     }
 
+    /// Returns the number of bytes that are written of the snapshot that is being taken.
+    pub(crate) fn taken_so_far(&self) -> Option<u64> {
+        self.taking.as_ref().map(|taking| taking.draft.end)
+    }
+
     /// Writes the next chunk of the snapshot that is being taken. Returns the file once it is
     /// complete.
     ///
@@ -220,14 +227,15 @@ impl<D: Disk> SnapshotFiles<D> {
 
     fn write_chunk(&mut self) -> Result<Option<Taken>, WalError> {
         let Some(taking) = &mut self.taking else { return Ok(None) };
-        let mut bytes = Vec::new();
+        let bytes = &mut taking.bytes;
+        bytes.clear();
         if let Some(chunk) = taking.chunks.next() {
-            taking.encoder.chunk(&chunk, &mut bytes);
-            taking.draft.write(&mut self.disk, &bytes)?;
+            taking.encoder.chunk(&chunk, bytes);
+            taking.draft.write(&mut self.disk, bytes)?;
             return Ok(None);
         }
-        taking.encoder.end(&mut bytes);
-        taking.draft.write(&mut self.disk, &bytes)?;
+        taking.encoder.end(bytes);
+        taking.draft.write(&mut self.disk, bytes)?;
         taking.draft.sync(&mut self.disk)?;
         self.disk = self.disk.another(); // closes all files, as this one will be renamed
         Ok(self.taking.take().map(|taking| Taken::Whole(taking.draft.into_whole())))

@@ -6,10 +6,13 @@ use std::io;
 
 use crc32c::crc32c;
 use messages::{ClusterId, LogPosition, NodeId, SnapshotPart, Term};
+use servers::group::snapshots::{SnapshotEvent, Task};
+use servers::node::snapshot_thread::{Report, SnapshotThread};
 use servers::storage::snapshot_files::{SnapshotFiles, Stored, Taken};
 use servers::storage::{FolderDisk, OpenError, Recovered, Wal};
 use simulation::{Room, SimulatedDisk};
 use states::{HardState, Write};
+use unit_tests::counter::Counter;
 
 use crate::snapshot_files::{
     Folder, Given, OWNER, TINY, at, chunks_of, disk_of, entries, keep, meta, name, open, part,
@@ -63,6 +66,20 @@ fn what_was_taken_is_read_back_chunk_by_chunk() {
         let file = &folder.disk.contents()[&name(at(3, 1))];
         assert_eq!((reader.size(), whole.size), (file.len() as u64, file.len() as u64));
     }
+}
+
+/// The log stays in memory until the snapshot is complete.
+#[test]
+fn a_snapshot_does_not_rest_while_the_log_outgrows_it() {
+    let (wake, woken) = std::sync::mpsc::channel();
+    let files = folder(&[]).wal.snapshot_files();
+    let thread = SnapshotThread::<Counter>::start(files, move || _ = wake.send(())).unwrap();
+    thread.note_logged(1 << 30);
+    let chunks = Box::new(Given(vec![Vec::new(); 30_000].into())); // a minute of rests
+    thread.submit(Task::Take { meta: meta(at(3, 1)), chunks }, || unreachable!());
+    woken.recv_timeout(std::time::Duration::from_secs(50)).expect("a report");
+    let report = thread.take().expect("a healthy disk").pop_front();
+    assert!(matches!(report, Some(Report::Event(SnapshotEvent::Taken(Taken::Whole(_))))));
 }
 
 #[test]
