@@ -99,16 +99,15 @@ impl State {
                 }
                 self
             }
-            Input::ReadFor(id, follower, term) => match &self {
-                State::Leader(leader) if leader.is_confirmed_by(replica, follower, term) => {
-                    replica.answer(id, Answer::ReadAt(replica.commit_index));
-                    self
+            Input::ReadFor(id, follower, term) => {
+                if let State::Leader(leader) = &mut self
+                    && let Some(index) = leader.on_question(replica, follower, term)
+                {
+                    replica.answer(id, Answer::ReadAt(index));
+                    return self;
                 }
-                State::Follower(_)
-                | State::PreCandidate(_)
-                | State::Candidate(_)
-                | State::Leader(_) => self.step(replica, Input::Read(id)),
-            },
+                self.step(replica, Input::Read(id))
+            }
             Input::HandOver(id, to) => {
                 let answer = match &mut self {
                     State::Leader(leader) => leader.on_hand_over(replica, to),

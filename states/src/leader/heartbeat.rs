@@ -151,12 +151,13 @@ impl Leader {
     }
 
     /// Sends heartbeats. Starts a round if a heartbeat is due or reads need one. Nodes in
-    /// `reassured` get the latest round in any case; repeating it does not change what its echo
-    /// proves.
+    /// `reassured`, and those that wait for the commit index, get the latest round in any case;
+    /// repeating it does not change what its echo proves.
     pub(super) fn beat(&mut self, replica: &mut Replica) {
         let for_reads = self.read_by_lease(replica) || self.reads_want_round(replica);
         let mut asked = std::mem::take(&mut self.reassured);
         asked.extend(self.rounds.open_if_due(replica, for_reads, replica.now));
+        self.add_readers(replica, for_reads, &mut asked);
         let time = self.log_time(replica);
         for (peer, progress) in self.progress.iter().filter(|(peer, _)| asked.contains(peer)) {
             // A follower may commit only what it is known to hold.

@@ -2,7 +2,7 @@
 //! heartbeats serves all reads that waited when it started. Must never answer a read because of a
 //! round that was sent before the read arrived, nor with an index before this term's no-op entry.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use messages::{LogIndex, NodeId, Round, Term};
 
@@ -13,12 +13,24 @@ use crate::{Answer, Replica, RequestId, quorum};
 /// of a round that was sent before it arrived. With more, there would be many rounds of few reads.
 const MOST: usize = 2;
 
-/// Reads that have no index yet.
+/// Reads that have no index yet, and followers that run reads themselves.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(super) struct Reads {
     waiting: Vec<RequestId>,
     /// Reads whose round was sent, oldest round first.
     asked: VecDeque<Asked>,
+    readers: BTreeMap<NodeId, Reader>,
+}
+
+/// A follower that has asked for an index. It can run its reads only when it knows that index to be
+/// committed, which it would otherwise learn from the next append or the next regular heartbeat.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+struct Reader {
+    /// Whether its last question may still get a higher index than `awaited`.
+    asks: bool,
+    awaited: LogIndex,
+    /// The commit index in its last heartbeat.
+    told: LogIndex,
 }
 
 /// The reads that one round serves.
@@ -73,9 +85,44 @@ impl Leader {
         self.reads.wait_for_round() && self.reads.may_ask() && is_ready
     }
 
+    /// Notes that a follower asks for an index. Returns it, if its reads need no round.
+    pub(crate) fn on_question(
+        &mut self,
+        replica: &Replica,
+        follower: NodeId,
+        term: Term,
+    ) -> Option<LogIndex> {
+        self.reads.readers.entry(follower).or_default().asks = true;
+        self.is_confirmed_by(replica, follower, term).then_some(replica.commit_index)
+    }
+
+    /// Adds the followers whose reads wait for a commit index to those that get a heartbeat in this turn.
+    /// `opens_round` says that all waiting reads get their index now.
+    pub(super) fn add_readers(
+        &mut self,
+        replica: &Replica,
+        opens_round: bool,
+        receivers: &mut BTreeSet<NodeId>,
+    ) {
+        let all_have_index = opens_round || !self.reads.wait_for_round();
+        self.reads.readers.retain(|follower, reader| {
+            let Some(progress) = self.progress.get(follower) else { return false };
+            if reader.asks {
+                reader.awaited = replica.commit_index.max(self.no_op);
+                reader.asks = !all_have_index;
+            }
+            let commit = replica.commit_index.min(progress.matched());
+            if reader.told < reader.awaited.min(commit) || receivers.contains(follower) {
+                receivers.insert(*follower);
+                reader.told = commit;
+            }
+            true
+        });
+    }
+
     /// Returns whether a follower's reads need no round. Its question proves what its echo would: that it
     /// was still in this term after the reads had arrived. In a cluster of three, that makes a quorum.
-    pub(crate) fn is_confirmed_by(&self, replica: &Replica, follower: NodeId, term: Term) -> bool {
+    fn is_confirmed_by(&self, replica: &Replica, follower: NodeId, term: Term) -> bool {
         term == replica.term()
             && replica.commit_index >= self.no_op
             && self.progress.get(&follower).is_some_and(super::Progress::counts)

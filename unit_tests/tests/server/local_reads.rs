@@ -99,3 +99,35 @@ fn a_follower_that_is_a_majority_with_the_leader_reads_after_one_round_trip() {
         assert_eq!(bench.outcome(read).is_some(), is_majority, "{nodes} nodes");
     }
 }
+
+/// No later entry tells the follower that the write is committed, and the next heartbeat may be far.
+#[test]
+fn a_read_after_a_write_waits_for_no_heartbeat() {
+    for (nodes, written_at) in [(3, 1), (3, 2), (5, 2), (5, 3)] {
+        let mut bench = Bench::newest(nodes);
+        for count in 1..=10 {
+            let write = bench.submit(written_at, vec![command("a")]);
+            bench.run_for(8);
+            done(bench.outcome(write));
+            let read = bench.submit(2, vec![query("x")]);
+            bench.run_for(8);
+            assert_eq!(done(bench.outcome(read)), [format!("x={count}")]);
+        }
+    }
+}
+
+#[test]
+fn a_read_at_a_slow_follower_runs_as_soon_as_that_has_the_write() {
+    let mut bench = Bench::newest(3);
+    bench.slow_disks(&[2]);
+    for count in 1..=10 {
+        let write = bench.submit(1, vec![command("a")]);
+        bench.run_for(5);
+        done(bench.outcome(write));
+        let read = bench.submit(2, vec![query("x")]);
+        bench.run_for(5);
+        bench.complete_writes(2);
+        bench.run_for(5);
+        assert_eq!(done(bench.outcome(read)), [format!("x={count}")]);
+    }
+}
