@@ -151,6 +151,21 @@ struct Tally {
     longest_gap: Duration,
 }
 
+impl Tally {
+    fn count(&mut self, word: &str) {
+        match self.outcomes.get_mut(word) {
+            Some(count) => *count += 1,
+            None => drop(self.outcomes.insert(word.to_owned(), 1)),
+        }
+    }
+
+    fn acknowledge(&mut self) {
+        self.acknowledged += 1;
+        self.longest_gap = self.longest_gap.max(self.last_acknowledged.elapsed());
+        self.last_acknowledged = Instant::now();
+    }
+}
+
 impl Load {
     /// Starts the clients, which begin at different nodes.
     ///
@@ -160,28 +175,7 @@ impl Load {
         let plan: Plan = plan.into();
         assert!(!addresses.is_empty() && plan.clients > 0 && plan.pipeline > 0, "{plan:?}");
         assert!(plan.keys.groups > 0 && plan.keys.fresh_after > 0, "{plan:?}");
-        let start = Instant::now();
-        let tally = Tally {
-            outcomes: BTreeMap::new(),
-            acknowledged: 0,
-            under_way: 0,
-            last_acknowledged: start,
-            longest_gap: Duration::ZERO,
-        };
-        let generations = (0..plan.clients).map(|_| AtomicU64::new(0)).collect();
-        let shared = Arc::new(Shared {
-            history: Arc::clone(history),
-            addresses,
-            start,
-            stopping: AtomicBool::new(false),
-            drawn: AtomicU64::new(0),
-            generations,
-            slowed: AtomicBool::new(false),
-            mix: Mutex::new(plan.mix),
-            tally: Mutex::new(tally),
-            advanced: Condvar::new(),
-            plan,
-        });
+        let shared = Arc::new(Shared::new(history, addresses, plan));
         let threads = (0..shared.plan.clients).map(|number| {
             let shared = Arc::clone(&shared);
             thread::spawn(move || Worker::new(&shared, number).work())
@@ -261,6 +255,30 @@ impl Drop for Load {
 }
 
 impl Shared {
+    fn new(history: &Arc<History>, addresses: Vec<String>, plan: Plan) -> Shared {
+        let start = Instant::now();
+        let tally = Tally {
+            outcomes: BTreeMap::new(),
+            acknowledged: 0,
+            under_way: 0,
+            last_acknowledged: start,
+            longest_gap: Duration::ZERO,
+        };
+        Shared {
+            history: Arc::clone(history),
+            addresses,
+            start,
+            stopping: AtomicBool::new(false),
+            drawn: AtomicU64::new(0),
+            generations: (0..plan.clients).map(|_| AtomicU64::new(0)).collect(),
+            slowed: AtomicBool::new(false),
+            mix: Mutex::new(plan.mix),
+            tally: Mutex::new(tally),
+            advanced: Condvar::new(),
+            plan,
+        }
+    }
+
     fn tally(&self) -> MutexGuard<'_, Tally> {
         locked(&self.tally)
     }
@@ -278,28 +296,22 @@ impl Shared {
         self.stopping.load(Ordering::Relaxed)
     }
 
+    /// Ends an operation. It leaves those under way and joins those acknowledged under one lock:
+    /// in between, the goal would seem to have room for another.
     fn count(&self, command: &Command, outcome: &Outcome) {
-        self.tally().under_way -= 1;
+        let mut tally = self.tally();
+        tally.under_way -= 1;
         match outcome {
             Outcome::Answered(Reply::Error(text))
             | Outcome::Refused(text)
-            | Outcome::Unknown(text) => self.count_word(word(text), false),
-            Outcome::Answered(_) => self.count_word("ok", command.is_write()),
-        }
-    }
-
-    fn count_word(&self, word: &str, is_acknowledged_write: bool) {
-        let mut tally = self.tally();
-        match tally.outcomes.get_mut(word) {
-            Some(count) => *count += 1,
-            None => drop(tally.outcomes.insert(word.to_owned(), 1)),
-        }
-        if is_acknowledged_write {
-            tally.acknowledged += 1;
-            let gap = tally.last_acknowledged.elapsed();
-            tally.longest_gap = tally.longest_gap.max(gap);
-            tally.last_acknowledged = Instant::now();
-            self.advanced.notify_all();
+            | Outcome::Unknown(text) => tally.count(word(text)),
+            Outcome::Answered(_) => {
+                tally.count("ok");
+                if command.is_write() {
+                    tally.acknowledge();
+                    self.advanced.notify_all();
+                }
+            }
         }
     }
 
@@ -400,7 +412,7 @@ impl Worker<'_> {
             };
             let words = draw(&mut |limit| self.random.random_range(0..limit));
             if connection.call(&words).is_ok() {
-                self.shared.count_word("ok", false);
+                self.shared.tally().count("ok");
                 self.connection = Some(connection);
             }
         }

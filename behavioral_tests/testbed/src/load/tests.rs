@@ -1,6 +1,7 @@
 //! Tests of a load on servers whose replies the test chooses.
 
 use std::collections::BTreeSet;
+use std::sync::Barrier;
 use std::sync::atomic::AtomicUsize;
 
 use linearizability::Verdict;
@@ -107,6 +108,27 @@ fn the_longest_gap_counts_from_the_first_moment_to_the_last() {
     let report = load.stop();
     assert!(report.longest_gap >= Duration::from_millis(120), "{report:?}");
     assert!(report.longest_gap <= report.time, "{report:?}");
+}
+
+#[test]
+fn clients_that_race_for_the_last_write_do_not_exceed_the_goal() {
+    let plan = Plan { goal: Some(1), ..plan(Mix::Increments) };
+    let (incr, done) = (Command::Incr(b"key".to_vec()), Outcome::Answered(Reply::Integer(1)));
+    for _ in 0..500 {
+        let shared = Shared::new(&History::new(), Vec::new(), plan.clone());
+        assert!(shared.begin(1));
+        let ready = Barrier::new(2);
+        thread::scope(|scope| {
+            scope.spawn(|| {
+                ready.wait();
+                while shared.tally().acknowledged == 0 {
+                    assert!(!shared.begin(1), "a second write began");
+                }
+            });
+            ready.wait();
+            shared.count(&incr, &done);
+        });
+    }
 }
 
 #[test]
