@@ -63,6 +63,11 @@ impl NoOps {
         self.held.push(read);
     }
 
+    /// Forgets a read that has ended, if it waits here.
+    pub fn forget(&mut self, read: RequestId) {
+        self.held.retain(|held| *held != read);
+    }
+
     pub fn held(&self) -> &[RequestId] {
         &self.held
     }

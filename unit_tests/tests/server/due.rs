@@ -130,3 +130,22 @@ fn a_held_read_outlives_its_leader() {
     bench.run_for(1_000);
     assert_eq!(ask(&mut bench, 1, query("alarms")), "alarms=0");
 }
+
+/// The read meets what is due in the very turn in which its time is over.
+#[test]
+fn no_entry_is_appended_for_a_read_that_has_timed_out() {
+    let mut bench = Bench::elected(3);
+    bench.run_for(2_500);
+    ask(&mut bench, 1, command("alarm 500"));
+    bench.run_for(500);
+    let before = entries(&bench);
+    let late = bench.submit_arrived(1, bench.now_millis() - 2_499, vec![query("alarms")]);
+    bench.turn(1);
+    bench.pass_time(1);
+    for at in [2, 3, 1] {
+        bench.turn(at);
+    }
+    assert!(matches!(bench.outcome(late), Some(Outcome::NoLeader { .. })));
+    bench.run_for(10);
+    assert_eq!(entries(&bench), before);
+}

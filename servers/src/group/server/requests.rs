@@ -145,7 +145,6 @@ impl<M: StateMachine> Server<M> {
     pub(super) fn on_no_op(&mut self, answer: Answer) {
         for id in self.no_ops.take_held() {
             match answer {
-                _ if self.requests.get(id).is_none() => {} // it has timed out
                 Answer::Appended(entry) => self.read_at(id, entry.index, AsOf::Applied, NEVER),
                 Answer::Busy => self.reply(id, Outcome::Busy),
                 Answer::Full => self.reply(id, Outcome::Full),
@@ -326,7 +325,8 @@ impl<M: StateMachine> Server<M> {
             Stage::Forwarded(copy) => self.copies.forget(copy.number),
             Stage::Appended(position) => self.applier.forget_proposal(position),
             Stage::ReadAt(index, _) => self.applier.forget_read(index, id),
-            Stage::Unplaced { .. } | Stage::Asked => {}
+            Stage::Asked => self.no_ops.forget(id),
+            Stage::Unplaced { .. } => {}
         }
     }
 }
