@@ -6,6 +6,7 @@
 //! Invariant: `applied ≤ commit`. While `progress` is set, entry `applied + 1` is half applied, and
 //! only the queries of that entry's own batch may see the state machine.
 
+mod reads;
 mod replies;
 
 use std::collections::BTreeMap;
@@ -261,56 +262,6 @@ impl<M: StateMachine> Applier<M> {
         finished
     }
 
-    /// Returns the next read that may run. No read runs in the middle of an entry.
-    fn next_read(&self) -> Option<(LogIndex, RequestId)> {
-        let (key, _) = self.reads.first_key_value()?;
-        (self.progress.is_none() && key.0 <= self.applied).then_some(*key)
-    }
-
-    fn run_read(
-        &mut self,
-        log: &Log,
-        requests: &Requests,
-        left: &mut usize,
-        now: Option<LogTime>,
-        finished: &mut Vec<Finished>,
-    ) -> bool {
-        let Some(key) = self.next_read() else { return false };
-        let as_of = self.reads.remove(&key).expect("just found");
-        let queries = &requests[key.1].operations;
-        let last = log.time_at(self.applied).unwrap_or_default();
-        let now = match as_of {
-            AsOf::Now | AsOf::Heard => now,
-            AsOf::Then(time) => Some(time),
-            AsOf::Applied => None,
-        };
-        let now = now.map(|now| now.max(last));
-        let waits = matches!(as_of, AsOf::Now | AsOf::Then(_));
-        if waits && now.is_some_and(|now| self.is_due(queries, now)) {
-            finished.push(Finished::Due { id: key.1 });
-            return true;
-        }
-        for some in queries.chunks(MAX_PREFETCH) {
-            prefetch(&self.machine, some.iter().filter_map(query_of));
-            for operation in some {
-                let reply = &mut self.replies.buffer;
-                match (query_of(operation), now) {
-                    (Some(query), Some(now)) => self.machine.query_at(query, now, reply),
-                    (Some(query), None) => self.machine.query(query, reply),
-                    (None, _) => {}
-                }
-                self.replies.cut();
-            }
-        }
-        *left = left.saturating_sub(queries.len().max(1));
-        finished.push(Finished::Read { id: key.1, replies: self.replies.take() });
-        true
-    }
-
-    fn is_due(&self, queries: &[Operation], now: LogTime) -> bool {
-        queries.iter().filter_map(query_of).any(|query| self.machine.is_due(query, now))
-    }
-
     /// Returns the request of this node's client whose batch the entry holds, whatever has become of the
     /// copy that the request waits for.
     fn own_request(&self, entry: &Entry, requests: &Requests) -> Option<RequestId> {
@@ -444,17 +395,6 @@ fn items_of(entry: &Entry) -> &[Item] {
     match &entry.payload {
         Payload::NoOp | Payload::Level(_) | Payload::Clock(_) | Payload::Members(_) => &[],
         Payload::Batch(items) => split_origin(items).1,
-    }
-}
-
-fn query_of(operation: &Operation) -> Option<&[u8]> {
-    match operation {
-        Operation::Query(query) => Some(query),
-        Operation::Command(_)
-        | Operation::Session { .. }
-        | Operation::OpenSession
-        | Operation::CloseSession(_)
-        | Operation::Outcome { .. } => None,
     }
 }
 

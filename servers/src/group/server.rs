@@ -85,6 +85,8 @@ pub struct Server<M> {
     place_again: bool,
     /// Log time in this turn, if this node leads.
     log_time: Option<LogTime>,
+    /// Number of queries that may still run in this turn before its messages leave.
+    reads_left: usize,
     /// The node will stop, and no longer leads if another can.
     retiring: bool,
     stopping: bool,
@@ -125,6 +127,7 @@ impl<M: StateMachine> Server<M> {
             place_again: false,
             no_ops: NoOps::default(),
             log_time: None,
+            reads_left: 0,
             raising: Raising::default(),
             orders: Orders::default(),
             slow_disk: SlowDisk::default(),
@@ -142,6 +145,7 @@ impl<M: StateMachine> Server<M> {
     pub fn receive(&mut self, now: Time, wall: WallTime, events: impl IntoIterator<Item = Event>) {
         self.now = self.now.max(now);
         self.raft.begin(self.now, wall);
+        self.reads_left = self.settings.apply_budget;
         for event in events {
             self.on_event(event);
         }

@@ -55,25 +55,41 @@ impl Leases {
     }
 }
 
+/// The lease that a leader holds.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Lease {
+    Fresh,
+    /// Half of it has passed, so the next one is to be asked for.
+    Aging,
+}
+
 impl Leader {
     /// Answers the waiting reads if this node holds a lease. Returns whether the next lease is to be
     /// asked for.
     pub(super) fn read_by_lease(&mut self, replica: &mut Replica) -> bool {
-        if !self.reads.wait_for_round() || self.leases.are_over || replica.commit_index < self.no_op
-        {
+        if !self.reads.wait_for_round() {
             return false;
         }
-        // A change of the length counts once it is committed.
-        let length = stated(replica).map(|members| members.lease).min().unwrap_or(0);
-        let Some(begun) = self.rounds.quorum_sent() else { return false };
-        let age = replica.now - begun;
-        if age >= Micros(length - length.div_ceil(RATES)) {
-            return false;
-        }
+        let Some(lease) = self.lease(replica) else { return false };
         for id in self.reads.take_waiting() {
             replica.answer(id, Answer::ReadAt(replica.commit_index));
         }
-        age >= Micros(length / 2) && self.reads.may_ask()
+        lease == Lease::Aging && self.reads.may_ask()
+    }
+
+    pub(crate) fn has_fresh_lease(&self, replica: &Replica) -> bool {
+        self.lease(replica) == Some(Lease::Fresh)
+    }
+
+    fn lease(&self, replica: &Replica) -> Option<Lease> {
+        if self.leases.are_over || replica.commit_index < self.no_op {
+            return None;
+        }
+        // A change of the length counts once it is committed.
+        let length = stated(replica).map(|members| members.lease).min().unwrap_or(0);
+        let age = replica.now - self.rounds.quorum_sent()?;
+        let lease = if age < Micros(length / 2) { Lease::Fresh } else { Lease::Aging };
+        (age < Micros(length - length.div_ceil(RATES))).then_some(lease)
     }
 }
 

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use messages::{Membership, NodeId};
 use servers::group::api::{Outcome, Token};
 use servers::group::orders::Order;
+use servers::group::server::Settings;
 
 use crate::cluster::{Bench, command, query};
 
@@ -78,6 +79,63 @@ fn a_new_leader_waits_for_the_longest_lease_that_may_be_in_force() {
 fn reply(bench: &Bench, token: Token) -> Option<&str> {
     let Outcome::Done { replies, .. } = bench.outcome(token)? else { return None };
     str::from_utf8(&replies[0]).ok()
+}
+
+#[test]
+fn a_read_by_lease_sees_nothing_that_is_due() {
+    let mut bench = leased();
+    bench.submit(1, vec![command("alarm 10")]);
+    bench.run_for(20);
+    let read = bench.submit(1, vec![query("alarms")]);
+    bench.run_for(1);
+    assert_eq!(reply(&bench, read), Some("alarms=0"));
+}
+
+/// A follower may have applied it, and told its client.
+#[test]
+fn a_read_by_lease_waits_until_all_that_is_committed_is_applied() {
+    let mut bench = leased();
+    let budget = Settings::default().apply_budget;
+    for _ in 0..budget {
+        bench.submit(1, vec![command("a")]);
+    }
+    while bench.history(1).is_empty() {
+        for node in [2, 3, 1] {
+            bench.complete_writes(node);
+            bench.turn(node);
+        }
+    }
+    assert!(bench.history(1).len() < budget, "one turn has applied all");
+    let read = bench.submit(1, vec![query("all")]);
+    bench.run_for(1);
+    assert_eq!(reply(&bench, read), Some(format!("all={budget}").as_str()));
+}
+
+/// The lease is shorter than the time between two heartbeats.
+#[test]
+fn steady_reads_renew_a_lease_before_it_ends() {
+    let mut bench = Bench::newest(3);
+    order_lease(&mut bench, 10_000);
+    bench.run_for(100);
+    bench.submit(1, vec![query("")]);
+    for _ in 0..100 {
+        bench.run_for(1);
+        let read = bench.submit(1, vec![query("")]);
+        bench.turn(1);
+        assert!(is_done(&bench, read));
+    }
+}
+
+/// Else heartbeats would wait for the state machine.
+#[test]
+fn a_turn_runs_only_some_of_very_many_reads_by_lease() {
+    let mut bench = leased();
+    let many = 3 * Settings::default().apply_budget;
+    let reads: Vec<_> = (0..many).map(|_| bench.submit(1, vec![query("")])).collect();
+    bench.turn(1);
+    assert!(is_done(&bench, reads[0]) && !is_done(&bench, reads[many - 1]));
+    bench.run_for(1);
+    assert!(reads.iter().all(|read| is_done(&bench, *read)));
 }
 
 /// Node 1 answers a command and dies. Node 2 leads since a moment, and does not know that it was committed.

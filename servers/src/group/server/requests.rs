@@ -1,9 +1,10 @@
 //! The way of a request through the tables, in its order: it arrives, is passed to the rules or to the
 //! leader, is answered by them, perhaps comes back, and ends.
 
+use bytes::Bytes;
 use messages::{
     Boot, Content, Envelope, Forward, ForwardOutcome, ForwardReply, LogIndex, LogTime, NodeId,
-    NotAppended, Origin, Term,
+    NotAppended, Operation, Origin, Term,
 };
 use states::{Answer, RequestId, Time};
 
@@ -23,6 +24,11 @@ impl<M: StateMachine> Server<M> {
         if self.stopping {
             return self.outbox.replies.push((token, Outcome::Stopped));
         }
+        if stale.is_none()
+            && let Some(replies) = self.read_by_lease(&operations)
+        {
+            return self.outbox.replies.push((token, Outcome::Done { replies, position: None }));
+        }
         // A node that joins has a leader, and passes older statements of the members on its way.
         let replica = self.replica();
         let is_led = self.state().leader(replica).is_some();
@@ -39,6 +45,20 @@ impl<M: StateMachine> Server<M> {
             Some(_) => {}
             None => self.outbox.replies.push((token, Outcome::Busy)),
         }
+    }
+
+    /// Runs a batch that only reads, if a lease allows that now. It then enters no table.
+    fn read_by_lease(&mut self, operations: &[Operation]) -> Option<Vec<Bytes>> {
+        let replica = &self.raft.replica;
+        if operations.len() > self.reads_left
+            || operations.iter().any(Operation::is_command)
+            || !self.raft.state().has_fresh_lease(replica)
+        {
+            return None;
+        }
+        self.reads_left -= operations.len();
+        let now = self.raft.log_time()?;
+        self.applier.read_at_once(replica.log(), replica.commit_index(), operations, now)
     }
 
     /// Handles a batch that another node forwards to the leader, which this node may be.
