@@ -125,7 +125,7 @@ impl<B: Backend> Connection<B> {
             self.ahead.read(&mut self.requests);
             poll_fn(|cx| self.poll_collect(cx)).await?;
             if let Some((ask, arrived)) = self.requests.take_parked() {
-                let told = self.ask_for_users(ask, arrived).await?;
+                let told = Box::pin(self.ask_for_users(ask, arrived)).await?;
                 self.requests.on_request(arrived, told);
                 continue;
             }
@@ -134,7 +134,8 @@ impl<B: Backend> Connection<B> {
             }
             self.show();
             let outcome = match self.requests.batch(self.state.reads_stale) {
-                Some(batch) => match self.submit_if_it_fits(batch).await? {
+                Some(batch) if self.surely_fits(&batch) => Some(self.submit(batch).await?),
+                Some(batch) => match Box::pin(self.submit_if_it_fits(batch)).await? {
                     None => return self.close_with(NEEDS_LEVEL).await,
                     outcome => outcome,
                 },
@@ -143,17 +144,12 @@ impl<B: Backend> Connection<B> {
             if let Some(Outcome::Done { position: Some(position), .. }) = outcome {
                 self.state.position = Some(position);
             }
-            let backup = self.state.backup.as_ref();
-            if self.requests.changes_users() {
-                // The leader may have replied before this node has applied the change.
-                server.guard.ask_if_led(&*self.backend, (server.settings.clock)()).await;
+            if self.requests.are_for_the_store() {
+                self.compose(outcome.as_ref(), &server.nothing_fetched);
+            } else {
+                let fetched = Box::pin(self.fetch()).await;
+                self.compose(outcome.as_ref(), &fetched);
             }
-            let mut fetched =
-                Fetched::new(&self.requests.needs(), &*self.backend, &server, backup).await;
-            if let Some(order) = self.requests.order() {
-                fetched.carry_out(order, &server, &*self.backend).await;
-            }
-            self.compose(outcome.as_ref(), &fetched);
             self.requests.admission.reads_locally = self.state.reads_stale == Some(ANY_AGE);
             self.requests.clear();
             let last = self.requests.is_empty() && self.requests.broken.is_some();
@@ -165,6 +161,21 @@ impl<B: Backend> Connection<B> {
                 return self.linger().await;
             }
         }
+    }
+
+    /// Gets from the node what the batch's replies need besides its outcome.
+    async fn fetch(&self) -> Fetched {
+        let (server, backend) = (&self.place.server, &*self.backend);
+        if self.requests.changes_users() {
+            // The leader may have replied before this node has applied the change.
+            server.guard.ask_if_led(backend, (server.settings.clock)()).await;
+        }
+        let backup = self.state.backup.as_ref();
+        let mut fetched = Fetched::new(&self.requests.needs(), backend, server, backup).await;
+        if let Some(order) = self.requests.order() {
+            fetched.carry_out(order, server, backend).await;
+        }
+        fetched
     }
 
     /// Updates what `CLIENT LIST` tells of this connection.
@@ -192,19 +203,20 @@ impl<B: Backend> Connection<B> {
         self.linger().await
     }
 
-    /// Has a batch executed. Returns `None` if it is too long for the log's level; it is a single request then.
-    async fn submit_if_it_fits(&mut self, batch: Batch) -> io::Result<Option<Outcome>> {
+    fn surely_fits(&self, batch: &Batch) -> bool {
         let size: usize = batch.operations.iter().map(Operation::size).sum();
-        if size > FIRST_MAX_BATCH && self.backend.status().level < Level::EIGHTH {
-            // This node may only be behind.
-            let question = Batch { operations: vec![scope_query()], stale: None, ..batch };
-            match self.submit(question).await? {
-                Outcome::Done { replies, .. } if scope::is_unknown(&replies[0]) => return Ok(None),
-                Outcome::Done { .. } => {}
-                unanswered => return Ok(Some(unanswered)),
-            }
+        size <= FIRST_MAX_BATCH || self.backend.status().level >= Level::EIGHTH
+    }
+
+    /// Has a long batch executed, which is a single request. Returns `None` if the log's level is too low
+    /// for it. Asks the leader, since this node may only be behind.
+    async fn submit_if_it_fits(&mut self, batch: Batch) -> io::Result<Option<Outcome>> {
+        let question = Batch { operations: vec![scope_query()], stale: None, ..batch };
+        match self.submit(question).await? {
+            Outcome::Done { replies, .. } if scope::is_unknown(&replies[0]) => Ok(None),
+            Outcome::Done { .. } => self.submit(batch).await.map(Some),
+            unanswered => Ok(Some(unanswered)),
         }
-        self.submit(batch).await.map(Some)
     }
 
     /// Asks the cluster for its users, as far as a request needs that.
@@ -263,29 +275,43 @@ impl<B: Backend> Connection<B> {
         let backend = Rc::clone(&self.backend);
         let server = Rc::clone(&self.place.server);
         let writes = batch.operations.iter().any(Operation::is_command);
-        let mut outcome = pin!(execute(&*backend, &server, batch, self.gave_up));
         let _counted = Counted::new(&server.waiting, 1);
-        let answer = loop {
-            let reads = !self.ended && self.ahead.bytes < MAX_AHEAD;
-            tokio::select! {
-                biased;
-                outcome = &mut outcome => break Ok(outcome),
-                read = poll_fn(|cx| self.poll_read(cx, true)), if reads => {
-                    if let Err(error) = read {
-                        break Err(error);
-                    }
-                }
+        let mut refusal = None;
+        if let Some(gave_up) = self.gave_up.filter(|_| batch.stale.is_none() && !server.is_led()) {
+            let mut asked = Box::pin(early_refusal(&*backend, &server, gave_up));
+            refusal = poll_fn(|cx| self.poll_reading(cx, asked.as_mut())).await?;
+        }
+        let answer = match refusal {
+            Some(refusal) => refusal,
+            None => {
+                let mut outcome = pin!(backend.submit(batch));
+                poll_fn(|cx| self.poll_reading(cx, outcome.as_mut())).await?
             }
         };
         match answer {
-            Ok(Outcome::Done { .. }) | Err(_) => {}
-            Ok(_) if writes => server.statistics.borrow_mut().failed_proposals += 1,
-            Ok(_) => server.statistics.borrow_mut().failed_reads += 1,
+            Outcome::Done { .. } => {}
+            _ if writes => server.statistics.borrow_mut().failed_proposals += 1,
+            _ => server.statistics.borrow_mut().failed_reads += 1,
         }
-        if let Ok(Outcome::NoLeader { .. } | Outcome::Uncertain { .. }) = answer {
+        if let Outcome::NoLeader { .. } | Outcome::Uncertain { .. } = answer {
             self.gave_up = Some((server.settings.clock)());
         }
-        answer
+        Ok(answer)
+    }
+
+    /// Polls what a batch waits for, and reads ahead while that is not ready.
+    fn poll_reading<F: Future>(
+        &mut self,
+        cx: &mut Context,
+        awaited: Pin<&mut F>,
+    ) -> Poll<io::Result<F::Output>> {
+        if let Poll::Ready(output) = awaited.poll(cx) {
+            return Poll::Ready(Ok(output));
+        }
+        while !self.ended && self.ahead.bytes < MAX_AHEAD {
+            ready!(self.poll_read(cx, true))?;
+        }
+        Poll::Pending
     }
 
     /// Appends the replies to all requests of the batch to `out`, in order.
@@ -391,7 +417,7 @@ impl<B: Backend> Connection<B> {
                 Poll::Pending => {
                     self.show();
                     let step = poll_fn(|cx| self.poll_write(cx, written));
-                    tokio::time::timeout(stall, step).await??
+                    Box::pin(tokio::time::timeout(stall, step)).await??
                 }
             };
             if wrote == 0 {
@@ -444,22 +470,15 @@ impl<B: Backend> Connection<B> {
     }
 }
 
-/// Has a batch executed. Refuses it after `SHORT_WAIT` if an earlier request of the client waited
-/// in vain until `gave_up`, no leader was known since, and no majority is heard. Never refuses
-/// stale reads.
-async fn execute<B: Backend>(
+/// Returns a refusal after `SHORT_WAIT` if no leader was known since an earlier request of the client
+/// waited in vain until `gave_up`, and no majority is heard.
+async fn early_refusal<B: Backend>(
     backend: &B,
     server: &RedisServer,
-    batch: Batch,
-    gave_up: Option<Time>,
-) -> Outcome {
-    let refusal =
-        || server.no_leader(gave_up, || backend.status()).filter(|_| batch.stale.is_none());
-    if refusal().is_some() {
-        tokio::time::sleep(SHORT_WAIT).await;
-        if let Some(refusal) = refusal() {
-            return refusal;
-        }
-    }
-    backend.submit(batch).await
+    gave_up: Time,
+) -> Option<Outcome> {
+    let refusal = || server.no_leader(gave_up, || backend.status());
+    refusal()?;
+    tokio::time::sleep(SHORT_WAIT).await;
+    refusal()
 }

@@ -88,6 +88,7 @@ pub use access::Access;
 use access::Guard;
 use adjustable::Adjustable;
 use commands::{Kind, SessionCommand};
+use fetch::Fetched;
 use foreign::Strangers;
 use latency::Spikes;
 use roster::{Client, Roster};
@@ -245,6 +246,8 @@ pub struct RedisServer {
     stopping: Cell<bool>,
     stop: Notify,
     buffer: RefCell<Box<[u8]>>,
+    /// For batches that need nothing, which would spend more time on making it than on their commands.
+    nothing_fetched: Fetched,
 }
 
 impl RedisServer {
@@ -273,6 +276,7 @@ impl RedisServer {
             stopping: Cell::new(false),
             stop: Notify::new(),
             buffer: RefCell::new(vec![0; READ].into_boxed_slice()),
+            nothing_fetched: Fetched::default(),
         }
     }
 
@@ -316,8 +320,8 @@ impl RedisServer {
     /// Returns the refusal for a client whose last request waited in vain until `gave_up`. Returns
     /// `None` if a leader was known since then, or if a majority is heard, which may soon elect
     /// one.
-    fn no_leader(&self, gave_up: Option<Time>, status: impl FnOnce() -> Status) -> Option<Outcome> {
-        let since = self.leaderless.get().filter(|since| gave_up >= Some(*since))?;
+    fn no_leader(&self, gave_up: Time, status: impl FnOnce() -> Status) -> Option<Outcome> {
+        let since = self.leaderless.get().filter(|since| gave_up >= *since)?;
         let peers = status().peers;
         let (heard, members) = (1 + self.heard(&peers).count(), peers.len() + 1);
         let Micros(waited) = (self.settings.clock)() - since;
@@ -328,6 +332,10 @@ impl RedisServer {
     fn heard<'a>(&self, peers: &'a [PeerStatus]) -> impl Iterator<Item = &'a PeerStatus> {
         let silence = Micros::from(self.settings.silent_after);
         peers.iter().filter(move |peer| peer.heard_ago.is_some_and(|ago| Micros(ago) < silence))
+    }
+
+    fn is_led(&self) -> bool {
+        self.leaderless.get().is_none()
     }
 
     /// Records whether a leader is known.

@@ -251,6 +251,12 @@ impl Requests {
         })
     }
 
+    /// Returns whether the batch's outcome is all that its replies need.
+    pub fn are_for_the_store(&self) -> bool {
+        let is_stored = |held: &Held| matches!(held.slot, Slot::Store(_)) && !held.ends_batch;
+        self.held[..self.batch].iter().all(is_stored)
+    }
+
     /// Returns the information that the node must fetch for the batch, transactions included.
     pub fn needs(&self) -> Vec<Fetch> {
         let slots = self.slots().chain(self.executed().flat_map(Transaction::queued));
@@ -340,7 +346,11 @@ impl Requests {
     fn encode(&self, commands: bool) -> Bytes {
         let is_wanted = |held: &Held| held.part.1 == commands;
         let wanted = self.held[..self.batch].iter().filter(|held| is_wanted(held));
-        let mut bytes = Vec::with_capacity(wanted.map(|held| held.part.0).sum());
+        let size = wanted.map(|held| held.part.0).sum();
+        if size == 0 {
+            return Bytes::new();
+        }
+        let mut bytes = Vec::with_capacity(size);
         let requests = self.slots().zip(&self.held).filter(|(_, held)| is_wanted(held));
         let parts =
             requests.filter_map(|((slot, request), held)| Part::of(slot, request, held.scope));
