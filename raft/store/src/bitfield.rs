@@ -149,7 +149,7 @@ fn bitfield(store: &mut Store, arguments: &mut Arguments, reply: &mut Vec<u8>) -
             continue;
         };
         if new != old {
-            store.change(key, |pair| field.write(pair.padded(length), new));
+            store.change(key, |pair| pair.change_padded(length, |all| field.write(all, new)));
         }
         reply::integer(reply, if let Operation::Set(..) = operation { old } else { new });
     }

@@ -66,7 +66,7 @@ fn setbit(store: &mut Store, arguments: &mut Arguments, reply: &mut Vec<u8>) -> 
     let string = store.string(key)?.unwrap_or_default();
     let before = bit(string, offset);
     if before != on || string.len() < length {
-        store.change(key, |pair| set_bit(pair.padded(length), offset, on));
+        store.change(key, |pair| pair.change_padded(length, |all| set_bit(all, offset, on)));
     }
     reply::boolean(reply, before);
     Ok(())

@@ -101,7 +101,7 @@ impl Chunks for StoreChunks {
             .map(|pair| {
                 (
                     pair.version.to_le_bytes(),
-                    pair.deadline.map(|deadline| deadline.number().to_le_bytes()),
+                    pair.deadline().map(|deadline| deadline.number().to_le_bytes()),
                 )
             })
             .collect();
@@ -159,7 +159,7 @@ fn read_keys(
 fn read_pair(store: &mut Store, key: &[u8], parts: &mut Arguments) -> Option<()> {
     let string = parts.shift();
     with_stamps(store, parts, |store, deadline| {
-        store.write(key, Some(string), |pair| pair.deadline = deadline);
+        store.write(key, Some(string), |pair| pair.set_deadline(deadline));
         Some(())
     })
 }

@@ -16,6 +16,7 @@ use packed::Packed;
 pub use prefetch::prefetch;
 
 use super::reply;
+use super::thin::Thin;
 
 /// The type of a collection. Snapshots hold these numbers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -139,6 +140,11 @@ impl Collection {
 
     pub fn is_empty(&self) -> bool {
         self.len() == 0
+    }
+
+    /// Returns all bytes of a small collection.
+    pub fn packed(&self) -> Option<&Thin> {
+        if let Form::Packed(packed) = &self.0 { Some(packed.bytes()) } else { None }
     }
 
     pub fn is_large(&self) -> bool {

@@ -41,7 +41,7 @@ pub fn write(store: &Store, out: &mut impl Write) -> io::Result<usize> {
 
 fn put_pair(store: &Store, pair: &Pair, out: &mut Vec<u8>) {
     let (key, string) = (pair.key(), pair.string());
-    let until = pair.deadline.map(|deadline| deadline.moment().on_wall(store.now).to_string());
+    let until = pair.deadline().map(|deadline| deadline.moment().on_wall(store.now).to_string());
     // A long key leaves less room for the string.
     let chunk = CHUNK.saturating_sub(key.len()).max(1 << 10);
     if let Some(collection) = pair.collection() {
@@ -148,7 +148,7 @@ mod tests {
         assert_eq!(again.len(), 5);
         for key in store.view().sorted_keys(|_| true) {
             let (one, other) = (store.pair(key).expect("there"), again.pair(key).expect("there"));
-            assert!(one.string() == other.string() && one.deadline == other.deadline);
+            assert!(one.string() == other.string() && one.deadline() == other.deadline());
         }
         let late = load(&dump, 6_000_000);
         assert_eq!(late.view().sorted_keys(|key| key == b"until"), [b""; 0], "it has expired");

@@ -149,11 +149,11 @@ fn set_deadline(
     let Some(moment) = form.moment(number, store.now) else {
         return invalid_time(reply, name);
     };
-    if !store.pair(key).is_some_and(|pair| conditions.hold(pair.deadline, moment, store.now)) {
+    if !store.pair(key).is_some_and(|pair| conditions.hold(pair.deadline(), moment, store.now)) {
         return reply::boolean(reply, false);
     }
     match Deadline::at(moment).filter(|_| !moment.is_past(store.now)) {
-        Some(deadline) => store.change(key, |pair| pair.deadline = Some(deadline)),
+        Some(deadline) => store.change(key, |pair| pair.set_deadline(Some(deadline))),
         None => drop(store.remove(key)),
     }
     reply::boolean(reply, true);
@@ -215,9 +215,9 @@ impl Conditions {
 
 fn persist(store: &mut Store, arguments: &mut Arguments, reply: &mut Vec<u8>) {
     let key = arguments.shift();
-    let had_one = store.pair(key).is_some_and(|pair| pair.deadline.is_some());
+    let had_one = store.pair(key).is_some_and(|pair| pair.deadline().is_some());
     if had_one {
-        store.change(key, |pair| pair.deadline = None);
+        store.change(key, |pair| pair.set_deadline(None));
     }
     reply::boolean(reply, had_one);
 }
@@ -245,17 +245,17 @@ fn getex(store: &mut Store, arguments: &mut Arguments, reply: &mut Vec<u8>) {
     if let Err(text) = store.string(key) {
         return reply::error(reply, text);
     }
-    let has_deadline = pair.deadline.is_some();
+    let has_deadline = pair.deadline().is_some();
     let Some(lifetime) = lasting.lifetime(store.now, "getex", reply) else { return };
     reply::bulk(reply, pair.string());
     match lifetime {
         Lifetime::Until(deadline) if deadline.moment().is_past(store.now) => {
             store.remove(key);
         }
-        Lifetime::Until(deadline) => store.change(key, |pair| pair.deadline = Some(deadline)),
+        Lifetime::Until(deadline) => store.change(key, |pair| pair.set_deadline(Some(deadline))),
         // At the first level, the key counts as changed for `WATCH` in any case.
         Lifetime::Endless if has_deadline || store.level < Level::SECOND => {
-            store.change(key, |pair| pair.deadline = None);
+            store.change(key, |pair| pair.set_deadline(None));
         }
         Lifetime::Endless | Lifetime::AsBefore => {}
     }
@@ -269,7 +269,7 @@ fn show(
     reply: &mut Vec<u8>,
     show: impl FnOnce(Moment) -> i64,
 ) {
-    let deadline = |pair: &Pair| pair.deadline.map_or(-1, |deadline| show(deadline.moment()));
+    let deadline = |pair: &Pair| pair.deadline().map_or(-1, |deadline| show(deadline.moment()));
     reply::integer(reply, view.pair(arguments.shift()).map_or(-2, deadline));
 }
 

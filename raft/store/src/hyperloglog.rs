@@ -90,7 +90,9 @@ fn pfadd(store: &mut Store, arguments: &mut Arguments, reply: &mut Vec<u8>) -> H
             added.retain(|(index, value)| registers::get(dense, *index) < *value);
             reply::boolean(reply, !added.is_empty());
             for register in added {
-                store.change(key, |pair| registers::raise(pair.padded(0), register));
+                store.change(key, |pair| {
+                    pair.change_padded(0, |all| registers::raise(all, register))
+                });
             }
         }
         sparse => {

@@ -59,6 +59,7 @@ mod sort;
 mod sorted_sets;
 mod strings;
 pub mod table;
+mod thin;
 pub mod transactions;
 mod typed;
 pub mod users;
@@ -212,7 +213,7 @@ impl Store {
         let mut before = None;
         let pair = match pairs.find_mut(hash, |pair| pair.key() == key) {
             Some(pair) => {
-                before = pair.deadline;
+                before = pair.deadline();
                 if is_due(pair, now) {
                     *pair = new();
                 } else if let Some(string) = string {
@@ -224,16 +225,16 @@ impl Store {
         };
         change(pair);
         pair.version = revision;
-        deadlines.change(key, before, pair.deadline);
+        deadlines.change(key, before, pair.deadline());
     }
 
     /// Sets the string of `key`. If the deadline has already passed, the key is removed at once,
     /// but counts as changed for `WATCH`.
     fn set(&mut self, key: &[u8], string: &[u8], lifetime: Lifetime) {
         self.write(key, Some(string), |pair| match lifetime {
-            Lifetime::Endless => pair.deadline = None,
+            Lifetime::Endless => pair.set_deadline(None),
             Lifetime::AsBefore => {}
-            Lifetime::Until(deadline) => pair.deadline = Some(deadline),
+            Lifetime::Until(deadline) => pair.set_deadline(Some(deadline)),
         });
         if matches!(lifetime, Lifetime::Until(deadline) if deadline.is_over(self.now)) {
             self.remove(key);
@@ -243,8 +244,10 @@ impl Store {
     /// Gives `key` the value and the deadline of another pair.
     fn set_like(&mut self, key: &[u8], other: &Pair) {
         match other.collection() {
-            Some(all) => _ = self.set_collection(key, all.renamed(key), other.deadline),
-            None => self.write(key, Some(other.string()), |pair| pair.deadline = other.deadline),
+            Some(all) => _ = self.set_collection(key, all.renamed(key), other.deadline()),
+            None => {
+                self.write(key, Some(other.string()), |pair| pair.set_deadline(other.deadline()))
+            }
         }
     }
 
@@ -254,7 +257,7 @@ impl Store {
         let Database { pairs, deadlines, .. } = self.database();
         let is_it = |pair: &Pair| pair.key() == key;
         let pair = pairs.remove(hasher.hash(key), is_it, |pair| hasher.hash(pair.key()))?;
-        deadlines.change(key, pair.deadline, None);
+        deadlines.change(key, pair.deadline(), None);
         self.removals.note(&pair);
         (!is_due(&pair, self.now)).then_some(pair)
     }
@@ -348,7 +351,7 @@ impl Store {
 }
 
 fn is_due(pair: &Pair, now: Clock) -> bool {
-    pair.deadline.is_some_and(|deadline| deadline.is_over(now))
+    pair.deadline().is_some_and(|deadline| deadline.is_over(now))
 }
 
 /// The deadline of a key after its string was set.
@@ -408,11 +411,11 @@ impl StateMachine for Store {
             *hash = last.insert(known.unwrap_or_else(|| (key, self.hasher.hash(key)))).1;
         }
         let pairs = View { scope, ..self.view() }.database().pairs.likely(hashes);
-        // Reads a byte of each key and string, so that their memory is fetched, too. `black_box`
-        // keeps the compiler from removing the reads.
-        let ends = |pair: &Pair| [pair.key().first().copied(), pair.string().last().copied()];
-        let bytes = pairs.into_iter().flatten().flat_map(ends).flatten();
-        black_box(bytes.fold(0, |all, byte| all ^ byte));
+        // Reads both ends of each short value, so that its memory is fetched, too. `black_box` keeps the
+        // compiler from removing the reads, and from mixing them with the search for their places.
+        let values = black_box(pairs.map(|pair| pair?.thin()));
+        black_box(values.map(|value| value.map_or(0, |bytes| bytes.len())));
+        black_box(values.map(|value| *value.and_then(|bytes| bytes.last()).unwrap_or(&0)));
         let command = |at: usize| Some((pairs[at]?.collection()?, requests[at].clone()));
         if commands.len() > 1
             && (0..commands.len().min(MAX_PREFETCH)).any(|at| command(at).is_some())

@@ -1,40 +1,49 @@
 //! A key with its value.
 
+mod short;
+
 use std::sync::Arc;
+
+use short::Short;
 
 use super::collection::Collection;
 use super::deadline::Deadline;
+use super::thin::Thin;
 
 const MULTIPLIER: u64 = 0x9e37_79b9_7f4a_7c15;
-
-/// Maximum size of a key and a string that share one allocation, in bytes.
-const SHORT: usize = 512;
 
 /// A key and its value.
 #[derive(Clone, Debug)]
 pub struct Pair {
     body: Body,
-    /// The key's deadline; most keys have none.
-    pub deadline: Option<Deadline>,
     /// Revision of the command that last changed the pair.
     pub version: u64,
 }
 
-const _: () = assert!(size_of::<Option<Pair>>() <= 40, "every key takes this in the table");
+const _: () = assert!(size_of::<Option<Pair>>() <= 24, "every key takes this in the table");
 
 /// The forms of a key and its value in memory. No reply may depend on the form of a string.
 ///
-/// All are shared with snapshots. Else a change of a neighbour in the table would copy them, and the
+/// All values are shared with snapshots. Else a change of a neighbour in the table would copy them, and the
 /// originals would leave holes that the allocator cannot give back.
 #[derive(Clone, Debug)]
 enum Body {
-    /// The key, then the string, so that finding the key also fetches the string.
-    Short {
-        key_length: u16,
-        bytes: Arc<[u8]>,
-    },
+    Short(Short),
+    Lasting(Apart),
+    Expiring(Box<(Apart, Deadline)>),
+}
+
+/// A value that does not lie together with its deadline.
+#[derive(Clone, Debug)]
+enum Apart {
     Long(Arc<Keyed>),
     Collection(Collection),
+}
+
+/// A borrowed body, with or without a deadline.
+enum Form<S, A> {
+    Short(S),
+    Apart(A),
 }
 
 #[derive(Clone, Debug)]
@@ -44,13 +53,31 @@ struct Keyed {
 }
 
 impl Body {
-    fn new(key: &[u8], string: &[u8]) -> Body {
-        if let Some(both) = [0; SHORT].get_mut(..key.len() + string.len()) {
-            both[..key.len()].copy_from_slice(key);
-            both[key.len()..].copy_from_slice(string);
-            Body::Short { key_length: key.len() as u16, bytes: Arc::from(&*both) }
-        } else {
-            Body::Long(Arc::new(Keyed { key: key.into(), value: string.to_vec() }))
+    fn new(key: &[u8], string: &[u8], deadline: Option<Deadline>) -> Body {
+        let long = || Apart::Long(Arc::new(Keyed { key: key.into(), value: string.to_vec() }));
+        Short::new(key, string, deadline).map_or_else(|| Body::of(long(), deadline), Body::Short)
+    }
+
+    fn of(value: Apart, deadline: Option<Deadline>) -> Body {
+        match deadline {
+            Some(deadline) => Body::Expiring(Box::new((value, deadline))),
+            None => Body::Lasting(value),
+        }
+    }
+
+    fn form(&self) -> Form<&Short, &Apart> {
+        match self {
+            Body::Short(short) => Form::Short(short),
+            Body::Lasting(value) => Form::Apart(value),
+            Body::Expiring(both) => Form::Apart(&both.0),
+        }
+    }
+
+    fn form_mut(&mut self) -> Form<&mut Short, &mut Apart> {
+        match self {
+            Body::Short(short) => Form::Short(short),
+            Body::Lasting(value) => Form::Apart(value),
+            Body::Expiring(both) => Form::Apart(&mut both.0),
         }
     }
 }
@@ -58,18 +85,36 @@ impl Body {
 impl Pair {
     /// A key with a string and no deadline.
     pub fn new(key: &[u8], string: &[u8]) -> Pair {
-        Pair { body: Body::new(key, string), deadline: None, version: 0 }
+        Pair { body: Body::new(key, string, None), version: 0 }
     }
 
     pub fn holding(collection: Collection, deadline: Option<Deadline>) -> Pair {
-        Pair { body: Body::Collection(collection), deadline, version: 0 }
+        Pair { body: Body::of(Apart::Collection(collection), deadline), version: 0 }
     }
 
     pub fn key(&self) -> &[u8] {
+        match self.body.form() {
+            Form::Short(short) => short.key(),
+            Form::Apart(Apart::Long(long)) => &long.key,
+            Form::Apart(Apart::Collection(collection)) => collection.key(),
+        }
+    }
+
+    /// The key's deadline; most keys have none.
+    pub fn deadline(&self) -> Option<Deadline> {
         match &self.body {
-            Body::Short { key_length, bytes } => &bytes[..usize::from(*key_length)],
-            Body::Long(long) => &long.key,
-            Body::Collection(collection) => collection.key(),
+            Body::Short(short) => short.deadline(),
+            Body::Lasting(_) => None,
+            Body::Expiring(both) => Some(both.1),
+        }
+    }
+
+    pub fn set_deadline(&mut self, deadline: Option<Deadline>) {
+        if deadline != self.deadline() {
+            self.body = match self.body.form() {
+                Form::Short(short) => Body::new(short.key(), short.string(), deadline),
+                Form::Apart(value) => Body::of(value.clone(), deadline),
+            };
         }
     }
 
@@ -79,24 +124,36 @@ impl Pair {
     }
 
     pub fn collection(&self) -> Option<&Collection> {
-        if let Body::Collection(collection) = &self.body { Some(collection) } else { None }
+        if let Form::Apart(Apart::Collection(all)) = self.body.form() { Some(all) } else { None }
     }
 
     pub fn collection_mut(&mut self) -> Option<&mut Collection> {
-        if let Body::Collection(collection) = &mut self.body { Some(collection) } else { None }
+        if let Form::Apart(Apart::Collection(all)) = self.body.form_mut() {
+            Some(all)
+        } else {
+            None
+        }
     }
 
     pub fn as_string(&self) -> Option<&[u8]> {
-        match &self.body {
-            Body::Short { key_length, bytes } => Some(&bytes[usize::from(*key_length)..]),
-            Body::Long(long) => Some(&long.value),
-            Body::Collection(_) => None,
+        match self.body.form() {
+            Form::Short(short) => Some(short.string()),
+            Form::Apart(Apart::Long(long)) => Some(&long.value),
+            Form::Apart(Apart::Collection(_)) => None,
         }
     }
 
     /// The string, which is empty for a collection.
     pub fn string(&self) -> &[u8] {
         self.as_string().unwrap_or_default()
+    }
+
+    /// Returns the one allocation of a short string or a small collection.
+    pub fn thin(&self) -> Option<&Thin> {
+        match &self.body {
+            Body::Short(short) => Some(short.bytes()),
+            _ => self.collection()?.packed(),
+        }
     }
 
     /// Size of the key and the value, in bytes.
@@ -106,43 +163,42 @@ impl Pair {
 
     /// Replaces the value by a string, in place if it was one of the same length that no snapshot shares.
     pub fn set(&mut self, string: &[u8]) {
-        let own = match &mut self.body {
-            Body::Short { key_length, bytes } => {
-                Arc::get_mut(bytes).map(|bytes| &mut bytes[usize::from(*key_length)..])
-            }
-            Body::Long(long) => Arc::get_mut(long).map(|long| &mut long.value[..]),
-            Body::Collection(_) => None,
+        let is_own = match self.body.form() {
+            Form::Short(short) => !short.bytes().is_shared(),
+            Form::Apart(Apart::Long(long)) => Arc::strong_count(long) == 1,
+            Form::Apart(Apart::Collection(_)) => false,
         };
-        match own.filter(|old| old.len() == string.len()) {
-            Some(old) => old.copy_from_slice(string),
-            None => self.body = Body::new(self.key(), string),
+        if is_own && self.string().len() == string.len() {
+            self.write_at(0, string);
+        } else {
+            self.body = Body::new(self.key(), string, self.deadline());
         }
     }
 
-    /// Returns the string for a change, after filling it with zeros to at least `length` bytes.
-    pub fn padded(&mut self, length: usize) -> &mut [u8] {
-        if matches!(self.body, Body::Short { .. }) && length > self.string().len() {
-            let mut string = self.string().to_vec();
-            string.resize(length.min(SHORT + 1), 0);
-            self.body = Body::new(self.key(), &string);
+    /// Changes the string, after filling it with zeros to at least `length` bytes.
+    pub fn change_padded<T>(&mut self, length: usize, change: impl FnOnce(&mut [u8]) -> T) -> T {
+        if let Body::Short(short) = &self.body
+            && length > short.string().len()
+        {
+            let mut string = short.string().to_vec();
+            string.resize(length.min(short::MOST + 1), 0);
+            self.body = Body::new(short.key(), &string, short.deadline());
         }
-        match &mut self.body {
-            Body::Short { key_length, bytes } => {
-                &mut Arc::make_mut(bytes)[usize::from(*key_length)..]
-            }
-            Body::Long(long) => {
+        match self.body.form_mut() {
+            Form::Short(short) => short.change(change),
+            Form::Apart(Apart::Long(long)) => {
                 let string = &mut Arc::make_mut(long).value;
                 string.resize(length.max(string.len()), 0);
-                string
+                change(string)
             }
-            Body::Collection(_) => unreachable!("commands check the type first"),
+            Form::Apart(Apart::Collection(_)) => unreachable!("commands check the type first"),
         }
     }
 
     /// Overwrites the string from `offset` on, and makes it longer if that is needed.
     pub fn write_at(&mut self, offset: usize, bytes: &[u8]) {
         let end = offset + bytes.len();
-        self.padded(end)[offset..end].copy_from_slice(bytes);
+        self.change_padded(end, |string| string[offset..end].copy_from_slice(bytes));
     }
 
     /// Returns a hash of key, value, deadline and version.
@@ -152,7 +208,7 @@ impl Pair {
             all.iter().fold(form, |before, each| hash(hash(before, each.member), each.value))
         });
         let pair = fold(fold(hash_key(self.key()), value), self.version);
-        self.deadline.map_or(pair, |deadline| fold(pair, deadline.number()))
+        self.deadline().map_or(pair, |deadline| fold(pair, deadline.number()))
     }
 }
 
@@ -176,4 +232,34 @@ fn hash(start: u64, bytes: &[u8]) -> u64 {
 pub fn fold(hash: u64, word: u64) -> u64 {
     let mixed = (hash ^ word).wrapping_add(MULTIPLIER).wrapping_mul(0xbf58_476d_1ce4_e5b9);
     mixed ^ (mixed >> 29)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The lengths lie on both sides of the limit of a short string.
+    #[test]
+    fn string_and_deadline_change_apart_and_leave_a_snapshots_copy_alone() {
+        let (key, some) = (&b"key"[..], |number| Deadline::of_number(number));
+        for length in [0, 1, short::MOST - key.len(), short::MOST - key.len() + 1, 5_000] {
+            let mut string = vec![b'a'; length];
+            let mut pair = Pair::new(key, &string);
+            for deadline in [some(5), some(u64::MAX), None] {
+                let (copy, before) = (pair.clone(), pair.digest());
+                pair.set_deadline(deadline);
+                assert_eq!(pair.string(), string);
+                string.fill(b'b');
+                pair.set(&string);
+                pair.write_at(string.len(), b"c");
+                string.push(b'c');
+                let whole = (pair.key(), pair.string(), pair.deadline());
+                assert_eq!(whole, (key, &string[..], deadline));
+                let (second, middle) = (pair.clone(), pair.digest());
+                pair.write_at(0, b"d");
+                string[0] = b'd';
+                assert_eq!((copy.digest(), second.digest()), (before, middle));
+            }
+        }
+    }
 }

@@ -114,7 +114,7 @@ fn restore(store: &mut Store, arguments: &mut Arguments, reply: &mut Vec<u8>) ->
         store.set(key, &string, lifetime);
         // Unless its time is over, the key is there now, with its deadline.
         if let Some((collection, pair)) = collection.zip(store.pair(key)) {
-            store.set_collection(key, collection, pair.deadline);
+            store.set_collection(key, collection, pair.deadline());
         }
         reply::ok(reply);
     }

@@ -135,14 +135,16 @@ impl<T> Table<T> {
         })
     }
 
-    /// Prefetches the elements that these hashes probably belong to, and returns them. The lookups
-    /// do not depend on each other, so that the processor waits for memory once for all of them:
-    /// first for the tags, then for the counters that a change reads.
+    /// Prefetches the elements that these hashes probably belong to, and returns them. Each step first
+    /// reads from all its places without deciding anything by that, so that the processor waits for
+    /// memory once for all of them.
     pub fn likely<const N: usize>(&self, hashes: [u64; N]) -> [Option<&T>; N] {
-        let buckets = hashes.map(|hash| (self.bucket(self.number(hash)), hash));
-        let places = buckets.map(|(bucket, hash)| (bucket, bucket.likely_position(hash)));
-        black_box(places.map(|(bucket, _)| bucket.sharers()));
-        places.map(|(bucket, place)| bucket.get(place?))
+        let buckets = hashes.map(|hash| self.bucket(self.number(hash)));
+        black_box(buckets.map(Bucket::ends));
+        let places: [_; N] = std::array::from_fn(|at| buckets[at].likely_place(hashes[at]));
+        black_box(places.map(|place| place.is_some()));
+        black_box(buckets.map(Bucket::sharers));
+        places.map(Option::as_ref)
     }
 
     /// Returns a copy of the table at this moment. Takes time for each group of buckets, not for

@@ -32,8 +32,10 @@ impl Unwritten {
             }
             drop(left);
             let is_whole = self.done == all.len();
-            let deadline =
-                pair.deadline.filter(|_| is_whole).map(|deadline| deadline.number().to_le_bytes());
+            let deadline = pair
+                .deadline()
+                .filter(|_| is_whole)
+                .map(|deadline| deadline.number().to_le_bytes());
             parts.extend([
                 all.key().into(),
                 vec![all.kind() as u8, all.is_large().into()],
@@ -71,6 +73,6 @@ pub fn read_record(store: &mut Store, key: &[u8], parts: &mut Arguments) -> Opti
             all.extend(elements);
             all.len()
         });
-        extended.ok().map(|_| store.change(key, |pair| pair.deadline = deadline))
+        extended.ok().map(|_| store.change(key, |pair| pair.set_deadline(deadline)))
     })
 }

@@ -2,10 +2,10 @@
 //! value has its length before it. Snapshots encode elements in the same way.
 
 use std::ops::Range;
-use std::sync::Arc;
 
 use super::{Element, Kind};
 use crate::arguments::{number_size, put_number, take_argument};
+use crate::thin::Thin;
 
 /// Maximum number of elements. The form decides the order, so both limits change only with the level.
 const MOST: usize = 128;
@@ -18,7 +18,7 @@ const HEADER: usize = 6;
 
 #[derive(Clone, Debug)]
 pub struct Packed {
-    bytes: Arc<[u8]>,
+    bytes: Thin,
 }
 
 impl<'a> Element<'a> {
@@ -42,11 +42,15 @@ impl Packed {
     /// A collection of `len` encoded elements.
     pub fn new(kind: Kind, key: &[u8], len: u8, encoded: &[u8]) -> Packed {
         let key_length = (key.len() as u32).to_le_bytes();
-        Packed { bytes: [&[kind as u8, len][..], &key_length, key, encoded].concat().into() }
+        Packed { bytes: Thin::new(&[&[kind as u8, len][..], &key_length, key, encoded].concat()) }
     }
 
     pub fn renamed(&self, key: &[u8]) -> Packed {
         Packed::new(self.kind(), key, self.len() as u8, self.encoded())
+    }
+
+    pub fn bytes(&self) -> &Thin {
+        &self.bytes
     }
 
     pub fn kind(&self) -> Kind {
@@ -91,7 +95,7 @@ impl Packed {
             new.into_iter().for_each(|element| element.encode(&mut bytes));
             bytes.extend_from_slice(&self.bytes[end..]);
             bytes[1] = len as u8;
-            self.bytes = bytes.into();
+            self.bytes = Thin::new(&bytes);
         }
         has_room
     }

@@ -10,8 +10,8 @@ const WORDS: usize = 3;
 /// are compared one by one.
 const LANES: usize = 8 * WORDS;
 
-/// Number of places for elements by which a bucket grows. Multiples of three pairs nearly fill the
-/// sizes that mimalloc hands out.
+/// Number of places for elements by which a bucket grows. More would leave more places
+/// unused; fewer would copy more often.
 const STEP: usize = 3;
 
 const LOWEST: u64 = u64::from_ne_bytes([1; 8]);
@@ -119,10 +119,17 @@ impl<T> Bucket<T> {
         self.elements.get(at)?.as_ref()
     }
 
-    /// Returns the place where an element with this hash probably is, if it has a tag.
+    /// Returns the place where an element with this hash probably is, without looking at it.
     #[inline]
-    pub fn likely_position(&self, hash: u64) -> Option<usize> {
-        self.tags.lanes_with(Tags::of(hash)).next()
+    pub fn likely_place(&self, hash: u64) -> &Option<T> {
+        let lane = self.tags.lanes_with(Tags::of(hash)).next();
+        lane.and_then(|lane| self.elements.get(lane)).unwrap_or(&None)
+    }
+
+    /// Reads from both cache lines in which the bucket may lie.
+    #[inline]
+    pub fn ends(&self) -> u64 {
+        self.tags.0[WORDS - 1] ^ self.elements.as_ptr().addr() as u64
     }
 
     /// Number of buckets that share the elements. A change reads it to decide whether to copy them.

@@ -1,0 +1,36 @@
+//! Shared bytes behind one word. Their length lies with them, not beside the pointer, so that every key
+//! takes less room in the table.
+
+use std::ops::Deref;
+
+use triomphe::{Arc, ThinArc};
+
+/// Bytes that clones share.
+#[derive(Clone, Debug)]
+pub struct Thin(ThinArc<(), u8>);
+
+impl Thin {
+    pub fn new(bytes: &[u8]) -> Thin {
+        Thin(ThinArc::from_header_and_slice((), bytes))
+    }
+
+    pub fn is_shared(&self) -> bool {
+        ThinArc::strong_count(&self.0) > 1
+    }
+
+    /// Changes the bytes, and copies them before if they are shared.
+    pub fn change<T>(&mut self, change: impl FnOnce(&mut [u8]) -> T) -> T {
+        if self.is_shared() {
+            *self = Thin::new(self);
+        }
+        self.0.with_arc_mut(|own| change(Arc::get_mut(own).expect("not shared").slice_mut()))
+    }
+}
+
+impl Deref for Thin {
+    type Target = [u8];
+
+    fn deref(&self) -> &[u8] {
+        &self.0.slice
+    }
+}
