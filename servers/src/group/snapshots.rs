@@ -27,7 +27,9 @@ pub(crate) use self::sending::Sending;
 /// Time without another attempt after a snapshot failed for lack of disk space.
 const RETRY: Micros = Micros(1_000_000);
 /// Factor by which the log must have grown less for a snapshot in a lull.
-const EARLIER_IN_A_LULL: u64 = 8;
+const EARLIER_IN_A_LULL: u64 = 16;
+/// It must have grown by this part of `storage.snapshot` at least.
+const LEAST_IN_A_LULL: u64 = 4;
 
 /// Work on snapshots that the driver passes to the snapshot thread.
 pub enum Task {
@@ -142,7 +144,7 @@ impl Snapshots {
     /// Returns the growth of the log from which on a snapshot is taken in a lull, in bytes. Else a
     /// store that was filled and is then only read would keep a log of its own size in memory.
     fn due_in_a_lull_after(&self) -> u64 {
-        (self.due_after() / EARLIER_IN_A_LULL).max(self.growth)
+        (self.due_after() / EARLIER_IN_A_LULL).max(self.growth / LEAST_IN_A_LULL)
     }
 
     /// Returns the limit of the log in memory: the larger the snapshots are, the more may stay for

@@ -111,12 +111,12 @@ fn in_a_lull_one_is_taken_before_the_log_is_as_large_as_the_last() {
     let mut node = Alone::with_snapshot_bytes(1_000);
     node.apply(1);
     let mut large = node.received(at(1, 1));
-    large.size = 16_000;
+    large.size = 32_000;
     node.kept(large);
     node.pass(3_000);
     node.apply(4);
     node.pass(3_000);
-    assert_eq!(node.taken(), None, "less than an eighth is not worth a snapshot");
+    assert_eq!(node.taken(), None, "less than a sixteenth is not worth a snapshot");
     for _ in 0..20 {
         node.apply(1);
         node.pass(500);
