@@ -103,6 +103,31 @@ fn its_allocator_keeps_free_memory_for_100_ms_unless_told_otherwise() {
 }
 
 #[test]
+fn an_idle_node_gives_back_the_memory_of_its_former_log() {
+    let cluster = Cluster::found(1);
+    let mut command = cluster.serve(1);
+    command.env("MIMALLOC_PURGE_DELAY", "3600000"); // so that the allocator does nothing by itself
+    let mut node = Process::start(&mut command);
+    node.log_where(|line| line.contains(" ready: "));
+    let resident = || {
+        let status = fs::read_to_string(format!("/proc/{}/status", node.pid())).unwrap();
+        let line = status.lines().find_map(|line| line.strip_prefix("RssAnon:")).unwrap();
+        line.trim_end_matches("kB").trim().parse::<usize>().unwrap() << 10
+    };
+    let (mut client, value) = (cluster.client(1), "v".repeat(64 << 10));
+    for _ in 0..240 {
+        ask(&mut client, &["SET", "key", &value]);
+    }
+    let full = resident();
+    ask(&mut client, &["RAFT.SNAPSHOT"]);
+    let asked = Instant::now();
+    while resident() > full - (6 << 20) {
+        assert!(asked.elapsed() < PATIENCE, "{} of {full} bytes stay", resident());
+        std::thread::sleep(Duration::from_millis(50));
+    }
+}
+
+#[test]
 fn sigkill_loses_nothing_that_was_answered() {
     let cluster = Cluster::found(1);
     let mut answered = 0;

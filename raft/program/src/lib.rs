@@ -3,6 +3,7 @@
 
 mod commands;
 mod options;
+mod trimming;
 
 use std::io::{self, Write};
 use std::process::{self, ExitCode};

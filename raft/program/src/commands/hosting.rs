@@ -228,6 +228,7 @@ async fn serve_clients(
         let sentinel = Sentinel::new(name, Rc::clone(&server), Rc::clone(&clients));
         tokio::task::spawn_local(sentinel.serve(listeners, mailbox.leadership()));
     }
+    tokio::task::spawn_local(crate::trimming::trim_when_calm(mailbox.clone()));
     match http.map(Claimed::listen) {
         Some(Ok(listeners)) => {
             let http = Http::new(Rc::clone(&server), Rc::clone(&clients));

@@ -1,0 +1,38 @@
+//! Gives free memory back to the kernel once writes have calmed down. mimalloc does that only while it
+//! is used, so a node that was filled and is then idle would keep the memory of its former log.
+
+use std::hint::black_box;
+use std::time::Duration;
+
+use messages::LogPosition;
+use servers::node::mailbox::Mailbox;
+
+/// Time between two looks at the log.
+const LOOK: Duration = Duration::from_secs(1);
+/// Writes are calm if the log grows by less than this between two looks, in bytes.
+const TRICKLE: usize = 256 << 10;
+
+/// Trims memory each time that the log has become shorter and writes are calm. Must run on the node's
+/// thread, since mimalloc has a heap for each.
+pub async fn trim_when_calm(mailbox: Mailbox) {
+    let (mut trimmed, mut base, mut bytes) = (LogPosition::ZERO, LogPosition::ZERO, 0);
+    loop {
+        tokio::time::sleep(LOOK).await;
+        let status = mailbox.status();
+        let is_calm = status.log_base == base && status.log_bytes.abs_diff(bytes) < TRICKLE;
+        (base, bytes) = (status.log_base, status.log_bytes);
+        if is_calm && trimmed != base {
+            trimmed = base;
+            trim();
+        }
+    }
+}
+
+/// mimalloc has no safe function for this, but frees all that it can before it lets an allocation fail
+/// (`_mi_malloc_generic`).
+fn trim() {
+    // More than the address space has left, but not so much that mimalloc refuses it without trying.
+    if let Ok(size) = usize::try_from(255_u64 << 40) {
+        let _ = black_box(&mut Vec::<u8>::new()).try_reserve_exact(size);
+    }
+}
