@@ -14,8 +14,8 @@
 //! **Sending** takes one system call for each frame, at once. What the kernel does not accept waits
 //! in a bounded backlog, which is dropped with its connection.
 //!
-//! **Wake-ups.** Every socket has the waker of the task that last waited, so each call can continue
-//! whatever is ready. Waiting ends when a whole frame or a change of a connection is there.
+//! **Wake-ups.** Every socket rings a [`Bell`], which wakes the task that last waited, so each call can
+//! continue whatever is ready. Waiting ends when a whole frame or a change of a connection is there.
 //!
 //! **Lost peers.** When a peer's process ends, its connections close, which this node notices at
 //! once because it also reads from them. A host that falls silent is given up when it acknowledges
@@ -30,6 +30,7 @@
 //! lane; inbound one frame and one read for each connection, and few connections of unknown nodes.
 
 mod arrival;
+mod bell;
 mod inbound;
 mod outbound;
 mod place;
@@ -41,7 +42,7 @@ use std::collections::BTreeMap;
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::task::{Context, Poll, Waker};
+use std::task::{Context, Poll};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -52,6 +53,7 @@ use tokio::net::TcpStream;
 use tokio::sync::Mutex;
 use tokio::time::{Interval, MissedTickBehavior, interval};
 
+use self::bell::Bell;
 use self::inbound::Inbound;
 use self::outbound::Link;
 use self::place::Place;
@@ -82,8 +84,10 @@ pub struct Lanes<P> {
     /// Ticks when peers are to be asked whether they still respond.
     beat: Option<Interval>,
     record: Record,
-    /// The waker of the task that last waited.
-    waker: Waker,
+    /// Whether frames waited for a link when all were last polled.
+    has_backlog: bool,
+    /// Rings for everything except the frames that arrive.
+    bell: Bell,
 }
 
 impl<P: Protocol> Lanes<P> {
@@ -142,7 +146,8 @@ impl<P: Protocol> Lanes<P> {
             links: BTreeMap::new(),
             beat,
             record: Record::default(),
-            waker: Waker::noop().clone(),
+            has_backlog: false,
+            bell: Bell::default(),
         };
         for (peer, address) in peers {
             if !can_be_called(&address) {
@@ -163,15 +168,21 @@ impl<P: Protocol> Lanes<P> {
     }
 
     /// Continues everything except receiving frames.
-    fn progress(&mut self, context: &mut Context<'_>) {
+    fn progress(&mut self) {
+        let Some(waker) = self.bell.answer() else { return };
+        let context = &mut Context::from_waker(&waker);
         self.inbound.poll_new(context, &mut self.record);
         for link in self.links.values_mut() {
             link.poll(context, &mut self.record);
         }
         while self.beat.as_mut().is_some_and(|beat| beat.poll_tick(context).is_ready()) {
             self.inbound.beat();
-            self.links.values_mut().for_each(|link| link.beat(&mut self.record));
+            for link in self.links.values_mut() {
+                link.beat(&mut self.record);
+                link.poll(context, &mut self.record);
+            }
         }
+        self.has_backlog = self.links.values().any(Link::has_backlog);
     }
 }
 
@@ -183,7 +194,13 @@ impl<P: Protocol> Transport for Lanes<P> {
             return Sent::Dropped;
         }
         match self.links.get_mut(&(lane, to)) {
-            Some(link) => link.send(frame, &mut self.record),
+            Some(link) => {
+                let sent = link.send(frame, &mut self.record);
+                if sent == Sent::Dropped || self.has_backlog || link.has_backlog() {
+                    self.bell.ring();
+                }
+                sent
+            }
             None => {
                 counts.unconnected += 1;
                 Sent::Dropped
@@ -204,14 +221,13 @@ impl<P: Protocol> Transport for Lanes<P> {
     }
 
     fn flush(&mut self) -> bool {
-        let waker = self.waker.clone();
-        self.progress(&mut Context::from_waker(&waker));
-        self.links.values().any(Link::has_backlog)
+        self.progress();
+        self.has_backlog
     }
 
     fn poll_readable(&mut self, context: &mut Context<'_>) -> Poll<()> {
-        self.waker.clone_from(context.waker());
-        self.progress(context);
+        self.bell.pass_on_to(context);
+        self.progress();
         let is_frame = self.inbound.poll_frame(context, &mut self.record);
         let is_news = self.record.changes.take_news();
         if is_frame || is_news { Poll::Ready(()) } else { Poll::Pending }
@@ -223,6 +239,7 @@ impl<P: Protocol> Transport for Lanes<P> {
             return;
         }
         self.addresses.insert(peer, address.to_owned());
+        self.bell.ring();
         let place = Arc::new(Mutex::new(Place::new(address.to_owned())));
         for lane in LANES {
             let number = self.links.get(&(lane, peer)).map_or(0, Link::next_number);

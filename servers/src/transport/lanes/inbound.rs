@@ -18,6 +18,7 @@ use rustix::net::{Shutdown, shutdown};
 use tokio::time::{Sleep, sleep};
 
 use super::arrival::{Arrival, Arrived};
+use super::bell::Bell;
 use super::protocol::{Aside, Hello, Next, Protocol};
 use super::security::Security;
 use super::{LANES, Record, keep_alive, preamble};
@@ -71,6 +72,8 @@ pub struct Inbound<P> {
 struct Connection<P> {
     protocol: PhantomData<P>,
     stream: Socket,
+    /// Silent while there is no frame, and nothing to read.
+    bell: Bell,
     accepted: u64,
     name: Vec<u8>,
     /// The process that has opened the connection, and the connection's number there, if known.
@@ -177,7 +180,7 @@ impl<P: Protocol> Inbound<P> {
     }
 
     /// Returns whether a whole frame is there. Otherwise the task is woken when there may be one.
-    pub fn poll_frame(&mut self, context: &mut Context<'_>, record: &mut Record) -> bool {
+    pub fn poll_frame(&mut self, context: &Context<'_>, record: &mut Record) -> bool {
         let mut is_there = false;
         for connection in &mut self.named {
             is_there |= connection.poll_frame(context, record);
@@ -293,6 +296,7 @@ impl<P: Protocol> Connection<P> {
         Connection {
             protocol: PhantomData,
             stream,
+            bell: Bell::default(),
             accepted,
             name: hello.name,
             order: hello.preamble.map(|preamble| (preamble.start, preamble.number)),
@@ -320,6 +324,9 @@ impl<P: Protocol> Connection<P> {
 
     /// Returns the next frame, and reads if necessary.
     fn take(&mut self, record: &mut Record) -> Option<Bytes> {
+        if !self.bell.has_rung() {
+            return None;
+        }
         let Reading::Frame(head, length) = self.read(record) else { return None };
         self.buffer.advance(head);
         Some(if length < COPIED_BELOW {
@@ -347,12 +354,18 @@ impl<P: Protocol> Connection<P> {
         self.ended |= self.patience.is_some_and(|patience| self.silent > patience);
     }
 
-    fn poll_frame(&mut self, context: &mut Context<'_>, record: &mut Record) -> bool {
+    fn poll_frame(&mut self, context: &Context<'_>, record: &mut Record) -> bool {
+        self.bell.pass_on_to(context);
+        let Some(waker) = self.bell.answer() else { return false };
+        let context = &mut Context::from_waker(&waker);
         loop {
             match self.read(record) {
-                Reading::Frame(..) => return true,
+                Reading::Frame(..) => {
+                    self.bell.ring();
+                    return true;
+                }
                 Reading::Enough => {
-                    context.waker().wake_by_ref();
+                    waker.wake();
                     return false;
                 }
                 Reading::Dry => {
