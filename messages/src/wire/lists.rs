@@ -106,11 +106,12 @@ impl<T: Decode> FromElements for Arc<[T]> {
         mut elements: A,
         source: Source<'_>,
     ) -> Result<Arc<[T]>, A::Error> {
-        // Most entries have one command: built directly, they need no `Vec` that is copied.
-        if elements.size_hint() == Some(1)
-            && let Some(only) = next(&mut elements, source)?
+        // Most entries have an origin and one command: built directly, they need no `Vec` that is copied.
+        if elements.size_hint() == Some(2)
+            && let Some(first) = next(&mut elements, source)?
+            && let Some(second) = next(&mut elements, source)?
         {
-            return Ok(Arc::new([only]));
+            return Ok(Arc::new([first, second]));
         }
         Vec::take(elements, source).map(Arc::from)
     }
