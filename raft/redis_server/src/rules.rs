@@ -11,6 +11,16 @@ use super::{access, commands};
 /// Maximum number of rules in one request.
 const MOST_WORDS: usize = 1024;
 
+/// Commands of Redis 7.0 that the store lacks. Rules may name them, as rules that were written for Redis do.
+const ABSENT: &str = "acl|load asking bgrewriteaof bgsave blmove blmpop blpop brpop brpoplpush bzmpop \
+    bzpopmax bzpopmin client|caching client|getredir client|pause client|tracking \
+    client|trackinginfo client|unblock client|unpause cluster config|rewrite debug failover \
+    lastsave lolwut memory|doctor memory|malloc-stats memory|purge memory|stats migrate module \
+    monitor pfdebug pfselftest psubscribe psync publish pubsub punsubscribe replconf replicaof \
+    restore-asking save shutdown slaveof spublish ssubscribe subscribe sunsubscribe sync \
+    unsubscribe wait xack xadd xautoclaim xclaim xdel xgroup xinfo xlen xpending xrange xread \
+    xreadgroup xrevrange xsetid xtrim";
+
 /// Returns a request that changes users with its passwords hashed. The error is the reply.
 pub fn for_the_log(slot: Slot, request: &[u8]) -> Result<Vec<u8>, Vec<u8>> {
     let Some(setuser) = slot.attempts(request).find(|attempt| attempt.name == "acl|setuser") else {
@@ -46,10 +56,10 @@ fn hashed(word: &[u8]) -> Vec<u8> {
     }
 }
 
-/// Checks that a rule names no command that does not exist.
+/// Checks that a rule names no command that exists neither here nor in Redis.
 fn check_command(rule: Rule) -> Result<(), &'static str> {
     let Rule::Commands(Grant { allows, name, category: None }) = rule else { return Ok(()) };
-    let names = || commands::runnable().map(|(name, _)| name);
+    let names = || commands::runnable().map(|(name, _)| name).chain(ABSENT.split(' '));
     let exists = |name: &str| names().any(|known| known == name);
     let is_container = |name: &str| {
         names().any(|known| known.split_once('|').is_some_and(|(outer, _)| outer == name))

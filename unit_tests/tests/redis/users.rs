@@ -197,6 +197,15 @@ fn a_session_shows_a_reply_only_to_its_user() {
 }
 
 #[test]
+fn rules_may_name_commands_that_only_redis_has() {
+    talk(
+        &mut open(|_| {}).connect(),
+        "acl setuser ann +@all -debug +debug|object -config|rewrite +publish => +OK
+         acl setuser ann -debugg => -ERR Error in ACL SETUSER modifier '-debugg': Unknown command",
+    );
+}
+
+#[test]
 fn nothing_runs_as_if_a_refused_select_or_watch_had_succeeded() {
     let server = open(|_| {});
     let [_, mut ann] = with_ann(&server, "~a +@all -select +select|1");
