@@ -3,7 +3,10 @@
 
 use std::rc::Rc;
 
+use messages::Level;
 use states::Time;
+use store::arguments::Arguments;
+use store::commands::{self, Command};
 use store::users::Denial;
 
 use super::access::Ask;
@@ -33,6 +36,17 @@ pub struct Admission {
 }
 
 impl Admission {
+    /// Returns the command of the usual request, which the store gets just as it is, and for which
+    /// [`admit`](Admission::admit) would do nothing.
+    #[inline]
+    pub fn usual(&self, transactions: &Transactions, request: &[u8]) -> Option<&'static Command> {
+        let (command, _) = commands::resolve(Arguments::again(request), Level::NEWEST).ok()?;
+        let is_usual = transactions.passes_on(command)
+            && !command.changes_users()
+            && self.login.is_unrestricted();
+        is_usual.then_some(command)
+    }
+
     /// Routes the request that `bytes` hold from `begin` on, and may replace it there. The error says
     /// that nothing was done, since the cluster must be asked first.
     pub fn admit(

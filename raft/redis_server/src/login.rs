@@ -87,6 +87,16 @@ impl Login {
         self.is_anonymous() && self.guard.is_locked()
     }
 
+    /// Returns whether the cluster is known to have neither users nor a password, so that there is nothing
+    /// to check or to ask before a command on data.
+    pub fn is_unrestricted(&self) -> bool {
+        let guard = &self.guard;
+        self.is_anonymous()
+            && !guard.has_password()
+            && !guard.mirror.has_users()
+            && !guard.is_unsure()
+    }
+
     fn user(&self) -> Option<UserId> {
         match &*self.who.borrow() {
             Who::Anonymous => (!self.guard.has_password()).then_some(UserId::ANONYMOUS),

@@ -184,10 +184,15 @@ fn whole(bytes: &[u8]) -> Option<usize> {
 }
 
 /// Appends a reply of the store, whose encoding [`store::reply`] describes, in a client's protocol.
+#[inline]
 pub fn put(reply: &[u8], protocol: Protocol, out: &mut Vec<u8>) {
-    if matches!(reply, [b'+' | b':', ..] | [b'$', b'0'..=b'9', ..]) {
-        return out.extend_from_slice(reply);
+    match reply {
+        [b'+' | b':', ..] | [b'$', b'0'..=b'9', ..] => out.extend_from_slice(reply),
+        _ => translate(reply, protocol, out),
     }
+}
+
+fn translate(reply: &[u8], protocol: Protocol, out: &mut Vec<u8>) {
     if scope::is_unknown(reply) {
         return reply::error(out, LEVEL_TOO_LOW);
     }

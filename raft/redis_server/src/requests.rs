@@ -183,7 +183,7 @@ impl Requests {
         while !self.is_full() && !input.is_empty() {
             self.parser.set_unauthenticated(self.admission.login.is_stranger());
             match self.parser.read(input, &mut self.bytes) {
-                Ok(Progress::Request) => self.on_request(at, Told::NotAsked),
+                Ok(Progress::Request) => self.on_new_request(at),
                 Ok(Progress::Partial) => {}
                 Err(error) => self.broken = Some(error),
             }
@@ -196,9 +196,35 @@ impl Requests {
         self.parked.take_if(|_| self.held.is_empty())
     }
 
+    /// Returns where the held requests end, and the size of the transactions that they execute.
+    fn held_sizes(&self) -> (usize, usize) {
+        self.held.last().map_or((0, 0), |last| (last.end, last.executed))
+    }
+
+    /// Like [`on_request`](Requests::on_request), with a shortcut for the usual request.
+    fn on_new_request(&mut self, at: Time) {
+        let ((begin, executed), end) = (self.held_sizes(), self.bytes.len());
+        let Some(command) = self.admission.usual(&self.transactions, &self.bytes[begin..]) else {
+            return self.on_request(at, Told::NotAsked);
+        };
+        let (slot, part) = (Slot::Store(command), (end - begin, command.is_write()));
+        let kind = Kind::of(slot, None);
+        self.held.push(Held {
+            slot,
+            scope: None,
+            part,
+            end,
+            executed,
+            kind,
+            at,
+            ends_batch: false,
+        });
+        self.take_in();
+    }
+
     /// Handles the complete request after those that are held.
     pub fn on_request(&mut self, at: Time, told: Told) {
-        let (begin, executed) = self.held.last().map_or((0, 0), |last| (last.end, last.executed));
+        let (begin, executed) = self.held_sizes();
         let request = (&mut self.bytes, begin);
         let slot = match self.admission.admit(&mut self.transactions, request, at, told) {
             Ok(slot) => slot,
@@ -227,6 +253,7 @@ impl Requests {
     }
 
     /// Adds the last request to the batch if it fits.
+    #[inline]
     fn take_in(&mut self) {
         let Some(held) = self.held.last() else { return };
         let too_large = held.size() > MAX_BYTES && self.held.len() > 1;
@@ -349,6 +376,11 @@ impl Requests {
         let size = wanted.map(|held| held.part.0).sum();
         if size == 0 {
             return Bytes::new();
+        }
+        let is_as_it_came =
+            |held: &Held| matches!(held, Held { slot: Slot::Store(_), scope: None, .. });
+        if self.held[..self.batch].iter().all(|held| is_wanted(held) && is_as_it_came(held)) {
+            return Bytes::copy_from_slice(&self.bytes[..size]);
         }
         let mut bytes = Vec::with_capacity(size);
         let requests = self.slots().zip(&self.held).filter(|(_, held)| is_wanted(held));

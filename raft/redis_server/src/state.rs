@@ -59,6 +59,7 @@ pub struct Node<'a> {
 
 impl Node<'_> {
     /// Counts a request of the batch that got this reply.
+    #[inline]
     pub fn count(&self, slot: Slot, request: &[u8], reply: &[u8]) {
         self.server.statistics.borrow_mut().count(slot, request, reply, self.took);
     }

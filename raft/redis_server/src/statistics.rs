@@ -29,8 +29,11 @@ pub struct Statistics {
     pub failed_reads: u64,
     pub errors: u64,
     pub errors_by_code: BTreeMap<String, u64>,
-    /// By the address and length of the name, which compare faster than its letters.
-    commands: BTreeMap<(usize, usize), (&'static str, Box<Calls>)>,
+    commands: Vec<(&'static str, Calls)>,
+    /// Places in `commands` by the address and length of the name, which compare faster than its letters.
+    places: BTreeMap<(usize, usize), usize>,
+    /// The place of the last command, which is often the next one's.
+    last: usize,
 }
 
 /// The requests of one command.
@@ -66,6 +69,7 @@ impl Calls {
 
 impl Statistics {
     /// Counts a request that got this reply after `took`.
+    #[inline]
     pub fn count(&mut self, slot: Slot, request: &[u8], reply: &[u8], Micros(took): Micros) {
         let error = reply.strip_prefix(b"-");
         if let Some(name) = slot.name() {
@@ -77,8 +81,13 @@ impl Statistics {
                 *bucket += 1;
             }
         }
-        let Some(error) = error else { return };
-        self.count_error(error);
+        if let Some(error) = error {
+            self.count_error(error);
+            self.count_if_rejected(slot, request);
+        }
+    }
+
+    fn count_if_rejected(&mut self, slot: Slot, request: &[u8]) {
         let rejected = match slot {
             Slot::Denied { name, .. } => name,
             Slot::Invalid | Slot::Said(_) => catalog::name_of(request),
@@ -90,15 +99,24 @@ impl Statistics {
     }
 
     fn calls(&mut self, name: &'static str) -> &mut Calls {
-        let entry = self.commands.entry((name.as_ptr().addr(), name.len()));
-        &mut entry.or_insert_with(|| (name, Box::default())).1
+        if !self.commands.get(self.last).is_some_and(|(last, _)| std::ptr::eq(*last, name)) {
+            self.last = self.place(name);
+        }
+        &mut self.commands[self.last].1
+    }
+
+    fn place(&mut self, name: &'static str) -> usize {
+        *self.places.entry((name.as_ptr().addr(), name.len())).or_insert_with(|| {
+            self.commands.push((name, Calls::default()));
+            self.commands.len() - 1
+        })
     }
 
     fn count_error(&mut self, error: &[u8]) {
         self.errors += 1;
         let word = error.split(u8::is_ascii_whitespace).next().unwrap_or_default();
-        let is_code =
-            (1..=LONGEST_CODE).contains(&word.len()) && word.iter().all(u8::is_ascii_uppercase);
+        let is_letter = |byte: &u8| matches!(byte, b'A'..=b'Z' | b'0'..=b'9' | b'_');
+        let is_code = (1..=LONGEST_CODE).contains(&word.len()) && word.iter().all(is_letter);
         let code = str::from_utf8(word).ok().filter(|_| is_code).unwrap_or("ERR");
         if let Some(count) = self.errors_by_code.get_mut(code) {
             *count += 1;
@@ -111,7 +129,7 @@ impl Statistics {
     pub fn commands(&self) -> BTreeMap<&'static str, Calls> {
         // A name may have several addresses.
         let mut by_name = BTreeMap::<_, Calls>::new();
-        for (name, calls) in self.commands.values() {
+        for (name, calls) in &self.commands {
             by_name.entry(*name).or_default().add(calls);
         }
         by_name
@@ -120,7 +138,7 @@ impl Statistics {
     /// Returns the sum of all commands.
     pub fn total(&self) -> Calls {
         let mut total = Calls::default();
-        self.commands.values().for_each(|(_, calls)| total.add(calls));
+        self.commands.iter().for_each(|(_, calls)| total.add(calls));
         total
     }
 }

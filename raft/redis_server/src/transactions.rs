@@ -97,6 +97,14 @@ impl Transactions {
             .filter(|scope| scope.level > self.level || self.scope != Scope::default())
     }
 
+    /// Returns whether a command is neither queued nor refused, and states no scope.
+    pub fn passes_on(&self, command: &store::commands::Command) -> bool {
+        !self.is_open()
+            && !self.elsewhere
+            && self.scope == Scope::default()
+            && command.level <= self.level
+    }
+
     /// Returns whether requests are being queued.
     pub fn is_open(&self) -> bool {
         self.open.is_some()

@@ -201,11 +201,12 @@ impl Interpreter {
     ) -> Outcome {
         *self.context.settings() = Settings { random: run.seed, ..Settings::default() };
         let (keys, arguments) = (self.list(run.keys)?, self.list(run.arguments)?);
+        let mut commands = redis::Commands::new(host);
         let (succeeded, result) = self.lua.scope(|scope| {
             let host = scope.create_function_mut(
                 |lua, (request, count, values): (u8, usize, MultiValue)| {
                     self.context
-                        .call(lua, "call", count, values, |call| redis::ask(call, host, request))
+                        .call(lua, "call", count, values, |call| commands.ask(call, request))
                 },
             )?;
             let (size, name) = (run.program.source.len(), run.function);

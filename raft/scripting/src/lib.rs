@@ -9,7 +9,7 @@
 //! - `interpreter`: the Lua state; `sandbox/*.lua`: all that scripts see of it;
 //! - `native`: functions in Rust that scripts call, namely those of `redis`, `registration`,
 //!   `strings` with `patterns`, `numbers`, `json`, `msgpack` and `structs`;
-//! - `replies`: RESP to Lua and back.
+//! - `replies`: RESP to Lua and back; `words`: a command for the host.
 
 mod budget;
 mod collisions;
@@ -29,6 +29,7 @@ mod strings;
 mod structs;
 #[cfg(test)]
 mod tests;
+mod words;
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -37,6 +38,7 @@ pub use budget::{Budget, Exhausted, MAX_STEPS};
 pub use header::{Flags, library_name, script_flags};
 use interpreter::Interpreter;
 pub use numbers::print_exactly;
+pub use words::Words;
 
 /// A SHA-1 in lower-case hexadecimal digits.
 pub type Sha = [u8; 40];
@@ -57,13 +59,13 @@ pub trait Host {
     /// If the budget does not suffice.
     fn call(
         &mut self,
-        words: &[Vec<u8>],
+        words: &Words,
         budget: &Budget,
         reply: &mut Vec<u8>,
     ) -> Result<(), Exhausted>;
 
     /// Returns whether the script's user may execute a command; `None` if there is no such command.
-    fn permits(&self, words: &[Vec<u8>]) -> Option<bool>;
+    fn permits(&self, words: &Words) -> Option<bool>;
 }
 
 /// A script, or a library of functions.

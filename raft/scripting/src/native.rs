@@ -5,6 +5,7 @@
 //! and a table, or `false` and an error for Lua to raise: mlua's own errors are no strings. It must
 //! never run Lua code, so it uses no metamethods.
 
+use std::borrow::Cow;
 use std::cell::{RefCell, RefMut};
 use std::rc::Rc;
 
@@ -170,10 +171,22 @@ pub struct Call<'a> {
 impl Call<'_> {
     /// Returns an argument, counted from 0; nil if there is none.
     pub fn value(&self, at: usize) -> Outcome<Value> {
+        self.lend(at).map(Cow::into_owned)
+    }
+
+    /// Like [`value`](Call::value), without a copy where that is possible.
+    #[inline]
+    pub fn lend(&self, at: usize) -> Outcome<Cow<'_, Value>> {
         match self.arguments.front() {
-            Some(Value::Table(all)) if self.count > FEW => Ok(all.raw_get(at + 1)?),
-            _ => Ok(self.arguments.get(at).cloned().unwrap_or(Value::Nil)),
+            Some(Value::Table(all)) if self.count > FEW => Ok(Cow::Owned(all.raw_get(at + 1)?)),
+            _ => Ok(self.arguments.get(at).map_or(Cow::Owned(Value::Nil), Cow::Borrowed)),
         }
+    }
+
+    /// Lets the results have the memory of the arguments. There must be no result yet.
+    pub fn drop_arguments(&mut self) {
+        self.arguments.clear();
+        std::mem::swap(&mut self.arguments, &mut self.results);
     }
 
     /// Returns the error for an argument of another type than `kind`.
@@ -234,6 +247,7 @@ impl Call<'_> {
     }
 
     /// Adds a result.
+    #[inline]
     pub fn push(&mut self, value: impl IntoLua) -> Outcome {
         self.budget.spend(VALUE)?;
         if self.results.len() == FEW {

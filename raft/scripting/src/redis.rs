@@ -3,7 +3,7 @@
 use mlua::Value;
 
 use super::native::{Call, Failure, Library, Outcome, number_of};
-use super::{Host, numbers, replies, sha};
+use super::{Host, Words, numbers, replies, sha};
 
 pub const REDIS: Library = &[
     ("sha1hex", sha1hex),
@@ -21,45 +21,71 @@ const ACL_CHECK: u8 = 3;
 /// The price of a command, without its bytes.
 const COMMAND: usize = 40;
 
-/// `redis.call`, `redis.pcall` and `redis.acl_check_cmd`.
-pub fn ask(call: &mut Call, host: &mut dyn Host, request: u8) -> Outcome {
-    if request == ACL_CHECK {
-        let unknown = || Failure::reply("Invalid command passed to redis.acl_check_cmd()");
-        return call.push(host.permits(&words(call)?).ok_or_else(unknown)?);
-    }
-    match execute(call, host) {
-        Err(Failure::Reply(text)) if request == PCALL => {
-            call.push(replies::tagged(call.lua, "err", call.new_string(&text)?)?)
-        }
-        result => call.push(result?),
-    }
+/// Size that few commands and replies exceed, in bytes.
+const USUAL: usize = 256;
+
+/// The host of a run, and the memory of its last command and reply.
+pub struct Commands<'a> {
+    host: &'a mut dyn Host,
+    words: Words,
+    reply: Vec<u8>,
 }
 
-fn execute(call: &Call, host: &mut dyn Host) -> Outcome<Value> {
-    let mut reply = Vec::with_capacity(128);
-    call.budget.spend(COMMAND)?;
-    host.call(&words(call)?, call.budget, &mut reply)?;
-    if reply.starts_with(b"-") {
-        return Err(Failure::Reply(error_text(&reply)));
+impl<'a> Commands<'a> {
+    pub fn new(host: &'a mut dyn Host) -> Commands<'a> {
+        Commands { host, words: Words::with_capacity(USUAL), reply: Vec::with_capacity(USUAL) }
     }
-    replies::read(call, &mut &reply[..])
-}
 
-fn words(call: &Call) -> Outcome<Vec<Vec<u8>>> {
-    if call.count == 0 {
-        return Err(Failure::reply("Please specify at least one argument for this redis lib call"));
-    }
-    let word = |at| {
-        let (value, mut word) = (call.value(at)?, Vec::new());
-        if let Some(number) = number_of(&value) {
-            return Ok(numbers::print(number, numbers::EXACT, call.budget)?.into_bytes());
+    /// `redis.call`, `redis.pcall` and `redis.acl_check_cmd`.
+    pub fn ask(&mut self, call: &mut Call, request: u8) -> Outcome {
+        if request == ACL_CHECK {
+            self.take_words(call)?;
+            let unknown = || Failure::reply("Invalid command passed to redis.acl_check_cmd()");
+            return call.push(self.host.permits(&self.words).ok_or_else(unknown)?);
         }
-        let wrong =
-            || Failure::reply("Lua redis lib command arguments must be strings or integers");
-        call.append(&mut word, &value.as_string().ok_or_else(wrong)?.as_bytes())?;
-        Ok(word)
-    };
-    (0..call.count).map(word).collect()
+        match self.execute(call) {
+            Err(Failure::Reply(text)) if request == PCALL => {
+                call.push(replies::tagged(call.lua, "err", call.new_string(&text)?)?)
+            }
+            result => call.push(result?),
+        }
+    }
+
+    fn execute(&mut self, call: &mut Call) -> Outcome<Value> {
+        call.budget.spend(COMMAND)?;
+        self.take_words(call)?;
+        self.reply.clear();
+        self.host.call(&self.words, call.budget, &mut self.reply)?;
+        if self.reply.starts_with(b"-") {
+            return Err(Failure::Reply(error_text(&self.reply)));
+        }
+        replies::read(call, &mut &self.reply[..])
+    }
+
+    fn take_words(&mut self, call: &mut Call) -> Outcome {
+        let none = "Please specify at least one argument for this redis lib call";
+        require(call.count > 0, none)?;
+        self.words.clear();
+        for at in 0..call.count {
+            let value = call.lend(at)?;
+            if let Some(number) = number_of(&value) {
+                self.words
+                    .bytes
+                    .extend(numbers::print(number, numbers::EXACT, call.budget)?.bytes());
+            } else {
+                let wrong = || {
+                    Failure::reply("Lua redis lib command arguments must be strings or integers")
+                };
+                call.append(
+                    &mut self.words.bytes,
+                    &value.as_string().ok_or_else(wrong)?.as_bytes(),
+                )?;
+            }
+            self.words.cut();
+        }
+        call.drop_arguments();
+        Ok(())
+    }
 }
 
 /// Returns the text of an error, which begins with a code.

@@ -6,18 +6,13 @@ use super::*;
 struct Echo(usize);
 
 impl Host for Echo {
-    fn call(
-        &mut self,
-        words: &[Vec<u8>],
-        _: &Budget,
-        reply: &mut Vec<u8>,
-    ) -> Result<(), Exhausted> {
+    fn call(&mut self, words: &Words, _: &Budget, reply: &mut Vec<u8>) -> Result<(), Exhausted> {
         self.0 += 1;
-        reply.extend(words.last().unwrap());
+        reply.extend(words.iter().last().unwrap());
         Ok(())
     }
 
-    fn permits(&self, _: &[Vec<u8>]) -> Option<bool> {
+    fn permits(&self, _: &Words) -> Option<bool> {
         None
     }
 }

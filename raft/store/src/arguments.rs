@@ -17,6 +17,7 @@ pub struct Arguments<'a> {
 impl<'a> Arguments<'a> {
     /// Decodes a request. Validates all of it, so that iteration cannot fail. Returns `None` unless
     /// `bytes` consist of one or more arguments.
+    #[inline]
     pub fn decode(bytes: &'a [u8]) -> Option<Arguments<'a>> {
         let mut rest = bytes;
         let left = take_number(&mut rest)?;
@@ -107,6 +108,7 @@ impl<'a> Arguments<'a> {
 impl<'a> Iterator for Arguments<'a> {
     type Item = &'a [u8];
 
+    #[inline]
     fn next(&mut self) -> Option<&'a [u8]> {
         self.left = self.left.checked_sub(1)?;
         take_argument(&mut self.rest)
@@ -127,14 +129,25 @@ pub(crate) fn take_argument<'a>(rest: &mut &'a [u8]) -> Option<&'a [u8]> {
     Some(argument)
 }
 
+#[inline]
 fn take_number(rest: &mut &[u8]) -> Option<usize> {
+    if let [number @ ..0x80, after @ ..] = rest {
+        *rest = after;
+        return Some(usize::from(*number));
+    }
+    let (number, after) = split_long_number(rest)?;
+    *rest = after;
+    Some(number)
+}
+
+fn split_long_number(mut rest: &[u8]) -> Option<(usize, &[u8])> {
     let mut number = 0u64;
     for at in 0..MAX_NUMBER {
         let (&byte, after) = rest.split_first()?;
-        *rest = after;
+        rest = after;
         number |= u64::from(byte & 0x7f) << (7 * at);
         if byte < 0x80 {
-            return usize::try_from(number).ok();
+            return Some((usize::try_from(number).ok()?, rest));
         }
     }
     None
@@ -159,13 +172,21 @@ pub fn number_size(number: usize) -> usize {
 pub fn encode<'a>(
     arguments: impl IntoIterator<Item = &'a [u8], IntoIter: ExactSizeIterator + Clone>,
 ) -> Vec<u8> {
-    let arguments = arguments.into_iter();
+    let mut bytes = Vec::new();
+    encode_into(arguments.into_iter(), &mut bytes);
+    bytes
+}
+
+/// Appends an encoded request to `bytes`, which grows by no more than that.
+pub(crate) fn encode_into<'a>(
+    arguments: impl ExactSizeIterator<Item = &'a [u8]> + Clone,
+    bytes: &mut Vec<u8>,
+) {
     let sizes = arguments.clone().map(|argument| number_size(argument.len()) + argument.len());
-    let mut bytes = Vec::with_capacity(number_size(arguments.len()) + sizes.sum::<usize>());
-    put_number(&mut bytes, arguments.len());
+    bytes.reserve_exact(number_size(arguments.len()) + sizes.sum::<usize>());
+    put_number(bytes, arguments.len());
     for argument in arguments {
-        put_number(&mut bytes, argument.len());
+        put_number(bytes, argument.len());
         bytes.extend_from_slice(argument);
     }
-    bytes
 }

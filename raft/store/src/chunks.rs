@@ -17,7 +17,7 @@ use super::scope::DATABASES;
 use super::scripts::{LIBRARY_CHUNK, SCRIPT_CHUNK};
 use super::table::Frozen;
 use super::users::{self, Users};
-use super::{Pair, Store};
+use super::{Pair, Store, prefetch};
 
 /// Maximum size of the pairs in a chunk, in bytes. A larger pair has a chunk of its own.
 const CHUNK: usize = 64 << 10;
@@ -96,6 +96,7 @@ impl Chunks for StoreChunks {
         }
         self.collections.database = database[0];
         self.collections.pairs.extend(pairs.extract_if(.., |pair| pair.collection().is_some()));
+        prefetch::values(pairs.iter());
         let numbers: Vec<_> = pairs
             .iter()
             .map(|pair| {

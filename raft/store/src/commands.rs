@@ -85,6 +85,7 @@ const fn index(mut tables: &[Table]) -> [Option<Listed>; SLOTS] {
 }
 
 /// Finds a command by its name, in any case.
+#[inline]
 pub fn find(name: &[u8]) -> Option<&'static Command> {
     listed(name).map(|(_, command)| command)
 }
@@ -102,6 +103,7 @@ pub fn categories(command: &Command) -> Categories {
     stated.and(access).completed()
 }
 
+#[inline]
 fn listed(name: &[u8]) -> Option<Listed> {
     let mut slot = if name.is_empty() { return None } else { slot(name) };
     while let Some((category, command)) = INDEX[slot] {
@@ -137,6 +139,7 @@ impl Invalid {
 ///
 /// # Errors
 /// If there is none.
+#[inline]
 pub fn resolve(
     mut request: Arguments<'_>,
     level: Level,
@@ -145,11 +148,16 @@ pub fn resolve(
     let exists = |command: &&Command| command.level <= level;
     let mut command = find(request.shift()).filter(exists).ok_or(Invalid::Unknown)?;
     if !command.rows.is_empty() && level >= Level::EIGHTH {
-        let (name, begin) = (request.shift(), command.name.len() + 1);
-        let is_it = |row: &&Command| name.eq_ignore_ascii_case(&row.name.as_bytes()[begin..]);
-        command = command.rows.iter().filter(exists).find(is_it).ok_or(Invalid::For(command))?;
+        command =
+            subcommand(command, request.shift()).filter(exists).ok_or(Invalid::For(command))?;
     }
     if command.takes(count) { Ok((command, request)) } else { Err(Invalid::For(command)) }
+}
+
+#[cold]
+fn subcommand(command: &Command, name: &[u8]) -> Option<&'static Command> {
+    let begin = command.name.len() + 1;
+    command.rows.iter().find(|row| name.eq_ignore_ascii_case(&row.name.as_bytes()[begin..]))
 }
 
 /// Returns the keys that a query names; `None` if the query may depend on any key.

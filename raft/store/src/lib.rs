@@ -16,7 +16,7 @@
 //! - [`scripts`]: Lua scripts and functions;
 //! - [`transactions`]: several commands as one, and the versions of watched keys;
 //! - [`database`], [`table`], [`hasher`]: the hash tables, which can be copied for snapshots while
-//!   they change;
+//!   they change; [`prefetch`]: reads their memory for several commands at once;
 //! - [`pair`]: a key with its value; [`removals`]: versions of removed keys; [`chunks`]:
 //!   snapshots; [`dump`]: the store as Redis commands; [`glob`]: patterns of `KEYS`.
 
@@ -46,6 +46,7 @@ mod keys;
 mod lcs;
 mod lists;
 mod pair;
+mod prefetch;
 mod ranges;
 mod removals;
 pub mod reply;
@@ -66,12 +67,11 @@ pub mod users;
 mod view;
 mod work;
 
-use std::hint::black_box;
 use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
 
 use messages::{Level, LogTime};
-use servers::machine::{Applied, Chunks, MAX_PREFETCH, StateMachine, Unreadable};
+use servers::machine::{Applied, Chunks, StateMachine, Unreadable};
 
 use arguments::Arguments;
 use chunks::StoreChunks;
@@ -264,7 +264,9 @@ impl Store {
 
     /// Returns the deadline that passes first, with its database and its key.
     fn first_deadline(&self) -> Option<(Deadline, u8, &[u8])> {
-        let firsts = self.databases.iter().zip(0..).filter_map(|(database, number)| {
+        let expiring =
+            self.databases.iter().zip(0..).filter(|(each, _)| each.deadlines.count() > 0);
+        let firsts = expiring.filter_map(|(database, number)| {
             let (deadline, key) = database.deadlines.first(self.now)?;
             Some((deadline, number, key))
         });
@@ -311,6 +313,7 @@ impl Store {
 
     /// Returns the scope and the arguments of a request. Appends an error and returns `None` if the
     /// bytes are none.
+    #[inline]
     fn decode<'a>(&self, bytes: &'a [u8], reply: &mut Vec<u8>) -> Option<(Scope, Arguments<'a>)> {
         let Some(request) = Arguments::decode(bytes) else {
             reply::error(reply, "ERR the request is not a list of arguments");
@@ -324,22 +327,29 @@ impl Store {
 
     /// Executes one command in the present scope.
     fn execute(&mut self, request: Arguments, reply: &mut Vec<u8>) {
-        let Some((command, mut arguments)) = self.command(request.clone(), reply) else { return };
+        if let Some((command, mut arguments)) = self.command(request, reply) {
+            self.run(command, &mut arguments, reply);
+        }
+    }
+
+    /// Executes a command with the arguments after its name.
+    fn run(&mut self, command: &Command, arguments: &mut Arguments, reply: &mut Vec<u8>) {
         match command.action {
-            Action::Write(handler) => match self.view().check(command, &arguments) {
+            Action::Write(handler) => match self.view().check(command, arguments) {
                 Ok(()) => {
                     let was_writing = std::mem::replace(&mut self.draws.is_writing, true);
-                    handler(self, &mut arguments, reply);
+                    handler(self, arguments, reply);
                     self.draws.is_writing = was_writing;
                 }
                 Err(denial) => denial.put(reply),
             },
-            Action::Read(_) => self.view().execute(request, reply),
+            Action::Read(_) => self.view().run(command, arguments, reply),
         }
     }
 
     /// Returns the command that `request` names at this level, and its arguments. Appends an error and
     /// returns `None` if the request cannot be executed.
+    #[inline]
     fn command<'a>(
         &self,
         request: Arguments<'a>,
@@ -396,32 +406,8 @@ impl StateMachine for Store {
         }
     }
 
-    /// Prefetches only the first key of each command: most commands have one key, as their first
-    /// argument. And most use the same database as the others.
     fn prefetch(&self, commands: &[&[u8]]) {
-        let mut hashes = [0; MAX_PREFETCH];
-        let mut requests = [(); MAX_PREFETCH].map(|()| Arguments::none());
-        let (mut scope, mut last) = (Scope::default(), None);
-        for ((hash, request), command) in hashes.iter_mut().zip(&mut requests).zip(commands) {
-            *request = Arguments::again(command);
-            scope = Scope::take(request).unwrap_or_default();
-            let key = request.clone().nth(1).unwrap_or_default();
-            // The commands of a pipeline often go to one collection.
-            let known = last.filter(|(before, _)| *before == key);
-            *hash = last.insert(known.unwrap_or_else(|| (key, self.hasher.hash(key)))).1;
-        }
-        let pairs = View { scope, ..self.view() }.database().pairs.likely(hashes);
-        // Reads both ends of each short value, so that its memory is fetched, too. `black_box` keeps the
-        // compiler from removing the reads, and from mixing them with the search for their places.
-        let values = black_box(pairs.map(|pair| pair?.thin()));
-        black_box(values.map(|value| value.map_or(0, |bytes| bytes.len())));
-        black_box(values.map(|value| *value.and_then(|bytes| bytes.last()).unwrap_or(&0)));
-        let command = |at: usize| Some((pairs[at]?.collection()?, requests[at].clone()));
-        if commands.len() > 1
-            && (0..commands.len().min(MAX_PREFETCH)).any(|at| command(at).is_some())
-        {
-            collection::prefetch::<MAX_PREFETCH>(std::array::from_fn(command));
-        }
+        prefetch::first_keys(self.view(), commands);
     }
 
     fn query(&self, query: &[u8], reply: &mut Vec<u8>) {

@@ -8,7 +8,6 @@ use short::Short;
 
 use super::collection::Collection;
 use super::deadline::Deadline;
-use super::thin::Thin;
 
 const MULTIPLIER: u64 = 0x9e37_79b9_7f4a_7c15;
 
@@ -92,6 +91,7 @@ impl Pair {
         Pair { body: Body::of(Apart::Collection(collection), deadline), version: 0 }
     }
 
+    #[inline]
     pub fn key(&self) -> &[u8] {
         match self.body.form() {
             Form::Short(short) => short.key(),
@@ -148,11 +148,12 @@ impl Pair {
         self.as_string().unwrap_or_default()
     }
 
-    /// Returns the one allocation of a short string or a small collection.
-    pub fn thin(&self) -> Option<&Thin> {
-        match &self.body {
-            Body::Short(short) => Some(short.bytes()),
-            _ => self.collection()?.packed(),
+    /// Returns the memory of the key and the value, except that of a large collection.
+    pub fn spans(&self) -> [&[u8]; 2] {
+        match self.body.form() {
+            Form::Short(short) => [short.bytes(), &[]],
+            Form::Apart(Apart::Long(long)) => [&long.key, &long.value],
+            Form::Apart(Apart::Collection(all)) => [all.packed().map_or(&[], |thin| thin), &[]],
         }
     }
 

@@ -14,7 +14,7 @@ pub const NULL: &[u8] = b"$-1\r\n";
 
 /// Appends `+OK`.
 pub fn ok(reply: &mut Vec<u8>) {
-    status(reply, "OK");
+    reply.extend_from_slice(b"+OK\r\n");
 }
 
 /// Appends a simple string. Line breaks in it become spaces.

@@ -28,10 +28,17 @@ pub struct Scope {
 
 impl Scope {
     /// Removes the scope from the front of a request, if it states a valid one.
+    #[inline]
     pub fn take(request: &mut Arguments) -> Option<Scope> {
         let mut rest = request.clone();
         rest.next().filter(|name| *name == NAME)?;
-        let &[database @ 0..DATABASES, ref more @ ..] = rest.next()? else { return None };
+        let scope = Scope::decode(rest.next()?)?;
+        *request = rest;
+        Some(scope)
+    }
+
+    fn decode(fields: &[u8]) -> Option<Scope> {
+        let &[database @ 0..DATABASES, ref more @ ..] = fields else { return None };
         let (more, level) = match more {
             [before @ .., level @ (9..)] if matches!(before.len(), 0 | 5) => {
                 (before, Level((*level).into()))
@@ -45,7 +52,6 @@ impl Scope {
             }
             _ => return None,
         };
-        *request = rest;
         Some(Scope { database, user, in_session, level })
     }
 

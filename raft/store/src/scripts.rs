@@ -196,7 +196,7 @@ fn try_run(
     if !is_write && flags.is_some_and(|flags| !flags.is_read_only()) {
         return Err("ERR Can not execute a script with write flag using *_ro command.".into());
     }
-    let View { store, now, scope } = access.view();
+    let View { store, now, .. } = access.view();
     let spent = store.scripts.allowance.spent(is_write);
     let seed =
         store.hasher.hash([now.time.0, store.revision, spent].map(u64::to_le_bytes).as_flattened());
@@ -205,7 +205,7 @@ fn try_run(
     let run =
         Run { program: source.program(), function: function.as_deref(), keys, arguments, seed };
     let may_write = is_write && !flags.is_some_and(Flags::is_read_only);
-    let mut caller = Caller { access, database: scope.database, may_write };
+    let mut caller = Caller::new(access, may_write);
     ENGINE.with(|engine| engine.run(run, &mut caller, &budget, reply));
     caller.access.view().store.scripts.allowance.settle(is_write, &budget);
     Ok(())

@@ -46,6 +46,7 @@ impl<'a> Transaction<'a> {
     }
 
     /// Returns the transaction that a request is, without its scope: each command has its own.
+    #[inline]
     pub fn of(request: &Arguments<'a>) -> Option<Transaction<'a>> {
         let mut commands = request.behind_name(EXEC)?;
         let watched = commands.next()?;

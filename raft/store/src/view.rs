@@ -4,7 +4,7 @@
 use std::sync::LazyLock;
 
 use super::arguments::Arguments;
-use super::commands::Action;
+use super::commands::{Action, Command};
 use super::database::Database;
 use super::deadline::Clock;
 use super::pair::Pair;
@@ -47,6 +47,7 @@ impl<'a> View<'a> {
         keys
     }
 
+    #[inline]
     pub fn pair(self, key: &[u8]) -> Option<&'a Pair> {
         let hash = self.store.hasher.hash(key);
         let pair = self.database().pairs.find(hash, |pair| pair.key() == key)?;
@@ -80,17 +81,25 @@ impl<'a> View<'a> {
     }
 
     /// Executes one command that only reads.
+    #[inline]
     pub fn execute(self, request: Arguments, reply: &mut Vec<u8>) {
+        if let Some((command, mut arguments)) = self.store.command(request, reply) {
+            self.run(command, &mut arguments, reply);
+        }
+    }
+
+    /// Executes a command that only reads, with the arguments after its name.
+    #[inline]
+    pub fn run(self, command: &Command, arguments: &mut Arguments, reply: &mut Vec<u8>) {
         if reply.len() > MAX_REPLY {
             return reply::error(reply, "ERR replies exceed 64 MiB: ask for less at a time");
         }
-        let Some((command, mut arguments)) = self.store.command(request, reply) else { return };
-        if let Err(denial) = self.check(command, &arguments) {
+        if let Err(denial) = self.check(command, arguments) {
             return denial.put(reply);
         }
         match command.action {
             Action::Write(_) => reply::error(reply, "ERR a query must not write"),
-            Action::Read(handler) => handler(self, &mut arguments, reply),
+            Action::Read(handler) => handler(self, arguments, reply),
         }
     }
 }

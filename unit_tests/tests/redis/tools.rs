@@ -109,6 +109,8 @@ fn requests_and_errors_are_counted_until_a_reset() {
     tells(&mut admin, "info all", &counts);
     talk(&mut admin, "latency histogram SET get => *2 $3 set *4 $5 calls :2 $14 histogram_usec");
     talk(&mut admin, "config resetstat => +OK \n latency histogram set => *0");
+    admin.call("eval return(redis.error_reply('MY_CODE_2\\32text')) 0");
+    tells(&mut admin, "info errorstats", &["errorstat_MY_CODE_2:count=1 "]);
 }
 
 #[test]

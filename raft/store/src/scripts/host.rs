@@ -1,6 +1,6 @@
 //! Executes the commands that a script calls, in the scope of the script's request.
 
-use scripting::{Budget, Exhausted, Host};
+use scripting::{Budget, Exhausted, Host, Words};
 
 use super::prices;
 use crate::arguments::{self, Arguments};
@@ -64,15 +64,26 @@ impl Access<'_> {
 pub struct Caller<'a> {
     pub access: Access<'a>,
     /// The database that the script has selected.
-    pub database: u8,
-    pub may_write: bool,
+    database: u8,
+    may_write: bool,
+    /// Memory for the next request.
+    encoded: Vec<u8>,
 }
 
-fn listed(names: &[&'static str], words: &[Vec<u8>]) -> Option<&'static str> {
-    names.iter().copied().find(|name| name.as_bytes().eq_ignore_ascii_case(&words[0]))
+/// Returns the one of `names` that a request begins with.
+#[inline]
+fn listed(names: &[&'static str], request: &Arguments) -> Option<&'static str> {
+    let given = request.clone().shift();
+    let initial = given.first()?.to_ascii_lowercase();
+    let mut alike = names.iter().copied().filter(|name| name.as_bytes()[0] == initial);
+    alike.find(|name| name.as_bytes().eq_ignore_ascii_case(given))
 }
 
-impl Caller<'_> {
+impl<'s> Caller<'s> {
+    pub fn new(access: Access<'s>, may_write: bool) -> Caller<'s> {
+        Caller { database: access.view().scope.database, access, may_write, encoded: Vec::new() }
+    }
+
     fn view(&self) -> View<'_> {
         self.access.view().of_database(self.database)
     }
@@ -80,30 +91,26 @@ impl Caller<'_> {
     /// Returns the command that a script may run, with its arguments, or the text of an error.
     fn admit<'a>(
         &self,
-        words: &[Vec<u8>],
         request: Arguments<'a>,
     ) -> Result<(&'static Command, Arguments<'a>), &'static str> {
-        if listed(FORBIDDEN, words).is_some() {
+        if listed(FORBIDDEN, &request).is_some() {
             return Err("ERR This Redis command is not allowed from script");
         }
+        let count = request.len();
         match commands::resolve(request, self.view().store.level) {
             Ok((command, _)) if command.is_write() && !self.may_write => {
                 Err("ERR Write commands are not allowed from read-only scripts.")
             }
             Ok(resolved) => Ok(resolved),
-            Err(Invalid::For(command)) if !command.takes(words.len()) => Err(WRONG_ARITY),
+            Err(Invalid::For(command)) if !command.takes(count) => Err(WRONG_ARITY),
             Err(_) => Err("ERR Unknown Redis command called from script"),
         }
     }
 
     /// Checks the rights of the script's user; `None` if scripts have no such command.
-    fn check<'a>(
-        &self,
-        words: &[Vec<u8>],
-        mut request: Arguments<'a>,
-    ) -> Option<Result<(), Denial<'a>>> {
+    fn check<'a>(&self, mut request: Arguments<'a>) -> Option<Result<(), Denial<'a>>> {
         let View { store, scope, .. } = self.view();
-        let attempt = if let Some(name) = listed(EMULATED, words) {
+        let attempt = if let Some(name) = listed(EMULATED, &request) {
             let categories = if name == "time" { FAST } else { FAST.and(CONNECTION) };
             request.next();
             Attempt { name, categories, keys: Keys::None, writes: false, arguments: request }
@@ -120,7 +127,7 @@ impl Caller<'_> {
         Some(store.users.check(scope.user, attempt))
     }
 
-    fn emulate(&mut self, name: &str, arguments: &[Vec<u8>], reply: &mut Vec<u8>) {
+    fn emulate(&mut self, name: &str, arguments: &[&[u8]], reply: &mut Vec<u8>) {
         match (name, arguments) {
             ("ping", []) => reply::status(reply, "PONG"),
             ("ping" | "echo", [text]) => reply::bulk(reply, text),
@@ -144,19 +151,15 @@ impl Caller<'_> {
             _ => reply::error(reply, WRONG_ARITY),
         }
     }
-}
 
-impl Host for Caller<'_> {
-    fn call(
+    fn execute(
         &mut self,
-        words: &[Vec<u8>],
+        request: Arguments,
         budget: &Budget,
         reply: &mut Vec<u8>,
     ) -> Result<(), Exhausted> {
-        let encoded = arguments::encode(words.iter().map(Vec::as_slice));
-        let request = Arguments::again(&encoded);
         if !self.view().store.users.are_initial()
-            && let Some(Err(denial)) = self.check(words, request.clone())
+            && let Some(Err(denial)) = self.check(request.clone())
         {
             let what = match denial {
                 Denial::Key(_) => {
@@ -167,30 +170,49 @@ impl Host for Caller<'_> {
             reply::error(reply, &format!("ERR The user executing the script can't {what}"));
             return Ok(());
         }
-        if let Some(name) = listed(EMULATED, words) {
-            self.emulate(name, &words[1..], reply);
+        if let Some(name) = listed(EMULATED, &request) {
+            self.emulate(name, &request.skip(1).collect::<Vec<_>>(), reply);
             return Ok(());
         }
-        let admitted = self.admit(words, request.clone()).map_err(|text| reply::error(reply, text));
+        let admitted = self.admit(request).map_err(|text| reply::error(reply, text));
         let Ok((command, arguments)) = admitted else { return Ok(()) };
         budget.spend(prices::of_work(self.view(), command, arguments.clone()))?;
         let before = prices::of_growing(self.view(), command, arguments.clone());
         self.view().take_spent(); // by earlier commands, or by queries of this node alone
         match &mut self.access {
-            Access::Write(store) => {
-                store.in_database(self.database, |store| store.execute(request, reply))
+            Access::Write(store) => store.in_database(self.database, |store| {
+                store.run(command, &mut arguments.clone(), reply)
+            }),
+            Access::Read(view) => {
+                view.of_database(self.database).run(command, &mut arguments.clone(), reply)
             }
-            Access::Read(view) => view.of_database(self.database).execute(request, reply),
         }
         budget.spend(self.view().take_spent().saturating_mul(prices::OF_UNIT))?;
         budget.spend(prices::of_growing(self.view(), command, arguments).saturating_sub(before))
     }
+}
 
-    fn permits(&self, words: &[Vec<u8>]) -> Option<bool> {
-        if listed(FORBIDDEN, words).is_some() {
+impl Host for Caller<'_> {
+    fn call(
+        &mut self,
+        words: &Words,
+        budget: &Budget,
+        reply: &mut Vec<u8>,
+    ) -> Result<(), Exhausted> {
+        let mut encoded = std::mem::take(&mut self.encoded);
+        encoded.clear();
+        arguments::encode_into(words.iter(), &mut encoded);
+        let executed = self.execute(Arguments::again(&encoded), budget, reply);
+        self.encoded = encoded;
+        executed
+    }
+
+    fn permits(&self, words: &Words) -> Option<bool> {
+        let encoded = arguments::encode(words.iter());
+        let request = Arguments::again(&encoded);
+        if listed(FORBIDDEN, &request).is_some() {
             return Some(false);
         }
-        let encoded = arguments::encode(words.iter().map(Vec::as_slice));
-        self.check(words, Arguments::again(&encoded)).map(|checked| checked.is_ok())
+        self.check(request).map(|checked| checked.is_ok())
     }
 }

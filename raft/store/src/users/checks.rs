@@ -74,6 +74,7 @@ impl Users {
 
 impl View<'_> {
     /// Checks a command for the user of this scope. `arguments` are those after its name.
+    #[inline]
     pub(crate) fn check<'a>(
         self,
         command: &Command,

@@ -32,11 +32,10 @@ impl Marked {
 impl Chunks for Marked {
     fn next(&mut self) -> Option<Vec<u8>> {
         while let Some((kind, chunks)) = self.0.front_mut() {
-            if let Some(chunk) = chunks.next() {
-                let mut marked = Vec::with_capacity(1 + chunk.len());
-                marked.push(*kind);
-                marked.extend_from_slice(&chunk);
-                return Some(marked);
+            if let Some(mut chunk) = chunks.next() {
+                chunk.reserve_exact(1); // mostly in place, and in the processor's cache
+                chunk.insert(0, *kind);
+                return Some(chunk);
             }
             self.0.pop_front();
         }

@@ -1,0 +1,30 @@
+//! The words of a command that a script calls.
+
+/// A command's name and arguments, in memory that serves the next command, too.
+#[derive(Debug)]
+pub struct Words {
+    pub(crate) bytes: Vec<u8>,
+    ends: Vec<usize>,
+}
+
+impl Words {
+    pub(crate) fn with_capacity(bytes: usize) -> Words {
+        Words { bytes: Vec::with_capacity(bytes), ends: Vec::new() }
+    }
+
+    /// Iterates over the words. There is at least one.
+    pub fn iter(&self) -> impl ExactSizeIterator<Item = &[u8]> + Clone {
+        let mut begin = 0;
+        self.ends.iter().map(move |&end| &self.bytes[std::mem::replace(&mut begin, end)..end])
+    }
+
+    pub(crate) fn clear(&mut self) {
+        self.bytes.clear();
+        self.ends.clear();
+    }
+
+    /// Ends the word that was appended to `bytes`.
+    pub(crate) fn cut(&mut self) {
+        self.ends.push(self.bytes.len());
+    }
+}
