@@ -354,7 +354,7 @@ pub static KEYS: &[Key] = &[
         name: "raft.election",
         short: "election",
         required: false,
-        comment: "a leader is replaced when it has been silent for 1 to 1.5 times this long",
+        comment: "a leader is replaced when it has been silent for 1 to 1.5 times this long, and steps down when no majority has answered it for this long",
         read: |config, value| {
             let range = Duration::from_millis(10)..=Duration::from_secs(60);
             config.election = duration(value, range)?;
