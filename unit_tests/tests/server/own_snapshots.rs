@@ -107,6 +107,16 @@ fn what_is_kept_for_followers_grows_with_the_snapshots() {
 
 /// A store that was filled and is then only read does not keep a log of its own size in memory.
 #[test]
+fn a_small_store_takes_none_in_every_lull() {
+    let mut node = Alone::with_snapshot_bytes(8_000);
+    node.apply(4);
+    for _ in 0..3 {
+        node.pass(3_000);
+    }
+    assert_eq!(node.taken(), None, "more than a sixteenth of the setting, but less than a quarter");
+}
+
+#[test]
 fn in_a_lull_one_is_taken_before_the_log_is_as_large_as_the_last() {
     let mut node = Alone::with_snapshot_bytes(1_000);
     node.apply(1);
