@@ -136,8 +136,8 @@ fn a_cluster_is_upgraded_once_every_member_is_heard() {
 
     nodes.push(Process::start(&mut run(2)));
     let begun = std::time::Instant::now();
-    while !upgrade(ports.address(0)).status.success() {
-        assert!(begun.elapsed() < PATIENCE, "{}", said(&upgrade(ports.address(0))));
+    while let Some(refused) = Some(upgrade(ports.address(0))).filter(|run| !run.status.success()) {
+        assert!(begun.elapsed() < PATIENCE, "{}", said(&refused));
     }
     assert_eq!(client.call(&["SET", "a", "2"]).expect("an answer"), Reply::Status("OK".into()));
     let again = upgrade(ports.address(2));
