@@ -1,6 +1,6 @@
-//! Brings what the next commands, or the next chunk of a snapshot, need into the processor's caches. Each step reads from all its places
-//! without deciding anything by that, so that the processor waits for memory once for all of them.
-//! `black_box` keeps the compiler from removing the reads, and from mixing the steps.
+//! Brings what the next commands, or the next chunk of a snapshot, need into the processor's caches. Each step
+//! reads from all its places without deciding anything by that, so that the processor waits for memory once for
+//! all of them. `black_box` keeps the compiler from removing the reads, and from mixing the steps.
 
 use std::hint::black_box;
 
