@@ -63,6 +63,8 @@ struct Office {
 /// Appends to one follower.
 #[derive(Debug, Default)]
 struct Follower {
+    /// Whether the leader had nothing to do with this node when its last turn ended.
+    is_stranger: bool,
     matched: LogIndex,
     /// Index of the last entry sent.
     sent_to: Option<LogIndex>,
@@ -108,7 +110,9 @@ impl Lines {
             // Its echo of a heartbeat confirms nothing.
             Message::Forgetful(Forgetful { run, reply }) => {
                 if office.forgetful.insert(from, *run) != Some(*run) {
-                    office.followers[from] = Follower::default(); // the leader begins anew with it
+                    // The leader begins anew with it.
+                    let is_stranger = office.followers[from].is_stranger;
+                    office.followers[from] = Follower { is_stranger, ..Follower::default() };
                 }
                 match &**reply {
                     Message::HeartbeatReply(_) => return,
@@ -211,10 +215,12 @@ impl Lines {
         }
     }
 
-    /// The leader has nothing to do with this node, which is no member, and may begin anew with it.
-    pub fn forget(&mut self, place: usize) {
-        if let Some(office) = &mut self.office {
-            office.followers[place] = Follower::default();
+    /// The turn has ended, and the leader replicates to this node, or not. It begins anew with one that
+    /// is added: replies up to the end of that turn may have come too early to count.
+    pub fn on_follower(&mut self, place: usize, is_follower: bool) {
+        let Some(office) = &mut self.office else { return };
+        if !is_follower || office.followers[place].is_stranger {
+            office.followers[place] = Follower { is_stranger: !is_follower, ..Follower::default() };
             office.forgetful.remove(&place);
         }
     }

@@ -353,8 +353,9 @@ impl<W: Workload> World<W> {
             );
         }
         if leads {
-            let gone = |place: &usize| server.state().matched(self.nodes[*place].id).is_none();
-            (0..nodes).filter(gone).for_each(|place| seen.lines.forget(place));
+            for (place, other) in self.nodes.iter().enumerate() {
+                seen.lines.on_follower(place, server.state().matched(other.id).is_some());
+            }
         }
         seen.said.clear();
         seen.said.resize(nodes, Said::default());

@@ -136,6 +136,22 @@ fn only_news_sends_more() {
 }
 
 #[test]
+fn a_late_reply_in_the_turn_that_adds_a_member_again_hides_no_news() {
+    let mut lines = in_office();
+    let say = |lines: &mut Lines| lines.on_append(1, &append(4, &[]), 0, HEARTBEAT);
+    lines.on_follower(1, false);
+    reply(&mut lines, AppendOutcome::Matched(LogIndex(4)));
+    lines.on_follower(1, true);
+    assert_eq!(say(&mut lines), Ok(()));
+    refuses(say(&mut lines), "storm");
+    for is_news in [true, false] {
+        reply(&mut lines, AppendOutcome::Matched(LogIndex(4)));
+        lines.on_follower(1, true);
+        assert_eq!(say(&mut lines).is_ok(), is_news);
+    }
+}
+
+#[test]
 fn a_follower_commits_what_it_was_shown() {
     let told = |message: Message, to| {
         let mut lines = Lines::default();
