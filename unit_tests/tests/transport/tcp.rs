@@ -268,6 +268,27 @@ fn a_claimed_length_takes_no_memory() {
     });
 }
 
+/// A buffer that grows is copied each time.
+#[test]
+fn a_frame_that_is_no_longer_than_an_earlier_one_gets_its_memory_at_once() {
+    run(async {
+        let place = Place::tcp();
+        let mut b = place.open(B);
+        let mut stream = taken(&mut *b, place.address(B), 77, Lane::Log).await;
+        let frame = framed(&vec![7; 1 << 20]);
+        let writer = std::thread::spawn(move || {
+            stream.write_all(&frame).expect("written");
+            (stream, frame)
+        });
+        assert_eq!(next_within(&mut *b, PATIENCE).await.map(|frame| frame.len()), Some(1 << 20));
+        let (mut stream, frame) = writer.join().expect("it has written");
+        stream.write_all(&frame[..1_000]).expect("written");
+        tokio::time::sleep(A_WHILE / 10).await; // until it has arrived
+        let used = measure(|| assert_eq!(b.receive(), None));
+        assert!((1 << 20..(1 << 20) + (256 << 10)).contains(&used.bytes_total), "{used:?}");
+    });
+}
+
 /// Writes as much as the other end accepts within a while, though no frames are taken there.
 async fn flood(b: &mut dyn Transport, stream: &mut TcpStream, bytes: &[u8]) -> u64 {
     stream.set_nonblocking(true).expect("it can be");

@@ -81,6 +81,8 @@ struct Connection<P> {
     buffer: BytesMut,
     /// Whether the buffer is larger than usual.
     has_grown: bool,
+    /// Size of the longest frame that has arrived whole.
+    longest: usize,
     /// Whether a message of several parts has begun.
     within: bool,
     /// Beats since something was read, and the number of them after which the connection is given
@@ -302,6 +304,7 @@ impl<P: Protocol> Connection<P> {
             order: hello.preamble.map(|preamble| (preamble.start, preamble.number)),
             buffer: BytesMut::new(),
             has_grown: false,
+            longest: 0,
             within: false,
             silent: 0,
             patience: None,
@@ -328,6 +331,7 @@ impl<P: Protocol> Connection<P> {
             return None;
         }
         let Reading::Frame(head, length) = self.read(record) else { return None };
+        self.longest = self.longest.max(length);
         self.buffer.advance(head);
         Some(if length < COPIED_BELOW {
             let frame = Bytes::copy_from_slice(&self.buffer[..length]);
@@ -447,9 +451,9 @@ impl<P: Protocol> Connection<P> {
         Ok(count)
     }
 
-    /// Reserves space for the rest of a frame. Never reserves more than has already arrived plus the
-    /// usual size of a buffer, whatever length the other end claims. A long frame ends in a buffer of
-    /// just its size, since the log will keep that.
+    /// Reserves space for the rest of a frame. Never reserves more than has already arrived, of this
+    /// frame or an earlier one, plus the usual size of a buffer, whatever length the other end claims.
+    /// A long frame ends in a buffer of just its size, since the log will keep that.
     fn make_room(&mut self, missing: usize) {
         if self.buffer.is_empty() && self.has_grown {
             self.buffer = BytesMut::new();
@@ -464,7 +468,8 @@ impl<P: Protocol> Connection<P> {
                 missing.max(LEAST_ROOM)
             });
         }
-        let size = if missing <= arrived + BUFFER { whole } else { BUFFER.max(2 * arrived) };
+        let is_credible = missing <= arrived.max(self.longest) + BUFFER;
+        let size = if is_credible { whole } else { BUFFER.max(2 * arrived) };
         if capacity < size && (size == whole || capacity == arrived) {
             let mut own = BytesMut::with_capacity(size);
             own.extend_from_slice(&self.buffer);
