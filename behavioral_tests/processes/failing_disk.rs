@@ -80,6 +80,19 @@ fn a_failed_write_ends_the_node_with_74_and_the_files_name() {
 
 #[test]
 #[ignore = "needs strace"]
+fn a_failed_write_of_a_long_value_is_not_acknowledged() {
+    let mut cluster = Cluster::start_new(1, &CALM);
+    let (mut client, value) = (cluster.client(1), "v".repeat(64 << 10));
+    assert_eq!(ask(&mut client, &["SET", "key", &value.repeat(2)]), ok()); // the buffer grows
+    let _strace = fail(&mut cluster, 1, "pwritev", "EIO");
+    if let Ok(reply) = client.call(&["SET", "key", &value]) {
+        assert!(matches!(reply, Reply::Error(_)), "acknowledged: {reply:?}");
+    }
+    check_end(&mut cluster, 1, "write", "Input/output error (os error 5)");
+}
+
+#[test]
+#[ignore = "needs strace"]
 fn a_full_disk_ends_the_node_with_74_and_the_files_name() {
     a_failure_ends_the_node("pwrite64", "ENOSPC", "write", "No space left on device (os error 28)");
 }

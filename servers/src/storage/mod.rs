@@ -5,7 +5,8 @@
 //! - [`files`]: a flat folder of files, real or simulated;
 //! - [`format`]: the encoding of batches, segments and snapshots;
 //! - `recovery`: tells what a crash has left from damage;
-//! - [`wal`]: the log, synchronous: `stage`, `sync`, `mark`; [`writer`]: the thread that owns it;
+//! - [`wal`]: the log, synchronous: `stage`, `sync`, `mark`; `staged`: its buffer; [`writer`]: the thread
+//!   that owns it;
 //! - [`snapshot_files`]: snapshots that are being written, received or read;
 //! - [`superblock`]: the folder's owner, and the starts that it knows ([`Lineage`]);
 //! - `inspect`: reads the folder of a stopped node;
@@ -19,6 +20,7 @@ mod inspect;
 mod lineage;
 mod recovery;
 pub mod snapshot_files;
+mod staged;
 pub mod superblock;
 pub mod wal;
 pub mod writer;

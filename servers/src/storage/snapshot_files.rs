@@ -231,7 +231,11 @@ impl<D: Disk> SnapshotFiles<D> {
         bytes.clear();
         if let Some(chunk) = taking.chunks.next() {
             taking.encoder.chunk(&chunk, bytes);
-            taking.draft.write(&mut self.disk, bytes)?;
+            let draft = &mut taking.draft;
+            draft.write(&mut self.disk, bytes)?;
+            if draft.synced == draft.end {
+                self.disk.uncache(&draft.name, draft.end); // the same pages serve the next chunks
+            }
             return Ok(None);
         }
         taking.encoder.end(bytes);

@@ -19,6 +19,7 @@ use crate::storage::format::segment::{HEAD, Head, SegmentId, mix, segment_length
 use crate::storage::format::snapshot;
 use crate::storage::recovery::{self, Examined, Segment};
 use crate::storage::snapshot_files::{InPlace, SnapshotFiles, Whole};
+use crate::storage::staged::{PAGE, Staged};
 use crate::storage::{Cut, Disk, OpenError, WalError};
 
 /// The node that a log belongs to.
@@ -86,12 +87,10 @@ pub struct Wal<D: Disk> {
     /// Earlier segments with bytes that are not synced. The next `sync` syncs them, too.
     left: Vec<String>,
     /// Batches at the end of the segment that are staged but not written.
-    staged: Vec<u8>,
+    staged: Staged,
     failed: Option<WalError>,
 }
 
-/// Size of a page in the system's page cache, in bytes.
-const PAGE: u64 = 4096;
 /// Number of snapshots that are kept: the newest, and one in case it is damaged.
 const KEPT_SNAPSHOTS: usize = 2;
 /// Factor by which each segment is larger than the one before, up to the full size. Filling a
@@ -177,7 +176,7 @@ impl<D: Disk> Wal<D> {
             synced: examined.proven,
             unproven: true,
             left: Vec::new(),
-            staged: Vec::new(),
+            staged: Staged::default(),
             failed: None,
         };
         let cut = wal.settle(&examined)?;
@@ -366,16 +365,15 @@ impl<D: Disk> Wal<D> {
         entries: &[Entry],
     ) -> Result<(), WalError> {
         self.check_usable()?;
-        let begin = self.staged.len();
-        self.staged.resize(begin + HEADER, 0);
-        let records = record::encode_records(&mut self.staged, reset, entries);
-        let length = (self.staged.len() - begin) as u64;
+        let buffer = self.staged.tail(self.segment.end);
+        buffer.extend_from_slice(&[0; HEADER]);
+        let records = record::encode_records(buffer, reset, entries);
+        let length = HEADER as u64 + u64::from(records.length);
         if self.segment.end + length > self.segment.length {
-            let batch = self.staged.split_off(begin);
+            let batch = self.staged.take_last(length as usize);
             self.begin_segment(length)?;
-            self.staged.extend_from_slice(&batch);
+            self.staged.tail(self.segment.end).extend_from_slice(&batch);
         }
-        let begin = self.staged.len() - length as usize;
         let header = Header {
             offset: self.end(),
             synced: self.synced,
@@ -385,11 +383,11 @@ impl<D: Disk> Wal<D> {
             records,
         };
         let (header, chain) = header.encode(self.segment.id.salt);
-        self.staged[begin..][..HEADER].copy_from_slice(&header);
+        self.staged.last(length as usize)[..HEADER].copy_from_slice(&header);
         self.chain = chain;
         self.hard_state = hard_state;
         self.segment.end += length;
-        if self.staged.len() >= STAGED {
+        if self.staged.bytes().len() >= STAGED {
             self.write()?;
         }
         self.space(); // prepares the next segment in time
@@ -403,18 +401,16 @@ impl<D: Disk> Wal<D> {
     /// Any error is final.
     pub fn write(&mut self) -> Result<(), WalError> {
         self.check_usable()?;
-        let mut staged = std::mem::take(&mut self.staged);
-        if staged.is_empty() {
+        if self.staged.bytes().is_empty() {
             return Ok(());
         }
         let Segment { end, length, .. } = self.segment;
-        let begin = end - staged.len() as u64;
-        staged.resize((padded(end, length) - begin) as usize, 0);
-        if let Err(error) = self.disk.write_at(&self.name, begin, &staged) {
+        let begin = end - self.staged.bytes().len() as u64;
+        self.staged.pad_to((padded(end, length) - begin) as usize);
+        if let Err(error) = self.disk.write_at(&self.name, begin, self.staged.bytes()) {
             return Err(self.fail(&self.name.clone(), "write", error));
         }
-        staged.clear();
-        self.staged = staged;
+        self.staged.clear();
         Ok(())
     }
 
@@ -442,7 +438,7 @@ impl<D: Disk> Wal<D> {
         self.left.push(std::mem::replace(&mut self.name, name));
         self.row.push_back((id, LogIndex(0)));
         self.segment = Segment { id, base: head.base, length: head.length, end: HEAD as u64 };
-        self.staged.extend_from_slice(&head.encode(id));
+        self.staged.tail(0).extend_from_slice(&head.encode(id));
         Ok(())
     }
 

@@ -369,6 +369,31 @@ fn a_write_of_many_mebibytes_lands_where_it_belongs() {
     assert!(disk.read("file").unwrap() == expected);
 }
 
+/// Long writes are not copied if they lie in memory as in the file.
+#[test]
+fn long_writes_change_their_own_bytes_and_no_others_wherever_they_lie_in_memory() {
+    let folder = tempfile::tempdir().unwrap();
+    let mut disk = FolderDisk::open(folder.path()).unwrap();
+    disk.create("file", 32 * 4096).unwrap();
+    let mut expected = vec![0; 32 * 4096];
+    let mut memory = vec![0_u8; 32 * 4096];
+    let page = memory.as_ptr().align_offset(4096);
+    let ends = [0, 8, 4088].into_iter().flat_map(|begin| [0, 8, 4088].map(|end| (begin, end)));
+    for (round, (begin, end)) in ends.enumerate() {
+        for shift in [0, 8] {
+            let (begin, end) = (4096 + begin, 20 * 4096 + end);
+            memory.iter_mut().zip(round + shift..).for_each(|(byte, at)| *byte = (at % 251) as u8);
+            // The second write goes on in the last block of the first.
+            for range in [begin..end, end + 3..end + 9] {
+                let bytes = &memory[page + shift..][range.clone()];
+                disk.write_at("file", range.start as u64, bytes).unwrap();
+                expected[range].copy_from_slice(bytes);
+                assert!(disk.read("file").unwrap() == expected, "{begin}..{end}, {shift}");
+            }
+        }
+    }
+}
+
 /// The room of a large file is freed in steps. Its name is free at once and never leads to the
 /// shortened file, not even after a crash.
 #[test]

@@ -4,11 +4,13 @@
 //! failed.
 
 use std::fs::{self, File, OpenOptions};
-use std::io;
+use std::io::{self, IoSlice};
+use std::num::NonZeroU64;
 use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
-use rustix::fs::{FallocateFlags, OFlags, fallocate};
+use rustix::fs::{Advice, FallocateFlags, OFlags, fadvise, fallocate};
+use rustix::io::{pwritev, retry_on_intr};
 
 use crate::storage::files::in_place;
 
@@ -16,6 +18,8 @@ use crate::storage::files::in_place;
 const BLOCK: usize = 4096;
 /// Maximum number of bytes that are copied into the aligned buffer and written at once.
 const PIECE: usize = 4 << 20;
+/// Number of aligned bytes from which on they are written from the caller's memory, without a copy.
+const UNCOPIED: usize = 32 << 10;
 
 /// An existing file, opened for writing.
 #[derive(Debug)]
@@ -94,6 +98,14 @@ impl Output {
     pub fn sync(&self) -> io::Result<()> {
         self.file.sync_data()
     }
+
+    /// Drops the synced pages before `end` from the page cache, if the system will.
+    pub fn uncache(&self, end: u64) {
+        // A page that is dropped before it is full would be read again for the next write.
+        if let Some(length) = NonZeroU64::new(end - end % BLOCK as u64) {
+            let _ = fadvise(&self.file, 0, Some(length), Advice::DontNeed); // only advice
+        }
+    }
 }
 
 impl Direct {
@@ -125,7 +137,8 @@ impl Direct {
         }
         let first = offset - offset % BLOCK as u64;
         let past = end.next_multiple_of(BLOCK as u64);
-        let size = (past - first) as usize;
+        let (before, uncopied, after) = split(offset, bytes);
+        let size = (past - first) as usize - uncopied.len();
         let mut room = std::mem::take(&mut self.room);
         room.resize(room.len().max(size + BLOCK), 0);
         let aligned = room.as_ptr().align_offset(BLOCK);
@@ -136,10 +149,18 @@ impl Direct {
         if end < past && (first == offset || size > BLOCK) {
             self.read_block(path, past - BLOCK as u64, &mut blocks[size - BLOCK..])?;
         }
-        blocks[(offset - first) as usize..][..bytes.len()].copy_from_slice(bytes);
+        let (head, tail) = blocks.split_at_mut((offset - first) as usize + before.len());
+        head[(offset - first) as usize..].copy_from_slice(before);
+        tail[..after.len()].copy_from_slice(after);
         let last = self.last.take(); // unknown until the write has succeeded
-        file.write_all_at(blocks, first)?;
-        if let Some(written) = blocks.last_chunk::<BLOCK>() {
+        let ending = if uncopied.is_empty() {
+            file.write_all_at(blocks, first)?;
+            blocks
+        } else {
+            write_all(file, first, [head, uncopied, tail])?;
+            if tail.is_empty() { uncopied } else { tail }
+        };
+        if let Some(written) = ending.last_chunk::<BLOCK>() {
             let mut last = last.map_or_else(|| Box::new([0; BLOCK]), |(_, last)| last);
             last.copy_from_slice(written);
             self.last = Some((past - BLOCK as u64, last));
@@ -158,6 +179,38 @@ impl Direct {
             Some(_) | None => File::open(path)?.read_exact_at(block, offset),
         }
     }
+}
+
+/// Splits the bytes for `offset` in three. The middle is whole blocks that are aligned in memory, too;
+/// if there are not enough of them, all bytes are in the first part.
+fn split(offset: u64, bytes: &[u8]) -> (&[u8], &[u8], &[u8]) {
+    let before = (offset.next_multiple_of(BLOCK as u64) - offset) as usize;
+    match bytes.split_at_checked(before) {
+        Some((before, rest))
+            if rest.len() >= UNCOPIED && rest.as_ptr().addr().is_multiple_of(BLOCK) =>
+        {
+            let (blocks, after) = rest.split_at(rest.len() - rest.len() % BLOCK);
+            (before, blocks, after)
+        }
+        Some(_) | None => (bytes, &[], &[]),
+    }
+}
+
+/// Writes parts one after the other, with one round trip to the device.
+fn write_all(file: &File, mut offset: u64, parts: [&[u8]; 3]) -> io::Result<()> {
+    let mut slices: Vec<IoSlice<'_>> =
+        parts.into_iter().filter(|part| !part.is_empty()).map(IoSlice::new).collect();
+    let mut left = &mut slices[..];
+    while !left.is_empty() {
+        match retry_on_intr(|| pwritev(file, left, offset))? {
+            0 => return Err(io::ErrorKind::WriteZero.into()),
+            written => {
+                IoSlice::advance_slices(&mut left, written);
+                offset += written as u64;
+            }
+        }
+    }
+    Ok(())
 }
 
 /// Returns whether an error says that the file does not support the call, and not that the disk has

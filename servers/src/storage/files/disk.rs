@@ -62,6 +62,9 @@ pub trait Disk: Send {
     /// this must never be called again for the same data.
     fn sync(&mut self, name: &str) -> io::Result<()>;
 
+    /// Tells that a file is synced up to `end`, and will not be read soon: it need not stay in memory.
+    fn uncache(&mut self, _name: &str, _end: u64) {}
+
     /// Makes creations, renames and removals durable.
     fn sync_dir(&mut self) -> io::Result<()>;
 
@@ -317,6 +320,12 @@ impl Disk for FolderDisk {
 
     fn sync(&mut self, name: &str) -> io::Result<()> {
         self.handle(name)?.sync()
+    }
+
+    fn uncache(&mut self, name: &str, end: u64) {
+        if let Ok(file) = self.handle(name) {
+            file.uncache(end);
+        }
     }
 
     fn sync_dir(&mut self) -> io::Result<()> {

@@ -150,7 +150,7 @@ fn encode_record(buffer: &mut Vec<u8>, checksum: u32, encode: impl FnOnce(&mut V
     put_u32(buffer, head, length);
     put_u32(buffer, head + 4, own_checksum);
     let checksum = crc32c_append(checksum, &buffer[head..head + RECORD_HEAD]);
-    buffer.resize(buffer.len().next_multiple_of(ALIGNMENT), 0);
+    buffer.resize(head + (buffer.len() - head).next_multiple_of(ALIGNMENT), 0);
     checksum
 }
 
@@ -241,4 +241,21 @@ pub(crate) fn get_u32(bytes: &[u8], at: usize) -> u32 {
 /// Decodes the number at `at`. The bytes must exist.
 pub(crate) fn get_u64(bytes: &[u8], at: usize) -> u64 {
     u64::from_le_bytes(*bytes[at..].first_chunk().expect("eight bytes"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn records_are_the_same_wherever_they_lie_in_a_buffer() {
+        let after = |unused: usize| {
+            let mut buffer = vec![0; unused];
+            let records = encode_records(&mut buffer, Some(LogPosition::ZERO), &[]);
+            (records, buffer.split_off(unused))
+        };
+        for unused in 1..ALIGNMENT {
+            assert_eq!(after(unused), after(0));
+        }
+    }
 }
