@@ -185,7 +185,7 @@ fn what_some_file_systems_refuse_is_done_without() {
         assert!(output.status.success(), "{refused}: {output:?}");
         let inspected = raft().arg("inspect").arg(&data).output().expect("it runs");
         assert!(inspected.status.success(), "{refused}: {inspected:?}");
-        fs::remove_dir_all(&cluster).expect("founded");
+        fs::remove_dir_all(&cluster).expect("created");
     }
     let mut cluster = Cluster::start_new(1, &CALM);
     let _strace = fail(&mut cluster, 1, "pwrite64", "EINVAL:when=1");

@@ -32,11 +32,11 @@ fn found(nodes: usize, mount: impl Fn(&Path) -> Command) -> Cluster {
     let cluster = Cluster::found(nodes, &settings);
     for node in cluster.all() {
         let data = cluster.data(node);
-        let founded = fs::read_dir(&data).expect("a folder").map(|file| file.expect("a file"));
-        let founded: Vec<(PathBuf, Vec<u8>)> =
-            founded.map(|file| (file.path(), fs::read(file.path()).expect("readable"))).collect();
+        let created = fs::read_dir(&data).expect("a folder").map(|file| file.expect("a file"));
+        let created: Vec<(PathBuf, Vec<u8>)> =
+            created.map(|file| (file.path(), fs::read(file.path()).expect("readable"))).collect();
         assert!(mount(&data).status().expect("mount runs").success(), "mounted");
-        for (path, bytes) in founded {
+        for (path, bytes) in created {
             fs::write(path, bytes).expect("room");
         }
     }

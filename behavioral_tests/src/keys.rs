@@ -5,7 +5,7 @@
 use std::collections::HashMap;
 
 use bytes::Bytes;
-use library::simulation::{Answer, Chance, Exchange, Judged, Request, Violation, Workload};
+use library::simulation::{Answer, Chance, Checked, Exchange, Request, Violation, Workload};
 use linearizability::kv::{self, Command, Keyspace, Operation, Reply};
 use linearizability::{Event, Verdict};
 use store::{Store, arguments};
@@ -230,14 +230,14 @@ impl Workload for Keys {
         self.committed.push(command);
     }
 
-    fn finish(&mut self) -> Result<Judged, Violation> {
+    fn finish(&mut self) -> Result<Checked, Violation> {
         self.replay()?;
         let checked = kv::check_within(&self.history, BUDGET);
         let operations = checked.operations as u64;
         match checked.verdict {
-            Verdict::Linearizable => Ok(Judged { good: operations, undecided: 0 }),
+            Verdict::Linearizable => Ok(Checked { good: operations, undecided: 0 }),
             Verdict::NotLinearizable(why) => Err(format!("linearizability: {why}")),
-            Verdict::Unknown => Ok(Judged { good: 0, undecided: operations }),
+            Verdict::Unknown => Ok(Checked { good: 0, undecided: operations }),
         }
     }
 }
@@ -330,7 +330,7 @@ mod tests {
 
     /// Checks a history of `SET a 1`, the first of all commands, and `GET a` with this reply at
     /// this place.
-    fn verdict(place: u64, reply: &str) -> Result<Judged, Violation> {
+    fn verdict(place: u64, reply: &str) -> Result<Checked, Violation> {
         let mut keys = Keys::default();
         let set = Command::Set(b"a".into(), b"1".into());
         let encoding = keys.encode(set.clone());
@@ -342,7 +342,7 @@ mod tests {
 
     #[test]
     fn an_answer_follows_from_what_came_before_it() {
-        assert_eq!(verdict(1, "$1\r\n1\r\n"), Ok(Judged { good: 2, undecided: 0 }));
+        assert_eq!(verdict(1, "$1\r\n1\r\n"), Ok(Checked { good: 2, undecided: 0 }));
         for (place, reply, part) in [
             (1, "$-1\r\n", "reply: "),
             (1, "what?\r\n", "not one of the protocol"),

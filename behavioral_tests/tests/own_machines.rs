@@ -22,7 +22,7 @@ enum Flaw {
     Chance(Arc<AtomicU64>),
     /// Its state depends on such a count, but its replies do not.
     HiddenChance(Arc<AtomicU64>),
-    /// It removes what the reply buffer already holds.
+    /// The machine removes what the reply buffer already holds.
     ClearsReply,
 }
 

@@ -47,21 +47,30 @@ fn a_plan_says_how_many_nodes_there_are_and_can_be_read_again() {
 fn a_batch_that_never_came_into_a_situation_fails() {
     let narrow = report(1..2); // a single seed never meets all situations
     let batch = Seeds::new(1..1 + BATCH);
-    let Err(Failed::Missed(missed, _)) = batch.judge(narrow.clone()) else { panic!("it passed") };
+    let Err(Failed::Missed(missed, _)) = batch.check_coverage(narrow.clone()) else {
+        panic!("it passed")
+    };
     assert!(missed.contains(&"cluster of seven"), "a situation: {missed:?}");
     assert!(missed.contains(&"slow-frames"), "a kind of trouble: {missed:?}");
     let mut timeless = narrow.clone();
     timeless.coverage = Default::default();
-    let Err(Failed::Missed(missed, _)) = batch.judge(timeless.clone()) else { panic!("it passed") };
+    let Err(Failed::Missed(missed, _)) = batch.check_coverage(timeless.clone()) else {
+        panic!("it passed")
+    };
     let of_time = "read waited for the time to be told";
     assert!(!missed.contains(&of_time), "nothing in the machine waits for time: {missed:?}");
     timeless.coverage.add(Mark::Aged);
-    let Err(Failed::Missed(missed, _)) = batch.judge(timeless) else { panic!("it passed") };
+    let Err(Failed::Missed(missed, _)) = batch.check_coverage(timeless) else {
+        panic!("it passed")
+    };
     assert!(missed.contains(&of_time), "something does: {missed:?}");
     let some = Seeds::new(1..BATCH);
     let tamed = Seeds { without: vec![Kind::Loss], ..batch.clone() };
     let alike = Seeds { nodes: Some(3), ..batch };
     for seeds in [some, tamed, alike] {
-        assert_eq!(seeds.judge(narrow.clone()).expect("nothing is asked of these"), narrow);
+        assert_eq!(
+            seeds.check_coverage(narrow.clone()).expect("nothing is asked of these"),
+            narrow
+        );
     }
 }

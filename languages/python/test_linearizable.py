@@ -1,4 +1,4 @@
-"""The judge of histories must accept what can have happened, and nothing else."""
+"""The checker of histories must accept what can have happened, and nothing else."""
 
 import unittest
 

@@ -24,7 +24,7 @@ pub struct Membership {
     pub lease: u64,
 }
 
-/// The longest lease of a leader, in microseconds. So long does nobody write after a leader has died.
+/// The longest lease of a leader, in microseconds. Writes may wait this long after a leader has died.
 pub const LONGEST_LEASE: u64 = 100_000;
 
 /// A node that gets the log and does not vote.
@@ -32,9 +32,9 @@ pub const LONGEST_LEASE: u64 = 100_000;
 pub struct Learner {
     /// The node.
     pub node: NodeId,
-    /// It becomes a voter as soon as it has the log.
+    /// Whether the learner becomes a voter as soon as it has the log.
     pub joins: bool,
-    /// These voters leave when it becomes one.
+    /// The voters that leave when the learner becomes a voter.
     pub replaces: BTreeSet<NodeId>,
 }
 

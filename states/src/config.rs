@@ -29,7 +29,7 @@ pub struct Config {
     /// The follower gets a snapshot instead.
     pub pinned_bytes: usize,
     /// Level at which the cluster's first leader begins the log.
-    pub founded_at: Level,
+    pub first_level: Level,
 }
 
 impl Default for Config {
@@ -43,7 +43,7 @@ impl Default for Config {
             uncommitted_bytes: 64 << 20,
             kept_bytes: 4 << 20,
             pinned_bytes: 64 << 20,
-            founded_at: Level::FIRST,
+            first_level: Level::FIRST,
         }
     }
 }

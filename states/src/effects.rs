@@ -143,7 +143,7 @@ pub enum Decision {
     Raises(Level),
     /// This node asks that voter to stand for election at once, and to lead in its place.
     HandsOver(NodeId),
-    /// That voter did not take the leadership over in time, so this node leads on.
+    /// The chosen voter did not take the leadership over in time, so this node leads on.
     LeadsOn(NodeId),
     /// This node leads, and commits nothing for this long, since an earlier leader may hold a lease.
     Defers(Micros),

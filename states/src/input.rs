@@ -52,7 +52,7 @@ pub enum Input {
     Recognized {
         /// The other node.
         by: NodeId,
-        /// It knows of a later start than this node's disk, which holds an older copy.
+        /// Whether `by` knows of a later start than this node's disk, which holds an older copy.
         is_older: bool,
         /// This node's log reached at least up to here, and all of that was committed.
         kept: LogPosition,

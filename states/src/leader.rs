@@ -163,8 +163,8 @@ impl Leader {
                     self.on_reply(replica, from, &reply);
                 }
             }
-            // Votes that arrived after the election was won, and entries that are not needed any more. Who lacks
-            // some gets them by appends.
+            // Votes that arrived after the election was won, and entries that are not needed any more.
+            // A node that lacks some gets them by appends.
             Message::PreVoteReply(_)
             | Message::RequestVoteReply(_)
             | Message::AskForEntries(_)

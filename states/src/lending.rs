@@ -10,7 +10,7 @@
 //! Other entries may go although the leader of this term knows that this node had them. So the node leaves that
 //! term, and what it has acknowledged there says nothing any more.
 //!
-//! Nodes also compare their logs when they meet while none leads. So whoever is elected after a stop of all has what
+//! Nodes also compare their logs when they meet while none leads. So a leader elected after a stop of all has what
 //! any running node has, even if its disk is an older copy that nobody recognizes.
 
 use messages::{

@@ -5,7 +5,7 @@
 //!
 //! | command | effect |
 //! |---|---|
-//! | `cluster 3 [election=300] [heartbeat=50] [window=16] [append_bytes=…] [busy_above=…] [kept=…] [pinned=…] [founded_at=1]` | creates nodes n1, n2, …; times in ms; the other keys set the fields of `states::Config` |
+//! | `cluster 3 [election=300] [heartbeat=50] [window=16] [append_bytes=…] [busy_above=…] [kept=…] [pinned=…] [first_level=1]` | creates nodes n1, n2, …; times in ms; the other keys set the fields of `states::Config` |
 //! | `elect n1` | lets n1's deadline pass, then does `settle`; fails unless n1 leads |
 //! | `timeout n1` | advances the time to n1's deadline and gives n1 the timeout |
 //! | `advance 50` | advances the time by 50 ms; nothing else happens |
@@ -327,8 +327,8 @@ fn config(arguments: &mut ArgumentConsumer) -> Outcome<Config> {
     if let Some(bytes) = number(arguments, "pinned")? {
         config.pinned_bytes = bytes as usize;
     }
-    if let Some(level) = number(arguments, "founded_at")? {
-        config.founded_at = Level(level);
+    if let Some(level) = number(arguments, "first_level")? {
+        config.first_level = Level(level);
     }
     Ok(config)
 }

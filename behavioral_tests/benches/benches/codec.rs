@@ -30,7 +30,7 @@ fn encode(bencher: Bencher) {
 fn decode(bencher: Bencher) {
     let bytes = frame::encode(&HEADER, &[append()]);
     bencher.counter(ItemsCount::new(ENTRIES)).bench_local(|| {
-        frame::decode(divan::black_box(&bytes)).expect("what was spelt can be read")
+        frame::decode(divan::black_box(&bytes)).expect("what was encoded can be read")
     });
 }
 

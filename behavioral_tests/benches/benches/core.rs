@@ -25,7 +25,7 @@ fn entries_in_frames(bencher: Bencher, batch: usize) {
     commit(bencher, Passing::Frames, batch, 1);
 }
 
-/// One entry of so many commands, as one connection's pipeline makes it; commands are counted.
+/// One entry of `commands` commands, as one connection's pipeline makes it; commands are counted.
 #[divan::bench(args = [64, 1024], sample_size = 1, sample_count = 25)]
 fn commands_of_one_entry_by_value(bencher: Bencher, commands: usize) {
     commit(bencher, Passing::Values, 1, commands);

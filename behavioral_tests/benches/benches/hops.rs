@@ -16,13 +16,13 @@ fn main() {
     divan::main();
 }
 
-/// Answered after so many others were asked: none as by a single server, one as by a leader of three.
+/// A read that is answered after `asked` other threads: 0 for a single server, 1 for a leader of three.
 #[divan::bench(args = [0, 1], sample_size = 1, sample_count = 50_000)]
 fn read(bencher: Bencher, asked: usize) {
     measure(bencher, (0..asked).map(|_| None).collect(), None);
 }
 
-/// Synced in so many logs at once; answered when two of them, or the only one, are durable.
+/// A write that is synced in `logs` logs at once, and answered when two of them, or the only one, are durable.
 #[divan::bench(args = [1, 2, 3], sample_size = 1, sample_count = 10_000)]
 fn write(bencher: Bencher, logs: usize) {
     let create = || Some(Log::create(Path::new(env!("CARGO_TARGET_TMPDIR"))));

@@ -74,8 +74,8 @@ fn propose(bencher: Bencher, folder: &Path, callers: usize) {
         .bench_local(|| sample(&runtime, &cluster, callers, each));
 }
 
-/// So many callers, each with so many writes one after the other. Says what made the sample another
-/// than it should be: an election, as when others keep the machine busy, or a write without reply.
+/// Runs `callers` callers, each with `each` writes in a row. Reports what spoilt the sample: an
+/// election, as when the host is busy, or a write without a reply.
 fn sample(runtime: &Runtime, cluster: &Arc<Cluster>, callers: usize, each: usize) {
     runtime.block_on(async {
         let term = cluster.leader().await.status().term;

@@ -1,5 +1,5 @@
 //! Three servers on one thread, with store, codec and log over files in memory; a fresh trio for
-//! each sample. One client's `SET` of a value of 64 bytes is one entry; so many clients send theirs
+//! each sample. One client's `SET` of a value of 64 bytes is one entry; all clients send theirs
 //! in one turn, and the next when all have their replies.
 
 use benches::actors::Servers;

@@ -47,8 +47,8 @@ impl Servers {
         servers
     }
 
-    /// So many clients send one `SET` each, in one turn of the leader; goes on until all have their
-    /// replies and nobody has anything to say.
+    /// Sends one `SET` for each client in one turn of the leader, and goes on until all have their
+    /// replies and no message is left.
     pub fn set(&mut self, clients: usize) {
         let before = self.nodes[0].done;
         for client in 0..clients {

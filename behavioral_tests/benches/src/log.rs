@@ -32,7 +32,7 @@ impl Log {
         Log { wal, next: 1, _folder: folder }
     }
 
-    /// The next so many entries.
+    /// Returns a write of the next `entries` entries.
     pub fn batch(&mut self, entries: usize) -> Write {
         let hard_state = HardState { term: Term(1), voted_for: None, forgetful: false };
         let entries = samples::entries(self.next, entries);

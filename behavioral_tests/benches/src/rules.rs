@@ -18,7 +18,7 @@ const NODES: u64 = 3;
 pub enum Passing {
     /// As values.
     Values,
-    /// Spelt into frames, sealed, admitted at the other's gate and read again.
+    /// Encoded into frames, sealed, admitted at the other's gate and read again.
     Frames,
 }
 
@@ -51,8 +51,8 @@ impl Trio {
         trio
     }
 
-    /// Proposes so many entries of so many commands each in one turn of the leader, and goes on
-    /// until nobody has anything to say: then the leader knows that they are committed, and the
+    /// Proposes `entries` entries of `commands` commands each in one turn of the leader, and goes on
+    /// until no message is left: then the leader knows that they are committed, and the
     /// followers will with the next append.
     pub fn commit(&mut self, entries: usize, commands: usize) {
         for _ in 0..entries {

@@ -33,7 +33,7 @@ pub fn get(key: u64) -> Bytes {
     arguments::encode([&b"GET"[..], name(key).as_bytes()]).into()
 }
 
-/// So many `SET` in a row, as a Redis client spells them.
+/// Returns a pipeline of `SET` requests, as a Redis client encodes it.
 pub fn pipeline(requests: u64) -> Vec<u8> {
     let request = |key| {
         let value = "v".repeat(VALUE);
@@ -42,7 +42,7 @@ pub fn pipeline(requests: u64) -> Vec<u8> {
     (0..requests).flat_map(request).collect()
 }
 
-/// So many keys below `keys`, far from each other in any order: the steps of a Weyl sequence.
+/// Returns `count` keys below `keys`, far from each other in any order: the steps of a Weyl sequence.
 pub fn scattered(keys: u64, count: u64) -> impl Iterator<Item = u64> {
     (0..count).map(move |step| step.wrapping_mul(0x9E37_79B9_7F4A_7C15) % keys)
 }

@@ -169,7 +169,7 @@ fn is_good(verdict: &Verdict) -> bool {
 }
 
 /// Checks one history in all three ways, and counts it if it is bad.
-fn judge(seed: u64, history: &[Event<Operation>], bad: &mut usize) {
+fn compare(seed: u64, history: &[Event<Operation>], bad: &mut usize) {
     let expected = brute_force(history);
     *bad += usize::from(!expected);
     let general = is_good(&check(&AllKeys, history, 1_000_000));
@@ -186,20 +186,20 @@ fn judge(seed: u64, history: &[Event<Operation>], bad: &mut usize) {
 }
 
 #[test]
-fn small_histories_are_judged_as_by_brute_force() {
+fn small_histories_get_the_verdicts_of_brute_force() {
     let (mut good, mut bad) = (0, 0);
     for seed in 0..6_000 {
         let random = &mut Random(seed);
         let shape = shape(random);
         let mut history = generator::history(random, shape);
         assert!(brute_force(&history), "seed {seed} is not correct by construction");
-        judge(seed, &history, &mut bad);
+        compare(seed, &history, &mut bad);
         for _ in 0..3 {
             spoil(random, &mut history);
             if history.is_empty() {
                 break;
             }
-            judge(seed, &history, &mut bad);
+            compare(seed, &history, &mut bad);
             good += 1;
         }
     }
@@ -208,7 +208,7 @@ fn small_histories_are_judged_as_by_brute_force() {
 
 /// Longer histories, with too many orders to try: compares the two checks of the crate.
 #[test]
-fn longer_histories_are_judged_alike() {
+fn longer_histories_get_the_same_verdicts() {
     let mut bad = 0;
     for seed in 0..300 {
         let random = &mut Random(seed);

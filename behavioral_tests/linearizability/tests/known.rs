@@ -289,7 +289,7 @@ fn a_verdict_helps() {
 }
 
 #[test]
-fn what_was_judged_is_counted() {
+fn what_was_checked_is_counted() {
     let text = "1 0..1 MSET a 1 b 1 -> OK\n1 2..3 DEL b c -> 1\n1 4..5 SET d 1 -> OK\n2 0.. GET e";
     let checked = check(&notation::history(text));
     assert_eq!((checked.operations, checked.keys, checked.components), (4, 4, 2));

@@ -123,7 +123,7 @@ impl Model for SmallWorld {
     fn next_state(&self, world: &World, action: Action) -> Option<World> {
         UNDERWAY.set(Some((self.setting, world.path.clone(), action.clone())));
         let next = stage::act(self.setting, &self.met, world, &action)?;
-        Some(quiet::judge(self.setting, &self.met, &self.recovering, next))
+        Some(quiet::check(self.setting, &self.met, &self.recovering, next))
     }
 
     fn properties(&self) -> Vec<Property<SmallWorld>> {

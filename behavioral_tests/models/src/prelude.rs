@@ -60,7 +60,7 @@ impl Prelude {
         self.act(&Action::Timeout(NodeId(node)));
     }
 
-    /// So much time passes for `node`, which leads, that it sends heartbeats.
+    /// Lets time pass until the leader `node` sends heartbeats.
     pub fn wait(&mut self, node: u64) {
         self.act(&Action::GiveUp(NodeId(node)));
     }

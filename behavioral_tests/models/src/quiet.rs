@@ -29,7 +29,7 @@ impl Recovering {
 }
 
 /// Returns the world as it is, or with a broken rule if the nodes would not recover from here.
-pub(crate) fn judge(
+pub(crate) fn check(
     setting: &Setting,
     met: &Met,
     recovering: &Recovering,

@@ -61,11 +61,11 @@ fn opening(setting: &Setting) -> String {
     let (voters, election) = (setting.voters, setting.election.0);
     let heartbeat = setting.heartbeat.0;
     let clocks = if setting.election > Micros(0) { "# in µs, not ms:\n" } else { "" };
-    let founded_at = if setting.changes { " founded_at=3" } else { "" };
+    let first_level = if setting.changes { " first_level=3" } else { "" };
     let strangers = voters + 1..=setting.nodes();
     let strangers: String = strangers.map(|node| format!("(add n{node})\n")).collect();
     format!(
-        "{clocks}(cluster {voters} election={election} heartbeat={heartbeat}{founded_at})\n{strangers}"
+        "{clocks}(cluster {voters} election={election} heartbeat={heartbeat}{first_level})\n{strangers}"
     )
 }
 

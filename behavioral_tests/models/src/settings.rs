@@ -127,9 +127,9 @@ impl Setting {
     }
 
     pub(crate) fn config(&self) -> Config {
-        let founded_at = if self.changes { Level::THIRD } else { Level::FIRST };
+        let first_level = if self.changes { Level::THIRD } else { Level::FIRST };
         let (election, heartbeat) = (self.election, self.heartbeat);
-        Config { election, heartbeat, founded_at, ..Config::default() }
+        Config { election, heartbeat, first_level, ..Config::default() }
     }
 
     /// The setting of this name.

@@ -51,7 +51,7 @@ fn ten_seconds(acknowledged: u64, verdict: Verdict) -> Report {
 }
 
 #[test]
-fn a_run_is_bad_that_is_not_linearizable_or_not_judged_or_proves_little() {
+fn a_run_is_bad_that_is_not_linearizable_or_not_checked_or_proves_little() {
     let bad = Verdict::NotLinearizable("INCR a -> 2".into());
     for (acknowledged, verdict, said) in [
         (1_000, Verdict::Linearizable, None),
@@ -64,7 +64,7 @@ fn a_run_is_bad_that_is_not_linearizable_or_not_judged_or_proves_little() {
         ),
     ] {
         let mut report = ten_seconds(acknowledged, verdict);
-        report.judge();
+        report.check();
         assert_eq!(report.failures.iter().map(String::as_str).next(), said);
     }
 }

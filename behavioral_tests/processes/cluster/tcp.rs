@@ -71,7 +71,7 @@ fn a_node_with_another_transport_is_left_out_and_does_no_harm() {
 
 /// `raft init --transport` writes the transport to the configuration files.
 #[test]
-fn the_transport_is_a_matter_of_founding() {
+fn the_transport_is_chosen_at_creation() {
     let folder = tempfile::tempdir().expect("a folder");
     let ports = Ports::claim(10).expect("free ports");
     let mut init = raft();

@@ -154,7 +154,7 @@ fn the_version_is_that_of_the_package() {
 #[test]
 fn a_closed_stdout_ends_every_subcommand_quietly() {
     let folder = tempfile::tempdir().expect("a folder");
-    let file = founded(folder.path()).join("n1.toml");
+    let file = created(folder.path()).join("n1.toml");
     let other = folder.path().join("other");
     let node = Fake::start(|_| Some(b"+PONG\r\n".to_vec()));
     let file = file.to_str().expect("text");
@@ -181,7 +181,7 @@ fn a_full_stdout_is_a_failure() {
 }
 
 /// Creates a cluster of three in the subfolder `c`, and returns its path.
-fn founded(folder: &Path) -> PathBuf {
+fn created(folder: &Path) -> PathBuf {
     let cluster = folder.join("c");
     let output = run(&["init", cluster.to_str().expect("text"), "--members", THREE]);
     assert_eq!((code(&output), stderr(&output)), (0, ""));
@@ -210,7 +210,7 @@ fn init_writes_files_that_pass_and_prints_how_to_start_them() {
 #[test]
 fn init_writes_the_same_of_the_cluster_for_each_node() {
     let folder = tempfile::tempdir().expect("a folder");
-    let cluster = founded(folder.path());
+    let cluster = created(folder.path());
     let part = |name: &str| {
         let text = fs::read_to_string(cluster.join(name)).expect("a file");
         let begin = text.find("[cluster]").expect("a cluster");
@@ -220,7 +220,7 @@ fn init_writes_the_same_of_the_cluster_for_each_node() {
     assert_eq!(part("n1.toml"), part("n2.toml"));
     assert_eq!(part("n1.toml"), part("n3.toml"));
     let other = tempfile::tempdir().expect("a folder");
-    let other = fs::read_to_string(founded(other.path()).join("n1.toml")).expect("a file");
+    let other = fs::read_to_string(created(other.path()).join("n1.toml")).expect("a file");
     assert!(!other.contains(&part("n1.toml")), "another cluster, another id");
 }
 
@@ -245,7 +245,7 @@ fn init_warns_of_ports_that_the_system_gives_away() {
 #[test]
 fn init_writes_over_nothing() {
     let folder = tempfile::tempdir().expect("a folder");
-    let cluster = founded(folder.path());
+    let cluster = created(folder.path());
     let before = tree(&cluster);
     let output = run(&["init", cluster.to_str().expect("text"), "--members", THREE]);
     let there = cluster.join("n1.toml");
@@ -297,7 +297,7 @@ fn tree(folder: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
 #[test]
 fn a_bad_configuration_exits_64_with_file_line_key_and_what_was_expected() {
     let folder = tempfile::tempdir().expect("a folder");
-    let file = founded(folder.path()).join("n1.toml");
+    let file = created(folder.path()).join("n1.toml");
     let good = fs::read_to_string(&file).expect("the file");
     let shown = file.to_str().expect("text");
     let cases = [

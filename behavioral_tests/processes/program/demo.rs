@@ -273,7 +273,7 @@ fn a_slow_leader_takes_its_time_until_it_is_healed() {
 }
 
 #[test]
-fn chaos_under_load_is_survived_and_judged() {
+fn chaos_under_load_is_survived_and_checked() {
     let script =
         "incr hits\nkill 2\nload on\nchaos 8s\nload off\nincr hits\nstatus\nlog\nhelp\nverify\n";
     let played = play(script, &[]);

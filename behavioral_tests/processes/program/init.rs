@@ -18,7 +18,7 @@ fn said(output: &Output) -> String {
 /// Returns the members that node 1 reads from its configuration.
 fn members(folder: &Path) -> Vec<String> {
     let output = raft().arg("check-config").arg(folder.join("n1.toml")).output().expect("it runs");
-    assert!(output.status.success(), "raft serve would refuse what was founded: {output:?}");
+    assert!(output.status.success(), "raft serve would refuse what was created: {output:?}");
     let text = said(&output);
     let members = text.lines().filter_map(|line| line.strip_prefix("# member "));
     members.map(|line| line.split("  #").next().expect("a part").to_owned()).collect()
@@ -115,7 +115,7 @@ fn names(folder: &Path) -> Vec<String> {
 /// Kills `raft init` at different moments. Run again it must succeed, or find the cluster complete,
 /// and leave no other files.
 #[test]
-fn an_interrupted_founding_is_in_nobodys_way() {
+fn an_interrupted_init_is_no_obstacle() {
     let folder = tempfile::tempdir().expect("a folder");
     let expected = ["n1", "n1.toml", "n2", "n2.toml"];
     let mut interrupted = 0;
@@ -151,7 +151,7 @@ fn what_a_node_has_used_is_never_taken_for_unfinished() {
     let (config, note) =
         (folder.path().join("n1.toml"), folder.path().join("raft-init.unfinished"));
     let address = ports.address(0).to_string();
-    let founded: Vec<PathBuf> = vec![config.clone(), folder.path().join("n1")];
+    let created: Vec<PathBuf> = vec![config.clone(), folder.path().join("n1")];
     let mut serve = raft();
     serve.arg("serve").arg("--config").arg(&config);
     let mut node = crate::common::Process::start(&mut serve);
@@ -161,7 +161,7 @@ fn what_a_node_has_used_is_never_taken_for_unfinished() {
         let again = init(folder.path(), &[&address]);
         assert_eq!(again.status.code(), Some(73), "{running}: {again:?}");
         assert!(said(&again).contains("n1.toml already exists"), "{again:?}");
-        assert!(founded.iter().all(|path| path.exists()) && !note.exists());
+        assert!(created.iter().all(|path| path.exists()) && !note.exists());
         node.kill();
     }
 }

@@ -63,7 +63,7 @@ fn subcommands_and_an_emptied_node_log_in_with_the_password() {
 }
 
 #[test]
-fn a_node_that_starts_alone_or_has_missed_the_users_is_no_open_door() {
+fn a_node_that_starts_alone_or_has_missed_the_users_lets_no_stranger_in() {
     let mut cluster = Cluster::start_new(3, &CALM);
     assert_eq!(cluster.ask(1, &["SET", "a", "1"]), ok());
     cluster.caught_up();

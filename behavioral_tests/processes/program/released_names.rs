@@ -178,6 +178,16 @@ fn the_other_parts_keep_their_signatures() {
 }
 
 #[test]
+#[cfg(feature = "simulation")]
+fn the_simulator_keeps_its_old_names() {
+    use raft::simulation::{BATCH, Judged, Report, Seeds};
+
+    let report = Report { judged: Judged { good: 1, undecided: 0 }, ..Report::default() };
+    assert!(Seeds::new(0..1).judge(report.clone()).is_ok());
+    assert!(Seeds::new(0..BATCH).judge(report).is_err(), "a whole batch must meet every fault");
+}
+
+#[test]
 fn requests_are_drawn_into_slots() {
     use raft::bench::requests::{Operation, Requests};
 

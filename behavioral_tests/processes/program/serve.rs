@@ -211,7 +211,7 @@ fn an_emptied_folder_makes_a_stranger_and_exits_65() {
     let (code, line) = cluster.refused(1, &[]);
     assert_eq!(code, Some(65), "{line}");
     assert!(line.contains("is a stranger to its cluster"), "{line}");
-    assert!(!cluster.data(1).join("superblock").exists(), "nothing was founded");
+    assert!(!cluster.data(1).join("superblock").exists(), "nothing was created");
 }
 
 #[test]
@@ -226,7 +226,7 @@ fn a_folder_of_another_node_or_cluster_exits_65() {
 }
 
 #[test]
-fn other_members_than_at_the_founding_exit_65() {
+fn other_members_than_at_creation_exit_65() {
     let cluster = Cluster::found(1);
     let text = fs::read_to_string(cluster.file(1)).expect("the file");
     let more =
@@ -234,7 +234,7 @@ fn other_members_than_at_the_founding_exit_65() {
     fs::write(cluster.file(1), format!("{text}{more}")).expect("the file");
     let (code, line) = cluster.refused(1, &[]);
     let expected = format!(
-        "raft: {} was founded with the members 1, but the configuration names 1, 2; expected the same",
+        "raft: {} was created with the members 1, but the configuration names 1, 2; expected the same",
         cluster.data(1).display()
     );
     assert_eq!((code, line), (Some(65), expected));

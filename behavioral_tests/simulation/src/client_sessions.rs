@@ -38,9 +38,9 @@ pub struct Pending {
 
 /// The final outcome of a command, as far as its client knows it.
 pub enum Known {
-    /// It took effect: the state machine's reply, and the command's place among all commands.
+    /// The command took effect: the state machine's reply, and the command's place among all commands.
     Done(Bytes, u64),
-    /// It has not taken effect, and never will.
+    /// The command has not taken effect, and never will.
     Refused,
     /// Whether it took effect will never be known.
     Unknown,

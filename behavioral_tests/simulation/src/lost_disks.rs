@@ -1,5 +1,5 @@
-//! Nodes that lose their disks, and start with empty ones or with older copies. Only so many that what a majority has
-//! promised is not lost: that is, one at a time, and none while its absence leaves no majority.
+//! Nodes that lose their disks, and start with empty ones or with older copies. What a majority has promised
+//! must survive, so one node at a time loses its disk, and none while its absence leaves no majority.
 
 use rand::RngExt;
 

@@ -373,7 +373,7 @@ impl<M: StateMachine> Node<M> {
         drop(up.server.finished_orders());
         if read < up.newest {
             return Err(format!(
-                "clock: {id} judges what came at {} as if it were {read}",
+                "clock: {id} takes what came at {} as if it came at {read}",
                 up.newest
             ));
         }

@@ -113,7 +113,7 @@ impl Seeds {
             };
             return Err(Failed::Seed(Box::new(FailedSeed { plan, failure: *failure, smaller })));
         }
-        self.judge(total.into_inner().expect("no panic under it"))
+        self.check_coverage(total.into_inner().expect("no panic under it"))
     }
 
     /// Runs one plan; a panic is a failure like any other, unless panics end the process.
@@ -140,7 +140,7 @@ impl Seeds {
     ///
     /// # Errors
     /// The faults and situations that never came up.
-    pub fn judge(&self, total: Report) -> Result<Report, Failed> {
+    pub fn check_coverage(&self, total: Report) -> Result<Report, Failed> {
         let seeds = self.range.end.saturating_sub(self.range.start);
         let timeless = OF_TIME.iter().all(|mark| total.coverage.of(*mark) == 0);
         let asked = |name: &&str| !timeless || OF_TIME.iter().all(|mark| mark.name() != *name);
@@ -151,6 +151,15 @@ impl Seeds {
             return Ok(total);
         }
         Err(Failed::Missed(missed, Box::new(total)))
+    }
+
+    /// The old name of [`check_coverage`](Self::check_coverage).
+    ///
+    /// # Errors
+    /// The faults and situations that never came up.
+    #[deprecated(note = "call `check_coverage`")]
+    pub fn judge(&self, total: Report) -> Result<Report, Failed> {
+        self.check_coverage(total)
     }
 }
 

@@ -158,7 +158,7 @@ pub struct Trouble {
     /// Nodes in the cluster.
     pub nodes: usize,
     /// The log's level when the cluster is created.
-    pub founded_at: Level,
+    pub first_level: Level,
     /// Clients, each with one batch at a time.
     pub clients: usize,
     /// Maximum number of operations in a batch.
@@ -275,7 +275,7 @@ impl Trouble {
         Trouble {
             sessions,
             session_limits,
-            founded_at: founded_at(random.clone()),
+            first_level: first_level(random.clone()),
             nodes: [1, 2, 3, 3, 3, 3, 3, 3, 4, 5, 5, 5, 6, 7][random.random_range(0..14)],
             clients: random.random_range(1..8),
             batch: [1, 5, 20][random.random_range(0..3)],
@@ -459,7 +459,7 @@ fn sessions(mut random: SplitMix64) -> (u32, Limits) {
 }
 
 /// Draws the level at which the cluster is created: the first or the newest.
-fn founded_at(mut random: SplitMix64) -> Level {
+fn first_level(mut random: SplitMix64) -> Level {
     if random.random_bool(0.5) { Level::FIRST } else { Level::NEWEST }
 }
 

@@ -26,7 +26,7 @@ pub struct Stated {
 }
 
 impl Voters {
-    /// All of so many nodes.
+    /// Returns the voters of a cluster in which all nodes vote.
     pub fn all(nodes: usize) -> Voters {
         Voters { present: (1 << nodes) - 1, next: 0 }
     }

@@ -49,19 +49,23 @@ pub trait Workload {
     ///
     /// # Errors
     /// The property that did not hold.
-    fn finish(&mut self) -> Result<Judged, Violation> {
-        Ok(Judged::default())
+    fn finish(&mut self) -> Result<Checked, Violation> {
+        Ok(Checked::default())
     }
 }
 
 /// Result of a workload's own checks, in operations.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Judged {
+pub struct Checked {
     /// Operations that are linearizable.
     pub good: u64,
     /// Operations for which the search was given up.
     pub undecided: u64,
 }
+
+/// The old name of [`Checked`].
+#[deprecated(note = "write `Checked`")]
+pub type Judged = Checked;
 
 /// One batch of a client, and its answer. Times are logical: they only rise, and no two are equal.
 #[derive(Clone, Debug)]
@@ -95,10 +99,10 @@ pub enum Request {
 /// Outcome of a batch, as its client knows it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Answer {
-    /// It took effect; one reply for each operation.
+    /// The batch took effect; one reply for each operation.
     Done(Vec<Bytes>),
-    /// It has not taken effect, and never will.
+    /// The batch has not taken effect, and never will.
     Refused,
-    /// It may have taken effect, or still may.
+    /// The batch may have taken effect, or still may.
     Unknown,
 }

@@ -23,7 +23,7 @@ use crate::settings::{Kind, Trouble};
 use crate::stated::Stated;
 use crate::tally::Tally;
 use crate::trace;
-use crate::workload::{Judged, Workload};
+use crate::workload::{Checked, Workload};
 
 /// Something that happens at a moment of virtual time.
 pub(crate) enum Event {
@@ -65,7 +65,7 @@ pub struct Report {
     /// Situations that came up.
     pub coverage: Coverage,
     /// Result of the workload's own checks.
-    pub judged: Judged,
+    pub judged: Checked,
     /// Frames handed to the network, except those that carry only parts of snapshots or of replies.
     pub frames: u64,
     /// Batches of clients by outcome.

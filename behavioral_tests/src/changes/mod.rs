@@ -87,7 +87,7 @@ pub fn run(plan: &Plan, tell: &mut dyn FnMut(&Step)) -> Result<Report> {
         Ok(sums) => report.sums = sums,
         Err(error) => report.failures.push(format!("{error:#}")),
     }
-    report.judge();
+    report.check();
     Ok(report)
 }
 

@@ -11,7 +11,7 @@ use crate::counts;
 /// Something that was done with the cluster.
 #[derive(Clone, Debug)]
 pub struct Step {
-    /// What was done.
+    /// Description of the change.
     pub what: String,
     /// How long it took.
     pub took: Duration,
@@ -43,7 +43,7 @@ pub struct Report {
 impl Report {
     /// Adds a failure if an answered write is lost, a write was applied twice, or the history is not
     /// linearizable.
-    pub(super) fn judge(&mut self) {
+    pub(super) fn check(&mut self) {
         let before = std::mem::take(&mut self.failures);
         match &self.findings.checked.verdict {
             Verdict::Linearizable => {}

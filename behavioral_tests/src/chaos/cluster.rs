@@ -123,7 +123,7 @@ impl FaultyCluster {
     }
 
     /// Counts the end of a node. Fails if no fault or signal explains it.
-    fn judge(&mut self, node: usize, status: ExitStatus, expected: Expected) -> Result<()> {
+    fn check_exit(&mut self, node: usize, status: ExitStatus, expected: Expected) -> Result<()> {
         let Condition { started, strace, may_fail, .. } = self.condition(node);
         *strace = None;
         let killed = expected == Expected::Killed && status.signal() == Some(Signal::KILL.as_raw());
@@ -149,7 +149,7 @@ impl FaultyCluster {
         self.condition(node).strace = None; // slow syncs would delay the end
         self.cluster.node(node).signal(Signal::TERM)?;
         match self.cluster.node(node).wait(STOP)? {
-            Some(status) => self.judge(node, status, Expected::Stopped),
+            Some(status) => self.check_exit(node, status, Expected::Stopped),
             None => bail!("node {node} was told to stop and runs {STOP:?} later"),
         }
     }
@@ -168,7 +168,7 @@ impl FaultyCluster {
     /// to write. Fails if it ignores several failed syncs.
     fn await_failure(&mut self, node: usize) -> Result<()> {
         if let Some(status) = self.cluster.node(node).wait(EFFECT)? {
-            self.judge(node, status, Expected::Running)?;
+            self.check_exit(node, status, Expected::Running)?;
         }
         let failed = self.condition(node).strace.as_ref().map_or(0, Strace::tampered);
         let defies = self.runs(node) && failed >= DEFIANCE;
@@ -281,7 +281,7 @@ impl Victims for FaultyCluster {
         nodes.iter().try_for_each(|node| self.cluster.node(*node).send_kill())?;
         for node in nodes {
             if let Some(status) = self.cluster.node(*node).kill()? {
-                self.judge(*node, status, Expected::Killed)?;
+                self.check_exit(*node, status, Expected::Killed)?;
             }
         }
         Ok(())
@@ -362,7 +362,7 @@ impl Victims for FaultyCluster {
         );
         for node in 1..=self.nodes() {
             if let Some(status) = self.cluster.node(node).exited() {
-                self.judge(node, status, Expected::Running)?;
+                self.check_exit(node, status, Expected::Running)?;
             }
         }
         Ok(())

@@ -103,7 +103,7 @@ pub fn run(plan: &Plan) -> Result<Report> {
     failures.extend(ended.err().map(|error| format!("{error:#}")));
     let faults = faults.counts().clone();
     let mut report = Report { load, faults, ends, back, findings, failures };
-    report.judge();
+    report.check();
     if !report.failures.is_empty() {
         record::write_history(&plan.folder.join("history.txt"), &history.events())?;
     }

@@ -32,7 +32,7 @@ pub struct Report {
 impl Report {
     /// Adds a failure if the history is not linearizable or could not be checked, or if too few
     /// operations were acknowledged.
-    pub fn judge(&mut self) {
+    pub fn check(&mut self) {
         match &self.findings.checked.verdict {
             Verdict::Linearizable => {}
             Verdict::NotLinearizable(why) => {

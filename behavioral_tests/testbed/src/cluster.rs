@@ -13,8 +13,8 @@ use config::Address;
 use config::create::PEER_PORT_OFFSET;
 use console::signals::Interrupt;
 
+use super::builder::{self, Builder, Pace, Setup};
 use super::configuration;
-use super::founding::{self, Builder, Founding, Pace};
 use super::guard::Guard;
 use super::node::Node;
 use super::ports::Ports;
@@ -52,8 +52,8 @@ pub struct Cluster {
 impl Cluster {
     /// Creates and starts a cluster, as [`Builder::start`] does. `within` is the folder for the
     /// temporary folder, if not the system's.
-    pub fn start(founding: Founding, within: Option<&Path>) -> anyhow::Result<Cluster> {
-        let builder = Builder::from(founding);
+    pub fn start(setup: Setup, within: Option<&Path>) -> anyhow::Result<Cluster> {
+        let builder = Builder::from(setup);
         within.map_or(builder.clone(), |within| builder.within(within)).start()
     }
 
@@ -173,7 +173,7 @@ impl Cluster {
         let Node { program, settings, .. } = &self.nodes[0];
         let mut init = Command::new(program);
         init.arg("init").arg(&folder).args(["--join", &self.members().join(",")]);
-        let told = founding::run_init(init.args(["--member", &address]))?;
+        let told = builder::run_init(init.args(["--member", &address]))?;
         let name = told.strip_prefix("created node ").and_then(|rest| rest.split(' ').next());
         let name = name.with_context(|| format!("raft init names no node: {told}"))?.to_owned();
         self.nodes.push(Node {

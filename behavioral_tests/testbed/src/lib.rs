@@ -2,7 +2,7 @@
 //! demo and for longer tests. Must never access a node's memory: nodes are reached only through
 //! their sockets, by signals, and through their files.
 //!
-//! - [`founding`]: a [`Builder`] with all options of a cluster; [`cluster`]: its [`node`]s on free
+//! - [`builder`]: a [`Builder`] with all options of a cluster; [`cluster`]: its [`node`]s on free
 //!   [`ports`], a [`view`] of each, and a [`guard`] that kills them however the program that
 //!   started them ends;
 //! - [`links`]: a TCP proxy for each directed link between nodes, and [`configuration`], which
@@ -12,11 +12,11 @@
 //!   checker;
 //! - [`fake`]: a server whose replies a test chooses.
 
+pub mod builder;
 pub mod cluster;
 pub mod configuration;
 pub mod fake;
 pub mod faults;
-pub mod founding;
 pub mod guard;
 pub mod history;
 pub mod links;
@@ -25,5 +25,5 @@ pub mod node;
 pub mod ports;
 pub mod view;
 
+pub use builder::Builder;
 pub use cluster::Cluster;
-pub use founding::Builder;

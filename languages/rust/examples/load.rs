@@ -1,4 +1,4 @@
-//! Measures a cluster through the service for clients: each client sends so many `SET`s in one call, and
+//! Measures a cluster through the service for clients: each client sends a batch of `SET`s in one call, and
 //! the next ones when it has their replies.
 //!
 //! ```console

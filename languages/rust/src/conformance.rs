@@ -104,7 +104,7 @@ pub struct Row {
 pub enum Outcome {
     /// The node keeps the rule.
     Passed,
-    /// It does not. With the last messages between the kit and the node.
+    /// The node breaks the rule. Holds the last messages between the kit and the node.
     Failed(Wrong, Vec<String>),
     /// The kit could not check it, for this reason.
     NotChecked(&'static str),

@@ -92,8 +92,8 @@ fn transports(options: &Compare) -> Vec<Transport> {
 fn start(options: &Compare, place: &Place) -> anyhow::Result<Servers> {
     let mut servers = Servers::new();
     for transport in transports(options) {
-        let founding = hosted::usual(3, Some(transport));
-        let mut hosted = Hosted::start(place, founding, options.spread)?;
+        let setup = hosted::usual(3, Some(transport));
+        let mut hosted = Hosted::start(place, setup, options.spread)?;
         hosted.set_lease(options.lease)?;
         servers.push(Box::new(hosted));
     }

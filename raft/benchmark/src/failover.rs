@@ -41,8 +41,8 @@ pub fn failover(options: Failover) -> anyhow::Result<()> {
         return Err(Failure::new(exit::USAGE, text).into());
     }
     let place = Place::new(options.hosting.data.as_deref())?;
-    let founding = hosted::usual(options.cluster, options.hosting.transport);
-    let mut hosted = Hosted::start(&place, founding, false)?;
+    let setup = hosted::usual(options.cluster, options.hosting.transport);
+    let mut hosted = Hosted::start(&place, setup, false)?;
     hosted.set_lease(options.lease)?;
     let mut gaps = Vec::new();
     let mut errors = BTreeMap::new();

@@ -96,8 +96,8 @@ fn measure(
         let known = series.points.len();
         for _ in 0..tries {
             series.points.truncate(known);
-            let founding = (case.cluster)(cause, options.hosting.transport);
-            let mut hosted = Hosted::start(place, founding, false)?;
+            let setup = (case.cluster)(cause, options.hosting.transport);
+            let mut hosted = Hosted::start(place, setup, false)?;
             let (leader, follower) = hosted.roles()?;
             let mut bed = Bed { hosted, leader, follower, quick: options.quick, series };
             (case.measure)(&mut bed, cause)?;

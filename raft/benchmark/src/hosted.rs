@@ -8,8 +8,8 @@ use std::time::{Duration, Instant};
 use anyhow::Context;
 use config::Transport;
 use console::exit::{self, Failure};
+use testbed::builder::{Pace, Setup};
 use testbed::cluster::Cluster;
-use testbed::founding::{Founding, Pace};
 use testbed::node::Node;
 use testbed::view::View;
 
@@ -44,16 +44,16 @@ pub struct Hosted {
 }
 
 /// Describes a cluster with this number of nodes and the default configuration.
-pub fn usual(nodes: u16, transport: Option<Transport>) -> Founding {
+pub fn usual(nodes: u16, transport: Option<Transport>) -> Setup {
     let transport = transport.unwrap_or_default();
-    Founding { nodes, absent: 0, pace: Pace::Usual, transport, has_links: false, settings: &[] }
+    Setup { nodes, absent: 0, pace: Pace::Usual, transport, has_links: false, settings: &[] }
 }
 
 impl Hosted {
     /// Creates and starts a cluster.
-    pub fn start(place: &Place, founding: Founding, spread: bool) -> anyhow::Result<Hosted> {
-        let cluster = Cluster::start(founding, Some(&place.folder))?;
-        let Founding { nodes, transport, .. } = founding;
+    pub fn start(place: &Place, setup: Setup, spread: bool) -> anyhow::Result<Hosted> {
+        let cluster = Cluster::start(setup, Some(&place.folder))?;
+        let Setup { nodes, transport, .. } = setup;
         let plural = if nodes == 1 { "node" } else { "nodes" };
         let description = format!("{nodes} {plural} over {transport}, logs on {place}");
         Ok(Hosted { cluster, spread, transport, description })

@@ -92,8 +92,8 @@ fn others(options: &Bench) -> anyhow::Result<()> {
 fn own_cluster(options: &Bench, nodes: u16) -> anyhow::Result<()> {
     signals::end_at_first().context("cannot wait for signals")?;
     let place = Place::new(options.hosting.data.as_deref())?;
-    let founding = hosted::usual(nodes, options.hosting.transport);
-    let mut hosted = Hosted::start(&place, founding, options.spread)?;
+    let setup = hosted::usual(nodes, options.hosting.transport);
+    let mut hosted = Hosted::start(&place, setup, options.spread)?;
     let addresses = hosted.addresses()?;
     if options.load.operation == Operation::Get {
         fill::fill(addresses[0], &options.load)?;

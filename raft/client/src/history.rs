@@ -24,7 +24,7 @@ pub struct Past {
     pub at_ms: u64,
     /// The node's term.
     pub term: u64,
-    /// What happened.
+    /// The kind of event.
     pub what: What,
     /// The name of the other node that it was about.
     pub about: Option<String>,

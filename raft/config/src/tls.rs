@@ -31,7 +31,7 @@ pub enum Mode {
     Off,
     /// The node accepts connections with and without TLS, and connects without.
     Allowed,
-    /// It accepts both, and connects with TLS.
+    /// The node accepts connections with and without TLS, and connects with TLS.
     Preferred,
     /// Only TLS.
     Required,

@@ -58,5 +58,7 @@ pub use simulation::settings::Kind;
 pub use simulation::shrink::shrink;
 pub use simulation::tally::{Named, Tally};
 pub use simulation::trace::take as take_trace;
-pub use simulation::workload::{Answer, Exchange, Judged, Request, Workload};
+#[allow(deprecated, reason = "old names go on working")]
+pub use simulation::workload::Judged;
+pub use simulation::workload::{Answer, Checked, Exchange, Request, Workload};
 pub use simulation::{Chance, Failure, Outcomes, Plan, Report, Simulation, run, run_traced};

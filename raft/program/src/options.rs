@@ -117,9 +117,9 @@ pub struct Run {
 /// What the nodes of `raft run` speak to each other.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Protocol {
-    /// That of all other commands.
+    /// The protocol that `raft serve` uses.
     Frames(Transport),
-    /// That of `languages/raft.proto`.
+    /// The protocol of `languages/raft.proto`.
     #[cfg(feature = "grpc")]
     Grpc,
 }

@@ -42,7 +42,7 @@ pub struct Access {
     pub users: Option<Mirror>,
 }
 
-/// When the cluster is asked for its users before a request is judged.
+/// When the cluster is asked for its users before a request is checked.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Ask {
     /// As long as a leader is known. Without an answer, this node's knowledge decides.

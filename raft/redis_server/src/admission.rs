@@ -18,7 +18,7 @@ use super::{routing, rules};
 /// What the cluster has said about its users since a request arrived.
 #[derive(PartialEq, Eq)]
 pub enum Told {
-    /// It was not asked yet.
+    /// The cluster was not asked yet.
     NotAsked,
     /// Nothing, and the question that the request waited for needs no answer.
     Nothing(Ask),

@@ -208,7 +208,7 @@ pub struct Settings {
     /// Time after which a client is disconnected if it reads none of its replies while the kernel's
     /// buffers are full.
     pub write_stall: Duration,
-    /// Who gets in.
+    /// The rules for letting clients in.
     pub access: Access,
     /// First word of an error while no node leads.
     pub unavailable: Unavailable,

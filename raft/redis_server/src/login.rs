@@ -1,4 +1,4 @@
-//! Who a connection's client is, and whether its requests are let in. The store checks its own
+//! The user of a connection, and whether its requests are let in. The store checks its own
 //! commands again. A password that only this node's old knowledge accepts must never reach new data.
 
 use std::cell::{Cell, RefCell};
@@ -164,7 +164,7 @@ impl Login {
             Slot::Invalid => None,
             Slot::Store(command) if reads_locally && !command.is_write() => Some(Ask::UnlessAlone),
             _ if !self.is_anonymous() => Some(Ask::Always),
-            // The store, which judges all others, does not see these.
+            // The store, which checks all others, does not see these.
             Slot::Once(Once::Outcome { .. } | Once::Close(_)) => Some(Ask::UnlessAlone),
             _ => None,
         }

@@ -25,7 +25,7 @@ const LONGEST_STALENESS: i64 = 86_400_000;
 pub struct ConnectionState {
     /// What other connections see of this one.
     pub client: Rc<Client>,
-    /// Who the client is.
+    /// The client's login.
     pub login: Rc<Login>,
     /// Which replies the client wants.
     pub replying: Replying,
@@ -134,7 +134,7 @@ impl ConnectionState {
         reply::ok(call.out);
     }
 
-    /// Like `READONLY`, but only while this node's state is at most so many milliseconds old.
+    /// Like `READONLY`, but only while this node's state is no older than the argument, in milliseconds.
     pub fn staleness(&mut self, mut call: Call) {
         match reply::parse_decimal(call.arguments.shift()) {
             Some(milliseconds @ 1..=LONGEST_STALENESS) => {

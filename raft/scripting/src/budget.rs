@@ -27,7 +27,7 @@ pub struct Budget(Cell<i64>);
 pub struct Exhausted;
 
 impl Budget {
-    /// A budget of so many steps.
+    /// Creates a budget of `steps` steps.
     pub fn new(steps: u32) -> Budget {
         Budget(Cell::new(steps.into()))
     }
@@ -47,7 +47,7 @@ impl Budget {
         if left < 0 { Err(Exhausted) } else { Ok(()) }
     }
 
-    /// Pays for a string of so many bytes that is made, copied or searched.
+    /// Pays for the bytes of a string that is made, copied or searched.
     ///
     /// # Errors
     /// As [`spend`](Budget::spend).

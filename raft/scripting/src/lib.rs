@@ -83,7 +83,7 @@ pub struct Program<'a> {
 /// The input of one run.
 #[derive(Clone, Copy, Debug)]
 pub struct Run<'a> {
-    /// What runs.
+    /// The script or library to run.
     pub program: Program<'a>,
     /// The function to call, in lower case, if the program is a library.
     pub function: Option<&'a str>,

@@ -43,7 +43,7 @@ pub const BIT: Library = &[
     ("tohex", tohex),
 ];
 
-/// Prints a number as `%g` of C does, with so many significant digits, from 1 to [`EXACT`].
+/// Prints a number as `%g` of C does, with `digits` significant digits, from 1 to [`EXACT`].
 pub fn print(number: f64, digits: usize, budget: &Budget) -> Outcome<String> {
     budget.spend(if is_whole(number, digits) { VALUE } else { FRACTION })?;
     Ok(general(number, digits))
@@ -54,7 +54,7 @@ pub fn print_exactly(number: f64) -> String {
     general(number, EXACT)
 }
 
-/// Returns whether a number is printed as an integer with so many significant digits.
+/// Returns whether a number is printed as an integer with `digits` significant digits.
 pub fn is_whole(number: f64, digits: usize) -> bool {
     let whole = number as i64;
     (whole as f64).to_bits() == number.to_bits() && whole.unsigned_abs() < 10_u64.pow(digits as u32)

@@ -10,7 +10,7 @@ const MAX_CAPTURES: usize = 32;
 /// What a pair of parentheses has matched.
 #[derive(Clone, Copy, Debug)]
 pub enum Capture<'a> {
-    /// It begins here, and has not ended yet.
+    /// The capture begins here, and has not ended yet.
     Open(usize),
     Text(&'a [u8]),
     Position(usize),

@@ -159,14 +159,14 @@ fn read_keys(
 
 fn read_pair(store: &mut Store, key: &[u8], parts: &mut Arguments) -> Option<()> {
     let string = parts.shift();
-    with_stamps(store, parts, |store, deadline| {
+    with_version(store, parts, |store, deadline| {
         store.write(key, Some(string), |pair| pair.set_deadline(deadline));
         Some(())
     })
 }
 
 /// Takes a key's version and deadline, and writes as the command of that version.
-fn with_stamps(
+fn with_version(
     store: &mut Store,
     parts: &mut Arguments,
     write: impl FnOnce(&mut Store, Option<Deadline>) -> Option<()>,

@@ -64,7 +64,7 @@ pub enum Finished {
     },
 }
 
-/// The time by which a read judges what is due.
+/// The time by which a read decides what is due.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AsOf {
     /// The leader's log time when the read runs. What is due by then must be applied first.

@@ -1,7 +1,7 @@
 //! Reads that do not wait while a new leader commits nothing because of an earlier lease (*inherited reads* in
 //! LeaseGuard). The leader has confirmed that it leads, and has told the index of its no-op entry. All that was
 //! answered before the read is in its log before that entry. So if no entry up to there can change the reply, the
-//! present state gives the right one, whichever of them are committed. Must never judge by entries that are not
+//! present state gives the right one, whichever of them are committed. Must never decide by entries that are not
 //! known to be the leader's.
 
 use messages::{Item, LogIndex, LogTime, Operation, Payload};

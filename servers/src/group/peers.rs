@@ -1,5 +1,5 @@
 //! What a server learnt about each other node from its frames, apart from what the rules know. Must
-//! never judge by it whether a node is a member.
+//! never decide by it whether a node is a member.
 
 use std::collections::BTreeMap;
 

@@ -28,7 +28,7 @@ pub(crate) use self::sending::Sending;
 const RETRY: Micros = Micros(1_000_000);
 /// Factor by which the log must have grown less for a snapshot in a lull.
 const EARLIER_IN_A_LULL: u64 = 16;
-/// It must have grown by this part of `storage.snapshot` at least.
+/// For a snapshot in a lull, the log must have grown by `storage.snapshot` divided by this.
 const LEAST_IN_A_LULL: u64 = 4;
 
 /// Work on snapshots that the driver passes to the snapshot thread.

@@ -73,7 +73,7 @@ impl Socket {
         }
     }
 
-    /// Like [`Encrypted::is_member`]. Whoever was let in without encryption may be anybody.
+    /// Like [`Encrypted::is_member`]. A peer that was let in without encryption may be any node.
     pub(crate) fn may_be_member(&self, member: Option<&str>) -> bool {
         match &self.0 {
             Kind::Plain(_) => true,

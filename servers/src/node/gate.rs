@@ -1,5 +1,5 @@
 //! Checks incoming frames: only undamaged ones from this cluster, for this node, and from the
-//! sender's newest boot may pass. Must never judge the content of a frame, nor whether its sender
+//! sender's newest boot may pass. Must never check the content of a frame, nor whether its sender
 //! is a member: that is up to the rules.
 
 use std::collections::BTreeSet;

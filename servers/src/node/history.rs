@@ -15,7 +15,7 @@ pub struct Event {
     pub at: WallTime,
     /// The node's term after it.
     pub term: Term,
-    /// What happened.
+    /// The kind of event.
     pub what: Happened,
 }
 

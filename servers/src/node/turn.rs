@@ -1,7 +1,7 @@
 //! What every driver of a server does in the same order: how a server is made from an opened
 //! folder, and how a turn begins. Must never read the clock before everything that has arrived was
 //! gathered ("Messages before the clock" in `docs/design.md`): otherwise what arrived during a
-//! pause is judged by a time before it. Must never report a lost connection before everything that
+//! pause gets a time before it. Must never report a lost connection before everything that
 //! arrived over it.
 
 use std::collections::BTreeSet;
@@ -96,9 +96,9 @@ pub fn start<M: StateMachine, D: Disk>(
     machine: M,
     (now, wall): Moment,
 ) -> Result<Started<M, D>, OpenError> {
-    let Opened { identity, founded_at, boot, lineage, is_remade, is_older, wal, recovered } =
+    let Opened { identity, first_level, boot, lineage, is_remade, is_older, wal, recovered } =
         opened;
-    let config = Config { founded_at, ..config };
+    let config = Config { first_level, ..config };
     let mut replicated = (machine, Sessions::new(settings.sessions));
     let (log, size) = match &recovered.snapshot {
         None => (Log::recovered(recovered.entries), 0),

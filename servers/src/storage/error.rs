@@ -150,8 +150,8 @@ impl fmt::Display for OpenError {
         match self {
             OpenError::Empty { file } => write!(
                 f,
-                "{file} does not exist: this folder was never founded, or was emptied; a node \
-                 without its folder is a stranger to its cluster. Found the cluster with `raft \
+                "{file} does not exist: this folder never held a node, or was emptied; a node \
+                 without its folder is a stranger to its cluster. Create the cluster with `raft \
                  init`, or put the folder back exactly as it was when the node last ran: an older copy \
                  lacks what the node has promised to keep"
             ),

@@ -103,7 +103,7 @@ impl Lineage {
             && self.others.iter().map(start).eq(other.others.iter().map(start))
     }
 
-    /// Encodes as much as fits into so many numbers: all own starts or nothing, and the newest starts of
+    /// Encodes as much as fits into `room` numbers: all own starts or nothing, and the newest starts of
     /// others.
     pub(in crate::storage) fn encode(&self, room: usize) -> Vec<u64> {
         let Some(room) = room.checked_sub(MAX_OWN + 3) else { return Vec::new() };

@@ -45,7 +45,7 @@ pub struct Opened<D: Disk> {
     /// The node that the folder belongs to.
     pub identity: Identity,
     /// The level at which the cluster was created.
-    pub founded_at: Level,
+    pub first_level: Level,
     /// This run of the folder. It is durable and was never used before.
     pub boot: Boot,
     /// The starts that the folder knows.
@@ -85,10 +85,10 @@ pub fn open_at<D: Disk>(
     superblock.check(&disk, expected)?;
     let (mut wal, recovered) = Wal::open(disk, superblock.identity.owner(), options, seed)?;
     let random = format::segment::mix(seed) as u32;
-    let Superblock { identity, founded_at, boot, began, lineage, .. } =
+    let Superblock { identity, first_level, boot, began, lineage, .. } =
         superblock.next_boot(wal.disk(), present, random)?;
     let is_remade = began != Boot(0);
-    Ok(Opened { identity, founded_at, boot, lineage, is_remade, is_older: false, wal, recovered })
+    Ok(Opened { identity, first_level, boot, lineage, is_remade, is_older: false, wal, recovered })
 }
 
 /// Returns whether a file of this name holds the folder's identity.

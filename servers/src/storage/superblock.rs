@@ -41,7 +41,7 @@ pub struct Superblock {
     /// The folder's owner.
     pub identity: Identity,
     /// The level at which the cluster's first leader begins the log.
-    pub founded_at: Level,
+    pub first_level: Level,
     /// The newest boot; `began` before the first.
     pub boot: Boot,
     /// The boot from which on the starts are counted. Zero in a folder that was created together with
@@ -118,7 +118,7 @@ impl Superblock {
     pub fn create(
         disk: &mut impl Disk,
         identity: &Identity,
-        founded_at: Level,
+        first_level: Level,
         began: Boot,
     ) -> Result<(), OpenError> {
         assert!(identity.members.contains_key(&identity.node), "a node is among its members");
@@ -126,7 +126,7 @@ impl Superblock {
         let mut bytes = Vec::with_capacity(2 * SLOT);
         for generation in 0..2 {
             let (identity, lineage) = (identity.clone(), Lineage::default());
-            let superblock = Superblock { identity, founded_at, boot, began, lineage, generation };
+            let superblock = Superblock { identity, first_level, boot, began, lineage, generation };
             bytes.extend_from_slice(&superblock.encode());
         }
         // The file is renamed last, so a superblock that exists is complete.
@@ -249,7 +249,7 @@ impl Superblock {
         let identity = &self.identity;
         let mut bytes = MAGIC.to_vec();
         bytes.extend_from_slice(&[0; 4]);
-        let version = match self.founded_at {
+        let version = match self.first_level {
             _ if identity.joined => VERSION_JOINED,
             Level::FIRST => VERSION_WITHOUT_LEVEL,
             _ => VERSION,
@@ -265,7 +265,7 @@ impl Superblock {
             bytes.extend_from_slice(name.as_bytes());
         }
         if version != VERSION_WITHOUT_LEVEL {
-            bytes.extend_from_slice(&self.founded_at.0.to_le_bytes());
+            bytes.extend_from_slice(&self.first_level.0.to_le_bytes());
         }
         // Older programs do not look at what follows.
         bytes.extend_from_slice(&self.began.0.to_le_bytes());
@@ -290,7 +290,7 @@ impl Superblock {
         let members = read_members(&bytes[FIXED..], get_u32(bytes, 12));
         let (members, rest) = members.ok_or(SlotFault::Changed)?;
         let mut rest = rest.chunks_exact(8).map(|number| get_u64(number, 0));
-        let founded_at = match version {
+        let first_level = match version {
             VERSION_WITHOUT_LEVEL => Level::FIRST,
             _ => Level(rest.next().ok_or(SlotFault::Changed)?),
         };
@@ -300,7 +300,7 @@ impl Superblock {
         let joined = version == VERSION_JOINED;
         let identity = Identity { cluster, node, members, joined };
         let (generation, boot) = (get_u64(bytes, 16), Boot(get_u64(bytes, 40)));
-        Ok(Superblock { identity, founded_at, boot, began, lineage, generation })
+        Ok(Superblock { identity, first_level, boot, began, lineage, generation })
     }
 }
 

@@ -11,9 +11,9 @@ use crate::{Answer, Decision, Replica, RequestId};
 /// Returns the payload of a leader's first entry. In an empty log it sets the level with which the
 /// cluster was created, unless that is the first.
 pub(super) fn first_payload(replica: &Replica) -> Payload {
-    let founded_at = replica.config.founded_at;
-    if replica.log.last().index.0 == 0 && founded_at > Level::FIRST {
-        Payload::Level(founded_at)
+    let first_level = replica.config.first_level;
+    if replica.log.last().index.0 == 0 && first_level > Level::FIRST {
+        Payload::Level(first_level)
     } else {
         Payload::NoOp
     }

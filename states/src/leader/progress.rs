@@ -32,12 +32,12 @@ pub(super) struct Progress {
 /// Whether a follower keeps what it promises.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 enum Memory {
-    /// It has forgotten nothing.
+    /// The follower has forgotten nothing.
     Whole,
-    /// It may have forgotten something, and `run` identifies its present start. It counts again when it
+    /// The follower may have forgotten something, and `run` identifies its present start. It counts again when it
     /// has the entry at `from`, and that is committed without it.
     Doubtful { run: u64, from: LogIndex },
-    /// It has everything again. `told` is when it was last told so; `None` once it knows, and counts.
+    /// The follower has everything again. `told` is when it was last told so; `None` once it knows, and counts.
     Restored { run: u64, told: Option<Time> },
 }
 

@@ -8,7 +8,7 @@ writes, as lines of `name: hex`:
     values.txt   one value of each kind of everything
     older.txt    kinds that have grown since, as they were encoded before: read, never written again
     frames.txt   whole frames
-    grown.txt    the same, as a newer version might spell them: with fields that we do not know
+    grown.txt    the same, as a newer version might encode them: with fields that we do not know
     refused.txt  frames of which only the body is wrong
 
 Structs and enums are tuples here, lists are lists. Must never be made to agree with what the Rust

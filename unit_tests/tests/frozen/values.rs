@@ -20,7 +20,7 @@ use messages::{
 pub struct Case {
     /// Its name in `values.txt`.
     pub name: &'static str,
-    /// As we spell it.
+    /// As this program encodes it.
     pub encoded: Vec<u8>,
     /// Whether bytes are read as this value.
     pub reads: Box<Reads>,
@@ -32,18 +32,18 @@ type Reads = dyn Fn(&[u8]) -> Result<bool, DecodeError>;
 type Survives = dyn Fn(&[u8]) -> bool;
 
 fn case<T: Encode + Decode + Debug + PartialEq + 'static>(name: &'static str, value: T) -> Case {
-    let encoded = spell(&value);
+    let encoded = to_bytes(&value);
     Case {
         name,
         encoded,
         reads: Box::new(move |bytes| wire::decode::<T>(bytes).map(|read| read == value)),
         survives: Box::new(|bytes| {
-            wire::decode::<T>(bytes).is_ok_and(|read| wire::decode(&spell(&read)) == Ok(read))
+            wire::decode::<T>(bytes).is_ok_and(|read| wire::decode(&to_bytes(&read)) == Ok(read))
         }),
     }
 }
 
-fn spell<T: Encode + ?Sized>(value: &T) -> Vec<u8> {
+fn to_bytes<T: Encode + ?Sized>(value: &T) -> Vec<u8> {
     let mut bytes = Vec::new();
     wire::encode(value, &mut bytes);
     bytes
@@ -54,7 +54,7 @@ fn plain(command: impl Into<Bytes>) -> Item {
 }
 
 /// `entry/blank`.
-pub fn entry_blank() -> Entry {
+pub fn entry_no_op() -> Entry {
     Entry { position: LogPosition::new(1, 1), time: LogTime(0), payload: Payload::NoOp }
 }
 
@@ -221,7 +221,7 @@ fn entry_cases() -> Vec<Case> {
             "item/origin",
             Item::Origin(Origin { node: NodeId(300), boot: Boot(70_000), number: 9, floor: 8 }),
         ),
-        case("entry/blank", entry_blank()),
+        case("entry/blank", entry_no_op()),
         case("entry/command", entry_command()),
     ]
 }
@@ -253,11 +253,11 @@ fn message_cases() -> Vec<Case> {
         case("message/trust", Message::Trust(Trust { run: 99 })),
         case("message/ask_for_entries", Message::AskForEntries(last)),
         case("message/lent_entries", {
-            let (previous, entries) = (LogPosition::new(4, 2), vec![entry_blank()]);
+            let (previous, entries) = (LogPosition::new(4, 2), vec![entry_no_op()]);
             Message::LentEntries(LentEntries { last, previous, entries })
         }),
         case("message/request_vote_reply", request_vote_reply(Level::SECOND)),
-        case("message/append_entries", append_entries(vec![entry_command(), entry_blank()])),
+        case("message/append_entries", append_entries(vec![entry_command(), entry_no_op()])),
         case("message/append_entries/probe", Message::AppendEntries(probe)),
         case("message/append_entries_reply/matched", reply(matched())),
         case("message/append_entries_reply/mismatched", reply(mismatched())),

@@ -7,7 +7,7 @@ use unit_tests::Cluster;
 /// A leader has given up its lease before it asks another node to stand: that one commits at once.
 #[test]
 fn a_leader_that_has_asked_another_to_lead_answers_no_read_by_itself() {
-    let mut cluster = Cluster::with(3, Config { founded_at: Level::NEWEST, ..Config::default() });
+    let mut cluster = Cluster::with(3, Config { first_level: Level::NEWEST, ..Config::default() });
     cluster.elect(1);
     cluster.settle();
     let members = Membership::of((1..=3).map(NodeId));

@@ -183,7 +183,7 @@ fn errors_promise_what_the_outcome_is() {
 }
 
 #[test]
-fn what_waits_behind_a_batch_is_stamped_when_it_arrives() {
+fn what_waits_behind_a_batch_is_dated_when_it_arrives() {
     let server = open(|_| {});
     let mut client = server.connect();
     client.send(&pipeline("get hold"));
@@ -197,7 +197,7 @@ fn what_waits_behind_a_batch_is_stamped_when_it_arrives() {
     client.reply();
     let second = &server.batches()[1];
     let waited = Duration::from_micros((second.submitted - second.arrived).0);
-    assert!(waited > wait / 2, "stamped {waited:?} before its turn, not when it arrived");
+    assert!(waited > wait / 2, "dated {waited:?} before its turn, not when it arrived");
 }
 
 #[test]
@@ -510,7 +510,7 @@ fn quit_answers_and_closes() {
 }
 
 #[test]
-fn a_door_that_stops_answers_what_is_in_flight() {
+fn a_server_that_stops_answers_what_is_in_flight() {
     let mut server = open(|_| {});
     let mut busy = server.connect();
     busy.send(&pipeline("set hold 1"));

@@ -20,7 +20,7 @@ fn words(line: &str) -> Vec<u8> {
     arguments::encode(line.split(' ').map(str::as_bytes).collect::<Vec<_>>())
 }
 
-fn spell(watched: &[(&str, &str)], commands: &[&str]) -> Vec<u8> {
+fn encoded(watched: &[(&str, &str)], commands: &[&str]) -> Vec<u8> {
     let watched = watched.iter().flat_map(|(key, version)| [key.as_bytes(), version.as_bytes()]);
     let commands: Vec<Vec<u8>> = commands.iter().map(|command| words(command)).collect();
     transactions::encode(watched.collect(), commands.iter().map(|command| &command[..]))
@@ -60,7 +60,7 @@ impl Machine {
 
     /// Whether the key still has this version, so that a transaction which watches it is executed.
     fn unchanged(&mut self, key: &str, version: &str) -> bool {
-        match &self.apply(&spell(&[(key, version)], &[]))[..] {
+        match &self.apply(&encoded(&[(key, version)], &[]))[..] {
             "*0|" => true,
             "*-1|" => false,
             other => panic!("neither executed nor not: {other}"),
@@ -86,7 +86,7 @@ fn shown(reply: &[u8]) -> String {
 fn each_command_sees_those_before_it_and_an_error_takes_none_of_them_back() {
     let mut machine = Machine::new();
     let transaction =
-        spell(&[], &["set a 1", "get a", "incr b", "set c x", "incr c", "nosuch", "get"]);
+        encoded(&[], &["set a 1", "get a", "incr b", "set c x", "incr c", "nosuch", "get"]);
     let unknown = "-ERR unknown command 'nosuch', with args beginning with: |";
     assert_eq!(
         machine.apply(&transaction),
@@ -104,10 +104,10 @@ fn nothing_is_executed_when_a_watched_key_has_changed() {
     machine.run("mset a 1 b 1");
     let (a, b) = (machine.version("a"), machine.version("b"));
     machine.run("set b 1");
-    let transaction = spell(&[("a", &a), ("b", &b)], &["set c 1", "del a"]);
+    let transaction = encoded(&[("a", &a), ("b", &b)], &["set c 1", "del a"]);
     assert_eq!(machine.apply(&transaction), "*-1|");
     assert_eq!(machine.run("mget a b c"), "*3|$1|1|$1|1|$-1|");
-    let transaction = spell(&[("a", &a)], &["set c 1", "del a"]);
+    let transaction = encoded(&[("a", &a)], &["set c 1", "del a"]);
     assert_eq!(machine.apply(&transaction), "*2|+OK|:1|");
 }
 
@@ -213,7 +213,7 @@ fn removing_what_was_there_before_changes_no_absent_key() {
 #[test]
 fn all_of_a_transaction_is_one_change() {
     let mut machine = Machine::new();
-    let transaction = spell(&[], &["set a 1", "set b 1", "append a 2"]);
+    let transaction = encoded(&[], &["set a 1", "set b 1", "append a 2"]);
     machine.apply(&transaction);
     assert_eq!(machine.version("a"), machine.version("b"));
     let version = machine.version("a");
@@ -264,28 +264,30 @@ fn a_query_reads_in_one_piece_and_never_writes() {
     let mut machine = Machine::new();
     machine.run("set a 1");
     let version = machine.version("a");
-    assert_eq!(machine.query(&spell(&[], &["get a", "exists a b"])), "*2|$1|1|:1|");
+    assert_eq!(machine.query(&encoded(&[], &["get a", "exists a b"])), "*2|$1|1|:1|");
     assert_eq!(
-        machine.query(&spell(&[], &["set a 2", "get a"])),
+        machine.query(&encoded(&[], &["set a 2", "get a"])),
         "*2|-ERR a query must not write|$1|1|"
     );
-    assert_eq!(machine.query(&spell(&[("a", &version)], &["get a"])), "*1|$1|1|");
+    assert_eq!(machine.query(&encoded(&[("a", &version)], &["get a"])), "*1|$1|1|");
     machine.run("set a 2");
-    assert_eq!(machine.query(&spell(&[("a", &version)], &["get a"])), "*-1|");
+    assert_eq!(machine.query(&encoded(&[("a", &version)], &["get a"])), "*-1|");
 }
 
 #[test]
 fn any_bytes_that_begin_as_a_transaction_get_one_reply_and_no_panic() {
     let mut machine = Machine::new();
-    let whole = spell(&[("a", "1"), ("b", "!7")], &["set a 1", "get a"]);
-    let inner = spell(&[], &["set inner 1"]);
+    let whole = encoded(&[("a", "1"), ("b", "!7")], &["set a 1", "get a"]);
+    let inner = encoded(&[], &["set inner 1"]);
     let nested = transactions::encode(Vec::new(), [&inner[..], b"", b"\xff"].into_iter());
     let odd = arguments::encode([b"exec", &arguments::encode([&b"a"[..]])[..]]);
     assert!(machine.apply(&nested).starts_with("*3|-ERR unknown command 'exec'"));
     assert!(machine.apply(&odd).starts_with("-ERR what is watched"));
     assert!(machine.apply(&words("exec")).starts_with("-ERR unknown command 'exec'"));
     assert!(machine.apply(&words("watch")).starts_with("-ERR unknown command 'watch'"));
-    assert!(machine.apply(&spell(&[("a", "x")], &["set a 1"])).starts_with("-ERR what is watched"));
+    assert!(
+        machine.apply(&encoded(&[("a", "x")], &["set a 1"])).starts_with("-ERR what is watched")
+    );
     for end in 0..whole.len() {
         for change in [0u8, 1, 0x7f, 0x80, 0xff] {
             let mut bytes = whole.clone();
@@ -322,21 +324,21 @@ fn chunks_of_a_snapshot_that_are_none_are_refused() {
 fn replies_of_a_transaction_are_bounded() {
     let mut machine = Machine::new();
     machine.run(&format!("set a {}", "x".repeat(4 << 20)));
-    let reads = spell(&[], &["get a"; 100]);
+    let reads = encoded(&[], &["get a"; 100]);
     for reply in [machine.query(&reads), machine.apply(&reads)] {
         assert!(reply.starts_with("*100|$4194304|xxx"));
         assert_eq!(reply.matches("-ERR replies exceed 64 MiB").count(), 84);
     }
     let mut commands = vec!["get a"; 100];
     commands.push("set b 1");
-    assert!(machine.apply(&spell(&[], &commands)).ends_with("|+OK|"), "writes go on");
+    assert!(machine.apply(&encoded(&[], &commands)).ends_with("|+OK|"), "writes go on");
 }
 
 /// A transaction is applied in one turn, even if each turn applies only one command.
 #[test]
 fn a_transaction_is_applied_in_one_piece() {
     let item = |command: &[u8]| Item::Command(Bytes::copy_from_slice(command));
-    let swap = spell(&[], &["set a 1", "set b 1", "incr a", "incr b"]);
+    let swap = encoded(&[], &["set a 1", "set b 1", "incr a", "incr b"]);
     let items = [item(&words("mset a 0 b 0")), item(&swap), item(&swap)];
     let mut log = Log::default();
     for index in 1..=2 {

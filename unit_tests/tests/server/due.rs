@@ -56,7 +56,7 @@ fn reads_that_meet_what_is_due_share_a_no_op_entry() {
 
 /// A stale read goes by the applied log time.
 #[test]
-fn a_stale_read_is_judged_by_the_log() {
+fn a_stale_read_uses_log_time() {
     let mut bench = Bench::elected(3);
     ask(&mut bench, 1, command("alarm 500"));
     let before = entries(&bench);

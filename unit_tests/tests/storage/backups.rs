@@ -92,7 +92,7 @@ fn a_cluster_that_begins_with_a_state_has_ids_and_positions_of_its_own() {
         for (founder, identity) in founders.iter().zip(&identities) {
             let disk = FolderDisk::open(&founder.folder).expect("a folder");
             let opened = storage::open(disk, &identity.expected(), &options, 5).expect("whole");
-            assert_eq!(opened.founded_at, Level::SECOND);
+            assert_eq!(opened.first_level, Level::SECOND);
             let Recovered { hard_state, snapshot, entries, lost, cut } = opened.recovered;
             assert_eq!((entries, lost, cut), (vec![], vec![], None));
             assert_eq!(

@@ -34,7 +34,7 @@ fn counter(boot: Boot) -> u64 {
 }
 
 #[test]
-fn a_founded_folder_opens_again_and_again_each_time_as_another_boot() {
+fn a_created_folder_opens_again_and_again_each_time_as_another_boot() {
     let mut disk = SimulatedDisk::new();
     create(&mut disk, &identity(), &SMALL, 1).unwrap();
     disk.crash(|| Fate::Lost);
@@ -276,11 +276,11 @@ fn an_emptied_folder_is_told_from_a_log_that_was_lost() {
 
 /// A creation that was interrupted at any step can be repeated; a finished one cannot.
 #[test]
-fn founding_is_all_or_nothing() {
+fn creation_is_all_or_nothing() {
     for steps in 0..20 {
         let mut disk = SimulatedDisk::new();
         disk.fail_after(steps, io::ErrorKind::Other);
-        let founded = create(&mut disk, &identity(), &SMALL, 1).is_ok();
+        let created = create(&mut disk, &identity(), &SMALL, 1).is_ok();
         disk.heal();
         let mut lots = steps;
         disk.crash(|| {
@@ -293,9 +293,9 @@ fn founding_is_all_or_nothing() {
                 assert!(matches!(again, Err(OpenError::CannotCreate { .. })));
             }
             Err(OpenError::Empty { .. }) => {
-                assert!(!founded, "what was founded stays");
-                create(&mut disk, &identity(), &SMALL, 3).expect("founded again");
-                storage::open(disk, &expected(), &SMALL, 4).expect("a founded folder");
+                assert!(!created, "what was created stays");
+                create(&mut disk, &identity(), &SMALL, 3).expect("created again");
+                storage::open(disk, &expected(), &SMALL, 4).expect("a created folder");
             }
             Err(error) => panic!("after {steps} steps: {error}"),
         }
@@ -303,7 +303,7 @@ fn founding_is_all_or_nothing() {
 }
 
 #[test]
-fn a_log_without_its_superblock_is_not_founded_over() {
+fn a_log_without_its_superblock_is_not_overwritten() {
     let mut disk = SimulatedDisk::new();
     let owner = Owner { cluster: ClusterId(5), node: NodeId(20) };
     Wal::create(&mut disk, owner, &SMALL, 1).unwrap();

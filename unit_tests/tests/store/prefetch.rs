@@ -105,13 +105,13 @@ fn the_queries_of_a_read_are_told() {
 fn a_store_that_was_told_is_as_it_was() {
     let mut store = Store::new();
     let at = Applied { index: LogIndex(1), place: 0, time: LogTime(1) };
-    let spell = |words: &[&[u8]]| arguments::encode(words.iter().copied());
+    let encode = |words: &[&[u8]]| arguments::encode(words.iter().copied());
     for key in 0..1_000_u32 {
-        store.apply(at, &spell(&[b"set", &key.to_le_bytes(), b"value"]), &mut Vec::new());
+        store.apply(at, &encode(&[b"set", &key.to_le_bytes(), b"value"]), &mut Vec::new());
     }
     let digest = store.digest();
-    let known = spell(&[b"get", &7_u32.to_le_bytes()]);
-    let unknown = spell(&[b"get", b"nowhere"]);
+    let known = encode(&[b"get", &7_u32.to_le_bytes()]);
+    let unknown = encode(&[b"get", b"nowhere"]);
     let long = vec![0xff; 100];
     store.prefetch(&[&known, &unknown, b"", b"\x01", b"\x05\x03get", &long, &known[..3]]);
     store.prefetch(&[&known[..]; MAX_PREFETCH]);

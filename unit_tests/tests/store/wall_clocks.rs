@@ -36,7 +36,7 @@ struct World {
     nodes: BTreeMap<u64, Node>,
     /// Milliseconds since the start.
     now: i64,
-    founded_at: Level,
+    first_level: Level,
     replies: BTreeMap<Token, Outcome>,
     next_token: u64,
 }
@@ -45,16 +45,16 @@ impl World {
     /// Three nodes whose wall clocks are ahead by `off` milliseconds, with a leader that has heard
     /// from all of them.
     fn new(off: [i64; 3]) -> World {
-        let mut world = World::founded_at(Level::NEWEST, off);
+        let mut world = World::first_level(Level::NEWEST, off);
         world.run_for(2 * SECOND);
         world
     }
 
-    fn founded_at(founded_at: Level, off: [i64; 3]) -> World {
+    fn first_level(first_level: Level, off: [i64; 3]) -> World {
         let mut world = World {
             nodes: BTreeMap::new(),
             now: 0,
-            founded_at,
+            first_level,
             replies: BTreeMap::new(),
             next_token: 1,
         };
@@ -68,10 +68,10 @@ impl World {
     }
 
     fn start(&mut self, id: u64) {
-        let (now, founded_at) = (self.time(), self.founded_at);
+        let (now, first_level) = (self.time(), self.first_level);
         let node = self.nodes.get_mut(&id).unwrap();
         node.boots += 1;
-        let config = Config { founded_at, ..Config::default() };
+        let config = Config { first_level, ..Config::default() };
         let membership = Membership::of([1, 2, 3].map(NodeId));
         let log = Log::recovered(node.entries.clone());
         let seed = 100 * id + node.boots;
@@ -328,7 +328,7 @@ fn clocks_are_an_entry_only_where_they_changed() {
 /// not come before the level is raised.
 #[test]
 fn the_first_level_says_nothing_of_clocks() {
-    let mut world = World::founded_at(Level::FIRST, [HOUR, 0, HOUR]);
+    let mut world = World::first_level(Level::FIRST, [HOUR, 0, HOUR]);
     world.run_for(2 * SECOND);
     world.set_clocks([0, 0, 0]);
     world.run_for(3 * SECOND);

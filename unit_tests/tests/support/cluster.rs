@@ -102,7 +102,7 @@ struct Node {
 }
 
 pub struct Bench {
-    founded_at: Level,
+    first_level: Level,
     nodes: BTreeMap<u64, Node>,
     now: Time,
     settings: Settings,
@@ -175,9 +175,9 @@ impl Bench {
             .unwrap()
     }
 
-    fn seeded(count: u64, settings: Settings, founded_at: Level, seed: u64) -> Bench {
+    fn seeded(count: u64, settings: Settings, first_level: Level, seed: u64) -> Bench {
         let mut bench = Bench {
-            founded_at,
+            first_level,
             nodes: BTreeMap::new(),
             now: Time(START_MILLIS * 1_000),
             settings,
@@ -225,7 +225,7 @@ impl Bench {
     ) -> Server<History> {
         let membership = Membership::of((1..=count).map(NodeId));
         let seed = self.seed * 100 + id + boot.0;
-        let config = Config { founded_at: self.founded_at, ..Config::default() };
+        let config = Config { first_level: self.first_level, ..Config::default() };
         let log = Log::recovered(entries);
         let replica =
             Replica::recovered(NodeId(id), membership, config, seed, hard_state, None, log);

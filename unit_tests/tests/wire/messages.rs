@@ -13,7 +13,7 @@ use messages::{
     Message, NodeId, NotAppended, Operation, Payload, Round, Term, frame,
 };
 
-use crate::values::{cases, entry_blank, entry_command, envelope, frames, older_cases};
+use crate::values::{cases, entry_command, entry_no_op, envelope, frames, older_cases};
 
 #[test]
 fn all_is_encoded_and_read_as_frozen() {
@@ -94,7 +94,7 @@ fn everything_is_encoded_in_the_shortest_form() {
 #[test]
 fn an_entry_on_disk_is_the_entry_alone() {
     let frozen = crate::frozen::read(include_str!("../frozen/values.txt"));
-    for (name, entry) in [("entry/blank", entry_blank()), ("entry/command", entry_command())] {
+    for (name, entry) in [("entry/blank", entry_no_op()), ("entry/command", entry_command())] {
         let mut bytes = vec![1, 2, 3];
         wire::encode_entry(&entry, &mut bytes);
         assert_eq!((&bytes[..3], &bytes[3..]), (&[1, 2, 3][..], &frozen[name][..]), "appended");

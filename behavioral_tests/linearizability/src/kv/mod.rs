@@ -76,7 +76,9 @@ pub fn check_within(history: &[Event<Operation>], budget: u64) -> Checked {
             "no state could have answered this:\n  {}",
             line(history, event)
         )),
-        None => worst(components.iter().map(|component| judge(component, history, budget))),
+        None => {
+            worst(components.iter().map(|component| check_component(component, history, budget)))
+        }
     };
     checked
 }
@@ -93,7 +95,7 @@ fn worst(verdicts: impl Iterator<Item = Verdict>) -> Verdict {
     worst
 }
 
-fn judge(component: &Component, history: &[Event<Operation>], budget: u64) -> Verdict {
+fn check_component(component: &Component, history: &[Event<Operation>], budget: u64) -> Verdict {
     if is_easy(component, budget) {
         return Verdict::Linearizable;
     }

@@ -56,8 +56,9 @@ impl<M: StateMachine> Node<M> {
     pub fn found(cluster: &Cluster, trouble: &Trouble, id: NodeId, drift: u32) -> Node<M> {
         let mut disk = SimulatedDisk::new();
         let identity = identity(cluster, id);
-        let founded = creation::create_at(trouble.founded_at, &mut disk, &identity, &OPTIONS, id.0);
-        founded.expect("a healthy disk");
+        let created =
+            creation::create_at(trouble.first_level, &mut disk, &identity, &OPTIONS, id.0);
+        created.expect("a healthy disk");
         let watched = trouble.damage > 0;
         if watched {
             disk.watch();

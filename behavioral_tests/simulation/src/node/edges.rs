@@ -1,5 +1,5 @@
 //! Events and clock for a simulated node's turns. They reveal a server that reads the clock before
-//! it gathers events: what arrived during a pause would be judged by the time before it.
+//! it gathers events: what arrived during a pause would get the time before it.
 
 use std::collections::VecDeque;
 

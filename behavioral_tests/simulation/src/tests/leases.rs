@@ -40,7 +40,7 @@ fn pass(world: &mut World<Counting>, micros: u64) -> Result<(), Violation> {
 fn cut_off(drift: u32) -> Result<(), Violation> {
     let mut world = World::new(Counting, &Plan { nodes: Some(3), ..Plan::new(1, 0) }, false);
     world.trouble = Trouble {
-        founded_at: Level::NEWEST,
+        first_level: Level::NEWEST,
         leases: true,
         election: 300_000,
         batch: 1,

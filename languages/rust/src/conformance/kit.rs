@@ -34,9 +34,9 @@ const MOST_SHOWN: usize = 12;
 /// Why a check failed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Wrong {
-    /// What should have happened.
+    /// The expected behaviour.
     pub expected: String,
-    /// What happened.
+    /// The observed behaviour.
     pub came: String,
 }
 
@@ -79,13 +79,13 @@ impl Answers {
 pub struct Played {
     /// Its address.
     pub address: String,
-    /// What it answers by itself.
+    /// The member's automatic answers.
     pub answers: Answers,
     /// Its log. That of B is always the node's, as far as the kit knows.
     pub log: Log,
     /// What the node sent, since the check began.
     pub inbox: VecDeque<PeerMessage>,
-    /// What it says first on a new stream.
+    /// The member's first message on a new stream.
     pub greeting: watch::Sender<Wire>,
     /// The first message of the newest stream.
     pub hello: Option<PeerMessage>,

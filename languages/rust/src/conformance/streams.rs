@@ -62,7 +62,7 @@ pub struct Event {
     pub member: usize,
     /// The number of the stream: a late message of an old one must not count.
     pub stream: u64,
-    /// What happened.
+    /// The event on the stream.
     pub news: News,
 }
 

@@ -1,7 +1,7 @@
 //! The table of all series: what grows, on which cluster, how it is measured, and how it is shown.
 
 use config::Transport;
-use testbed::founding::{Founding, Settings};
+use testbed::builder::{Settings, Setup};
 
 use super::{Bed, loads, snapshots};
 use crate::hosted::usual;
@@ -17,7 +17,7 @@ pub struct Case {
     pub quick: u64,
     /// Whether a noisy point is measured again on another cluster.
     pub is_repeated: bool,
-    pub cluster: fn(u64, Option<Transport>) -> Founding,
+    pub cluster: fn(u64, Option<Transport>) -> Setup,
     pub measure: fn(&mut Bed<'_>, u64) -> anyhow::Result<()>,
     /// Name of the cause in the table and in the plot.
     pub cause: &'static str,
@@ -150,7 +150,7 @@ pub const CASES: [Case; 11] = [
         name: "idle",
         causes: &[0, 100, 1_000, 10_000],
         quick: 1_000,
-        cluster: |_, transport| Founding { settings: ROOM, ..usual(3, transport) },
+        cluster: |_, transport| Setup { settings: ROOM, ..usual(3, transport) },
         measure: loads::idle,
         cause: "idle connections",
         columns: &[
@@ -220,7 +220,7 @@ pub const CASES: [Case; 11] = [
         name: "restart",
         causes: &[1_000, 10_000, 100_000, 1_000_000],
         quick: 10_000,
-        cluster: |_, transport| Founding { settings: WHOLE_LOG, ..usual(3, transport) },
+        cluster: |_, transport| Setup { settings: WHOLE_LOG, ..usual(3, transport) },
         measure: snapshots::restart,
         cause: "entries",
         columns: &[
@@ -259,7 +259,7 @@ pub const CASES: [Case; 11] = [
         causes: &[10_000, 100_000, 1_000_000],
         quick: 10_000,
         is_repeated: true,
-        cluster: |keys, transport| Founding {
+        cluster: |keys, transport| Setup {
             settings: snapshots::threshold(keys),
             ..usual(3, transport)
         },
@@ -306,7 +306,7 @@ pub const CASES: [Case; 11] = [
         causes: &[10_000, 100_000, 1_000_000],
         quick: 10_000,
         is_repeated: true,
-        cluster: |keys, transport| Founding {
+        cluster: |keys, transport| Setup {
             absent: 1,
             settings: snapshots::threshold(keys),
             ..usual(3, transport)

@@ -126,7 +126,7 @@ fn served(address: SocketAddr) -> Result<Client, String> {
     }
 }
 
-/// Measures a point of the series `keys`, or ends the series if so many keys would not fit into
+/// Measures a point of the series `keys`, or ends the series if the keys would not fit into
 /// memory.
 pub fn keys(bed: &mut Bed<'_>, keys: u64) -> anyhow::Result<()> {
     if let Some(last) = bed.series.points.last() {

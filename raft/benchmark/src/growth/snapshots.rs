@@ -9,8 +9,8 @@ use console::exit::{self, Failure};
 use console::units;
 use messages::{Payload, split_origin};
 use servers::storage::{self, FolderDisk};
+use testbed::builder::Settings;
 use testbed::cluster::Cluster;
-use testbed::founding::Settings;
 use testbed::view::View;
 
 use super::serving::{self, Starts};

@@ -65,7 +65,7 @@ fn write(content: &mut Content, format: Format, target: &Target) -> Result<(), F
 
 /// Reason why a backup that was begun did not end.
 enum Stopped {
-    /// It may work with another attempt.
+    /// Another attempt may succeed.
     Broken(String),
     /// Another attempt would end in the same way.
     Failed(Failure),

@@ -18,7 +18,7 @@ use console::exit::{self, Failure};
 use console::print;
 use console::signals;
 use testbed::Builder;
-use testbed::founding::Pace;
+use testbed::builder::Pace;
 
 use self::prompt::Prompt;
 use self::session::{Answer, Session};

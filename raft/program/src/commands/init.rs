@@ -112,7 +112,7 @@ pub fn paths_and_members<const N: usize>(
 pub fn report(folder: &Path, Created { cluster, nodes }: &Created) -> String {
     let plural = if nodes.len() == 1 { "node" } else { "nodes" };
     let (number, shown) = (nodes.len(), folder.display());
-    let mut text = format!("founded cluster {:016x} of {number} {plural} in {shown}\n", cluster.0);
+    let mut text = format!("created cluster {:016x} of {number} {plural} in {shown}\n", cluster.0);
     text.push_str(&format!("{}\n", survives(number)));
     let hosts: BTreeSet<&str> =
         nodes.iter().filter_map(|node| Some(node.client.rsplit_once(':')?.0)).collect();

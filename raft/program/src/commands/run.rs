@@ -109,7 +109,7 @@ fn config(options: &options::Run, transport: Transport, identity: &Identity) -> 
     let data = PathBuf::from("raft-data").join(options.port.to_string());
     let address = |port: u16| format!("127.0.0.1:{port}");
     let member = |name: &String| {
-        let port: u16 = name.parse().expect("the founding names nodes by their ports");
+        let port: u16 = name.parse().expect("`raft run` names nodes by their ports");
         let (client, peer) = (address(port), address(port + PEER_PORT_OFFSET));
         Member { name: name.clone(), client, peer }
     };

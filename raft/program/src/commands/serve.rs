@@ -127,13 +127,13 @@ fn superblock(config: &Config) -> anyhow::Result<Superblock> {
     superblock.check(&disk, &expected)?;
     let identity = &superblock.identity;
     let configured: BTreeSet<&str> = config.members.iter().map(|member| &*member.name).collect();
-    let founded: BTreeSet<&str> = identity.members.values().map(String::as_str).collect();
-    if configured != founded && !identity.joined {
+    let created: BTreeSet<&str> = identity.members.values().map(String::as_str).collect();
+    if configured != created && !identity.joined {
         let list = |names: BTreeSet<&str>| names.into_iter().collect::<Vec<_>>().join(", ");
         let text = format!(
-            "{} was founded with the members {}, but the configuration names {}; expected the same",
+            "{} was created with the members {}, but the configuration names {}; expected the same",
             config.data.display(),
-            list(founded),
+            list(created),
             list(configured)
         );
         return Err(Failure::new(exit::DATA, text).into());

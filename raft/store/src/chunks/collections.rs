@@ -2,7 +2,7 @@
 //! records: key, kind and form, encoded elements, version, deadline. A large collection may take several
 //! records in a row. Only the last has its deadline, or an expired one would begin anew with each.
 
-use super::{CHUNK, with_stamps};
+use super::{CHUNK, with_version};
 use crate::arguments::{self, Arguments};
 use crate::collection::{Collection, Element, End, Kind};
 use crate::{Pair, Store};
@@ -62,7 +62,7 @@ pub fn read_record(store: &mut Store, key: &[u8], parts: &mut Arguments) -> Opti
     while elements.is_empty() || !rest.is_empty() {
         elements.push(Element::take(&mut rest)?);
     }
-    with_stamps(store, parts, |store, deadline| {
+    with_version(store, parts, |store, deadline| {
         if is_large == 0 {
             let small = Collection::small(kind, key, elements.len().try_into().ok()?, encoded);
             store.set_collection(key, small, deadline);

@@ -17,7 +17,7 @@ use crate::storage::files::in_place;
 /// Alignment of unbuffered writes in memory and in the file, in bytes.
 const BLOCK: usize = 4096;
 /// Maximum number of bytes that are copied into the aligned buffer and written at once.
-const PIECE: usize = 4 << 20;
+const CHUNK: usize = 4 << 20;
 /// Number of aligned bytes from which on they are written from the caller's memory, without a copy.
 const UNCOPIED: usize = 32 << 10;
 
@@ -117,14 +117,14 @@ impl Direct {
         mut bytes: &[u8],
     ) -> io::Result<()> {
         while !bytes.is_empty() {
-            let length = bytes.len().min(PIECE - (offset % BLOCK as u64) as usize);
-            self.write_piece(path, file, offset, &bytes[..length])?;
+            let length = bytes.len().min(CHUNK - (offset % BLOCK as u64) as usize);
+            self.write_chunk(path, file, offset, &bytes[..length])?;
             (offset, bytes) = (offset + length as u64, &bytes[length..]);
         }
         Ok(())
     }
 
-    fn write_piece(
+    fn write_chunk(
         &mut self,
         path: &Path,
         file: &File,

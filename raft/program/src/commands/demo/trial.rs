@@ -6,9 +6,9 @@ use std::time::{Duration, Instant};
 
 use console::print;
 use linearizability::Verdict;
+use testbed::builder;
 use testbed::cluster::Cluster;
 use testbed::faults::{Faults, Pace, Victims};
-use testbed::founding;
 use testbed::history::Findings;
 use testbed::load::{Keys, Load, Mix, Plan, Report};
 
@@ -92,8 +92,8 @@ impl Session {
     fn fault_pace(&self) -> Pace {
         let Pace { lasts, quiet } = Pace::default();
         match self.cluster.pace {
-            founding::Pace::Usual => Pace { lasts, quiet },
-            founding::Pace::Slow => Pace {
+            builder::Pace::Usual => Pace { lasts, quiet },
+            builder::Pace::Slow => Pace {
                 lasts: lasts.start * 10..lasts.end * 10,
                 quiet: quiet.start * 10..quiet.end * 10,
             },

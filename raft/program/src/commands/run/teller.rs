@@ -41,7 +41,7 @@ impl Teller {
 
     /// Handles a new status. All changes up to `status.applied_index` must have been handled
     /// before. Returns the first line, once the node knows from a leader what is committed, has
-    /// applied that, and may vote: whoever sees three nodes count may kill one.
+    /// applied that, and may vote: a user who sees three nodes count may kill one.
     pub fn on_status(&mut self, status: &Status) -> Option<String> {
         // A leader commits nothing before an entry of its own term, which follows all earlier ones.
         let reached = status.leader.is_some()

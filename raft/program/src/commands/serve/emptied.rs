@@ -30,11 +30,11 @@ pub fn is_empty(folder: &Path) -> bool {
 
 /// What to do with a node whose folder is empty.
 enum Verdict {
-    /// It can take part again, as this node.
+    /// The node can take part again, with this identity.
     Back(Identity),
-    /// It has to wait, for this reason.
+    /// The node has to wait, for this reason.
     Later(String),
-    /// It cannot take part.
+    /// The node cannot take part, for this reason.
     Never(String),
 }
 

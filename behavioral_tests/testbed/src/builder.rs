@@ -184,7 +184,7 @@ pub(crate) fn run_init(init: &mut Command) -> anyhow::Result<String> {
 
 /// The options that `raft bench` sets in a [`Builder`].
 #[derive(Clone, Copy, Debug)]
-pub struct Founding {
+pub struct Setup {
     /// Number of nodes.
     pub nodes: u16,
     /// Number of nodes that are not started: the last ones.
@@ -199,9 +199,9 @@ pub struct Founding {
     pub settings: Settings,
 }
 
-impl From<Founding> for Builder {
-    fn from(founding: Founding) -> Builder {
-        let Founding { nodes, absent, pace, transport, has_links, settings } = founding;
+impl From<Setup> for Builder {
+    fn from(setup: Setup) -> Builder {
+        let Setup { nodes, absent, pace, transport, has_links, settings } = setup;
         let builder = Builder::new(nodes).absent(absent).pace(pace).transport(transport);
         Builder { has_links, ..builder }.settings(settings)
     }
