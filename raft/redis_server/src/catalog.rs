@@ -3,6 +3,7 @@
 mod flags;
 mod key_specs;
 mod key_uses;
+pub mod rights;
 mod rows;
 
 use store::arguments::Arguments;
@@ -10,8 +11,9 @@ use store::categories::{Categories, NAMES, SCRIPTING};
 use store::commands::takes;
 use store::{glob, reply};
 
-use super::replies;
-use super::state::{Call, ConnectionState};
+use crate::replies;
+use crate::state::{Call, ConnectionState};
+use key_specs::put_words;
 use rows::Row;
 
 pub const HELP: &[&str] = &[
@@ -43,7 +45,7 @@ const GROUPS: [(&str, &str); 12] = [
     ("connection", "connection"),
 ];
 
-pub fn count(_: &mut ConnectionState, call: Call) {
+pub fn count(call: Call) {
     reply::count(call.out, rows::all().len());
 }
 
@@ -61,7 +63,7 @@ fn asked(call: &mut Call) -> Option<Vec<Option<&'static Row>>> {
 }
 
 /// Executes `COMMAND` and `COMMAND INFO [name...]`.
-pub fn info(state: &mut ConnectionState, mut call: Call) {
+pub fn info(state: &ConnectionState, mut call: Call) {
     let Some(rows) = asked(&mut call) else { return };
     let mut out = Vec::new();
     reply::array(&mut out, rows.len());
@@ -92,14 +94,8 @@ fn put_info(row: &Row, out: &mut Vec<u8>) {
     row.subcommands.iter().for_each(|row| put_info(row, out));
 }
 
-fn put_words(words: impl IntoIterator<Item: AsRef<str>>, out: &mut Vec<u8>) {
-    let words = Vec::from_iter(words);
-    reply::set(out, words.len());
-    words.iter().for_each(|word| reply::status(out, word.as_ref()));
-}
-
 /// Executes `COMMAND DOCS [name...]`.
-pub fn docs(state: &mut ConnectionState, mut call: Call) {
+pub fn docs(state: &ConnectionState, mut call: Call) {
     let Some(rows) = asked(&mut call) else { return };
     let mut out = Vec::new();
     put_docs(rows.into_iter().flatten().collect(), &mut out);
@@ -125,7 +121,7 @@ fn put_docs(rows: Vec<&Row>, out: &mut Vec<u8>) {
 }
 
 /// Executes `COMMAND LIST [FILTERBY kind value]`.
-pub fn list(_: &mut ConnectionState, call: Call) {
+pub fn list(call: Call) {
     let words: Vec<Vec<u8>> = call.arguments.take(4).map(<[u8]>::to_ascii_lowercase).collect();
     let mut rows: Vec<&Row> = rows::with_subcommands().collect();
     match words.iter().map(Vec::as_slice).collect::<Vec<_>>()[..] {
@@ -161,7 +157,7 @@ fn keys<'a>(call: &mut Call<'a>) -> Result<(&'static Row, Vec<&'a [u8]>), &'stat
     Ok((row, keys))
 }
 
-pub fn getkeys(_: &mut ConnectionState, mut call: Call) {
+pub fn getkeys(mut call: Call) {
     match keys(&mut call) {
         Ok((_, keys)) => {
             reply::array(call.out, keys.len());
@@ -171,7 +167,7 @@ pub fn getkeys(_: &mut ConnectionState, mut call: Call) {
     }
 }
 
-pub fn getkeysandflags(state: &mut ConnectionState, mut call: Call) {
+pub fn getkeysandflags(state: &ConnectionState, mut call: Call) {
     let (row, keys) = match keys(&mut call) {
         Ok(found) => found,
         Err(text) => return reply::error(call.out, text),

@@ -3,14 +3,14 @@
 use store::arguments::Arguments;
 use store::categories::{ADMIN, CONNECTION, Categories, DANGEROUS, FAST, NONE, TRANSACTION};
 use store::commands::{Keys, takes};
+use store::reply;
 use store::users::Attempt;
-use store::{MAX_REPLY, reply};
 
-use super::fetch::Fetch;
-use super::state::{Call, ConnectionState, Node};
-use super::{
-    acl, backup, catalog, clients, info, latency, members, own, parameters, role, slowlog,
+use crate::fetch::Fetch;
+use crate::handlers::{
+    acl, backup, clients, info, latency, members, own, parameters, role, slowlog,
 };
+use crate::state::{Call, ConnectionState};
 
 /// A command, or a subcommand, which is named `container|subcommand`.
 #[derive(Clone, Copy, Debug)]
@@ -22,11 +22,31 @@ pub struct Command {
     /// The categories, without those that follow from them.
     pub marks: Categories,
     pub kind: Kind,
-    /// Appends the reply, and may change the connection's state.
-    handler: Handler,
+    pub handler: Handler,
 }
 
-type Handler = fn(&mut ConnectionState, Call);
+/// The code that executes a command.
+#[derive(Clone, Copy, Debug)]
+pub enum Handler {
+    /// Appends the reply, and may change the connection's state.
+    Function(fn(&mut ConnectionState, Call)),
+    /// A function of `catalog`. It reads this table, so the table does not refer to it.
+    Catalog(Lookup),
+}
+
+/// A question about commands.
+#[derive(Clone, Copy, Debug)]
+pub enum Lookup {
+    Count,
+    Info,
+    Docs,
+    List,
+    Keys,
+    KeysAndFlags,
+    Help,
+    Category,
+    DryRun,
+}
 
 /// Handling that a command needs besides its reply.
 #[derive(Clone, Copy, Debug)]
@@ -49,7 +69,7 @@ pub enum Kind {
     Container(&'static [Command]),
     /// The command belongs to a session, and the log determines its reply.
     Session(SessionCommand),
-    // `routing` applies the effects of these on transactions as soon as it reads them.
+    // `connection::routing` applies the effects of these on transactions as soon as it reads them.
     Select,
     Multi,
     Exec,
@@ -82,7 +102,7 @@ pub static COMMANDS: &[Command] = &[
     command("auth", -2, CONNECTION.and(FAST), Kind::Login, ConnectionState::auth),
     command("acl", -2, NONE, Container(ACL), ConnectionState::done),
     command("client", -2, NONE, Container(CLIENT), ConnectionState::done),
-    command("command", -1, CONNECTION, Container(COMMAND), catalog::info),
+    lookup("command", -1, CONNECTION, Container(COMMAND), Lookup::Info),
     command("slowlog", -2, NONE, Container(SLOWLOG), ConnectionState::done),
     command("latency", -2, NONE, Container(LATENCY), ConnectionState::done),
     command("config", -2, NONE, Container(CONFIG), ConnectionState::done),
@@ -116,13 +136,13 @@ pub static COMMANDS: &[Command] = &[
 
 const ACL: &[Command] = &[
     command("acl|whoami", 2, NONE, Plain, acl::whoami),
-    command("acl|cat", -2, NONE, Plain, acl::cat),
+    lookup("acl|cat", -2, NONE, Plain, Lookup::Category),
     command("acl|genpass", -2, NONE, Plain, acl::genpass),
     command("acl|help", 2, NONE, Plain, |_, call| reply::lines(call.out, acl::HELP)),
     command("acl|users", 2, ADMIN, Kind::Users, acl::users),
     command("acl|list", 2, ADMIN, Kind::Users, acl::list),
     command("acl|getuser", 3, ADMIN, Kind::Users, acl::getuser),
-    command("acl|dryrun", -4, ADMIN, Kind::Users, acl::dryrun),
+    lookup("acl|dryrun", -4, ADMIN, Kind::Users, Lookup::DryRun),
     command("acl|log", -2, ADMIN, Plain, acl::log),
     command("acl|save", 2, ADMIN, Plain, ConnectionState::done),
 ];
@@ -143,13 +163,13 @@ const CLIENT: &[Command] = &[
 ];
 
 const COMMAND: &[Command] = &[
-    command("command|count", 2, CONNECTION, Plain, catalog::count),
-    command("command|info", -2, CONNECTION, Report, catalog::info),
-    command("command|docs", -2, CONNECTION, Report, catalog::docs),
-    command("command|list", -2, CONNECTION, Report, catalog::list),
-    command("command|getkeys", -4, CONNECTION, Plain, catalog::getkeys),
-    command("command|getkeysandflags", -4, CONNECTION, Plain, catalog::getkeysandflags),
-    command("command|help", 2, CONNECTION, Plain, |_, call| reply::lines(call.out, catalog::HELP)),
+    lookup("command|count", 2, CONNECTION, Plain, Lookup::Count),
+    lookup("command|info", -2, CONNECTION, Report, Lookup::Info),
+    lookup("command|docs", -2, CONNECTION, Report, Lookup::Docs),
+    lookup("command|list", -2, CONNECTION, Report, Lookup::List),
+    lookup("command|getkeys", -4, CONNECTION, Plain, Lookup::Keys),
+    lookup("command|getkeysandflags", -4, CONNECTION, Plain, Lookup::KeysAndFlags),
+    lookup("command|help", 2, CONNECTION, Plain, Lookup::Help),
 ];
 
 const CONFIG: &[Command] = &[
@@ -210,9 +230,19 @@ const fn command(
     arity: i32,
     marks: Categories,
     kind: Kind,
-    handler: Handler,
+    function: fn(&mut ConnectionState, Call),
 ) -> Command {
-    Command { name, arity, marks, kind, handler }
+    Command { name, arity, marks, kind, handler: Handler::Function(function) }
+}
+
+const fn lookup(
+    name: &'static str,
+    arity: i32,
+    marks: Categories,
+    kind: Kind,
+    lookup: Lookup,
+) -> Command {
+    Command { name, arity, marks, kind, handler: Handler::Catalog(lookup) }
 }
 
 /// Finds a command by its name, in any case.
@@ -287,21 +317,9 @@ impl Command {
         request
     }
 
-    /// Executes a request that was accepted, and appends the reply.
-    pub fn run(&self, state: &mut ConnectionState, node: &Node, request: &[u8], out: &mut Vec<u8>) {
-        if self.may_be_long() && out.len() > MAX_REPLY {
-            return reply::error(
-                out,
-                "ERR the replies before this one exceed 64 MiB; not executed",
-            );
-        }
-        let arguments = self.arguments(Arguments::again(request));
-        (self.handler)(state, Call { node, arguments, out });
-    }
-
     /// Returns whether many such requests at once could fill the memory with replies. The only
     /// container that is executed is `COMMAND`.
-    fn may_be_long(&self) -> bool {
+    pub fn may_be_long(&self) -> bool {
         matches!(self.kind, Others | Report | Container(_))
     }
 

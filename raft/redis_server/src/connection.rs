@@ -1,6 +1,14 @@
 //! One client's connection: collects a batch, has it executed, and sends all its replies together.
 //! Must never have two batches in flight, and never close because an outcome is unknown.
 
+mod admission;
+mod ahead;
+mod requests;
+mod routing;
+mod rules;
+mod slow;
+mod transactions;
+
 use std::cell::Cell;
 use std::future::poll_fn;
 use std::io;
@@ -13,21 +21,24 @@ use messages::{Level, Operation};
 use servers::group::api::{ANY_AGE, Batch, Outcome};
 use servers::net::socket::Socket;
 use states::Time;
+use store::arguments::Arguments;
 use store::{reply, scope};
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt, ReadBuf};
 
-use super::access::{Ask, PROTECTED};
-use super::admission::Told;
-use super::ahead::Ahead;
-use super::fetch::Fetched;
-use super::protocol::{Protocol, ProtocolError};
-use super::replies::{self, Asked, Replies};
-use super::requests::{Requests, scope_query};
-use super::roster::{Client, Holding};
-use super::slot::Slot;
-use super::state::{ConnectionState, Node};
-use super::transactions::NO_DATABASE;
-use super::{Backend, Place, RedisServer, latency, routing, slowlog};
+use crate::backend::Backend;
+use crate::execute;
+use crate::fetch::{Fetched, NOTHING_FETCHED, users};
+use crate::protocol::{Protocol, ProtocolError};
+use crate::replies::{self, Asked, Replies};
+use crate::server::access::{Ask, PROTECTED};
+use crate::server::roster::{Client, Holding};
+use crate::server::{Place, RedisServer};
+use crate::slot::{self, Slot};
+use crate::state::{ConnectionState, Node};
+use admission::Told;
+use ahead::Ahead;
+use requests::{Requests, scope_query};
+use transactions::NO_DATABASE;
 
 /// Number of bytes read ahead at which reading pauses while a batch is in flight.
 const MAX_AHEAD: usize = 256 << 10;
@@ -88,7 +99,7 @@ impl Drop for Counted<'_> {
 }
 
 impl<B: Backend> Connection<B> {
-    pub(super) fn new(stream: Socket, place: Place, client: Rc<Client>, backend: Rc<B>) -> Self {
+    pub(crate) fn new(stream: Socket, place: Place, client: Rc<Client>, backend: Rc<B>) -> Self {
         let login = Rc::clone(&client.login);
         Connection {
             stream,
@@ -145,7 +156,7 @@ impl<B: Backend> Connection<B> {
                 self.state.position = Some(position);
             }
             if self.requests.are_for_the_store() {
-                self.compose(outcome.as_ref(), &server.nothing_fetched);
+                self.compose(outcome.as_ref(), &NOTHING_FETCHED);
             } else {
                 let fetched = Box::pin(self.fetch()).await;
                 self.compose(outcome.as_ref(), &fetched);
@@ -168,12 +179,13 @@ impl<B: Backend> Connection<B> {
         let (server, backend) = (&self.place.server, &*self.backend);
         if self.requests.changes_users() {
             // The leader may have replied before this node has applied the change.
-            server.guard.ask_if_led(backend, (server.settings.clock)()).await;
+            users::ask_if_led(&server.guard, backend, (server.settings.clock)()).await;
         }
         let backup = self.state.backup.as_ref();
         let mut fetched = Fetched::new(&self.requests.needs(), backend, server, backup).await;
-        if let Some(order) = self.requests.order() {
-            fetched.carry_out(order, server, backend).await;
+        if let Some((command, request)) = self.requests.order() {
+            let arguments = command.arguments(Arguments::again(request));
+            fetched.carry_out(command.name, arguments, server, backend).await;
         }
         fetched
     }
@@ -223,7 +235,8 @@ impl<B: Backend> Connection<B> {
     async fn ask_for_users(&mut self, ask: Ask, arrived: Time) -> io::Result<Told> {
         let guard = Rc::clone(&self.place.server.guard);
         if !guard.needs_answer(ask, &self.backend.status()) {
-            let is_told = ask == Ask::IfLed && guard.ask_if_led(&*self.backend, arrived).await;
+            let is_told =
+                ask == Ask::IfLed && users::ask_if_led(&guard, &*self.backend, arrived).await;
             return Ok(if is_told { Told::Users } else { Told::Nothing(ask) });
         }
         let Err(outcome) = guard.learn(self.submit(guard.question(arrived)).await?) else {
@@ -336,9 +349,9 @@ impl<B: Backend> Connection<B> {
                     }
                 }
                 Slot::Own(command) => {
-                    command.run(&mut self.state, &node, request, &mut self.out);
+                    execute::run(command, &mut self.state, &node, request, &mut self.out);
                 }
-                Slot::Invalid => routing::refuse(request, &mut self.out),
+                Slot::Invalid => slot::refuse(request, &mut self.out),
                 Slot::Denied { ends, .. } => {
                     self.out.extend_from_slice(request);
                     self.state.ends |= ends;
@@ -374,14 +387,14 @@ impl<B: Backend> Connection<B> {
                     once.answer(&mut replies, user, self.state.protocol, &mut self.out);
                 }
             }
-            node.count(slot, request, &self.out[begin..]);
+            execute::count(&node, slot, request, &self.out[begin..]);
             if !self.state.replying.advance() {
                 self.out.truncate(begin);
             }
         }
         drop(executed);
-        slowlog::note(server, &self.state.client, &self.requests, took);
-        latency::note(server, took);
+        slow::note(server, &self.state.client, &self.requests, took);
+        server.note_latency(took);
         if let Some(scope) = unselected {
             self.requests.transactions.scope = scope;
         }

@@ -1,15 +1,22 @@
 //! Information that some commands need and that the node must fetch first, which takes time.
 
+pub mod backup;
+pub mod orders;
+pub mod users;
+
+use std::sync::LazyLock;
+
 use config::limits::Files;
 use messages::{Level, LogPosition, Operation};
 use servers::group::api::{ANY_AGE, Batch, NoSnapshot, Outcome, Snapshot};
 use servers::group::levels::NotRaised;
 use store::arguments::Arguments;
 
-use super::backup::{self, Backup, Begun, Part};
-use super::commands::Command;
-use super::members::{self, Refused};
-use super::{Backend, RedisServer, replies};
+use crate::backend::Backend;
+use crate::replies;
+use crate::server::RedisServer;
+use backup::{Backup, Begun, Part};
+use orders::Refused;
 
 /// Maximum number of entries of the log that `RAFT.LOG` shows.
 pub const MOST_ENTRIES: usize = 1000;
@@ -43,10 +50,13 @@ pub struct Fetched {
     pub files: Option<Files>,
     pub keyspace: Option<String>,
     pub level: Option<Result<Level, NotRaised>>,
-    pub order: Option<members::Result>,
+    pub order: Option<orders::Result>,
     pub backup: Option<Begun>,
     pub part: Option<Part>,
 }
+
+/// For batches that need nothing, which would spend more time on making it than on their commands.
+pub static NOTHING_FETCHED: LazyLock<Fetched> = LazyLock::new(Fetched::default);
 
 impl Fetched {
     /// Fetches everything that the commands of a batch need. `backup` is the connection's.
@@ -84,12 +94,12 @@ impl Fetched {
     /// Carries out the order that ends a batch.
     pub async fn carry_out<B: Backend>(
         &mut self,
-        (command, request): (&Command, &[u8]),
+        name: &str,
+        arguments: Arguments<'_>,
         server: &RedisServer,
         backend: &B,
     ) {
-        let arguments = command.arguments(Arguments::again(request));
-        let order = members::order(command.name, arguments, &backend.status(), server);
+        let order = orders::order(name, arguments, &backend.status(), server);
         self.order = Some(match order {
             Ok(order) => backend.order(order).await.map_err(Refused::NotDone),
             Err(error) => Err(Refused::Wrong(error)),

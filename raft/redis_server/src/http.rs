@@ -1,6 +1,9 @@
 //! `/metrics`, `/livez` and `/readyz`, at a port of their own. Asks for no password, so it must never
 //! tell a key or a value, and never change anything.
 
+mod exposition;
+mod metrics;
+
 use std::cell::Cell;
 use std::collections::VecDeque;
 use std::io;
@@ -15,8 +18,9 @@ use tokio::sync::watch;
 use tokio::task::{JoinHandle, spawn_local};
 use tokio::time::timeout;
 
-use super::fetch::{Fetch, Fetched};
-use super::{ACCEPT_PAUSE, Backend, RedisServer, metrics};
+use crate::backend::Backend;
+use crate::fetch::{Fetch, Fetched, users};
+use crate::server::{ACCEPT_PAUSE, RedisServer};
 
 /// Maximum number of connections. One more closes the oldest, so that idle ones keep no probe out.
 const MOST_CONNECTIONS: usize = 32;
@@ -122,7 +126,8 @@ impl<B: Backend> Http<B> {
 
     async fn why_not_ready(&self) -> Option<&'static str> {
         // The question for the users is the one linearizable read that needs no rights.
-        let read = self.server.guard.ask_if_led(&*self.backend, (self.server.settings.clock)());
+        let read =
+            users::ask_if_led(&self.server.guard, &*self.backend, (self.server.settings.clock)());
         match timeout(READY_WITHIN, read).await {
             _ if self.server.stopping.get() => Some("the node is stopping"),
             Ok(true) => None,

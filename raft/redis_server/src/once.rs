@@ -10,9 +10,9 @@ use store::commands::Command;
 use store::reply::{self, NOT_AN_INTEGER};
 use store::users::{UserId, owner};
 
-use super::commands::{self, Kind, SessionCommand};
-use super::protocol::Protocol;
-use super::replies::{self, Next, Replies};
+use crate::commands::{self, Kind, SessionCommand};
+use crate::protocol::Protocol;
+use crate::replies::{self, Next, Replies};
 
 /// A request about a session.
 #[derive(Clone, Copy, Debug)]

@@ -5,15 +5,15 @@
 //! Arguments are encoded at once as in the log ([`store::arguments`]), so no later step has to
 //! encode them again.
 
+mod foreign;
+mod inline;
 #[cfg(test)]
 mod tests;
 
 use store::arguments::{Arguments, number_size, put_number};
 use store::reply::parse_decimal;
 
-use super::{foreign, inline};
-
-pub use super::protocol::ProtocolError;
+pub use crate::protocol::ProtocolError;
 
 /// Maximum size in bytes of an inline request, and of a line with a count or a length, as in Redis.
 pub const MAX_LINE: usize = 64 << 10;

@@ -11,7 +11,7 @@ use servers::group::api::Outcome;
 use store::reply::{self, parse_decimal};
 use store::scope;
 
-use super::protocol::Protocol;
+use crate::protocol::Protocol;
 
 const LEVEL_TOO_LOW: &str =
     "ERR unknown command or database at this cluster's level; not applied: run `raft upgrade`";

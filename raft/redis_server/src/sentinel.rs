@@ -24,10 +24,11 @@ use tokio::net::TcpStream;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use super::parser::{Parser, Progress};
-use super::protocol::{Protocol, REDIS_VERSION};
-use super::role::address;
-use super::{ACCEPT_PAUSE, Backend, Place, RedisServer};
+use crate::backend::Backend;
+use crate::handlers::role::address;
+use crate::parser::{Parser, Progress};
+use crate::protocol::{Protocol, REDIS_VERSION};
+use crate::server::{ACCEPT_PAUSE, Place, RedisServer};
 
 /// Maximum size of a request, in bytes.
 const MOST: usize = 16 << 10;

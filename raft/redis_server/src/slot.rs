@@ -2,23 +2,23 @@
 
 use messages::Level;
 use store::arguments::Arguments;
-use store::commands;
+use store::commands::{self as stored, Invalid};
 use store::scope::Scope;
 use store::users::Attempt;
 
-use super::commands::{Command, find};
-use super::once::Once;
+use crate::commands::{Command, find};
+use crate::once::Once;
 
 /// Part that answers a request of a batch.
 #[derive(Clone, Copy, Debug)]
 pub enum Slot {
     /// The store, with the batch's next reply.
-    Store(&'static commands::Command),
+    Store(&'static stored::Command),
     /// A session, with the batch's next reply.
     Once(Once),
     /// The server itself, by executing this command.
     Own(&'static Command),
-    /// None, since the request is invalid. `routing::refuse` appends the error.
+    /// None, since the request is invalid. [`refuse`] appends the error.
     Invalid,
     /// None, since the request was not let in. The error has taken the place of its bytes.
     Denied {
@@ -68,7 +68,7 @@ impl Slot {
             ),
             _ => (None, None),
         };
-        let stored = stored.and_then(|request| commands::resolve(request, Level::NEWEST).ok());
+        let stored = stored.and_then(|request| stored::resolve(request, Level::NEWEST).ok());
         let stored = stored.map(|(command, arguments)| Attempt::of(command, arguments));
         own.and_then(|command| command.attempt(all)).into_iter().chain(stored)
     }
@@ -91,5 +91,39 @@ impl Slot {
             level,
             ..scope
         })
+    }
+}
+
+/// Returns the part that would execute a request, whatever came before it.
+pub fn classify(request: &[u8]) -> Slot {
+    let all = Arguments::again(request);
+    if let Ok((command, _)) = stored::resolve(all.clone(), Level::NEWEST) {
+        return Slot::Store(command);
+    }
+    match find(all.clone().shift()).and_then(|command| command.resolve(&all)) {
+        Some(command) => match Once::read(command, &all) {
+            None => Slot::Own(command),
+            Some(once) => once.map_or(Slot::Invalid, Slot::Once),
+        },
+        None => Slot::Invalid,
+    }
+}
+
+/// Appends the error for an invalid request.
+pub fn refuse(request: &[u8], out: &mut Vec<u8>) {
+    let Some(all) = Arguments::decode(request) else { return };
+    let name = all.clone().shift();
+    let invalid = match stored::resolve(all.clone(), Level::NEWEST) {
+        Ok((command, _)) => Invalid::For(command),
+        Err(invalid) => invalid,
+    };
+    // The store and the server each have some subcommands of `ACL`.
+    let is_stored = matches!(invalid, Invalid::For(command) if command.changes_users());
+    let Some(command) = find(name).filter(|_| !is_stored) else {
+        return invalid.put(all, out);
+    };
+    match command.resolve(&all).and_then(|command| Once::read(command, &all)) {
+        Some(Err(refusal)) => out.extend_from_slice(&refusal),
+        Some(Ok(_)) | None => command.refuse(&all, out),
     }
 }

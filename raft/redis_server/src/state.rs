@@ -9,14 +9,12 @@ use states::Micros;
 use store::arguments::Arguments;
 use store::{databases, reply};
 
-use super::RedisServer;
-use super::backup::Backup;
-use super::clients::Replying;
-use super::fetch::Fetched;
-use super::login::Login;
-use super::protocol::Protocol;
-use super::roster::Client;
-use super::slot::Slot;
+use crate::fetch::Fetched;
+use crate::fetch::backup::Backup;
+use crate::protocol::Protocol;
+use crate::server::RedisServer;
+use crate::server::login::Login;
+use crate::server::roster::Client;
 
 /// The highest bound that clients may set for old reads, in milliseconds: a day.
 const LONGEST_STALENESS: i64 = 86_400_000;
@@ -41,6 +39,28 @@ pub struct ConnectionState {
     pub backup: Option<Backup>,
 }
 
+/// Which replies a client wants.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Replying {
+    On,
+    Off,
+    SkipThisAndNext,
+    SkipThis,
+}
+
+impl Replying {
+    /// Goes on to the next request. Returns whether the reply to this one is sent.
+    pub fn advance(&mut self) -> bool {
+        match self {
+            Replying::On => return true,
+            Replying::Off => {}
+            Replying::SkipThisAndNext => *self = Replying::SkipThis,
+            Replying::SkipThis => *self = Replying::On,
+        }
+        false
+    }
+}
+
 /// Access to the node, for commands that the server answers itself.
 pub struct Node<'a> {
     /// State that all connections share.
@@ -55,14 +75,6 @@ pub struct Node<'a> {
     pub fetched: &'a Fetched,
     /// Time from the batch's arrival to its outcome.
     pub took: Micros,
-}
-
-impl Node<'_> {
-    /// Counts a request of the batch that got this reply.
-    #[inline]
-    pub fn count(&self, slot: Slot, request: &[u8], reply: &[u8]) {
-        self.server.statistics.borrow_mut().count(slot, request, reply, self.took);
-    }
 }
 
 /// A request that the server answers itself.

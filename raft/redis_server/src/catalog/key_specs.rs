@@ -4,7 +4,6 @@ use store::commands::Keys;
 use store::reply;
 
 use super::key_uses::{self, READS, Use};
-use super::put_words;
 use super::rows::Row;
 
 /// Some keys of a command, and what it does with them.
@@ -123,4 +122,10 @@ fn put_search(kind: &str, fields: &[(&str, i64)], out: &mut Vec<u8>) {
         reply::bulk(out, name.as_bytes());
         reply::integer(out, *number);
     }
+}
+
+pub fn put_words(words: impl IntoIterator<Item: AsRef<str>>, out: &mut Vec<u8>) {
+    let words = Vec::from_iter(words);
+    reply::set(out, words.len());
+    words.iter().for_each(|word| reply::status(out, word.as_ref()));
 }

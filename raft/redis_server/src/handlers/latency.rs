@@ -1,13 +1,11 @@
 //! `LATENCY`: the seconds in which a request took long at this node, and how long commands take.
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::BTreeSet;
 
-use states::Micros;
 use store::reply;
 
-use super::RedisServer;
-use super::adjustable::LATENCY_THRESHOLD;
-use super::state::{Call, ConnectionState, quoted};
+use crate::server::adjustable::LATENCY_THRESHOLD;
+use crate::state::{Call, ConnectionState, quoted};
 
 pub const HELP: &[&str] = &[
     "LATENCY <subcommand> [<argument> ...]",
@@ -19,34 +17,8 @@ pub const HELP: &[&str] = &[
 ];
 
 const EVENT: &[u8] = b"command";
-const MOST_SPIKES: usize = 160;
 /// Length of the longest bar of a graph.
 const BAR: i64 = 40;
-
-/// Times in milliseconds that reached `latency-monitor-threshold`.
-#[derive(Default)]
-pub struct Spikes {
-    /// Seconds since 1970, each with its longest time; oldest first.
-    latest: VecDeque<(i64, i64)>,
-    highest: i64,
-}
-
-/// Records the time of a batch if it is a spike.
-pub fn note(server: &RedisServer, took: Micros) {
-    let took = (took.0 / 1_000) as i64;
-    if !(1..=took).contains(&server.adjustable.get(LATENCY_THRESHOLD)) {
-        return;
-    }
-    let (mut spikes, now) = (server.spikes.borrow_mut(), server.unix_seconds());
-    spikes.highest = spikes.highest.max(took);
-    match spikes.latest.back_mut() {
-        Some((second, longest)) if *second == now => *longest = took.max(*longest),
-        _ => spikes.latest.push_back((now, took)),
-    }
-    if spikes.latest.len() > MOST_SPIKES {
-        spikes.latest.pop_front();
-    }
-}
 
 pub fn latest(_: &mut ConnectionState, call: Call) {
     let spikes = call.node.server.spikes.borrow();

@@ -8,10 +8,11 @@ use servers::group::api::Status;
 use states::{Micros, Role, Space};
 use store::arguments::Arguments;
 
-use super::protocol::REDIS_VERSION;
-use super::state::{Call, ConnectionState, Node};
-use super::statistics::Calls;
-use super::{process, role};
+use super::role;
+use crate::protocol::REDIS_VERSION;
+use crate::server::process;
+use crate::server::statistics::Calls;
+use crate::state::{Call, ConnectionState, Node};
 
 /// Function that appends the lines of one section.
 type Section = fn(&Node, &Status, &mut String) -> std::fmt::Result;

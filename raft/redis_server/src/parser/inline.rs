@@ -4,7 +4,7 @@
 use console::split;
 use store::arguments::put_number;
 
-use super::protocol::ProtocolError;
+use crate::protocol::ProtocolError;
 
 /// Splits a line, given without its `\n`, and appends it to `output` as a request. Returns `false`
 /// if the line has no words.

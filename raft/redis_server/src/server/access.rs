@@ -4,7 +4,6 @@
 use std::cell::{Cell, RefCell};
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::Arc;
-use std::time::Duration;
 
 use config::Password;
 use messages::Operation;
@@ -16,11 +15,7 @@ use store::users::rule::PasswordHash;
 use store::users::{DEFAULT_NAME, UserId, Users};
 use subtle::ConstantTimeEq;
 
-use super::Backend;
 use super::denials::Denials;
-
-/// Interval at which a node looks whether it knows a leader to ask.
-const LOOK: Duration = Duration::from_millis(20);
 
 /// The reply to a client of another host in protected mode.
 pub const PROTECTED: &[u8] =
@@ -165,26 +160,5 @@ impl Guard {
         }
         self.was_answered.set(true);
         Ok(())
-    }
-
-    /// Asks for the users, but waits only as long as a leader is known. Returns whether they were told.
-    pub async fn ask_if_led(&self, backend: &impl Backend, now: Time) -> bool {
-        let leaderless = async {
-            while backend.status().leader.is_some() {
-                tokio::time::sleep(LOOK).await;
-            }
-        };
-        tokio::select! {
-            biased;
-            () = leaderless => false,
-            outcome = async { backend.submit(self.question(now)).await } => self.learn(outcome).is_ok(),
-        }
-    }
-
-    /// Asks for the users until they were told once. A node may take long to get them with the log.
-    pub async fn make_sure(&self, backend: &impl Backend, clock: fn() -> Time) {
-        while self.is_unsure() && !self.ask_if_led(backend, clock()).await {
-            tokio::time::sleep(LOOK).await;
-        }
     }
 }

@@ -1,4 +1,4 @@
-//! The user of a connection, and whether its requests are let in. The store checks its own
+//! The user of a connection, and whether it has the rights for a request. The store checks its own
 //! commands again. A password that only this node's old knowledge accepts must never reach new data.
 
 use std::cell::{Cell, RefCell};
@@ -6,15 +6,10 @@ use std::net::SocketAddr;
 use std::rc::Rc;
 
 use states::Time;
-use store::arguments::Arguments;
 use store::users::rule::PasswordHash;
-use store::users::{DEFAULT_NAME, Denial, UserId};
+use store::users::{Attempt, DEFAULT_NAME, Denial, UserId};
 
 use super::access::{self, Ask, Guard};
-use super::commands::{Command, Kind};
-use super::fetch::Fetch;
-use super::once::Once;
-use super::slot::Slot;
 
 /// The identity of a connection.
 pub struct Login {
@@ -78,7 +73,7 @@ impl Login {
         *self.who.borrow() == Who::Anonymous
     }
 
-    fn is_unconfirmed(&self) -> bool {
+    pub fn is_unconfirmed(&self) -> bool {
         matches!(*self.who.borrow(), Who::Unconfirmed(..))
     }
 
@@ -114,14 +109,17 @@ impl Login {
         Some(self.guard.mirror.users().get(self.user()?)?.name.clone())
     }
 
-    /// Checks a request by what this node knows.
-    pub fn check<'a>(&self, slot: Slot, request: &'a [u8]) -> Result<(), Denial<'a>> {
+    /// Checks what a request attempts, by what this node knows.
+    pub fn check<'a, A>(&self, attempts: impl FnOnce() -> A) -> Result<(), Denial<'a>>
+    where
+        A: Iterator<Item = Attempt<'a>>,
+    {
         let user = self.user();
         if user.is_some() && !self.guard.mirror.has_users() {
             return Ok(());
         }
         let users = self.guard.mirror.users();
-        slot.attempts(request).try_for_each(|each| users.check(user.ok_or(Denial::Stranger)?, each))
+        attempts().try_for_each(|each| users.check(user.ok_or(Denial::Stranger)?, each))
     }
 
     /// Records a refusal for `ACL LOG`.
@@ -140,45 +138,5 @@ impl Login {
     /// Returns whether the cluster is asked before a request is refused, which newer users may allow.
     pub fn ask_before_refusal(&self) -> Option<Ask> {
         (!self.is_anonymous() || !self.guard.has_password()).then_some(Ask::IfLed)
-    }
-
-    /// Returns whether the cluster is asked before a request is let in.
-    pub fn ask_before(&self, slot: Slot, request: &[u8], reads_locally: bool) -> Option<Ask> {
-        let in_doubt = self.guard.is_unsure() || self.is_unconfirmed();
-        match slot {
-            Slot::Own(command) if !matches!(command.kind, Kind::Watch) => match command.kind {
-                Kind::Login => self.may_name_user(command, request).then_some(Ask::IfLed),
-                Kind::Users => Some(Ask::Always),
-                Kind::Fetch(Fetch::Backup) => self.guard.is_mirrored.then_some(Ask::Always),
-                Kind::Fetch(Fetch::Order | Fetch::Level) if self.is_unconfirmed() => {
-                    Some(Ask::Always)
-                }
-                Kind::Fetch(Fetch::Order | Fetch::Level) => {
-                    self.guard.is_mirrored.then_some(Ask::BeforeOrder)
-                }
-                Kind::Fetch(Fetch::Snapshot) | Kind::Others => in_doubt.then_some(Ask::UnlessAlone),
-                _ => None,
-            },
-            _ if slot.changes_users() && self.is_anonymous() => Some(Ask::Always),
-            _ if !in_doubt => None,
-            Slot::Invalid => None,
-            Slot::Store(command) if reads_locally && !command.is_write() => Some(Ask::UnlessAlone),
-            _ if !self.is_anonymous() => Some(Ask::Always),
-            // The store, which checks all others, does not see these.
-            Slot::Once(Once::Outcome { .. } | Once::Close(_)) => Some(Ask::UnlessAlone),
-            _ => None,
-        }
-    }
-
-    /// Returns whether an `AUTH` or `HELLO` may have another password than this node's own.
-    fn may_name_user(&self, command: &Command, request: &[u8]) -> bool {
-        let mut words = Arguments::again(request);
-        let password = match command.name {
-            "hello" => {
-                words.find(|word| word.eq_ignore_ascii_case(b"auth")).and_then(|_| words.nth(1))
-            }
-            _ => words.last(),
-        };
-        password.is_some_and(|password| !self.guard.is_own_password(&access::hash(password)))
     }
 }

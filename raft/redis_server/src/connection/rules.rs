@@ -5,8 +5,9 @@ use store::arguments::{self, Arguments};
 use store::reply;
 use store::users::rule::{self, Grant, Rule, UNKNOWN_NAME};
 
-use super::slot::Slot;
-use super::{access, commands};
+use crate::commands;
+use crate::server::access;
+use crate::slot::Slot;
 
 /// Maximum number of rules in one request.
 const MOST_WORDS: usize = 1024;

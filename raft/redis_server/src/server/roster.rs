@@ -11,7 +11,7 @@ use store::users::DEFAULT_NAME;
 use tokio::net::TcpStream;
 use tokio::task::AbortHandle;
 
-use super::Place;
+use super::access::Guard;
 use super::login::Login;
 
 /// The connections by their ids, each with its task.
@@ -66,12 +66,12 @@ pub struct Holding {
 }
 
 impl Client {
-    pub(super) fn new(place: &Place, stream: &TcpStream) -> Client {
+    pub fn new(id: u64, stream: &TcpStream, guard: &Rc<Guard>, now: Time) -> Client {
         let text = |address: Option<SocketAddr>| address.map_or("?:0".into(), |at| at.to_string());
-        let (peer, now) = (stream.peer_addr().ok(), (place.server.settings.clock)());
+        let peer = stream.peer_addr().ok();
         Client {
-            id: place.id,
-            login: Rc::new(Login::new(Rc::clone(&place.server.guard), peer)),
+            id,
+            login: Rc::new(Login::new(Rc::clone(guard), peer)),
             address: text(peer),
             local_address: text(stream.local_addr().ok()),
             descriptor: stream.as_raw_fd(),

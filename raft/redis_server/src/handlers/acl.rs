@@ -1,12 +1,12 @@
-//! The subcommands of `ACL` that change no user. The store executes the others.
+//! The subcommands of `ACL` that change no user. The store executes the others, and `catalog::rights`
+//! those that ask about commands.
 
-use store::categories::{self, Categories};
 use store::reply::{self, NOT_AN_INTEGER};
 use store::users::Denial;
 
-use super::slot::Slot;
-use super::state::{Call, ConnectionState};
-use super::{access, commands, replies, routing};
+use crate::replies;
+use crate::server::access;
+use crate::state::{Call, ConnectionState};
 
 pub const HELP: &[&str] = &[
     "ACL <subcommand> [<argument> ...]",
@@ -21,17 +21,17 @@ pub const HELP: &[&str] = &[
     "SAVE: does nothing, since users are on disk already.",
 ];
 
-fn put_all<W: AsRef<[u8]>>(words: impl IntoIterator<Item = W>, out: &mut Vec<u8>) {
+pub fn put_all<W: AsRef<[u8]>>(words: impl IntoIterator<Item = W>, out: &mut Vec<u8>) {
     let words: Vec<W> = words.into_iter().collect();
     reply::array(out, words.len());
     words.iter().for_each(|word| reply::bulk(out, word.as_ref()));
 }
 
-fn quoting(before: &str, word: &[u8], after: &str) -> Vec<u8> {
+pub fn quoting(before: &str, word: &[u8], after: &str) -> Vec<u8> {
     [before.as_bytes(), b" '", reply::quotable(word, 128), b"'", after.as_bytes()].concat()
 }
 
-fn too_many_arguments(name: &str, out: &mut Vec<u8>) {
+pub fn too_many_arguments(name: &str, out: &mut Vec<u8>) {
     let text =
         format!("ERR unknown subcommand or wrong number of arguments for '{name}'. Try ACL HELP.");
     reply::error(out, &text);
@@ -78,40 +78,6 @@ pub fn getuser(state: &mut ConnectionState, mut call: Call) {
     }
     reply::bulk(out, b"selectors");
     reply::array(out, 0);
-}
-
-pub fn cat(_: &mut ConnectionState, mut call: Call) {
-    let Some(name) = call.arguments.next() else { return put_all(categories::NAMES, call.out) };
-    match Categories::named(name) {
-        _ if call.arguments.len() > 0 => too_many_arguments("CAT", call.out),
-        Some(wanted) => {
-            let within = commands::runnable().filter(|(_, categories)| categories.meets(wanted));
-            put_all(within.map(|(name, _)| name), call.out);
-        }
-        None => reply::error_bytes(call.out, &quoting("ERR Unknown category", name, "")),
-    }
-}
-
-pub fn dryrun(state: &mut ConnectionState, call: Call) {
-    let Call { mut arguments, out, .. } = call;
-    let (users, name) = (state.login.guard.mirror.users(), arguments.shift());
-    let Some((user, _)) = users.named(name) else {
-        return reply::error_bytes(out, &quoting("ERR User", name, " not found"));
-    };
-    let mut request = Vec::new();
-    arguments.encode(&mut request);
-    let (slot, name) = (routing::classify(&request), arguments.shift());
-    if store::commands::find(name).is_none() && commands::find(name).is_none() {
-        return reply::error_bytes(out, &quoting("ERR Command", name, " not found"));
-    }
-    let lacking = match slot.attempts(&request).try_for_each(|attempt| users.check(user, attempt)) {
-        Ok(()) if matches!(slot, Slot::Invalid) => return routing::refuse(&request, out),
-        Ok(()) => return reply::ok(out),
-        Err(Denial::Command(name)) => quoting("run the", name.as_bytes(), " command"),
-        Err(Denial::Key(key)) => quoting("access the", key, " key"),
-        Err(denial) => return denial.put(out),
-    };
-    reply::bulk(out, &[b"This user has no permissions to ", &lacking[..]].concat());
 }
 
 pub fn genpass(_: &mut ConnectionState, mut call: Call) {

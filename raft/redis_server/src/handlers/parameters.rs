@@ -6,11 +6,11 @@ use std::collections::BTreeMap;
 use store::arguments::Arguments;
 use store::{glob, reply};
 
-use super::Settings;
-use super::adjustable::Parameter;
-use super::state::{Call, ConnectionState, quoted};
+use crate::server::adjustable::Parameter;
+use crate::server::settings::Settings;
+use crate::state::{Call, ConnectionState, quoted};
 
-pub(super) const HELP: &[&str] = &[
+pub(crate) const HELP: &[&str] = &[
     "CONFIG <subcommand> [<argument> ...]",
     "GET <pattern> ...: parameters under their names in Redis.",
     "SET <name> <value> ...: changes those of SLOWLOG and LATENCY, at this node until it stops.",
@@ -70,7 +70,7 @@ fn matching(all: &[(&str, String)], asked: Arguments) -> BTreeMap<Vec<u8>, Strin
 }
 
 /// Executes `CONFIG GET name...`.
-pub(super) fn config_get(state: &mut ConnectionState, call: Call) {
+pub(crate) fn config_get(state: &mut ConnectionState, call: Call) {
     let server = call.node.server;
     let mut all = all(&server.settings);
     all.extend(
@@ -85,7 +85,7 @@ pub(super) fn config_get(state: &mut ConnectionState, call: Call) {
 }
 
 /// Executes `CONFIG SET name value...`, wholly or not at all.
-pub(super) fn config_set(_: &mut ConnectionState, call: Call) {
+pub(crate) fn config_set(_: &mut ConnectionState, call: Call) {
     let server = call.node.server;
     match changes(&server.settings, call.arguments) {
         Ok(changes) => {
@@ -126,7 +126,7 @@ fn changes(settings: &Settings, mut words: Arguments) -> Result<Vec<(Parameter, 
     Ok(changes)
 }
 
-pub(super) fn config_resetstat(_: &mut ConnectionState, call: Call) {
+pub(crate) fn config_resetstat(_: &mut ConnectionState, call: Call) {
     call.node.server.statistics.take();
     reply::ok(call.out);
 }

@@ -5,8 +5,8 @@ use states::Role;
 use store::reply;
 use store::users::DEFAULT_NAME;
 
-use super::protocol::{Protocol, REDIS_VERSION};
-use super::state::{Call, ConnectionState};
+use crate::protocol::{Protocol, REDIS_VERSION};
+use crate::state::{Call, ConnectionState};
 
 /// Maximum length of a connection's name, in bytes.
 const MAX_NAME: usize = 1024;

@@ -6,9 +6,9 @@ use servers::group::api::{PeerStatus, Status};
 use states::{Role, Space};
 
 use super::exposition::Page;
-use super::fetch::Fetched;
-use super::statistics::Statistics;
-use super::{RedisServer, process};
+use crate::fetch::Fetched;
+use crate::server::statistics::Statistics;
+use crate::server::{RedisServer, process};
 
 /// Returns the text of `/metrics`.
 pub fn page(server: &RedisServer, status: &Status, fetched: &Fetched, leaders_seen: u64) -> String {

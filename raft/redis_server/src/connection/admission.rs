@@ -6,14 +6,17 @@ use std::rc::Rc;
 use messages::Level;
 use states::Time;
 use store::arguments::Arguments;
-use store::commands::{self, Command};
+use store::commands as stored;
 use store::users::Denial;
 
-use super::access::Ask;
-use super::login::Login;
-use super::slot::Slot;
 use super::transactions::Transactions;
 use super::{routing, rules};
+use crate::commands::{Command, Kind};
+use crate::fetch::Fetch;
+use crate::once::Once;
+use crate::server::access::{self, Ask};
+use crate::server::login::Login;
+use crate::slot::{Slot, classify};
 
 /// What the cluster has said about its users since a request arrived.
 #[derive(PartialEq, Eq)]
@@ -39,8 +42,12 @@ impl Admission {
     /// Returns the command of the usual request, which the store gets just as it is, and for which
     /// [`admit`](Admission::admit) would do nothing.
     #[inline]
-    pub fn usual(&self, transactions: &Transactions, request: &[u8]) -> Option<&'static Command> {
-        let (command, _) = commands::resolve(Arguments::again(request), Level::NEWEST).ok()?;
+    pub fn usual(
+        &self,
+        transactions: &Transactions,
+        request: &[u8],
+    ) -> Option<&'static stored::Command> {
+        let (command, _) = stored::resolve(Arguments::again(request), Level::NEWEST).ok()?;
         let is_usual = transactions.passes_on(command)
             && !command.changes_users()
             && self.login.is_unrestricted();
@@ -57,15 +64,15 @@ impl Admission {
         told: Told,
     ) -> Result<Slot, Ask> {
         let (login, request) = (&self.login, &bytes[begin..]);
-        let mut slot = routing::classify(request);
+        let mut slot = classify(request);
         if matches!(slot, Slot::Invalid) && login.is_stranger() {
             // If it were routed, a malformed `SELECT` would have the `AUTH` after it refused.
             return Ok(transactions.queue(request, slot));
         }
         login.set_current(told == Told::Users);
-        let checked = login.check(slot, request);
+        let checked = login.check(|| slot.attempts(request));
         let ask = match checked {
-            Ok(()) => login.ask_before(slot, request, self.reads_locally),
+            Ok(()) => self.ask_before(slot, request),
             Err(_) => login.ask_before_refusal(),
         };
         let replacement = match (told, ask, checked) {
@@ -85,7 +92,7 @@ impl Admission {
             Ok(None) => {}
             Ok(Some(hashed)) => {
                 login.stay();
-                slot = routing::classify(&hashed);
+                slot = classify(&hashed);
                 bytes.splice(begin.., hashed);
             }
             Err(mut error) => {
@@ -98,5 +105,48 @@ impl Admission {
         }
         transactions.scope.user = login.stated();
         Ok(routing::route(transactions, slot, &bytes[begin..]))
+    }
+
+    /// Returns whether the cluster is asked before a request is let in.
+    fn ask_before(&self, slot: Slot, request: &[u8]) -> Option<Ask> {
+        let (login, guard) = (&self.login, &self.login.guard);
+        let in_doubt = guard.is_unsure() || login.is_unconfirmed();
+        match slot {
+            Slot::Own(command) if !matches!(command.kind, Kind::Watch) => match command.kind {
+                Kind::Login => self.may_name_user(command, request).then_some(Ask::IfLed),
+                Kind::Users => Some(Ask::Always),
+                Kind::Fetch(Fetch::Backup) => guard.is_mirrored.then_some(Ask::Always),
+                Kind::Fetch(Fetch::Order | Fetch::Level) if login.is_unconfirmed() => {
+                    Some(Ask::Always)
+                }
+                Kind::Fetch(Fetch::Order | Fetch::Level) => {
+                    guard.is_mirrored.then_some(Ask::BeforeOrder)
+                }
+                Kind::Fetch(Fetch::Snapshot) | Kind::Others => in_doubt.then_some(Ask::UnlessAlone),
+                _ => None,
+            },
+            _ if slot.changes_users() && login.is_anonymous() => Some(Ask::Always),
+            _ if !in_doubt => None,
+            Slot::Invalid => None,
+            Slot::Store(command) if self.reads_locally && !command.is_write() => {
+                Some(Ask::UnlessAlone)
+            }
+            _ if !login.is_anonymous() => Some(Ask::Always),
+            // The store, which checks all others, does not see these.
+            Slot::Once(Once::Outcome { .. } | Once::Close(_)) => Some(Ask::UnlessAlone),
+            _ => None,
+        }
+    }
+
+    /// Returns whether an `AUTH` or `HELLO` may have another password than this node's own.
+    fn may_name_user(&self, command: &Command, request: &[u8]) -> bool {
+        let mut words = Arguments::again(request);
+        let password = match command.name {
+            "hello" => {
+                words.find(|word| word.eq_ignore_ascii_case(b"auth")).and_then(|_| words.nth(1))
+            }
+            _ => words.last(),
+        };
+        password.is_some_and(|password| !self.login.guard.is_own_password(&access::hash(password)))
     }
 }

@@ -6,8 +6,8 @@ use servers::group::api::Status;
 use states::Role;
 use store::reply;
 
-use super::RedisServer;
-use super::state::{Call, ConnectionState};
+use crate::server::RedisServer;
+use crate::state::{Call, ConnectionState};
 
 /// Executes `ROLE` as Redis does: a leader replies with the followers that it hears, a follower
 /// with its leader, each by its address for clients. The replication offsets are constant, since
@@ -43,7 +43,7 @@ pub fn role(_: &mut ConnectionState, call: Call) {
 }
 
 /// Returns a node's address for clients as host and port. An IPv6 address has no brackets.
-pub(super) fn address(
+pub(crate) fn address(
     server: &RedisServer,
     status: &Status,
     node: NodeId,

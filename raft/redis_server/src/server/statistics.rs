@@ -5,9 +5,6 @@ use std::collections::BTreeMap;
 
 use states::Micros;
 
-use super::catalog;
-use super::slot::Slot;
-
 /// Number of buckets with a bound. The bounds are the powers of two from 1 µs to 18 minutes.
 const BUCKETS: usize = 31;
 /// Maximum number of error codes that are told apart, since scripts can invent them.
@@ -68,11 +65,18 @@ impl Calls {
 }
 
 impl Statistics {
-    /// Counts a request that got this reply after `took`.
+    /// Counts a request that got this reply after `took`. `executed` is the command that ran; after an
+    /// error, `rejected` returns the one that was refused instead.
     #[inline]
-    pub fn count(&mut self, slot: Slot, request: &[u8], reply: &[u8], Micros(took): Micros) {
+    pub fn count(
+        &mut self,
+        executed: Option<&'static str>,
+        rejected: impl FnOnce() -> Option<&'static str>,
+        reply: &[u8],
+        Micros(took): Micros,
+    ) {
         let error = reply.strip_prefix(b"-");
-        if let Some(name) = slot.name() {
+        if let Some(name) = executed {
             let calls = self.calls(name);
             calls.count += 1;
             calls.failed += u64::from(error.is_some());
@@ -83,18 +87,9 @@ impl Statistics {
         }
         if let Some(error) = error {
             self.count_error(error);
-            self.count_if_rejected(slot, request);
-        }
-    }
-
-    fn count_if_rejected(&mut self, slot: Slot, request: &[u8]) {
-        let rejected = match slot {
-            Slot::Denied { name, .. } => name,
-            Slot::Invalid | Slot::Said(_) => catalog::name_of(request),
-            _ => None,
-        };
-        if let Some(name) = rejected {
-            self.calls(name).rejected += 1;
+            if let Some(name) = rejected() {
+                self.calls(name).rejected += 1;
+            }
         }
     }
 

@@ -10,15 +10,15 @@ use states::{Micros, Time};
 use store::arguments::{self, Arguments};
 use store::scope::Scope;
 
-use super::access::Ask;
 use super::admission::{Admission, Told};
-use super::commands::{self, Command};
-use super::fetch::Fetch;
-use super::login::Login;
-use super::once::Once;
-use super::parser::{Parser, Progress, ProtocolError};
-use super::slot::Slot;
 use super::transactions::{Transaction, Transactions};
+use crate::commands::{self, Command};
+use crate::fetch::Fetch;
+use crate::once::Once;
+use crate::parser::{Parser, Progress, ProtocolError};
+use crate::server::access::Ask;
+use crate::server::login::Login;
+use crate::slot::Slot;
 
 /// Maximum size of a batch of several requests, in bytes.
 const MAX_BYTES: usize = 256 << 10;

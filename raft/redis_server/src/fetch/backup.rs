@@ -1,5 +1,5 @@
-//! `RAFT.BACKUP`: a client reads a snapshot of this node, part by part. The snapshot must have
-//! everything that any node had acknowledged before the command came, also on a follower.
+//! Fetches a backup: a snapshot of this node, part by part. The snapshot must have everything that any
+//! node had acknowledged before the command came, also on a follower.
 
 use std::time::Duration;
 
@@ -8,15 +8,13 @@ use servers::group::api::{Batch, NoSnapshot, Outcome};
 use servers::machine::Applied;
 use servers::node::mailbox::HeldSnapshot;
 use states::{Micros, Time};
-use store::reply;
 use store::scope::Scope;
 use store::transactions::{ask_versions, revision_of_absent};
 use store::users::UserId;
 
-use super::own::answer_snapshot;
-use super::replies::{self, Asked, Replies};
-use super::state::{Call, ConnectionState};
-use super::{Backend, RedisServer};
+use crate::backend::Backend;
+use crate::replies;
+use crate::server::RedisServer;
 
 /// Maximum time that a node waits until it has applied what the leader had.
 const PATIENCE: Micros = Micros(10_000_000);
@@ -26,9 +24,9 @@ const LOOK: Duration = Duration::from_millis(1);
 /// A backup that a client reads.
 #[derive(Debug)]
 pub struct Backup {
-    held: HeldSnapshot,
+    pub held: HeldSnapshot,
     /// Offset of the next part.
-    next: u64,
+    pub next: u64,
 }
 
 /// Result of beginning a backup.
@@ -89,45 +87,4 @@ async fn acknowledged<B: Backend>(
 pub async fn read<B: Backend>(backend: &B, backup: Option<&Backup>) -> Option<Part> {
     let Backup { held, next } = backup?;
     Some((*next, backend.read_snapshot(held, *next).await))
-}
-
-/// Executes `RAFT.BACKUP BEGIN`: replies as `RAFT.SNAPSHOT` does.
-pub fn on_begin(state: &mut ConnectionState, call: Call) {
-    let begun = call.node.fetched.backup.as_ref();
-    match begun.expect("a batch that begins a backup waits for it") {
-        Ok(held) => {
-            state.backup = Some(Backup { held: held.clone(), next: 0 });
-            answer_snapshot(Ok(held.snapshot), call);
-        }
-        Err(NoBackup::NoSnapshot(why)) => answer_snapshot(Err(*why), call),
-        Err(NoBackup::Behind) => {
-            reply::error(
-                call.out,
-                "TRYAGAIN no backup: this node is behind the leader; ask another",
-            );
-        }
-        Err(NoBackup::Unread(outcome)) => {
-            let asked = Asked { name: "raft.backup", writes: false };
-            Replies::with(Some(outcome), call.node.server.settings.unavailable)
-                .next(asked, call.out);
-        }
-    }
-}
-
-/// Executes `RAFT.BACKUP READ`: replies with the offset of the next part and its bytes. After the
-/// last part there are none.
-pub fn on_read(state: &mut ConnectionState, call: Call) {
-    match (&mut state.backup, &call.node.fetched.part) {
-        (Some(backup), Some((offset, Some(bytes)))) => {
-            backup.next = offset + bytes.len() as u64;
-            reply::array(call.out, 2);
-            reply::integer(call.out, i64::try_from(*offset).unwrap_or(i64::MAX));
-            reply::bulk(call.out, bytes);
-        }
-        (Some(_), Some((_, None))) => {
-            state.backup = None;
-            reply::error(call.out, "TRYAGAIN the snapshot is gone; begin the backup anew");
-        }
-        _ => reply::error(call.out, "ERR this connection has begun no backup"),
-    }
 }

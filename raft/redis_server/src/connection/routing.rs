@@ -1,15 +1,13 @@
-//! Decides which part of the server answers a request, and updates the connection's transaction.
+//! Decides which part of the server answers a request, given the connection's transaction, and updates
+//! that.
 
-use messages::Level;
 use store::arguments::Arguments;
-use store::commands::{self as stored, Invalid};
 use store::databases;
 use store::scope::Scope;
 
-use super::commands::{self, Command, Kind};
-use super::once::Once;
-use super::slot::Slot;
 use super::transactions::{NO_DATABASE, Transactions};
+use crate::commands::{self, Command, Kind};
+use crate::slot::Slot;
 
 const NESTED: &[u8] = b"-ERR MULTI calls can not be nested\r\n";
 const WATCH_INSIDE: &[u8] = b"-ERR WATCH inside MULTI is not allowed\r\n";
@@ -18,21 +16,6 @@ const ONCE_INSIDE: &[u8] =
 const DISCARD_ALONE: &[u8] = b"-ERR DISCARD without MULTI\r\n";
 const ABORTED_BY_ARITY: &[u8] = b"-EXECABORT Transaction discarded because of: \
     wrong number of arguments for 'exec' command\r\n";
-
-/// Returns the part that would execute a request, whatever came before it.
-pub fn classify(request: &[u8]) -> Slot {
-    let all = Arguments::again(request);
-    if let Ok((command, _)) = stored::resolve(all.clone(), Level::NEWEST) {
-        return Slot::Store(command);
-    }
-    match commands::find(all.clone().shift()).and_then(|command| command.resolve(&all)) {
-        Some(command) => match Once::read(command, &all) {
-            None => Slot::Own(command),
-            Some(once) => once.map_or(Slot::Invalid, Slot::Once),
-        },
-        None => Slot::Invalid,
-    }
-}
 
 /// Returns the part that answers a request, which was classified as `slot`. Applies the request's
 /// effect on transactions at once.
@@ -116,24 +99,5 @@ pub fn deny(
             transactions.elsewhere = wanted != Ok(transactions.scope.database);
         }
         _ => {}
-    }
-}
-
-/// Appends the error for an invalid request.
-pub fn refuse(request: &[u8], out: &mut Vec<u8>) {
-    let Some(all) = Arguments::decode(request) else { return };
-    let name = all.clone().shift();
-    let invalid = match stored::resolve(all.clone(), Level::NEWEST) {
-        Ok((command, _)) => Invalid::For(command),
-        Err(invalid) => invalid,
-    };
-    // The store and the server each have some subcommands of `ACL`.
-    let is_stored = matches!(invalid, Invalid::For(command) if command.changes_users());
-    let Some(command) = commands::find(name).filter(|_| !is_stored) else {
-        return invalid.put(all, out);
-    };
-    match command.resolve(&all).and_then(|command| Once::read(command, &all)) {
-        Some(Err(refusal)) => out.extend_from_slice(&refusal),
-        Some(Ok(_)) | None => command.refuse(&all, out),
     }
 }

@@ -6,8 +6,8 @@ use servers::group::api::{NoSnapshot, Snapshot};
 use servers::group::levels::NotRaised;
 use store::reply;
 
-use super::fetch::MOST_ENTRIES;
-use super::state::{Call, ConnectionState};
+use crate::fetch::MOST_ENTRIES;
+use crate::state::{Call, ConnectionState};
 
 /// Executes `RAFT.STATUS`.
 pub fn status(_: &mut ConnectionState, call: Call) {

@@ -6,9 +6,9 @@ use std::rc::Rc;
 use store::arguments::Arguments;
 use store::reply::{self, SYNTAX_ERROR, parse_decimal};
 
-use super::RedisServer;
-use super::roster::Client;
-use super::state::{Call, ConnectionState, quoted};
+use crate::server::RedisServer;
+use crate::server::roster::Client;
+use crate::state::{Call, ConnectionState, Replying, quoted};
 
 pub const HELP: &[&str] = &[
     "CLIENT <subcommand> [<argument> ...]",
@@ -21,28 +21,6 @@ pub const HELP: &[&str] = &[
     "NO-EVICT ON | OFF: only sets a flag, since no client is evicted.",
     "SETINFO LIB-NAME | LIB-VER <value>: does nothing.",
 ];
-
-/// Which replies a client wants.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Replying {
-    On,
-    Off,
-    SkipThisAndNext,
-    SkipThis,
-}
-
-impl Replying {
-    /// Goes on to the next request. Returns whether the reply to this one is sent.
-    pub fn advance(&mut self) -> bool {
-        match self {
-            Replying::On => return true,
-            Replying::Off => {}
-            Replying::SkipThisAndNext => *self = Replying::SkipThis,
-            Replying::SkipThis => *self = Replying::On,
-        }
-        false
-    }
-}
 
 pub fn set_replying(state: &mut ConnectionState, mut call: Call) {
     state.replying = match &call.arguments.shift().to_ascii_lowercase()[..] {

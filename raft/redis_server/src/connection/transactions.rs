@@ -12,9 +12,10 @@ use store::commands::Command;
 use store::scope::Scope;
 use store::{reply, transactions};
 
-use super::replies::{self, Asked, Replies};
-use super::slot::Slot;
-use super::state::{ConnectionState, Node};
+use crate::execute;
+use crate::replies::{self, Asked, Replies};
+use crate::slot::Slot;
+use crate::state::{ConnectionState, Node};
 
 /// Bytes counted for each queued request and each watched key, in addition to its own size.
 const OVERHEAD: usize = 32;
@@ -364,8 +365,8 @@ impl Transaction {
                     replies::put(part, state.protocol, out);
                 }
                 Slot::Said(reply) => out.extend_from_slice(reply),
-                Slot::Own(command) => match state.login.check(slot, request) {
-                    Ok(()) => command.run(state, node, request, out),
+                Slot::Own(command) => match state.login.check(|| slot.attempts(request)) {
+                    Ok(()) => execute::run(command, state, node, request, out),
                     Err(denial) => denial.put(out),
                 },
                 Slot::Invalid
@@ -377,7 +378,7 @@ impl Transaction {
                     unreachable!("never queued")
                 }
             }
-            node.count(slot, request, &out[begin..]);
+            execute::count(node, slot, request, &out[begin..]);
         }
     }
 }

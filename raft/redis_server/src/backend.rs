@@ -1,0 +1,72 @@
+//! What the server needs of its node.
+
+use config::limits::Files;
+use messages::{Level, LogPosition};
+use servers::group::api::{Batch, NoSnapshot, Outcome, Snapshot, Status};
+use servers::group::levels::NotRaised;
+use servers::group::orders::{Done, NotDone, Order};
+use servers::node::mailbox::HeldSnapshot;
+
+use crate::server::RedisServer;
+
+/// Interface of the server to its node.
+pub trait Backend: 'static {
+    /// Executes a batch, however long that takes. The node applies the clients' time-out.
+    fn submit(&self, batch: Batch) -> impl Future<Output = Outcome>;
+
+    /// Returns the node's status at this moment.
+    fn status(&self) -> Status;
+
+    /// Returns the status of the node and its cluster in JSON, for `RAFT.STATUS`, whose reply is
+    /// nil for `None`.
+    fn describe(&self, server: &RedisServer, files: Option<Files>) -> Option<String> {
+        let _ = (server, files);
+        None
+    }
+
+    /// Returns what the node remembers of elections in JSON, for `RAFT.HISTORY`, whose reply is nil for
+    /// `None`.
+    fn history(&self) -> Option<String> {
+        None
+    }
+
+    /// Returns the size and number of the node's files, or `None` if they cannot be determined
+    /// soon.
+    fn files(&self) -> impl Future<Output = Option<Files>> {
+        std::future::ready(None)
+    }
+
+    /// Returns the positions of the last `count` entries of the node's log, oldest first, for
+    /// `RAFT.LOG`.
+    fn log_tail(&self, count: usize) -> impl Future<Output = Vec<LogPosition>> {
+        let _ = count;
+        std::future::ready(Vec::new())
+    }
+
+    /// Takes a snapshot, for `RAFT.SNAPSHOT`. Returns when a snapshot is in place that covers at
+    /// least everything that the node has applied now.
+    fn snapshot(&self) -> impl Future<Output = Result<Snapshot, NoSnapshot>>;
+
+    /// Reads the next part of a snapshot's file from `offset` on, for `RAFT.BACKUP`. Returns `None` if
+    /// the snapshot no longer exists. It exists at least until `held` and its clones are dropped,
+    /// once a part was read.
+    fn read_snapshot(
+        &self,
+        held: &HeldSnapshot,
+        offset: u64,
+    ) -> impl Future<Output = Option<Vec<u8>>> {
+        let _ = (held, offset);
+        std::future::ready(None)
+    }
+
+    /// Raises the log's level to the newest that this program knows, for `RAFT.UPGRADE`.
+    fn raise_level(&self) -> impl Future<Output = Result<Level, NotRaised>> {
+        std::future::ready(Err(NotRaised::NotLeader))
+    }
+
+    /// Carries an order out, for `RAFT.TRANSFER`, `RAFT.MEMBER` and `RAFT.SET`.
+    fn order(&self, order: Order) -> impl Future<Output = Result<Done, NotDone>> {
+        let _ = order;
+        std::future::ready(Err(NotDone::NotLeader))
+    }
+}

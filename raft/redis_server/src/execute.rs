@@ -1,0 +1,52 @@
+//! Executes the requests that the server answers itself, and counts all requests.
+
+use store::arguments::Arguments;
+use store::{MAX_REPLY, reply};
+
+use crate::catalog::{self, rights};
+use crate::commands::{Command, Handler, Lookup};
+use crate::slot::Slot;
+use crate::state::{Call, ConnectionState, Node};
+
+/// Executes a request that was accepted, and appends the reply.
+pub fn run(
+    command: &Command,
+    state: &mut ConnectionState,
+    node: &Node,
+    request: &[u8],
+    out: &mut Vec<u8>,
+) {
+    if command.may_be_long() && out.len() > MAX_REPLY {
+        return reply::error(out, "ERR the replies before this one exceed 64 MiB; not executed");
+    }
+    let call = Call { node, arguments: command.arguments(Arguments::again(request)), out };
+    match command.handler {
+        Handler::Function(function) => function(state, call),
+        Handler::Catalog(lookup) => look_up(lookup, state, call),
+    }
+}
+
+fn look_up(lookup: Lookup, state: &ConnectionState, call: Call) {
+    match lookup {
+        Lookup::Count => catalog::count(call),
+        Lookup::Info => catalog::info(state, call),
+        Lookup::Docs => catalog::docs(state, call),
+        Lookup::List => catalog::list(call),
+        Lookup::Keys => catalog::getkeys(call),
+        Lookup::KeysAndFlags => catalog::getkeysandflags(state, call),
+        Lookup::Help => reply::lines(call.out, catalog::HELP),
+        Lookup::Category => rights::cat(call),
+        Lookup::DryRun => rights::dryrun(state, call),
+    }
+}
+
+/// Counts a request of the batch that got this reply.
+#[inline]
+pub fn count(node: &Node, slot: Slot, request: &[u8], reply: &[u8]) {
+    let rejected = || match slot {
+        Slot::Denied { name, .. } => name,
+        Slot::Invalid | Slot::Said(_) => catalog::name_of(request),
+        _ => None,
+    };
+    node.server.statistics.borrow_mut().count(slot.name(), rejected, reply, node.took);
+}

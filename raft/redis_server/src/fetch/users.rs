@@ -1,0 +1,34 @@
+//! Asks the cluster for its users.
+
+use std::time::Duration;
+
+use states::Time;
+
+use crate::backend::Backend;
+use crate::server::RedisServer;
+use crate::server::access::Guard;
+
+/// Interval at which a node looks whether it knows a leader to ask.
+const LOOK: Duration = Duration::from_millis(20);
+
+/// Asks for the users, but waits only as long as a leader is known. Returns whether they were told.
+pub async fn ask_if_led(guard: &Guard, backend: &impl Backend, now: Time) -> bool {
+    let leaderless = async {
+        while backend.status().leader.is_some() {
+            tokio::time::sleep(LOOK).await;
+        }
+    };
+    tokio::select! {
+        biased;
+        () = leaderless => false,
+        outcome = async { backend.submit(guard.question(now)).await } => guard.learn(outcome).is_ok(),
+    }
+}
+
+/// Asks for the users until they were told once. A node may take long to get them with the log.
+pub async fn make_sure(server: &RedisServer, backend: &impl Backend) {
+    let (guard, clock) = (&server.guard, server.settings.clock);
+    while guard.is_unsure() && !ask_if_led(guard, backend, clock()).await {
+        tokio::time::sleep(LOOK).await;
+    }
+}

@@ -1,0 +1,13 @@
+//! The commands that the server answers itself, each a function that `commands` lists.
+
+pub mod acl;
+pub mod backup;
+pub mod clients;
+pub mod greeting;
+pub mod info;
+pub mod latency;
+pub mod members;
+pub mod own;
+pub mod parameters;
+pub mod role;
+pub mod slowlog;

@@ -1,0 +1,69 @@
+//! Accepts clients, and starts a task for each.
+
+use std::rc::Rc;
+
+use servers::net::listen::Listeners;
+use tokio::net::TcpStream;
+
+use crate::backend::Backend;
+use crate::connection::Connection;
+use crate::fetch::users;
+use crate::server::roster::Client;
+use crate::server::{ACCEPT_PAUSE, RedisServer};
+
+/// Accepts clients until the server stops. Must run where local tasks can be spawned.
+pub async fn serve<B: Backend>(
+    listeners: impl Into<Listeners>,
+    server: Rc<RedisServer>,
+    backend: Rc<B>,
+) {
+    let mut listeners = listeners.into();
+    let mut failing = false;
+    let (asking, asked) = (Rc::clone(&server), Rc::clone(&backend));
+    tokio::task::spawn_local(async move {
+        tokio::select! {
+            () = users::make_sure(&asking, &*asked) => {}
+            () = asking.stopped() => {}
+        }
+    });
+    loop {
+        let accepted = tokio::select! {
+            accepted = listeners.accept() => accepted,
+            () = server.stopped() => return,
+        };
+        match accepted {
+            Ok(stream) => welcome(stream, &server, &backend),
+            Err(error) => {
+                if !failing {
+                    log::warn!("cannot accept clients, trying again: {error}");
+                }
+                tokio::time::sleep(ACCEPT_PAUSE).await;
+                failing = true;
+                continue;
+            }
+        }
+        failing = false;
+    }
+}
+
+fn welcome<B: Backend>(stream: TcpStream, server: &Rc<RedisServer>, backend: &Rc<B>) {
+    // All replies of a batch leave together, so Nagle's algorithm could only delay them.
+    let _ = stream.set_nodelay(true);
+    match server.admit() {
+        Some(place) => {
+            let now = (server.settings.clock)();
+            let listed = Rc::new(Client::new(place.id, &stream, &server.guard, now));
+            let (client, backend) = (Rc::clone(&listed), Rc::clone(backend));
+            let task = tokio::task::spawn_local(async move {
+                if let Some(socket) = place.server.secure(stream).await {
+                    Connection::new(socket, place, client, backend).run().await;
+                }
+            });
+            server.roster.add(listed, task.abort_handle());
+        }
+        None => {
+            server.count_refused();
+            let _ = stream.try_write(b"-ERR max number of clients reached\r\n");
+        }
+    }
+}

@@ -1,0 +1,250 @@
+//! What all connections of a node share: its settings, who gets in, who is connected, and what is
+//! measured.
+
+pub mod access;
+pub mod adjustable;
+mod denials;
+pub mod login;
+pub mod process;
+pub mod roster;
+pub mod settings;
+mod slowlog;
+mod spikes;
+pub mod statistics;
+mod strangers;
+
+use std::cell::{Cell, RefCell};
+use std::rc::Rc;
+use std::time::Duration;
+
+use messages::{Contact, NodeId};
+use servers::group::api::{Outcome, PeerStatus, Status};
+use servers::net::socket::Socket;
+use states::{Micros, Time, WallTime};
+use tokio::net::TcpStream;
+use tokio::sync::Notify;
+
+use access::Guard;
+use adjustable::{Adjustable, LATENCY_THRESHOLD};
+use roster::Roster;
+use settings::{Member, Settings};
+use slowlog::SlowLog;
+use spikes::Spikes;
+use statistics::Statistics;
+use strangers::Strangers;
+
+/// Maximum number of bytes of one read. All connections share one buffer of this size.
+const READ: usize = 64 << 10;
+
+/// Pause after a connection could not be accepted, for example because no file descriptor is free.
+pub const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+
+/// Minimum time between two warnings about refused handshakes.
+const WARNING_PAUSE: Micros = Micros(60_000_000);
+
+/// State that all connections share.
+pub struct RedisServer {
+    pub(crate) settings: Settings,
+    pub(crate) guard: Rc<Guard>,
+    pub(crate) started: Time,
+    pub(crate) started_at: WallTime,
+    /// Differs after each start, so that tools notice one.
+    pub(crate) run_id: String,
+    pub(crate) roster: Roster,
+    pub(crate) adjustable: Adjustable,
+    pub(crate) statistics: RefCell<Statistics>,
+    pub(crate) slowlog: RefCell<SlowLog>,
+    pub(crate) spikes: RefCell<Spikes>,
+    connected: Cell<usize>,
+    pub(crate) waiting: Cell<usize>,
+    pub(crate) unsent: Cell<usize>,
+    last_id: Cell<u64>,
+    refused: Cell<u64>,
+    pub(crate) strangers: Strangers,
+    /// Time of the last warning about a refused handshake.
+    warned: Cell<Option<Time>>,
+    /// Time since which no leader is known; `None` while one is known.
+    leaderless: Cell<Option<Time>>,
+    pub(crate) stopping: Cell<bool>,
+    stop: Notify,
+    pub(crate) buffer: RefCell<Box<[u8]>>,
+}
+
+impl RedisServer {
+    /// Creates a server without connections.
+    pub fn new(settings: impl Into<Settings>) -> RedisServer {
+        let settings: Settings = settings.into();
+        RedisServer {
+            guard: Rc::new(Guard::new(&settings.access)),
+            started: (settings.clock)(),
+            started_at: (settings.wall)(),
+            run_id: (0..40).map(|_| char::from(access::hex_digit(rand::random()))).collect(),
+            roster: Roster::default(),
+            adjustable: Adjustable::default(),
+            statistics: RefCell::default(),
+            slowlog: RefCell::default(),
+            spikes: RefCell::default(),
+            settings,
+            connected: Cell::new(0),
+            waiting: Cell::new(0),
+            unsent: Cell::new(0),
+            last_id: Cell::new(0),
+            refused: Cell::new(0),
+            strangers: Strangers::default(),
+            warned: Cell::new(None),
+            leaderless: Cell::new(None),
+            stopping: Cell::new(false),
+            stop: Notify::new(),
+            buffer: RefCell::new(vec![0; READ].into_boxed_slice()),
+        }
+    }
+
+    /// Returns a node's name and addresses: as the log states them, or as configured.
+    pub fn member(&self, status: &Status, node: NodeId) -> Option<Member> {
+        match status.membership.contact(node) {
+            Some(Contact { name, client, peer, .. }) => {
+                let (name, client, peer) = (name.clone(), client.clone(), peer.clone());
+                Some(Member { name, client, peer })
+            }
+            None => self.settings.members.get(&node).cloned(),
+        }
+    }
+
+    /// Returns the number of open connections.
+    pub fn connected(&self) -> usize {
+        self.connected.get()
+    }
+
+    /// Returns the number of connections that wait for the outcome of a batch.
+    pub fn waiting(&self) -> usize {
+        self.waiting.get()
+    }
+
+    /// Returns the size of all replies that are being sent, in bytes.
+    pub fn unsent(&self) -> usize {
+        self.unsent.get()
+    }
+
+    /// Returns the settings.
+    pub fn settings(&self) -> &Settings {
+        &self.settings
+    }
+
+    /// Returns the number of connections that were closed because they violated the protocol or a
+    /// limit.
+    pub fn refused(&self) -> u64 {
+        self.refused.get()
+    }
+
+    /// Returns the refusal for a client whose last request waited in vain until `gave_up`. Returns
+    /// `None` if a leader was known since then, or if a majority is heard, which may soon elect
+    /// one.
+    pub(crate) fn no_leader(
+        &self,
+        gave_up: Time,
+        status: impl FnOnce() -> Status,
+    ) -> Option<Outcome> {
+        let since = self.leaderless.get().filter(|since| gave_up >= *since)?;
+        let peers = status().peers;
+        let (heard, members) = (1 + self.heard(&peers).count(), peers.len() + 1);
+        let Micros(waited) = (self.settings.clock)() - since;
+        (2 * heard <= members).then_some(Outcome::NoLeader { waited, heard, members })
+    }
+
+    /// Returns the other nodes that were heard recently.
+    pub(crate) fn heard<'a>(
+        &self,
+        peers: &'a [PeerStatus],
+    ) -> impl Iterator<Item = &'a PeerStatus> {
+        let silence = Micros::from(self.settings.silent_after);
+        peers.iter().filter(move |peer| peer.heard_ago.is_some_and(|ago| Micros(ago) < silence))
+    }
+
+    pub(crate) fn is_led(&self) -> bool {
+        self.leaderless.get().is_none()
+    }
+
+    /// Records whether a leader is known.
+    pub fn set_led(&self, led: bool) {
+        let since = self.leaderless.get().unwrap_or_else(self.settings.clock);
+        self.leaderless.set((!led).then_some(since));
+    }
+
+    /// Accepts no more connections, and closes each one as soon as its batch in flight is answered.
+    pub fn stop(&self) {
+        self.stopping.set(true);
+        self.stop.notify_waiters();
+    }
+
+    /// Waits until the server stops.
+    pub(crate) async fn stopped(&self) {
+        let notified = self.stop.notified();
+        if !self.stopping.get() {
+            notified.await;
+        }
+    }
+
+    /// Sets up the encryption of a new connection. Returns `None` if that fails, or the server stops.
+    pub(crate) async fn secure(&self, stream: TcpStream) -> Option<Socket> {
+        let Some(encryption) = &self.settings.access.encryption else { return Some(stream.into()) };
+        let from = stream.peer_addr().ok()?.ip();
+        let accepted = tokio::select! {
+            accepted = encryption.accept(stream) => accepted,
+            () = self.stopped() => return None,
+        };
+        if let Err(error) = &accepted
+            && error.kind() == std::io::ErrorKind::PermissionDenied
+        {
+            self.count_refused();
+            let now = (self.settings.clock)();
+            if self.warned.get().is_none_or(|last| now >= last + WARNING_PAUSE) {
+                self.warned.set(Some(now));
+                log::warn!(
+                    "refused a client at {from}: {error}; for a minute, more are only counted"
+                );
+            }
+        }
+        accepted.ok()
+    }
+
+    pub(crate) fn unix_seconds(&self) -> i64 {
+        ((self.settings.wall)().0 / 1_000_000) as i64
+    }
+
+    /// Records the time of a batch if it is a spike.
+    pub(crate) fn note_latency(&self, took: Micros) {
+        let took = (took.0 / 1_000) as i64;
+        if (1..=took).contains(&self.adjustable.get(LATENCY_THRESHOLD)) {
+            self.spikes.borrow_mut().add(self.unix_seconds(), took);
+        }
+    }
+
+    pub(crate) fn count_refused(&self) {
+        self.refused.set(self.refused.get() + 1);
+    }
+
+    /// Returns a place for one more client, or `None` if there are too many.
+    pub(crate) fn admit(self: &Rc<Self>) -> Option<Place> {
+        if self.connected.get() >= self.settings.max_clients {
+            self.statistics.borrow_mut().rejected_connections += 1;
+            return None;
+        }
+        self.statistics.borrow_mut().connections += 1;
+        self.connected.set(self.connected.get() + 1);
+        self.last_id.set(self.last_id.get() + 1);
+        Some(Place { server: Rc::clone(self), id: self.last_id.get() })
+    }
+}
+
+/// One connection's place among `max_clients`. Free again when dropped.
+pub struct Place {
+    pub server: Rc<RedisServer>,
+    pub id: u64,
+}
+
+impl Drop for Place {
+    fn drop(&mut self) {
+        self.server.roster.remove(self.id);
+        self.server.connected.set(self.server.connected.get() - 1);
+    }
+}

@@ -1,0 +1,27 @@
+//! The seconds in which a request took long at this node.
+
+use std::collections::VecDeque;
+
+const MOST_SPIKES: usize = 160;
+
+/// Times in milliseconds that reached `latency-monitor-threshold`.
+#[derive(Default)]
+pub struct Spikes {
+    /// Seconds since 1970, each with its longest time; oldest first.
+    pub latest: VecDeque<(i64, i64)>,
+    pub highest: i64,
+}
+
+impl Spikes {
+    /// Records a spike of `took` milliseconds in the second `now`.
+    pub fn add(&mut self, now: i64, took: i64) {
+        self.highest = self.highest.max(took);
+        match self.latest.back_mut() {
+            Some((second, longest)) if *second == now => *longest = took.max(*longest),
+            _ => self.latest.push_back((now, took)),
+        }
+        if self.latest.len() > MOST_SPIKES {
+            self.latest.pop_front();
+        }
+    }
+}
