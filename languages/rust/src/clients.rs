@@ -8,7 +8,7 @@ use bytes::Bytes;
 use messages::Operation;
 use prost::Message;
 use servers::group::api::{Batch, Outcome};
-use servers::node::{driver, mailbox::Mailbox};
+use servers::node::{clock, mailbox::Mailbox};
 use states::Role;
 use tokio_stream::{Stream, StreamExt};
 use tonic::{Request, Response, Status, Streaming};
@@ -47,7 +47,7 @@ impl Clients {
         if self.mailbox.leadership().borrow().role != Role::Leader {
             return Ok(self.not_leader());
         }
-        let batch = Batch { arrived: driver::now(), operations, stale: None };
+        let batch = Batch { arrived: clock::now(), operations, stale: None };
         match self.mailbox.submit(batch).await {
             Outcome::Done { replies, .. } => {
                 let reply = |bytes: Bytes| Reply::decode(bytes).expect("a reply of the machine");

@@ -11,7 +11,7 @@ use messages::{
     RequestVoteReply, Round, SnapshotReply, Term,
 };
 use prost::Message as _;
-use servers::node::driver;
+use servers::node::clock;
 
 use crate::proto::peer_message::Kind;
 use crate::proto::{self, Command, PeerMessage};
@@ -114,7 +114,7 @@ fn decoded(command: &Bytes) -> Command {
 /// If an entry has an unknown operation.
 pub fn from_proto(message: PeerMessage) -> Result<Option<Message>, UnknownOperation> {
     let Some(kind) = message.kind else { return Ok(None) };
-    let wall = driver::wall().0;
+    let wall = clock::wall().0;
     Ok(Some(match kind {
         Kind::PreVote(it) => Message::PreVote(PreVote {
             proposed: Term(it.proposed_term),

@@ -14,7 +14,7 @@ use messages::Operation;
 use prost::Message;
 use servers::group::api::{Batch, Outcome};
 use servers::machine::StateMachine;
-use servers::node::{driver, mailbox::Mailbox};
+use servers::node::{clock, mailbox::Mailbox};
 use store::arguments::encode;
 use store::transactions;
 use tokio_stream::{Stream, StreamExt};
@@ -75,7 +75,7 @@ pub fn start(address: &str, mailbox: Mailbox) -> anyhow::Result<()> {
 
 impl StoreClients {
     async fn submit(&self, operations: Vec<Operation>) -> Result<Vec<Bytes>, Status> {
-        let batch = Batch { arrived: driver::now(), operations, stale: None };
+        let batch = Batch { arrived: clock::now(), operations, stale: None };
         match self.mailbox.submit(batch).await {
             Outcome::Done { replies, .. } => {
                 let is_denial =

@@ -12,8 +12,8 @@ use servers::group::api::{ANY_AGE, Batch, NoSnapshot, Outcome, Snapshot, Status}
 use servers::group::levels::NotRaised;
 use servers::group::status::Leadership;
 use servers::machine::StateMachine;
+use servers::node::clock::now;
 use servers::node::creation;
-use servers::node::driver::now;
 use servers::node::mailbox::Mailbox;
 use servers::node::start::NodeSettings;
 use servers::storage::{Identity, Options, WalError};

@@ -5,7 +5,7 @@ use messages::{Level, LogPosition};
 use servers::group::api::{Batch, NoSnapshot, Outcome, Snapshot, Status};
 use servers::group::levels::NotRaised;
 use servers::group::orders::{Done, NotDone, Order};
-use servers::node::mailbox::HeldSnapshot;
+use servers::node::held::HeldSnapshot;
 
 use crate::server::RedisServer;
 

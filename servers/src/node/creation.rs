@@ -10,7 +10,7 @@ use messages::{Boot, ClusterId, Level, LogIndex, LogPosition, NodeId, SnapshotMe
 use rand::Rng;
 
 use crate::machine::Chunks;
-use crate::node::driver;
+use crate::node::clock;
 use crate::storage::{
     self, Disk, FolderDisk, Identity, OpenError, Options, Superblock, Wal, WalError, snapshot_files,
 };
@@ -147,7 +147,7 @@ pub fn remake(
 
 /// Returns the boot that stands for the present moment.
 pub fn present() -> Boot {
-    Boot::at(driver::wall().0)
+    Boot::at(clock::wall().0)
 }
 
 /// Makes an empty folder this node's, with a snapshot before its empty log; see [`create_at`].

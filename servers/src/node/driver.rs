@@ -2,16 +2,13 @@
 //! what the turn left in the outbox. One task on the node's thread. Must never wait for the disk or
 //! a peer.
 
-#![allow(clippy::disallowed_methods, reason = "the clock is read here")]
-
 use std::future::pending;
 use std::sync::Arc;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
 use log::{Level, debug, info, log, warn};
 use messages::{Boot, Membership};
-use rustix::time::{ClockId, clock_gettime};
-use states::{Space, Time, WallTime};
+use states::{Space, Time};
 use tokio::sync::oneshot;
 
 use crate::group::api::{Outcome, Status, Token};
@@ -21,6 +18,7 @@ use crate::group::snapshots::SnapshotEvent;
 use crate::group::status::Leadership;
 use crate::machine::StateMachine;
 use crate::node::alarm::Alarm;
+use crate::node::clock::{now, wall};
 use crate::node::ending::Ending;
 use crate::node::gate::Gate;
 use crate::node::history::{self, Happened};
@@ -44,20 +42,6 @@ const RETRY_SENDING: Duration = Duration::from_millis(1);
 
 /// A function that is called with each change of role, term or leader.
 pub type OnLeadership = Box<dyn FnMut(Leadership) + Send>;
-
-/// Returns the present moment by a clock that never goes back and continues while the machine is
-/// suspended.
-pub fn now() -> Time {
-    let time = clock_gettime(ClockId::Boottime);
-    Time(time.tv_sec as u64 * 1_000_000 + time.tv_nsec as u64 / 1_000)
-}
-
-/// Returns the present moment by the wall clock, or the UNIX epoch if the clock is set to an
-/// earlier time.
-pub fn wall() -> WallTime {
-    let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    WallTime(u64::try_from(since.as_micros()).unwrap_or(u64::MAX))
-}
 
 /// A server and everything that connects it to the outside.
 pub struct Parts<M> {

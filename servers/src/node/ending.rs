@@ -5,10 +5,12 @@ use std::time::Duration;
 use states::Time;
 
 use crate::node::mailbox::Mailbox;
-use crate::node::start::LAST_REPLIES_LIMIT;
 
 /// Maximum time that a stop waits for requests under way.
 const LIMIT: Duration = Duration::from_millis(3_500);
+/// Maximum time for the clients' connections to answer what they have read, and then to send the last
+/// replies.
+pub(super) const LAST_REPLIES_LIMIT: Duration = Duration::from_millis(500);
 
 /// A stop under way.
 pub struct Ending {

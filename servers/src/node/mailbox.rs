@@ -12,6 +12,7 @@ use crate::group::api::{Batch, NoSnapshot, Outcome, Snapshot, Status};
 use crate::group::levels::NotRaised;
 use crate::group::orders::{Done, NotDone, Order};
 use crate::group::status::Leadership;
+use crate::node::held::{HeldSnapshot, PartQuestion};
 use crate::node::history::History;
 use crate::node::questions::Question;
 
@@ -23,34 +24,6 @@ pub struct Mailbox {
 
 /// A batch, and the channel for its outcome.
 pub type Letter = (Batch, oneshot::Sender<Outcome>);
-
-/// A snapshot in place that is not removed as long as this or a clone exists.
-#[derive(Clone, Debug)]
-pub struct HeldSnapshot {
-    /// The snapshot.
-    pub snapshot: Snapshot,
-    holder: Arc<()>,
-}
-
-impl HeldSnapshot {
-    /// Holds a snapshot from the first time on that [`Mailbox::read_snapshot`] finds it.
-    pub fn new(snapshot: Snapshot) -> HeldSnapshot {
-        HeldSnapshot { snapshot, holder: Arc::default() }
-    }
-
-    pub(crate) fn holder(&self) -> &Arc<()> {
-        &self.holder
-    }
-}
-
-/// A question for a part of a snapshot in place, and the channel for its bytes.
-#[derive(Debug)]
-pub struct PartQuestion {
-    pub(crate) held: HeldSnapshot,
-    pub(crate) offset: u64,
-    pub(crate) length: usize,
-    pub(crate) bytes: oneshot::Sender<Option<Vec<u8>>>,
-}
 
 #[derive(Debug)]
 struct Shared {

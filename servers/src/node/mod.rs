@@ -2,20 +2,22 @@
 //!
 //! In reading order:
 //! - [`creation`]: creates a cluster's data folders; [`start`]: opens one and starts the threads;
-//! - [`mailbox`]: takes clients' requests, and other `questions`;
+//! - [`mailbox`]: takes clients' requests, and other `questions`; [`held`]: snapshots that they read;
 //! - [`directory`]: the other nodes; [`gate`]: checks their frames;
 //! - [`turn`]: the order in which every driver runs a server; [`driver`]: the driver of real nodes,
-//!   `alarm`: its timer, [`polling`]: when it does not sleep, [`ending`]: its end;
+//!   [`clock`]: its clocks, `alarm`: its timer, `polling`: when it does not sleep, `ending`: its end;
 //!   [`snapshot_thread`]: reads and writes snapshots beside it;
 //! - `notices` and [`troubles`]: log lines for people; [`history`]: what the node remembers of
 //!   elections.
 
 mod alarm;
+pub mod clock;
 pub mod creation;
 pub mod directory;
 pub mod driver;
 mod ending;
 pub mod gate;
+pub mod held;
 pub mod history;
 pub mod mailbox;
 mod notices;

@@ -12,7 +12,7 @@ use crate::group::levels::NotRaised;
 use crate::group::orders::{Done, NotDone, Order};
 use crate::group::server::Server;
 use crate::machine::StateMachine;
-use crate::node::mailbox::PartQuestion;
+use crate::node::held::PartQuestion;
 use crate::node::snapshot_thread::SnapshotThread;
 
 /// A question, with the channel for its answer.

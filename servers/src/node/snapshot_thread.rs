@@ -15,7 +15,7 @@ use messages::SnapshotMeta;
 
 use crate::group::snapshots::{Replicated, SnapshotEvent, Task, restore};
 use crate::machine::StateMachine;
-use crate::node::mailbox::PartQuestion;
+use crate::node::held::PartQuestion;
 use crate::storage::snapshot_files::{SnapshotFiles, Whole};
 use crate::storage::{Disk, OpenError, WalError};
 

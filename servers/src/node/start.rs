@@ -6,7 +6,6 @@ use std::future::Future;
 use std::path::PathBuf;
 use std::sync::mpsc;
 use std::thread::JoinHandle;
-use std::time::Duration;
 use std::{fmt, io};
 
 use log::{info, warn};
@@ -19,16 +18,14 @@ use tokio::sync::oneshot;
 use crate::group::api::Status;
 use crate::group::server::Settings;
 use crate::machine::StateMachine;
-use crate::node::driver::{Driver, OnLeadership, Parts, now, wall};
+use crate::node::clock::{now, wall};
+use crate::node::driver::{Driver, OnLeadership, Parts};
+use crate::node::ending::LAST_REPLIES_LIMIT;
 use crate::node::mailbox::Mailbox;
 use crate::node::snapshot_thread::SnapshotThread;
 use crate::node::{creation, turn};
 use crate::storage::{self, Expected, FolderDisk, Identity, Opened, WalError, Writer};
 use crate::transport::{self, Network};
-
-/// Maximum time for the clients' connections to answer what they have read, and then to send the last
-/// replies.
-pub(super) const LAST_REPLIES_LIMIT: Duration = Duration::from_millis(500);
 
 /// Settings of a node.
 pub struct NodeSettings {

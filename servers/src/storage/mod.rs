@@ -8,7 +8,7 @@
 //! - [`wal`]: the log, synchronous: `stage`, `sync`, `mark`; `staged`: its buffer; [`writer`]: the thread
 //!   that owns it;
 //! - [`snapshot_files`]: snapshots that are being written, received or read;
-//! - [`superblock`]: the folder's owner, and the starts that it knows ([`Lineage`]);
+//! - [`superblock`]: the folder's owner (`identity`), and the starts that it knows ([`Lineage`]);
 //! - `inspect`: reads the folder of a stopped node;
 //! - [`backup`]: snapshots outside of any data folder.
 
@@ -16,6 +16,7 @@ pub mod backup;
 pub mod error;
 pub mod files;
 pub mod format;
+mod identity;
 mod inspect;
 mod lineage;
 mod recovery;
@@ -26,13 +27,15 @@ pub mod wal;
 pub mod writer;
 
 pub use error::{Cut, Damage, OpenError, WalError};
-pub use files::disk::{Disk, FolderDisk};
+pub use files::disk::Disk;
 pub use files::folder::sync as sync_folder;
+pub use files::folder_disk::FolderDisk;
 pub use files::in_place::needs_room_to_overwrite;
+pub use identity::{Expected, Identity, Owner};
 pub use inspect::{Inspection, SegmentReport, Verdict, inspect, snapshot};
 pub use lineage::{LastStart, Lineage};
-pub use superblock::{Expected, Identity, Superblock};
-pub use wal::{Options, Owner, Recovered, Wal};
+pub use superblock::Superblock;
+pub use wal::{Options, Recovered, Wal};
 pub use writer::{Done, GroupCommit, Job, Writer};
 
 use std::io;
@@ -84,7 +87,7 @@ pub fn open_at<D: Disk>(
     let superblock = Superblock::read(&disk)?;
     superblock.check(&disk, expected)?;
     let (mut wal, recovered) = Wal::open(disk, superblock.identity.owner(), options, seed)?;
-    let random = format::segment::mix(seed) as u32;
+    let random = format::record::mix(seed) as u32;
     let Superblock { identity, first_level, boot, began, lineage, .. } =
         superblock.next_boot(wal.disk(), present, random)?;
     let is_remade = began != Boot(0);

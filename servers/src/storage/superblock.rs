@@ -10,30 +10,7 @@ use crc32c::crc32c;
 use messages::{Boot, ClusterId, Level, Membership, NodeId};
 
 use crate::storage::format::record::{get_u32, get_u64, put_u32};
-use crate::storage::wal::Owner;
-use crate::storage::{Damage, Disk, Lineage, OpenError, WalError};
-
-/// Identity of a node; written once, when its cluster is created.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Identity {
-    /// The cluster.
-    pub cluster: ClusterId,
-    /// The node's id; one of the members.
-    pub node: NodeId,
-    /// The members with their names, when the folder was created.
-    pub members: BTreeMap<NodeId, String>,
-    /// The node has joined a cluster that was there before. It votes only when its log says so.
-    pub joined: bool,
-}
-
-/// The owner that a configuration expects a folder to have.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Expected {
-    /// The cluster.
-    pub cluster: ClusterId,
-    /// The node's name.
-    pub name: String,
-}
+use crate::storage::{Damage, Disk, Expected, Identity, Lineage, OpenError, Owner, WalError};
 
 /// The content of a superblock.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -10,26 +10,17 @@
 
 use std::collections::VecDeque;
 
-use messages::{ClusterId, Entry, LogIndex, LogPosition, NodeId, SnapshotMeta};
+use messages::{Entry, LogIndex, LogPosition, SnapshotMeta};
 use states::{HardState, Space, Write, WriteId};
 
 use crate::storage::files::disk::{Blank, is_no_space};
-use crate::storage::format::record::{self, HEADER, Header};
-use crate::storage::format::segment::{HEAD, Head, SegmentId, mix, segment_length};
+use crate::storage::format::record::{self, HEADER, Header, mix};
+use crate::storage::format::segment::{HEAD, Head, SegmentId, segment_length};
 use crate::storage::format::snapshot;
 use crate::storage::recovery::{self, Examined, Segment};
 use crate::storage::snapshot_files::{InPlace, SnapshotFiles, Whole};
 use crate::storage::staged::{PAGE, Staged};
-use crate::storage::{Cut, Disk, OpenError, WalError};
-
-/// The node that a log belongs to.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Owner {
-    /// The cluster.
-    pub cluster: ClusterId,
-    /// The node.
-    pub node: NodeId,
-}
+use crate::storage::{Cut, Disk, OpenError, Owner, WalError};
 
 /// Sizes of the log's files.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -15,8 +15,9 @@ use messages::{
 use servers::group::api::{Batch, NoSnapshot, Outcome};
 use servers::group::server::{Server, Settings};
 use servers::group::sessions::Sessions;
+use servers::node::clock::{now, wall};
 use servers::node::creation::{NewNode, create, create_cluster};
-use servers::node::driver::{Driver, Parts, now, wall};
+use servers::node::driver::{Driver, Parts};
 use servers::node::gate::Gate;
 use servers::node::mailbox::Mailbox;
 use servers::node::snapshot_thread::SnapshotThread;

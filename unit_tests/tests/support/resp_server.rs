@@ -21,7 +21,7 @@ use servers::group::api::{
 };
 use servers::group::sessions::Sessions;
 use servers::machine::{Applied, StateMachine};
-use servers::node::mailbox::HeldSnapshot;
+use servers::node::held::HeldSnapshot;
 use states::{Role, Space, Time, WallTime};
 use store::Store;
 use store::arguments::Arguments;

@@ -23,8 +23,10 @@ use servers::group::levels::NotRaised;
 use servers::group::orders::{Done, NotDone, Order};
 use servers::machine::StateMachine;
 use servers::net::listen::Claimed;
-use servers::node::driver::{self, OnLeadership};
-use servers::node::mailbox::{HeldSnapshot, Mailbox};
+use servers::node::clock;
+use servers::node::driver::OnLeadership;
+use servers::node::held::HeldSnapshot;
+use servers::node::mailbox::Mailbox;
 use servers::node::start::{Node, NodeSettings};
 use servers::storage::{self, Expected, Identity, Options};
 use servers::transport;
@@ -185,8 +187,8 @@ fn server_settings(
         },
         unavailable: config.unavailable,
         silent_after: silent_after(config),
-        clock: driver::now,
-        wall: driver::wall,
+        clock: clock::now,
+        wall: clock::wall,
     })
 }
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 use messages::{LogIndex, Operation};
 use servers::group::api::{Batch, NoSnapshot, Outcome};
 use servers::machine::Applied;
-use servers::node::mailbox::HeldSnapshot;
+use servers::node::held::HeldSnapshot;
 use states::{Micros, Time};
 use store::scope::Scope;
 use store::transactions::{ask_versions, revision_of_absent};

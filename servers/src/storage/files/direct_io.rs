@@ -12,6 +12,7 @@ use std::path::{Path, PathBuf};
 use rustix::fs::{Advice, FallocateFlags, OFlags, fadvise, fallocate};
 use rustix::io::{pwritev, retry_on_intr};
 
+use crate::storage::files::disk::is_refusal;
 use crate::storage::files::in_place;
 
 /// Alignment of unbuffered writes in memory and in the file, in bytes.
@@ -211,12 +212,6 @@ fn write_all(file: &File, mut offset: u64, parts: [&[u8]; 3]) -> io::Result<()> 
         }
     }
     Ok(())
-}
-
-/// Returns whether an error says that the file does not support the call, and not that the disk has
-/// failed.
-pub(in crate::storage) fn is_refusal(error: &io::Error) -> bool {
-    matches!(error.kind(), io::ErrorKind::InvalidInput | io::ErrorKind::Unsupported)
 }
 
 fn unbuffered(options: &OpenOptions) -> OpenOptions {

@@ -10,7 +10,7 @@ use rustix::fs::{FlockOperation, flock};
 use rustix::io::Errno;
 
 use crate::storage::OpenError;
-use crate::storage::files::direct_io::is_refusal;
+use crate::storage::files::disk::is_refusal;
 
 /// Name of the file whose lock says that a process has the folder open.
 const LOCK: &str = "lock";

@@ -3,7 +3,8 @@
 use std::fs::File;
 use std::io;
 
-use crate::storage::files::disk::{Source, read_part};
+use crate::storage::files::disk::Source;
+use crate::storage::files::folder_disk::read_part;
 
 /// An open file and its name for people.
 #[derive(Debug)]

@@ -2,14 +2,15 @@
 //! [`outgoing`](crate::net::outgoing), which reads the system's settings.
 //!
 //! In reading order: [`disk`], the operations that the log needs, which the simulator provides,
-//! too; `folder`, `in_place`, `direct_io` and `spare_files`, the parts of the real implementation;
-//! [`loose`], a file outside of the folder.
+//! too; `folder_disk`, the real implementation, and its parts `folder`, `in_place`, `direct_io` and
+//! `spare_files`; [`loose`], a file outside of the folder.
 
 #![allow(clippy::disallowed_methods, clippy::disallowed_types, reason = "files are touched here")]
 
 pub(crate) mod direct_io;
 pub mod disk;
 pub(crate) mod folder;
+pub(crate) mod folder_disk;
 pub(crate) mod in_place;
 pub mod loose;
 pub(crate) mod spare_files;

@@ -23,8 +23,6 @@ use messages::wire::{decode, decode_entry, encode, encode_entry};
 use messages::{Entry, LogPosition, NodeId, Term};
 use states::HardState;
 
-use crate::storage::format::segment::mix;
-
 /// Size of a batch's header, in bytes.
 pub(crate) const HEADER: usize = 72;
 /// Alignment of headers and records, in bytes.
@@ -241,6 +239,14 @@ pub(crate) fn get_u32(bytes: &[u8], at: usize) -> u32 {
 /// Decodes the number at `at`. The bytes must exist.
 pub(crate) fn get_u64(bytes: &[u8], at: usize) -> u64 {
     u64::from_le_bytes(*bytes[at..].first_chunk().expect("eight bytes"))
+}
+
+/// Spreads a number over all bits, reversibly (the last step of SplitMix64).
+pub(crate) fn mix(number: u64) -> u64 {
+    let mut mixed = number.wrapping_add(0x9E37_79B9_7F4A_7C15);
+    mixed = (mixed ^ (mixed >> 30)).wrapping_mul(0xBF58_476D_1CE4_E5B9);
+    mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94D0_49BB_1331_11EB);
+    mixed ^ (mixed >> 31)
 }
 
 #[cfg(test)]

@@ -188,11 +188,3 @@ pub(crate) fn segment_length(wished: u64, batch: u64) -> u64 {
     let needed = HEAD as u64 + batch.max(HEADER as u64);
     wished.max(needed).next_multiple_of(ALIGNMENT as u64)
 }
-
-/// Spreads a number over all bits, reversibly (the last step of SplitMix64).
-pub(crate) fn mix(number: u64) -> u64 {
-    let mut mixed = number.wrapping_add(0x9E37_79B9_7F4A_7C15);
-    mixed = (mixed ^ (mixed >> 30)).wrapping_mul(0xBF58_476D_1CE4_E5B9);
-    mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94D0_49BB_1331_11EB);
-    mixed ^ (mixed >> 31)
-}

@@ -10,7 +10,7 @@ use console::outlet::Outlet;
 use console::text;
 use messages::Operation;
 use servers::group::api::{Batch, Outcome};
-use servers::node::driver::now;
+use servers::node::clock::now;
 use servers::node::mailbox::Mailbox;
 use states::Role;
 use store::arguments;

@@ -1,0 +1,35 @@
+//! Snapshots that stay in place while they are read, as for a backup.
+
+use std::sync::Arc;
+
+use tokio::sync::oneshot;
+
+use crate::group::api::Snapshot;
+
+/// A snapshot in place that is not removed as long as this or a clone exists.
+#[derive(Clone, Debug)]
+pub struct HeldSnapshot {
+    /// The snapshot.
+    pub snapshot: Snapshot,
+    holder: Arc<()>,
+}
+
+impl HeldSnapshot {
+    /// Holds a snapshot from the first time on that `Mailbox::read_snapshot` finds it.
+    pub fn new(snapshot: Snapshot) -> HeldSnapshot {
+        HeldSnapshot { snapshot, holder: Arc::default() }
+    }
+
+    pub(crate) fn holder(&self) -> &Arc<()> {
+        &self.holder
+    }
+}
+
+/// A question for a part of a snapshot in place, and the channel for its bytes.
+#[derive(Debug)]
+pub struct PartQuestion {
+    pub(crate) held: HeldSnapshot,
+    pub(crate) offset: u64,
+    pub(crate) length: usize,
+    pub(crate) bytes: oneshot::Sender<Option<Vec<u8>>>,
+}

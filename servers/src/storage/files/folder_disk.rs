@@ -1,0 +1,307 @@
+//! [`Disk`] with real files.
+
+use std::fs::{self, File};
+use std::io;
+use std::os::unix::fs::FileExt;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use rustix::fs::statvfs;
+
+use crate::storage::files::direct_io::Output;
+use crate::storage::files::disk::{Blank, Disk, UNFINISHED, is_no_space};
+use crate::storage::files::spare_files::{self, Freeing, HASTY_CHUNK, Preparation};
+use crate::storage::files::{folder, in_place};
+use crate::storage::{OpenError, WalError};
+
+/// Space that is left to others on a file system that is nearly full, in bytes.
+const SPARED: u64 = 64 << 10;
+/// Maximum number of files that are kept open. The log writes to one, and to two while it begins a
+/// segment.
+const HANDLES: usize = 4;
+
+/// Real files in a folder that stays locked while this exists.
+#[derive(Debug)]
+pub struct FolderDisk {
+    folder: PathBuf,
+    handles: Vec<(String, Output)>,
+    preparation: Option<Preparation>,
+    /// Shared by all handles to the folder.
+    freeing: Arc<Freeing>,
+    /// Holds the lock. The system releases it when the process ends, however that happens.
+    _lock: Option<File>,
+    /// Reason why the folder could not be locked, if it should be locked.
+    unlockable: Option<io::Error>,
+}
+
+impl FolderDisk {
+    /// Creates the folder and its parents if they are missing, and opens it.
+    pub fn create(folder: &Path) -> Result<FolderDisk, OpenError> {
+        folder::make(folder)?;
+        FolderDisk::open(folder)
+    }
+
+    /// Opens and locks an existing folder.
+    pub fn open(folder: &Path) -> Result<FolderDisk, OpenError> {
+        if !folder.is_dir() {
+            return Err(OpenError::Empty { file: folder.display().to_string() });
+        }
+        let lock = folder::lock(folder)?;
+        let disk = FolderDisk::unlocked(folder, Arc::default(), Some(lock));
+        let failed = |doing| move |error| WalError::new(folder.display().to_string(), doing, error);
+        disk.remove_unfinished().map_err(failed("remove unfinished files in"))?;
+        in_place::renew(folder, UNFINISHED).map_err(failed("sync"))?;
+        Ok(disk)
+    }
+
+    /// Opens a folder for reading; nothing in it is changed. Fails if a process has it open, as far
+    /// as that can be told: see [`FolderDisk::unlockable`].
+    pub fn open_read_only(folder: &Path) -> Result<FolderDisk, OpenError> {
+        if !folder.is_dir() {
+            return Err(OpenError::Empty { file: folder.display().to_string() });
+        }
+        let (lock, unlockable) = match folder::lock_to_read(folder)? {
+            Ok(lock) => (lock, None),
+            Err(error) => (None, Some(error)),
+        };
+        let mut disk = FolderDisk::unlocked(folder, Arc::default(), lock);
+        disk.unlockable = unlockable;
+        Ok(disk)
+    }
+
+    /// Returns the reason why it is unknown whether another process has the folder open. What is
+    /// read may then be incomplete.
+    pub fn unlockable(&self) -> Option<&io::Error> {
+        self.unlockable.as_ref()
+    }
+
+    fn unlocked(folder: &Path, freeing: Arc<Freeing>, lock: Option<File>) -> FolderDisk {
+        let folder = folder.to_owned();
+        FolderDisk {
+            folder,
+            handles: Vec::new(),
+            preparation: None,
+            freeing,
+            _lock: lock,
+            unlockable: None,
+        }
+    }
+
+    fn remove_unfinished(&self) -> io::Result<()> {
+        for name in self.list()? {
+            if name.ends_with(UNFINISHED) {
+                fs::remove_file(self.folder.join(name))?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the file, opened for writing. The file used last is at the end of the list.
+    fn handle(&mut self, name: &str) -> io::Result<&mut Output> {
+        match self.handles.iter().position(|(open, _)| open == name) {
+            Some(place) => {
+                let last = self.handles.len() - 1;
+                self.handles.swap(place, last);
+            }
+            None => {
+                let file = Output::open(&self.folder.join(name))?;
+                if self.handles.len() == HANDLES {
+                    self.handles.remove(0);
+                }
+                self.handles.push((name.to_owned(), file));
+            }
+        }
+        let last = self.handles.len() - 1;
+        Ok(&mut self.handles[last].1)
+    }
+
+    fn forget_handle(&mut self, name: &str) {
+        self.handles.retain(|(open, _)| open != name);
+    }
+
+    /// Waits until the next file is filled. Returns whether it exists.
+    fn take_prepared(&mut self, length: u64) -> bool {
+        let fits = |preparation: &mut Preparation| preparation.length == length;
+        let Some(mut preparation) = self.preparation.take_if(fits) else { return false };
+        let is_there = preparation.finish().is_ok();
+        if !is_there {
+            self.remove_unused(&prepared_name(length));
+        }
+        is_there
+    }
+
+    /// Removes a file that could not be filled, since others need its space.
+    fn remove_unused(&self, name: &str) {
+        drop(fs::remove_file(self.folder.join(name))); // otherwise the next start removes it
+    }
+
+    /// Returns whether the file system has this much free space. If it does not tell, returns true,
+    /// so that writing is tried.
+    fn has_room(&self, length: u64) -> bool {
+        statvfs(&self.folder).map_or(true, |system| {
+            system.f_bavail.saturating_mul(system.f_frsize) >= length.saturating_add(SPARED)
+        })
+    }
+}
+
+impl Disk for FolderDisk {
+    fn list(&self) -> io::Result<Vec<String>> {
+        let mut names = Vec::new();
+        for file in fs::read_dir(&self.folder)? {
+            names.extend(file?.file_name().into_string()); // this crate's names are valid text
+        }
+        Ok(names)
+    }
+
+    fn read(&self, name: &str) -> io::Result<Vec<u8>> {
+        fs::read(self.folder.join(name))
+    }
+
+    fn read_at(&self, name: &str, offset: u64, length: usize) -> io::Result<Vec<u8>> {
+        read_part(&File::open(self.folder.join(name))?, offset, length)
+    }
+
+    fn another(&self) -> FolderDisk {
+        FolderDisk::unlocked(&self.folder, Arc::clone(&self.freeing), None)
+    }
+
+    fn create(&mut self, name: &str, length: u64) -> io::Result<Blank> {
+        let target = self.folder.join(name);
+        if target.try_exists()? {
+            return Err(io::ErrorKind::AlreadyExists.into());
+        }
+        let mut blank = Blank::Zeros;
+        let source = if let Some(spared) = self.freeing.take_spared(length) {
+            blank = Blank::Leftovers;
+            spared
+        } else if self.take_prepared(length) {
+            self.folder.join(prepared_name(length))
+        } else if self.has_room(length) {
+            let unfinished = format!("{name}{UNFINISHED}");
+            let source = self.folder.join(&unfinished);
+            spare_files::fill(&source, length).inspect_err(|_| self.remove_unused(&unfinished))?;
+            source
+        } else {
+            return Err(io::ErrorKind::StorageFull.into());
+        };
+        self.forget_handle(name);
+        fs::rename(source, target)?;
+        Ok(blank)
+    }
+
+    fn prepare(&mut self, length: u64) -> bool {
+        // A batch that got a segment of its own size has skipped that length.
+        if let Some(mut skipped) = self.preparation.take_if(|other| other.length != length) {
+            skipped.stop();
+            self.remove_unused(&prepared_name(skipped.length));
+        }
+        if self.freeing.has_spared(length) {
+            return true;
+        }
+        if let Some(preparation) = &mut self.preparation {
+            if preparation.fills() {
+                return true;
+            }
+            match preparation.finish() {
+                Ok(()) => return true,
+                Err(error) => {
+                    let name = prepared_name(preparation.length);
+                    self.preparation = None;
+                    self.remove_unused(&name);
+                    // Any other error appears again when the file is needed.
+                    return !is_no_space(&error);
+                }
+            }
+        }
+        if !self.has_room(length) {
+            return false;
+        }
+        // Without a thread the file is filled when it is needed.
+        let path = self.folder.join(prepared_name(length));
+        self.preparation = Preparation::begin(path, length);
+        true
+    }
+
+    fn write_at(&mut self, name: &str, offset: u64, bytes: &[u8]) -> io::Result<()> {
+        self.handle(name)?.write_at(offset, bytes)
+    }
+
+    fn sync(&mut self, name: &str) -> io::Result<()> {
+        self.handle(name)?.sync()
+    }
+
+    fn uncache(&mut self, name: &str, end: u64) {
+        if let Ok(file) = self.handle(name) {
+            file.uncache(end);
+        }
+    }
+
+    fn sync_dir(&mut self) -> io::Result<()> {
+        folder::sync(&self.folder)
+    }
+
+    fn rename(&mut self, from: &str, to: &str) -> io::Result<()> {
+        self.forget_handle(from);
+        self.forget_handle(to);
+        fs::rename(self.folder.join(from), self.folder.join(to))
+    }
+
+    fn remove(&mut self, name: &str) -> io::Result<()> {
+        self.forget_handle(name);
+        let path = self.folder.join(name);
+        let length = fs::metadata(&path)?.len();
+        if length <= HASTY_CHUNK {
+            return fs::remove_file(path);
+        }
+        let gone = self.folder.join(format!("gone-{name}{UNFINISHED}"));
+        fs::rename(path, &gone)?;
+        self.sync_dir()?; // otherwise a crash could restore the name, but not the content
+        // Keeps no file if space is short, or if the file system does not overwrite the file in
+        // place.
+        match self.has_room(length) && in_place::written_elsewhere(&gone).is_none() {
+            true => self.freeing.spare_or_free(gone, length),
+            false => self.freeing.free(gone),
+        }
+    }
+
+    fn close(&mut self, name: &str) {
+        self.forget_handle(name);
+    }
+
+    fn describe(&self, name: &str) -> String {
+        self.folder.join(name).display().to_string()
+    }
+}
+
+impl Drop for FolderDisk {
+    fn drop(&mut self) {
+        if let Some(mut preparation) = self.preparation.take() {
+            preparation.stop();
+            self.remove_unused(&prepared_name(preparation.length)); // useless for the next start
+        }
+    }
+}
+
+/// Reads up to `length` bytes of a file from `offset` on. Returns fewer only at its end.
+pub(in crate::storage) fn read_part(
+    file: &File,
+    offset: u64,
+    length: usize,
+) -> io::Result<Vec<u8>> {
+    let rest = file.metadata()?.len().saturating_sub(offset);
+    let length = length.min(usize::try_from(rest).unwrap_or(usize::MAX));
+    let mut bytes = vec![0; length];
+    let mut read = 0;
+    while read < length {
+        match file.read_at(&mut bytes[read..], offset + read as u64)? {
+            0 => break,
+            more => read += more,
+        }
+    }
+    bytes.truncate(read);
+    Ok(bytes)
+}
+
+fn prepared_name(length: u64) -> String {
+    format!("next-{length}{UNFINISHED}")
+}
