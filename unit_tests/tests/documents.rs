@@ -131,22 +131,22 @@ fn every_exit_code_is_explained() {
     }
 }
 
-/// Every page, below the folders that have some.
-fn pages() -> Vec<PathBuf> {
+/// The project's files whose names have this ending.
+fn files(ending: &str) -> Vec<PathBuf> {
     let mut folders = vec![root()];
-    let mut pages = Vec::new();
+    let mut files = Vec::new();
     while let Some(folder) = folders.pop() {
         for entry in fs::read_dir(folder).expect("a folder") {
             let path = entry.expect("an entry").path();
             let name = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
             if path.is_dir() && !name.starts_with('.') && name != "target" && !path.is_symlink() {
                 folders.push(path);
-            } else if name.ends_with(".md") {
-                pages.push(path);
+            } else if name.ends_with(ending) {
+                files.push(path);
             }
         }
     }
-    pages
+    files
 }
 
 /// Where the links of a page lead; code is no link.
@@ -172,7 +172,7 @@ fn has_heading(text: &str, wanted: &str) -> bool {
 #[test]
 fn every_link_leads_somewhere() {
     let mut followed = 0;
-    for page in pages() {
+    for page in files(".md") {
         let text = fs::read_to_string(&page).expect("a page");
         for link in links(&text).iter().filter(|link| !link.contains("://")) {
             let (file, heading) = link.split_once('#').unwrap_or((link, ""));
@@ -186,4 +186,24 @@ fn every_link_leads_somewhere() {
         }
     }
     assert!(followed > 20, "{followed} links: pages were overlooked");
+}
+
+/// Pages name a source file by the end of its path.
+#[test]
+fn every_source_file_that_a_page_names_exists() {
+    let sources = files(".rs");
+    let mut named = 0;
+    for page in files(".md") {
+        let text = fs::read_to_string(&page).expect("a page");
+        let prose: String = text.split("```").step_by(2).collect();
+        let is_source = |code: &&str| code.ends_with(".rs") && !code.contains([' ', '*']);
+        let is_example = |code: &&str| code.contains(char::is_uppercase);
+        for code in
+            prose.split('`').skip(1).step_by(2).filter(is_source).filter(|code| !is_example(code))
+        {
+            assert!(sources.iter().any(|path| path.ends_with(code)), "{}: {code}", page.display());
+            named += 1;
+        }
+    }
+    assert!(named > 20, "{named} files: pages were overlooked");
 }
