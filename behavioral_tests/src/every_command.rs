@@ -1,7 +1,6 @@
 //! A load with every command of the store, for tests that change a cluster meanwhile. A command
 //! without an example here is an error, so that none is forgotten.
 
-use store::commands;
 use testbed::load::{Mix, Plan};
 
 /// Only a few keys, so that commands affect each other.
@@ -193,14 +192,7 @@ const SELDOM: [&str; 2] = ["flushall", "flushdb"];
 const SELDOM_TAKEN: usize = 20;
 
 /// Returns a load of all commands. `seed` decides which of them are drawn.
-///
-/// # Panics
-/// If a command of the store has no example.
 pub fn plan(clients: usize, seed: u64) -> Plan {
-    for command in commands::all() {
-        let is_given = |example: &&str| example.split(' ').next() == Some(command.name);
-        assert!(EXAMPLES.iter().any(is_given), "{} has no example", command.name);
-    }
     Plan { clients, any: Some(draw), seed: seed * 1000, ..Plan::new(Mix::Everything, "", 1) }
 }
 
@@ -217,4 +209,17 @@ fn draw(below: &mut dyn FnMut(usize) -> usize) -> Vec<Vec<u8>> {
         word => word.to_owned(),
     };
     example.split(' ').map(word).map(String::into_bytes).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::EXAMPLES;
+
+    #[test]
+    fn every_command_of_the_store_has_an_example() {
+        for command in store::commands::all() {
+            let is_given = |example: &&str| example.split(' ').next() == Some(command.name);
+            assert!(EXAMPLES.iter().any(is_given), "{} has no example", command.name);
+        }
+    }
 }
