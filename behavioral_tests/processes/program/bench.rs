@@ -8,6 +8,10 @@ use std::process::{Command, Output};
 use std::thread;
 use std::time::Duration;
 
+use benchmark::Load;
+use benchmark::generator::Generator;
+use raft::bench::idle::Idle;
+use raft::bench::latencies::Latencies;
 use serde_json::Value;
 
 use crate::common::raft;
@@ -446,4 +450,38 @@ fn nodes_within(folder: &Path) -> Vec<std::os::fd::OwnedFd> {
         assert!(start.elapsed() < crate::common::PATIENCE, "three nodes never run");
         thread::sleep(Duration::from_millis(5));
     }
+}
+
+#[test]
+fn an_error_does_not_end_the_wait_for_a_leader() {
+    let always = |reply| server(move |stream| answering(stream, |_| Some(reply)));
+    let acknowledged = |address, patience| {
+        let load = Load { addresses: vec![address], clients: 1, ..Load::default() };
+        Generator::new(&load).expect("a connection").through(|| Ok(()), patience).expect("a wait").0
+    };
+    assert_eq!(
+        acknowledged(always("-CLUSTERDOWN no leader\r\n"), Duration::from_millis(200)),
+        None
+    );
+    assert!(acknowledged(always("+OK\r\n"), Duration::from_secs(30)).is_some());
+}
+
+#[test]
+fn a_connection_that_is_refused_does_not_count_as_idle() {
+    let full = server(|stream| answering(stream, |_| Some("-ERR too many\r\n")));
+    let failure = Idle::open(full, 2, 0).expect_err("refused");
+    assert_eq!(failure.code(), raft::exit::UNAVAILABLE);
+    assert!(failure.to_string().contains("ERR too many"), "{failure}");
+}
+
+#[test]
+fn latencies_are_right_to_three_digits_and_none_is_too_long() {
+    let mut latencies = Latencies::new();
+    (1..=1_000).for_each(|micros| latencies.record(micros * 1_000));
+    for (share, micros) in [(0.5, 500.0), (0.99, 990.0), (0.999, 999.0)] {
+        let seen = latencies.quantile(share).as_secs_f64() * 1e6;
+        assert!((seen / micros - 1.0).abs() < 0.002, "{share}: {seen}");
+    }
+    latencies.record(u64::MAX);
+    assert!(latencies.max() >= Duration::from_secs(3_600));
 }

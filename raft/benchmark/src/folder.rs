@@ -98,3 +98,27 @@ fn name(number: u32) -> String {
     let known = KNOWN.iter().find(|(known, _)| *known == number);
     known.map_or_else(|| format!("file system {number:#x}"), |(_, name)| (*name).to_owned())
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_folder_in_memory_is_refused_even_before_it_is_made() {
+        let failure = Place::at(Path::new("/dev/shm/is not there/at all")).expect_err("in memory");
+        assert_eq!(failure.code(), exit::USAGE);
+        assert!(!Path::new("/dev/shm/is not there").exists());
+    }
+
+    #[test]
+    fn a_folder_is_removed_only_if_it_was_made_for_the_measurement() {
+        let outer = tempfile::tempdir_in(LASTING).expect("a folder");
+        let folder = outer.path().join("made");
+        let place = Place::at(&folder).expect("on a disk");
+        assert!(folder.is_dir());
+        drop(place);
+        assert!(!folder.exists());
+        drop(Place::at(outer.path()).expect("on a disk"));
+        assert!(outer.path().exists(), "it was there before");
+    }
+}

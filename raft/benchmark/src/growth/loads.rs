@@ -133,15 +133,8 @@ pub fn keys(bed: &mut Bed<'_>, keys: u64) -> anyhow::Result<()> {
         let [leader, each] = ["leader_memory", "memory_per_key"].map(|name| last.figures[name]);
         let more = keys - last.cause.unwrap_or_default();
         let needed = 3.0 * (leader + each * more as f64);
-        let available = machine::available().unwrap_or(u64::MAX) as f64;
-        if needed > available * 0.8 {
-            bed.series.ended = Some(format!(
-                "{} keys would take about {} of memory on three nodes, by what the keys before took, \
-                 and this machine has {} left",
-                grouped(keys as f64),
-                bytes(needed),
-                bytes(available)
-            ));
+        if let Some(why) = lack_of_memory(keys, needed, machine::available()) {
+            bed.series.ended = Some(why);
             return Ok(());
         }
     }
@@ -156,6 +149,20 @@ pub fn keys(bed: &mut Bed<'_>, keys: u64) -> anyhow::Result<()> {
     let figures = [("fill_rate", rate), ("leader_memory", full), ("memory_per_key", each)];
     bed.add(grouped(keys as f64), Some(keys), Some((load.name(), sample)), &figures);
     Ok(())
+}
+
+/// Returns why `keys` keys are not tried, if they need over four fifths of the available bytes.
+fn lack_of_memory(keys: u64, needed: f64, available: Option<u64>) -> Option<String> {
+    let available = available? as f64;
+    (needed > available * 0.8).then(|| {
+        format!(
+            "{} keys would take about {} of memory on three nodes, by what the keys before took, \
+             and this machine has {} left",
+            grouped(keys as f64),
+            bytes(needed),
+            bytes(available)
+        )
+    })
 }
 
 /// Measures the series `once`: plain writes and writes in sessions, in turn, for several numbers of
@@ -249,4 +256,20 @@ pub fn time(bed: &mut Bed<'_>, _: u64) -> anyhow::Result<()> {
         bed.add(seconds, Some(seconds), Some((load.name(), sample)), &figures);
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn keys_that_would_not_fit_are_not_tried() {
+        let (gibibyte, left) = (f64::from(1 << 30), Some(10 << 30));
+        assert_eq!(lack_of_memory(10, 8.0 * gibibyte, left), None, "four fifths fit");
+        assert_eq!(lack_of_memory(10, 8.0 * gibibyte, None), None);
+        let why = lack_of_memory(10_000_000, 9.0 * gibibyte, left).expect("too much");
+        for text in ["10,000,000 keys", "9.00 GiB", "10.0 GiB left"] {
+            assert!(why.contains(text), "{why}");
+        }
+    }
 }
