@@ -40,7 +40,7 @@ impl Restored {
         let mut command = raft();
         command.arg("restore").arg(file).arg(folder.path()).args(["--members", &members]);
         let said = done(&command.args(options).output().expect("it runs"));
-        assert!(said.starts_with("restored ") && said.contains("\nfounded cluster "), "{said}");
+        assert!(said.starts_with("restored ") && said.contains("\ncreated cluster "), "{said}");
         let start = |number| {
             let mut serve = raft();
             serve.arg("serve").arg("--config").arg(folder.path().join(format!("n{number}.toml")));
