@@ -2,15 +2,15 @@
 //! use it. The generator shares the machine with the servers it measures, so it must cost little:
 //! one thread, non-blocking sockets, and no allocation for a request.
 //!
-//! - [`options`]: the command line, and `Load`, which describes the requests and their target;
+//! - `options`: the command line, and `Load`, which describes the requests and their target;
 //! - [`generator`]: keeps up a load over [`connection`]s, which send [`requests`] and skip
 //!   [`replies`]; [`findings`]: its results;
-//! - [`fill`]: writes the keys that a load reads; [`descriptors`]: the limit of open files;
-//! - [`machine`]: use of the processors by servers, generator and others; [`samples`] and
+//! - [`fill`]: writes the keys that a load reads; `descriptors`: the limit of open files;
+//! - [`machine`]: use of the processors by servers, generator and others; `samples` and
 //!   [`rounds`]: several servers measured in turn;
-//! - [`hosted`] and [`redis`]: servers that are started for a measurement, in a [`folder`] on a
+//! - `hosted` and `redis`: servers that are started for a measurement, in a `folder` on a
 //!   disk;
-//! - [`compare`], [`failover`], [`growth`]: the subcommands; [`report`], [`series`], [`plots`]:
+//! - `compare`, `failover`, `growth`: the subcommands; `report`, `series`, `plots`:
 //!   their output.
 
 mod compare;

@@ -17,7 +17,7 @@ use crate::options::Load;
 /// number makes a difference.
 const DIGITS: usize = 12;
 
-/// Maximum number of keys that [`DIGITS`] can tell apart.
+/// Maximum number of keys that `DIGITS` can tell apart.
 pub const MOST_KEYS: u64 = 10_u64.pow(DIGITS as u32);
 
 /// The command that a load sends.

@@ -3,21 +3,21 @@
 //! clock, on random numbers or on the size of a hash table, or the replicas would diverge.
 //!
 //! - [`arguments`], [`scope`]: encoding of requests in the log;
-//! - [`command`]: a row in a table of commands; [`commands`]: all commands by name;
-//! - [`strings`], [`ranges`], [`bits`], [`bitfield`], [`floats`], [`lcs`]: commands on strings;
-//! - [`hashes`], [`lists`], [`sets`], [`sorted_sets`], [`sort`], [`geo`], [`hyperloglog`]: commands on these;
-//!   [`elements`], [`algebra`], [`scores`], [`draws`], [`work`]: what they share;
-//! - [`collection`]: the four types in memory; [`typed`]: a key's value as one of them;
-//! - [`keys`], [`expiry`], [`scan`], [`serialized`], [`databases`]: commands on keys of any type;
+//! - `command`: a row in a table of commands; [`commands`]: all commands by name;
+//! - `strings`, `ranges`, `bits`, `bitfield`, `floats`, `lcs`: commands on strings;
+//! - `hashes`, `lists`, `sets`, `sorted_sets`, `sort`, `geo`, `hyperloglog`: commands on these;
+//!   `elements`, `algebra`, `scores`, `draws`, `work`: what they share;
+//! - `collection`: the four types in memory; `typed`: a key's value as one of them;
+//! - `keys`, `expiry`, `scan`, `serialized`, [`databases`]: commands on keys of any type;
 //! - [`users`], [`categories`]: who may run which commands;
-//! - [`view`]: the store as seen at a moment;
-//! - [`deadline`]: deadlines of keys, by log time or wall clocks;
+//! - `view`: the store as seen at a moment;
+//! - `deadline`: deadlines of keys, by log time or wall clocks;
 //! - [`reply`]: replies, with the error messages of Redis;
-//! - [`scripts`]: Lua scripts and functions;
+//! - `scripts`: Lua scripts and functions;
 //! - [`transactions`]: several commands as one, and the versions of watched keys;
-//! - [`database`], [`table`], [`hasher`]: the hash tables, which can be copied for snapshots while
-//!   they change; [`prefetch`]: reads their memory for several commands at once;
-//! - [`pair`]: a key with its value; [`removals`]: versions of removed keys; [`chunks`]:
+//! - `database`, [`table`], `hasher`: the hash tables, which can be copied for snapshots while
+//!   they change; `prefetch`: reads their memory for several commands at once;
+//! - `pair`: a key with its value; `removals`: versions of removed keys; `chunks`:
 //!   snapshots; [`dump`]: the store as Redis commands; [`glob`]: patterns of `KEYS`.
 
 mod algebra;

@@ -19,7 +19,7 @@ pub struct Settings {
     pub client_timeout: Micros,
     /// Maximum size of the batches that wait, in bytes. Further ones are refused as `Busy`.
     pub waiting_bytes: usize,
-    /// Maximum number of operations that one call of [`Server::apply`] executes, approximately.
+    /// Maximum number of operations that one call of `Server::apply` executes, approximately.
     pub apply_budget: usize,
     /// Growth of the log, in bytes, after which the next snapshot is taken. If the last snapshot is
     /// larger than this, its size counts instead.

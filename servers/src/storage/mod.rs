@@ -3,7 +3,7 @@
 //!
 //! In reading order:
 //! - [`files`]: a flat folder of files, real or simulated;
-//! - [`format`]: the encoding of batches, segments and snapshots;
+//! - [`format`](mod@format): the encoding of batches, segments and snapshots;
 //! - `recovery`: tells what a crash has left from damage;
 //! - [`wal`]: the log, synchronous: `stage`, `sync`, `mark`; `staged`: its buffer; [`writer`]: the thread
 //!   that owns it;

@@ -14,12 +14,12 @@
 //! **Sending** takes one system call for each frame, at once. What the kernel does not accept waits
 //! in a bounded backlog, which is dropped with its connection.
 //!
-//! **Wake-ups.** Every socket rings a [`Bell`], which wakes the task that last waited, so each call can
+//! **Wake-ups.** Every socket rings a `Bell`, which wakes the task that last waited, so each call can
 //! continue whatever is ready. Waiting ends when a whole frame or a change of a connection is there.
 //!
 //! **Lost peers.** When a peer's process ends, its connections close, which this node notices at
 //! once because it also reads from them. A host that falls silent is given up when it acknowledges
-//! nothing for the limit in [`outbound`], or no keep-alive. A process that hangs takes nothing from
+//! nothing for the limit in `outbound`, or no keep-alive. A process that hangs takes nothing from
 //! a backlog, and answers no PING if the protocol has one. Until it is given up, frames for it wait
 //! in its kernel. It reads them when it continues: late, but in order.
 //!

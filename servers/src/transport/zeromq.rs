@@ -3,7 +3,7 @@
 //! library. Specified in `docs/wire.md`.
 //!
 //! Each DEALER has a name (its routing id) that consists of its node and lane. Nodes also send a
-//! property of their own, [`PROPERTY`], which other programs ignore. It has the same content as the
+//! property of their own, `PROPERTY`, which other programs ignore. It has the same content as the
 //! beginning of a connection over plain TCP.
 
 use std::collections::BTreeMap;
