@@ -1,4 +1,4 @@
-//! The clocks of a real node. All other modules are handed the time.
+//! The clocks of a real node. `group` never reads them: it is handed the time.
 
 #![allow(clippy::disallowed_methods, reason = "the clocks are read here")]
 
