@@ -240,7 +240,7 @@ impl<M: StateMachine + 'static> Driver<M> {
         let now = server.now();
         let outbox = server.outbox();
         let serves_peers = sends.iter().any(|(_, lane, _)| *lane == Lane::Log);
-        self.polling.note(now, serves_peers || !outbox.jobs.is_empty(), !outbox.replies.is_empty());
+        self.polling.note(now, serves_peers || !outbox.jobs.is_empty(), outbox.replies.len());
         for job in outbox.jobs.drain(..) {
             writer.submit(job);
         }

@@ -15,7 +15,8 @@ use crate::node::clock::now;
 const LONGEST: Micros = Micros(60);
 /// Time without other work after which the reads of this node's clients count as all that happens.
 const CALM: Micros = Micros(2_000);
-/// Maximum number of waiting requests. With more clients, the thread hardly ever sleeps.
+/// Maximum number of requests that wait, or are answered together. More clients share the time of waking,
+/// and need the processor themselves.
 const FEW: usize = 4;
 
 /// When the node last had other work, and when it last answered a client.
@@ -27,11 +28,11 @@ pub struct Polling {
 
 impl Polling {
     /// Notes what a turn has left to be done.
-    pub fn note(&mut self, now: Time, is_other_work: bool, answers: bool) {
-        if is_other_work {
+    pub fn note(&mut self, now: Time, is_other_work: bool, answers: usize) {
+        if is_other_work || answers > FEW {
             self.worked = now;
         }
-        if answers {
+        if answers > 0 {
             self.answered = now;
         }
     }
@@ -72,9 +73,12 @@ mod tests {
         assert!(polls(&polling, Role::Leader, 1));
         assert!(!polls(&polling, Role::Follower, 1));
         assert!(!polls(&polling, Role::Leader, FEW + 1));
-        polling.note(now, false, true);
+        polling.note(now, false, FEW);
         assert!(polls(&polling, Role::Leader, 0), "the next request comes soon");
-        polling.note(now, true, false);
-        assert!(!polls(&polling, Role::Leader, 1));
+        for (is_other_work, answers) in [(true, 0), (false, FEW + 1)] {
+            let mut polling = Polling::default();
+            polling.note(now, is_other_work, answers);
+            assert!(!polls(&polling, Role::Leader, 1), "after {answers} answers");
+        }
     }
 }
