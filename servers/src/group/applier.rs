@@ -98,6 +98,8 @@ pub struct Applier<M> {
     replies: Replies,
     /// Number of the next items that the state machine was already told of.
     prefetched: usize,
+    /// Likewise of the next batches of a single query.
+    prefetched_reads: usize,
 }
 
 /// Progress within the entry after `applied`.
@@ -128,6 +130,7 @@ impl<M: StateMachine> Applier<M> {
             reads: BTreeMap::new(),
             replies: Replies::default(),
             prefetched: 0,
+            prefetched_reads: 0,
         }
     }
 

@@ -100,6 +100,20 @@ fn the_queries_of_a_read_are_told() {
     assert_eq!(applier.machine().prefetched.get(), 2 * MAX_PREFETCH);
 }
 
+#[test]
+fn the_single_queries_of_several_clients_are_told_together() {
+    let mut applier = Applier::new((Told::default(), Sessions::default()), None);
+    let mut requests = Requests::new(usize::MAX);
+    for number in 0..2 * MAX_PREFETCH {
+        let (client, query) = (Requester::Client(Token(1)), Operation::Query(command(number)));
+        let id = requests.add(Request::new(client, vec![query], Time(0), Time(1)));
+        applier.read_at(LogIndex(0), id.expect("there is room"), AsOf::Applied);
+    }
+    applier.apply(&Log::default(), &requests, LogIndex(0), 100, None);
+    assert_eq!(applier.machine().prefetched.get(), 2 * MAX_PREFETCH);
+    assert_eq!(applier.machine().told.borrow().len(), 2 * MAX_PREFETCH, "each once");
+}
+
 /// The store accepts any bytes for a prefetch, even ones that are no commands.
 #[test]
 fn a_store_that_was_told_is_as_it_was() {

@@ -29,6 +29,7 @@ impl<M: StateMachine> Applier<M> {
         finished: &mut Vec<Finished>,
     ) -> bool {
         let Some(key) = self.next_read() else { return false };
+        self.prefetch_reads(requests);
         let as_of = self.reads.remove(&key).expect("just found");
         let (id, queries) = (key.1, &requests[key.1].operations);
         finished.push(match self.read(log, queries, as_of, now) {
@@ -39,6 +40,19 @@ impl<M: StateMachine> Applier<M> {
             None => Finished::Due { id },
         });
         true
+    }
+
+    /// Tells the machine of the next reads that may run and have a single query, unless it knows them.
+    fn prefetch_reads(&mut self, requests: &Requests) {
+        if self.prefetched_reads == 0 {
+            let ready = self.reads.keys().take_while(|(index, _)| *index <= self.applied);
+            let singles = ready.map_while(|(_, id)| match &requests[*id].operations[..] {
+                [single] => query_of(single),
+                _ => None,
+            });
+            self.prefetched_reads = prefetch(&self.machine, singles);
+        }
+        self.prefetched_reads = self.prefetched_reads.saturating_sub(1);
     }
 
     /// Runs queries by the leader's time `now`, unless they would have to wait: for entries up to `index`,
