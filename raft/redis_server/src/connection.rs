@@ -3,6 +3,7 @@
 
 mod admission;
 mod ahead;
+mod compose;
 mod requests;
 mod routing;
 mod rules;
@@ -26,19 +27,17 @@ use store::{reply, scope};
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt, ReadBuf};
 
 use crate::backend::Backend;
-use crate::execute;
 use crate::fetch::{Fetched, NOTHING_FETCHED, users};
+use crate::prefetch;
 use crate::protocol::{Protocol, ProtocolError};
-use crate::replies::{self, Asked, Replies};
+use crate::replies::{Asked, Replies};
 use crate::server::access::{Ask, PROTECTED};
 use crate::server::roster::{Client, Holding};
 use crate::server::{Place, RedisServer};
-use crate::slot::{self, Slot};
-use crate::state::{ConnectionState, Node};
+use crate::state::ConnectionState;
 use admission::Told;
 use ahead::Ahead;
 use requests::{Requests, scope_query};
-use transactions::NO_DATABASE;
 
 /// Number of bytes read ahead at which reading pauses while a batch is in flight.
 const MAX_AHEAD: usize = 256 << 10;
@@ -119,12 +118,7 @@ impl<B: Backend> Connection<B> {
     }
 
     /// Serves the client until either side closes the connection.
-    pub async fn run(mut self) {
-        // An error on the socket concerns only this client, which is gone.
-        let _ = self.serve().await;
-    }
-
-    async fn serve(&mut self) -> io::Result<()> {
+    pub async fn serve(&mut self) -> io::Result<()> {
         if self.place.server.guard.shuts_out(self.state.login.client) {
             return self.close_with(PROTECTED).await;
         }
@@ -152,6 +146,7 @@ impl<B: Backend> Connection<B> {
                 },
                 None => None,
             };
+            self.prefetch();
             if let Some(Outcome::Done { position: Some(position), .. }) = outcome {
                 self.state.position = Some(position);
             }
@@ -172,6 +167,14 @@ impl<B: Backend> Connection<B> {
                 return self.linger().await;
             }
         }
+    }
+
+    /// Asks for the memory outside the task that each request needs.
+    fn prefetch(&self) {
+        prefetch::value(&*self.state.client);
+        prefetch::value(&*self.state.login);
+        prefetch::buffer(&self.out);
+        self.requests.prefetch();
     }
 
     /// Gets from the node what the batch's replies need besides its outcome.
@@ -252,6 +255,7 @@ impl<B: Backend> Connection<B> {
     /// full. Leaves `requests` empty if the client closes the connection, or the server stops,
     /// before a request arrives.
     fn poll_collect(&mut self, cx: &mut Context) -> Poll<io::Result<()>> {
+        self.prefetch();
         while !self.place.server.stopping.get() && !self.requests.is_full() && !self.ended {
             match self.poll_read(cx, false)? {
                 Poll::Pending if self.requests.is_empty() => return Poll::Pending,
@@ -325,82 +329,6 @@ impl<B: Backend> Connection<B> {
             ready!(self.poll_read(cx, true))?;
         }
         Poll::Pending
-    }
-
-    /// Appends the replies to all requests of the batch to `out`, in order.
-    fn compose(&mut self, outcome: Option<&Outcome>, fetched: &Fetched) {
-        let server = &self.place.server;
-        let status = || self.backend.status();
-        let describe = |files| self.backend.describe(server, files);
-        let history = || self.backend.history();
-        let took = (server.settings.clock)() - self.state.client.active.get();
-        let node =
-            Node { server, status: &status, describe: &describe, history: &history, fetched, took };
-        let mut replies = Replies::with(outcome, server.settings.unavailable);
-        let mut executed = self.requests.executed();
-        let (mut watched, mut unselected) = (None, None);
-        for (slot, request) in self.requests.slots() {
-            let begin = self.out.len();
-            match slot {
-                Slot::Store(command) => {
-                    let asked = Asked { name: command.name, writes: command.is_write() };
-                    if let Some(reply) = replies.next(asked, &mut self.out) {
-                        replies::put(reply, self.state.protocol, &mut self.out);
-                    }
-                }
-                Slot::Own(command) => {
-                    execute::run(command, &mut self.state, &node, request, &mut self.out);
-                }
-                Slot::Invalid => slot::refuse(request, &mut self.out),
-                Slot::Denied { ends, .. } => {
-                    self.out.extend_from_slice(request);
-                    self.state.ends |= ends;
-                }
-                Slot::Said(reply) => self.out.extend_from_slice(reply),
-                Slot::Watch => {
-                    let asked = Asked { name: "watch", writes: false };
-                    let versions = replies.next(asked, &mut self.out);
-                    match versions.map(|reply| &reply[..]) {
-                        Some(error @ [b'-', ..]) => {
-                            replies::put(error, self.state.protocol, &mut self.out)
-                        }
-                        Some(_) => reply::ok(&mut self.out),
-                        None => {}
-                    }
-                    watched = Some((request.to_vec(), versions));
-                }
-                Slot::Select => {
-                    match replies.next(Asked { name: "select", writes: false }, &mut self.out) {
-                        Some(reply) if scope::is_unknown(reply) => self.out.extend(NO_DATABASE),
-                        Some(_) => reply::ok(&mut self.out),
-                        None => {}
-                    }
-                }
-                Slot::Exec => {
-                    let transaction = executed.next().expect("one for each EXEC");
-                    let failed =
-                        transaction.answer(&mut replies, &mut self.state, &node, &mut self.out);
-                    unselected = (failed && transaction.ends_batch).then_some(transaction.before);
-                }
-                Slot::Once(once) => {
-                    let user = self.state.login.stated();
-                    once.answer(&mut replies, user, self.state.protocol, &mut self.out);
-                }
-            }
-            execute::count(&node, slot, request, &self.out[begin..]);
-            if !self.state.replying.advance() {
-                self.out.truncate(begin);
-            }
-        }
-        drop(executed);
-        slow::note(server, &self.state.client, &self.requests, took);
-        server.note_latency(took);
-        if let Some(scope) = unselected {
-            self.requests.transactions.scope = scope;
-        }
-        if let Some((request, versions)) = watched {
-            self.requests.transactions.on_versions(&request, versions.map(|reply| &reply[..]));
-        }
     }
 
     /// Reports a violation of the protocol: to the client, or to the log if the client speaks

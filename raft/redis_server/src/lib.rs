@@ -4,6 +4,7 @@
 //!
 //! A module uses only those above it in this list:
 //!
+//! - `prefetch`: hints to the processor's caches;
 //! - `protocol`: versions and errors of the protocol; [`replies`]: replies of the store;
 //! - `server`: what all connections share; `backend`: the node, as the server sees it;
 //! - `fetch`: what a node must fetch for a command; `state`: the state of a connection;
@@ -26,6 +27,7 @@ pub mod http;
 mod listener;
 mod once;
 pub mod parser;
+mod prefetch;
 mod protocol;
 pub mod replies;
 pub mod sentinel;

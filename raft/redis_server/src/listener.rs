@@ -8,6 +8,7 @@ use tokio::net::TcpStream;
 use crate::backend::Backend;
 use crate::connection::Connection;
 use crate::fetch::users;
+use crate::prefetch::Prefetching;
 use crate::server::roster::Client;
 use crate::server::{ACCEPT_PAUSE, RedisServer};
 
@@ -54,11 +55,13 @@ fn welcome<B: Backend>(stream: TcpStream, server: &Rc<RedisServer>, backend: &Rc
             let now = (server.settings.clock)();
             let listed = Rc::new(Client::new(place.id, &stream, &server.guard, now));
             let (client, backend) = (Rc::clone(&listed), Rc::clone(backend));
-            let task = tokio::task::spawn_local(async move {
+            let future = async move {
                 if let Some(socket) = place.server.secure(stream).await {
-                    Connection::new(socket, place, client, backend).run().await;
+                    // An error on the socket concerns only this client, which is gone.
+                    let _ = Connection::new(socket, place, client, backend).serve().await;
                 }
-            });
+            };
+            let task = tokio::task::spawn_local(Prefetching { future });
             server.roster.add(listed, task.abort_handle());
         }
         None => {

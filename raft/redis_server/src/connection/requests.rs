@@ -16,6 +16,7 @@ use crate::commands::{self, Command};
 use crate::fetch::Fetch;
 use crate::once::Once;
 use crate::parser::{Parser, Progress, ProtocolError};
+use crate::prefetch;
 use crate::server::access::Ask;
 use crate::server::login::Login;
 use crate::slot::Slot;
@@ -152,6 +153,12 @@ impl Requests {
             parked: None,
             transactions: Transactions::new(max_request, level),
         }
+    }
+
+    /// Asks for the memory of the first request.
+    pub fn prefetch(&self) {
+        prefetch::buffer(&self.bytes);
+        prefetch::buffer(&self.held);
     }
 
     /// Returns whether the batch accepts no more requests.

@@ -1,0 +1,91 @@
+//! Composes the replies to a batch from its outcome. Must keep the order of the requests.
+
+use servers::group::api::Outcome;
+use store::{reply, scope};
+
+use super::transactions::NO_DATABASE;
+use super::{Connection, slow};
+use crate::backend::Backend;
+use crate::execute;
+use crate::fetch::Fetched;
+use crate::replies::{self, Asked, Replies};
+use crate::slot::{self, Slot};
+use crate::state::Node;
+
+impl<B: Backend> Connection<B> {
+    /// Appends the replies to all requests of the batch to `out`, in order.
+    pub(super) fn compose(&mut self, outcome: Option<&Outcome>, fetched: &Fetched) {
+        let server = &self.place.server;
+        let status = || self.backend.status();
+        let describe = |files| self.backend.describe(server, files);
+        let history = || self.backend.history();
+        let took = (server.settings.clock)() - self.state.client.active.get();
+        let node =
+            Node { server, status: &status, describe: &describe, history: &history, fetched, took };
+        let mut replies = Replies::with(outcome, server.settings.unavailable);
+        let mut executed = self.requests.executed();
+        let (mut watched, mut unselected) = (None, None);
+        for (slot, request) in self.requests.slots() {
+            let begin = self.out.len();
+            match slot {
+                Slot::Store(command) => {
+                    let asked = Asked { name: command.name, writes: command.is_write() };
+                    if let Some(reply) = replies.next(asked, &mut self.out) {
+                        replies::put(reply, self.state.protocol, &mut self.out);
+                    }
+                }
+                Slot::Own(command) => {
+                    execute::run(command, &mut self.state, &node, request, &mut self.out);
+                }
+                Slot::Invalid => slot::refuse(request, &mut self.out),
+                Slot::Denied { ends, .. } => {
+                    self.out.extend_from_slice(request);
+                    self.state.ends |= ends;
+                }
+                Slot::Said(reply) => self.out.extend_from_slice(reply),
+                Slot::Watch => {
+                    let asked = Asked { name: "watch", writes: false };
+                    let versions = replies.next(asked, &mut self.out);
+                    match versions.map(|reply| &reply[..]) {
+                        Some(error @ [b'-', ..]) => {
+                            replies::put(error, self.state.protocol, &mut self.out)
+                        }
+                        Some(_) => reply::ok(&mut self.out),
+                        None => {}
+                    }
+                    watched = Some((request.to_vec(), versions));
+                }
+                Slot::Select => {
+                    match replies.next(Asked { name: "select", writes: false }, &mut self.out) {
+                        Some(reply) if scope::is_unknown(reply) => self.out.extend(NO_DATABASE),
+                        Some(_) => reply::ok(&mut self.out),
+                        None => {}
+                    }
+                }
+                Slot::Exec => {
+                    let transaction = executed.next().expect("one for each EXEC");
+                    let failed =
+                        transaction.answer(&mut replies, &mut self.state, &node, &mut self.out);
+                    unselected = (failed && transaction.ends_batch).then_some(transaction.before);
+                }
+                Slot::Once(once) => {
+                    let user = self.state.login.stated();
+                    once.answer(&mut replies, user, self.state.protocol, &mut self.out);
+                }
+            }
+            execute::count(&node, slot, request, &self.out[begin..]);
+            if !self.state.replying.advance() {
+                self.out.truncate(begin);
+            }
+        }
+        drop(executed);
+        slow::note(server, &self.state.client, &self.requests, took);
+        server.note_latency(took);
+        if let Some(scope) = unselected {
+            self.requests.transactions.scope = scope;
+        }
+        if let Some((request, versions)) = watched {
+            self.requests.transactions.on_versions(&request, versions.map(|reply| &reply[..]));
+        }
+    }
+}
