@@ -1,0 +1,116 @@
+#!/usr/bin/env python3
+"""The speed of one program `raft` as a share of another's, exact to a few per cent. Takes ten minutes.
+
+A shared machine changes its speed within seconds, so the two clusters take turns every tenth of a second.
+A young cluster fills ever larger segments, at moments that depend on the size of its entries, so both are
+aged first. The first program makes the load for both.
+"""
+
+import argparse
+import contextlib
+import json
+import math
+import socket
+import statistics
+import subprocess
+import sys
+import tempfile
+import time
+from collections.abc import Iterator
+
+# Operation, clients, requests in flight on each: the rows of `raft bench compare`.
+Load = tuple[str, int, int]
+HEAVIEST: Load = ("set", 256, 16)
+LOADS: list[Load] = [
+    ("set", 1, 1),
+    ("set", 50, 1),
+    ("set", 256, 1),
+    ("set", 50, 16),
+    HEAVIEST,
+    ("get", 1, 1),
+    ("get", 50, 1),
+    ("get", 50, 16),
+]
+# Where a cluster's memory happens to lie counts, too.
+CLUSTERS = 4
+ROUNDS = 40
+# A node's port for other nodes is this far above that for clients.
+PEERS = 10_000
+
+
+def is_free(port: int) -> bool:
+    try:
+        with socket.create_server(("127.0.0.1", port)), socket.create_server(("127.0.0.1", port + PEERS)):
+            return True
+    except OSError:
+        return False
+
+
+def leader(ports: list[int]) -> int:
+    for _ in range(200):
+        for port in ports:
+            with contextlib.suppress(OSError), socket.create_connection(("127.0.0.1", port), 5) as node:
+                node.sendall(b"INFO replication\r\n")
+                if b"role:master" in node.recv(4096):
+                    return port
+        time.sleep(0.05)
+    sys.exit(f"no node leads at the ports {ports}")
+
+
+@contextlib.contextmanager
+def cluster(raft: str, transport: str, free: Iterator[int]) -> Iterator[list[int]]:
+    ports = [next(free) for _ in range(3)]
+    members = ",".join(f"127.0.0.1:{port}" for port in ports)
+    with tempfile.TemporaryDirectory() as folder, contextlib.ExitStack() as nodes:
+        init = [raft, "init", folder, "--members", members, "--transport", transport]
+        subprocess.run(init, check=True, stdout=subprocess.DEVNULL)
+        for number in (1, 2, 3):
+            serve = [raft, "serve", "--config", f"{folder}/n{number}.toml"]
+            node = subprocess.Popen(serve, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
+            nodes.callback(nodes.enter_context(node).kill)
+        yield ports
+
+
+def rate(raft: str, ports: list[int], load: Load, span: str = "100ms") -> float:
+    operation, clients, pipeline = load
+    flags = f"--at 127.0.0.1:{leader(ports)} --op {operation} --clients {clients} --pipeline {pipeline}"
+    command = [raft, "bench", *flags.split(), "--time", span, "--warm-up", "30ms", "-o", "json"]
+    return float(json.loads(subprocess.check_output(command))["operations_per_second"])
+
+
+def measure(old: str, new: str, transport: str) -> dict[Load, list[tuple[float, float]]]:
+    rates: dict[Load, list[tuple[float, float]]] = {load: [] for load in LOADS}
+    free = filter(is_free, range(7700, 9000))
+    for number in range(CLUSTERS):
+        print(f"clusters {number + 1} of {CLUSTERS}", file=sys.stderr)
+        with cluster(old, transport, free) as olds, cluster(new, transport, free) as news:
+            for ports in (olds, news):
+                rate(old, ports, HEAVIEST, "8s")
+            for turn in range(ROUNDS):
+                order = 1 if turn % 2 else -1
+                for load in LOADS:
+                    one, other = [rate(old, ports, load) for ports in [olds, news][::order]][::order]
+                    rates[load].append((one, other))
+    return rates
+
+
+def share(rates: list[tuple[float, float]]) -> str:
+    """The ratio of the means, and twice its standard error."""
+    olds, news = zip(*rates)
+    ratio = sum(news) / sum(olds)
+    spread = statistics.stdev(new - ratio * old for old, new in rates) / statistics.mean(olds)
+    return f"{ratio:.3f} ± {2 * spread / math.sqrt(len(rates)):.3f} of {statistics.mean(olds):,.0f}/s"
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("old")
+    parser.add_argument("new")
+    parser.add_argument("--transport", choices=["zeromq", "tcp"], default="tcp")
+    options = parser.parse_args()
+    for (operation, clients, pipeline), rates in measure(options.old, options.new, options.transport).items():
+        print(f"{operation.upper()} {clients} × {pipeline}: {share(rates)}")
+
+
+if __name__ == "__main__":
+    main()
