@@ -1,9 +1,9 @@
 //! Runs a cluster of real processes under real faults, and checks what its clients saw.
 //!
-//! - [`cluster`]: the nodes, their faults, and how each may end;
-//! - [`strace`], [`small_disk`], [`clock`]: faults of disks and clocks;
+//! - `cluster`: the nodes, their faults, and how each may end;
+//! - `strace`, `small_disk`, [`clock`]: faults of disks and clocks;
 //! - [`kinds`], [`needs`]: the names of faults, and what they need of the machine;
-//! - [`report`]: the result of a run; [`record`]: its history as a text file.
+//! - `report`: the result of a run; `record`: its history as a text file.
 
 pub mod clock;
 mod cluster;

@@ -23,7 +23,7 @@ pub mod store_clients;
 pub mod table;
 
 /// What `languages/raft.proto` defines.
-#[allow(missing_docs, clippy::all, reason = "generated")]
+#[allow(missing_docs, clippy::all, rustdoc::bare_urls, reason = "generated")]
 pub mod proto {
     tonic::include_proto!("raft.v1");
 }
