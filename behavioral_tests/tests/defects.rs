@@ -202,7 +202,7 @@ fn a_find_of_the_simulator_names_its_seed() {
         (Some(101), "seed 17 did not fail again: panicked"),
         (Some(2), "simulate: unknown option"),
         (Some(1), "seeds cannot fail like this: 1"),
-        (Some(1), "seed 4: panicked at behavioral_tests/simulation/src/lib.rs:60:9:\nno"),
+        (Some(1), "seed 4: panicked at tools/simulation/src/lib.rs:60:9:\nno"),
     ] {
         let verdict = of_simulation(&ended(code, output));
         assert!(matches!(verdict, Verdict::Broken(_)), "{output}: {verdict:?}");

@@ -10,8 +10,9 @@
 //! - [`net`]: names, addresses and ports, for peers and clients.
 
 pub mod group;
-pub mod machine;
 pub mod net;
 pub mod node;
 pub mod storage;
 pub mod transport;
+
+pub use machine;

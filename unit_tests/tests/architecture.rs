@@ -10,6 +10,20 @@ const LONGEST_SOURCE: usize = 500;
 /// hence more.
 const LONGEST_TEST: usize = 700;
 
+/// The top folders with packages, from the bottom of the house to its top.
+const FLOORS: [&str; 10] = [
+    "messages",
+    "states",
+    "servers",
+    "host",
+    "kv",
+    "tools",
+    "languages",
+    "raft",
+    "unit_tests",
+    "behavioral_tests",
+];
+
 fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("a workspace").to_owned()
 }
@@ -30,9 +44,8 @@ fn files(folder: &Path, extension: &str) -> Vec<PathBuf> {
 
 fn sources() -> Vec<(PathBuf, String)> {
     let of = |folder: &Path| files(folder, "rs");
-    let top = ["messages", "states", "servers", "raft", "unit_tests", "behavioral_tests"];
-    let sources: Vec<PathBuf> = top.iter().flat_map(|folder| of(&root().join(folder))).collect();
-    assert!(sources.len() > top.len(), "the check would see nothing");
+    let sources: Vec<PathBuf> = FLOORS.iter().flat_map(|folder| of(&root().join(folder))).collect();
+    assert!(sources.len() > FLOORS.len(), "the check would see nothing");
     let text = |path: &PathBuf| fs::read_to_string(path).expect("UTF-8");
     sources.into_iter().map(|path| (path.clone(), text(&path))).collect()
 }
@@ -48,8 +61,8 @@ fn every_module_opens_with_its_purpose() {
 fn no_file_is_too_long_to_read() {
     for (path, text) in sources() {
         let path = path.strip_prefix(root()).expect("a file of the workspace");
-        let is_test = path.starts_with("unit_tests")
-            || path.starts_with("behavioral_tests")
+        let folders = ["unit_tests", "behavioral_tests", "tools/simulation", "tools/testbed"];
+        let is_test = folders.iter().any(|folder| path.starts_with(folder))
             || path
                 .components()
                 .any(|part| ["tests", "tests.rs"].map(Some).contains(&part.as_os_str().to_str()));
@@ -69,4 +82,38 @@ fn every_package_takes_over_the_lints() {
             assert!(manifest.contains("[lints]\nworkspace = true"), "{path:?}");
         }
     }
+}
+
+fn manifest(path: &Path) -> toml::Table {
+    fs::read_to_string(path).expect("UTF-8").parse().expect("TOML")
+}
+
+/// Returns the number of the top folder that holds a file or folder.
+fn floor(path: &Path) -> usize {
+    let path = path.canonicalize().expect("a path that exists");
+    let root = root().canonicalize().expect("a workspace");
+    let floor = FLOORS.iter().position(|folder| path.starts_with(root.join(folder)));
+    floor.unwrap_or_else(|| panic!("{path:?} lies on no floor"))
+}
+
+#[test]
+fn no_package_depends_on_a_higher_folder() {
+    let workspace = manifest(&root().join("Cargo.toml"));
+    let mut arrows = 0;
+    let all = FLOORS.iter().flat_map(|folder| files(&root().join(folder), "toml"));
+    for path in all.filter(|path| path.ends_with("Cargo.toml")) {
+        let package = manifest(&path);
+        let tables = ["dependencies", "build-dependencies"].map(|name| package.get(name));
+        for (name, needed) in tables.iter().flatten().filter_map(|each| each.as_table()).flatten() {
+            let (base, needed) = match needed.get("workspace") {
+                Some(_) => (root(), &workspace["workspace"]["dependencies"][name]),
+                None => (path.with_file_name(""), needed),
+            };
+            if let Some(folder) = needed.get("path").and_then(|folder| folder.as_str()) {
+                assert!(floor(&base.join(folder)) <= floor(&path), "{path:?} depends on {name}");
+                arrows += 1;
+            }
+        }
+    }
+    assert!(arrows > FLOORS.len(), "the check would see nothing");
 }

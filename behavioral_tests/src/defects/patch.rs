@@ -9,7 +9,7 @@ use anyhow::{Context, Result, anyhow, ensure};
 use super::Detector;
 
 /// Folders with production sources, the only ones that a defect may change.
-const SOURCES: [&str; 4] = ["messages/src/", "states/src/", "servers/src/", "raft/"];
+const SOURCES: [&str; 6] = ["messages/src/", "states/src/", "servers/", "host/", "kv/", "raft/"];
 
 /// A seeded defect.
 #[derive(Clone, Debug)]

@@ -93,8 +93,8 @@ fn put(words: &[&[u8]], out: &mut Vec<u8>) {
 
 #[cfg(test)]
 mod tests {
+    use machine::{Applied, StateMachine};
     use messages::{Level, LogIndex, LogTime};
-    use servers::machine::{Applied, StateMachine};
 
     use super::*;
     use crate::arguments;

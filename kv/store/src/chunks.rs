@@ -7,8 +7,8 @@ mod collections;
 use std::collections::VecDeque;
 use std::iter::Peekable;
 
+use machine::Chunks;
 use messages::LogTime;
-use servers::machine::Chunks;
 
 use super::arguments::{self, Arguments};
 use super::deadline::{Deadline, Scale};

@@ -70,8 +70,8 @@ mod work;
 use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
 
+use machine::{Applied, Chunks, StateMachine, Unreadable};
 use messages::{Level, LogTime};
-use servers::machine::{Applied, Chunks, StateMachine, Unreadable};
 
 use arguments::Arguments;
 use chunks::StoreChunks;

@@ -4,7 +4,7 @@
 
 use std::hint::black_box;
 
-use servers::machine::MAX_PREFETCH;
+use machine::MAX_PREFETCH;
 
 use super::arguments::Arguments;
 use super::collection;
