@@ -1,6 +1,7 @@
 //! Conventions that hold in every file of the workspace. The items that code may not use are listed
 //! in the `clippy.toml` of `messages`, `states` and `servers`; clippy enforces them.
 
+use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 
@@ -116,4 +117,55 @@ fn no_package_depends_on_a_higher_folder() {
         }
     }
     assert!(arrows > FLOORS.len(), "the check would see nothing");
+}
+
+/// Returns the paths that a text names from the root of its crate, without their braces.
+fn named_in(text: &str) -> Vec<String> {
+    let after = text.split("crate::").skip(1);
+    let paths = after.flat_map(|rest| {
+        let is_end = |letter: char| !letter.is_alphanumeric() && !"_:".contains(letter);
+        let (path, rest) = rest.split_at(rest.find(is_end).unwrap_or(rest.len()));
+        let group = rest.strip_prefix('{').and_then(|rest| rest.split('}').next()).unwrap_or("");
+        group.split(',').map(move |item| format!("{path}{}", item.trim()).replace("::", "/"))
+    });
+    paths.collect()
+}
+
+#[test]
+fn the_store_has_floors_and_no_circle() {
+    let floors = [
+        "protocol",
+        "memory",
+        "types",
+        "users",
+        "scripts",
+        "keyspace",
+        "commands",
+        "state_machine",
+    ];
+    let floor = |path: &Path| floors.iter().position(|floor| path.starts_with(floor));
+    let folder = root().join("kv/store/src");
+    let mut imports = BTreeMap::new();
+    for file in files(&folder, "rs").iter().filter(|file| !file.ends_with("lib.rs")) {
+        let module = file.strip_prefix(&folder).expect("a file of the store").with_extension("");
+        let text = fs::read_to_string(file).expect("UTF-8");
+        let code = text.lines().take_while(|line| *line != "#[cfg(test)]");
+        let code: String = code.filter(|line| !line.trim_start().starts_with("//")).collect();
+        let used = named_in(&code).into_iter().map(|path| {
+            let is_file = |module: &&Path| folder.join(module).with_extension("rs").exists();
+            let used = Path::new(&path).ancestors().find(is_file);
+            let used = used.filter(|used| floor(used).is_some() && floor(used) <= floor(&module));
+            used.unwrap_or_else(|| panic!("{module:?} must not use {path}")).to_owned()
+        });
+        let used: Vec<PathBuf> = used.collect();
+        imports.insert(module, used);
+    }
+    assert!(imports.values().flatten().count() > 100, "the check would see nothing");
+    let is_free = |all: &BTreeMap<PathBuf, Vec<PathBuf>>, module: &PathBuf| {
+        !all[module].iter().any(|used| all.contains_key(used))
+    };
+    while let Some(free) = imports.keys().find(|module| is_free(&imports, module)).cloned() {
+        imports.remove(&free);
+    }
+    assert!(imports.is_empty(), "a circle is among {:?}", imports.keys());
 }

@@ -8,7 +8,6 @@ use std::path::{Path, PathBuf};
 use config::{KEYS, Key};
 use console::exit;
 use store::categories::Categories;
-use store::commands;
 
 fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("a workspace").to_owned()
@@ -94,9 +93,8 @@ fn every_command_is_described_and_every_one_described_exists() {
         String::from("| commands | category | they | from level |\n|---|---|---|---:|\n");
     for category in "string bitmap hash list set sortedset geo hyperloglog keyspace".split(' ') {
         let mut rows = BTreeMap::<_, BTreeSet<_>>::new();
-        for command in commands::all() {
-            if commands::categories(command).meets(Categories::named(category.as_bytes()).unwrap())
-            {
+        for command in store::rows::all() {
+            if command.categories().meets(Categories::named(category.as_bytes()).unwrap()) {
                 let row = (if command.is_write() { "write" } else { "read" }, command.level);
                 rows.entry(row).or_default().insert(command.name.to_uppercase());
             }

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use messages::Level;
 use servers::group::sessions::WINDOW;
 use store::arguments::{self, Arguments};
-use store::commands;
+use store::rows;
 
 use crate::cluster::{Cluster, ClusterError};
 use crate::{Holds, LOST, Reply};
@@ -76,7 +76,7 @@ impl Numbered {
     /// is not a write.
     pub fn call<W: AsRef<[u8]>>(&mut self, words: &[W]) -> Result<Reply, ClusterError> {
         let request = arguments::encode(words.iter().map(AsRef::as_ref));
-        let resolved = commands::resolve(Arguments::again(&request), Level::NEWEST);
+        let resolved = rows::resolve(Arguments::again(&request), Level::NEWEST);
         let writes = resolved.is_ok_and(|(command, _)| command.is_write());
         if self.plain || !writes || self.cluster.holds() == Holds::Queue {
             return self.cluster.call(words);

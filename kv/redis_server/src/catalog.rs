@@ -2,7 +2,6 @@
 
 mod flags;
 mod key_specs;
-mod key_uses;
 pub mod rights;
 mod rows;
 
@@ -150,7 +149,7 @@ fn keys<'a>(call: &mut Call<'a>) -> Result<(&'static Row, Vec<&'a [u8]>), &'stat
     if !takes(row.arity, count) {
         return Err("ERR Invalid number of arguments specified for command");
     }
-    let keys: Vec<&[u8]> = row.keys.named(call.arguments.clone()).collect();
+    let keys: Vec<&[u8]> = row.keys.places.named(call.arguments.clone()).collect();
     if keys.is_empty() && !row.categories.meets(SCRIPTING) {
         return Err("ERR Invalid arguments specified for command");
     }
@@ -172,7 +171,8 @@ pub fn getkeysandflags(state: &ConnectionState, mut call: Call) {
         Ok(found) => found,
         Err(text) => return reply::error(call.out, text),
     };
-    let (first, others) = key_uses::of_request(row, call.arguments);
+    let only = row.keys.by_options.map(|of| of(call.arguments));
+    let (first, others) = only.map_or((row.keys.first, row.keys.others), |only| (only, only));
     let mut out = Vec::new();
     reply::array(&mut out, keys.len());
     for (number, key) in keys.iter().enumerate() {

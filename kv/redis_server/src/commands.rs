@@ -1,9 +1,10 @@
-//! The table of the commands that the server answers itself. `store::commands` has the others.
+//! The table of the commands that the server answers itself. `store::rows` has the others.
 
 use store::arguments::Arguments;
 use store::categories::{ADMIN, CONNECTION, Categories, DANGEROUS, FAST, NONE, TRANSACTION};
-use store::commands::{Keys, takes};
+use store::commands::takes;
 use store::reply;
+use store::rows::{KeyUses, NO_KEYS, WATCHED};
 use store::users::Attempt;
 
 use crate::fetch::Fetch;
@@ -252,21 +253,17 @@ pub fn find(name: &[u8]) -> Option<&'static Command> {
 
 /// Returns the name and the categories of all that a request can run, here or in the store.
 pub fn runnable() -> impl Iterator<Item = (&'static str, Categories)> {
-    let stored = store::commands::all().iter().flat_map(|command| match command.rows {
-        [] => std::slice::from_ref(command),
-        rows => rows,
-    });
     let own = COMMANDS.iter().flat_map(|command| {
         let rows = if let Container(rows) = command.kind { rows } else { &[] };
         rows.iter().chain((rows.is_empty() || takes(command.arity, 1)).then_some(command))
     });
-    let stored = stored.map(|command| (command.name, store::commands::categories(command)));
+    let stored = store::rows::runnable().map(|row| (row.name, row.categories()));
     stored.chain(own.map(|command| (command.name, command.marks.completed())))
 }
 
 impl Command {
-    pub fn keys(&self) -> Keys {
-        if matches!(self.kind, Kind::Watch) { Keys::All } else { Keys::None }
+    pub fn keys(&self) -> KeyUses {
+        if matches!(self.kind, Kind::Watch) { WATCHED } else { NO_KEYS }
     }
 
     /// Returns whether everybody may send the command.
@@ -279,7 +276,7 @@ impl Command {
         (!self.is_free()).then(|| Attempt {
             name: self.name,
             categories: self.marks.completed(),
-            keys: self.keys(),
+            keys: self.keys().places,
             writes: false,
             arguments: self.arguments(request),
         })

@@ -49,14 +49,14 @@ pub use server::settings::{Member, Settings};
 
 /// Returns the names of all commands that clients can use, in alphabetical order.
 pub fn commands() -> BTreeSet<&'static str> {
-    let of_the_store = store::commands::all().iter().map(|command| command.name);
+    let of_the_store = store::rows::all().map(|command| command.name);
     of_the_store.chain(commands::COMMANDS.iter().map(|command| command.name)).collect()
 }
 
 /// Returns whether the server executes this command without changing a key.
 pub fn changes_no_key(name: &[u8]) -> bool {
-    match store::commands::find(name) {
-        Some(command) => !command.is_write() || command.keys == Keys::None,
+    match store::rows::find(name) {
+        Some(command) => !command.is_write() || command.keys.places == Keys::None,
         None => commands::find(name)
             .is_some_and(|command| !matches!(command.kind, Kind::Session(SessionCommand::Do))),
     }

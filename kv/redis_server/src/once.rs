@@ -6,8 +6,8 @@ use bytes::Bytes;
 use messages::{CommandNumber, Level, LogPosition, Operation, SessionId};
 use servers::group::sessions::{Answer, WINDOW};
 use store::arguments::Arguments;
-use store::commands::Command;
 use store::reply::{self, NOT_AN_INTEGER};
+use store::rows::Row;
 use store::users::{UserId, owner};
 
 use crate::commands::{self, Kind, SessionCommand};
@@ -28,7 +28,7 @@ pub enum Once {
         /// The client's number for the command.
         number: CommandNumber,
         /// The command for the store. Reads, too, are executed at their place in the log.
-        command: &'static Command,
+        command: &'static Row,
         /// Size of the command's name and arguments, which end the request, in bytes.
         length: usize,
     },
@@ -170,9 +170,9 @@ fn positive(argument: &[u8], otherwise: &str) -> Result<u64, Vec<u8>> {
 
 /// Returns the command within a `RAFT.DO`, which must be one of the store. The error is the reply
 /// to a request with any other.
-fn inner_command(request: Arguments) -> Result<&'static Command, Vec<u8>> {
+fn inner_command(request: Arguments) -> Result<&'static Row, Vec<u8>> {
     let name = request.clone().shift();
-    match store::commands::resolve(request.clone(), Level::NEWEST) {
+    match store::rows::resolve(request.clone(), Level::NEWEST) {
         Ok((command, _)) => Ok(command),
         Err(_) if commands::find(name).is_some() => {
             let name = name.to_ascii_uppercase();

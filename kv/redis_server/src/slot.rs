@@ -2,7 +2,7 @@
 
 use messages::Level;
 use store::arguments::Arguments;
-use store::commands::{self as stored, Invalid};
+use store::rows::{self as stored, Invalid};
 use store::scope::Scope;
 use store::users::Attempt;
 
@@ -13,7 +13,7 @@ use crate::once::Once;
 #[derive(Clone, Copy, Debug)]
 pub enum Slot {
     /// The store, with the batch's next reply.
-    Store(&'static stored::Command),
+    Store(&'static stored::Row),
     /// A session, with the batch's next reply.
     Once(Once),
     /// The server itself, by executing this command.
@@ -69,7 +69,7 @@ impl Slot {
             _ => (None, None),
         };
         let stored = stored.and_then(|request| stored::resolve(request, Level::NEWEST).ok());
-        let stored = stored.map(|(command, arguments)| Attempt::of(command, arguments));
+        let stored = stored.map(|(command, arguments)| command.attempt(arguments));
         own.and_then(|command| command.attempt(all)).into_iter().chain(stored)
     }
 

@@ -10,6 +10,7 @@ mod steps;
 
 mod catalog;
 mod databases;
+mod examples;
 mod foreign_requests;
 mod forms;
 mod parity;

@@ -1,9 +1,9 @@
 //! The key-value store through its public interface: requests in, replies in RESP2 out, as Redis
 //! 7.0 gives them. `redis/parity.rs` compares many more with a running Redis.
 
-use messages::{LogIndex, LogTime};
+use messages::{Level, LogIndex, LogTime};
 use servers::machine::{Applied, StateMachine};
-use store::{Store, arguments, commands, glob};
+use store::{Store, arguments, commands, glob, rows};
 
 const AT: Applied = Applied { index: LogIndex(1), place: 0, time: LogTime(1) };
 
@@ -118,18 +118,55 @@ fn what_is_not_there_is_said_as_redis_says_it() {
 
 #[test]
 fn commands_are_found_in_any_case_and_nothing_else_is() {
-    for command in commands::all() {
+    for command in rows::all() {
         for name in [command.name.to_string(), command.name.to_uppercase()] {
-            assert_eq!(commands::find(name.as_bytes()).expect("found").name, command.name);
+            assert_eq!(rows::find(name.as_bytes()).expect("found").name, command.name);
         }
         for name in [format!("{}x", command.name), command.name[1..].to_string(), String::new()] {
             assert!(
-                commands::find(name.as_bytes()).is_none_or(|found| found.name == name),
+                rows::find(name.as_bytes()).is_none_or(|found| found.name == name),
                 "{name} is not {}",
                 command.name
             );
         }
     }
+}
+
+#[test]
+fn each_example_is_a_request_for_its_row() {
+    for (row, turn) in rows::runnable().flat_map(|row| (0..4).map(move |turn| (row, turn))) {
+        let words = row.example(&mut |bound| turn % bound);
+        let request = arguments::encode(words.iter().map(Vec::as_slice));
+        let resolved = rows::resolve(arguments::Arguments::again(&request), Level::NEWEST);
+        assert_eq!(resolved.ok().map(|(found, _)| found.name), Some(row.name));
+    }
+}
+
+/// Users of the crate may call the action of a command themselves.
+#[test]
+fn the_action_of_each_released_command_is_that_of_its_row() {
+    let at = Applied { index: LogIndex(0), place: 0, time: LogTime(0) };
+    let [mut by_action, mut by_entry] = [(); 2].map(|()| Store::new());
+    by_action.raise_level(Level::NINTH);
+    by_entry.raise_level(Level::NINTH);
+    let mut writes = 0;
+    // Without an entry, a store has no common seed to draw from.
+    let is_repeatable = |row: &&rows::Row| !["spop", "eval"].contains(&row.name);
+    for row in rows::runnable().filter(|row| row.level <= Level::NINTH).filter(is_repeatable) {
+        let words = row.example(&mut |_| 0);
+        let request = arguments::encode(words.iter().map(Vec::as_slice));
+        let all = arguments::Arguments::again(&request);
+        let (command, mut rest) = commands::resolve(all, Level::NINTH).expect("a command");
+        assert_eq!((command.name, commands::categories(command)), (row.name, row.categories()));
+        if let commands::Action::Write(action) = command.action {
+            let (mut reply, mut expected) = (Vec::new(), Vec::new());
+            action(&mut by_action, &mut rest, &mut reply);
+            by_entry.apply(at, &request, &mut expected);
+            assert_eq!(reply.escape_ascii().to_string(), expected.escape_ascii().to_string());
+            writes += 1;
+        }
+    }
+    assert!(writes > 80 && by_action.digest() == by_entry.digest(), "{writes} writes");
 }
 
 #[test]

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use messages::{Level, LogIndex, LogTime};
 use servers::machine::{Applied, StateMachine};
 use store::scope::Scope;
-use store::{Store, arguments, commands};
+use store::{Store, arguments, rows};
 
 pub fn at(millis: u64) -> Applied {
     Applied { index: LogIndex(millis), place: 0, time: LogTime(1000 * millis) }
@@ -119,8 +119,8 @@ fn snapshots_and_digests_hold_all_databases() {
 fn below_its_level_a_command_is_as_unknown_as_to_older_programs() {
     let mut store = Store::new();
     store.raise_level(Level::SEVENTH);
-    let (old, new): (Vec<&commands::Command>, _) =
-        commands::all().iter().partition(|command| command.level == Level::FIRST);
+    let (old, new): (Vec<&rows::Row>, _) =
+        rows::all().partition(|command| command.level == Level::FIRST);
     assert_eq!(old.len(), 34, "a new command needs a level");
     for name in new.iter().map(|command| command.name) {
         let unknown = format!("-ERR unknown command '{name}', with args beginning with: 'a'");

@@ -1,4 +1,4 @@
-//! The flags of a command, which follow from its categories and its keys.
+//! The flags of a command, which follow from its row.
 
 use store::categories::{ADMIN, FAST, READ, SCRIPTING, WRITE};
 use store::commands::takes;
@@ -6,31 +6,23 @@ use store::commands::takes;
 use super::key_specs::KeySpec;
 use super::rows::Row;
 
-/// Commands that store to a key, but only what the store held before.
-const ADD_NO_DATA: &str =
-    "expire pexpire expireat pexpireat persist getex move rename renamenx smove";
-
 /// Returns the flags in the order of Redis.
 pub fn of(row: &Row, specs: &[KeySpec]) -> impl Iterator<Item = &'static str> {
     let is = |category| row.categories.meets(category);
     let is_runnable = row.subcommands.is_empty() || takes(row.arity, 1);
     let runs_script = is(SCRIPTING) && !specs.is_empty();
-    let stores = |spec: &KeySpec| spec.used.contains(&"insert") || spec.used.contains(&"update");
-    let adds_data = (specs.iter().any(stores) && !row.is_among(ADD_NO_DATA))
-        || row.is_among("function|load function|restore");
-    let is_for_scripts =
-        (row.is_stored && !is(SCRIPTING.and(ADMIN))) || row.is_among("ping echo time select");
+    let keeps_script = is(SCRIPTING) && row.grows && !is(WRITE);
     // Clients send `PING` to learn whether the data is there.
     let needs_no_data =
         (!row.is_stored && row.name != "ping") || is(ADMIN) || row.name.ends_with("|help");
     let flags = [
         ("write", is(WRITE)),
         ("readonly", is(READ) || (runs_script && !row.is_write)),
-        ("denyoom", is(WRITE) && adds_data),
+        ("denyoom", is(WRITE) && row.grows),
         ("admin", is(ADMIN) && row.name != "role"),
-        ("noscript", !is_for_scripts),
+        ("noscript", !row.is_for_scripts),
         ("loading", needs_no_data),
-        ("stale", needs_no_data || runs_script || row.name == "script|load"),
+        ("stale", needs_no_data || runs_script || keeps_script),
         ("fast", is(FAST)),
         ("no_auth", row.is_free),
         ("no_mandatory_keys", runs_script),

@@ -2,8 +2,8 @@
 
 use store::commands::Keys;
 use store::reply;
+use store::rows::{KeyUses, READS, Use};
 
-use super::key_uses::{self, READS, Use};
 use super::rows::Row;
 
 /// Some keys of a command, and what it does with them.
@@ -46,8 +46,8 @@ fn places(keys: Keys, at: i64) -> Vec<Place> {
 }
 
 pub fn of(row: &Row) -> Vec<KeySpec> {
-    let (of_first, of_others) = key_uses::of(row);
-    let mut places = places(row.keys, row.name.split('|').count() as i64);
+    let KeyUses { places: keys, first: of_first, others: of_others, .. } = row.keys;
+    let mut places = places(keys, row.name.split('|').count() as i64);
     if let [Range { first, last, step }] = places[..]
         && first != last
         && of_first != of_others
@@ -55,11 +55,11 @@ pub fn of(row: &Row) -> Vec<KeySpec> {
         places = vec![Range { first, last: first, step }, Range { first: first + 1, last, step }];
     }
     let targets = |from| ["STORE", "STOREDIST"].map(|option| (Behind(option, from), of_others));
-    let optional: &[(Place, Use)] = match row.name {
-        "georadius" => &targets(6),
-        "georadiusbymember" => &targets(5),
-        "sort" => &[(Unknown, READS), (Unknown, of_others)],
-        "sort_ro" => &[(Unknown, READS)],
+    let optional: &[(Place, Use)] = match keys {
+        // Options begin behind the arguments that the command cannot do without.
+        Keys::Radius => &targets(row.arity.abs().into()),
+        Keys::Sort if row.is_write => &[(Unknown, READS), (Unknown, of_others)],
+        Keys::Sort => &[(Unknown, READS)],
         _ => &[],
     };
     let all = places.into_iter().zip([of_first, of_others]).chain(optional.iter().copied());

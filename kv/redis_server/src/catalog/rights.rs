@@ -30,7 +30,7 @@ pub fn dryrun(state: &ConnectionState, call: Call) {
     let mut request = Vec::new();
     arguments.encode(&mut request);
     let (slot, name) = (classify(&request), arguments.shift());
-    if store::commands::find(name).is_none() && commands::find(name).is_none() {
+    if store::rows::find(name).is_none() && commands::find(name).is_none() {
         return reply::error_bytes(out, &quoting("ERR Command", name, " not found"));
     }
     let lacking = match slot.attempts(&request).try_for_each(|attempt| users.check(user, attempt)) {

@@ -4,7 +4,7 @@ use std::sync::LazyLock;
 
 use store::arguments::Arguments;
 use store::categories::{Categories, NONE};
-use store::commands::{self as stored, Keys};
+use store::rows::{self as stored, EMULATED, KeyUses};
 
 use crate::commands::{self, Kind};
 
@@ -16,21 +16,23 @@ pub struct Row {
     pub name: &'static str,
     pub arity: i32,
     pub categories: Categories,
-    pub keys: Keys,
+    pub keys: KeyUses,
     pub summary: &'static str,
     /// Whether the store executes it.
     pub is_stored: bool,
     pub is_write: bool,
+    pub grows: bool,
+    pub is_for_scripts: bool,
     /// Whether clients may send it before they have logged in.
     pub is_free: bool,
     pub subcommands: Vec<Row>,
 }
 
 impl Row {
-    fn stored(command: &stored::Command) -> Row {
-        let (categories, summary) = match command.rows {
-            [] if command.is_write() => (stored::categories(command), LOGGED),
-            [] => (stored::categories(command), "Reads the store, and does not enter the log."),
+    fn stored(command: &stored::Row) -> Row {
+        let (categories, summary) = match command.subcommands {
+            [] if command.is_write() => (command.categories(), LOGGED),
+            [] => (command.categories(), "Reads the store, and does not enter the log."),
             _ => (NONE.completed(), CONTAINER),
         };
         Row {
@@ -41,8 +43,10 @@ impl Row {
             summary,
             is_stored: true,
             is_write: command.is_write(),
+            grows: command.grows,
+            is_for_scripts: command.is_for_scripts(),
             is_free: false,
-            subcommands: command.rows.iter().map(Row::stored).collect(),
+            subcommands: command.subcommands.iter().map(Row::stored).collect(),
         }
     }
 
@@ -60,6 +64,8 @@ impl Row {
             summary,
             is_stored: false,
             is_write: false,
+            grows: false,
+            is_for_scripts: EMULATED.contains(&command.name),
             is_free: command.is_free(),
             subcommands,
         }
@@ -68,17 +74,12 @@ impl Row {
     pub fn is_in(&self, category: &str) -> bool {
         Categories::named(category.as_bytes()).is_some_and(|named| self.categories.meets(named))
     }
-
-    /// Returns whether the row has one of these names, which spaces separate.
-    pub fn is_among(&self, names: &str) -> bool {
-        names.split(' ').any(|name| name == self.name)
-    }
 }
 
 /// Returns all commands, in alphabetical order.
 pub fn all() -> &'static [Row] {
     static ALL: LazyLock<Vec<Row>> = LazyLock::new(|| {
-        let mut rows: Vec<Row> = stored::all().iter().map(Row::stored).collect();
+        let mut rows: Vec<Row> = stored::all().map(Row::stored).collect();
         for own in commands::COMMANDS.iter().map(Row::own) {
             match rows.iter_mut().find(|row| row.name == own.name) {
                 Some(shared) => shared.subcommands.extend(own.subcommands),

@@ -6,7 +6,7 @@ use std::rc::Rc;
 use messages::Level;
 use states::Time;
 use store::arguments::Arguments;
-use store::commands as stored;
+use store::rows as stored;
 use store::users::Denial;
 
 use super::transactions::Transactions;
@@ -46,7 +46,7 @@ impl Admission {
         &self,
         transactions: &Transactions,
         request: &[u8],
-    ) -> Option<&'static stored::Command> {
+    ) -> Option<&'static stored::Row> {
         let (command, _) = stored::resolve(Arguments::again(request), Level::NEWEST).ok()?;
         let is_usual = transactions.passes_on(command)
             && !command.changes_users()

@@ -38,7 +38,7 @@ pub fn note(server: &RedisServer, client: &Client, requests: &Requests, took: Mi
         });
     };
     let speed = |(slot, _): &(Slot, &[u8])| match slot {
-        Slot::Store(command) => u8::from(command.marks.meets(FAST)),
+        Slot::Store(command) => u8::from(command.stated.meets(FAST)),
         Slot::Own(_) => 2,
         _ => 0,
     };

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, VecDeque};
 use bytes::Bytes;
 use messages::{Level, Operation};
 use store::arguments::Arguments;
-use store::commands::Command;
+use store::rows::Row;
 use store::scope::Scope;
 use store::{reply, transactions};
 
@@ -99,7 +99,7 @@ impl Transactions {
     }
 
     /// Returns whether a command is neither queued nor refused, and states no scope.
-    pub fn passes_on(&self, command: &store::commands::Command) -> bool {
+    pub fn passes_on(&self, command: &Row) -> bool {
         !self.is_open()
             && !self.elsewhere
             && self.scope == Scope::default()
@@ -267,7 +267,7 @@ impl Transaction {
     }
 
     /// Returns the requests that the store executes, each with the scope that it must state.
-    fn commands(&self) -> impl Iterator<Item = (&'static Command, &[u8], Option<Scope>)> {
+    fn commands(&self) -> impl Iterator<Item = (&'static Row, &[u8], Option<Scope>)> {
         self.queued().zip(&self.queued).filter_map(|((slot, request), (.., scope))| match slot {
             Slot::Store(command) => Some((command, request, slot.stated(*scope))),
             _ => None,

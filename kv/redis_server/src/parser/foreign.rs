@@ -66,7 +66,7 @@ fn is_request_line(words: &[&[u8]]) -> bool {
 }
 
 fn is_command(name: &[u8]) -> bool {
-    store::commands::find(name).is_some() || commands::find(name).is_some()
+    store::rows::find(name).is_some() || commands::find(name).is_some()
 }
 
 /// Returns whether a line is a memcached request that is followed by data:

@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use scripting::{Budget, MAX_STEPS};
 
-use super::Worded;
+use crate::protocol::error::Result;
 
 /// The steps after which an entry begins no further script.
 const MAX_SPENT: u64 = 8 * MAX_STEPS as u64;
@@ -34,7 +34,7 @@ impl Allowance {
     }
 
     /// Returns the budget for one more script.
-    pub fn grant(&self, is_write: bool) -> Worded<Budget> {
+    pub fn grant(&self, is_write: bool) -> Result<Budget> {
         if self.spent(is_write) < MAX_SPENT {
             Ok(Budget::new(MAX_STEPS))
         } else {

@@ -5,8 +5,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use scripting::Sha;
 
-use super::{SCRIPT_CHUNK, Source};
-use crate::arguments::{self, Arguments};
+use crate::protocol::arguments::{self, Arguments};
+use crate::scripts::source::Source;
+
+/// Marks a chunk of a snapshot with one script.
+pub const MARK: &[u8] = b"script";
 
 /// Maximum size of all scripts, in bytes.
 const MAX_SIZE: usize = 8 << 20;
@@ -30,11 +33,11 @@ fn size(source: &Source) -> usize {
 }
 
 impl Cache {
-    pub(super) fn get(&self, sha: &Sha) -> Option<&Source> {
+    pub fn get(&self, sha: &Sha) -> Option<&Source> {
         self.scripts.get(sha).map(|(_, source)| source)
     }
 
-    pub(super) fn insert(&mut self, source: Source, is_loaded: bool, revision: u64) {
+    pub fn insert(&mut self, source: Source, is_loaded: bool, revision: u64) {
         let was_loaded = self.remove(source.sha).is_some_and(|(was_loaded, _)| was_loaded);
         self.size += size(&source);
         while self.size > MAX_SIZE
@@ -57,7 +60,7 @@ impl Cache {
     pub fn chunks(&self) -> impl Iterator<Item = Vec<u8>> {
         self.scripts.values().map(|((is_loaded, revision), source)| {
             arguments::encode([
-                SCRIPT_CHUNK,
+                MARK,
                 &[u8::from(*is_loaded)],
                 &revision.to_le_bytes(),
                 &source.text,

@@ -6,8 +6,12 @@ use std::sync::Arc;
 
 use scripting::{Definition, Definitions, Flags};
 
-use super::{LIBRARY_CHUNK, Source, Worded};
-use crate::arguments::{self, Arguments};
+use crate::protocol::arguments::{self, Arguments};
+use crate::protocol::error::Result;
+use crate::scripts::source::Source;
+
+/// Marks a chunk of a snapshot with one library.
+pub const MARK: &[u8] = b"library";
 
 /// Maximum size of all libraries with their definitions, in bytes.
 const MAX_SIZE: usize = 8 << 20;
@@ -16,7 +20,7 @@ const MAX_SIZE: usize = 8 << 20;
 const MIN_SIZE: usize = 32 << 10;
 
 #[derive(Debug)]
-pub(super) struct Library {
+pub struct Library {
     pub name: String,
     pub source: Source,
     pub functions: Definitions,
@@ -36,7 +40,7 @@ impl Library {
             None => arguments::encode([name.as_bytes(), &[flags.0]]),
         };
         let functions: Vec<Vec<u8>> = self.functions.values().map(encode).collect();
-        let mut parts = vec![LIBRARY_CHUNK, &self.source.text];
+        let mut parts = vec![MARK, &self.source.text];
         parts.extend(functions.iter().map(Vec::as_slice));
         arguments::encode(parts)
     }
@@ -47,7 +51,7 @@ impl Library {
 pub struct Libraries(BTreeMap<String, Arc<Library>>);
 
 impl Libraries {
-    pub(super) fn all(&self) -> impl Iterator<Item = &Library> {
+    pub fn all(&self) -> impl Iterator<Item = &Library> {
         self.0.values().map(Arc::as_ref)
     }
 
@@ -56,20 +60,20 @@ impl Libraries {
     }
 
     /// Returns the library of a function, whose name is in lower case.
-    pub(super) fn owner(&self, function: &str) -> Option<&Library> {
+    pub fn owner(&self, function: &str) -> Option<&Library> {
         self.all().find(|library| library.functions.contains_key(function))
     }
 
     /// Removes a library, and returns whether it was there.
-    pub(super) fn remove(&mut self, name: &str) -> bool {
+    pub fn remove(&mut self, name: &str) -> bool {
         self.0.remove(name).is_some()
     }
 
-    pub(super) fn insert(&mut self, library: Library) -> Worded {
+    pub fn insert(&mut self, library: Library) -> Result {
         if let Some((_, taken)) =
             library.functions.iter().find(|(name, _)| self.owner(name).is_some())
         {
-            return Err(format!("ERR Function {} already exists", taken.name));
+            return Err(format!("ERR Function {} already exists", taken.name).into());
         }
         if self.all().map(|other| other.size).sum::<usize>() + library.size > MAX_SIZE {
             return Err("ERR too many or too large libraries: delete one first".into());

@@ -6,11 +6,10 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use messages::Level;
 
-use super::Users;
-use crate::arguments::{self, Arguments};
-use crate::scope::{self, Scope};
-use crate::transactions::Transaction;
-use crate::{Store, reply};
+use crate::protocol::arguments::{self, Arguments};
+use crate::protocol::reply;
+use crate::protocol::scope::{self, Scope};
+use crate::users::all::Users;
 
 /// Name of the query for the users. The version that the asker has follows it.
 const QUESTION: &[u8] = b"raft.users";
@@ -80,7 +79,7 @@ impl Mirror {
         self.0.has_level.fetch_or(level >= Level::EIGHTH, Ordering::Release);
     }
 
-    fn publish(&self, users: Arc<Users>) {
+    pub(crate) fn publish(&self, users: Arc<Users>) {
         self.on_level(Level::EIGHTH);
         self.0.has_users.store(true, Ordering::Release);
         let mut known = self.known();
@@ -89,23 +88,10 @@ impl Mirror {
         }
     }
 
-    /// Presumes that a command of the log will be applied.
-    pub(crate) fn presume(&self, command: &[u8]) {
-        let Some((scope, request)) = scoped(command) else { return };
-        match Transaction::of(&request) {
-            Some(all) => all.commands().filter_map(scoped).for_each(|one| self.presume_one(one)),
-            None => self.presume_one((scope, request)),
-        }
-    }
-
-    fn presume_one(&self, (scope, request): (Scope, Arguments)) {
-        if request.behind_name(b"acl").is_some() {
-            let mut trial =
-                Store { users: self.users(), scope, level: Level::NEWEST, ..Store::new() };
-            trial.execute(request, &mut Vec::new());
-            self.known().presumed = Some(trial.users);
-            self.0.has_users.store(true, Ordering::Release);
-        }
+    /// Presumes that the users will be these, until the cluster has answered.
+    pub(crate) fn presume(&self, users: Arc<Users>) {
+        self.known().presumed = Some(users);
+        self.0.has_users.store(true, Ordering::Release);
     }
 
     fn known(&self) -> MutexGuard<'_, Known> {
@@ -114,7 +100,7 @@ impl Mirror {
 }
 
 /// Splits a request that states a scope, as all about users do.
-fn scoped(request: &[u8]) -> Option<(Scope, Arguments<'_>)> {
+pub(crate) fn scoped(request: &[u8]) -> Option<(Scope, Arguments<'_>)> {
     let mut request = Arguments::again(request);
     Some((Scope::take(&mut request)?, request))
 }
@@ -129,20 +115,8 @@ pub(crate) fn known_version(request: &Arguments) -> Option<u64> {
     Some(u64::from_le_bytes(request.behind_name(QUESTION)?.shift().try_into().ok()?))
 }
 
-impl Store {
-    /// A store without keys that shows its users in `mirror`, as do those that replace it.
-    pub fn mirrored(mirror: Mirror) -> Store {
-        Store { mirror, ..Store::new() }
-    }
-
-    pub(crate) fn set_users(&mut self, users: Users) {
-        self.users = Arc::new(users);
-        self.mirror.publish(Arc::clone(&self.users));
-    }
-
-    /// Answers a [`Mirror::question`].
-    pub(crate) fn put_users(&self, known_version: u64, reply: &mut Vec<u8>) {
-        let newer = (self.users.version > known_version).then(|| self.users.encode()).flatten();
-        reply.extend_from_slice(newer.as_deref().unwrap_or(reply::NULL));
-    }
+/// Answers a [`Mirror::question`].
+pub(crate) fn answer(users: &Users, known_version: u64, reply: &mut Vec<u8>) {
+    let newer = (users.version > known_version).then(|| users.encode()).flatten();
+    reply.extend_from_slice(newer.as_deref().unwrap_or(reply::NULL));
 }

@@ -1,17 +1,18 @@
 //! Whose reply a session keeps. Sessions know no users, and their ids can be guessed. So the reply
 //! itself names its user, and the server shows it to nobody else.
 
-use super::UserId;
-use crate::view::View;
+use crate::protocol::scope::Scope;
+use crate::protocol::user_id::UserId;
+use crate::users::all::Users;
 
 /// Begins a reply that names its user. No reply of RESP begins so.
 const MARK: u8 = b'@';
 
 /// Begins the reply to a command.
-pub(crate) fn put(view: View, reply: &mut Vec<u8>) {
-    if view.scope.in_session && !view.store.users.are_initial() {
+pub(crate) fn put(scope: Scope, users: &Users, reply: &mut Vec<u8>) {
+    if scope.in_session && !users.are_initial() {
         reply.push(MARK);
-        reply.extend_from_slice(&view.scope.user.account().0.to_le_bytes());
+        reply.extend_from_slice(&scope.user.account().0.to_le_bytes());
     }
 }
 

@@ -1,9 +1,9 @@
 //! The words of `ACL SETUSER`, as the log holds them: passwords are hashed already. Whether a
 //! command exists is for the server to check, since versions of the program differ in that.
 
-use crate::categories::Categories;
-use crate::command::Handled;
-use crate::reply;
+use crate::protocol::categories::Categories;
+use crate::protocol::error::Error;
+use crate::protocol::reply;
 
 /// The reason why a rule with an unknown name is refused.
 pub const UNKNOWN_NAME: &str = "Unknown command or category name in ACL";
@@ -64,7 +64,7 @@ impl Rule {
     ///
     /// # Errors
     /// The reason why it is no rule.
-    pub fn parse(word: &[u8]) -> Handled<Rule> {
+    pub fn parse(word: &[u8]) -> Result<Rule, &'static str> {
         Ok(match &word.to_ascii_lowercase()[..] {
             b"" | b"sanitize-payload" | b"skip-sanitize-payload" | b"clearselectors" => {
                 Rule::Nothing
@@ -94,16 +94,19 @@ impl Rule {
 
 /// Appends the error for a word that was refused.
 pub fn refuse(word: &[u8], reason: &str, out: &mut Vec<u8>) {
+    reply::error_bytes(out, refusal(word, reason).text());
+}
+
+pub(crate) fn refusal(word: &[u8], reason: &str) -> Error {
     let word = reply::quotable(word, 128);
-    let text = [b"ERR Error in ACL SETUSER modifier '", word, b"': ", reason.as_bytes()];
-    reply::error_bytes(out, &text.concat());
+    [b"ERR Error in ACL SETUSER modifier '", word, b"': ", reason.as_bytes()].concat().into()
 }
 
 /// Checks the name of a user.
 ///
 /// # Errors
 /// The text of Redis's error.
-pub fn check_name(name: &[u8]) -> Handled {
+pub fn check_name(name: &[u8]) -> Result<(), &'static str> {
     is_one_word(name).then_some(()).ok_or("ERR Usernames can't contain spaces or null characters")
 }
 
@@ -111,7 +114,7 @@ fn is_one_word(bytes: &[u8]) -> bool {
     !bytes.iter().any(|byte| matches!(byte, 0 | b'\t'..=b'\r' | b' '))
 }
 
-fn hash(digits: &[u8]) -> Handled<PasswordHash> {
+fn hash(digits: &[u8]) -> Result<PasswordHash, &'static str> {
     let are_valid = digits.iter().all(|digit| matches!(digit, b'0'..=b'9' | b'a'..=b'f'));
     digits.try_into().ok().filter(|_| are_valid).ok_or(
         "The password hash must be exactly 64 characters and contain only lowercase hexadecimal \
@@ -119,7 +122,7 @@ fn hash(digits: &[u8]) -> Handled<PasswordHash> {
     )
 }
 
-fn keys(word: &[u8]) -> Handled<Rule> {
+fn keys(word: &[u8]) -> Result<Rule, &'static str> {
     let tilde = word.iter().position(|byte| *byte == b'~').ok_or(SYNTAX)?;
     let may_write = match &word[..tilde].to_ascii_uppercase()[..] {
         b"" | b"%RW" | b"%WR" => true,
@@ -130,7 +133,7 @@ fn keys(word: &[u8]) -> Handled<Rule> {
     Ok(Rule::Keys(KeyPattern { pattern: word[tilde + 1..].into(), may_write }))
 }
 
-fn commands(allows: bool, name: &[u8]) -> Handled<Rule> {
+fn commands(allows: bool, name: &[u8]) -> Result<Rule, &'static str> {
     let category = name.strip_prefix(b"@").map(|name| Categories::named(name).ok_or(UNKNOWN_NAME));
     let name = String::from_utf8(name.into()).or(Err(UNKNOWN_NAME))?;
     Ok(Rule::Commands(Grant { allows, name, category: category.transpose()? }))

@@ -1,9 +1,8 @@
 //! One user: passwords, and rights to commands and keys.
 
-use super::rule::{Grant, KeyPattern, PasswordHash, Rule};
-use crate::categories::Categories;
-use crate::command::Handled;
-use crate::glob;
+use crate::protocol::categories::Categories;
+use crate::protocol::glob;
+use crate::users::rule::{Grant, KeyPattern, PasswordHash, Rule};
 
 /// Maximum number of passwords, patterns and rules for commands of one user.
 const MOST_RULES: usize = 1000;
@@ -29,11 +28,11 @@ pub struct User {
 
 impl User {
     /// A user who may do nothing.
-    pub(super) fn new(name: &[u8]) -> User {
+    pub(crate) fn new(name: &[u8]) -> User {
         User { name: name.into(), ..User::default() }
     }
 
-    pub(super) fn unrestricted(name: &[u8]) -> User {
+    pub(crate) fn unrestricted(name: &[u8]) -> User {
         User {
             is_on: true,
             takes_any_password: true,
@@ -45,7 +44,7 @@ impl User {
     }
 
     /// Applies a rule. After an error the user must not be used.
-    pub(super) fn change(&mut self, rule: Rule) -> Handled {
+    pub(crate) fn change(&mut self, rule: Rule) -> Result<(), &'static str> {
         match rule {
             Rule::Nothing => {}
             Rule::Reset => *self = User::new(&self.name),
@@ -73,7 +72,7 @@ impl User {
         if count > MOST_RULES { Err("A user has at most 1000 rules") } else { Ok(()) }
     }
 
-    fn add_keys(&mut self, new: KeyPattern) -> Handled {
+    fn add_keys(&mut self, new: KeyPattern) -> Result<(), &'static str> {
         let is_all = |keys: &KeyPattern| keys.may_write && keys.pattern == b"*";
         if is_all(&new) {
             self.keys.clear();
@@ -90,7 +89,7 @@ impl User {
         Ok(())
     }
 
-    fn add_channels(&mut self, pattern: Vec<u8>) -> Handled {
+    fn add_channels(&mut self, pattern: Vec<u8>) -> Result<(), &'static str> {
         if pattern == b"*" {
             self.channels.clear();
         } else if self.channels == [b"*"] {
@@ -115,7 +114,7 @@ impl User {
     }
 
     /// Returns whether the user may run a command whose first argument is `first`.
-    pub(super) fn may_run(&self, name: &str, categories: Categories, first: &[u8]) -> bool {
+    pub(crate) fn may_run(&self, name: &str, categories: Categories, first: &[u8]) -> bool {
         let names_it = |grant: &&Grant| match grant.category {
             Some(category) => category.meets(categories),
             None => {
@@ -127,11 +126,11 @@ impl User {
         self.grants.iter().rfind(names_it).map_or(self.all_commands, |grant| grant.allows)
     }
 
-    pub(super) fn may_read_any_key(&self) -> bool {
+    pub(crate) fn may_read_any_key(&self) -> bool {
         self.keys.iter().any(|keys| keys.pattern == b"*")
     }
 
-    pub(super) fn may_access(&self, key: &[u8], writes: bool) -> bool {
+    pub(crate) fn may_access(&self, key: &[u8], writes: bool) -> bool {
         let mut patterns = self.keys.iter().filter(|keys| keys.may_write || !writes);
         // As a pattern of `KEYS`, a star does not match the empty key.
         patterns.any(|keys| keys.pattern == b"*" || glob::matches(&keys.pattern, key))

@@ -1,7 +1,8 @@
 //! Tells what a typed command means to the checker. Must never take a command for another one.
 
 use linearizability::kv::{Bytes, Command};
-use store::commands::{self, Keys};
+use store::commands::Keys;
+use store::rows;
 
 /// The meaning of a command for the checker.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -35,7 +36,7 @@ pub fn meaning(words: &[Bytes]) -> Meaning {
             // `EXEC` does change keys, but only after `MULTI`, which `Connection` handles itself.
             None if redis_server::changes_no_key(name.as_bytes()) => Meaning::Nothing,
             None if matches!(name, "FLUSHALL" | "FLUSHDB") => Meaning::RemovesAll,
-            None => match commands::find(name.as_bytes()).map(|command| command.keys) {
+            None => match rows::find(name.as_bytes()).map(|row| row.keys.places) {
                 Some(Keys::Unnamed | Keys::Declared) => Meaning::Anything,
                 _ => Meaning::Unknown,
             },
@@ -111,7 +112,7 @@ mod tests {
         assert_eq!(of("readonly"), Meaning::Staleness(true));
         assert_eq!(of("info raft"), Meaning::Nothing);
         for name in redis_server::commands() {
-            let writes = commands::find(name.as_bytes()).is_some_and(|command| command.is_write());
+            let writes = rows::find(name.as_bytes()).is_some_and(|command| command.is_write());
             if !writes && name != "raft.do" {
                 assert_ne!(of(&format!("{name} a")), Meaning::Unknown, "{name}");
             }

@@ -1,0 +1,114 @@
+//! Unions, intersections and differences, of sets and of sorted sets.
+
+use std::collections::BTreeMap;
+
+use crate::keyspace::view::View;
+use crate::keyspace::work;
+use crate::memory::collection::Collection;
+use crate::memory::element::Kind;
+use crate::protocol::error::Result;
+use crate::protocol::numbers::at_least;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Operator {
+    Union,
+    Intersection,
+    Difference,
+}
+
+/// A member with its score.
+pub type Scored<'a> = (&'a [u8], f64);
+
+/// Collections to combine, and how.
+pub struct Operands<'a> {
+    view: View<'a>,
+    /// At least one, each with the weight of its scores.
+    pub weighted: Vec<(&'a Collection, f64)>,
+    /// Makes one score of two.
+    pub aggregate: fn(f64, f64) -> f64,
+    /// The number of members after which an intersection stops.
+    limit: usize,
+}
+
+pub fn sum(one: f64, other: f64) -> f64 {
+    or_zero(one + other)
+}
+
+fn or_zero(score: f64) -> f64 {
+    if score.is_nan() { 0.0 } else { score }
+}
+
+/// Parses the value of `LIMIT`, for [`Operands::count_common`].
+pub fn limit(argument: &[u8]) -> Result<usize> {
+    at_least(0, argument, "ERR LIMIT can't be negative")
+}
+
+impl<'a> Operands<'a> {
+    pub fn of<'k>(
+        view: View<'a>,
+        keys: impl Iterator<Item = &'k [u8]>,
+        kinds: &[Kind],
+    ) -> Result<Operands<'a>> {
+        let weighted =
+            keys.map(|key| Ok((view.any_of(key, kinds)?, 1.0))).collect::<Result<_>>()?;
+        Ok(Operands { view, weighted, aggregate: sum, limit: usize::MAX })
+    }
+
+    /// Counts the intersection, up to `limit` unless that is 0.
+    pub fn count_common(self, limit: usize) -> Result<usize> {
+        let limit = if limit == 0 { self.limit } else { limit };
+        Ok(Operands { limit, ..self }.combine(Operator::Intersection)?.len())
+    }
+
+    pub fn combine(mut self, operator: Operator) -> Result<Vec<Scored<'a>>> {
+        if operator != Operator::Difference {
+            // Redis adds scores in this order, too, which decides how they are rounded.
+            self.weighted.sort_by_key(|(collection, _)| collection.len());
+        }
+        let (first, others) = (self.weighted[0], &self.weighted[1..]);
+        let of_all =
+            self.weighted.iter().map(|(each, _)| work::of(*each)).fold(0, usize::saturating_add);
+        let of_lookups = work::of(first.0).saturating_mul(self.weighted.len());
+        self.view.afford(if operator == Operator::Union {
+            of_all
+        } else {
+            of_all.min(of_lookups)
+        })?;
+        Ok(match operator {
+            Operator::Union => {
+                let mut all = BTreeMap::new();
+                for (member, score) in self.weighted.iter().copied().flat_map(scored) {
+                    all.entry(member)
+                        .and_modify(|old| *old = (self.aggregate)(*old, score))
+                        .or_insert(score);
+                }
+                all.into_iter().collect()
+            }
+            Operator::Intersection => {
+                let in_all = |(member, mut score)| {
+                    for (other, weight) in others {
+                        score = (self.aggregate)(score, other.score(member)? * weight);
+                    }
+                    Some((member, score))
+                };
+                scored(first).filter_map(in_all).take(self.limit).collect()
+            }
+            Operator::Difference if of_lookups <= of_all => scored(first)
+                .filter(|(member, _)| !others.iter().any(|(other, _)| other.contains(member)))
+                .collect(),
+            Operator::Difference => {
+                let mut left: BTreeMap<_, _> = scored(first).collect();
+                others
+                    .iter()
+                    .copied()
+                    .flat_map(scored)
+                    .for_each(|(member, _)| _ = left.remove(member));
+                left.into_iter().collect()
+            }
+        })
+    }
+}
+
+fn scored((collection, weight): (&Collection, f64)) -> impl Iterator<Item = Scored<'_>> {
+    collection.iter().map(move |element| (element.member, or_zero(element.score() * weight)))
+}

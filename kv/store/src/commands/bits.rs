@@ -1,0 +1,190 @@
+//! Commands on the bits of strings. Bit 0 is the highest of the first byte.
+
+use std::ops::Range;
+
+use crate::commands::ranges;
+use crate::commands::row::Price::{By, Free, Growth};
+use crate::commands::row::{Bill, Call, EIGHTH, Row, STRINGS, row};
+use crate::keyspace::store::{Lifetime, Store};
+use crate::keyspace::view::View;
+use crate::protocol::arguments::Arguments;
+use crate::protocol::categories::{BITMAP, FAST};
+use crate::protocol::error::Result;
+use crate::protocol::key_uses::{CHANGES, READS, REPLACES, key, unlike};
+use crate::protocol::keys::Keys::Rest;
+use crate::protocol::limits::MAX_VALUE;
+use crate::protocol::numbers::integer;
+use crate::protocol::reply::{self, SYNTAX_ERROR};
+
+#[rustfmt::skip]
+pub const ROWS: &[Row] = &[
+    row("getbit", 3, EIGHTH, &[BITMAP, FAST], key(READS), Free, "K N")
+        .reads(getbit),
+    row("setbit", 4, EIGHTH, &[BITMAP], key(CHANGES), Growth(0), "K N 1")
+        .grows(setbit),
+    row("bitcount", -2, EIGHTH, &[BITMAP], key(READS), STRINGS, "K")
+        .reads(bitcount),
+    row("bitpos", -3, EIGHTH, &[BITMAP], key(READS), STRINGS, "K 1")
+        .reads(bitpos),
+    row("bitop", -4, EIGHTH, &[BITMAP], unlike(Rest, REPLACES, READS), By(price_of_bitop),
+        "xor K K K")
+        .grows(bitop),
+];
+
+const BAD_OFFSET: &str = "ERR bit offset is not an integer or out of range";
+
+/// Maximum size of all strings that one `BITOP` reads, in bytes. Every node is busy meanwhile.
+const MAX_OPERANDS: u64 = 1 << 30;
+
+/// Parses the offset of a bit, which is given in units of `width` bits.
+pub fn offset(argument: &[u8], width: u32) -> Result<u64> {
+    let bits = reply::parse_decimal(argument).and_then(|units| units.checked_mul(width.into()));
+    Ok(bits.and_then(|bits| u32::try_from(bits).ok()).map(u64::from).ok_or(BAD_OFFSET)?)
+}
+
+/// Returns the length in bytes that a string needs for this number of bits, if it may be so long.
+pub fn length_for(bits: u64) -> Result<usize> {
+    Ok(Some(bits.div_ceil(8) as usize).filter(|length| *length <= MAX_VALUE).ok_or(BAD_OFFSET)?)
+}
+
+/// Returns a bit; those behind the string are zero.
+pub fn bit(string: &[u8], offset: u64) -> bool {
+    string.get((offset / 8) as usize).is_some_and(|byte| byte & (0x80 >> (offset % 8)) != 0)
+}
+
+pub fn set_bit(string: &mut [u8], offset: u64, on: bool) {
+    if bit(string, offset) != on {
+        string[(offset / 8) as usize] ^= 0x80 >> (offset % 8);
+    }
+}
+
+fn getbit(view: View, call: &mut Call) -> Result {
+    let (key, offset) = (call.shift(), offset(call.shift(), 1)?);
+    reply::boolean(call.reply, bit(view.string(key)?.unwrap_or_default(), offset));
+    Ok(())
+}
+
+fn setbit(store: &mut Store, call: &mut Call) -> Result {
+    let (key, offset) = (call.shift(), offset(call.shift(), 1)?);
+    let length = length_for(offset + 1)?;
+    let on = match call.shift() {
+        b"0" => false,
+        b"1" => true,
+        _ => return Err("ERR bit is not an integer or out of range".into()),
+    };
+    let string = store.string(key)?.unwrap_or_default();
+    let before = bit(string, offset);
+    if before != on || string.len() < length {
+        store.change(key, |pair| pair.change_padded(length, |all| set_bit(all, offset, on)));
+    }
+    reply::boolean(call.reply, before);
+    Ok(())
+}
+
+/// Parses the unit of a range, and returns its number of bits.
+fn unit(argument: Option<&[u8]>) -> Result<usize> {
+    match argument.map(<[u8]>::to_ascii_uppercase).as_deref() {
+        None | Some(b"BYTE") => Ok(8),
+        Some(b"BIT") => Ok(1),
+        Some(_) => Err(SYNTAX_ERROR.into()),
+    }
+}
+
+fn bits_between(first: i64, last: i64, unit: usize, string: &[u8]) -> Range<u64> {
+    let units = ranges::between(first, last, string.len() * 8 / unit);
+    (units.start * unit) as u64..(units.end * unit) as u64
+}
+
+/// Splits a range of bits into its whole bytes, and the bits before and behind them.
+fn split(string: &[u8], bits: Range<u64>) -> (Range<u64>, &[u8], Range<u64>) {
+    let start = bits.start.next_multiple_of(8).min(bits.end);
+    let end = (bits.end / 8 * 8).max(start);
+    (bits.start..start, &string[(start / 8) as usize..(end / 8) as usize], end..bits.end)
+}
+
+fn bitcount(view: View, call: &mut Call) -> Result {
+    let string = view.string(call.shift())?;
+    let bits = match (string, call.arguments.len()) {
+        (None, _) => 0..0,
+        (Some(string), 0) => bits_between(0, -1, 8, string),
+        (Some(string), 2 | 3) => match (integer(call.shift())?, integer(call.shift())?) {
+            (first, last) if ranges::is_reversed(first, last) => 0..0,
+            (first, last) => bits_between(first, last, unit(call.arguments.next())?, string),
+        },
+        (Some(_), _) => return Err(SYNTAX_ERROR.into()),
+    };
+    let string = string.unwrap_or_default();
+    let (before, bytes, behind) = split(string, bits);
+    let in_bytes: usize = bytes.iter().map(|byte| byte.count_ones() as usize).sum();
+    reply::count(call.reply, in_bytes + before.chain(behind).filter(|at| bit(string, *at)).count());
+    Ok(())
+}
+
+fn bitpos(view: View, call: &mut Call) -> Result {
+    let (key, wanted) = (call.shift(), integer(call.shift())?);
+    if !matches!(wanted, 0 | 1) {
+        return Err("ERR The bit argument must be 1 or 0.".into());
+    }
+    let found = match view.string(key)? {
+        Some(string) => find(string, wanted == 1, &mut call.arguments)?,
+        None => (wanted == 0).then_some(0),
+    };
+    reply::integer(call.reply, found.map_or(-1, u64::cast_signed));
+    Ok(())
+}
+
+/// Returns the first such bit within a range. One without an end includes the zeros behind the string.
+fn find(string: &[u8], wanted: bool, range: &mut Arguments) -> Result<Option<u64>> {
+    if range.len() > 3 {
+        return Err(SYNTAX_ERROR.into());
+    }
+    let first = range.next().map_or(Ok(0), integer)?;
+    let (last, unit) = (range.next(), unit(range.next())?);
+    let bits = bits_between(first, last.map_or(Ok(-1), integer)?, unit, string);
+    let end = bits.end + u64::from(last.is_none() && !bits.is_empty());
+    let (before, bytes, _) = split(string, bits);
+    let other = if wanted { 0 } else { u8::MAX };
+    let skipped = bytes.iter().take_while(|byte| **byte == other).count();
+    let rest = before.end + 8 * skipped as u64..end;
+    Ok(before.chain(rest).find(|at| bit(string, *at) == wanted))
+}
+
+fn price_of_bitop(bill: Bill) -> usize {
+    bill.lengths().max().unwrap_or(0).saturating_mul(bill.arguments.len()) / 8
+}
+
+fn bitop(store: &mut Store, call: &mut Call) -> Result {
+    let (operation, target) = (call.shift(), call.shift());
+    let strings: Vec<&[u8]> =
+        call.arguments.clone().map(|key| store.get(key).unwrap_or_default()).collect();
+    let longest = strings.iter().map(|string| string.len()).max().unwrap_or(0);
+    if longest as u64 * strings.len() as u64 > MAX_OPERANDS {
+        return Err("ERR BITOP would read more than 1 GiB: combine fewer keys at a time".into());
+    }
+    let result = match &operation.to_ascii_uppercase()[..] {
+        b"AND" => combine(vec![u8::MAX; longest], &strings, |one, other| one & other),
+        b"OR" => combine(vec![0; longest], &strings, |one, other| one | other),
+        b"XOR" => combine(vec![0; longest], &strings, |one, other| one ^ other),
+        b"NOT" if strings.len() == 1 => strings[0].iter().map(|byte| !byte).collect(),
+        b"NOT" => return Err("ERR BITOP NOT must be called with a single source key.".into()),
+        _ => return Err(SYNTAX_ERROR.into()),
+    };
+    call.arguments.by_ref().try_for_each(|key| store.string(key).map(drop))?;
+    if result.is_empty() {
+        store.remove(target);
+    } else {
+        store.set(target, &result, Lifetime::Endless);
+    }
+    reply::count(call.reply, longest);
+    Ok(())
+}
+
+/// Combines `result` with each string, filled with zeros to the same length.
+fn combine(mut result: Vec<u8>, strings: &[&[u8]], operation: impl Fn(u8, u8) -> u8) -> Vec<u8> {
+    for string in strings {
+        let (front, rest) = result.split_at_mut(string.len());
+        front.iter_mut().zip(*string).for_each(|(byte, other)| *byte = operation(*byte, *other));
+        rest.iter_mut().for_each(|byte| *byte = operation(*byte, 0));
+    }
+    result
+}

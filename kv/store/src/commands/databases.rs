@@ -1,0 +1,109 @@
+//! Commands that involve more than one database.
+
+use crate::commands::row::Price::Free;
+use crate::commands::row::{Call, EIGHTH, Row, STRINGS, row};
+use crate::keyspace::store::Store;
+use crate::keyspace::work;
+use crate::protocol::categories::{self, DANGEROUS, FAST};
+use crate::protocol::error::Result;
+use crate::protocol::key_uses::{ANY_KEY, CHANGES, READS, REPLACES, key, unlike};
+use crate::protocol::keys::Keys::Two;
+use crate::protocol::reply::{self, SYNTAX_ERROR};
+use crate::protocol::scope::DATABASES;
+
+#[rustfmt::skip]
+pub const ROWS: &[Row] = &[
+    row("move", 3, EIGHTH, &[categories::KEYSPACE, FAST], key(CHANGES), STRINGS, "K 1")
+        .writes(move_key),
+    row("copy", -3, EIGHTH, &[categories::KEYSPACE], unlike(Two, READS, REPLACES), STRINGS,
+        "K K db 1 replace")
+        .grows(copy),
+    row("swapdb", 3, EIGHTH, &[categories::KEYSPACE, FAST, DANGEROUS], ANY_KEY, Free, "0 1")
+        .writes(swapdb),
+];
+
+/// The query whose reply is a string with the lines of `INFO keyspace`.
+pub const KEYSPACE: &[u8] = b"\x01\x08keyspace";
+
+const SAME: &str = "ERR source and destination objects are the same";
+
+/// Parses the number of a database.
+///
+/// # Errors
+/// The text of Redis's error, if there is no such database.
+pub fn number(argument: &[u8]) -> std::result::Result<u8, &'static str> {
+    existing(narrow(argument)?)
+}
+
+fn narrow(argument: &[u8]) -> std::result::Result<i32, &'static str> {
+    i32::try_from(reply::parse_decimal(argument).ok_or(reply::NOT_AN_INTEGER)?)
+        .or(Err("ERR value is out of range, value must between -2147483648 and 2147483647"))
+}
+
+fn existing(number: i32) -> std::result::Result<u8, &'static str> {
+    let number = u8::try_from(number).ok().filter(|number| *number < DATABASES);
+    number.ok_or("ERR DB index is out of range")
+}
+
+/// Answers [`KEYSPACE`]. For Redis, too, an `avg_ttl` of 0 means that there is no estimate.
+pub fn put_keyspace(store: &Store, reply: &mut Vec<u8>) {
+    let mut lines = String::new();
+    for (number, database) in store.databases.iter().enumerate() {
+        let (keys, expires) = (database.pairs.len(), database.deadlines.count());
+        if keys > 0 {
+            lines += &format!("db{number}:keys={keys},expires={expires},avg_ttl=0\r\n");
+        }
+    }
+    reply::bulk(reply, lines.as_bytes());
+}
+
+fn move_key(store: &mut Store, call: &mut Call) -> Result {
+    let (key, target) = (call.shift(), number(call.shift())?);
+    if target == store.scope.database {
+        return Err(SAME.into());
+    }
+    let is_taken = store.view().of_database(target).contains(key);
+    let moved = if is_taken { None } else { store.remove(key) };
+    if let Some(pair) = &moved {
+        store.in_database(target, |store| store.put(key, pair.renamed(key)));
+    }
+    reply::boolean(call.reply, moved.is_some());
+    Ok(())
+}
+
+fn copy(store: &mut Store, call: &mut Call) -> Result {
+    let (old, new) = (call.shift(), call.shift());
+    let (mut target, mut replaces) = (store.scope.database, false);
+    while let Some(option) = call.arguments.next() {
+        match &option.to_ascii_uppercase()[..] {
+            b"REPLACE" => replaces = true,
+            b"DB" => target = number(call.arguments.next().ok_or(SYNTAX_ERROR)?)?,
+            _ => return Err(SYNTAX_ERROR.into()),
+        }
+    }
+    if (new, target) == (old, store.scope.database) {
+        return Err(SAME.into());
+    }
+    let is_free = replaces || !store.view().of_database(target).contains(new);
+    let copied = store.pair(old).filter(|_| is_free).cloned();
+    if let Some(pair) = &copied {
+        store.view().spend(work::of(pair.value()));
+        store.in_database(target, |store| store.put(new, pair.renamed(new)));
+    }
+    reply::boolean(call.reply, copied.is_some());
+    Ok(())
+}
+
+fn swapdb(store: &mut Store, call: &mut Call) -> Result {
+    let one = narrow(call.shift()).or(Err("ERR invalid first DB index"))?;
+    let other = narrow(call.shift()).or(Err("ERR invalid second DB index"))?;
+    let (one, other) = (existing(one)?, existing(other)?);
+    if one != other {
+        for number in [one, other] {
+            store.in_database(number, |store| store.database().swapped = store.revision);
+        }
+        store.databases.swap(one.into(), other.into());
+    }
+    reply::ok(call.reply);
+    Ok(())
+}

@@ -1,0 +1,65 @@
+//! The commands that draw elements at random.
+
+use crate::commands::elements::{self, Shape};
+use crate::commands::row::Call;
+use crate::keyspace::view::View;
+use crate::memory::element::Kind;
+use crate::protocol::arguments::Arguments;
+use crate::protocol::error::Result;
+use crate::protocol::numbers::integer;
+use crate::protocol::reply::{self, SYNTAX_ERROR};
+
+/// Maximum number of elements that are drawn with repetition.
+const MOST_REPEATED: u64 = 1 << 22;
+
+/// `HRANDFIELD`, `SRANDMEMBER` and `ZRANDMEMBER`.
+pub fn random_elements(view: View, call: &mut Call, kind: Kind) -> Result {
+    let key = call.shift();
+    if call.arguments.len() == 0 {
+        let all = view.collection(key, kind)?;
+        reply::optional_bulk(
+            call.reply,
+            (!all.is_empty()).then(|| all.get(view.draw_below(all.len())).member),
+        );
+        return Ok(());
+    }
+    let (count, shape) = options(&mut call.arguments, kind)?;
+    let all = view.collection(key, kind)?;
+    let places = match count.unsigned_abs() {
+        different if count >= 0 || all.is_empty() => {
+            view.draw_places(different as usize, all.len())
+        }
+        repeated @ ..=MOST_REPEATED => (0..repeated).map(|_| view.draw_below(all.len())).collect(),
+        _ => {
+            return Err(
+                "ERR value is out of range, at most 4194304 elements are drawn at a time".into()
+            );
+        }
+    };
+    view.spend(places.len());
+    elements::put_all(view, call.reply, shape, places.len(), places.iter().map(|at| all.get(*at)))
+}
+
+fn options(arguments: &mut Arguments, kind: Kind) -> Result<(i64, Shape)> {
+    if kind == Kind::Set && arguments.len() > 1 {
+        return Err(SYNTAX_ERROR.into());
+    }
+    let count = integer(arguments.shift())?;
+    if count == i64::MIN {
+        let most = i64::MAX;
+        return Err(
+            format!("ERR value is out of range, value must between -{most} and {most}").into()
+        );
+    }
+    let shape = match (arguments.len(), kind, &arguments.shift().to_ascii_uppercase()[..]) {
+        (0, ..) => return Ok((count, Shape::Members)),
+        (1, Kind::Hash, b"WITHVALUES") => Shape::WithValues,
+        (1, Kind::SortedSet, b"WITHSCORES") => Shape::WithScores,
+        _ => return Err(SYNTAX_ERROR.into()),
+    };
+    if count.abs() > i64::MAX / 2 {
+        Err("ERR value is out of range".into())
+    } else {
+        Ok((count, shape))
+    }
+}

@@ -1,0 +1,191 @@
+//! What the commands on all collections share: replies with elements, places, and handlers.
+
+use std::ops::Range;
+
+use crate::commands::row::Call;
+use crate::keyspace::store::Store;
+use crate::keyspace::view::View;
+use crate::keyspace::work;
+use crate::memory::element::{Element, End, Kind};
+use crate::protocol::arguments::Arguments;
+use crate::protocol::error::Result;
+use crate::protocol::limits::MAX_REPLY;
+use crate::protocol::numbers::{at_least, integer};
+use crate::protocol::reply::{self, SYNTAX_ERROR};
+use crate::protocol::scores;
+
+pub const NOT_POSITIVE: &str = "ERR value is out of range, must be positive";
+pub const NO_NUMKEYS: &str = "ERR numkeys should be greater than 0";
+pub const REPLY_TOO_LONG: &str = "ERR reply exceeds 64 MiB: ask for fewer elements at a time";
+
+/// The form of a reply with elements.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Shape {
+    Members,
+    Values,
+    Set,
+    Map,
+    /// Pairs, which RESP2 does not nest.
+    WithValues,
+    WithScores,
+    /// Members and scores in one array, in both protocols.
+    FlatScores,
+    /// An array for each member and its score, in both protocols.
+    NestedScores,
+}
+
+/// Appends the parts of a reply, and fails as soon as they exceed [`MAX_REPLY`].
+pub fn put_each<T>(
+    view: View,
+    reply: &mut Vec<u8>,
+    parts: impl IntoIterator<Item = T>,
+    mut put: impl FnMut(&mut Vec<u8>, T),
+) -> Result {
+    let begin = reply.len();
+    for part in parts {
+        put(reply, part);
+        if reply.len() - begin > MAX_REPLY {
+            view.spend(MAX_REPLY / work::BYTES);
+            return Err(REPLY_TOO_LONG.into());
+        }
+    }
+    Ok(())
+}
+
+/// Appends a reply with `count` elements.
+pub fn put_all<'a>(
+    view: View,
+    reply: &mut Vec<u8>,
+    shape: Shape,
+    count: usize,
+    elements: impl Iterator<Item = Element<'a>>,
+) -> Result {
+    match shape {
+        Shape::Members | Shape::Values | Shape::NestedScores => reply::array(reply, count),
+        Shape::Set => reply::set(reply, count),
+        Shape::Map => reply::map(reply, count),
+        Shape::WithValues | Shape::WithScores => reply::pairs(reply, count),
+        Shape::FlatScores => reply::array(reply, 2 * count),
+    }
+    put_each(view, reply, elements, |reply, element| {
+        if shape == Shape::NestedScores {
+            reply::array(reply, 2);
+        }
+        if shape != Shape::Values {
+            reply::bulk(reply, element.member);
+        }
+        match shape {
+            Shape::Members | Shape::Set => {}
+            Shape::Values | Shape::Map | Shape::WithValues => reply::bulk(reply, element.value),
+            Shape::WithScores | Shape::FlatScores | Shape::NestedScores => {
+                scores::put(reply, Some(element.score()))
+            }
+        }
+    })
+}
+
+/// A first and a last place. Negative ones count from the end.
+#[derive(Clone, Copy, Debug)]
+pub struct Span(i64, i64);
+
+impl Span {
+    pub fn parse(first: &[u8], last: &[u8]) -> Result<Span> {
+        Ok(Span(integer(first)?, integer(last)?))
+    }
+
+    pub fn among(self, len: usize) -> Range<usize> {
+        let [first, last] = [self.0, self.1].map(|at| if at < 0 { at + len as i64 } else { at });
+        let end = last.saturating_add(1).clamp(0, len as i64);
+        first.clamp(0, end) as usize..end as usize
+    }
+}
+
+/// Parses the name of an end.
+pub fn end(word: &[u8], kind: Kind) -> Result<End> {
+    match (kind, &word.to_ascii_uppercase()[..]) {
+        (Kind::List, b"LEFT") | (Kind::SortedSet, b"MIN") => Ok(End::Front),
+        (Kind::List, b"RIGHT") | (Kind::SortedSet, b"MAX") => Ok(End::Back),
+        _ => Err(SYNTAX_ERROR.into()),
+    }
+}
+
+/// Parses how many elements to pop, which is the last argument if there is one.
+pub fn optional_count(arguments: &mut Arguments) -> Result<Option<usize>> {
+    if arguments.len() > 1 {
+        return Err(SYNTAX_ERROR.into());
+    }
+    arguments.next().map(|count| at_least(0, count, NOT_POSITIVE)).transpose()
+}
+
+/// `HLEN`, `LLEN`, `SCARD` and `ZCARD`.
+pub fn length(view: View, call: &mut Call, kind: Kind) -> Result {
+    view.collection(call.shift(), kind).map(|all| reply::count(call.reply, all.len()))
+}
+
+/// `HEXISTS` and `SISMEMBER`.
+pub fn contains(view: View, call: &mut Call, kind: Kind) -> Result {
+    view.collection(call.shift(), kind)
+        .map(|all| reply::boolean(call.reply, all.contains(call.arguments.shift())))
+}
+
+/// `HGETALL`, `HKEYS`, `HVALS` and `SMEMBERS`.
+pub fn list_all(view: View, call: &mut Call, kind: Kind, shape: Shape) -> Result {
+    let all = view.collection(call.shift(), kind)?;
+    put_all(view, call.reply, shape, all.len(), all.iter())
+}
+
+/// `HDEL`, `SREM` and `ZREM`.
+pub fn delete(store: &mut Store, call: &mut Call, kind: Kind) -> Result {
+    let count = store.edit(call.shift(), kind, |all| {
+        call.arguments.by_ref().map(|member| all.delete(member)).sum()
+    })?;
+    reply::count(call.reply, count);
+    Ok(())
+}
+
+/// Elements to take from an end.
+pub struct Pop {
+    pub kind: Kind,
+    pub end: End,
+    pub count: usize,
+    pub shape: Shape,
+}
+
+impl Pop {
+    /// Replies with the elements and removes them. If the reply is too long, all stay.
+    pub fn apply(self, store: &mut Store, key: &[u8], reply: &mut Vec<u8>) -> Result {
+        let all = store.collection(key, self.kind)?;
+        let places = self.end.part(0..all.len(), 0, self.count);
+        put_all(
+            store.view(),
+            reply,
+            self.shape,
+            places.len(),
+            all.elements(places.clone(), self.end),
+        )?;
+        store.edit(key, self.kind, |all| all.remove(places)).map(drop)
+    }
+}
+
+/// `LMPOP` and `ZMPOP`.
+pub fn pop_from_first(store: &mut Store, call: &mut Call, kind: Kind, shape: Shape) -> Result {
+    let keys = at_least(1, call.shift(), NO_NUMKEYS)?;
+    let keys: Vec<&[u8]> = call.arguments.by_ref().take(keys).collect();
+    let (end, mut count) = (end(call.shift(), kind)?, 1);
+    if let Some(mut rest) = call.arguments.behind_name(b"COUNT").filter(|rest| rest.len() > 0) {
+        count = at_least(1, rest.shift(), "ERR count should be greater than 0")?;
+        call.arguments = rest;
+    }
+    if call.arguments.len() > 0 {
+        return Err(SYNTAX_ERROR.into());
+    }
+    match keys.into_iter().find(|key| store.contains(key)) {
+        Some(key) => {
+            reply::array(call.reply, 2);
+            reply::bulk(call.reply, key);
+            Pop { kind, end, count, shape }.apply(store, key, call.reply)?;
+        }
+        None => reply::null_array(call.reply),
+    }
+    Ok(())
+}

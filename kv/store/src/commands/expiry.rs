@@ -1,0 +1,250 @@
+//! Commands on times to live. They use no clock but the log's, so that all nodes agree.
+
+use messages::Level;
+
+use crate::commands::row::Price::Free;
+use crate::commands::row::{Call, FIRST, Row, row};
+use crate::keyspace::pair::Pair;
+use crate::keyspace::store::{Lifetime, Store};
+use crate::keyspace::view::View;
+use crate::memory::deadline::{Clock, Deadline, Moment, Scale};
+use crate::protocol::arguments::Arguments;
+use crate::protocol::categories::{FAST, KEYSPACE, STRING};
+use crate::protocol::error::{Error, Result};
+use crate::protocol::key_uses::{CHANGES, READS, UPDATES, key};
+use crate::protocol::numbers::integer;
+use crate::protocol::reply::{self, SYNTAX_ERROR};
+
+#[rustfmt::skip]
+pub const ROWS: &[Row] = &[
+    row("expire", -3, FIRST, &[KEYSPACE, FAST], key(UPDATES), Free, "K 100000 | K N nx")
+        .writes(|store, call| expire(store, call, Form::SECONDS)),
+    row("pexpire", -3, FIRST, &[KEYSPACE, FAST], key(UPDATES), Free, "K 100000000 | K N")
+        .writes(|store, call| expire(store, call, Form::MILLISECONDS)),
+    row("expireat", -3, FIRST, &[KEYSPACE, FAST], key(UPDATES), Free, "K T | K T gt")
+        .writes(|store, call| expire(store, call, Form::UNIX_SECONDS)),
+    row("pexpireat", -3, FIRST, &[KEYSPACE, FAST], key(UPDATES), Free, "K M")
+        .writes(|store, call| expire(store, call, Form::UNIX_MILLISECONDS)),
+    row("persist", 2, FIRST, &[KEYSPACE, FAST], key(UPDATES), Free, "K")
+        .writes(persist),
+    row("getex", -2, FIRST, &[STRING, FAST], key(CHANGES), Free, "K persist | K px N | K exat T")
+        .writes(getex),
+    row("ttl", 2, FIRST, &[KEYSPACE, FAST], key(READS), Free, "K")
+        .reads(|view, call| show(view, call, |moment| rounded(moment.left(view.now)))),
+    row("pttl", 2, FIRST, &[KEYSPACE, FAST], key(READS), Free, "K")
+        .reads(|view, call| show(view, call, |moment| moment.left(view.now))),
+    row("expiretime", 2, FIRST, &[KEYSPACE, FAST], key(READS), Free, "K")
+        .reads(|view, call| show(view, call, |moment| rounded(moment.on_wall(view.now)))),
+    row("pexpiretime", 2, FIRST, &[KEYSPACE, FAST], key(READS), Free, "K")
+        .reads(|view, call| show(view, call, |moment| moment.on_wall(view.now))),
+];
+
+/// The form in which a command gives a time: its unit, and whether it counts from now or from the
+/// UNIX epoch.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Form {
+    in_seconds: bool,
+    since_epoch: bool,
+}
+
+impl Form {
+    /// Seconds from now.
+    pub const SECONDS: Form = Form { in_seconds: true, since_epoch: false };
+    /// Milliseconds from now.
+    pub const MILLISECONDS: Form = Form { in_seconds: false, since_epoch: false };
+    /// Seconds since the UNIX epoch.
+    const UNIX_SECONDS: Form = Form { in_seconds: true, since_epoch: true };
+    /// Milliseconds since the UNIX epoch.
+    pub const UNIX_MILLISECONDS: Form = Form { in_seconds: false, since_epoch: true };
+
+    /// Returns the form of a time that follows this option of `SET` and `GETEX`.
+    pub fn named(option: &[u8]) -> Option<Form> {
+        let forms = [
+            (&b"EX"[..], Form::SECONDS),
+            (b"PX", Form::MILLISECONDS),
+            (b"EXAT", Form::UNIX_SECONDS),
+            (b"PXAT", Form::UNIX_MILLISECONDS),
+        ];
+        forms.into_iter().find(|(name, _)| option.eq_ignore_ascii_case(name)).map(|(_, form)| form)
+    }
+
+    /// Returns the moment that a number in this form means; `None` if its milliseconds do not fit
+    /// in an `i64`.
+    fn moment(self, number: i64, now: Clock) -> Option<Moment> {
+        let span = if self.in_seconds { number.checked_mul(1000)? } else { number };
+        Some(match self.since_epoch {
+            true => Moment { millis: span, scale: now.scale_of_moments() },
+            false => {
+                let millis = span.checked_add(now.millis(Scale::Log))?;
+                Moment { millis, scale: Scale::Log }
+            }
+        })
+    }
+}
+
+fn invalid_time(name: &str) -> Error {
+    format!("ERR invalid expire time in '{name}' command").into()
+}
+
+/// The time to live that the options of `SET` and `GETEX` ask for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum RequestedTtl<'a> {
+    /// There is no such option.
+    Unstated,
+    /// `KEEPTTL`.
+    AsBefore,
+    /// `PERSIST`.
+    Endless,
+    /// A time, whose number is not parsed yet.
+    For(Form, &'a [u8]),
+}
+
+impl<'a> RequestedTtl<'a> {
+    /// Combines this with a further option; `None` if they exclude each other. An option may be
+    /// repeated, and then the last number counts.
+    pub fn and(self, other: RequestedTtl<'a>) -> Option<RequestedTtl<'a>> {
+        let together = match (self, other) {
+            (RequestedTtl::Unstated, _) => true,
+            (RequestedTtl::For(one, _), RequestedTtl::For(other, _)) => one == other,
+            (one, other) => one == other,
+        };
+        together.then_some(other)
+    }
+
+    /// Returns the lifetime of a key that the command `name` sets now. Fails if the number is not
+    /// positive, not a number, or too large.
+    pub fn lifetime(self, now: Clock, name: &str) -> Result<Lifetime> {
+        match self {
+            RequestedTtl::Unstated | RequestedTtl::Endless => Ok(Lifetime::Endless),
+            RequestedTtl::AsBefore => Ok(Lifetime::AsBefore),
+            RequestedTtl::For(form, number) => {
+                let number = integer(number)?;
+                let moment = if number > 0 { form.moment(number, now) } else { None };
+                moment.and_then(Deadline::at).map(Lifetime::Until).ok_or_else(|| invalid_time(name))
+            }
+        }
+    }
+}
+
+/// `EXPIRE` and its relatives.
+fn expire(store: &mut Store, call: &mut Call, form: Form) -> Result {
+    let (key, number) = (call.shift(), call.shift());
+    let conditions = Conditions::read(&mut call.arguments)?;
+    let moment = form.moment(integer(number)?, store.now);
+    let moment = moment.ok_or_else(|| invalid_time(call.row.name))?;
+    let sets =
+        store.pair(key).is_some_and(|pair| conditions.hold(pair.deadline(), moment, store.now));
+    match Deadline::at(moment).filter(|_| !moment.is_past(store.now)) {
+        _ if !sets => {}
+        Some(deadline) => store.change(key, |pair| pair.set_deadline(Some(deadline))),
+        None => drop(store.remove(key)),
+    }
+    reply::boolean(call.reply, sets);
+    Ok(())
+}
+
+/// Conditions under which `EXPIRE` and similar commands take effect.
+#[derive(Clone, Copy, Debug, Default)]
+struct Conditions {
+    if_none: bool,
+    if_some: bool,
+    if_later: bool,
+    if_earlier: bool,
+}
+
+impl Conditions {
+    /// Parses all options. Fails if one is unknown or some exclude each other.
+    fn read(options: &mut Arguments) -> Result<Conditions> {
+        let mut read = Conditions::default();
+        for option in options {
+            let is = |name: &[u8]| option.eq_ignore_ascii_case(name);
+            if is(b"NX") {
+                read.if_none = true;
+            } else if is(b"XX") {
+                read.if_some = true;
+            } else if is(b"GT") {
+                read.if_later = true;
+            } else if is(b"LT") {
+                read.if_earlier = true;
+            } else {
+                let quoted = reply::quotable(option, option.len());
+                return Err([b"ERR Unsupported option ", quoted].concat().into());
+            }
+        }
+        if read.if_none && (read.if_some || read.if_later || read.if_earlier) {
+            return Err(
+                "ERR NX and XX, GT or LT options at the same time are not compatible".into()
+            );
+        }
+        if read.if_later && read.if_earlier {
+            return Err("ERR GT and LT options at the same time are not compatible".into());
+        }
+        Ok(read)
+    }
+
+    /// Returns whether the conditions allow a change of the deadline. No deadline counts as later
+    /// than any other.
+    fn hold(self, old: Option<Deadline>, new: Moment, now: Clock) -> bool {
+        let old = old.map(|old| old.moment().on_wall(now));
+        let new = new.on_wall(now);
+        (!self.if_none || old.is_none())
+            && (!self.if_some || old.is_some())
+            && (!self.if_later || old.is_some_and(|old| new > old))
+            && (!self.if_earlier || old.is_none_or(|old| new < old))
+    }
+}
+
+fn persist(store: &mut Store, call: &mut Call) -> Result {
+    let key = call.shift();
+    let had_one = store.pair(key).is_some_and(|pair| pair.deadline().is_some());
+    if had_one {
+        store.change(key, |pair| pair.set_deadline(None));
+    }
+    reply::boolean(call.reply, had_one);
+    Ok(())
+}
+
+/// Parses the options of `GETEX`; `None` is a syntax error.
+fn getex_options<'a>(options: &mut Arguments<'a>) -> Option<RequestedTtl<'a>> {
+    let mut read = RequestedTtl::Unstated;
+    while let Some(option) = options.next() {
+        read = read.and(match option.eq_ignore_ascii_case(b"PERSIST") {
+            true => RequestedTtl::Endless,
+            false => RequestedTtl::For(Form::named(option)?, options.next()?),
+        })?;
+    }
+    Some(if read == RequestedTtl::Unstated { RequestedTtl::AsBefore } else { read })
+}
+
+fn getex(store: &mut Store, call: &mut Call) -> Result {
+    let key = call.shift();
+    let lasting = getex_options(&mut call.arguments).ok_or(SYNTAX_ERROR)?;
+    reply::optional_bulk(call.reply, store.string(key)?);
+    let Some(pair) = store.pair(key) else { return Ok(()) };
+    let has_deadline = pair.deadline().is_some();
+    match lasting.lifetime(store.now, "getex")? {
+        Lifetime::Until(deadline) if deadline.moment().is_past(store.now) => {
+            store.remove(key);
+        }
+        Lifetime::Until(deadline) => store.change(key, |pair| pair.set_deadline(Some(deadline))),
+        // At the first level, the key counts as changed for `WATCH` in any case.
+        Lifetime::Endless if has_deadline || store.level < Level::SECOND => {
+            store.change(key, |pair| pair.set_deadline(None));
+        }
+        Lifetime::Endless | Lifetime::AsBefore => {}
+    }
+    Ok(())
+}
+
+/// Replies with the number that `show` returns for the key's deadline, with -1 if the key has none,
+/// or with -2 if there is no such key.
+fn show(view: View, call: &mut Call, show: impl FnOnce(Moment) -> i64) -> Result {
+    let deadline = |pair: &Pair| pair.deadline().map_or(-1, |deadline| show(deadline.moment()));
+    reply::integer(call.reply, view.pair(call.arguments.shift()).map_or(-2, deadline));
+    Ok(())
+}
+
+/// Converts milliseconds to seconds, rounded to the nearest.
+fn rounded(millis: i64) -> i64 {
+    millis.saturating_add(500) / 1000
+}

@@ -1,0 +1,237 @@
+//! Commands that find the places in an area.
+
+use crate::commands::geo::sphere::{Area, Point};
+use crate::commands::geo::{metres_in, point_of, put_distance, put_point, take_point};
+use crate::commands::row::Price::PerArgument;
+use crate::commands::row::{Call, NINTH, Row, row};
+use crate::commands::{elements, sorted_sets};
+use crate::keyspace::store::Store;
+use crate::keyspace::view::View;
+use crate::keyspace::work;
+use crate::memory::collection::Collection;
+use crate::memory::element::{Element, End, Kind};
+use crate::protocol::arguments::Arguments;
+use crate::protocol::categories::GEO;
+use crate::protocol::error::Result;
+use crate::protocol::key_uses::{READS, REPLACES, key, unlike};
+use crate::protocol::keys::Keys::{Radius, Two};
+use crate::protocol::numbers::integer;
+use crate::protocol::reply::{self, SYNTAX_ERROR};
+use crate::protocol::scores;
+
+#[rustfmt::skip]
+pub const ROWS: &[Row] = &[
+    row("geosearch", -7, NINTH, &[GEO], key(READS), PerArgument, "g frommember K byradius 2000 km")
+        .reads(|view, call| list(view, call, Syntax::Options)),
+    row("geosearchstore", -8, NINTH, &[GEO], unlike(Two, REPLACES, READS), PerArgument,
+        "near g frommember K bybox 3000 2000 km storedist")
+        .grows(|store, call| list_or_store(store, call, Syntax::Options)),
+    row("georadius_ro", -6, NINTH, &[GEO], key(READS), PerArgument, "g N N 2000 km")
+        .reads(|view, call| list(view, call, Syntax::Point)),
+    row("georadius", -6, NINTH, &[GEO], unlike(Radius, READS, REPLACES), PerArgument,
+        "g N N 2000 km store near")
+        .grows(|store, call| list_or_store(store, call, Syntax::Point)),
+    row("georadiusbymember_ro", -5, NINTH, &[GEO], key(READS), PerArgument, "g K 2000 km")
+        .reads(|view, call| list(view, call, Syntax::Member)),
+    row("georadiusbymember", -5, NINTH, &[GEO], unlike(Radius, READS, REPLACES), PerArgument,
+        "g K 2000 km")
+        .grows(|store, call| list_or_store(store, call, Syntax::Member)),
+];
+
+/// How a command gives the centre and the area.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Syntax {
+    Options,
+    /// A point and a radius follow the key.
+    Point,
+    /// A member and a radius follow the key.
+    Member,
+}
+
+#[derive(Default)]
+struct Search<'a> {
+    /// The centre, if it was given as a point.
+    point: Option<Point>,
+    /// The centre, if it was given as a member.
+    member: Option<Point>,
+    circle: Option<Area>,
+    rectangle: Option<Area>,
+    /// Metres in the unit of distances.
+    unit: f64,
+    order: Option<End>,
+    count: Option<usize>,
+    takes_any: bool,
+    with_distance: bool,
+    with_hash: bool,
+    with_point: bool,
+    target: Option<&'a [u8]>,
+    stores_distance: bool,
+}
+
+impl<'a> Search<'a> {
+    fn parse<'v>(
+        view: View<'v>,
+        arguments: &mut Arguments<'a>,
+        syntax: Syntax,
+        writes: bool,
+    ) -> Result<(Search<'a>, &'v Collection)> {
+        let has_options = syntax == Syntax::Options;
+        let target = (has_options && writes).then(|| arguments.shift());
+        let mut search = Search { target, ..Search::default() };
+        let set = view.collection(arguments.shift(), Kind::SortedSet)?;
+        match syntax {
+            Syntax::Options => {}
+            Syntax::Member if set.is_empty() => _ = arguments.several::<3>(),
+            Syntax::Member => search.take_member(arguments, set)?,
+            Syntax::Point => search.point = Some(take_point(arguments)?),
+        }
+        if search.point.or(search.member).is_some() {
+            search.take_circle(arguments)?;
+        }
+        while let Some(option) = arguments.next() {
+            match (&option.to_ascii_uppercase()[..], arguments.len(), has_options) {
+                (b"WITHDIST", ..) => search.with_distance = true,
+                (b"WITHHASH", ..) => search.with_hash = true,
+                (b"WITHCOORD", ..) => search.with_point = true,
+                (b"ANY", ..) => search.takes_any = true,
+                (b"ASC", ..) => search.order = Some(End::Front),
+                (b"DESC", ..) => search.order = Some(End::Back),
+                (b"COUNT", 1.., _) => match integer(arguments.shift())? {
+                    count @ 1.. => search.count = Some(count as usize),
+                    _ => return Err("ERR COUNT must be > 0".into()),
+                },
+                (option @ (b"STORE" | b"STOREDIST"), 1.., false) if writes => {
+                    (search.target, search.stores_distance) =
+                        (arguments.next(), option != b"STORE");
+                }
+                (b"STOREDIST", _, true) if writes => search.stores_distance = true,
+                (b"FROMMEMBER", 1.., true) if search.point.is_none() => {
+                    search.take_member(arguments, set)?
+                }
+                (b"FROMLONLAT", 2.., true) if search.member.is_none() => {
+                    search.point = Some(take_point(arguments)?)
+                }
+                (b"BYRADIUS", 2.., true) if search.rectangle.is_none() => {
+                    search.take_circle(arguments)?
+                }
+                (b"BYBOX", 3.., true) if search.circle.is_none() => search.take_box(arguments)?,
+                _ => return Err(SYNTAX_ERROR.into()),
+            }
+        }
+        search.check(has_options).map(|()| (search, set))
+    }
+
+    fn take_member(&mut self, arguments: &mut Arguments, set: &Collection) -> Result {
+        self.member = point_of(set, arguments.shift()).or(set.is_empty().then(Point::default));
+        self.member.map(drop).ok_or("ERR could not decode requested zset member".into())
+    }
+
+    fn take_circle(&mut self, arguments: &mut Arguments) -> Result {
+        let radius = scores::parse(arguments.shift()).or(Err("ERR need numeric radius"))?;
+        if radius < 0.0 {
+            return Err("ERR radius cannot be negative".into());
+        }
+        self.unit = metres_in(arguments.shift())?;
+        self.circle = Some(Area::Circle { radius: radius * self.unit });
+        Ok(())
+    }
+
+    fn take_box(&mut self, arguments: &mut Arguments) -> Result {
+        let width = scores::parse(arguments.shift()).or(Err("ERR need numeric width"))?;
+        let height = scores::parse(arguments.shift()).or(Err("ERR need numeric height"))?;
+        if width < 0.0 || height < 0.0 {
+            return Err("ERR height or width cannot be negative".into());
+        }
+        self.unit = metres_in(arguments.shift())?;
+        self.rectangle = Some(Area::Box { width: width * self.unit, height: height * self.unit });
+        Ok(())
+    }
+
+    fn check(&self, has_options: bool) -> Result {
+        let name = if self.target.is_some() { "GEOSEARCHSTORE" } else { "GEOSEARCH" };
+        let error = if self.target.is_some() && self.details() > 0 {
+            let storing = if has_options { name } else { "STORE option in GEORADIUS" };
+            format!("{storing} is not compatible with WITHDIST, WITHHASH and WITHCOORD options")
+        } else if has_options && self.point.or(self.member).is_none() {
+            format!("exactly one of FROMMEMBER or FROMLONLAT can be specified for {name}")
+        } else if has_options && self.circle.or(self.rectangle).is_none() {
+            format!("exactly one of BYRADIUS and BYBOX can be specified for {name}")
+        } else if self.takes_any && self.count.is_none() {
+            "the ANY argument requires COUNT argument".into()
+        } else {
+            return Ok(());
+        };
+        Err(format!("ERR {error}").into())
+    }
+
+    fn details(&self) -> usize {
+        [self.with_distance, self.with_hash, self.with_point].map(usize::from).iter().sum()
+    }
+
+    /// Returns the places, each with its distance in metres.
+    fn run<'v>(&self, view: View, set: &'v Collection) -> Vec<(Element<'v>, f64)> {
+        let Some((centre, area)) = self.point.or(self.member).zip(self.circle.or(self.rectangle))
+        else {
+            return Vec::new();
+        };
+        let place = |score: u64| set.count_below(score as f64, false);
+        let near = area
+            .cover(centre)
+            .flat_map(|scores| set.elements(place(scores.start)..place(scores.end), End::Front));
+        let within = near.filter_map(|element| {
+            view.spend(1 + element.size() / work::BYTES);
+            let point = Point::of_score(element.score());
+            area.contains(centre, point).then(|| (element, centre.distance(point)))
+        });
+        let count = self.count.unwrap_or(usize::MAX);
+        let mut found: Vec<_> =
+            within.take(if self.takes_any { count } else { usize::MAX }).collect();
+        match self.order {
+            None if self.takes_any || self.count.is_none() => {}
+            None | Some(End::Front) => found.sort_by(|one, other| one.1.total_cmp(&other.1)),
+            Some(End::Back) => found.sort_by(|one, other| other.1.total_cmp(&one.1)),
+        }
+        found.truncate(count);
+        found
+    }
+
+    fn put(&self, view: View, set: &Collection, reply: &mut Vec<u8>) -> Result {
+        let found = self.run(view, set);
+        reply::array(reply, found.len());
+        elements::put_each(view, reply, found, |reply, (element, distance)| {
+            if self.details() > 0 {
+                reply::array(reply, 1 + self.details());
+            }
+            reply::bulk(reply, element.member);
+            if self.with_distance {
+                put_distance(reply, distance / self.unit);
+            }
+            if self.with_hash {
+                reply::integer(reply, element.score() as i64);
+            }
+            if self.with_point {
+                put_point(reply, Some(Point::of_score(element.score())));
+            }
+        })
+    }
+}
+
+fn list(view: View, call: &mut Call, syntax: Syntax) -> Result {
+    let (search, set) = Search::parse(view, &mut call.arguments, syntax, false)?;
+    search.put(view, set, call.reply)
+}
+
+fn list_or_store(store: &mut Store, call: &mut Call, syntax: Syntax) -> Result {
+    let view = store.view();
+    let (search, set) = Search::parse(view, &mut call.arguments, syntax, true)?;
+    let Some(target) = search.target else { return search.put(view, set, call.reply) };
+    let found = search.run(view, set).into_iter().map(|(element, distance)| {
+        (
+            element.member,
+            if search.stores_distance { distance / search.unit } else { element.score() },
+        )
+    });
+    let found = sorted_sets::collect(target, found);
+    reply::count(call.reply, store.set_collection(target, found));
+    Ok(())
+}

@@ -1,0 +1,198 @@
+//! Commands on keys of any type.
+
+use crate::commands::row::Price::{By, Free, PerArgument};
+use crate::commands::row::{Bill, Call, EIGHTH, FIRST, NINTH, Row, STRINGS, container, help, row};
+use crate::keyspace::store::Store;
+use crate::keyspace::view::View;
+use crate::protocol::arguments::Arguments;
+use crate::protocol::categories::{DANGEROUS, FAST, KEYSPACE};
+use crate::protocol::error::Result;
+use crate::protocol::glob;
+use crate::protocol::key_uses::{
+    ANY_KEY, CREATES, INSPECTS, NO_KEYS, REMOVES, REPLACES, TAKES, key, keys, unlike,
+};
+use crate::protocol::keys::Keys::{All, Two};
+use crate::protocol::limits::MAX_REPLY;
+use crate::protocol::numbers::integer;
+use crate::protocol::reply::{self, SYNTAX_ERROR};
+
+#[rustfmt::skip]
+pub const ROWS: &[Row] = &[
+    row("exists", -2, FIRST, &[KEYSPACE, FAST], keys(All, INSPECTS), Free, "K K")
+        .reads(exists),
+    row("del", -2, FIRST, &[KEYSPACE], keys(All, REMOVES), Free, "K K")
+        .writes(del),
+    row("type", 2, FIRST, &[KEYSPACE, FAST], key(INSPECTS), Free, "K")
+        .reads(type_of),
+    row("dbsize", 1, FIRST, &[KEYSPACE, FAST], NO_KEYS, Free, "")
+        .reads(dbsize),
+    row("keys", 2, FIRST, &[KEYSPACE, DANGEROUS], ANY_KEY, By(price_of_keys), "*")
+        .reads(list),
+    row("flushall", -1, FIRST, &[KEYSPACE, DANGEROUS], ANY_KEY, Free, "")
+        .writes(|store, call| flush(call, || store.in_each_database(Store::clear))),
+    row("flushdb", -1, FIRST, &[KEYSPACE, DANGEROUS], ANY_KEY, Free, "")
+        .writes(|store, call| flush(call, || store.clear())),
+    row("unlink", -2, EIGHTH, &[KEYSPACE, FAST], keys(All, REMOVES), Free, "K")
+        .writes(del),
+    row("touch", -2, EIGHTH, &[KEYSPACE, FAST], keys(All, INSPECTS), Free, "K")
+        .reads(exists),
+    row("rename", 3, EIGHTH, &[KEYSPACE], unlike(Two, TAKES, REPLACES), STRINGS, "K K")
+        .writes(rename),
+    row("renamenx", 3, EIGHTH, &[KEYSPACE, FAST], unlike(Two, TAKES, CREATES), STRINGS, "K K")
+        .writes(renamenx),
+    container("object", EIGHTH, &[KEYSPACE], OBJECT),
+    container("memory", NINTH, &[], MEMORY),
+];
+
+#[rustfmt::skip]
+const OBJECT: &[Row] = &[
+    row("object|encoding", 3, EIGHTH, &[KEYSPACE], key(INSPECTS), Free, "K")
+        .reads(encoding),
+    row("object|refcount", 3, EIGHTH, &[KEYSPACE], key(INSPECTS), Free, "K")
+        .reads(refcount),
+    row("object|idletime", 3, EIGHTH, &[KEYSPACE], key(INSPECTS), Free, "K")
+        .reads(untracked),
+    row("object|freq", 3, EIGHTH, &[KEYSPACE], key(INSPECTS), Free, "K")
+        .reads(untracked),
+    row("object|help", 2, EIGHTH, &[KEYSPACE], NO_KEYS, Free, "")
+        .reads(|_, call| help(call, OBJECT_HELP)),
+];
+
+const OBJECT_HELP: &[&str] = &[
+    "OBJECT <subcommand> <key>",
+    "ENCODING: the encoding that Redis would choose for the value.",
+    "REFCOUNT: 1, since keys share no values.",
+];
+
+#[rustfmt::skip]
+const MEMORY: &[Row] = &[
+    row("memory|usage", -3, NINTH, &[], key(INSPECTS), PerArgument, "K")
+        .reads(usage),
+    row("memory|help", 2, NINTH, &[], NO_KEYS, PerArgument, "")
+        .reads(|_, call| help(call, MEMORY_HELP)),
+];
+
+const MEMORY_HELP: &[&str] =
+    &["MEMORY USAGE <key> [SAMPLES <count>]", "Estimates the bytes that a key takes on each node."];
+
+fn encoding(view: View, call: &mut Call) -> Result {
+    let name = view.pair(call.shift()).map(|pair| pair.value().encoding());
+    reply::optional_bulk(call.reply, name.map(str::as_bytes));
+    Ok(())
+}
+
+/// Estimates from the content alone, since scripts must see the same on all nodes.
+fn usage(view: View, call: &mut Call) -> Result {
+    const OF_KEY: usize = 56;
+    let key = call.shift();
+    while let Some(option) = call.arguments.next() {
+        let samples = call.arguments.next().filter(|_| option.eq_ignore_ascii_case(b"SAMPLES"));
+        u64::try_from(integer(samples.ok_or(SYNTAX_ERROR)?)?).or(Err(SYNTAX_ERROR))?;
+    }
+    match view.pair(key) {
+        Some(pair) => reply::count(call.reply, OF_KEY + pair.value().memory()),
+        None => reply::null(call.reply),
+    }
+    Ok(())
+}
+
+fn refcount(view: View, call: &mut Call) -> Result {
+    if view.contains(call.shift()) {
+        reply::integer(call.reply, 1)
+    } else {
+        reply::null(call.reply)
+    }
+    Ok(())
+}
+
+fn untracked(view: View, call: &mut Call) -> Result {
+    if view.contains(call.shift()) {
+        return Err("ERR access to keys is not tracked, since reads do not enter the log".into());
+    }
+    reply::null(call.reply);
+    Ok(())
+}
+
+fn rename(store: &mut Store, call: &mut Call) -> Result {
+    renames(store, &mut call.arguments, true).map(|_| reply::ok(call.reply))
+}
+
+fn renamenx(store: &mut Store, call: &mut Call) -> Result {
+    renames(store, &mut call.arguments, false).map(|renamed| reply::boolean(call.reply, renamed))
+}
+
+/// Gives the first key the name of the second, and returns whether it did.
+fn renames(store: &mut Store, keys: &mut Arguments, replaces: bool) -> Result<bool> {
+    let (old, new) = (keys.shift(), keys.shift());
+    store.pair(old).ok_or("ERR no such key")?;
+    let renames = old != new && (replaces || !store.contains(new));
+    if renames && let Some(pair) = store.remove(old) {
+        store.put(new, pair.renamed(new));
+    }
+    Ok(renames)
+}
+
+fn exists(view: View, call: &mut Call) -> Result {
+    reply::count(call.reply, call.arguments.by_ref().filter(|key| view.contains(key)).count());
+    Ok(())
+}
+
+fn del(store: &mut Store, call: &mut Call) -> Result {
+    let removed = call.arguments.by_ref().filter(|key| store.remove(key).is_some());
+    reply::count(call.reply, removed.count());
+    Ok(())
+}
+
+fn type_of(view: View, call: &mut Call) -> Result {
+    let name = view.pair(call.shift()).map_or("none", |pair| pair.value().name());
+    reply::status(call.reply, name);
+    Ok(())
+}
+
+fn dbsize(view: View, call: &mut Call) -> Result {
+    reply::count(call.reply, view.database().pairs.len());
+    Ok(())
+}
+
+/// The price of matching one key against the pattern among these arguments.
+pub fn price_of_match(arguments: &Arguments) -> usize {
+    4 + arguments.length() / 16
+}
+
+fn price_of_keys(bill: Bill) -> usize {
+    bill.view.database().pairs.len().saturating_mul(price_of_match(&bill.arguments))
+}
+
+/// `KEYS`: sorted, which Redis does not promise.
+fn list(view: View, call: &mut Call) -> Result {
+    let pattern = call.shift();
+    let all = pattern == b"*";
+    let keys = view.sorted_keys(|key| all || glob::matches(pattern, key));
+    if keys.iter().map(|key| key.len() + 16).sum::<usize>() > MAX_REPLY {
+        return Err("ERR reply exceeds 64 MiB: use a narrower pattern".into());
+    }
+    reply::array(call.reply, keys.len());
+    for key in keys {
+        reply::bulk(call.reply, key);
+    }
+    Ok(())
+}
+
+/// Returns whether the only argument, if any, is `SYNC` or `ASYNC`. They make no difference: memory
+/// is always freed at once.
+pub fn is_flush_mode(arguments: &mut Arguments) -> bool {
+    let mode = arguments.next();
+    let known = mode.is_none_or(|mode| {
+        mode.eq_ignore_ascii_case(b"SYNC") || mode.eq_ignore_ascii_case(b"ASYNC")
+    });
+    known && arguments.len() == 0
+}
+
+fn flush(call: &mut Call, clear: impl FnOnce()) -> Result {
+    if !is_flush_mode(&mut call.arguments) {
+        return Err(SYNTAX_ERROR.into());
+    }
+    clear();
+    reply::ok(call.reply);
+    Ok(())
+}

@@ -1,0 +1,244 @@
+//! Commands on lists.
+
+use crate::commands::elements::{self, Pop, Shape, Span};
+use crate::commands::row::Price::PerArgument;
+use crate::commands::row::{Call, NINTH, Row, row};
+use crate::keyspace::store::Store;
+use crate::keyspace::view::View;
+use crate::keyspace::work;
+use crate::memory::collection::Collection;
+use crate::memory::element::End::{self, Back, Front};
+use crate::memory::element::Kind::List;
+use crate::protocol::categories::{FAST, LIST};
+use crate::protocol::error::{Error, Result};
+use crate::protocol::key_uses::{
+    DELETES, INSERTS, INSPECTS, READS, TAKES, UPDATES, key, keys, unlike,
+};
+use crate::protocol::keys::Keys::{Counted, Two};
+use crate::protocol::numbers::{at_least, integer};
+use crate::protocol::reply::{self, SYNTAX_ERROR};
+
+#[rustfmt::skip]
+pub const ROWS: &[Row] = &[
+    row("lpush", -3, NINTH, &[LIST, FAST], key(INSERTS), PerArgument, "l N N N")
+        .grows(|store, call| push(store, call, Front)),
+    row("rpush", -3, NINTH, &[LIST, FAST], key(INSERTS), PerArgument, "l N N N")
+        .grows(|store, call| push(store, call, Back)),
+    row("lpushx", -3, NINTH, &[LIST, FAST], key(INSERTS), PerArgument, "l N")
+        .grows(|store, call| push_if_there(store, call, Front)),
+    row("rpushx", -3, NINTH, &[LIST, FAST], key(INSERTS), PerArgument, "l N")
+        .grows(|store, call| push_if_there(store, call, Back)),
+    row("lpop", -2, NINTH, &[LIST, FAST], key(TAKES), PerArgument, "l")
+        .writes(|store, call| pop(store, call, Front)),
+    row("rpop", -2, NINTH, &[LIST, FAST], key(TAKES), PerArgument, "l")
+        .writes(|store, call| pop(store, call, Back)),
+    row("lmpop", -4, NINTH, &[LIST], keys(Counted, TAKES), PerArgument, "2 m l left")
+        .writes(|store, call| elements::pop_from_first(store, call, List, Shape::Members)),
+    row("lmove", 5, NINTH, &[LIST], unlike(Two, TAKES, INSERTS), PerArgument, "l m left right")
+        .grows(lmove),
+    row("rpoplpush", 3, NINTH, &[LIST], unlike(Two, TAKES, INSERTS), PerArgument, "l l")
+        .grows(lmove),
+    row("linsert", 5, NINTH, &[LIST], key(INSERTS), PerArgument, "l before N N")
+        .grows(linsert),
+    row("lset", 4, NINTH, &[LIST], key(UPDATES), PerArgument, "l 0 N")
+        .grows(lset),
+    row("lrem", 4, NINTH, &[LIST], key(DELETES), PerArgument, "l 0 N")
+        .writes(lrem),
+    row("ltrim", 4, NINTH, &[LIST], key(DELETES), PerArgument, "l 0 N")
+        .writes(ltrim),
+    row("llen", 2, NINTH, &[LIST, FAST], key(INSPECTS), PerArgument, "l")
+        .reads(|view, call| elements::length(view, call, List)),
+    row("lindex", 3, NINTH, &[LIST], key(READS), PerArgument, "l N")
+        .reads(lindex),
+    row("lrange", 4, NINTH, &[LIST], key(READS), PerArgument, "l 0 N")
+        .reads(lrange),
+    row("lpos", -3, NINTH, &[LIST], key(READS), PerArgument, "l N")
+        .reads(lpos),
+];
+
+fn push(store: &mut Store, call: &mut Call, end: End) -> Result {
+    push_all(store, call.shift(), end, &mut call.arguments)
+        .map(|length| reply::count(call.reply, length))
+}
+
+fn push_all<'a>(
+    store: &mut Store,
+    key: &[u8],
+    end: End,
+    members: impl IntoIterator<Item = &'a [u8]>,
+) -> Result<usize> {
+    store.edit(key, List, |list| {
+        for member in members {
+            list.insert(if end == Front { 0 } else { list.len() }, member);
+        }
+        list.len()
+    })
+}
+
+fn push_if_there(store: &mut Store, call: &mut Call, end: End) -> Result {
+    if store.contains(call.arguments.clone().shift()) {
+        return push(store, call, end);
+    }
+    reply::count(call.reply, 0);
+    Ok(())
+}
+
+fn pop(store: &mut Store, call: &mut Call, end: End) -> Result {
+    let key = call.shift();
+    if call.arguments.len() > 1 {
+        return Err(Error::wrong_arity(call.row.name));
+    }
+    match elements::optional_count(&mut call.arguments)? {
+        Some(_) if !store.contains(key) => reply::null_array(call.reply),
+        Some(count) => {
+            Pop { kind: List, end, count, shape: Shape::Members }.apply(store, key, call.reply)?
+        }
+        None => pop_one(store, key, end, call.reply)?,
+    }
+    Ok(())
+}
+
+fn pop_one(store: &mut Store, key: &[u8], end: End, reply: &mut Vec<u8>) -> Result {
+    let popped = store.edit(key, List, |list| {
+        reply::optional_bulk(reply, outermost(list, end));
+        list.remove(end.part(0..list.len(), 0, 1))
+    });
+    popped.map(drop)
+}
+
+fn outermost(list: &Collection, end: End) -> Option<&[u8]> {
+    end.part(0..list.len(), 0, 1).next().map(|at| list.get(at).member)
+}
+
+/// `LMOVE`, or without ends `RPOPLPUSH`.
+fn lmove(store: &mut Store, call: &mut Call) -> Result {
+    let (source, target) = (call.shift(), call.shift());
+    let mut end = |usual| call.arguments.next().map_or(Ok(usual), |word| elements::end(word, List));
+    let (from, to) = (end(Back)?, end(Front)?);
+    // The push comes first: it may fail, and a list that is rotated must keep its time to live.
+    if let Some(member) = outermost(store.collection(source, List)?, from).map(<[u8]>::to_vec) {
+        push_all(store, target, to, [&member[..]])?;
+    }
+    pop_one(store, source, from, call.reply)
+}
+
+/// Iterates over the places of a member among the first `most` elements from an end.
+fn places_of<'a>(
+    view: View<'a>,
+    list: &'a Collection,
+    member: &'a [u8],
+    from: End,
+    most: usize,
+) -> impl Iterator<Item = usize> {
+    /// Number of short neighbours whose comparison is one unit of work.
+    const NEIGHBOURS: usize = 32;
+    let elements = list.elements(0..list.len(), from).take(most).enumerate();
+    elements.filter_map(move |(passed, element)| {
+        if passed.is_multiple_of(NEIGHBOURS) {
+            view.spend(1 + member.len() / work::BYTES);
+        }
+        (element.member == member).then(|| from.part(0..list.len(), passed, 1).start)
+    })
+}
+
+fn linsert(store: &mut Store, call: &mut Call) -> Result {
+    let key = call.shift();
+    let offset = match &call.shift().to_ascii_uppercase()[..] {
+        b"BEFORE" => 0,
+        b"AFTER" => 1,
+        _ => return Err(SYNTAX_ERROR.into()),
+    };
+    let list = store.collection(key, List)?;
+    let Some(pivot) = places_of(store.view(), list, call.shift(), Front, usize::MAX).next() else {
+        reply::integer(call.reply, if list.is_empty() { 0 } else { -1 });
+        return Ok(());
+    };
+    let length = store.edit(key, List, |list| {
+        list.insert(pivot + offset, call.shift());
+        list.len()
+    });
+    length.map(|length| reply::count(call.reply, length))
+}
+
+fn place(list: &Collection, index: &[u8]) -> Result<Option<usize>> {
+    Ok(Span::parse(index, index)?.among(list.len()).next())
+}
+
+fn lset(store: &mut Store, call: &mut Call) -> Result {
+    let key = call.shift();
+    store.pair(key).ok_or("ERR no such key")?;
+    let at = place(store.collection(key, List)?, call.shift())?.ok_or("ERR index out of range")?;
+    let replaced = store.edit(key, List, |list| {
+        list.insert(at + 1, call.shift());
+        list.remove(at..at + 1)
+    });
+    replaced.map(|_| reply::ok(call.reply))
+}
+
+/// Splits a number into the end that its sign means, and its amount.
+fn directed(number: i64) -> (End, usize) {
+    (if number < 0 { Back } else { Front }, number.unsigned_abs() as usize)
+}
+
+fn zero_is_all(count: usize) -> usize {
+    if count == 0 { usize::MAX } else { count }
+}
+
+fn lrem(store: &mut Store, call: &mut Call) -> Result {
+    let (key, (from, count)) = (call.shift(), directed(integer(call.shift())?));
+    let found =
+        places_of(store.view(), store.collection(key, List)?, call.shift(), from, usize::MAX);
+    let places = found.take(zero_is_all(count)).collect();
+    store
+        .edit(key, List, |list| list.remove_each(places))
+        .map(|count| reply::count(call.reply, count))
+}
+
+fn ltrim(store: &mut Store, call: &mut Call) -> Result {
+    let (key, span) = (call.shift(), Span::parse(call.shift(), call.shift())?);
+    // In Redis it counts as a change even if all stay.
+    let trimmed = store.edit(key, List, |list| {
+        let kept = span.among(list.len());
+        1 + list.remove(kept.end..list.len()) + list.remove(0..kept.start)
+    });
+    trimmed.map(|_| reply::ok(call.reply))
+}
+
+fn lindex(view: View, call: &mut Call) -> Result {
+    let list = view.collection(call.shift(), List)?;
+    let at = if list.is_empty() { None } else { place(list, call.shift())? };
+    reply::optional_bulk(call.reply, at.map(|at| list.get(at).member));
+    Ok(())
+}
+
+fn lrange(view: View, call: &mut Call) -> Result {
+    let (key, span) = (call.shift(), Span::parse(call.shift(), call.shift())?);
+    let list = view.collection(key, List)?;
+    let places = span.among(list.len());
+    elements::put_all(view, call.reply, Shape::Members, places.len(), list.elements(places, Front))
+}
+
+fn lpos(view: View, call: &mut Call) -> Result {
+    const ZERO_RANK: &str = "ERR RANK can't be zero: use 1 to start from the first match, 2 from the \
+        second ... or use negative to start from the end of the list";
+    let (key, member) = (call.shift(), call.shift());
+    let (mut from, mut rank, mut count, mut most) = (Front, 1, None, 0);
+    while let Some(option) = call.arguments.next() {
+        let value = call.arguments.next().ok_or(SYNTAX_ERROR)?;
+        match &option.to_ascii_uppercase()[..] {
+            b"RANK" if integer(value)? == 0 => return Err(ZERO_RANK.into()),
+            b"RANK" => (from, rank) = directed(integer(value)?),
+            b"COUNT" => count = Some(at_least(0, value, "ERR COUNT can't be negative")?),
+            b"MAXLEN" => most = at_least(0, value, "ERR MAXLEN can't be negative")?,
+            _ => return Err(SYNTAX_ERROR.into()),
+        }
+    }
+    let found = places_of(view, view.collection(key, List)?, member, from, zero_is_all(most));
+    let places: Vec<usize> = found.skip(rank - 1).take(count.map_or(1, zero_is_all)).collect();
+    if count.is_some() {
+        reply::array(call.reply, places.len());
+    } else if places.is_empty() {
+        reply::null(call.reply);
+    }
+    elements::put_each(view, call.reply, places, reply::count)
+}

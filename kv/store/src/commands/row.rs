@@ -1,0 +1,333 @@
+//! A row states all that is known of a command; a [`Call`] is what its handler gets.
+
+use messages::Level;
+
+use crate::keyspace::store::Store;
+use crate::keyspace::view::View;
+use crate::protocol::arguments::Arguments;
+use crate::protocol::categories::{ADMIN, Categories, NONE, READ, SCRIPTING, WRITE};
+use crate::protocol::error::Result;
+use crate::protocol::key_uses::{KeyUses, NO_KEYS};
+use crate::protocol::limits::MAX_REPLY;
+use crate::protocol::reply;
+use crate::users::checks::Attempt;
+
+/// The level of the commands that every version has.
+pub const FIRST: Level = Level::FIRST;
+pub const EIGHTH: Level = Level::EIGHTH;
+pub const NINTH: Level = Level::NINTH;
+
+/// A command, or a subcommand. [`row`] makes one.
+#[derive(Clone, Copy, Debug)]
+#[non_exhaustive]
+pub struct Row {
+    /// The name in lower case, as error replies print it; `command|subcommand` for a subcommand.
+    pub name: &'static str,
+    /// Number of arguments, the name included. A negative number is the minimum.
+    pub arity: i32,
+    /// The level from which on the command exists.
+    pub level: Level,
+    /// The categories, without those that [`categories`](Row::categories) derives.
+    pub stated: Categories,
+    /// The keys, and what is done with them.
+    pub keys: KeyUses,
+    /// Whether the command may make the store hold more than before.
+    pub grows: bool,
+    /// The subcommands. From level 8 on, only they are executed.
+    pub subcommands: &'static [Row],
+    pub(crate) price: Price,
+    pub(crate) handler: Handler,
+    examples: &'static str,
+}
+
+/// A function that executes a command. It may rely on the arity, and appends exactly one reply. If it
+/// fails, it must have changed nothing; the error replaces what it has appended.
+#[derive(Clone, Copy, Debug)]
+pub enum Handler {
+    Read(fn(View, &mut Call) -> Result),
+    /// Such a command enters the log.
+    Write(fn(&mut Store, &mut Call) -> Result),
+}
+
+/// What a script pays for a command, in steps, besides the size of request and reply and the
+/// [work](crate::keyspace::work) that the handler counts. Prices decide where a script ends, so they
+/// must depend only on replicated state, and change only with the level.
+#[derive(Clone, Copy, Debug)]
+pub enum Price {
+    /// Scripts may not call the command.
+    Forbidden,
+    /// Nothing besides.
+    Free,
+    /// A unit of work for each argument.
+    PerArgument,
+    /// What a function finds before the command runs.
+    By(fn(Bill) -> usize),
+    /// A step for every eight bytes that the string of the first key gains, and this many for each
+    /// byte of the arguments.
+    Growth(usize),
+}
+
+/// The price of reading or copying the strings of all keys.
+pub const STRINGS: Price = Price::By(|bill| bill.lengths().sum::<usize>() / 8);
+
+/// What a price may depend on.
+#[derive(Clone)]
+pub struct Bill<'a> {
+    pub view: View<'a>,
+    pub row: &'static Row,
+    /// The arguments after the name.
+    pub arguments: Arguments<'a>,
+}
+
+impl Bill<'_> {
+    /// Iterates over the lengths of the keys' strings.
+    pub fn lengths(&self) -> impl Iterator<Item = usize> {
+        let keys = self.row.keys.places.named(self.arguments.clone());
+        keys.map(|key| self.view.get(key).map_or(0, <[u8]>::len))
+    }
+}
+
+/// A row that lacks only its handler.
+pub struct Draft(Row);
+
+/// Begins a row. `examples` are the arguments of requests, which ` | ` separates. Tests send them to
+/// a Redis too, and to clusters that are being upgraded. `K` stands for a key with a string, `N`
+/// for a small number, `T` for a time in the far future in seconds, and `M` for one in milliseconds.
+pub const fn row(
+    name: &'static str,
+    arity: i32,
+    level: Level,
+    mut categories: &[Categories],
+    keys: KeyUses,
+    price: Price,
+    examples: &'static str,
+) -> Draft {
+    let mut stated = NONE;
+    while let [category, others @ ..] = categories {
+        (stated, categories) = (stated.and(*category), others);
+    }
+    let handler = Handler::Read(|_, _| Err(reply::SYNTAX_ERROR.into()));
+    let (grows, subcommands) = (false, &[]);
+    Draft(Row { name, arity, level, stated, keys, grows, subcommands, price, handler, examples })
+}
+
+/// A row of which only the subcommands are executed.
+pub const fn container(
+    name: &'static str,
+    level: Level,
+    categories: &[Categories],
+    subcommands: &'static [Row],
+) -> Row {
+    row(name, -2, level, categories, NO_KEYS, subcommands[0].price, "").0.with(subcommands)
+}
+
+impl Draft {
+    /// The command only reads the store.
+    pub const fn reads(self, handler: fn(View, &mut Call) -> Result) -> Row {
+        Row { handler: Handler::Read(handler), ..self.0 }
+    }
+
+    /// The command enters the log, but only removes data or moves it.
+    pub const fn writes(self, handler: fn(&mut Store, &mut Call) -> Result) -> Row {
+        Row { handler: Handler::Write(handler), ..self.0 }
+    }
+
+    /// The command enters the log, and may add data.
+    pub const fn grows(self, handler: fn(&mut Store, &mut Call) -> Result) -> Row {
+        Row { grows: true, ..self.writes(handler) }
+    }
+}
+
+/// Returns whether an arity, in the notation of Redis, allows `count` arguments.
+pub fn takes(arity: i32, count: usize) -> bool {
+    let least = arity.unsigned_abs() as usize;
+    if arity < 0 { count >= least } else { count == least }
+}
+
+/// Adds the categories that follow from those that a row states.
+pub fn completed(stated: Categories, name: &str, is_write: bool) -> Categories {
+    let access = match is_write {
+        _ if stated.meets(ADMIN.and(SCRIPTING)) || name.ends_with("|help") => NONE,
+        true => WRITE,
+        false => READ,
+    };
+    stated.and(access).completed()
+}
+
+impl Row {
+    pub(crate) const fn with(self, subcommands: &'static [Row]) -> Row {
+        Row { subcommands, ..self }
+    }
+
+    /// Returns whether the command enters the log.
+    pub fn is_write(&self) -> bool {
+        matches!(self.handler, Handler::Write(_))
+    }
+
+    /// Returns whether the command changes users.
+    pub fn changes_users(&self) -> bool {
+        self.name.starts_with("acl|")
+    }
+
+    /// Returns whether scripts may call the command.
+    pub fn is_for_scripts(&self) -> bool {
+        !matches!(self.price, Price::Forbidden)
+    }
+
+    /// Returns all categories.
+    pub fn categories(&self) -> Categories {
+        completed(self.stated, self.name, self.is_write())
+    }
+
+    /// Returns what a request with these arguments after the name needs the right to.
+    pub fn attempt<'a>(&self, arguments: Arguments<'a>) -> Attempt<'a> {
+        let (categories, writes) = (self.categories(), self.is_write());
+        Attempt { name: self.name, categories, keys: self.keys.places, writes, arguments }
+    }
+
+    /// Returns the words of an example. `below` draws a number below its argument.
+    pub fn example(&self, below: &mut dyn FnMut(usize) -> usize) -> Vec<Vec<u8>> {
+        /// Only a few keys, so that commands affect each other.
+        const KEYS: [&str; 5] = ["a", "b", "c", "counter", "text"];
+        let examples = Vec::from_iter(self.examples.split(" | "));
+        let arguments = examples[below(examples.len())].split_terminator(' ');
+        let word = |word| match word {
+            "K" => KEYS[below(KEYS.len())].to_owned(),
+            "N" => (1 + below(50)).to_string(),
+            "T" => (4_000_000_000 + below(1_000_000)).to_string(),
+            "M" => (4_000_000_000_000 + below(1_000_000_000)).to_string(),
+            word => word.to_owned(),
+        };
+        self.name.split('|').chain(arguments).map(word).map(String::into_bytes).collect()
+    }
+}
+
+/// Finds a command by its name, in any case.
+pub type Find = fn(&[u8]) -> Option<&'static Row>;
+
+/// The reason why a request cannot be executed.
+#[derive(Clone, Copy, Debug)]
+pub enum Invalid {
+    /// The store has no such command.
+    Unknown,
+    /// The number of arguments is wrong for this command, or it has no such subcommand.
+    For(&'static Row),
+}
+
+impl Invalid {
+    /// Appends the error for the request.
+    pub fn put(self, request: Arguments, reply: &mut Vec<u8>) {
+        match self {
+            Invalid::Unknown => reply::unknown_command(reply, request),
+            Invalid::For(row) => refuse(row.name, row.arity, request, reply),
+        }
+    }
+}
+
+/// Appends the error for a request with a wrong number of arguments or an unknown subcommand.
+pub fn refuse(name: &str, arity: i32, mut request: Arguments, reply: &mut Vec<u8>) {
+    if takes(arity, request.len()) {
+        request.next();
+        reply::unknown_subcommand(reply, &name.to_uppercase(), request.shift());
+    } else {
+        reply::wrong_arity(reply, name);
+    }
+}
+
+/// Returns the command or subcommand that executes a request at a level, and its arguments.
+#[inline]
+pub fn resolve(
+    find: Find,
+    mut request: Arguments<'_>,
+    level: Level,
+) -> std::result::Result<(&'static Row, Arguments<'_>), Invalid> {
+    let count = request.len();
+    let exists = |row: &&Row| row.level <= level;
+    let mut row = find(request.shift()).filter(exists).ok_or(Invalid::Unknown)?;
+    if !row.subcommands.is_empty() && level >= Level::EIGHTH {
+        row = subcommand(row, request.shift()).filter(exists).ok_or(Invalid::For(row))?;
+    }
+    if takes(row.arity, count) { Ok((row, request)) } else { Err(Invalid::For(row)) }
+}
+
+#[cold]
+fn subcommand(container: &Row, name: &[u8]) -> Option<&'static Row> {
+    let begin = container.name.len() + 1;
+    container
+        .subcommands
+        .iter()
+        .find(|row| name.eq_ignore_ascii_case(&row.name.as_bytes()[begin..]))
+}
+
+/// One command with its arguments. Whether a client, a transaction or a script has sent it, it runs
+/// through [`apply`](Call::apply) or [`query`](Call::query).
+pub struct Call<'a> {
+    pub row: &'static Row,
+    /// The arguments after the name that the handler has not taken yet.
+    pub arguments: Arguments<'a>,
+    /// May hold earlier replies.
+    pub reply: &'a mut Vec<u8>,
+    /// For commands that run others. The table lists them, so they do not refer to it.
+    pub find: Find,
+}
+
+impl<'a> Call<'a> {
+    /// Takes the next argument.
+    #[inline]
+    pub fn shift(&mut self) -> &'a [u8] {
+        self.arguments.shift()
+    }
+
+    /// Executes the command as a part of an entry.
+    #[inline]
+    pub fn apply(&mut self, store: &mut Store) {
+        let Handler::Write(handler) = self.row.handler else { return self.query(store.view()) };
+        self.answer(|call| {
+            call.check_rights(store.view())?;
+            let was_writing = std::mem::replace(&mut store.draws.is_writing, true);
+            let handled = handler(store, call);
+            store.draws.is_writing = was_writing;
+            handled
+        });
+    }
+
+    /// Executes the command, if it only reads.
+    #[inline]
+    pub fn query(&mut self, view: View) {
+        self.answer(|call| {
+            if call.reply.len() > MAX_REPLY {
+                return Err("ERR replies exceed 64 MiB: ask for less at a time".into());
+            }
+            call.check_rights(view)?;
+            match call.row.handler {
+                Handler::Read(handler) => handler(view, call),
+                Handler::Write(_) => Err("ERR a query must not write".into()),
+            }
+        });
+    }
+
+    /// Replaces what `handle` has appended by its error, if it fails.
+    #[inline]
+    fn answer(&mut self, handle: impl FnOnce(&mut Self) -> Result) {
+        let begin = self.reply.len();
+        if let Err(error) = handle(self) {
+            self.reply.truncate(begin);
+            reply::error_bytes(self.reply, error.text());
+        }
+    }
+
+    #[inline]
+    fn check_rights(&self, View { store, scope, .. }: View) -> Result {
+        if store.users.are_initial() {
+            return Ok(());
+        }
+        let attempt = self.row.attempt(self.arguments.clone());
+        store.users.check(scope.user, attempt).map_err(|denial| denial.error())
+    }
+}
+
+/// Answers a subcommand `HELP`.
+pub fn help(call: &mut Call, lines: &[&str]) -> Result {
+    reply::lines(call.reply, lines);
+    Ok(())
+}

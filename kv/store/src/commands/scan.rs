@@ -1,0 +1,179 @@
+//! `SCAN` and `RANDOMKEY`. They go through keys in the order of their cursors, which depend only on
+//! the key and the replicated seed of the hash. So every node can go on from a cursor. Also
+//! the scans of collections.
+
+use messages::Level;
+
+use crate::commands::keys::price_of_match;
+use crate::commands::row::Price::By;
+use crate::commands::row::{Bill, Call, EIGHTH, Row, row};
+use crate::keyspace::pair::Pair;
+use crate::keyspace::view::View;
+use crate::keyspace::work;
+use crate::memory::element::{Element, Kind};
+use crate::memory::hasher::{self, DROPPED_BITS};
+use crate::protocol::arguments::Arguments;
+use crate::protocol::categories::KEYSPACE;
+use crate::protocol::error::Result;
+use crate::protocol::key_uses::ANY_KEY;
+use crate::protocol::limits::MAX_REPLY;
+use crate::protocol::numbers::integer;
+use crate::protocol::reply::{self, SYNTAX_ERROR};
+use crate::protocol::{glob, scores};
+
+#[rustfmt::skip]
+pub const ROWS: &[Row] = &[
+    row("scan", -2, EIGHTH, &[KEYSPACE], ANY_KEY, By(price_of_scan), "0")
+        .reads(scan),
+    row("randomkey", 1, EIGHTH, &[KEYSPACE], ANY_KEY, By(price_of_randomkey), "")
+        .reads(randomkey),
+];
+
+const DEFAULT_COUNT: usize = 10;
+
+/// Maximum number of keys that one `SCAN` visits, so that it holds up nobody.
+const MAX_COUNT: i64 = 1000;
+
+/// Number of neighbours among which `RANDOMKEY` chooses. The first alone would favour keys behind
+/// wide gaps.
+const NEIGHBOURS: usize = 16;
+
+/// Iterates over the pairs from a cursor on, expired ones too, each with its cursor.
+fn pairs_from(view: View<'_>, first: u64) -> impl Iterator<Item = (u64, &Pair)> {
+    let rank = first << DROPPED_BITS;
+    view.database().pairs.buckets_from(rank).flat_map(move |bucket| {
+        let ranked = bucket.map(|pair| (view.store.hasher.hash(pair.key()).reverse_bits(), pair));
+        let mut ranked: Vec<_> = ranked.filter(|(own, _)| *own >= rank).collect();
+        ranked.sort_unstable_by_key(|(rank, pair)| (*rank, pair.key()));
+        ranked.into_iter().map(|(rank, pair)| (rank >> DROPPED_BITS, pair))
+    })
+}
+
+/// Parses a cursor. Like Redis, takes an empty one, and one that a client has made negative.
+fn cursor(argument: &[u8]) -> Result<u64> {
+    let text = String::from_utf8_lossy(argument);
+    let negative = || Some(text.strip_prefix('-')?.parse::<u64>().ok()?.wrapping_neg());
+    if text.is_empty() {
+        Ok(0)
+    } else {
+        Ok(text.parse().ok().or_else(negative).ok_or("ERR invalid cursor")?)
+    }
+}
+
+/// The options of a scan.
+struct Scan<'a> {
+    count: usize,
+    pattern: Option<&'a [u8]>,
+    type_name: Option<&'a [u8]>,
+}
+
+impl<'a> Scan<'a> {
+    fn parse(arguments: &mut Arguments<'a>, of_keys: bool) -> Result<Scan<'a>> {
+        let (mut count, mut pattern, mut type_name) = (DEFAULT_COUNT, None, None);
+        while let Some(option) = arguments.next() {
+            let value = arguments.next().ok_or(SYNTAX_ERROR)?;
+            match &option.to_ascii_uppercase()[..] {
+                b"COUNT" if integer(value)? > 0 => count = integer(value)?.min(MAX_COUNT) as usize,
+                b"MATCH" => pattern = Some(value).filter(|pattern| pattern != b"*"),
+                b"TYPE" if of_keys => type_name = Some(value),
+                _ => return Err(SYNTAX_ERROR.into()),
+            }
+        }
+        Ok(Scan { count, pattern, type_name })
+    }
+
+    fn matches(&self, name: &[u8]) -> bool {
+        self.pattern.is_none_or(|pattern| glob::matches(pattern, name))
+    }
+
+    /// Begins the reply with the next cursor, and returns the items before that.
+    fn page<T: Copy>(
+        &self,
+        items: impl Iterator<Item = (u64, T)>,
+        size: fn(T) -> usize,
+        reply: &mut Vec<u8>,
+    ) -> Vec<T> {
+        let (mut page, mut bytes, mut last, mut next) = (Vec::new(), 0, None, 0);
+        for (cursor, item) in items {
+            // Items that share a cursor must come in the same reply.
+            if last.replace(cursor) != Some(cursor)
+                && (page.len() >= self.count || bytes > MAX_REPLY / 2)
+            {
+                next = cursor;
+                break;
+            }
+            bytes += size(item);
+            page.push(item);
+        }
+        reply::array(reply, 2);
+        reply::bulk(reply, next.to_string().as_bytes());
+        page
+    }
+}
+
+fn price_of_scan(Bill { view, arguments, .. }: Bill) -> usize {
+    let count = arguments.clone().skip(1).filter_map(reply::parse_decimal).max().unwrap_or(0);
+    let visited = view.database().pairs.len().min(100 + count.clamp(0, MAX_COUNT) as usize);
+    visited * (8 + price_of_match(&arguments))
+}
+
+fn scan(view: View, call: &mut Call) -> Result {
+    let (first, scan) = (cursor(call.shift())?, Scan::parse(&mut call.arguments, true)?);
+    let mut pairs = scan.page(pairs_from(view, first), |pair| pair.key().len(), call.reply);
+    pairs.retain(|pair| {
+        !pair.is_due(view.now)
+            && scan.matches(pair.key())
+            && scan
+                .type_name
+                .is_none_or(|name| name.eq_ignore_ascii_case(pair.value().name().as_bytes()))
+    });
+    reply::array(call.reply, pairs.len());
+    pairs.iter().for_each(|pair| reply::bulk(call.reply, pair.key()));
+    Ok(())
+}
+
+/// `HSCAN`, `SSCAN` and `ZSCAN`.
+pub fn scan_elements(view: View, call: &mut Call, kind: Kind) -> Result {
+    let (key, first) = (call.shift(), cursor(call.shift())?);
+    let all = view.collection(key, kind)?;
+    if all.is_empty() {
+        call.arguments = Arguments::none(); // Redis does not check them then
+    }
+    let scan = Scan::parse(&mut call.arguments, false)?;
+    let mut elements = scan.page(all.scan(first), Element::size, call.reply);
+    let pattern = scan.pattern.map_or(0, <[u8]>::len);
+    view.afford(elements.iter().map(|each| 1 + each.member.len() * pattern / work::BYTES).sum())?;
+    elements.retain(|element| scan.matches(element.member));
+    reply::array(call.reply, elements.len() * if kind == Kind::Set { 1 } else { 2 });
+    for element in elements {
+        reply::bulk(call.reply, element.member);
+        match kind {
+            Kind::Hash => reply::bulk(call.reply, element.value),
+            Kind::SortedSet => reply::bulk(
+                call.reply,
+                scores::print_scanned(element.score(), all.is_large()).as_bytes(),
+            ),
+            Kind::List | Kind::Set => {}
+        }
+    }
+    Ok(())
+}
+
+fn price_of_randomkey(bill: Bill) -> usize {
+    bill.view.database().pairs.len().min(100) * 8
+}
+
+fn randomkey(view: View, call: &mut Call) -> Result {
+    let drawn = if view.store.level >= Level::NINTH {
+        view.draw()
+    } else {
+        view.store.hasher.hash(&hasher::fold(view.now.time.0, view.store.revision).to_le_bytes())
+    };
+    let first = drawn >> DROPPED_BITS;
+    let before = pairs_from(view, 0).take_while(|(cursor, _)| *cursor < first);
+    let all = pairs_from(view, first).chain(before).filter(|(_, pair)| !pair.is_due(view.now));
+    let keys: Vec<&[u8]> = all.take(NEIGHBOURS).map(|(_, pair)| pair.key()).collect();
+    let chosen = usize::from(drawn as u16).checked_rem(keys.len());
+    reply::optional_bulk(call.reply, chosen.map(|chosen| keys[chosen]));
+    Ok(())
+}

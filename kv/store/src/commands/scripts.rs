@@ -1,0 +1,204 @@
+//! `EVAL`, `FCALL` and their relatives, and `SCRIPT`. Every node runs a script when it applies the
+//! entry; the package `scripting` sees to it that all get the same result.
+
+pub mod functions;
+pub mod host;
+
+use scripting::{Engine, Flags, Run, Sha};
+
+use crate::commands::keys::is_flush_mode;
+use crate::commands::row::Price::Forbidden;
+use crate::commands::row::{Call, EIGHTH, Row, container, help, row};
+use crate::commands::scripts::host::{Access, Caller};
+use crate::keyspace::store::Store;
+use crate::keyspace::view::View;
+use crate::protocol::arguments::Arguments;
+use crate::protocol::categories::SCRIPTING;
+use crate::protocol::error::Result;
+use crate::protocol::key_uses::{CHANGES, NO_KEYS, READS, keys};
+use crate::protocol::keys::Keys::Declared;
+use crate::protocol::numbers::integer;
+use crate::protocol::reply;
+use crate::scripts::cache::Cache;
+use crate::scripts::source::Source;
+
+#[rustfmt::skip]
+pub const ROWS: &[Row] = &[
+    row("eval", -3, EIGHTH, &[SCRIPTING], keys(Declared, CHANGES), Forbidden, WRITING)
+        .grows(|store, call| run(Access::Write(store), call, by_source)),
+    row("evalsha", -3, EIGHTH, &[SCRIPTING], keys(Declared, CHANGES), Forbidden, BY_SHA)
+        .grows(|store, call| run(Access::Write(store), call, by_sha)),
+    row("fcall", -3, EIGHTH, &[SCRIPTING], keys(Declared, CHANGES), Forbidden, "first 1 K")
+        .grows(|store, call| run(Access::Write(store), call, by_name)),
+    row("eval_ro", -3, EIGHTH, &[SCRIPTING], keys(Declared, READS), Forbidden, READING)
+        .reads(|view, call| run(Access::Read(view), call, by_source)),
+    row("evalsha_ro", -3, EIGHTH, &[SCRIPTING], keys(Declared, READS), Forbidden, BY_SHA)
+        .reads(|view, call| run(Access::Read(view), call, by_sha)),
+    row("fcall_ro", -3, EIGHTH, &[SCRIPTING], keys(Declared, READS), Forbidden, "first 1 K")
+        .reads(|view, call| run(Access::Read(view), call, by_name)),
+    container("script", EIGHTH, &[SCRIPTING], SCRIPT),
+];
+
+#[rustfmt::skip]
+const SCRIPT: &[Row] = &[
+    row("script|load", 3, EIGHTH, &[SCRIPTING], NO_KEYS, Forbidden,
+        "return(redis.call('get',KEYS[1]))")
+        .grows(load),
+    row("script|flush", -2, EIGHTH, &[SCRIPTING], NO_KEYS, Forbidden, "sync")
+        .writes(flush),
+    row("script|exists", -3, EIGHTH, &[SCRIPTING], NO_KEYS, Forbidden,
+        "c77382aa965ed715a9230ae8a1d2409e254c2b00")
+        .reads(exists),
+    row("script|kill", 2, EIGHTH, &[SCRIPTING], NO_KEYS, Forbidden, "")
+        .reads(|_, _| Err(NOT_BUSY.into())),
+    row("script|debug", 3, EIGHTH, &[SCRIPTING], NO_KEYS, Forbidden, "no")
+        .reads(debug),
+    row("script|help", 2, EIGHTH, &[SCRIPTING], NO_KEYS, Forbidden, "")
+        .reads(|_, call| help(call, HELP)),
+];
+
+const HELP: &[&str] = &[
+    "SCRIPT <subcommand> [<argument> ...]",
+    "LOAD <source>: keeps a script on all nodes, and returns its SHA-1.",
+    "EXISTS <sha1> ...: 1 for each script that is kept, else 0.",
+    "FLUSH [SYNC|ASYNC]: forgets all scripts.",
+    "KILL: always fails, since a script ends at its limit.",
+];
+
+// The examples: two scripts, and the SHA-1 of the second.
+const WRITING: &str = "return(redis.call('set',KEYS[1],math.random(99))) 1 K";
+const READING: &str = "return(redis.call('get',KEYS[1])) 1 K";
+const BY_SHA: &str = "c77382aa965ed715a9230ae8a1d2409e254c2b00 1 K";
+
+const NOT_BUSY: &str = "NOTBUSY No scripts in execution right now.";
+const NO_SCRIPT: &str = "NOSCRIPT No matching script. Please use EVAL.";
+
+thread_local! {
+    static ENGINE: Engine = Engine::default();
+}
+
+/// What a request asks to run.
+struct Target {
+    source: Source,
+    function: Option<String>,
+    /// `None` for a script without a header.
+    flags: Option<Flags>,
+    /// Number of arguments that are keys.
+    keys: usize,
+}
+
+/// Takes the first two arguments of a request, and finds what they name.
+type Find = fn(&mut Access, &mut Arguments) -> Result<Target>;
+
+impl Target {
+    fn script(source: Source, keys: usize) -> Result<Target> {
+        Ok(Target { flags: scripting::script_flags(&source.text)?, source, function: None, keys })
+    }
+}
+
+fn by_source(access: &mut Access, arguments: &mut Arguments) -> Result<Target> {
+    let text = arguments.shift();
+    let keys = key_count(integer(arguments.shift())?, arguments)?;
+    let source = match access {
+        Access::Write(store) => keep(store, text, false)?,
+        Access::Read(_) => Source::new(text),
+    };
+    Target::script(source, keys)
+}
+
+fn by_sha(access: &mut Access, arguments: &mut Arguments) -> Result<Target> {
+    let sha = parse_sha(arguments.shift()).ok_or(NO_SCRIPT)?;
+    let keys = key_count(integer(arguments.shift())?, arguments)?;
+    Target::script(access.view().store.scripts.cache.get(&sha).ok_or(NO_SCRIPT)?.clone(), keys)
+}
+
+fn by_name(access: &mut Access, arguments: &mut Arguments) -> Result<Target> {
+    let name = String::from_utf8_lossy(arguments.shift()).to_ascii_lowercase();
+    let library =
+        access.view().store.scripts.libraries.owner(&name).ok_or("ERR Function not found")?;
+    let keys = integer(arguments.shift()).or(Err("ERR Bad number of keys provided"))?;
+    Ok(Target {
+        source: library.source.clone(),
+        flags: library.functions.get(&name).map(|function| function.flags),
+        function: Some(name),
+        keys: key_count(keys, arguments)?,
+    })
+}
+
+fn parse_sha(argument: &[u8]) -> Option<Sha> {
+    Sha::try_from(argument).ok().map(|sha| sha.map(|digit| digit.to_ascii_lowercase()))
+}
+
+fn key_count(count: i64, rest: &Arguments) -> Result<usize> {
+    match usize::try_from(count) {
+        Ok(count) if count <= rest.len() => Ok(count),
+        Ok(_) => Err("ERR Number of keys can't be greater than number of args".into()),
+        Err(_) => Err("ERR Number of keys can't be negative".into()),
+    }
+}
+
+fn run(mut access: Access, call: &mut Call, find: Find) -> Result {
+    let is_write = matches!(access, Access::Write(_));
+    let budget = access.view().store.scripts.allowance.grant(is_write)?;
+    let Target { source, function, flags, keys } = find(&mut access, &mut call.arguments)?;
+    if !is_write && flags.is_some_and(|flags| !flags.is_read_only()) {
+        return Err("ERR Can not execute a script with write flag using *_ro command.".into());
+    }
+    let View { store, now, .. } = access.view();
+    let spent = store.scripts.allowance.spent(is_write);
+    let seed =
+        store.hasher.hash([now.time.0, store.revision, spent].map(u64::to_le_bytes).as_flattened());
+    let arguments: Vec<&[u8]> = call.arguments.clone().collect();
+    let (keys, arguments) = arguments.split_at(keys);
+    let run =
+        Run { program: source.program(), function: function.as_deref(), keys, arguments, seed };
+    let may_write = is_write && !flags.is_some_and(Flags::is_read_only);
+    let mut caller = Caller::new(access, may_write, call.find);
+    ENGINE.with(|engine| engine.run(run, &mut caller, &budget, call.reply));
+    caller.access.view().store.scripts.allowance.settle(is_write, &budget);
+    Ok(())
+}
+
+/// Adds a script to the cache, if it compiles.
+fn keep(store: &mut Store, text: &[u8], is_loaded: bool) -> Result<Source> {
+    let source = Source::new(text);
+    if store.scripts.cache.get(&source.sha).is_none() {
+        scripting::script_flags(text)?;
+        ENGINE.with(|engine| engine.check(source.program()))?;
+    }
+    store.scripts.cache.insert(source.clone(), is_loaded, store.revision);
+    Ok(source)
+}
+
+fn load(store: &mut Store, call: &mut Call) -> Result {
+    reply::bulk(call.reply, &keep(store, call.arguments.shift(), true)?.sha);
+    Ok(())
+}
+
+fn flush(store: &mut Store, call: &mut Call) -> Result {
+    if !is_flush_mode(&mut call.arguments) {
+        return Err("ERR SCRIPT FLUSH only support SYNC|ASYNC option".into());
+    }
+    store.scripts.cache = Cache::default();
+    reply::ok(call.reply);
+    Ok(())
+}
+
+fn exists(view: View, call: &mut Call) -> Result {
+    reply::array(call.reply, call.arguments.len());
+    for sha in call.arguments.by_ref().map(parse_sha) {
+        reply::boolean(
+            call.reply,
+            sha.is_some_and(|sha| view.store.scripts.cache.get(&sha).is_some()),
+        );
+    }
+    Ok(())
+}
+
+fn debug(_: View, call: &mut Call) -> Result {
+    if !call.shift().eq_ignore_ascii_case(b"NO") {
+        return Err("ERR scripts cannot be debugged, since every node runs them".into());
+    }
+    reply::ok(call.reply);
+    Ok(())
+}

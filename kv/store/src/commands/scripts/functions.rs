@@ -1,0 +1,237 @@
+//! `FUNCTION`.
+
+use crate::commands::keys::is_flush_mode;
+use crate::commands::row::Price::Forbidden;
+use crate::commands::row::{Call, EIGHTH, FIRST, Row, help, row};
+use crate::commands::scripts::{ENGINE, NOT_BUSY};
+use crate::keyspace::store::Store;
+use crate::protocol::arguments::Arguments;
+use crate::protocol::categories::{SCRIPTING, WRITE};
+use crate::protocol::error::{Error, Result};
+use crate::protocol::key_uses::NO_KEYS;
+use crate::protocol::{glob, reply};
+use crate::scripts::Scripts;
+use crate::scripts::libraries::{Libraries, Library};
+use crate::scripts::source::Source;
+use crate::types::rdb;
+
+pub const ROWS: &[Row] = &[row("function", -2, FIRST, &[SCRIPTING], NO_KEYS, Forbidden, "")
+    .writes(without_functions)
+    .with(SUBCOMMANDS)];
+
+#[rustfmt::skip]
+const SUBCOMMANDS: &[Row] = &[
+    row("function|flush", -2, FIRST, &[SCRIPTING, WRITE], NO_KEYS, Forbidden, "")
+        .writes(flush),
+    row("function|load", -3, EIGHTH, &[SCRIPTING, WRITE], NO_KEYS, Forbidden, EXAMPLE)
+        .grows(load),
+    row("function|delete", 3, EIGHTH, &[SCRIPTING, WRITE], NO_KEYS, Forbidden, "keys")
+        .writes(delete),
+    row("function|restore", -3, EIGHTH, &[SCRIPTING, WRITE], NO_KEYS, Forbidden, "N")
+        .grows(restore),
+    row("function|dump", 2, EIGHTH, &[SCRIPTING], NO_KEYS, Forbidden, "")
+        .writes(dump),
+    row("function|list", -2, EIGHTH, &[SCRIPTING], NO_KEYS, Forbidden, "withcode")
+        .writes(list),
+    row("function|stats", 2, EIGHTH, &[SCRIPTING], NO_KEYS, Forbidden, "")
+        .writes(stats),
+    row("function|kill", 2, EIGHTH, &[SCRIPTING], NO_KEYS, Forbidden, "")
+        .writes(|_, _| Err(NOT_BUSY.into())),
+    row("function|help", 2, EIGHTH, &[SCRIPTING], NO_KEYS, Forbidden, "")
+        .writes(|_, call| help(call, HELP)),
+];
+
+const HELP: &[&str] = &[
+    "FUNCTION <subcommand> [<argument> ...]",
+    "LOAD [REPLACE] <source>: keeps a library on all nodes, and returns its name.",
+    "DELETE <library>: removes one library.",
+    "FLUSH [SYNC|ASYNC]: removes all.",
+    "LIST [LIBRARYNAME <pattern>] [WITHCODE]: the libraries with their functions.",
+    "STATS: how many there are.",
+    "DUMP: all libraries as one string.",
+    "RESTORE <string> [APPEND|REPLACE|FLUSH]: loads such a string.",
+    "KILL: always fails, since a function ends at its limit.",
+];
+
+const EXAMPLE: &str =
+    "#!lua\tname=keys\nredis.register_function('first',function(k)return(k[1])end)";
+
+/// The type of a library in an RDB file.
+const LIBRARY: u8 = 0xf5;
+
+fn define(scripts: &Scripts, name: String, text: &[u8]) -> Result<Library> {
+    let (source, budget) = (Source::new(text), scripts.allowance.grant(true)?);
+    let functions = ENGINE.with(|engine| engine.define(source.program(), &budget));
+    scripts.allowance.settle(true, &budget);
+    let functions = Some(functions?).filter(|functions| !functions.is_empty());
+    Ok(Library::new(name, source, functions.ok_or("ERR No functions registered")?))
+}
+
+fn load(store: &mut Store, call: &mut Call) -> Result {
+    let options = call.arguments.len() - 1;
+    if let Some(other) = call
+        .arguments
+        .by_ref()
+        .take(options)
+        .find(|option| !option.eq_ignore_ascii_case(b"REPLACE"))
+    {
+        return Err(format!("ERR Unknown option given: {}", String::from_utf8_lossy(other)).into());
+    }
+    let text = call.shift();
+    let (name, mut libraries) = (scripting::library_name(text)?, store.scripts.libraries.clone());
+    if libraries.remove(&name) && options == 0 {
+        return Err(format!("ERR Library '{name}' already exists").into());
+    }
+    libraries.insert(define(&store.scripts, name.clone(), text)?)?;
+    store.scripts.libraries = libraries;
+    reply::bulk(call.reply, name.as_bytes());
+    Ok(())
+}
+
+fn delete(store: &mut Store, call: &mut Call) -> Result {
+    if !store.scripts.libraries.remove(&String::from_utf8_lossy(call.shift())) {
+        return Err("ERR Library not found".into());
+    }
+    reply::ok(call.reply);
+    Ok(())
+}
+
+fn at_most_one(arguments: &Arguments, subcommand: &str) -> Result {
+    let text = "ERR unknown subcommand or wrong number of arguments for";
+    if arguments.len() > 1 {
+        Err(format!("{text} '{subcommand}'. Try FUNCTION HELP.").into())
+    } else {
+        Ok(())
+    }
+}
+
+fn flush(store: &mut Store, call: &mut Call) -> Result {
+    at_most_one(&mut call.arguments, "flush")?;
+    store.scripts.libraries =
+        is_flush_mode(&mut call.arguments).then(Libraries::default).ok_or(BAD_FUNCTION_FLUSH)?;
+    reply::ok(call.reply);
+    Ok(())
+}
+
+fn dump(store: &mut Store, call: &mut Call) -> Result {
+    let mut payload = Vec::new();
+    for source in store.scripts.libraries.sources() {
+        payload.push(LIBRARY);
+        rdb::put_string(source, &mut payload);
+    }
+    reply::bulk(call.reply, &rdb::sealed(payload));
+    Ok(())
+}
+
+fn restore(store: &mut Store, call: &mut Call) -> Result {
+    let payload = call.shift();
+    at_most_one(&mut call.arguments, "restore")?;
+    let policy = call.arguments.next().unwrap_or(b"APPEND").to_ascii_uppercase();
+    let mut libraries =
+        match &policy[..] {
+            b"APPEND" | b"REPLACE" => store.scripts.libraries.clone(),
+            b"FLUSH" => Libraries::default(),
+            _ => return Err(
+                "ERR Wrong restore policy given, value should be either FLUSH, APPEND or REPLACE."
+                    .into(),
+            ),
+        };
+    let mut rest = rdb::checked(payload).ok_or(rdb::DAMAGED)?;
+    let mut restored = Vec::new();
+    while !rest.is_empty() {
+        rest = rest.strip_prefix(&[LIBRARY]).ok_or("ERR given type is not a function")?;
+        let text = rdb::take_string(&mut rest).ok_or("ERR Failed loading library payload")?;
+        let name = scripting::library_name(&text)?;
+        if libraries.remove(&name) && policy == b"APPEND" {
+            return Err(format!("ERR Library {name} already exists").into());
+        }
+        restored.push(define(&store.scripts, name, &text)?);
+    }
+    restored.into_iter().try_for_each(|library| libraries.insert(library))?;
+    store.scripts.libraries = libraries;
+    reply::ok(call.reply);
+    Ok(())
+}
+
+fn list(store: &mut Store, call: &mut Call) -> Result {
+    let (mut with_code, mut pattern) = (false, None);
+    while let Some(option) = call.arguments.next() {
+        match &option.to_ascii_uppercase()[..] {
+            b"WITHCODE" if !with_code => with_code = true,
+            b"LIBRARYNAME" if pattern.is_none() => {
+                let given =
+                    call.arguments.next().ok_or("ERR library name argument was not given")?;
+                pattern = Some(given.to_ascii_lowercase());
+            }
+            _ => {
+                return Err(
+                    format!("ERR Unknown argument {}", String::from_utf8_lossy(option)).into()
+                );
+            }
+        }
+    }
+    let pattern = pattern.as_deref().unwrap_or(b"*");
+    let is_wanted =
+        |library: &&Library| glob::matches(pattern, library.name.to_ascii_lowercase().as_bytes());
+    let libraries: Vec<&Library> = store.scripts.libraries.all().filter(is_wanted).collect();
+    reply::array(call.reply, libraries.len());
+    libraries.iter().for_each(|library| put_library(library, with_code, call.reply));
+    Ok(())
+}
+
+fn put_words(words: &[&str], reply: &mut Vec<u8>) {
+    words.iter().for_each(|word| reply::bulk(reply, word.as_bytes()));
+}
+
+fn put_library(library: &Library, with_code: bool, reply: &mut Vec<u8>) {
+    reply::map(reply, 3 + usize::from(with_code));
+    put_words(&["library_name", &library.name, "engine", "LUA", "functions"], reply);
+    reply::array(reply, library.functions.len());
+    for function in library.functions.values() {
+        reply::map(reply, 3);
+        put_words(&["name", &function.name, "description"], reply);
+        reply::optional_bulk(reply, function.description.as_deref());
+        reply::bulk(reply, b"flags");
+        reply::set(reply, function.flags.names().count());
+        function.flags.names().for_each(|flag| reply::status(reply, flag));
+    }
+    if with_code {
+        reply::bulk(reply, b"library_code");
+        reply::bulk(reply, &library.source.text);
+    }
+}
+
+fn stats(store: &mut Store, call: &mut Call) -> Result {
+    let libraries = &store.scripts.libraries;
+    reply::map(call.reply, 2);
+    reply::bulk(call.reply, b"running_script");
+    reply::null(call.reply);
+    reply::bulk(call.reply, b"engines");
+    reply::map(call.reply, 1);
+    reply::bulk(call.reply, b"LUA");
+    reply::map(call.reply, 2);
+    reply::bulk(call.reply, b"libraries_count");
+    reply::count(call.reply, libraries.all().count());
+    reply::bulk(call.reply, b"functions_count");
+    reply::count(call.reply, libraries.all().map(|library| library.functions.len()).sum());
+    Ok(())
+}
+
+const BAD_FUNCTION_FLUSH: &str = "ERR FUNCTION FLUSH only supports SYNC|ASYNC option";
+
+/// `FUNCTION` below level 8: only `FLUSH`, which test suites send, and no functions to flush.
+fn without_functions(_: &mut Store, call: &mut Call) -> Result {
+    let subcommand = call.shift();
+    if !subcommand.eq_ignore_ascii_case(b"FLUSH") {
+        return Err(Error::unknown_subcommand("FUNCTION", subcommand));
+    }
+    if call.arguments.len() > 1 {
+        let text = [b"ERR unknown subcommand or wrong number of arguments for '", subcommand];
+        return Err([&text.concat()[..], b"'. Try FUNCTION HELP."].concat().into());
+    }
+    if !is_flush_mode(&mut call.arguments) {
+        return Err(BAD_FUNCTION_FLUSH.into());
+    }
+    reply::ok(call.reply);
+    Ok(())
+}

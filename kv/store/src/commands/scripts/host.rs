@@ -1,0 +1,228 @@
+//! Executes the commands that a script calls, in the scope of the script's request.
+
+use scripting::{Budget, Exhausted, Host, Words};
+
+use crate::commands::databases;
+use crate::commands::row::{self, Bill, Call, Find, Invalid, Price, Row};
+use crate::keyspace::store::Store;
+use crate::keyspace::view::View;
+use crate::protocol::arguments::{self, Arguments};
+use crate::protocol::categories::{CONNECTION, FAST};
+use crate::protocol::keys::Keys;
+use crate::protocol::reply;
+use crate::users::checks::{Attempt, Denial};
+
+/// The commands of a connection or a node for which scripts get the error of a forbidden command, not
+/// that of an unknown one.
+const OF_THE_SERVER: &[&str] = &[
+    "auth",
+    "client",
+    "command",
+    "config",
+    "discard",
+    "exec",
+    "hello",
+    "info",
+    "multi",
+    "quit",
+    "readonly",
+    "readwrite",
+    "reset",
+    "role",
+    "unwatch",
+    "watch",
+];
+
+/// The commands that scripts may call although the store does not have them.
+pub const EMULATED: &[&str] = &["ping", "echo", "time", "select"];
+
+/// The price of a unit of [work](crate::keyspace::work).
+const OF_UNIT: usize = 16;
+
+const WRONG_ARITY: &str = "ERR Wrong number of args calling Redis command from script";
+
+/// The store, as a command or as a query has it.
+pub enum Access<'a> {
+    Write(&'a mut Store),
+    Read(View<'a>),
+}
+
+impl Access<'_> {
+    pub fn view(&self) -> View<'_> {
+        match self {
+            Access::Write(store) => store.view(),
+            Access::Read(view) => *view,
+        }
+    }
+}
+
+/// A running script, as a client of the store.
+pub struct Caller<'a> {
+    pub access: Access<'a>,
+    /// The database that the script has selected.
+    database: u8,
+    may_write: bool,
+    find: Find,
+    /// Memory for the next request.
+    encoded: Vec<u8>,
+}
+
+/// Returns the one of `names` that a request begins with.
+#[inline]
+fn listed(names: &[&'static str], request: &Arguments) -> Option<&'static str> {
+    let given = request.clone().shift();
+    let initial = given.first()?.to_ascii_lowercase();
+    let mut alike = names.iter().copied().filter(|name| name.as_bytes()[0] == initial);
+    alike.find(|name| name.as_bytes().eq_ignore_ascii_case(given))
+}
+
+impl<'s> Caller<'s> {
+    pub fn new(access: Access<'s>, may_write: bool, find: Find) -> Caller<'s> {
+        let database = access.view().scope.database;
+        Caller { access, database, may_write, find, encoded: Vec::new() }
+    }
+
+    fn view(&self) -> View<'_> {
+        self.access.view().of_database(self.database)
+    }
+
+    fn is_forbidden(&self, request: &Arguments) -> bool {
+        match (self.find)(request.clone().shift()) {
+            Some(row) => !row.is_for_scripts(),
+            None => listed(OF_THE_SERVER, request).is_some(),
+        }
+    }
+
+    /// Returns the command that a script may run, with its arguments, or the text of an error.
+    fn admit<'a>(
+        &self,
+        request: Arguments<'a>,
+    ) -> Result<(&'static Row, Arguments<'a>), &'static str> {
+        match row::resolve(self.find, request.clone(), self.view().store.level) {
+            Ok((row, arguments)) if row.is_for_scripts() && (self.may_write || !row.is_write()) => {
+                Ok((row, arguments))
+            }
+            _ if self.is_forbidden(&request) => {
+                Err("ERR This Redis command is not allowed from script")
+            }
+            Ok(_) => Err("ERR Write commands are not allowed from read-only scripts."),
+            Err(Invalid::For(row)) if !row::takes(row.arity, request.len()) => Err(WRONG_ARITY),
+            Err(_) => Err("ERR Unknown Redis command called from script"),
+        }
+    }
+
+    /// Checks the rights of the script's user; `None` if scripts have no such command.
+    fn check<'a>(&self, mut request: Arguments<'a>) -> Option<Result<(), Denial<'a>>> {
+        let View { store, scope, .. } = self.view();
+        let attempt = if let Some(name) = listed(EMULATED, &request) {
+            let categories = if name == "time" { FAST } else { FAST.and(CONNECTION) };
+            request.next();
+            Attempt { name, categories, keys: Keys::None, writes: false, arguments: request }
+        } else {
+            match row::resolve(self.find, request.clone(), store.level) {
+                Ok((row, arguments)) => row.attempt(arguments),
+                Err(Invalid::For(row)) => {
+                    request.next();
+                    row.attempt(request)
+                }
+                Err(Invalid::Unknown) => return None,
+            }
+        };
+        Some(store.users.check(scope.user, attempt))
+    }
+
+    fn emulate(&mut self, name: &str, arguments: &[&[u8]], reply: &mut Vec<u8>) {
+        match (name, arguments) {
+            ("ping", []) => reply::status(reply, "PONG"),
+            ("ping" | "echo", [text]) => reply::bulk(reply, text),
+            ("ping", _) => reply::wrong_arity(reply, name),
+            // On the scale of `EXPIREAT`, to which scripts pass it.
+            ("time", []) => {
+                let now = self.view().now;
+                let micros = now.time.0.saturating_add_signed(now.ahead.unwrap_or(0));
+                reply::array(reply, 2);
+                for part in [micros / 1_000_000, micros % 1_000_000] {
+                    reply::bulk(reply, part.to_string().as_bytes());
+                }
+            }
+            ("select", [number]) => match databases::number(number) {
+                Ok(number) => {
+                    self.database = number;
+                    reply::ok(reply);
+                }
+                Err(text) => reply::error(reply, text),
+            },
+            _ => reply::error(reply, WRONG_ARITY),
+        }
+    }
+
+    fn execute(
+        &mut self,
+        request: Arguments,
+        budget: &Budget,
+        reply: &mut Vec<u8>,
+    ) -> Result<(), Exhausted> {
+        if !self.view().store.users.are_initial()
+            && let Some(Err(denial)) = self.check(request.clone())
+        {
+            let what = match denial {
+                Denial::Key(_) => {
+                    "access at least one of the keys mentioned in the command arguments"
+                }
+                Denial::Command(_) | Denial::Stranger => "run this command or subcommand",
+            };
+            reply::error(reply, &format!("ERR The user executing the script can't {what}"));
+            return Ok(());
+        }
+        if let Some(name) = listed(EMULATED, &request) {
+            self.emulate(name, &request.skip(1).collect::<Vec<_>>(), reply);
+            return Ok(());
+        }
+        let admitted = self.admit(request).map_err(|text| reply::error(reply, text));
+        let Ok((row, arguments)) = admitted else { return Ok(()) };
+        budget.spend(match row.price {
+            Price::Forbidden | Price::Free => 0,
+            Price::PerArgument => arguments.len() * OF_UNIT,
+            Price::By(price) => {
+                price(Bill { view: self.view(), row, arguments: arguments.clone() })
+            }
+            Price::Growth(of_byte) => arguments.length() * of_byte,
+        })?;
+        let grown = matches!(row.price, Price::Growth(_)).then(|| arguments.clone().shift());
+        let of_string = |view: View| grown.and_then(|key| view.get(key)).map_or(0, <[u8]>::len) / 8;
+        let before = of_string(self.view());
+        self.view().take_spent(); // by earlier commands, or by queries of this node alone
+        let mut call = Call { row, arguments, reply, find: self.find };
+        match &mut self.access {
+            Access::Write(store) => store.in_database(self.database, |store| call.apply(store)),
+            Access::Read(view) => call.query(view.of_database(self.database)),
+        }
+        budget.spend(self.view().take_spent().saturating_mul(OF_UNIT))?;
+        budget.spend(of_string(self.view()).saturating_sub(before))
+    }
+}
+
+impl Host for Caller<'_> {
+    fn call(
+        &mut self,
+        words: &Words,
+        budget: &Budget,
+        reply: &mut Vec<u8>,
+    ) -> Result<(), Exhausted> {
+        let mut encoded = std::mem::take(&mut self.encoded);
+        encoded.clear();
+        arguments::encode_into(words.iter(), &mut encoded);
+        let executed = self.execute(Arguments::again(&encoded), budget, reply);
+        self.encoded = encoded;
+        executed
+    }
+
+    fn permits(&self, words: &Words) -> Option<bool> {
+        let encoded = arguments::encode(words.iter());
+        let request = Arguments::again(&encoded);
+        if self.is_forbidden(&request) {
+            return Some(false);
+        }
+        self.check(request).map(|checked| checked.is_ok())
+    }
+}

@@ -1,0 +1,99 @@
+//! `DUMP` and `RESTORE`, in the format of Redis, so that keys can move between the two.
+
+use messages::Level;
+
+use crate::commands::elements::REPLY_TOO_LONG;
+use crate::commands::expiry::{Form, RequestedTtl};
+use crate::commands::row::Price::{By, Growth};
+use crate::commands::row::{Bill, Call, EIGHTH, Row, row};
+use crate::commands::strings::TOO_LONG;
+use crate::keyspace::pair::Pair;
+use crate::keyspace::store::Store;
+use crate::keyspace::view::View;
+use crate::keyspace::work;
+use crate::protocol::arguments::Arguments;
+use crate::protocol::categories::{DANGEROUS, KEYSPACE};
+use crate::protocol::error::Result;
+use crate::protocol::key_uses::{READS, REPLACES, key};
+use crate::protocol::limits::MAX_VALUE;
+use crate::protocol::numbers::integer;
+use crate::protocol::reply::{self, SYNTAX_ERROR};
+use crate::types::rdb;
+use crate::types::value::Value;
+
+#[rustfmt::skip]
+pub const ROWS: &[Row] = &[
+    row("dump", 2, EIGHTH, &[KEYSPACE], key(READS), By(price_of_dump), "K")
+        .reads(dump),
+    row("restore", -4, EIGHTH, &[KEYSPACE, DANGEROUS], key(REPLACES), Growth(4), "K 0 N")
+        .grows(restore),
+];
+
+fn price_of_dump(bill: Bill) -> usize {
+    bill.lengths().sum::<usize>() / 2
+}
+
+fn dump(view: View, call: &mut Call) -> Result {
+    let Some(value) = view.pair(call.shift()).map(Pair::value) else {
+        reply::null(call.reply);
+        return Ok(());
+    };
+    if value.size() > MAX_VALUE {
+        return Err(REPLY_TOO_LONG.into());
+    }
+    view.spend(work::of(value));
+    let mut payload = Vec::new();
+    value.dump(&mut payload);
+    reply::bulk(call.reply, &rdb::sealed(payload));
+    Ok(())
+}
+
+fn restore(store: &mut Store, call: &mut Call) -> Result {
+    let (key, time, payload) = (call.shift(), call.shift(), call.shift());
+    let (replaces, form) = options(&mut call.arguments)?;
+    if !replaces && store.contains(key) {
+        return Err("BUSYKEY Target key name already exists.".into());
+    }
+    let lasting = match integer(time)? {
+        ..0 => return Err("ERR Invalid TTL value, must be >= 0".into()),
+        0 => RequestedTtl::Endless,
+        _ => RequestedTtl::For(form, time),
+    };
+    let value = Value::of_dump(key, rdb::checked(payload).ok_or(rdb::DAMAGED)?)
+        .filter(|value| store.level >= Level::NINTH || matches!(value, Value::String(_)))
+        .ok_or("ERR Bad data format")?;
+    store.view().spend(work::of(value.as_type()));
+    if value.as_type().size() > MAX_VALUE {
+        return Err(TOO_LONG.into());
+    }
+    store.set(key, b"", lasting.lifetime(store.now, "restore")?);
+    // Unless its time is over, the key is there now, with its deadline.
+    if let Some(pair) = store.pair(key) {
+        store.put(key, Pair::holding(value, pair.deadline()));
+    }
+    reply::ok(call.reply);
+    Ok(())
+}
+
+/// Returns whether a key may be replaced, and the form of its time. Hints for eviction are only checked.
+fn options(arguments: &mut Arguments) -> Result<(bool, Form)> {
+    let (mut replaces, mut form) = (false, Form::MILLISECONDS);
+    let (mut idle, mut frequency) = (None, None);
+    while let Some(option) = arguments.next() {
+        let mut number = || integer(arguments.next().ok_or(SYNTAX_ERROR)?);
+        match &option.to_ascii_uppercase()[..] {
+            b"REPLACE" => replaces = true,
+            b"ABSTTL" => form = Form::UNIX_MILLISECONDS,
+            b"IDLETIME" if frequency.is_none() => {
+                let error = "ERR Invalid IDLETIME value, must be >= 0";
+                idle = Some(u64::try_from(number()?).or(Err(error))?);
+            }
+            b"FREQ" if idle.is_none() => {
+                let error = "ERR Invalid FREQ value, must be >= 0 and <= 255";
+                frequency = Some(u8::try_from(number()?).or(Err(error))?);
+            }
+            _ => return Err(SYNTAX_ERROR.into()),
+        }
+    }
+    Ok((replaces, form))
+}

@@ -1,0 +1,188 @@
+//! `SORT`. Text is compared by its bytes, since the locales of nodes may differ.
+
+use crate::commands::elements;
+use crate::commands::row::Price::PerArgument;
+use crate::commands::row::{Call, NINTH, Row, row};
+use crate::keyspace::store::Store;
+use crate::keyspace::view::View;
+use crate::keyspace::work;
+use crate::memory::collection::Collection;
+use crate::memory::element::{Element, End, Kind};
+use crate::protocol::arguments::Arguments;
+use crate::protocol::categories::{Categories, DANGEROUS, LIST, SET, SORTED_SET};
+use crate::protocol::error::Result;
+use crate::protocol::key_uses::{READS, REPLACES, keys, unlike};
+use crate::protocol::keys::Keys::Sort;
+use crate::protocol::numbers::integer;
+use crate::protocol::reply::{self, SYNTAX_ERROR};
+use crate::protocol::scores;
+
+const MARKS: &[Categories] = &[LIST, SET, SORTED_SET, DANGEROUS];
+
+#[rustfmt::skip]
+pub const ROWS: &[Row] = &[
+    row("sort", -2, NINTH, MARKS, unlike(Sort, READS, REPLACES), PerArgument, "s store m")
+        .grows(sort),
+    row("sort_ro", -2, NINTH, MARKS, keys(Sort, READS), PerArgument, "l")
+        .reads(sort_ro),
+];
+
+/// The pattern that stands for the member itself.
+const ITSELF: &[u8] = b"#";
+
+struct Sorting<'a> {
+    key: &'a [u8],
+    /// The pattern of the weights; `None` if the order stays.
+    by: Option<&'a [u8]>,
+    is_text: bool,
+    from: End,
+    skipped: usize,
+    count: usize,
+    /// The patterns of what is returned for each member.
+    outputs: Vec<&'a [u8]>,
+    target: Option<&'a [u8]>,
+}
+
+impl<'a> Sorting<'a> {
+    fn parse(view: View, arguments: &mut Arguments<'a>, may_store: bool) -> Result<Sorting<'a>> {
+        let mut sorting = Sorting {
+            key: arguments.shift(),
+            by: Some(ITSELF),
+            is_text: false,
+            from: End::Front,
+            skipped: 0,
+            count: usize::MAX,
+            outputs: Vec::new(),
+            target: None,
+        };
+        while let Some(option) = arguments.next() {
+            match (&option.to_ascii_uppercase()[..], arguments.len()) {
+                (b"ASC", _) => sorting.from = End::Front,
+                (b"DESC", _) => sorting.from = End::Back,
+                (b"ALPHA", _) => sorting.is_text = true,
+                (b"LIMIT", 2..) => {
+                    sorting.skipped = integer(arguments.shift())?.try_into().unwrap_or(0);
+                    sorting.count = integer(arguments.shift())?.try_into().unwrap_or(usize::MAX);
+                }
+                (b"STORE", 1..) if may_store => sorting.target = arguments.next(),
+                (b"BY", 1..) => {
+                    let pattern = arguments.next().filter(|pattern| pattern.contains(&b'*'));
+                    if pattern.is_some() && !view.may_read_any_key() {
+                        return Err(
+                            "ERR BY option of SORT denied due to insufficient ACL permissions."
+                                .into(),
+                        );
+                    }
+                    sorting.by = sorting.by.and(pattern);
+                }
+                (b"GET", 1..) if view.may_read_any_key() => sorting.outputs.push(arguments.shift()),
+                (b"GET", 1..) => {
+                    return Err(
+                        "ERR GET option of SORT denied due to insufficient ACL permissions.".into(),
+                    );
+                }
+                _ => return Err(SYNTAX_ERROR.into()),
+            }
+        }
+        if sorting.outputs.is_empty() {
+            sorting.outputs.push(ITSELF);
+        }
+        Ok(sorting)
+    }
+
+    fn run<'v>(&self, view: View<'v>) -> Result<Vec<Option<&'v [u8]>>> {
+        let all = view.any_of(self.key, &[Kind::List, Kind::Set, Kind::SortedSet])?;
+        let mut lookups = Lookups { view, work: 0 };
+        // Where the order of a set would last, Redis sorts it as text.
+        let is_text = self.is_text || self.by.is_none();
+        let members: Vec<&[u8]> =
+            if let Some(by) = self.by.or((all.kind() == Kind::Set).then_some(ITSELF)) {
+                let weigh = |Element { member, .. }| {
+                    let weight = lookups.find(by, member)?;
+                    Ok(if is_text {
+                        (0.0, weight, member)
+                    } else {
+                        (number(weight)?, Some(member), member)
+                    })
+                };
+                let mut weighed: Vec<_> = all.iter().map(weigh).collect::<Result<_>>()?;
+                weighed.sort_by(|one, other| {
+                    let order = scores::compare(one.0, other.0).then_with(|| one.1.cmp(&other.1));
+                    if self.from == End::Front { order } else { order.reverse() }
+                });
+                weighed
+                    .into_iter()
+                    .skip(self.skipped)
+                    .take(self.count)
+                    .map(|(.., member)| member)
+                    .collect()
+            } else {
+                let places = self.from.part(0..all.len(), self.skipped, self.count);
+                all.elements(places, self.from).map(|element| element.member).collect()
+            };
+        work::check(members.len().saturating_mul(self.outputs.len()))?;
+        let wanted = members
+            .into_iter()
+            .flat_map(|member| self.outputs.iter().map(move |pattern| (pattern, member)));
+        wanted.map(|(pattern, member)| lookups.find(pattern, member)).collect()
+    }
+
+    fn put(&self, view: View, reply: &mut Vec<u8>) -> Result {
+        let outputs = self.run(view)?;
+        reply::array(reply, outputs.len());
+        elements::put_each(view, reply, outputs, reply::optional_bulk)
+    }
+}
+
+fn number(weight: Option<&[u8]>) -> Result<f64> {
+    let text = weight.unwrap_or_default();
+    let number = scores::parse_bound(text).filter(|number| !scores::is_out_of_range(*number, text));
+    Ok(number.ok_or("ERR One or more scores can't be converted into double")?)
+}
+
+/// Finds what patterns name, until that is too much work.
+struct Lookups<'a> {
+    view: View<'a>,
+    work: usize,
+}
+
+impl<'a> Lookups<'a> {
+    fn find(&mut self, pattern: &[u8], member: &'a [u8]) -> Result<Option<&'a [u8]>> {
+        let found = if pattern == ITSELF { Some(member) } else { self.substitute(pattern, member) };
+        let work = 1 + (pattern.len() + member.len() + found.map_or(0, <[u8]>::len)) / work::BYTES;
+        self.view.spend(work);
+        self.work += work;
+        work::check(self.work).map(|()| found)
+    }
+
+    /// Returns the string that `before*after` names, or the value that `before*after->field` does.
+    fn substitute(&self, pattern: &[u8], member: &[u8]) -> Option<&'a [u8]> {
+        let star = pattern.iter().position(|byte| *byte == b'*')?;
+        let (before, after) = (&pattern[..star], &pattern[star + 1..]);
+        match after.windows(3).position(|bytes| bytes.starts_with(b"->")) {
+            Some(arrow) => {
+                let key = [before, member, &after[..arrow]].concat();
+                self.view.collection(&key, Kind::Hash).ok()?.value(&after[arrow + 2..])
+            }
+            None => self.view.get(&[before, member, after].concat()),
+        }
+    }
+}
+
+fn sort_ro(view: View, call: &mut Call) -> Result {
+    Sorting::parse(view, &mut call.arguments, false)?.put(view, call.reply)
+}
+
+fn sort(store: &mut Store, call: &mut Call) -> Result {
+    let sorting = Sorting::parse(store.view(), &mut call.arguments, true)?;
+    let Some(target) = sorting.target else { return sorting.put(store.view(), call.reply) };
+    let mut list = Collection::new(Kind::List, target);
+    list.extend(
+        sorting
+            .run(store.view())?
+            .into_iter()
+            .map(|output| Element::bare(output.unwrap_or_default())),
+    );
+    reply::count(call.reply, store.set_collection(target, list));
+    Ok(())
+}

@@ -1,0 +1,185 @@
+//! Commands on single members of sorted sets. [`ranges`] and [`combined`] have the others.
+
+pub mod combined;
+pub mod ranges;
+
+use crate::commands::algebra::Scored;
+use crate::commands::elements::{self, Pop, Shape, pop_from_first};
+use crate::commands::row::Price::PerArgument;
+use crate::commands::row::{Call, NINTH, Row, row};
+use crate::commands::{draws, scan};
+use crate::keyspace::store::Store;
+use crate::keyspace::view::View;
+use crate::memory::collection::Collection;
+use crate::memory::element::End::{self, Back, Front};
+use crate::memory::element::Kind::SortedSet;
+use crate::protocol::arguments::Arguments;
+use crate::protocol::categories::{FAST, SORTED_SET};
+use crate::protocol::error::Result;
+use crate::protocol::key_uses::{CHANGES, DELETES, INSPECTS, READS, TAKES, UPDATES, key, keys};
+use crate::protocol::keys::Keys::Counted;
+use crate::protocol::reply::{self, SYNTAX_ERROR};
+use crate::protocol::scores;
+
+#[rustfmt::skip]
+pub const ROWS: &[Row] = &[
+    row("zadd", -4, NINTH, &[SORTED_SET, FAST], key(UPDATES), PerArgument, "z N N N N N N N N")
+        .grows(|store, call| zadd(store, call, false)),
+    row("zincrby", 4, NINTH, &[SORTED_SET, FAST], key(CHANGES), PerArgument, "z 0.1 N")
+        .grows(|store, call| zadd(store, call, true)),
+    row("zrem", -3, NINTH, &[SORTED_SET, FAST], key(DELETES), PerArgument, "z N")
+        .writes(|store, call| elements::delete(store, call, SortedSet)),
+    row("zpopmin", -2, NINTH, &[SORTED_SET, FAST], key(TAKES), PerArgument, "z")
+        .writes(|store, call| pop(store, call, Front)),
+    row("zpopmax", -2, NINTH, &[SORTED_SET, FAST], key(TAKES), PerArgument, "z")
+        .writes(|store, call| pop(store, call, Back)),
+    row("zmpop", -4, NINTH, &[SORTED_SET], keys(Counted, TAKES), PerArgument, "2 y z min")
+        .writes(|store, call| pop_from_first(store, call, SortedSet, Shape::NestedScores)),
+    row("zcard", 2, NINTH, &[SORTED_SET, FAST], key(INSPECTS), PerArgument, "z")
+        .reads(|view, call| elements::length(view, call, SortedSet)),
+    row("zscore", 3, NINTH, &[SORTED_SET, FAST], key(READS), PerArgument, "z N")
+        .reads(zscore),
+    row("zmscore", -3, NINTH, &[SORTED_SET, FAST], key(READS), PerArgument, "z N N")
+        .reads(zmscore),
+    row("zrank", 3, NINTH, &[SORTED_SET, FAST], key(READS), PerArgument, "z N")
+        .reads(|view, call| rank(view, call, Front)),
+    row("zrevrank", 3, NINTH, &[SORTED_SET, FAST], key(READS), PerArgument, "z N")
+        .reads(|view, call| rank(view, call, Back)),
+    row("zrandmember", -2, NINTH, &[SORTED_SET], key(READS), PerArgument, "z N")
+        .reads(|view, call| draws::random_elements(view, call, SortedSet)),
+    row("zscan", -3, NINTH, &[SORTED_SET], key(READS), PerArgument, "z 0")
+        .reads(|view, call| scan::scan_elements(view, call, SortedSet)),
+];
+
+/// Makes a sorted set for a key.
+pub fn collect<'a>(key: &[u8], members: impl IntoIterator<Item = Scored<'a>>) -> Collection {
+    let mut set = Collection::new(SortedSet, key);
+    members.into_iter().for_each(|(member, score)| _ = set.put_scored(member, score));
+    set
+}
+
+/// The options of `ZADD` and `GEOADD`.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Adding {
+    only_new: bool,
+    only_old: bool,
+    counts_changes: bool,
+    only_higher: bool,
+    only_lower: bool,
+    increments: bool,
+}
+
+impl Adding {
+    /// Takes the options from the front of the arguments; those about scores only if they are allowed.
+    pub fn take(arguments: &mut Arguments, about_scores: bool) -> Adding {
+        let mut adding = Adding::default();
+        loop {
+            let option = arguments.clone().shift();
+            let is = |name: &[u8]| option.eq_ignore_ascii_case(name);
+            match about_scores {
+                _ if is(b"NX") => adding.only_new = true,
+                _ if is(b"XX") => adding.only_old = true,
+                _ if is(b"CH") => adding.counts_changes = true,
+                true if is(b"GT") => adding.only_higher = true,
+                true if is(b"LT") => adding.only_lower = true,
+                true if is(b"INCR") => adding.increments = true,
+                _ => return adding,
+            }
+            arguments.next();
+        }
+    }
+
+    pub fn check(self) -> Result {
+        if self.only_new && self.only_old {
+            Err("ERR XX and NX options at the same time are not compatible".into())
+        } else if u8::from(self.only_new) + u8::from(self.only_higher) + u8::from(self.only_lower)
+            > 1
+        {
+            Err("ERR GT, LT, and/or NX options at the same time are not compatible".into())
+        } else {
+            Ok(())
+        }
+    }
+
+    /// Returns a member's new score, unless the options leave it alone.
+    fn outcome(self, old: Option<f64>, given: f64) -> Option<f64> {
+        let Some(old) = old else { return (!self.only_old).then_some(given) };
+        let new = if self.increments { old + given } else { given };
+        let stays =
+            self.only_new || (self.only_higher && new <= old) || (self.only_lower && new >= old);
+        (!stays).then_some(new)
+    }
+
+    pub fn apply(
+        self,
+        store: &mut Store,
+        key: &[u8],
+        members: &[Scored],
+        reply: &mut Vec<u8>,
+    ) -> Result {
+        let (mut added, mut last) = (0, None);
+        let changed = store.edit(key, SortedSet, |set| {
+            let mut changed = 0;
+            for (member, given) in members {
+                let old = set.score(member);
+                last = self.outcome(old, *given);
+                if let Some(new) = last.filter(|new| !new.is_nan() && last != old) {
+                    added += usize::from(set.put_scored(member, new));
+                    changed += 1;
+                }
+            }
+            changed
+        })?;
+        if last.is_some_and(f64::is_nan) {
+            return Err("ERR resulting score is not a number (NaN)".into());
+        } else if self.increments {
+            scores::put(reply, last);
+        } else {
+            reply::count(reply, if self.counts_changes { changed } else { added });
+        }
+        Ok(())
+    }
+}
+
+fn zadd(store: &mut Store, call: &mut Call, increments: bool) -> Result {
+    let (key, mut adding) = (call.shift(), Adding::take(&mut call.arguments, true));
+    adding.increments |= increments;
+    if call.arguments.len() == 0 || !call.arguments.len().is_multiple_of(2) {
+        return Err(SYNTAX_ERROR.into());
+    }
+    adding.check()?;
+    if adding.increments && call.arguments.len() > 2 {
+        return Err("ERR INCR option supports a single increment-element pair".into());
+    }
+    let mut members = Vec::with_capacity(call.arguments.len() / 2);
+    while let Some(score) = call.arguments.next() {
+        members.push((call.shift(), scores::parse(score)?));
+    }
+    adding.apply(store, key, &members, call.reply)
+}
+
+fn pop(store: &mut Store, call: &mut Call, end: End) -> Result {
+    let (key, count) = (call.shift(), elements::optional_count(&mut call.arguments)?);
+    let (count, shape) = count.map_or((1, Shape::FlatScores), |count| (count, Shape::WithScores));
+    Pop { kind: SortedSet, end, count, shape }.apply(store, key, call.reply)
+}
+
+fn zscore(view: View, call: &mut Call) -> Result {
+    let set = view.collection(call.shift(), SortedSet)?;
+    let found = call.arguments.by_ref().map(|member| set.score(member));
+    elements::put_each(view, call.reply, found, scores::put)
+}
+
+fn zmscore(view: View, call: &mut Call) -> Result {
+    reply::array(call.reply, call.arguments.len() - 1);
+    zscore(view, call)
+}
+
+fn rank(view: View, call: &mut Call, from: End) -> Result {
+    let set = view.collection(call.shift(), SortedSet)?;
+    match set.place_of(call.shift()) {
+        Some(at) => reply::count(call.reply, from.part(0..set.len(), at, 1).start),
+        None => reply::null(call.reply),
+    }
+    Ok(())
+}

@@ -1,0 +1,119 @@
+//! Commands that combine sorted sets.
+
+use crate::commands::algebra::Operator::{self, Difference, Intersection, Union};
+use crate::commands::algebra::{self, Operands};
+use crate::commands::elements::{self, Shape};
+use crate::commands::row::Price::PerArgument;
+use crate::commands::row::{Call, NINTH, Row, row};
+use crate::keyspace::store::Store;
+use crate::keyspace::view::View;
+use crate::memory::element::{Element, Kind};
+use crate::protocol::categories::SORTED_SET;
+use crate::protocol::error::Result;
+use crate::protocol::key_uses::{KeyUses, READS, REPLACES, keys, unlike};
+use crate::protocol::keys::Keys::{Counted, FirstAndCounted};
+use crate::protocol::numbers::integer;
+use crate::protocol::reply::{self, SYNTAX_ERROR};
+use crate::protocol::scores;
+
+const STORING: KeyUses = unlike(FirstAndCounted, REPLACES, READS);
+
+#[rustfmt::skip]
+pub const ROWS: &[Row] = &[
+    row("zunion", -3, NINTH, &[SORTED_SET], keys(Counted, READS), PerArgument, "2 z s")
+        .reads(|view, call| list(view, call, Union)),
+    row("zinter", -3, NINTH, &[SORTED_SET], keys(Counted, READS), PerArgument, "2 z s")
+        .reads(|view, call| list(view, call, Intersection)),
+    row("zdiff", -3, NINTH, &[SORTED_SET], keys(Counted, READS), PerArgument, "2 z s")
+        .reads(|view, call| list(view, call, Difference)),
+    row("zintercard", -3, NINTH, &[SORTED_SET], keys(Counted, READS), PerArgument, "2 z s")
+        .reads(zintercard),
+    row("zunionstore", -4, NINTH, &[SORTED_SET], STORING, PerArgument, "y 2 z s")
+        .grows(|store, call| combine_into(store, call, Union)),
+    row("zinterstore", -4, NINTH, &[SORTED_SET], STORING, PerArgument, "y 2 z s")
+        .grows(|store, call| combine_into(store, call, Intersection)),
+    row("zdiffstore", -4, NINTH, &[SORTED_SET], STORING, PerArgument, "y 2 z s")
+        .grows(|store, call| combine_into(store, call, Difference)),
+];
+
+/// What becomes of the result.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Use {
+    Listed,
+    Stored,
+    Counted,
+}
+
+struct Request<'a> {
+    operands: Operands<'a>,
+    shape: Shape,
+    limit: usize,
+}
+
+fn parse<'a>(
+    view: View<'a>,
+    call: &mut Call,
+    operator: Operator,
+    used: Use,
+) -> Result<Request<'a>> {
+    let Call { row, arguments, .. } = call;
+    let count = integer(arguments.shift())?.max(0) as usize;
+    if count == 0 {
+        let name = row.name;
+        return Err(format!("ERR at least 1 input key is needed for '{name}' command").into());
+    } else if count > arguments.len() {
+        return Err(SYNTAX_ERROR.into());
+    }
+    let mut operands = Operands::of(view, arguments.take(count), &[Kind::SortedSet, Kind::Set])?;
+    let (mut shape, mut limit) = (Shape::Members, 0);
+    let computes = operator != Difference && used != Use::Counted;
+    while let Some(option) = arguments.next() {
+        match &option.to_ascii_uppercase()[..] {
+            b"WEIGHTS" if computes && arguments.len() >= count => {
+                for (_, weight) in &mut operands.weighted {
+                    *weight = scores::parse(arguments.shift())
+                        .or(Err("ERR weight value is not a float"))?;
+                }
+            }
+            // Not `f64::min` and `max`, which may return either of two zeros.
+            b"AGGREGATE" if computes => {
+                operands.aggregate = match &arguments.shift().to_ascii_uppercase()[..] {
+                    b"SUM" => algebra::sum,
+                    b"MIN" => |old, new| if new < old { new } else { old },
+                    b"MAX" => |old, new| if new > old { new } else { old },
+                    _ => return Err(SYNTAX_ERROR.into()),
+                }
+            }
+            b"WITHSCORES" if used == Use::Listed => shape = Shape::WithScores,
+            b"LIMIT" if used == Use::Counted && arguments.len() > 0 => {
+                limit = algebra::limit(arguments.shift())?
+            }
+            _ => return Err(SYNTAX_ERROR.into()),
+        }
+    }
+    Ok(Request { operands, shape, limit })
+}
+
+fn list(view: View, call: &mut Call, operator: Operator) -> Result {
+    let Request { operands, shape, .. } = parse(view, call, operator, Use::Listed)?;
+    let mut members = operands.combine(operator)?;
+    members.sort_unstable_by(|one, other| scores::compare(one.1, other.1).then(one.0.cmp(other.0)));
+    let members: Vec<_> =
+        members.into_iter().map(|(member, score)| (member, score.to_le_bytes())).collect();
+    let elements = members.iter().map(|(member, value)| Element { member, value });
+    elements::put_all(view, call.reply, shape, members.len(), elements)
+}
+
+fn combine_into(store: &mut Store, call: &mut Call, operator: Operator) -> Result {
+    let target = call.shift();
+    let request = parse(store.view(), call, operator, Use::Stored)?;
+    let set = super::collect(target, request.operands.combine(operator)?);
+    reply::count(call.reply, store.set_collection(target, set));
+    Ok(())
+}
+
+fn zintercard(view: View, call: &mut Call) -> Result {
+    let Request { operands, limit, .. } = parse(view, call, Intersection, Use::Counted)?;
+    reply::count(call.reply, operands.count_common(limit)?);
+    Ok(())
+}

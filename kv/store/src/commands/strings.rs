@@ -1,0 +1,258 @@
+//! Commands on strings. They change a value in place, without an allocation, where that is
+//! possible.
+
+use messages::Level;
+
+use crate::commands::expiry::{Form, RequestedTtl};
+use crate::commands::row::Price::Free;
+use crate::commands::row::{Call, FIRST, Row, STRINGS, row};
+use crate::keyspace::store::{Lifetime, Store};
+use crate::keyspace::view::View;
+use crate::protocol::arguments::Arguments;
+use crate::protocol::categories::{FAST, STRING};
+use crate::protocol::error::{Error, Result};
+use crate::protocol::key_uses::{
+    CHANGES, CREATES, INSERTS, INSPECTS, READS, REPLACES, TAKES, Use, key, key_by, keys,
+};
+use crate::protocol::keys::Keys::{All, Pairs};
+use crate::protocol::limits::{FIRST_MAX_VALUE, MAX_REPLY, MAX_VALUE};
+use crate::protocol::numbers::integer;
+use crate::protocol::reply::{self, DECIMAL, SYNTAX_ERROR};
+
+#[rustfmt::skip]
+pub const ROWS: &[Row] = &[
+    row("get", 2, FIRST, &[STRING, FAST], key(READS), Free, "K")
+        .reads(get),
+    row("set", -3, FIRST, &[STRING], key_by(use_in), Free,
+        "K N | K N ex 100000 nx get | K N pxat M | K N keepttl")
+        .grows(set),
+    row("setnx", 3, FIRST, &[STRING, FAST], key(CREATES), Free, "K N")
+        .grows(setnx),
+    row("setex", 4, FIRST, &[STRING], key(REPLACES), Free, "K 100000 N")
+        .grows(|store, call| set_for(store, call, Form::SECONDS)),
+    row("psetex", 4, FIRST, &[STRING], key(REPLACES), Free, "K 100000000 N")
+        .grows(|store, call| set_for(store, call, Form::MILLISECONDS)),
+    row("getset", 3, FIRST, &[STRING, FAST], key(CHANGES), Free, "K N")
+        .grows(getset),
+    row("getdel", 2, FIRST, &[STRING, FAST], key(TAKES), Free, "K")
+        .writes(getdel),
+    row("append", 3, FIRST, &[STRING, FAST], key(INSERTS), Free, "K N")
+        .grows(append),
+    row("strlen", 2, FIRST, &[STRING, FAST], key(INSPECTS), Free, "K")
+        .reads(strlen),
+    row("mget", -2, FIRST, &[STRING, FAST], keys(All, READS), STRINGS, "K K K")
+        .reads(mget),
+    row("mset", -3, FIRST, &[STRING], keys(Pairs, REPLACES), Free, "K N K N")
+        .grows(mset),
+    row("msetnx", -3, FIRST, &[STRING], keys(Pairs, CREATES), Free, "K N K N")
+        .grows(msetnx),
+    row("incr", 2, FIRST, &[STRING, FAST], key(CHANGES), Free, "counter")
+        .grows(|store, call| step(store, call, 1)),
+    row("decr", 2, FIRST, &[STRING, FAST], key(CHANGES), Free, "counter")
+        .grows(|store, call| step(store, call, -1)),
+    row("incrby", 3, FIRST, &[STRING, FAST], key(CHANGES), Free, "counter N")
+        .grows(incrby),
+    row("decrby", 3, FIRST, &[STRING, FAST], key(CHANGES), Free, "counter N")
+        .grows(decrby),
+];
+
+pub const TOO_LONG: &str = "ERR string exceeds maximum allowed size (proto-max-bulk-len)";
+pub const OVERFLOW: &str = "ERR increment or decrement would overflow";
+
+fn get(view: View, call: &mut Call) -> Result {
+    view.string(call.shift()).map(|string| reply::optional_bulk(call.reply, string))
+}
+
+fn strlen(view: View, call: &mut Call) -> Result {
+    view.string(call.shift()).map(|string| reply::count(call.reply, string.map_or(0, <[u8]>::len)))
+}
+
+fn mget(view: View, call: &mut Call) -> Result {
+    let begin = call.reply.len();
+    reply::array(call.reply, call.arguments.len());
+    for key in &mut call.arguments {
+        reply::optional_bulk(call.reply, view.get(key));
+        if call.reply.len() - begin > MAX_REPLY {
+            return Err("ERR reply exceeds 64 MiB: ask for fewer keys at a time".into());
+        }
+    }
+    Ok(())
+}
+
+/// Condition under which `SET` takes effect.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Condition {
+    Always,
+    IfAbsent,
+    IfPresent,
+}
+
+impl Condition {
+    fn holds(self, present: bool) -> bool {
+        match self {
+            Condition::Always => true,
+            Condition::IfAbsent => !present,
+            Condition::IfPresent => present,
+        }
+    }
+}
+
+/// Options of `SET`.
+struct SetOptions<'a> {
+    condition: Condition,
+    wants_old: bool,
+    lasting: RequestedTtl<'a>,
+}
+
+impl SetOptions<'_> {
+    /// Parses the options; `None` is a syntax error, such as an unknown option.
+    fn read<'a>(mut options: Arguments<'a>) -> Option<SetOptions<'a>> {
+        let mut read = SetOptions {
+            condition: Condition::Always,
+            wants_old: false,
+            lasting: RequestedTtl::Unstated,
+        };
+        while let Some(option) = options.next() {
+            let is = |name: &[u8]| option.eq_ignore_ascii_case(name);
+            if is(b"NX") && read.condition != Condition::IfPresent {
+                read.condition = Condition::IfAbsent;
+            } else if is(b"XX") && read.condition != Condition::IfAbsent {
+                read.condition = Condition::IfPresent;
+            } else if is(b"GET") {
+                read.wants_old = true;
+            } else if is(b"KEEPTTL") {
+                read.lasting = read.lasting.and(RequestedTtl::AsBefore)?;
+            } else {
+                let number = RequestedTtl::For(Form::named(option)?, options.next()?);
+                read.lasting = read.lasting.and(number)?;
+            }
+        }
+        Some(read)
+    }
+}
+
+/// Refuses a string of this length if it is too long for the store's level.
+fn check_length(store: &Store, length: usize) -> Result {
+    let most = if store.level >= Level::EIGHTH { MAX_VALUE } else { FIRST_MAX_VALUE };
+    if length > most { Err(TOO_LONG.into()) } else { Ok(()) }
+}
+
+fn use_in(request: Arguments) -> Use {
+    if request.skip(2).any(|word| word.eq_ignore_ascii_case(b"GET")) { CHANGES } else { REPLACES }
+}
+
+fn set(store: &mut Store, call: &mut Call) -> Result {
+    let (key, value) = (call.shift(), call.shift());
+    let options = SetOptions::read(call.arguments.clone()).ok_or(SYNTAX_ERROR)?;
+    check_length(store, value.len())?;
+    let lifetime = options.lasting.lifetime(store.now, "set")?;
+    if options.wants_old {
+        reply::optional_bulk(call.reply, store.string(key)?);
+    }
+    let condition = options.condition;
+    let sets = condition == Condition::Always || condition.holds(store.contains(key));
+    if sets {
+        store.set(key, value, lifetime);
+    }
+    match (options.wants_old, sets) {
+        (true, _) => {}
+        (false, true) => reply::ok(call.reply),
+        (false, false) => reply::null(call.reply),
+    }
+    Ok(())
+}
+
+fn set_for(store: &mut Store, call: &mut Call, form: Form) -> Result {
+    let (key, number, value) = (call.shift(), call.shift(), call.shift());
+    check_length(store, value.len())?;
+    store.set(key, value, RequestedTtl::For(form, number).lifetime(store.now, call.row.name)?);
+    reply::ok(call.reply);
+    Ok(())
+}
+
+fn setnx(store: &mut Store, call: &mut Call) -> Result {
+    let (key, value) = (call.shift(), call.shift());
+    check_length(store, value.len())?;
+    let sets = !store.contains(key);
+    if sets {
+        store.set(key, value, Lifetime::Endless);
+    }
+    reply::boolean(call.reply, sets);
+    Ok(())
+}
+
+fn getset(store: &mut Store, call: &mut Call) -> Result {
+    let (key, value) = (call.shift(), call.shift());
+    check_length(store, value.len())?;
+    reply::optional_bulk(call.reply, store.string(key)?);
+    store.set(key, value, Lifetime::Endless);
+    Ok(())
+}
+
+fn getdel(store: &mut Store, call: &mut Call) -> Result {
+    let key = call.shift();
+    reply::optional_bulk(call.reply, store.string(key)?);
+    store.remove(key);
+    Ok(())
+}
+
+/// Checks that the arguments are pairs of keys and values, none of which is too long.
+fn check_pairs(store: &Store, call: &Call) -> Result {
+    if !call.arguments.len().is_multiple_of(2) {
+        return Err(Error::wrong_arity(call.row.name));
+    }
+    call.arguments.clone().skip(1).step_by(2).try_for_each(|value| check_length(store, value.len()))
+}
+
+fn set_pairs(store: &mut Store, pairs: &mut Arguments) {
+    while let (Some(key), Some(value)) = (pairs.next(), pairs.next()) {
+        store.set(key, value, Lifetime::Endless);
+    }
+}
+
+fn mset(store: &mut Store, call: &mut Call) -> Result {
+    check_pairs(store, call)?;
+    set_pairs(store, &mut call.arguments);
+    reply::ok(call.reply);
+    Ok(())
+}
+
+fn msetnx(store: &mut Store, call: &mut Call) -> Result {
+    check_pairs(store, call)?;
+    let sets = !call.arguments.clone().step_by(2).any(|key| store.contains(key));
+    if sets {
+        set_pairs(store, &mut call.arguments);
+    }
+    reply::boolean(call.reply, sets);
+    Ok(())
+}
+
+fn append(store: &mut Store, call: &mut Call) -> Result {
+    let (key, more) = (call.shift(), call.shift());
+    let length = store.string(key)?.map_or(0, <[u8]>::len) + more.len();
+    check_length(store, length)?;
+    store.change(key, |pair| pair.write_at(length - more.len(), more));
+    reply::count(call.reply, length);
+    Ok(())
+}
+
+fn step(store: &mut Store, call: &mut Call, by: i64) -> Result {
+    add(store, call.shift(), by, call.reply)
+}
+
+fn incrby(store: &mut Store, call: &mut Call) -> Result {
+    add(store, call.shift(), integer(call.shift())?, call.reply)
+}
+
+fn decrby(store: &mut Store, call: &mut Call) -> Result {
+    let (key, by) = (call.shift(), integer(call.shift())?);
+    add(store, key, by.checked_neg().ok_or("ERR decrement would overflow")?, call.reply)
+}
+
+fn add(store: &mut Store, key: &[u8], by: i64, reply: &mut Vec<u8>) -> Result {
+    let new = store.string(key)?.map_or(Ok(0), integer)?.checked_add(by).ok_or(OVERFLOW)?;
+    let mut digits = [0; DECIMAL];
+    store.set(key, reply::decimal(new, &mut digits), Lifetime::AsBefore);
+    reply::integer(reply, new);
+    Ok(())
+}

@@ -1,0 +1,72 @@
+//! `ACL SETUSER` and `ACL DELUSER`. The server answers the other subcommands.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use crate::commands::row::Price::Forbidden;
+use crate::commands::row::{Call, EIGHTH, Row, container, row};
+use crate::keyspace::store::Store;
+use crate::protocol::categories::ADMIN;
+use crate::protocol::error::Result;
+use crate::protocol::key_uses::NO_KEYS;
+use crate::protocol::reply;
+use crate::protocol::user_id::UserId;
+use crate::users::all::{DEFAULT_NAME, Users};
+use crate::users::rule::{self, Rule};
+use crate::users::user::User;
+
+pub const ROWS: &[Row] = &[container("acl", EIGHTH, &[ADMIN], ACL)];
+
+#[rustfmt::skip]
+const ACL: &[Row] = &[
+    row("acl|setuser", -3, EIGHTH, &[ADMIN], NO_KEYS, Forbidden, "K on +@read")
+        .grows(setuser),
+    row("acl|deluser", -3, EIGHTH, &[ADMIN], NO_KEYS, Forbidden, "K")
+        .writes(deluser),
+];
+
+/// Maximum size of all users when they are encoded, in bytes.
+const MOST_BYTES: usize = 1 << 20;
+
+fn setuser(store: &mut Store, call: &mut Call) -> Result {
+    let name = call.shift();
+    rule::check_name(name)?;
+    let mut users = next_version(store);
+    let (id, mut user) = match store.users.named(name) {
+        Some((id, user)) => (id, user.clone()),
+        None => {
+            users.last = UserId(users.last.0.checked_add(1).ok_or("ERR too many users were made")?);
+            (users.last, User::new(name))
+        }
+    };
+    for word in &mut call.arguments {
+        let changed = Rule::parse(word).and_then(|rule| user.change(rule));
+        changed.map_err(|reason| rule::refusal(word, reason))?;
+    }
+    users.all.insert(id, Arc::new(user));
+    if users.encode().is_some_and(|bytes| bytes.len() > MOST_BYTES) {
+        return Err("ERR the rules of all users would exceed 1 MiB".into());
+    }
+    store.set_users(users);
+    reply::ok(call.reply);
+    Ok(())
+}
+
+fn deluser(store: &mut Store, call: &mut Call) -> Result {
+    let names: BTreeSet<&[u8]> = call.arguments.by_ref().collect();
+    if names.contains(DEFAULT_NAME) {
+        return Err("ERR The 'default' user cannot be removed".into());
+    }
+    let mut users = next_version(store);
+    users.all.retain(|_, user| !names.contains(&user.name[..]));
+    let removed = store.users.all.len() - users.all.len();
+    if removed > 0 {
+        store.set_users(users);
+    }
+    reply::count(call.reply, removed);
+    Ok(())
+}
+
+fn next_version(store: &Store) -> Users {
+    Users { version: store.users.version.saturating_add(1), ..Users::clone(&store.users) }
+}

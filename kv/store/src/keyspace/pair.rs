@@ -1,0 +1,241 @@
+//! A key with its value.
+
+use crate::memory::collection::Collection;
+use crate::memory::deadline::{Clock, Deadline};
+use crate::memory::hasher::{fold, hash_key};
+use crate::memory::short::{self, Short};
+use crate::types::forms::Type;
+use crate::types::string::Long;
+use crate::types::value::Value;
+
+/// A key and its value.
+#[derive(Clone, Debug)]
+pub struct Pair {
+    body: Body,
+    /// Revision of the command that last changed the pair.
+    pub version: u64,
+}
+
+const _: () = assert!(size_of::<Option<Pair>>() <= 24, "every key takes this in the table");
+
+/// The forms of a key and its value in memory.
+///
+/// All values are shared with snapshots. Else a change of a neighbour in the table would copy them, and the
+/// originals would leave holes that the allocator cannot give back.
+#[derive(Clone, Debug)]
+enum Body {
+    Short(Short),
+    Lasting(Value),
+    Expiring(Box<(Value, Deadline)>),
+}
+
+/// A borrowed body, with or without a deadline.
+enum Form<S, V> {
+    Short(S),
+    Value(V),
+}
+
+impl Body {
+    fn new(key: &[u8], string: &[u8], deadline: Option<Deadline>) -> Body {
+        let long = || Value::String(Long::new(key, string.to_vec()));
+        Short::new(key, string, deadline).map_or_else(|| Body::of(long(), deadline), Body::Short)
+    }
+
+    fn of(value: Value, deadline: Option<Deadline>) -> Body {
+        match deadline {
+            Some(deadline) => Body::Expiring(Box::new((value, deadline))),
+            None => Body::Lasting(value),
+        }
+    }
+
+    fn form(&self) -> Form<&Short, &Value> {
+        match self {
+            Body::Short(short) => Form::Short(short),
+            Body::Lasting(value) => Form::Value(value),
+            Body::Expiring(both) => Form::Value(&both.0),
+        }
+    }
+
+    fn form_mut(&mut self) -> Form<&mut Short, &mut Value> {
+        match self {
+            Body::Short(short) => Form::Short(short),
+            Body::Lasting(value) => Form::Value(value),
+            Body::Expiring(both) => Form::Value(&mut both.0),
+        }
+    }
+}
+
+impl Pair {
+    /// A key with a string and no deadline.
+    pub fn new(key: &[u8], string: &[u8]) -> Pair {
+        Pair { body: Body::new(key, string, None), version: 0 }
+    }
+
+    pub fn holding(value: Value, deadline: Option<Deadline>) -> Pair {
+        let short = match &value {
+            Value::String(long) => Short::new(long.key(), long.string(), deadline),
+            _ => None,
+        };
+        Pair { body: short.map_or_else(|| Body::of(value, deadline), Body::Short), version: 0 }
+    }
+
+    /// Returns a copy of value and deadline for another key.
+    pub fn renamed(&self, key: &[u8]) -> Pair {
+        let body = match self.body.form() {
+            Form::Short(short) => Body::new(key, short.string(), self.deadline()),
+            Form::Value(value) => return Pair::holding(value.renamed(key), self.deadline()),
+        };
+        Pair { body, version: 0 }
+    }
+
+    /// The value, for what all types have.
+    #[inline]
+    pub fn value(&self) -> &dyn Type {
+        match self.body.form() {
+            Form::Short(short) => short,
+            Form::Value(value) => value.as_type(),
+        }
+    }
+
+    /// The value, for the commands of one type; `None` for a short string.
+    #[inline]
+    pub fn held(&self) -> Option<&Value> {
+        if let Form::Value(value) = self.body.form() { Some(value) } else { None }
+    }
+
+    pub fn held_mut(&mut self) -> Option<&mut Value> {
+        if let Form::Value(value) = self.body.form_mut() { Some(value) } else { None }
+    }
+
+    /// Returns what [`held`](Pair::held) does, and leaves an empty string in its place.
+    pub fn take_held(&mut self) -> Option<Value> {
+        let value = self.held()?.clone();
+        self.set(b"");
+        Some(value)
+    }
+
+    #[inline]
+    pub fn key(&self) -> &[u8] {
+        match self.body.form() {
+            Form::Short(short) => short.key(),
+            Form::Value(value) => value.as_type().key(),
+        }
+    }
+
+    /// The key's deadline; most keys have none.
+    pub fn deadline(&self) -> Option<Deadline> {
+        match &self.body {
+            Body::Short(short) => short.deadline(),
+            Body::Lasting(_) => None,
+            Body::Expiring(both) => Some(both.1),
+        }
+    }
+
+    pub fn set_deadline(&mut self, deadline: Option<Deadline>) {
+        if deadline != self.deadline() {
+            self.body = match self.body.form() {
+                Form::Short(short) => Body::new(short.key(), short.string(), deadline),
+                Form::Value(value) => Body::of(value.clone(), deadline),
+            };
+        }
+    }
+
+    /// Returns whether the key has expired.
+    #[inline]
+    pub fn is_due(&self, now: Clock) -> bool {
+        self.deadline().is_some_and(|deadline| deadline.is_over(now))
+    }
+
+    pub fn collection(&self) -> Option<&Collection> {
+        if let Value::Collection(all) = self.held()? { Some(all) } else { None }
+    }
+
+    pub fn as_string(&self) -> Option<&[u8]> {
+        match self.body.form() {
+            Form::Short(short) => Some(short.string()),
+            Form::Value(Value::String(long)) => Some(long.string()),
+            Form::Value(_) => None,
+        }
+    }
+
+    /// Size of the key and the value, in bytes.
+    pub fn size(&self) -> usize {
+        self.key().len() + self.value().size()
+    }
+
+    /// Replaces the value by a string, in place if it was one of the same length that no snapshot shares.
+    pub fn set(&mut self, string: &[u8]) {
+        let is_own = match self.body.form() {
+            Form::Short(short) => !short.bytes().is_shared(),
+            Form::Value(Value::String(long)) => !long.is_shared(),
+            Form::Value(_) => false,
+        };
+        if is_own && self.as_string().is_some_and(|old| old.len() == string.len()) {
+            self.write_at(0, string);
+        } else {
+            self.body = Body::new(self.key(), string, self.deadline());
+        }
+    }
+
+    /// Changes the string, after filling it with zeros to at least `length` bytes.
+    pub fn change_padded<T>(&mut self, length: usize, change: impl FnOnce(&mut [u8]) -> T) -> T {
+        if let Body::Short(short) = &self.body
+            && length > short.string().len()
+        {
+            let mut string = short.string().to_vec();
+            string.resize(length.min(short::MOST + 1), 0);
+            self.body = Body::new(short.key(), &string, short.deadline());
+        }
+        match self.body.form_mut() {
+            Form::Short(short) => short.change(change),
+            Form::Value(Value::String(long)) => {
+                let string = long.string_mut();
+                string.resize(length.max(string.len()), 0);
+                change(string)
+            }
+            Form::Value(_) => unreachable!("commands check the type first"),
+        }
+    }
+
+    /// Overwrites the string from `offset` on, and makes it longer if that is needed.
+    pub fn write_at(&mut self, offset: usize, bytes: &[u8]) {
+        let end = offset + bytes.len();
+        self.change_padded(end, |string| string[offset..end].copy_from_slice(bytes));
+    }
+
+    /// Returns a hash of key, value, deadline and version.
+    pub fn digest(&self) -> u64 {
+        let pair = fold(fold(hash_key(self.key()), self.value().digest()), self.version);
+        self.deadline().map_or(pair, |deadline| fold(pair, deadline.number()))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The lengths lie on both sides of the limit of a short string.
+    #[test]
+    fn string_and_deadline_change_separately_and_leave_a_snapshots_copy_alone() {
+        let (key, some) = (&b"key"[..], |number| Deadline::of_number(number));
+        for length in [0, 1, short::MOST - key.len(), short::MOST - key.len() + 1, 5_000] {
+            let mut string = vec![b'a'; length];
+            let mut pair = Pair::new(key, &string);
+            for deadline in [some(5), some(u64::MAX), None] {
+                let (copy, before) = (pair.clone(), pair.digest());
+                pair.set_deadline(deadline);
+                assert_eq!(pair.as_string().unwrap(), string);
+                string.fill(b'b');
+                pair.set(&string);
+                pair.write_at(string.len(), b"c");
+                string.push(b'c');
+                let whole = (pair.key(), pair.as_string().unwrap(), pair.deadline());
+                assert_eq!(whole, (key, &string[..], deadline));
+                let (second, middle) = (pair.clone(), pair.digest());
+                pair.write_at(0, b"d");
+                string[0] = b'd';
+                assert_eq!((copy.digest(), second.digest()), (before, middle));
+            }
+        }
+    }
+}

@@ -1,0 +1,245 @@
+//! The store, and all changes of its keys.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, AtomicUsize};
+
+use machine::Applied;
+use messages::Level;
+
+use crate::keyspace::database::Database;
+use crate::keyspace::pair::Pair;
+use crate::keyspace::removals::Removals;
+use crate::memory::deadline::{Clock, Deadline, Deadlines};
+use crate::memory::hasher::{self, Hasher};
+use crate::protocol::glob;
+use crate::protocol::scope::Scope;
+use crate::scripts::Scripts;
+use crate::users::all::Users;
+use crate::users::mirror::Mirror;
+
+/// Maximum number of expired keys that one log entry removes.
+pub const EXPIRED_AN_ENTRY: usize = 64;
+
+/// Keys and their values. A key whose deadline has passed by the log's time counts as absent, even
+/// if it is not removed yet; only [`len`](Store::len) still counts it.
+#[derive(Debug, Default)]
+pub struct Store {
+    /// The databases up to the highest that was used.
+    pub(crate) databases: Vec<Database>,
+    pub(crate) scripts: Scripts,
+    /// The scope of the command that is being applied.
+    pub(crate) scope: Scope,
+    /// Below [`Level::EIGHTH`], each node has a hasher of its own, and so its own order of keys.
+    pub(crate) hasher: Hasher,
+    pub(crate) users: Arc<Users>,
+    /// Shows the users to this node's server.
+    pub(crate) mirror: Mirror,
+    /// The level by whose rules commands are applied.
+    pub(crate) level: Level,
+    /// The time of the last entry.
+    pub(crate) now: Clock,
+    /// Microseconds by which the wall clocks are ahead of the log time, as the log recorded it
+    /// last. `now` adopts it in `follow_wall`.
+    pub(crate) logged_ahead: i64,
+    /// Versions of removed keys, for `WATCH` of absent keys.
+    pub(crate) removals: Removals,
+    /// Revision of the command that is being applied or was applied last. No key has a higher
+    /// version.
+    pub(crate) revision: u64,
+    pub(crate) draws: Draws,
+    /// The [work](super::work) of commands, until a script pays for it.
+    pub(crate) work: AtomicUsize,
+}
+
+impl Store {
+    /// A store without keys.
+    pub fn new() -> Store {
+        Store::default()
+    }
+
+    /// A store without keys that shows its users in `mirror`, as do those that replace it.
+    pub fn mirrored(mirror: Mirror) -> Store {
+        Store { mirror, ..Store::new() }
+    }
+
+    pub(crate) fn set_users(&mut self, users: Users) {
+        self.users = Arc::new(users);
+        self.mirror.publish(Arc::clone(&self.users));
+    }
+
+    /// Number of keys in all databases, including expired ones that no entry has removed yet.
+    pub fn len(&self) -> usize {
+        self.databases.iter().map(|database| database.pairs.len()).sum()
+    }
+
+    /// Returns whether the store has no keys.
+    pub fn is_empty(&self) -> bool {
+        self.len() == 0
+    }
+
+    /// Removes all keys that do not match a pattern of `KEYS`.
+    pub fn keep_only(&mut self, pattern: &[u8]) {
+        self.in_each_database(|store| {
+            let keys = store.database().pairs.iter().map(Pair::key);
+            let others: Vec<Vec<u8>> =
+                keys.filter(|key| !glob::matches(pattern, key)).map(<[u8]>::to_vec).collect();
+            for key in others {
+                store.remove(&key);
+            }
+        });
+    }
+
+    /// The selected database, for a change.
+    pub(crate) fn database(&mut self) -> &mut Database {
+        let number = usize::from(self.scope.database);
+        if number >= self.databases.len() {
+            self.databases.resize_with(number + 1, Database::default);
+        }
+        &mut self.databases[number]
+    }
+
+    /// Does something while another database is selected.
+    pub(crate) fn in_database<T>(&mut self, number: u8, act: impl FnOnce(&mut Store) -> T) -> T {
+        let selected = std::mem::replace(&mut self.scope.database, number);
+        let result = act(self);
+        self.scope.database = selected;
+        result
+    }
+
+    pub(crate) fn in_each_database(&mut self, act: impl Fn(&mut Store)) {
+        (0..self.databases.len() as u8).for_each(|number| self.in_database(number, &act));
+    }
+
+    /// Changes the pair of `key`, or a new one with an empty string.
+    pub(crate) fn change(&mut self, key: &[u8], change: impl FnOnce(&mut Pair)) {
+        self.write(key, None, change);
+    }
+
+    /// Gives `key` a new string, if there is one, and then changes its pair. All changes of pairs go
+    /// through here or [`edit`](Store::edit), since these update deadlines and versions.
+    pub(crate) fn write(
+        &mut self,
+        key: &[u8],
+        string: Option<&[u8]>,
+        change: impl FnOnce(&mut Pair),
+    ) {
+        let Store { hasher, now, revision, .. } = *self;
+        let Database { pairs, deadlines, .. } = self.database();
+        let new = || Pair::new(key, string.unwrap_or_default());
+        let hash = hasher.hash(key);
+        let mut before = None;
+        let pair = match pairs.find_mut(hash, |pair| pair.key() == key) {
+            Some(pair) => {
+                before = pair.deadline();
+                if pair.is_due(now) {
+                    *pair = new();
+                } else if let Some(string) = string {
+                    pair.set(string);
+                }
+                pair
+            }
+            None => pairs.insert(hash, new(), |pair| hasher.hash(pair.key())),
+        };
+        change(pair);
+        pair.version = revision;
+        deadlines.change(key, before, pair.deadline());
+    }
+
+    /// Sets the string of `key`. If the deadline has already passed, the key is removed at once,
+    /// but counts as changed for `WATCH`.
+    pub(crate) fn set(&mut self, key: &[u8], string: &[u8], lifetime: Lifetime) {
+        self.write(key, Some(string), |pair| match lifetime {
+            Lifetime::Endless => pair.set_deadline(None),
+            Lifetime::AsBefore => {}
+            Lifetime::Until(deadline) => pair.set_deadline(Some(deadline)),
+        });
+        if matches!(lifetime, Lifetime::Until(deadline) if deadline.is_over(self.now)) {
+            self.remove(key);
+        }
+    }
+
+    /// Replaces whatever `key` holds, and its deadline, by a pair that was made for it.
+    pub(crate) fn put(&mut self, key: &[u8], new: Pair) {
+        self.change(key, |pair| *pair = new);
+    }
+
+    /// Removes a key. Returns its pair, unless that had expired.
+    pub(crate) fn remove(&mut self, key: &[u8]) -> Option<Pair> {
+        let hasher = self.hasher;
+        let Database { pairs, deadlines, .. } = self.database();
+        let is_it = |pair: &Pair| pair.key() == key;
+        let pair = pairs.remove(hasher.hash(key), is_it, |pair| hasher.hash(pair.key()))?;
+        deadlines.change(key, pair.deadline(), None);
+        self.removals.note(&pair);
+        (!pair.is_due(self.now)).then_some(pair)
+    }
+
+    /// Returns the deadline that passes first, with its database and its key.
+    pub(crate) fn first_deadline(&self) -> Option<(Deadline, u8, &[u8])> {
+        let expiring =
+            self.databases.iter().zip(0..).filter(|(each, _)| each.deadlines.count() > 0);
+        let firsts = expiring.filter_map(|(database, number)| {
+            let (deadline, key) = database.deadlines.first(self.now)?;
+            Some((deadline, number, key))
+        });
+        firsts.min_by_key(|(deadline, ..)| deadline.over_at(self.now))
+    }
+
+    /// Removes up to [`EXPIRED_AN_ENTRY`] expired keys, the same ones on every node.
+    pub(crate) fn remove_due(&mut self) {
+        for _ in 0..EXPIRED_AN_ENTRY {
+            let Some((deadline, database, key)) = self.first_deadline() else { return };
+            if !deadline.is_over(self.now) {
+                return;
+            }
+            let key = key.to_vec();
+            self.in_database(database, |store| store.remove(&key));
+        }
+    }
+
+    /// Adopts the wall clocks' time as the log recorded it last. If they were set back, it waits
+    /// until all expired keys are removed, so that none comes back.
+    pub(crate) fn follow_wall(&mut self) {
+        let Some(ahead) = self.now.ahead else { return };
+        let is_behind = |database: &Database| database.deadlines.is_behind_wall(self.now);
+        if self.logged_ahead > ahead || !self.databases.iter().any(is_behind) {
+            self.now.ahead = Some(self.logged_ahead);
+        }
+    }
+
+    /// Gives all nodes the same order of keys, once, at the entry that raises the level. Outsiders do
+    /// not know its microsecond.
+    pub(crate) fn agree_on_hasher(&mut self, at: Applied) {
+        if self.level >= Level::EIGHTH && self.hasher.replicated_seed().is_none() {
+            self.hasher = Hasher::replicated(hasher::fold(at.time.0, at.revision()));
+            self.databases.iter_mut().for_each(|database| database.rehash(self.hasher));
+        }
+    }
+
+    /// Removes all keys of the selected database.
+    pub(crate) fn clear(&mut self) {
+        self.database().deadlines = Deadlines::default();
+        let pairs = std::mem::take(&mut self.database().pairs);
+        pairs.iter().for_each(|pair| self.removals.note(pair));
+    }
+}
+
+/// The deadline of a key after its string was set.
+#[derive(Clone, Copy, Debug)]
+pub enum Lifetime {
+    /// No deadline.
+    Endless,
+    /// The same deadline as before.
+    AsBefore,
+    /// This deadline.
+    Until(Deadline),
+}
+
+/// The draws since the last command began, so that those of a script or a pipeline differ.
+#[derive(Debug, Default)]
+pub struct Draws {
+    /// Those of reads and those of writes: not every node runs a read.
+    pub counts: [AtomicU64; 2],
+    /// Whether a write runs, or a read that such a script has called.
+    pub is_writing: bool,
+}

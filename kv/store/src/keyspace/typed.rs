@@ -1,0 +1,95 @@
+//! Access to a key's value as a certain type. An absent key is an empty collection, and a collection that
+//! becomes empty is removed.
+
+use std::sync::OnceLock;
+
+use crate::keyspace::pair::Pair;
+use crate::keyspace::store::Store;
+use crate::keyspace::view::View;
+use crate::memory::collection::Collection;
+use crate::memory::element::Kind;
+use crate::protocol::error::Result;
+use crate::types::value::Value;
+
+pub const WRONG_TYPE: &str = "WRONGTYPE Operation against a key holding the wrong kind of value";
+
+fn empty(kind: Kind) -> &'static Collection {
+    static HASH: OnceLock<Collection> = OnceLock::new();
+    static LIST: OnceLock<Collection> = OnceLock::new();
+    static SET: OnceLock<Collection> = OnceLock::new();
+    static SORTED_SET: OnceLock<Collection> = OnceLock::new();
+    let empty = match kind {
+        Kind::Hash => &HASH,
+        Kind::List => &LIST,
+        Kind::Set => &SET,
+        Kind::SortedSet => &SORTED_SET,
+    };
+    empty.get_or_init(|| Collection::new(kind, &[]))
+}
+
+impl<'a> View<'a> {
+    pub fn string(self, key: &[u8]) -> Result<Option<&'a [u8]>> {
+        Ok(self.pair(key).map(|pair| pair.as_string().ok_or(WRONG_TYPE)).transpose()?)
+    }
+
+    pub fn collection(self, key: &[u8], kind: Kind) -> Result<&'a Collection> {
+        self.any_of(key, &[kind])
+    }
+
+    pub fn any_of(self, key: &[u8], kinds: &[Kind]) -> Result<&'a Collection> {
+        let Some(pair) = self.pair(key) else { return Ok(empty(kinds[0])) };
+        Ok(pair.collection().filter(|found| kinds.contains(&found.kind())).ok_or(WRONG_TYPE)?)
+    }
+}
+
+impl Store {
+    pub(crate) fn string(&self, key: &[u8]) -> Result<Option<&[u8]>> {
+        self.view().string(key)
+    }
+
+    pub(crate) fn collection(&self, key: &[u8], kind: Kind) -> Result<&Collection> {
+        self.view().collection(key, kind)
+    }
+
+    /// Changes a collection. `change` returns a count, which is passed on; 0 must mean that nothing has
+    /// changed, and then `WATCH` notices nothing.
+    pub(crate) fn edit(
+        &mut self,
+        key: &[u8],
+        kind: Kind,
+        change: impl FnOnce(&mut Collection) -> usize,
+    ) -> Result<usize> {
+        let Store { hasher, now, revision, .. } = *self;
+        let found = self.database().pairs.find_mut(hasher.hash(key), |pair| pair.key() == key);
+        let Some(pair) = found.filter(|pair| !pair.is_due(now)) else {
+            let mut new = Collection::new(kind, key);
+            let count = change(&mut new);
+            if !new.is_empty() {
+                self.set_collection(key, new);
+            }
+            return Ok(count);
+        };
+        let collection = match pair.held_mut() {
+            Some(Value::Collection(found)) if found.kind() == kind => found,
+            _ => return Err(WRONG_TYPE.into()),
+        };
+        let count = change(collection);
+        if collection.is_empty() {
+            self.remove(key);
+        } else if count > 0 {
+            pair.version = revision;
+        }
+        Ok(count)
+    }
+
+    /// Replaces whatever a key holds by a collection that was made for it. Returns its length.
+    pub(crate) fn set_collection(&mut self, key: &[u8], collection: Collection) -> usize {
+        let len = collection.len();
+        if len == 0 {
+            self.remove(key);
+        } else {
+            self.put(key, Pair::holding(Value::Collection(collection), None));
+        }
+        len
+    }
+}

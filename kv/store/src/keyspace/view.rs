@@ -1,0 +1,86 @@
+//! The store as seen at a moment: keys that have expired by then are absent, even if they are not
+//! removed yet.
+
+use std::sync::LazyLock;
+
+use crate::keyspace::database::Database;
+use crate::keyspace::pair::Pair;
+use crate::keyspace::store::Store;
+use crate::memory::deadline::Clock;
+use crate::protocol::scope::Scope;
+
+/// A store at a time, which may be later than that of the last entry.
+#[derive(Clone, Copy, Debug)]
+pub struct View<'a> {
+    pub store: &'a Store,
+    /// The scope of the request that looks.
+    pub scope: Scope,
+    /// The time at which keys count as expired or not.
+    pub now: Clock,
+}
+
+impl<'a> View<'a> {
+    /// The selected database.
+    pub fn database(self) -> &'a Database {
+        static UNUSED: LazyLock<Database> = LazyLock::new(Database::default);
+        match self.store.databases.get(usize::from(self.scope.database)) {
+            Some(database) => database,
+            None => &UNUSED,
+        }
+    }
+
+    /// Returns a view of another database.
+    pub fn of_database(mut self, number: u8) -> View<'a> {
+        self.scope.database = number;
+        self
+    }
+
+    /// Returns all keys that `wanted` accepts, sorted.
+    pub fn sorted_keys(self, wanted: impl Fn(&[u8]) -> bool) -> Vec<&'a [u8]> {
+        let there = self.database().pairs.iter().filter(|pair| !pair.is_due(self.now));
+        let mut keys: Vec<&[u8]> = there.map(Pair::key).filter(|key| wanted(key)).collect();
+        keys.sort_unstable();
+        keys
+    }
+
+    #[inline]
+    pub fn pair(self, key: &[u8]) -> Option<&'a Pair> {
+        let hash = self.store.hasher.hash(key);
+        let pair = self.database().pairs.find(hash, |pair| pair.key() == key)?;
+        (!pair.is_due(self.now)).then_some(pair)
+    }
+
+    /// Returns the string of a key; `None` also if it holds another type.
+    pub fn get(self, key: &[u8]) -> Option<&'a [u8]> {
+        self.pair(key)?.as_string()
+    }
+
+    pub fn contains(self, key: &[u8]) -> bool {
+        self.pair(key).is_some()
+    }
+
+    pub fn may_read_any_key(self) -> bool {
+        let users = &self.store.users;
+        users.are_initial()
+            || users.get(self.scope.user).is_some_and(|user| user.may_read_any_key())
+    }
+}
+
+impl Store {
+    /// The selected database at the time of the last entry, as commands see it.
+    pub(crate) fn view(&self) -> View<'_> {
+        View { store: self, scope: self.scope, now: self.now }
+    }
+
+    pub(crate) fn pair(&self, key: &[u8]) -> Option<&Pair> {
+        self.view().pair(key)
+    }
+
+    pub(crate) fn get(&self, key: &[u8]) -> Option<&[u8]> {
+        self.view().get(key)
+    }
+
+    pub(crate) fn contains(&self, key: &[u8]) -> bool {
+        self.view().contains(key)
+    }
+}

@@ -1,0 +1,45 @@
+//! The work of commands on collections, where it exceeds their arguments and replies. The unit is about
+//! one lookup of an element. Scripts pay for it, and it is limited, since every node does it, and again
+//! at each start. So it must depend only on replicated state.
+
+use std::sync::atomic::Ordering::Relaxed;
+
+use crate::keyspace::view::View;
+use crate::protocol::error::Result;
+use crate::types::forms::Type;
+
+/// Maximum work of a command whose arguments multiply it.
+const MOST: usize = 1 << 25;
+
+/// Number of bytes whose copy is one unit.
+pub const BYTES: usize = 64;
+
+/// Returns the work of looking up and copying each element.
+pub fn of(value: &dyn Type) -> usize {
+    value.element_count().map_or(0, |count| count + value.size() / BYTES)
+}
+
+/// Refuses too much work for one command.
+pub fn check(work: usize) -> Result {
+    if work > MOST {
+        Err("ERR the command would visit more than 33554432 elements or 2 GiB".into())
+    } else {
+        Ok(())
+    }
+}
+
+impl View<'_> {
+    pub fn spend(self, work: usize) {
+        self.store.work.fetch_add(work, Relaxed);
+    }
+
+    /// Like [`spend`](Self::spend), for work that is not done yet and may be refused.
+    pub fn afford(self, work: usize) -> Result {
+        check(work).map(|()| self.spend(work))
+    }
+
+    /// Returns the work since the last call.
+    pub fn take_spent(self) -> usize {
+        self.store.work.swap(0, Relaxed)
+    }
+}

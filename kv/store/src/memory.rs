@@ -1,0 +1,10 @@
+//! The structures that hold data. Each can be copied for a snapshot while it changes, or is made
+//! anew from the others.
+
+pub mod collection;
+pub mod deadline;
+pub mod element;
+pub mod hasher;
+pub mod short;
+pub mod table;
+pub mod thin;

@@ -1,0 +1,241 @@
+//! Hashes, lists, sets and sorted sets in memory. Each is a sequence of elements, [`packed`] while it is
+//! small and [`large`] ever after. The order of a hash or a set depends on that form, so the form is
+//! replicated state: snapshots and digests hold it.
+
+mod large;
+mod leaf;
+mod packed;
+pub mod prefetch;
+mod tree;
+
+use std::ops::Range;
+use std::sync::Arc;
+
+use large::Large;
+use packed::Packed;
+
+use crate::memory::element::{Element, End, Kind};
+use crate::memory::thin::Thin;
+
+pub type Elements<'a> = Box<dyn Iterator<Item = Element<'a>> + 'a>;
+
+/// A collection with its key. A clone takes constant time.
+#[derive(Clone, Debug)]
+pub struct Collection(Form);
+
+#[derive(Clone, Debug)]
+enum Form {
+    Packed(Packed),
+    Large(Arc<Large>),
+}
+
+impl Collection {
+    pub fn new(kind: Kind, key: &[u8]) -> Collection {
+        Collection::small(kind, key, 0, &[])
+    }
+
+    /// A small collection of `len` encoded elements, which are in order.
+    pub fn small(kind: Kind, key: &[u8], len: u8, encoded: &[u8]) -> Collection {
+        Collection(Form::Packed(Packed::new(kind, key, len, encoded)))
+    }
+
+    pub fn renamed(&self, key: &[u8]) -> Collection {
+        Collection(match &self.0 {
+            Form::Packed(packed) => Form::Packed(packed.renamed(key)),
+            Form::Large(large) => {
+                let mut large = Large::clone(large);
+                large.key = key.into();
+                Form::Large(Arc::new(large))
+            }
+        })
+    }
+
+    pub fn kind(&self) -> Kind {
+        match &self.0 {
+            Form::Packed(packed) => packed.kind(),
+            Form::Large(large) => large.kind,
+        }
+    }
+
+    pub fn key(&self) -> &[u8] {
+        match &self.0 {
+            Form::Packed(packed) => packed.key(),
+            Form::Large(large) => &large.key,
+        }
+    }
+
+    pub fn len(&self) -> usize {
+        match &self.0 {
+            Form::Packed(packed) => packed.len(),
+            Form::Large(large) => large.shown().len(),
+        }
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.len() == 0
+    }
+
+    /// Returns all bytes of a small collection.
+    pub fn packed(&self) -> Option<&Thin> {
+        if let Form::Packed(packed) = &self.0 { Some(packed.bytes()) } else { None }
+    }
+
+    pub fn is_large(&self) -> bool {
+        matches!(self.0, Form::Large(_))
+    }
+
+    /// Size of the encoded elements, in bytes.
+    pub fn size(&self) -> usize {
+        match &self.0 {
+            Form::Packed(packed) => packed.encoded().len(),
+            Form::Large(large) => large.size,
+        }
+    }
+
+    /// Returns the element at a place below [`len`](Self::len).
+    pub fn get(&self, at: usize) -> Element<'_> {
+        match &self.0 {
+            Form::Packed(packed) => packed.iter().nth(at).expect("a place in the collection"),
+            Form::Large(large) => large.shown().get(at),
+        }
+    }
+
+    pub fn iter(&self) -> Elements<'_> {
+        self.elements(0..self.len(), End::Front)
+    }
+
+    /// Iterates over some places, from one of their ends.
+    pub fn elements(&self, places: Range<usize>, from: End) -> Elements<'_> {
+        match (&self.0, from) {
+            (Form::Packed(packed), End::Front) => {
+                Box::new(packed.iter().take(places.end).skip(places.start))
+            }
+            (Form::Packed(_), End::Back) => {
+                Box::new(Vec::from_iter(self.elements(places, End::Front)).into_iter().rev())
+            }
+            (Form::Large(large), End::Front) => Box::new(large.shown().elements(places)),
+            (Form::Large(large), End::Back) => Box::new(large.shown().elements(places).rev()),
+        }
+    }
+
+    /// Iterates from a cursor on, with each element's cursor. In a small collection all have the cursor 0.
+    pub fn scan(&self, cursor: u64) -> Box<dyn Iterator<Item = (u64, Element<'_>)> + '_> {
+        let Form::Large(large) = &self.0 else {
+            return Box::new(self.iter().map(|each| (0, each)));
+        };
+        let (first, _) = large.by_cursor.search(cursor, &[]);
+        let rest = large.by_cursor.elements(first..self.len());
+        Box::new(rest.map(|each| (large::cursor(each.member), each)))
+    }
+
+    /// Returns the value of a member. Not for lists.
+    pub fn value(&self, member: &[u8]) -> Option<&[u8]> {
+        match &self.0 {
+            Form::Packed(packed) => {
+                packed.iter().find(|each| each.member == member).map(|each| each.value)
+            }
+            Form::Large(large) => large.value(member),
+        }
+    }
+
+    pub fn contains(&self, member: &[u8]) -> bool {
+        self.value(member).is_some()
+    }
+
+    pub fn score(&self, member: &[u8]) -> Option<f64> {
+        self.value(member).map(|value| Element { member, value }.score())
+    }
+
+    /// Returns the place of a member. Not for lists.
+    pub fn place_of(&self, member: &[u8]) -> Option<usize> {
+        match &self.0 {
+            Form::Packed(packed) => packed.place_of(member),
+            Form::Large(large) => large.place_of(member),
+        }
+    }
+
+    /// Counts the members of a sorted set with a lower score, or also those with the same.
+    pub fn count_below(&self, score: f64, or_equal: bool) -> usize {
+        let tag = large::score_tag(score) + u64::from(or_equal);
+        match &self.0 {
+            Form::Packed(packed) => {
+                packed.iter().take_while(|each| large::score_tag(each.score()) < tag).count()
+            }
+            Form::Large(large) => large.shown().search(tag, &[]).0,
+        }
+    }
+
+    /// Appends to a list; otherwise adds a member or replaces its value. Returns whether that made the
+    /// collection longer.
+    pub fn put(&mut self, element: Element) -> bool {
+        if self.kind() == Kind::List {
+            self.insert(self.len(), element.member);
+            return true;
+        }
+        let is_new = match &mut self.0 {
+            Form::Packed(packed) => packed.put(element),
+            Form::Large(_) => None,
+        };
+        is_new.unwrap_or_else(|| self.large().put(element))
+    }
+
+    /// Like [`put`](Self::put), for a sorted set. The score must be a number; -0 becomes 0.
+    pub fn put_scored(&mut self, member: &[u8], score: f64) -> bool {
+        self.put(Element { member, value: &(score + 0.0).to_le_bytes() })
+    }
+
+    /// Inserts into a list.
+    pub fn insert(&mut self, at: usize, member: &[u8]) {
+        let element = Element::bare(member);
+        if let Form::Packed(packed) = &mut self.0
+            && packed.splice(at..at, Some(element))
+        {
+            return;
+        }
+        self.large().insert(at, element);
+    }
+
+    /// Removes elements, and returns their number.
+    pub fn remove(&mut self, places: Range<usize>) -> usize {
+        let count = places.len();
+        match &mut self.0 {
+            _ if count == 0 => {}
+            Form::Packed(packed) => _ = packed.splice(places, None),
+            Form::Large(large) => Arc::make_mut(large).remove(places),
+        }
+        count
+    }
+
+    /// Removes the elements at different places, and returns their number.
+    pub fn remove_each(&mut self, mut places: Vec<usize>) -> usize {
+        places.sort_unstable();
+        places.into_iter().rev().map(|at| self.remove(at..at + 1)).sum()
+    }
+
+    /// Removes a member, and returns 1 if it was there, or else 0. Not for lists.
+    pub fn delete(&mut self, member: &[u8]) -> usize {
+        self.place_of(member).map_or(0, |at| self.remove(at..at + 1))
+    }
+
+    /// Gives the collection the large form.
+    pub fn unpack(&mut self) {
+        if let Form::Packed(packed) = &self.0 {
+            let mut large =
+                Collection(Form::Large(Arc::new(Large::new(packed.kind(), packed.key()))));
+            large.extend(packed.iter());
+            *self = large;
+        }
+    }
+
+    fn large(&mut self) -> &mut Large {
+        self.unpack();
+        let Form::Large(large) = &mut self.0 else { unreachable!("unpacked above") };
+        Arc::make_mut(large)
+    }
+}
+
+impl<'a> Extend<Element<'a>> for Collection {
+    fn extend<I: IntoIterator<Item = Element<'a>>>(&mut self, elements: I) {
+        elements.into_iter().for_each(|element| _ = self.put(element));
+    }
+}

@@ -1,0 +1,91 @@
+//! The form of a large collection: one tree, or two for a sorted set.
+
+use std::ops::Range;
+
+use crate::memory::collection::tree::Tree;
+use crate::memory::element::{Element, Kind};
+use crate::memory::hasher;
+
+#[derive(Clone, Debug)]
+pub struct Large {
+    pub kind: Kind,
+    pub key: Box<[u8]>,
+    /// Size of the encoded elements, in bytes.
+    pub size: usize,
+    /// The elements of a hash, a set or a sorted set, tagged and ordered by [`cursor`].
+    pub by_cursor: Tree,
+    /// The elements of a list, or those of a sorted set, tagged and ordered by [`score_tag`].
+    in_order: Tree,
+}
+
+/// Returns the cursor at which a scan meets a member. It needs no secret: members that collide do not
+/// make a tree deeper.
+pub fn cursor(member: &[u8]) -> u64 {
+    hasher::hash_key(member) >> hasher::DROPPED_BITS
+}
+
+/// Returns a number that rises with the score, the same for both zeros.
+pub fn score_tag(score: f64) -> u64 {
+    let bits = (score + 0.0).to_bits();
+    if score < 0.0 { !bits } else { bits | 1 << 63 }
+}
+
+impl Large {
+    pub fn new(kind: Kind, key: &[u8]) -> Large {
+        let empty = Tree::default();
+        Large { kind, key: key.into(), size: 0, by_cursor: empty.clone(), in_order: empty }
+    }
+
+    /// The elements in the order that replies show.
+    pub fn shown(&self) -> &Tree {
+        match self.kind {
+            Kind::Hash | Kind::Set => &self.by_cursor,
+            Kind::List | Kind::SortedSet => &self.in_order,
+        }
+    }
+
+    pub fn value(&self, member: &[u8]) -> Option<&[u8]> {
+        self.by_cursor.search(cursor(member), member).1
+    }
+
+    pub fn place_of(&self, member: &[u8]) -> Option<usize> {
+        let (at, value) = self.by_cursor.search(cursor(member), member);
+        let score = Element { member, value: value? }.score();
+        let is_sorted = self.kind == Kind::SortedSet;
+        Some(if is_sorted { self.in_order.search(score_tag(score), member).0 } else { at })
+    }
+
+    pub fn put(&mut self, new: Element) -> bool {
+        let mut old = None;
+        let see_old = |each: Element| old = Some((each.encoded_size(), score_tag(each.score())));
+        self.by_cursor.put(cursor(new.member), new, see_old);
+        self.size = self.size + new.encoded_size() - old.map_or(0, |(size, _)| size);
+        if self.kind == Kind::SortedSet {
+            if let Some((_, tag)) = old {
+                self.in_order.delete(tag, new.member);
+            }
+            self.in_order.put(score_tag(new.score()), new, |_| ());
+        }
+        old.is_none()
+    }
+
+    pub fn insert(&mut self, at: usize, element: Element) {
+        self.size += element.encoded_size();
+        self.in_order.insert(at, 0, element);
+    }
+
+    pub fn remove(&mut self, places: Range<usize>) {
+        self.size -=
+            self.shown().elements(places.clone()).map(Element::encoded_size).sum::<usize>();
+        match self.kind {
+            Kind::Hash | Kind::Set => self.by_cursor.remove(places),
+            Kind::List => self.in_order.remove(places),
+            Kind::SortedSet => {
+                for Element { member, .. } in self.in_order.elements(places.clone()) {
+                    self.by_cursor.delete(cursor(member), member);
+                }
+                self.in_order.remove(places);
+            }
+        }
+    }
+}

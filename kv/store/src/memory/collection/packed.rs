@@ -1,0 +1,106 @@
+//! The form of a small collection: its key and all elements in one allocation. Each member and each
+//! value has its length before it. Snapshots encode elements in the same way.
+
+use std::ops::Range;
+
+use crate::memory::element::{Element, Kind, set_order};
+use crate::memory::thin::Thin;
+
+/// Maximum number of elements. The form decides the order, so both limits change only with the level.
+const MOST: usize = 128;
+/// Maximum size of the encoded elements, in bytes.
+const BYTES: usize = 8 << 10;
+
+/// Size of what comes before the key: the kind, the number of elements, and four bytes of the key's length.
+/// As fields they would make every key of the store larger.
+const HEADER: usize = 6;
+
+#[derive(Clone, Debug)]
+pub struct Packed {
+    bytes: Thin,
+}
+
+impl Packed {
+    /// A collection of `len` encoded elements.
+    pub fn new(kind: Kind, key: &[u8], len: u8, encoded: &[u8]) -> Packed {
+        let key_length = (key.len() as u32).to_le_bytes();
+        Packed { bytes: Thin::new(&[&[kind as u8, len][..], &key_length, key, encoded].concat()) }
+    }
+
+    pub fn renamed(&self, key: &[u8]) -> Packed {
+        Packed::new(self.kind(), key, self.len() as u8, self.encoded())
+    }
+
+    pub fn bytes(&self) -> &Thin {
+        &self.bytes
+    }
+
+    pub fn kind(&self) -> Kind {
+        Kind::of_number(self.bytes[0]).expect("written by `new`")
+    }
+
+    pub fn len(&self) -> usize {
+        self.bytes[1].into()
+    }
+
+    pub fn key(&self) -> &[u8] {
+        let length = u32::from_le_bytes([2, 3, 4, 5].map(|at| self.bytes[at]));
+        &self.bytes[HEADER..][..length as usize]
+    }
+
+    pub fn encoded(&self) -> &[u8] {
+        &self.bytes[HEADER + self.key().len()..]
+    }
+
+    pub fn iter(&self) -> impl Iterator<Item = Element<'_>> {
+        let mut rest = self.encoded();
+        std::iter::from_fn(move || Element::take(&mut rest))
+    }
+
+    pub fn place_of(&self, member: &[u8]) -> Option<usize> {
+        self.iter().position(|element| element.member == member)
+    }
+
+    /// Replaces elements by one or none. Returns false and changes nothing if there is no room.
+    pub fn splice(&mut self, places: Range<usize>, new: Option<Element>) -> bool {
+        let mut rest = self.encoded();
+        let [start, end] = [places.start, places.len()].map(|count| {
+            (0..count).for_each(|_| _ = Element::take(&mut rest));
+            self.bytes.len() - rest.len()
+        });
+        let len = self.len() - places.len() + usize::from(new.is_some());
+        let size = self.bytes.len() - (end - start) + new.map_or(0, Element::encoded_size);
+        let has_room = new.is_none() || (len <= MOST && size - HEADER - self.key().len() <= BYTES);
+        if has_room {
+            let mut bytes = Vec::with_capacity(size);
+            bytes.extend_from_slice(&self.bytes[..start]);
+            new.into_iter().for_each(|element| element.encode(&mut bytes));
+            bytes.extend_from_slice(&self.bytes[end..]);
+            bytes[1] = len as u8;
+            self.bytes = Thin::new(&bytes);
+        }
+        has_room
+    }
+
+    /// Adds a member or replaces its value. Returns whether it is new, or `None` if there is no room.
+    pub fn put(&mut self, new: Element) -> Option<bool> {
+        let old = self.place_of(new.member);
+        let places = match (self.kind(), old) {
+            (Kind::SortedSet, _) => {
+                old.into_iter().for_each(|at| _ = self.splice(at..at + 1, None));
+                let is_before =
+                    |each: &Element| (each.score(), each.member) < (new.score(), new.member);
+                let at = self.iter().take_while(is_before).count();
+                at..at
+            }
+            (Kind::Set, Some(_)) => return Some(false),
+            (Kind::Set, None) => {
+                let order = set_order(new.member);
+                let at = self.iter().take_while(|each| set_order(each.member) < order).count();
+                at..at
+            }
+            (Kind::Hash | Kind::List, _) => old.map_or(self.len()..self.len(), |at| at..at + 1),
+        };
+        self.splice(places, Some(new)).then_some(old.is_none())
+    }
+}

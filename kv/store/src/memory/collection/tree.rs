@@ -1,0 +1,395 @@
+//! A sequence of elements in a B-tree that counts them, so that any place is found in logarithmic time.
+//! A clone shares all nodes, and a change copies only those on its path. The shape depends on the
+//! tree's history, which a snapshot does not keep: no result may depend on it.
+
+use std::hint::black_box;
+use std::ops::Range;
+use std::sync::Arc;
+
+use crate::memory::collection::leaf::{Leaf, WIDTH, count_leading};
+use crate::memory::element::Element;
+
+/// A tree or a subtree. Only a whole tree can be empty.
+#[derive(Clone, Debug)]
+pub struct Tree {
+    len: usize,
+    first_tag: u64,
+    node: Node,
+}
+
+#[derive(Clone, Debug)]
+enum Node {
+    Leaf(Arc<Leaf>),
+    Branch(Arc<Vec<Tree>>),
+}
+
+/// What leads to a leaf.
+#[derive(Clone, Copy)]
+enum Way<'a> {
+    Place(usize),
+    /// A tag and a member, in a tree that is ordered by these.
+    Key(u64, &'a [u8]),
+}
+
+impl Default for Tree {
+    fn default() -> Tree {
+        Tree::of_leaf(Leaf::default())
+    }
+}
+
+impl Tree {
+    fn of_leaf(leaf: Leaf) -> Tree {
+        Tree { len: leaf.len(), first_tag: leaf.tag(0), node: Node::Leaf(Arc::new(leaf)) }
+    }
+
+    fn of_children(children: Vec<Tree>) -> Tree {
+        let (len, first_tag) = (total(&children), children[0].first_tag);
+        Tree { len, first_tag, node: Node::Branch(Arc::new(children)) }
+    }
+
+    pub fn len(&self) -> usize {
+        self.len
+    }
+
+    pub fn get(&self, at: usize) -> Element<'_> {
+        let (leaf, within) = self.leaf(at);
+        leaf.get(within)
+    }
+
+    pub fn elements(&self, places: Range<usize>) -> impl DoubleEndedIterator<Item = Element<'_>> {
+        let (mut leaf, within) = self.leaf(places.start);
+        let mut first = places.start - within;
+        places.map(move |at| {
+            if !(first..first + leaf.len()).contains(&at) {
+                let (next, within) = self.leaf(at);
+                (leaf, first) = (next, at - within);
+            }
+            leaf.get(at - first)
+        })
+    }
+
+    /// Returns the leaf of a place, and the place within it.
+    fn leaf(&self, at: usize) -> (&Leaf, usize) {
+        match &self.node {
+            Node::Leaf(leaf) => (leaf, at),
+            Node::Branch(children) => {
+                let (child, within) = locate(children, at);
+                children[child].leaf(within)
+            }
+        }
+    }
+
+    /// In a tree ordered by tag and member, returns the place of these, and their value if they are there.
+    #[inline(always)] // most callers need only one of the two
+    pub fn search(&self, tag: u64, member: &[u8]) -> (usize, Option<&[u8]>) {
+        let (mut tree, mut before) = (self, 0);
+        loop {
+            match &tree.node {
+                Node::Leaf(leaf) => {
+                    let (at, value) = leaf.search(tag, member);
+                    return (before + at, value);
+                }
+                Node::Branch(children) => {
+                    let child = child_of(children, tag, member);
+                    (tree, before) = (&children[child], before + total(&children[..child]));
+                }
+            }
+        }
+    }
+
+    /// Fetches the elements with these tags from their trees, and returns them or their neighbours. All
+    /// searches take each step together, so that the processor waits for memory once for all of them.
+    pub fn prefetch<const N: usize>(
+        mut searches: [Option<(&Tree, u64)>; N],
+        will_move: bool,
+    ) -> [Option<Element<'_>>; N] {
+        let mut leaves = [None; N];
+        while searches.iter().any(Option::is_some) {
+            for (search, found) in searches.iter_mut().zip(&mut leaves) {
+                let Some((tree, tag)) = search.take() else { continue };
+                match &tree.node {
+                    Node::Leaf(leaf) => *found = Some((&**leaf, tag)),
+                    Node::Branch(children) => {
+                        *search = Some((&children[last_not_above(children, tag)], tag));
+                    }
+                }
+            }
+        }
+        black_box(leaves.map(|leaf| leaf.map(|(leaf, _)| leaf.touch_slots())));
+        let places = leaves.map(|leaf| leaf.map(|(leaf, tag)| (leaf, leaf.count_below(tag))));
+        black_box(places.map(|place| place.map(|(leaf, at)| leaf.touch(at, will_move))));
+        places
+            .map(|place| place.filter(|(leaf, at)| *at < leaf.len()).map(|(leaf, at)| leaf.get(at)))
+    }
+
+    pub fn insert(&mut self, at: usize, tag: u64, element: Element) {
+        self.edit(Way::Place(at), |leaf, at, _| leaf.insert(at, tag, element));
+    }
+
+    /// In a tree ordered by tag and member, adds an element, or shows the old one and replaces it.
+    pub fn put(&mut self, tag: u64, element: Element, see_old: impl FnOnce(Element)) {
+        self.edit(Way::Key(tag, element.member), |leaf, at, is_there| {
+            if !is_there {
+                return leaf.insert(at, tag, element);
+            }
+            see_old(leaf.get(at));
+            leaf.replace(at, element)
+        });
+    }
+
+    /// In a tree ordered by tag and member, removes these.
+    pub fn delete(&mut self, tag: u64, member: &[u8]) {
+        self.edit(Way::Key(tag, member), |leaf, at, is_there| {
+            leaf.remove(at..at + usize::from(is_there));
+            Vec::new()
+        });
+    }
+
+    /// Changes one leaf. `change` gets the place in it, and whether the way's key is there. It returns
+    /// the leaves that must follow this one.
+    fn edit(&mut self, way: Way, change: impl FnOnce(&mut Leaf, usize, bool) -> Vec<Leaf>) {
+        let mut siblings = self.edit_below(way, change);
+        if !siblings.is_empty() {
+            siblings.insert(0, self.clone());
+            *self = Tree::of_children(siblings);
+        }
+        self.lower_root();
+    }
+
+    /// Returns the subtrees that must follow this one, if it had no room. It may be left empty.
+    fn edit_below(
+        &mut self,
+        way: Way,
+        change: impl FnOnce(&mut Leaf, usize, bool) -> Vec<Leaf>,
+    ) -> Vec<Tree> {
+        let children = match &mut self.node {
+            Node::Branch(children) => Arc::make_mut(children),
+            Node::Leaf(leaf) => {
+                let leaf = Arc::make_mut(leaf);
+                let (at, value) = match way {
+                    Way::Place(at) => (at, None),
+                    Way::Key(tag, member) => leaf.search(tag, member),
+                };
+                let is_there = value.is_some();
+                let more = change(leaf, at, is_there);
+                (self.len, self.first_tag) = (leaf.len(), leaf.tag(0));
+                return Vec::from_iter(more.into_iter().map(Tree::of_leaf));
+            }
+        };
+        let (child, way) = match way {
+            Way::Place(at) => {
+                let (child, within) = locate(children, at);
+                (child, Way::Place(within))
+            }
+            Way::Key(tag, member) => (child_of(children, tag, member), way),
+        };
+        let before = children[child].len;
+        let more = children[child].edit_below(way, change);
+        let after = children[child].len;
+        self.len = self.len + after + total(&more) - before;
+        if after == 0 {
+            children.remove(child);
+        } else if !more.is_empty() {
+            let last = child + more.len();
+            children.splice(child + 1..child + 1, more);
+            merge_around(children, child..last + 1);
+        } else if after < before && children[child].is_sparse() {
+            merge_around(children, child..child + 1);
+        }
+        self.first_tag = children.first().map_or(0, |first| first.first_tag);
+        if children.len() <= WIDTH {
+            return Vec::new();
+        }
+        let right = Tree::of_children(children.split_off(children.len() / 2));
+        self.len -= right.len;
+        vec![right]
+    }
+
+    pub fn remove(&mut self, places: Range<usize>) {
+        if places.len() == self.len {
+            *self = Tree::default();
+        } else if !places.is_empty() {
+            self.shrink(places);
+        }
+        self.lower_root();
+    }
+
+    /// Removes branches at the top that have one child or none.
+    fn lower_root(&mut self) {
+        while let Node::Branch(children) = &self.node
+            && children.len() <= 1
+        {
+            *self = children.first().cloned().unwrap_or_default();
+        }
+    }
+
+    /// Removes some elements, but not all.
+    fn shrink(&mut self, places: Range<usize>) {
+        self.len -= places.len();
+        match &mut self.node {
+            Node::Leaf(leaf) => {
+                Arc::make_mut(leaf).remove(places);
+                self.first_tag = leaf.tag(0);
+            }
+            Node::Branch(children) => {
+                let children = Arc::make_mut(children);
+                let (first, mut within) = locate(children, places.start);
+                let (mut child, mut left) = (first, places.len());
+                while left > 0 {
+                    let taken = left.min(children[child].len - within);
+                    if taken == children[child].len {
+                        children.remove(child);
+                    } else {
+                        children[child].shrink(within..within + taken);
+                        child += 1;
+                    }
+                    (within, left) = (0, left - taken);
+                }
+                merge_around(children, first..child);
+                self.first_tag = children[0].first_tag;
+            }
+        }
+    }
+
+    /// Returns whether two like this would be merged. Otherwise its neighbours are not worth fetching.
+    fn is_sparse(&self) -> bool {
+        match &self.node {
+            Node::Leaf(leaf) => leaf.fits_with(leaf),
+            Node::Branch(children) => fit_together(children, children),
+        }
+    }
+
+    /// Returns one tree for two neighbours, if it would still have room.
+    fn merged(&self, right: &Tree) -> Option<Tree> {
+        match (&self.node, &right.node) {
+            (Node::Leaf(left), Node::Leaf(right)) if left.fits_with(right) => {
+                let mut both = Leaf::clone(left);
+                both.append(right, 0);
+                Some(Tree::of_leaf(both))
+            }
+            (Node::Branch(left), Node::Branch(right)) if fit_together(left, right) => {
+                Some(Tree::of_children([&left[..], right].concat()))
+            }
+            _ => None,
+        }
+    }
+}
+
+fn fit_together(left: &[Tree], right: &[Tree]) -> bool {
+    left.len() + right.len() <= WIDTH * 3 / 4
+}
+
+fn total(trees: &[Tree]) -> usize {
+    trees.iter().map(Tree::len).sum()
+}
+
+/// Returns the last child whose first tag is not above this one, or else the first child.
+#[inline]
+fn last_not_above(children: &[Tree], tag: u64) -> usize {
+    count_leading(&children[1..], |child| child.first_tag <= tag)
+}
+
+/// Returns the child to which a tag and a member belong.
+#[inline]
+fn child_of(children: &[Tree], tag: u64, member: &[u8]) -> usize {
+    // Tags alone are compared without a branch, and mostly they decide.
+    let last = last_not_above(children, tag);
+    if children[last].first_tag != tag {
+        return last;
+    }
+    children[1..=last]
+        .partition_point(|child| child.first_tag < tag || child.get(0).member <= member)
+}
+
+/// Returns the child that has a place, and the place within it. The end belongs to the last child.
+fn locate(children: &[Tree], mut at: usize) -> (usize, usize) {
+    let mut child = 0;
+    while child + 1 < children.len() && at >= children[child].len {
+        at -= children[child].len;
+        child += 1;
+    }
+    (child, at)
+}
+
+/// Merges changed children with their neighbours where both are small.
+fn merge_around(children: &mut Vec<Tree>, changed: Range<usize>) {
+    for right in (changed.start.max(1)..children.len().min(changed.end + 1)).rev() {
+        if let Some(both) = children[right - 1].merged(&children[right]) {
+            children[right - 1] = both;
+            children.remove(right);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::memory::hasher::fold;
+
+    fn leaves(tree: &Tree) -> usize {
+        match &tree.node {
+            Node::Leaf(_) => 1,
+            Node::Branch(children) => children.iter().map(leaves).sum(),
+        }
+    }
+
+    #[test]
+    fn a_tree_is_a_sorted_sequence_and_its_clones_stay_as_they_were() {
+        let (mut tree, mut clones) = (Tree::default(), Vec::new());
+        let mut plain: Vec<(u64, [u8; 2], &[u8])> = Vec::new();
+        for step in 0..60_000_u64 {
+            let draw = |which, below: usize| fold(fold(step, 0), which) as usize % below;
+            let (tag, member) = (draw(1, 40) as u64, (draw(2, 900) as u16).to_be_bytes());
+            let value = &[7; 5_000][..[0, 0, 0, 9, 9, 300, 2_000, 5_000][draw(3, 8)]];
+            let place =
+                plain.binary_search_by_key(&(tag, member), |&(tag, member, _)| (tag, member));
+            let (at, found) = tree.search(tag, &member);
+            assert_eq!(found.map(|_| at).ok_or(at), place);
+            let element = Element { member: &member, value };
+            if draw(6, 3) == 0 {
+                let mut old = None;
+                tree.put(tag, element, |each| old = Some(each.value.len()));
+                assert_eq!(old, place.ok().map(|at| plain.remove(at).2.len()));
+                plain.insert(at, (tag, member, value));
+            } else if draw(6, 3) == 1 && draw(7, 2) == 0 && at < plain.len() {
+                let (tag, member, _) = plain.remove(at);
+                tree.delete(tag, &member);
+            } else if draw(4, 20) == 0 || found.is_some() {
+                let end =
+                    plain.len().min(at + draw(5, if step % 20_000 > 19_000 { 2_000 } else { 4 }));
+                tree.remove(at..end);
+                plain.drain(at..end);
+            } else {
+                tree.insert(at, tag, element);
+                plain.insert(at, (tag, member, value));
+            }
+            clones.extend((step % 2_777 == 0).then(|| (tree.clone(), plain.clone())));
+        }
+        for (tree, plain) in clones {
+            let plain = plain.iter().map(|(_, member, value)| Element { member, value });
+            assert!(tree.elements(0..tree.len()).rev().eq(plain.rev()));
+        }
+    }
+
+    #[test]
+    fn memory_follows_the_number_of_elements() {
+        let mut tree = Tree::default();
+        for at in (0..64).chain(0..20_000) {
+            tree.insert(at, 0, Element::bare(b"x"));
+        }
+        assert!(leaves(&tree) < tree.len() / 20);
+        (0..400).for_each(|at| tree.remove(at..at + 49));
+        assert!(leaves(&tree) < tree.len() / 10);
+    }
+
+    #[test]
+    fn deleted_members_leave_no_leaves_behind() {
+        let mut tree = Tree::default();
+        let tags = || (0..20_000).map(|number| (number, fold(number, 0)));
+        tags().for_each(|(_, tag)| tree.put(tag, Element::bare(b"x"), |_| ()));
+        tags().filter(|(number, _)| number % 50 > 0).for_each(|(_, tag)| tree.delete(tag, b"x"));
+        assert!(tree.len() == 400 && leaves(&tree) < 40);
+        tags().for_each(|(_, tag)| tree.delete(tag, b"x"));
+        assert_eq!((tree.len(), leaves(&tree)), (0, 1));
+    }
+}

@@ -1,0 +1,85 @@
+//! The elements of hashes, lists, sets and sorted sets, and their encoding.
+
+use std::ops::Range;
+
+use crate::protocol::arguments::{number_size, put_number, take_argument};
+use crate::protocol::reply;
+
+/// The type of a collection. Snapshots hold these numbers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Kind {
+    Hash = 0,
+    List = 1,
+    Set = 2,
+    SortedSet = 3,
+}
+
+impl Kind {
+    #[inline]
+    pub fn of_number(number: u8) -> Option<Kind> {
+        [Kind::Hash, Kind::List, Kind::Set, Kind::SortedSet].get(usize::from(number)).copied()
+    }
+}
+
+/// A field with its value, a member with its score, or a member alone.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Element<'a> {
+    pub member: &'a [u8],
+    /// In a sorted set, the bytes of the score; in a list or a set, none.
+    pub value: &'a [u8],
+}
+
+impl<'a> Element<'a> {
+    pub fn bare(member: &[u8]) -> Element<'_> {
+        // Not `&[]`, whose address is in no page: that slows the masked loads of `memcmp`.
+        Element { member, value: &member[..0] }
+    }
+
+    /// The score. Members of sets have the score 1.
+    pub fn score(self) -> f64 {
+        self.value.try_into().map_or(1.0, f64::from_le_bytes)
+    }
+
+    pub fn size(self) -> usize {
+        self.member.len() + self.value.len()
+    }
+
+    pub fn encode(self, out: &mut Vec<u8>) {
+        for part in [self.member, self.value] {
+            put_number(out, part.len());
+            out.extend_from_slice(part);
+        }
+    }
+
+    pub fn take(rest: &mut &'a [u8]) -> Option<Element<'a>> {
+        Some(Element { member: take_argument(rest)?, value: take_argument(rest)? })
+    }
+
+    pub fn encoded_size(self) -> usize {
+        number_size(self.member.len()) + number_size(self.value.len()) + self.size()
+    }
+}
+
+/// The order of a small set: integers rise, as in Redis.
+pub fn set_order(member: &[u8]) -> (Option<i64>, &[u8]) {
+    (reply::parse_decimal(member), member)
+}
+
+/// An end of a list or a sorted set.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum End {
+    Front,
+    Back,
+}
+
+impl End {
+    /// Returns up to `count` of these places, after `skipped` from this end.
+    pub fn part(self, places: Range<usize>, skipped: usize, count: usize) -> Range<usize> {
+        let skipped = skipped.min(places.len());
+        let count = count.min(places.len() - skipped);
+        match self {
+            End::Front => places.start + skipped..places.start + skipped + count,
+            End::Back => places.end - skipped - count..places.end - skipped,
+        }
+    }
+}

@@ -1,0 +1,103 @@
+//! Categories of commands, as rules of users name them: `+@read`. Those of the store's commands
+//! decide what an entry does, so a change needs a higher level.
+
+/// A set of categories.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Categories(u32);
+
+/// The names of Redis 7.0, in its order. A category's place is its bit.
+pub const NAMES: [&str; 21] = [
+    "keyspace",
+    "read",
+    "write",
+    "set",
+    "sortedset",
+    "list",
+    "hash",
+    "string",
+    "bitmap",
+    "hyperloglog",
+    "geo",
+    "stream",
+    "pubsub",
+    "admin",
+    "fast",
+    "slow",
+    "blocking",
+    "dangerous",
+    "connection",
+    "transaction",
+    "scripting",
+];
+
+/// No category.
+pub const NONE: Categories = Categories(0);
+/// Commands on keys of any type, and on databases.
+pub const KEYSPACE: Categories = known("keyspace");
+/// Commands that only read data.
+pub const READ: Categories = known("read");
+/// Commands that change data.
+pub const WRITE: Categories = known("write");
+/// Commands on strings.
+pub const STRING: Categories = known("string");
+/// Commands on the bits of strings.
+pub const BITMAP: Categories = known("bitmap");
+/// Commands on hashes.
+pub const HASH: Categories = known("hash");
+/// Commands on lists.
+pub const LIST: Categories = known("list");
+/// Commands on sets.
+pub const SET: Categories = known("set");
+/// Commands on sorted sets.
+pub const SORTED_SET: Categories = known("sortedset");
+/// Commands on places.
+pub const GEO: Categories = known("geo");
+/// Commands on HyperLogLogs.
+pub const HYPERLOGLOG: Categories = known("hyperloglog");
+/// Commands for operators.
+pub const ADMIN: Categories = known("admin");
+/// Commands that take constant time for each argument.
+pub const FAST: Categories = known("fast");
+/// Commands that can harm other clients, or tell of them.
+pub const DANGEROUS: Categories = known("dangerous");
+/// Commands on the connection.
+pub const CONNECTION: Categories = known("connection");
+/// Commands of transactions.
+pub const TRANSACTION: Categories = known("transaction");
+/// Commands that run or manage scripts.
+pub const SCRIPTING: Categories = known("scripting");
+const SLOW: Categories = known("slow");
+
+const fn known(name: &str) -> Categories {
+    Categories::named(name.as_bytes()).expect("one of the names")
+}
+
+impl Categories {
+    /// Finds a category by its name, in any case.
+    pub const fn named(name: &[u8]) -> Option<Categories> {
+        let mut place = 0;
+        while place < NAMES.len() {
+            if name.eq_ignore_ascii_case(NAMES[place].as_bytes()) {
+                return Some(Categories(1 << place));
+            }
+            place += 1;
+        }
+        None
+    }
+
+    /// Returns the union of two sets.
+    pub const fn and(self, other: Categories) -> Categories {
+        Categories(self.0 | other.0)
+    }
+
+    /// Returns whether the sets have a category in common.
+    pub fn meets(self, other: Categories) -> bool {
+        self.0 & other.0 != 0
+    }
+
+    /// Adds the categories that follow from these.
+    pub fn completed(self) -> Categories {
+        let speed = if self.meets(FAST) { NONE } else { SLOW };
+        self.and(speed).and(if self.meets(ADMIN) { DANGEROUS } else { NONE })
+    }
+}

@@ -1,0 +1,51 @@
+//! The error of a command.
+
+use std::borrow::Cow;
+
+/// The text of an error reply, which begins with a code such as `ERR`. It may quote a client's bytes.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Error(Cow<'static, [u8]>);
+
+pub type Result<T = ()> = std::result::Result<T, Error>;
+
+impl Error {
+    pub fn wrong_arity(name: &str) -> Error {
+        format!("ERR wrong number of arguments for '{name}' command").into()
+    }
+
+    /// The error for an unknown subcommand of `container`, which is in upper case.
+    pub fn unknown_subcommand(container: &str, name: &[u8]) -> Error {
+        let advice = format!("'. Try {container} HELP.");
+        [b"ERR unknown subcommand '", quotable(name, 128), advice.as_bytes()].concat().into()
+    }
+
+    pub fn text(&self) -> &[u8] {
+        &self.0
+    }
+}
+
+impl From<&'static str> for Error {
+    fn from(text: &'static str) -> Error {
+        Error(text.as_bytes().into())
+    }
+}
+
+impl From<String> for Error {
+    fn from(text: String) -> Error {
+        text.into_bytes().into()
+    }
+}
+
+impl From<Vec<u8>> for Error {
+    fn from(text: Vec<u8>) -> Error {
+        Error(text.into())
+    }
+}
+
+/// Returns the part of a client's bytes that Redis quotes: up to the first zero byte, and at most
+/// `limit` bytes.
+pub fn quotable(bytes: &[u8], limit: usize) -> &[u8] {
+    let bytes = &bytes[..bytes.len().min(limit)];
+    let end = bytes.iter().position(|&byte| byte == 0).unwrap_or(bytes.len());
+    &bytes[..end]
+}

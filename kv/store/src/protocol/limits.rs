@@ -1,0 +1,10 @@
+//! Limits on values and replies.
+
+/// Maximum size of a string, in bytes. It decides what a command does, so it changes only with the level.
+pub const MAX_VALUE: usize = 64 << 20;
+/// The same below level 8.
+pub const FIRST_MAX_VALUE: usize = 4 << 20;
+
+/// Maximum size of the reply to one query, in bytes: `MGET` of one long value ten thousand times is
+/// refused. Once the replies to a pipeline exceed this, further queries in it are refused, too.
+pub const MAX_REPLY: usize = 64 << 20;

@@ -1,0 +1,96 @@
+//! The scope of a request: what its connection had chosen, the database and the user. In the log, two
+//! arguments before the command's name state it. Below [`Level::EIGHTH`], or below the level that they state,
+//! they make the request an unknown command, for old and new programs alike.
+
+use messages::Level;
+
+use crate::protocol::arguments::{Arguments, number_size, put_number};
+use crate::protocol::user_id::UserId;
+
+/// Number of databases.
+pub const DATABASES: u8 = 16;
+
+/// The first argument of a request with a scope.
+const NAME: &[u8] = b"raft.in";
+
+/// The scope of a request. One that states none has the default.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Scope {
+    /// Number of the selected database, below [`DATABASES`].
+    pub database: u8,
+    /// The user whose rights the request has.
+    pub user: UserId,
+    /// Whether a session keeps the reply. Only stated together with a user.
+    pub in_session: bool,
+    /// The level that the request needs. Only stated if it is above [`Level::EIGHTH`].
+    pub level: Level,
+}
+
+impl Scope {
+    /// Removes the scope from the front of a request, if it states a valid one.
+    #[inline]
+    pub fn take(request: &mut Arguments) -> Option<Scope> {
+        let mut rest = request.clone();
+        rest.next().filter(|name| *name == NAME)?;
+        let scope = Scope::decode(rest.next()?)?;
+        *request = rest;
+        Some(scope)
+    }
+
+    fn decode(fields: &[u8]) -> Option<Scope> {
+        let &[database @ 0..DATABASES, ref more @ ..] = fields else { return None };
+        let (more, level) = match more {
+            [before @ .., level @ (9..)] if matches!(before.len(), 0 | 5) => {
+                (before, Level((*level).into()))
+            }
+            _ => (more, Level::FIRST),
+        };
+        let (in_session, user) = match more {
+            [] => (false, UserId::ANONYMOUS),
+            [in_session @ (0 | 1), user @ ..] => {
+                (*in_session == 1, UserId(u32::from_le_bytes(user.try_into().ok()?)))
+            }
+            _ => return None,
+        };
+        Some(Scope { database, user, in_session, level })
+    }
+
+    /// Appends `request` with this scope to `out`, encoded as in the log.
+    pub fn encode(self, request: &Arguments, out: &mut Vec<u8>) {
+        put_number(out, 2 + request.len());
+        let mut fields = [self.database, self.in_session.into(), 0, 0, 0, 0, 0];
+        fields[2..6].copy_from_slice(&self.user.0.to_le_bytes());
+        fields[self.bytes_before_level()] = self.level.0 as u8;
+        for argument in [NAME, &fields[..self.stated_bytes()]] {
+            put_number(out, argument.len());
+            out.extend_from_slice(argument);
+        }
+        out.extend_from_slice(request.bytes());
+    }
+
+    /// Number of bytes that [`encode`](Scope::encode) appends.
+    pub fn size(self, request: &Arguments) -> usize {
+        number_size(2 + request.len()) + 1 + NAME.len() + 1 + self.stated_bytes() + request.length()
+    }
+
+    fn stated_bytes(self) -> usize {
+        self.bytes_before_level() + usize::from(self.level > Level::EIGHTH)
+    }
+
+    fn bytes_before_level(self) -> usize {
+        if self.user == UserId::ANONYMOUS { 1 } else { 6 }
+    }
+
+    /// Returns an encoded request with this scope before it.
+    pub fn around(self, request: &[u8]) -> Vec<u8> {
+        let request = Arguments::again(request);
+        let mut encoded = Vec::with_capacity(self.size(&request));
+        self.encode(&request, &mut encoded);
+        encoded
+    }
+}
+
+/// Returns whether `reply` says that the log's level is too low for a request with a scope.
+pub fn is_unknown(reply: &[u8]) -> bool {
+    reply.strip_prefix(b"-ERR unknown command '").is_some_and(|rest| rest.starts_with(NAME))
+}

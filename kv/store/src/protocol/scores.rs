@@ -1,0 +1,55 @@
+//! Scores as text, as Redis 7.0 reads and prints them.
+
+use std::cmp::Ordering;
+
+use crate::protocol::error::Result;
+use crate::protocol::reply;
+
+pub const NOT_A_FLOAT: &str = "ERR value is not a valid float";
+
+/// Parses the bound of a range. It may be empty, begin with blanks, or be beyond what a double holds.
+pub fn parse_bound(text: &[u8]) -> Option<f64> {
+    if let Some(integer) = reply::parse_decimal(text) {
+        return Some(integer as f64);
+    }
+    let text = if text.is_empty() { b"0" } else { text.trim_ascii_start() };
+    str::from_utf8(text).ok()?.parse().ok().filter(|number: &f64| !number.is_nan())
+}
+
+pub fn parse(text: &[u8]) -> Result<f64> {
+    let number = parse_bound(text).filter(|_| text.first().is_some_and(u8::is_ascii_graphic));
+    Ok(number.filter(|number| !is_out_of_range(*number, text)).ok_or(NOT_A_FLOAT)?)
+}
+
+/// Returns whether a number is zero or infinite only because a double cannot hold what the text says.
+pub fn is_out_of_range(number: f64, text: &[u8]) -> bool {
+    let mut mantissa = text.iter().take_while(|byte| !matches!(byte, b'e' | b'E'));
+    (number == 0.0 || number.is_infinite()) && mantissa.any(|byte| matches!(byte, b'1'..=b'9'))
+}
+
+/// Compares two numbers, with -0 equal to 0.
+pub fn compare(one: f64, other: f64) -> Ordering {
+    (one + 0.0).total_cmp(&(other + 0.0))
+}
+
+pub fn print(score: f64) -> String {
+    scripting::print_exactly(score)
+}
+
+/// Prints a score for `ZSCAN`, which in a small set shows integers up to 2⁶² without an exponent.
+pub fn print_scanned(score: f64, is_large: bool) -> String {
+    let is_integer = !is_large && score.fract() == 0.0 && score.abs() <= (1_u64 << 62) as f64;
+    if is_integer { (score as i64).to_string() } else { print(score) }
+}
+
+/// Appends a score, or nil.
+pub fn put(reply: &mut Vec<u8>, score: Option<f64>) {
+    match score {
+        // Most scores are counts or times, which need no text of their own.
+        Some(score) if score != 0.0 && score.abs() < 1e17 && score as i64 as f64 == score => {
+            reply::whole_double(reply, score as i64);
+        }
+        Some(score) => reply::double(reply, &print(score)),
+        None => reply::null(reply),
+    }
+}

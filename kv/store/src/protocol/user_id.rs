@@ -1,0 +1,20 @@
+//! The number by which a request states its user.
+
+/// The number of a user. That of a deleted user is never given out again.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct UserId(pub(crate) u32);
+
+impl UserId {
+    /// A client that has not logged in. It counts as `default` while that needs no password.
+    pub const ANONYMOUS: UserId = UserId(0);
+    /// A client that knew its node's own password. It counts as `default`, and may always use the
+    /// commands for operators.
+    pub const OPERATOR: UserId = UserId(1);
+    /// The user `default`.
+    pub const DEFAULT: UserId = UserId(2);
+
+    /// Returns the user whose rules apply.
+    pub(crate) fn account(self) -> UserId {
+        self.max(UserId::DEFAULT)
+    }
+}

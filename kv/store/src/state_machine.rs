@@ -1,0 +1,157 @@
+//! The store as a [`StateMachine`]: what it does with an entry, a query and a snapshot.
+
+pub mod dump;
+mod prefetch;
+mod requests;
+mod snapshot;
+pub mod transactions;
+
+use machine::{Applied, Chunks, StateMachine, Unreadable};
+use messages::{Level, LogTime};
+
+use crate::commands::{self, databases, table};
+use crate::keyspace::store::{Draws, Store};
+use crate::keyspace::view::View;
+use crate::memory::hasher;
+use crate::protocol::arguments::Arguments;
+use crate::protocol::scope::Scope;
+use crate::state_machine::snapshot::StoreChunks;
+use crate::state_machine::transactions::Transaction;
+use crate::users::{mirror, owner};
+
+impl StateMachine for Store {
+    fn apply(&mut self, at: Applied, command: &[u8], reply: &mut Vec<u8>) {
+        self.now.time = at.time;
+        self.revision = at.revision();
+        let Some((scope, request)) = self.decode(command, reply) else { return };
+        self.scope = scope;
+        self.draws = Draws::default();
+        owner::put(scope, &self.users, reply);
+        match Transaction::of(&request) {
+            Some(transaction) => {
+                self.scripts.allowance.is_in_transaction = true;
+                transaction.apply(self, reply);
+                self.scripts.allowance.is_in_transaction = false;
+            }
+            None => self.execute(request, reply),
+        }
+        self.scope = Scope::default();
+    }
+
+    fn on_recovered(&self, command: &[u8]) {
+        let Some((scope, request)) = mirror::scoped(command) else { return };
+        match Transaction::of(&request) {
+            Some(all) => {
+                all.commands().filter_map(mirror::scoped).for_each(|one| self.presume(one))
+            }
+            None => self.presume((scope, request)),
+        }
+    }
+
+    fn raise_level(&mut self, level: Level) {
+        self.level = level;
+        self.mirror.on_level(level);
+        if level >= Level::SECOND {
+            self.now.ahead.get_or_insert(0);
+        }
+    }
+
+    fn prefetch(&self, commands: &[&[u8]]) {
+        prefetch::first_keys(self.view(), commands);
+    }
+
+    fn query(&self, query: &[u8], reply: &mut Vec<u8>) {
+        self.view().ask(query, reply);
+    }
+
+    fn query_at(&self, query: &[u8], now: LogTime, reply: &mut Vec<u8>) {
+        View { now: self.now.at(now), ..self.view() }.ask(query, reply);
+    }
+
+    fn advance(&mut self, at: Applied) {
+        self.now.time = at.time;
+        self.agree_on_hasher(at);
+        self.remove_due();
+        self.follow_wall();
+        self.scripts.allowance.begin_entry();
+    }
+
+    fn on_wall_time(&mut self, at: Applied, wall: u64) {
+        self.logged_ahead = at.time.to_wall(wall);
+        self.follow_wall();
+    }
+
+    fn next_due(&self) -> Option<LogTime> {
+        self.first_deadline().map(|(deadline, ..)| deadline.over_at(self.now))
+    }
+
+    fn is_due(&self, query: &[u8], now: LogTime) -> bool {
+        let due = self.next_due().is_some_and(|due| due <= now) && !mirror::is_question(query);
+        let now = self.now.at(now);
+        due && table::keys_of(query).is_none_or(|mut keys| {
+            let scope = Scope::take(&mut Arguments::again(query)).unwrap_or_default();
+            let view = View { scope, ..self.view() };
+            keys.any(|key| view.pair(key).is_some_and(|pair| pair.is_due(now)))
+        })
+    }
+
+    fn may_change(&self, command: &[u8], query: &[u8]) -> bool {
+        commands::may_share_keys(command, query)
+    }
+
+    fn fresh(&self) -> Store {
+        Store::mirrored(self.mirror.clone())
+    }
+
+    fn snapshot(&mut self) -> Box<dyn Chunks> {
+        Box::new(StoreChunks::of(self))
+    }
+
+    fn restore(&mut self, chunk: &[u8]) -> Result<(), Unreadable> {
+        snapshot::read(self, chunk).ok_or(Unreadable("a chunk of a store"))
+    }
+
+    /// Visits every pair.
+    fn digest(&self) -> u64 {
+        let databases = self.databases.iter().enumerate().map(|(number, each)| each.digest(number));
+        let pairs = databases.chain(self.hasher.replicated_seed()).fold(0, u64::wrapping_add);
+        let pairs = pairs.wrapping_add(self.users.digest());
+        let all = hasher::fold(pairs.wrapping_add(self.removals.digest()), self.revision);
+        let all = all.wrapping_add(self.scripts.digest());
+        match (self.now.ahead.unwrap_or(0), self.logged_ahead) {
+            (0, 0) => all,
+            (ahead, told) => hasher::fold(hasher::fold(all, ahead as u64), told as u64),
+        }
+    }
+}
+
+impl Store {
+    /// Shows this node's server the users as they will be if a command of the log is applied.
+    fn presume(&self, (scope, request): (Scope, Arguments)) {
+        if request.behind_name(b"acl").is_some() {
+            let users = self.mirror.users();
+            let mut trial = Store { users, scope, level: Level::NEWEST, ..Store::new() };
+            trial.execute(request, &mut Vec::new());
+            self.mirror.presume(trial.users);
+        }
+    }
+}
+
+impl View<'_> {
+    /// Answers a query.
+    fn ask(self, query: &[u8], reply: &mut Vec<u8>) {
+        let Some((scope, request)) = self.store.decode(query, reply) else { return };
+        let view = View { scope, ..self };
+        if let Some(transaction) = Transaction::of(&request) {
+            transaction.query_in(view, reply);
+        } else if let Some(keys) = request.behind_name(transactions::WATCH) {
+            transactions::put_versions_in(view, keys, reply);
+        } else if let Some(version) = mirror::known_version(&request) {
+            mirror::answer(&self.store.users, version, reply);
+        } else if query == databases::KEYSPACE {
+            databases::put_keyspace(self.store, reply);
+        } else {
+            view.execute(request, reply);
+        }
+    }
+}

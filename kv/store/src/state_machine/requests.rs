@@ -1,0 +1,60 @@
+//! The way from the bytes of one request to the call of its command.
+
+use messages::Level;
+
+use crate::commands::row::Call;
+use crate::commands::table;
+use crate::keyspace::store::Store;
+use crate::keyspace::view::View;
+use crate::protocol::arguments::Arguments;
+use crate::protocol::reply;
+use crate::protocol::scope::Scope;
+
+impl Store {
+    /// Returns the scope and the arguments of a request. Appends an error and returns `None` if the
+    /// bytes are none.
+    #[inline]
+    pub(super) fn decode<'a>(
+        &self,
+        bytes: &'a [u8],
+        reply: &mut Vec<u8>,
+    ) -> Option<(Scope, Arguments<'a>)> {
+        let Some(request) = Arguments::decode(bytes) else {
+            reply::error(reply, "ERR the request is not a list of arguments");
+            return None;
+        };
+        let mut within = request.clone();
+        let scope =
+            Scope::take(&mut within).filter(|scope| self.level >= scope.level.max(Level::EIGHTH));
+        Some(scope.map_or((Scope::default(), request), |scope| (scope, within)))
+    }
+
+    /// Executes one command in the present scope.
+    pub(super) fn execute(&mut self, request: Arguments, reply: &mut Vec<u8>) {
+        if let Some(mut call) = call(request, self.level, reply) {
+            call.apply(self);
+        }
+    }
+}
+
+impl View<'_> {
+    /// Executes one command that only reads.
+    #[inline]
+    pub(super) fn execute(self, request: Arguments, reply: &mut Vec<u8>) {
+        if let Some(mut call) = call(request, self.store.level, reply) {
+            call.query(self);
+        }
+    }
+}
+
+/// Appends an error and returns `None` if the request names no command of this level.
+#[inline]
+fn call<'a>(request: Arguments<'a>, level: Level, reply: &'a mut Vec<u8>) -> Option<Call<'a>> {
+    match table::resolve(request.clone(), level) {
+        Ok((row, arguments)) => Some(Call { row, arguments, reply, find: table::find }),
+        Err(invalid) => {
+            invalid.put(request, reply);
+            None
+        }
+    }
+}

@@ -1,0 +1,230 @@
+//! Encoding of a store as the chunks of a snapshot. The first chunks hold the state besides the
+//! keys, the others hold keys. Everything on which commands or expiry depend must be included:
+//! versions, deadlines, the log's time.
+
+use std::collections::VecDeque;
+use std::iter::Peekable;
+
+use machine::Chunks;
+use messages::LogTime;
+
+use crate::keyspace::pair::Pair;
+use crate::keyspace::store::Store;
+use crate::memory::deadline::{Deadline, Scale};
+use crate::memory::hasher::Hasher;
+use crate::memory::table::Frozen;
+use crate::protocol::arguments::{self, Arguments};
+use crate::protocol::scope::DATABASES;
+use crate::scripts::{cache, libraries};
+use crate::state_machine::prefetch;
+use crate::types::forms::Record;
+use crate::types::value::Value;
+use crate::users::all::{self, Users};
+
+/// Maximum size of the pairs in a chunk, in bytes. A larger pair has a chunk of its own.
+const CHUNK: usize = 64 << 10;
+
+/// Marks a chunk of strings: each key with its string, its version, and its deadline, which may be empty.
+/// Unless they are of database 0, a byte with the number of theirs comes before them.
+const PAIRS: &[u8] = b"pairs";
+/// Marks a chunk of keys of the other types, from level 9 on. After the mark and the database come
+/// records: key, tag, bytes, version, deadline. A large value may take several records in a row. Only
+/// the last has its deadline, or an expired one would begin anew with each.
+const TAGGED: &[u8] = b"collections";
+/// Marks the first chunk: log time, revision of the last command, and removals. If the log records
+/// wall clocks, their lead over the log time follows, as used for deadlines and as recorded last.
+const FIRST: &[u8] = b"first";
+/// Marks the second chunk, from level 8 on: the seed of the hash, and for each database the revision
+/// of its last swap.
+const LAYOUT: &[u8] = b"layout";
+
+/// The chunks of a store's snapshot.
+pub struct StoreChunks {
+    /// The chunks before those of keys.
+    first: VecDeque<Vec<u8>>,
+    /// The pairs that are left, by database. The last one is written first.
+    databases: Vec<Peekable<Frozen<Pair>>>,
+    /// The pairs of the last database that were taken and hold no string. The last one is written first.
+    tagged: Vec<Pair>,
+    /// Where the next record of that one begins.
+    from: usize,
+}
+
+impl StoreChunks {
+    /// Copies the store as it is at this moment.
+    pub fn of(store: &mut Store) -> StoreChunks {
+        let (time, revision) = (store.now.time.0.to_le_bytes(), store.revision.to_le_bytes());
+        let removals = store.removals.encode();
+        let mut first = vec![FIRST, &time, &revision, &removals];
+        let ahead = store.now.ahead.map(|ahead| [ahead, store.logged_ahead].map(i64::to_le_bytes));
+        first.extend(ahead.iter().flatten().map(|bytes| &bytes[..]));
+        let mut first = VecDeque::from([arguments::encode(first)]);
+        first.extend(layout(store));
+        first.extend(store.users.encode());
+        first.extend(store.scripts.chunks());
+        let databases = store.databases.iter_mut().map(|each| each.pairs.freeze().peekable());
+        StoreChunks { first, databases: databases.collect(), tagged: Vec::new(), from: 0 }
+    }
+
+    fn next_tagged(&mut self) -> Option<Vec<u8>> {
+        let (mut records, mut whole) = (Vec::new(), 0);
+        for pair in self.tagged.iter().rev() {
+            let record = pair.value().record(self.from, CHUNK.max(pair.key().len()));
+            self.from = record.next.unwrap_or(0);
+            records.push((pair, record));
+            if self.from > 0 {
+                break;
+            }
+            whole += 1;
+        }
+        let database = [self.databases.len().checked_sub(1)? as u8];
+        let chunk = (!records.is_empty()).then(|| encode(&[TAGGED, &database], &records));
+        self.tagged.truncate(self.tagged.len() - whole);
+        chunk
+    }
+}
+
+fn layout(store: &Store) -> Option<Vec<u8>> {
+    let swaps = (0..DATABASES).map(|number| store.view().of_database(number).database().swapped);
+    let numbers = [store.hasher.replicated_seed()?].into_iter().chain(swaps);
+    let numbers: Vec<[u8; 8]> = numbers.map(u64::to_le_bytes).collect();
+    Some(arguments::encode([LAYOUT, numbers.as_flattened()]))
+}
+
+fn read_layout(store: &mut Store, numbers: &[u8]) -> Option<()> {
+    let ([seed, swaps @ ..], []) = numbers.as_chunks() else { return None };
+    store.hasher = Hasher::replicated(u64::from_le_bytes(*seed));
+    for (number, swapped) in (0..DATABASES).zip(swaps.iter().copied().map(u64::from_le_bytes)) {
+        if swapped > 0 {
+            store.in_database(number, |store| store.database().swapped = swapped);
+        }
+    }
+    Some(())
+}
+
+impl Chunks for StoreChunks {
+    fn next(&mut self) -> Option<Vec<u8>> {
+        if let Some(chunk) = self.first.pop_front().or_else(|| self.next_tagged()) {
+            return Some(chunk);
+        }
+        while self.databases.pop_if(|left| left.peek().is_none()).is_some() {}
+        let (left, lower) = self.databases.split_last_mut()?;
+        let database = [lower.len() as u8];
+        let mut size = 0;
+        let mut fits = |pair: &Pair| {
+            size += pair.size() + 24;
+            size <= CHUNK
+        };
+        let mut pairs = vec![left.next()?];
+        if fits(&pairs[0]) {
+            pairs.extend(std::iter::from_fn(|| left.next_if(|pair| fits(pair))));
+        }
+        self.tagged.extend(pairs.extract_if(.., |pair| pair.as_string().is_none()));
+        prefetch::values(pairs.iter());
+        let records =
+            Vec::from_iter(pairs.iter().map(|pair| (pair, pair.value().record(0, CHUNK))));
+        let head = [PAIRS, &database];
+        Some(encode(if database == [0] { &head[..1] } else { &head }, &records))
+    }
+}
+
+fn encode(head: &[&[u8]], records: &[(&Pair, Record)]) -> Vec<u8> {
+    let numbers = Vec::from_iter(records.iter().map(|(pair, record)| {
+        let deadline = pair.deadline().filter(|_| record.next.is_none());
+        (pair.version.to_le_bytes(), deadline.map(|deadline| deadline.number().to_le_bytes()))
+    }));
+    let mut parts = head.to_vec();
+    for ((pair, record), (version, deadline)) in records.iter().zip(&numbers) {
+        parts.push(pair.key());
+        parts.extend(record.tag.as_ref().map(|tag| &tag[..]));
+        parts.extend([&record.bytes, &version[..], deadline.as_slice().as_flattened()]);
+    }
+    arguments::encode(parts)
+}
+
+/// Restores a chunk into `store`; `None` if the chunk is invalid.
+pub fn read(store: &mut Store, chunk: &[u8]) -> Option<()> {
+    let mut parts = Arguments::decode(chunk)?;
+    match (parts.shift(), parts.len()) {
+        (FIRST, count @ (3 | 5)) => {
+            store.now.time = LogTime(number(parts.shift())?);
+            store.revision = number(parts.shift())?;
+            store.removals.read(parts.shift())?;
+            if count == 5 {
+                store.now.ahead = Some(number(parts.shift())? as i64);
+                store.logged_ahead = number(parts.shift())? as i64;
+            }
+            Some(())
+        }
+        (cache::MARK, 3) => store.scripts.cache.read(parts),
+        (libraries::MARK, _) => store.scripts.libraries.read(parts),
+        (LAYOUT, 1) if store.is_empty() => read_layout(store, parts.shift()),
+        (all::MARK, _) => Users::decode(chunk).map(|users| store.set_users(users)),
+        (PAIRS, count) if count % 4 == 0 => read_keys(store, &[0], parts, read_pair),
+        (PAIRS, count) if count % 4 == 1 => read_keys(store, parts.shift(), parts, read_pair),
+        (TAGGED, count) if count % 5 == 1 => read_keys(store, parts.shift(), parts, read_tagged),
+        _ => None,
+    }
+}
+
+/// Restores keys, even those that have expired: they are removed by the same log entry as on other nodes.
+fn read_keys(
+    store: &mut Store,
+    database: &[u8],
+    mut parts: Arguments,
+    read: fn(&mut Store, &[u8], &mut Arguments) -> Option<()>,
+) -> Option<()> {
+    let &[database @ 0..DATABASES] = database else { return None };
+    while let Some(key) = parts.next() {
+        store.in_database(database, |store| read(store, key, &mut parts))?;
+    }
+    Some(())
+}
+
+fn read_pair(store: &mut Store, key: &[u8], parts: &mut Arguments) -> Option<()> {
+    let string = parts.shift();
+    with_version(store, parts, |store, deadline| {
+        store.write(key, Some(string), |pair| pair.set_deadline(deadline));
+        Some(())
+    })
+}
+
+fn read_tagged(store: &mut Store, key: &[u8], parts: &mut Arguments) -> Option<()> {
+    let (tag, bytes) = (parts.shift().try_into().ok()?, parts.shift());
+    with_version(store, parts, |store, deadline| {
+        let mut read = None;
+        store.change(key, |pair| {
+            let value = Value::of_record(key, tag, bytes, pair.take_held());
+            read = value.map(|value| *pair = Pair::holding(value, deadline));
+        });
+        read
+    })
+}
+
+/// Takes a key's version and deadline, and writes as the command of that version.
+fn with_version(
+    store: &mut Store,
+    parts: &mut Arguments,
+    write: impl FnOnce(&mut Store, Option<Deadline>) -> Option<()>,
+) -> Option<()> {
+    let version = number(parts.shift())?;
+    let deadline = match parts.shift() {
+        [] => None,
+        bytes => Some(deadline(store, number(bytes)?)?),
+    };
+    let last = std::mem::replace(&mut store.revision, version);
+    let written = write(store, deadline);
+    store.revision = last;
+    written
+}
+
+/// Decodes a deadline. Only in a log that records wall clocks can a deadline refer to them.
+fn deadline(store: &Store, number: u64) -> Option<Deadline> {
+    let deadline = Deadline::of_number(number)?;
+    let known = [Scale::Log, store.now.scale_of_moments()];
+    known.contains(&deadline.moment().scale).then_some(deadline)
+}
+
+fn number(bytes: &[u8]) -> Option<u64> {
+    Some(u64::from_le_bytes(bytes.try_into().ok()?))
+}

@@ -1,0 +1,220 @@
+//! Transactions: several commands that are executed as one, if the watched keys are unchanged. The
+//! server encodes a client's whole transaction as one command, so the client's own `EXEC` never
+//! gets here.
+
+use messages::Level;
+
+use crate::commands::table;
+use crate::keyspace::store::Store;
+use crate::keyspace::view::View;
+use crate::protocol::arguments::{self, Arguments};
+use crate::protocol::categories::{FAST, TRANSACTION};
+use crate::protocol::keys::Keys;
+use crate::protocol::reply;
+use crate::protocol::scope::{DATABASES, Scope};
+use crate::protocol::user_id::UserId;
+use crate::users::checks::{Attempt, Denial};
+
+/// Name of an encoded transaction.
+const EXEC: &[u8] = b"exec";
+/// Name of a query for the versions of keys, which follow it.
+pub(crate) const WATCH: &[u8] = b"watch";
+/// Prefix in the version of an absent key. The store's revision at that moment follows.
+const ABSENT: u8 = b'!';
+/// Prefix in the version of a key outside database 0. A byte with the database's number follows.
+const DATABASE: u8 = b'@';
+
+/// The reply to a transaction if a watched key has changed.
+pub const CHANGED: &[u8] = b"*-1\r\n";
+
+/// Encodes a transaction: the watched keys, each followed by its version, and the commands, encoded
+/// as in the log. Without watched keys and writing commands, it may be executed as a query. Its
+/// reply is an array of the commands' replies, or [`CHANGED`].
+pub fn encode<'a>(watched: Vec<&'a [u8]>, commands: impl Iterator<Item = &'a [u8]>) -> Vec<u8> {
+    let watched = if watched.is_empty() { Vec::new() } else { arguments::encode(watched) };
+    let mut parts = vec![EXEC, &watched];
+    for command in commands {
+        parts.push(command);
+    }
+    arguments::encode(parts)
+}
+
+/// Commands that are executed as one, unless a watched key has changed.
+pub struct Transaction<'a> {
+    watched: &'a [u8],
+    commands: Arguments<'a>,
+}
+
+impl<'a> Transaction<'a> {
+    /// Decodes a transaction; `None` for any other request.
+    pub fn decode(bytes: &'a [u8]) -> Option<Transaction<'a>> {
+        Transaction::of(&Arguments::decode(bytes)?)
+    }
+
+    /// Returns the transaction that a request is, without its scope: each command has its own.
+    #[inline]
+    pub fn of(request: &Arguments<'a>) -> Option<Transaction<'a>> {
+        let mut commands = request.behind_name(EXEC)?;
+        let watched = commands.next()?;
+        Some(Transaction { watched, commands })
+    }
+
+    /// The watched keys.
+    pub fn watched(&self) -> impl Iterator<Item = &'a [u8]> {
+        Arguments::decode(self.watched).into_iter().flatten().step_by(2)
+    }
+
+    /// The commands, encoded as in the log.
+    pub fn commands(&self) -> impl Iterator<Item = &'a [u8]> {
+        self.commands.clone()
+    }
+
+    /// Executes all commands, or none if a watched key has changed.
+    pub fn apply(self, store: &mut Store, reply: &mut Vec<u8>) {
+        if self.begin(store.view(), reply) {
+            for command in self.commands {
+                let Some((scope, request)) = store.decode(command, reply) else { continue };
+                store.scope = scope;
+                store.execute(request, reply);
+            }
+        }
+    }
+
+    /// Executes a transaction that only reads.
+    pub fn query(self, store: &Store, reply: &mut Vec<u8>) {
+        self.query_in(store.view(), reply);
+    }
+
+    pub(crate) fn query_in(self, view: View, reply: &mut Vec<u8>) {
+        if self.begin(view, reply) {
+            for command in self.commands {
+                let Some((scope, request)) = view.store.decode(command, reply) else { continue };
+                View { scope, ..view }.execute(request, reply);
+            }
+        }
+    }
+
+    /// Checks all rights beforehand, so that a user who has lost one gets no part of the transaction.
+    fn check(&self, view: View) -> Result<(), Denial<'a>> {
+        if view.store.users.are_initial() {
+            return Ok(());
+        }
+        let user = view.store.users.get(view.scope.user).ok_or(Denial::Stranger)?;
+        if let Some(key) = self.watched().find(|key| !user.may_access(key, false)) {
+            return Err(Denial::Key(key));
+        }
+        for mut request in self.commands().filter_map(Arguments::decode) {
+            let scope = Scope::take(&mut request).unwrap_or_default();
+            if let Ok((row, arguments)) = table::resolve(request, view.store.level) {
+                view.store.users.check(scope.user, row.attempt(arguments))?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Begins the reply. Returns false if no command is to be executed, and the reply is complete.
+    fn begin(&self, view: View, reply: &mut Vec<u8>) -> bool {
+        if let Err(denial) = self.check(view) {
+            denial.put(reply);
+            return false;
+        }
+        let unchanged = are_unchanged(view, self.watched);
+        match unchanged {
+            Some(true) => reply::array(reply, self.commands.len()),
+            Some(false) => reply.extend_from_slice(CHANGED),
+            None => reply::error(reply, "ERR what is watched is not a list of keys and versions"),
+        }
+        unchanged == Some(true)
+    }
+}
+
+/// Returns the keys whose versions a query asks for; `None` for any other query.
+pub fn watched_keys(query: &[u8]) -> Option<Arguments<'_>> {
+    Arguments::decode(query)?.behind_name(WATCH)
+}
+
+/// Returns a query for the versions of keys.
+pub fn ask_versions(keys: &[&[u8]]) -> Vec<u8> {
+    arguments::encode([&[WATCH], keys].concat())
+}
+
+/// Returns the store's revision when the version of an absent key was asked for; `None` for the
+/// version of a key that exists.
+pub fn revision_of_absent(version: &[u8]) -> Option<u64> {
+    str::from_utf8(version.strip_prefix(&[ABSENT])?).ok()?.parse().ok()
+}
+
+/// Replies with an array of the keys' versions, as [`encode`] expects them.
+pub fn put_versions(store: &Store, keys: Arguments, reply: &mut Vec<u8>) {
+    put_versions_in(store.view(), keys, reply);
+}
+
+pub(crate) fn put_versions_in(view: View, keys: Arguments, reply: &mut Vec<u8>) {
+    if let Err(denial) = check_watch(view, keys.clone()) {
+        return denial.put(reply);
+    }
+    reply::array(reply, keys.len());
+    for key in keys {
+        let version = match view.pair(key) {
+            Some(pair) => pair.version.max(view.database().swapped).to_string(),
+            None => format!("{}{}", char::from(ABSENT), view.store.revision),
+        };
+        match view.scope.database {
+            0 => reply::bulk(reply, version.as_bytes()),
+            number => reply::bulk(reply, &[&[DATABASE, number], version.as_bytes()].concat()),
+        }
+    }
+}
+
+/// Checks a query for the versions of keys. A backup begins with one, so operators may always ask.
+fn check_watch<'a>(view: View, arguments: Arguments<'a>) -> Result<(), Denial<'a>> {
+    if view.store.users.are_initial() || view.scope.user == UserId::OPERATOR {
+        return Ok(());
+    }
+    let categories = TRANSACTION.and(FAST);
+    let attempt = Attempt { name: "watch", categories, keys: Keys::All, writes: false, arguments };
+    view.store.users.check(view.scope.user, attempt)
+}
+
+/// Returns whether each key still has its version; `None` if `watched` is not a list of keys and
+/// versions.
+fn are_unchanged(view: View, watched: &[u8]) -> Option<bool> {
+    if watched.is_empty() {
+        return Some(true);
+    }
+    let mut watched = Arguments::decode(watched)?;
+    let mut unchanged = true;
+    while let Some(key) = watched.next() {
+        unchanged &= is_unchanged(view, key, watched.next()?)?;
+    }
+    Some(unchanged)
+}
+
+/// Returns whether a key still has this version. An absent key has changed if it exists, and also
+/// if it existed in between.
+fn is_unchanged(view: View, key: &[u8], version: &[u8]) -> Option<bool> {
+    let revision = |digits: &[u8]| str::from_utf8(digits).ok()?.parse::<u64>().ok();
+    let (view, version) = match version {
+        [DATABASE, number @ 0..DATABASES, version @ ..] if view.store.level >= Level::EIGHTH => {
+            (view.of_database(*number), version)
+        }
+        version => (view.of_database(0), version),
+    };
+    let (pair, swapped) = (view.pair(key), view.database().swapped);
+    Some(match version {
+        [ABSENT, since @ ..] => {
+            let since = revision(since)?;
+            pair.is_none() && swapped <= since && !view.store.removals.may_hold(key, since)
+        }
+        version => {
+            let version = revision(version)?;
+            pair.is_some_and(|pair| pair.version.max(swapped) == version)
+        }
+    })
+}
+
+/// Old name of [`encode`].
+#[deprecated(note = "call `encode`")]
+pub fn spell<'a>(watched: Vec<&'a [u8]>, commands: impl Iterator<Item = &'a [u8]>) -> Vec<u8> {
+    encode(watched, commands)
+}

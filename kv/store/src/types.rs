@@ -1,0 +1,8 @@
+//! What a key can hold. A new type is a file with the two traits of [`forms`], and a line in
+//! [`value`].
+
+pub mod collection;
+pub mod forms;
+pub mod rdb;
+pub mod string;
+pub mod value;

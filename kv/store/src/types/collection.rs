@@ -1,0 +1,133 @@
+//! Hashes, lists, sets and sorted sets. They are four kinds of one type, since all are sequences of
+//! elements.
+
+mod serialized;
+
+use crate::memory::collection::Collection;
+use crate::memory::element::{Element, End, Kind};
+use crate::memory::hasher::{fold, hash};
+use crate::protocol::{reply, scores};
+use crate::types::forms::{Made, Record, Tag, Type};
+
+impl Type for Collection {
+    fn key(&self) -> &[u8] {
+        self.key()
+    }
+
+    fn name(&self) -> &'static str {
+        match self.kind() {
+            Kind::Hash => "hash",
+            Kind::List => "list",
+            Kind::Set => "set",
+            Kind::SortedSet => "zset",
+        }
+    }
+
+    fn encoding(&self) -> &'static str {
+        let is_integer = |each: Element| reply::parse_decimal(each.member).is_some();
+        match (self.kind(), self.is_large()) {
+            (Kind::List, _) => "quicklist",
+            (Kind::Hash | Kind::SortedSet, false) => "listpack",
+            (Kind::SortedSet, true) => "skiplist",
+            (Kind::Set, false) if self.iter().all(is_integer) => "intset",
+            (Kind::Hash | Kind::Set, _) => "hashtable",
+        }
+    }
+
+    fn size(&self) -> usize {
+        self.size()
+    }
+
+    fn memory(&self) -> usize {
+        const OF_ELEMENT_IN_TREE: usize = 24;
+        let packed = self.key().len() + self.size();
+        let in_tree = packed + self.len() * OF_ELEMENT_IN_TREE;
+        match (self.kind(), self.is_large()) {
+            (_, false) => packed,
+            (Kind::Hash | Kind::List | Kind::Set, true) => in_tree,
+            (Kind::SortedSet, true) => 2 * in_tree,
+        }
+    }
+
+    fn element_count(&self) -> Option<usize> {
+        Some(self.len())
+    }
+
+    fn digest(&self) -> u64 {
+        let form = fold(fold(0, self.kind() as u64), self.is_large().into());
+        self.iter().fold(form, |before, each| hash(hash(before, each.member), each.value))
+    }
+
+    fn spans(&self) -> [&[u8]; 2] {
+        [self.packed().map_or(&[], |thin| thin), &[]]
+    }
+
+    /// The tag has the kind and the form, the bytes are encoded elements.
+    fn record(&self, from: usize, room: usize) -> Record<'_> {
+        let (mut left, mut end) = (self.elements(from..self.len(), End::Front), from);
+        let mut encoded = Vec::new();
+        while encoded.len() < room
+            && let Some(element) = left.next()
+        {
+            element.encode(&mut encoded);
+            end += 1;
+        }
+        let tag = [self.kind() as u8, self.is_large().into()];
+        Record { tag: Some(tag), bytes: encoded.into(), next: (end < self.len()).then_some(end) }
+    }
+
+    fn dump(&self, payload: &mut Vec<u8>) {
+        serialized::put(self, payload);
+    }
+
+    fn requests(&self, room: usize, _: &mut Option<String>, put: &mut dyn FnMut(&[&[u8]])) {
+        /// More than the lengths and the score of an element take in a request.
+        const FRAMING: usize = 48;
+        put(&[b"DEL", self.key()]);
+        let (name, words_of): (_, fn(Element) -> Vec<Vec<u8>>) = match self.kind() {
+            Kind::Hash => ("HSET", |each| vec![each.member.into(), each.value.into()]),
+            Kind::List => ("RPUSH", |each| vec![each.member.into()]),
+            Kind::Set => ("SADD", |each| vec![each.member.into()]),
+            Kind::SortedSet => {
+                ("ZADD", |each| vec![scores::print(each.score()).into(), each.member.into()])
+            }
+        };
+        let mut elements = self.iter().peekable();
+        while elements.peek().is_some() {
+            let (mut words, mut size) = (vec![name.into(), self.key().to_vec()], 0);
+            while let Some(next) = elements.next_if(|next| size == 0 || size + next.size() <= room)
+            {
+                size += next.size() + FRAMING;
+                words.extend(words_of(next));
+            }
+            put(&Vec::from_iter(words.iter().map(Vec::as_slice)));
+        }
+    }
+}
+
+impl Made for Collection {
+    fn renamed(&self, key: &[u8]) -> Collection {
+        self.renamed(key)
+    }
+
+    fn of_dump(key: &[u8], payload: &[u8]) -> Option<Collection> {
+        serialized::read(key, payload)
+    }
+
+    fn of_record(key: &[u8], tag: Tag, encoded: &[u8], earlier: Option<Self>) -> Option<Self> {
+        let [kind, is_large @ (0 | 1)] = tag else { return None };
+        let (kind, mut rest, mut elements) = (Kind::of_number(kind)?, encoded, Vec::new());
+        while elements.is_empty() || !rest.is_empty() {
+            elements.push(Element::take(&mut rest)?);
+        }
+        if is_large == 0 {
+            return Some(Collection::small(kind, key, elements.len().try_into().ok()?, encoded));
+        }
+        let mut all = earlier.unwrap_or_else(|| Collection::new(kind, key));
+        (all.kind() == kind).then(|| {
+            all.unpack();
+            all.extend(elements);
+            all
+        })
+    }
+}

@@ -1,0 +1,158 @@
+//! Collections in the payload of `DUMP`. Writes the plain types of RDB, which every Redis reads, and
+//! reads all that Redis 7.0 writes.
+
+use crate::memory::collection::Collection;
+use crate::memory::element::{Element, Kind};
+use crate::protocol::limits::MAX_VALUE;
+use crate::protocol::scores;
+use crate::types::rdb::{put_length, put_string, take, take_byte, take_length, take_string};
+
+const LIST: u8 = 1;
+const SET: u8 = 2;
+const HASH: u8 = 4;
+const SORTED_SET: u8 = 5;
+const INTEGER_SET: u8 = 11;
+const PACKED_HASH: u8 = 16;
+const PACKED_SORTED_SET: u8 = 17;
+const LIST_OF_NODES: u8 = 18;
+
+// What a node of a list holds.
+const ONE_MEMBER: usize = 1;
+const LISTPACK: usize = 2;
+
+pub fn put(collection: &Collection, payload: &mut Vec<u8>) {
+    payload.push(match collection.kind() {
+        Kind::Hash => HASH,
+        Kind::List => LIST,
+        Kind::Set => SET,
+        Kind::SortedSet => SORTED_SET,
+    });
+    put_length(collection.len(), payload);
+    for Element { member, value } in collection.iter() {
+        put_string(member, payload);
+        match collection.kind() {
+            Kind::Hash => put_string(value, payload),
+            Kind::SortedSet => payload.extend(value),
+            Kind::List | Kind::Set => {}
+        }
+    }
+}
+
+/// Decodes a type and its value; `None` if they are invalid, or larger than `DUMP` would write.
+pub fn read(key: &[u8], mut payload: &[u8]) -> Option<Collection> {
+    let rest = &mut payload;
+    let [form] = take(rest)?;
+    let kind = match form {
+        HASH | PACKED_HASH => Kind::Hash,
+        LIST | LIST_OF_NODES => Kind::List,
+        SET | INTEGER_SET => Kind::Set,
+        SORTED_SET | PACKED_SORTED_SET => Kind::SortedSet,
+        _ => return None,
+    };
+    let mut all = Collection::new(kind, key);
+    match form {
+        INTEGER_SET => read_integers(&mut all, &take_string(rest)?)?,
+        PACKED_HASH | PACKED_SORTED_SET => read_listpack(&mut all, &take_string(rest)?)?,
+        _ => (0..take_length(rest)?).try_for_each(|_| read_item(&mut all, form, rest))?,
+    }
+    (!all.is_empty()).then_some(all)
+}
+
+fn read_item(all: &mut Collection, form: u8, rest: &mut &[u8]) -> Option<()> {
+    let content = if form == LIST_OF_NODES { take_length(rest)? } else { ONE_MEMBER };
+    let string = take_string(rest)?;
+    match (form, content) {
+        (HASH, _) => add(all, &string, &take_string(rest)?),
+        (SORTED_SET, _) => add(all, &string, &take::<8>(rest)?),
+        (_, ONE_MEMBER) => add(all, &string, &[]),
+        (_, LISTPACK) => read_listpack(all, &string),
+        _ => None,
+    }
+}
+
+fn add(all: &mut Collection, member: &[u8], value: &[u8]) -> Option<()> {
+    let element = Element { member, value };
+    let is_new = match all.kind() {
+        Kind::SortedSet => !element.score().is_nan() && all.put_scored(member, element.score()),
+        Kind::Hash | Kind::List | Kind::Set => all.put(element),
+    };
+    (is_new && all.size() <= MAX_VALUE).then_some(())
+}
+
+/// Takes a signed little-endian integer of 1 to 8 bytes, as text.
+fn take_integer(rest: &mut &[u8], width: usize) -> Option<Vec<u8>> {
+    let mut bytes = [0; 8];
+    bytes[8 - width..].copy_from_slice(rest.split_off(..width)?);
+    Some((i64::from_le_bytes(bytes) >> (64 - 8 * width)).to_string().into())
+}
+
+fn read_integers(all: &mut Collection, mut rest: &[u8]) -> Option<()> {
+    let [width @ (2 | 4 | 8), 0, 0, 0] = take(&mut rest)? else { return None };
+    for _ in 0..u32::from_le_bytes(take(&mut rest)?) {
+        add(all, &take_integer(&mut rest, width.into())?, &[])?;
+    }
+    rest.is_empty().then_some(())
+}
+
+/// A listpack has its size and its length, then entries, then a byte of ones.
+fn read_listpack(all: &mut Collection, listpack: &[u8]) -> Option<()> {
+    let rest = &mut listpack.get(6..)?.strip_suffix(&[0xff])?;
+    if rest.is_empty() || listpack[..4] != (listpack.len() as u32).to_le_bytes() {
+        return None;
+    }
+    while !rest.is_empty() {
+        let member = take_entry(rest)?;
+        match all.kind() {
+            Kind::Hash => add(all, &member, &take_entry(rest)?),
+            Kind::SortedSet => {
+                add(all, &member, &scores::parse(&take_entry(rest)?).ok()?.to_le_bytes())
+            }
+            Kind::List | Kind::Set => add(all, &member, &[]),
+        }?;
+    }
+    Some(())
+}
+
+fn take_entry(rest: &mut &[u8]) -> Option<Vec<u8>> {
+    let before = rest.len();
+    let bytes = |length: usize, rest: &mut &[u8]| rest.split_off(..length).map(<[u8]>::to_vec);
+    let entry = match take_byte(rest)? {
+        number @ 0..0x80 => number.to_string().into(),
+        length @ 0x80..0xc0 => bytes(length % 64, rest)?,
+        high @ 0xc0..0xe0 => (((high << 8 | take_byte(rest)?) << 3) as i16 >> 3).to_string().into(),
+        high @ 0xe0..0xf0 => bytes(high % 16 * 256 + take_byte(rest)?, rest)?,
+        0xf0 => bytes(u32::from_le_bytes(take(rest)?) as usize, rest)?,
+        form @ 0xf1..=0xf4 => take_integer(rest, [2, 3, 4, 8][form - 0xf1])?,
+        _ => return None,
+    };
+    // The entry's size follows, for reading backwards. From each of these sizes on it takes a byte more.
+    let steps = [0, 128, 16_383, 2_097_151, 268_435_455];
+    let trailer = steps.into_iter().filter(|step| before - rest.len() >= *step).count();
+    rest.split_off(..trailer).map(|_| entry)
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+    use proptest::test_runner::RngSeed;
+
+    use super::*;
+
+    proptest! {
+        #![proptest_config(ProptestConfig { cases: 5_000, rng_seed: RngSeed::Fixed(1), ..ProptestConfig::default() })]
+
+        #[test]
+        fn garbage_is_refused_or_a_collection_that_can_be_dumped(form in 1..20_u8, mut rest: Vec<u8>) {
+            rest.truncate(rest.len() % 12);
+            let size = rest.len() as u8 + 7;
+            let listpack = [&[size, size, 0, 0, 0, 0, 0][..], &rest, &[0xff]].concat();
+            for value in [&rest, &listpack].map(|body| [&[][..], &[1], &[1, 2]].map(|start| [&[form], start, body].concat())).as_flattened() {
+                if let Some(all) = read(b"key", value) {
+                    let mut again = Vec::new();
+                    put(&all, &mut again);
+                    prop_assert!(read(b"key", &again).unwrap().iter().eq(all.iter()));
+                }
+            }
+        }
+    }
+}

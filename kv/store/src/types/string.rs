@@ -1,0 +1,141 @@
+//! Strings. In memory one is [`Short`] or [`Long`], and no reply may depend on which.
+
+use std::sync::Arc;
+
+use crate::memory::hasher;
+use crate::memory::short::Short;
+use crate::protocol::reply;
+use crate::types::forms::{Made, Record, Tag, Type};
+use crate::types::rdb;
+
+/// The type of a string in RDB.
+const STRING: u8 = 0;
+
+/// Maximum length of a string that Redis encodes as `embstr`.
+const EMBEDDED: usize = 44;
+
+/// A string that does not lie together with its key. Clones share both.
+#[derive(Clone, Debug)]
+pub struct Long(Arc<(Box<[u8]>, Vec<u8>)>);
+
+impl Long {
+    pub fn new(key: &[u8], string: Vec<u8>) -> Long {
+        Long(Arc::new((key.into(), string)))
+    }
+
+    pub fn string(&self) -> &[u8] {
+        &self.0.1
+    }
+
+    /// Copies the string before, if it is shared.
+    pub fn string_mut(&mut self) -> &mut Vec<u8> {
+        &mut Arc::make_mut(&mut self.0).1
+    }
+
+    pub fn is_shared(&self) -> bool {
+        Arc::strong_count(&self.0) > 1
+    }
+}
+
+/// A form of strings in memory.
+trait Form {
+    fn key_and_string(&self) -> [&[u8]; 2];
+
+    fn allocations(&self) -> [&[u8]; 2];
+
+    fn text(&self) -> &[u8] {
+        self.key_and_string()[1]
+    }
+}
+
+impl Form for Short {
+    fn key_and_string(&self) -> [&[u8]; 2] {
+        [self.key(), self.string()]
+    }
+
+    fn allocations(&self) -> [&[u8]; 2] {
+        [self.bytes(), &[]]
+    }
+}
+
+impl Form for Long {
+    fn key_and_string(&self) -> [&[u8]; 2] {
+        [&self.0.0, &self.0.1]
+    }
+
+    fn allocations(&self) -> [&[u8]; 2] {
+        self.key_and_string()
+    }
+}
+
+impl<T: Form> Type for T {
+    fn key(&self) -> &[u8] {
+        self.key_and_string()[0]
+    }
+
+    fn name(&self) -> &'static str {
+        "string"
+    }
+
+    fn encoding(&self) -> &'static str {
+        match self.text() {
+            text if reply::parse_decimal(text).is_some() => "int",
+            text if text.len() <= EMBEDDED => "embstr",
+            _ => "raw",
+        }
+    }
+
+    fn size(&self) -> usize {
+        self.text().len()
+    }
+
+    fn memory(&self) -> usize {
+        self.key().len() + self.size()
+    }
+
+    fn element_count(&self) -> Option<usize> {
+        None
+    }
+
+    fn digest(&self) -> u64 {
+        hasher::hash(0, self.text())
+    }
+
+    fn spans(&self) -> [&[u8]; 2] {
+        self.allocations()
+    }
+
+    fn record(&self, _: usize, _: usize) -> Record<'_> {
+        Record { tag: None, bytes: self.text().into(), next: None }
+    }
+
+    fn dump(&self, payload: &mut Vec<u8>) {
+        payload.push(STRING);
+        rdb::put_string(self.text(), payload);
+    }
+
+    fn requests(&self, room: usize, until: &mut Option<String>, put: &mut dyn FnMut(&[&[u8]])) {
+        let [key, string] = self.key_and_string();
+        let (first, rest) = string.split_at(room.min(string.len()));
+        match until.take_if(|_| rest.is_empty()) {
+            Some(until) => put(&[b"SET", key, first, b"PXAT", until.as_bytes()]),
+            None => put(&[b"SET", key, first]),
+        }
+        rest.chunks(room).for_each(|more| put(&[b"APPEND", key, more]));
+    }
+}
+
+impl Made for Long {
+    fn renamed(&self, key: &[u8]) -> Long {
+        Long::new(key, self.string().to_vec())
+    }
+
+    fn of_dump(key: &[u8], payload: &[u8]) -> Option<Long> {
+        Some(Long::new(key, rdb::take_string(&mut payload.strip_prefix(&[STRING])?)?))
+    }
+
+    /// No tag means a string.
+    fn of_record(_: &[u8], _: Tag, _: &[u8], _: Option<Long>) -> Option<Long> {
+        None
+    }
+}

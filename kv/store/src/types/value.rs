@@ -1,0 +1,56 @@
+//! The list of all types.
+
+use crate::memory::collection::Collection;
+use crate::types::forms::{Made, Tag, Type};
+use crate::types::string::Long;
+
+/// Defines [`Value`], and each match on it that is the same for all types.
+macro_rules! types {
+    ($($name:ident($held:ty),)*) => {
+        /// A value with its key. A clone takes constant time, since snapshots take one of each.
+        #[derive(Clone, Debug)]
+        pub enum Value {
+            $($name($held),)*
+        }
+
+        impl Value {
+            #[inline]
+            pub fn as_type(&self) -> &dyn Type {
+                match self {
+                    $(Value::$name(value) => value,)*
+                }
+            }
+
+            pub fn renamed(&self, key: &[u8]) -> Value {
+                match self {
+                    $(Value::$name(value) => Value::$name(value.renamed(key)),)*
+                }
+            }
+
+            pub fn of_dump(key: &[u8], payload: &[u8]) -> Option<Value> {
+                None$(.or_else(|| <$held>::of_dump(key, payload).map(Value::$name)))*
+            }
+
+            pub fn of_record(
+                key: &[u8],
+                tag: Tag,
+                bytes: &[u8],
+                earlier: Option<Value>,
+            ) -> Option<Value> {
+                match earlier {
+                    $(Some(Value::$name(earlier)) => {
+                        Made::of_record(key, tag, bytes, Some(earlier)).map(Value::$name)
+                    })*
+                    None => None$(.or_else(|| {
+                        Made::of_record(key, tag, bytes, None).map(Value::$name)
+                    }))*,
+                }
+            }
+        }
+    };
+}
+
+types! {
+    String(Long),
+    Collection(Collection),
+}
