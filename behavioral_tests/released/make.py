@@ -89,9 +89,9 @@ def main(program, version):
         finally:
             node.terminate()
             node.wait()
-        shutil.rmtree(here, ignore_errors=True)
+        shutil.rmtree(here / "n1", ignore_errors=True)
         (here / "n1").mkdir(parents=True)
-        text = (made / "n1.toml").read_text()
+        text = (made / "n1.toml").read_text().replace(f"127.0.0.1:{port + 20000}", "off")
         (here / "n1.toml").write_text(re.sub(rf":{port}\b", ":CLIENT", text).replace(f":{port + 10000}", ":PEER"))
         lengths = []
         for file in sorted(os.listdir(made / "n1")):

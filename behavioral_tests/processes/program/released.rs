@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 
 use client::{Client, Reply};
+use messages::Level;
 
 use crate::common::cluster::Info;
 use crate::common::cluster::ask;
@@ -98,17 +99,16 @@ fn folders_of_released_versions_answer_as_they_did() {
         let address = ports.address(0);
         let mut node = serve(&file, address);
         check_answers(&version, address);
-        let before = level(address);
         let upgraded = upgrade(address);
         assert!(upgraded.status.success(), "{}", said(&upgraded));
-        assert!(level(address) > before, "{}", said(&upgraded));
+        assert_eq!(level(address), Level::NEWEST.0, "{}", said(&upgraded));
         check_answers(&version, address);
         // After the restart the data must be read from a snapshot of the new level.
         assert!(raft().args(["snapshot", "--at", &address.to_string()]).status().is_ok());
         node.kill();
         let _node = serve(&file, address);
         check_answers(&version, address);
-        assert!(level(address) > before);
+        assert_eq!(level(address), Level::NEWEST.0);
     }
 }
 
