@@ -619,9 +619,9 @@ fn status_exits_69_without_a_leader_and_0_with_one() {
     assert_eq!((code(&output), stderr(&output)), (0, ""));
     let lines: Vec<&str> = stdout(&output).lines().collect();
     let words = |line: &str| line.split_whitespace().collect::<Vec<_>>().join(" ");
-    assert_eq!(words(lines[0]), "node address role match commit applied last heard");
-    assert_eq!(words(lines[1]), format!("1 {} leader 5 4 4 5 0 ms ago", node.address));
-    assert_eq!(words(lines[2]), format!("2 {NOBODY} silent 4 - - - 9000 ms ago"));
+    assert_eq!(words(lines[0]), "node address role match commit applied last heard version");
+    assert_eq!(words(lines[1]), format!("1 {} leader 5 4 4 5 0 ms ago -", node.address));
+    assert_eq!(words(lines[2]), format!("2 {NOBODY} silent 4 - - - 9000 ms ago -"));
     assert_eq!(lines[4], "term 3, leader 1; without a majority: writes wait");
 }
 

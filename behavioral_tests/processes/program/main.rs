@@ -21,4 +21,5 @@ mod released_names;
 mod serve;
 mod snapshot_command;
 mod three_terminals;
+mod versions;
 mod why;

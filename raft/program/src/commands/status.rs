@@ -1,6 +1,7 @@
 //! `raft status`: shows the cluster as one node sees it, completed with what the leader and the
 //! other members report.
 
+use std::collections::BTreeMap;
 use std::io::IsTerminal;
 use std::thread;
 use std::time::Duration;
@@ -15,12 +16,22 @@ use console::print;
 use console::text;
 use jiff::Timestamp;
 use messages::Level;
+use testbed::view::Info;
 
 use super::screen;
 use crate::options;
 
 /// Maximum time to wait for a member's reply. A slower member counts as silent.
 const MEMBER_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// The version of each member's program, by the member's name. Only the member itself knows it.
+type Versions = BTreeMap<String, String>;
+
+/// What a member says of itself.
+struct Answer {
+    status: ClusterStatus,
+    version: Option<String>,
+}
 
 /// Runs the subcommand.
 pub fn status(options: options::Status) -> anyhow::Result<()> {
@@ -49,11 +60,11 @@ pub fn status(options: options::Status) -> anyhow::Result<()> {
 }
 
 fn show(cluster: &mut Cluster, options: &options::Status) -> anyhow::Result<()> {
-    let status = whole_view(status::ask(cluster)?);
+    let (status, versions) = whole_view(status::ask(cluster)?);
     if options.output == "json" {
-        print::line(serde_json::to_string(&status)?)?;
+        print::line(json(&status, &versions)?)?;
     } else {
-        print::line(table(&status))?;
+        print::line(table(&status, &versions))?;
         if options.limits {
             print::line(limits(&status, screen::width()))?;
         }
@@ -66,18 +77,18 @@ fn show(cluster: &mut Cluster, options: &options::Status) -> anyhow::Result<()> 
 
 /// Completes the status of the node that answered: adds each member's own report on its role and
 /// its log, and the leader's report on the followers.
-fn whole_view(mut status: ClusterStatus) -> ClusterStatus {
-    let answers: Vec<Option<ClusterStatus>> = thread::scope(|scope| {
+fn whole_view(mut status: ClusterStatus) -> (ClusterStatus, Versions) {
+    let mut answers: Vec<Answer> = thread::scope(|scope| {
         let asked: Vec<_> = status
             .members
             .iter()
             .map(|member| scope.spawn(|| ask_member(&member.address)))
             .collect();
-        asked.into_iter().map(|thread| thread.join().ok().flatten()).collect()
+        asked.into_iter().filter_map(|thread| thread.join().ok().flatten()).collect()
     });
     // A node of another cluster may answer at a member's address. Its status is ignored.
-    let ours = answers.iter().flatten().filter(|answer| answer.cluster == status.cluster);
-    let ours: Vec<&ClusterStatus> = ours.collect();
+    answers.retain(|answer| answer.status.cluster == status.cluster);
+    let ours: Vec<&ClusterStatus> = answers.iter().map(|answer| &answer.status).collect();
     let leader = ours.iter().filter(|answer| answer.role == "leader").max_by_key(|a| a.term);
     if let Some(leader) = leader.filter(|leader| leader.term >= status.term) {
         status.leader = Some(leader.node.clone());
@@ -95,7 +106,8 @@ fn whole_view(mut status: ClusterStatus) -> ClusterStatus {
         fill(member, by_itself, by_leader);
     }
     status.troubles = troubles(leader.copied(), &ours, &status);
-    status
+    let version = |answer: Answer| Some((answer.status.node, answer.version?));
+    (status, answers.into_iter().filter_map(version).collect())
 }
 
 /// Returns the problems that any node reports, each once. The leader's reports come first, so other
@@ -146,18 +158,31 @@ fn fill(
     }
 }
 
-fn ask_member(address: &str) -> Option<ClusterStatus> {
+fn ask_member(address: &str) -> Option<Answer> {
     let mut client = Client::connect(address, MEMBER_TIMEOUT).ok()?;
-    match client.call(&["RAFT.STATUS"]).ok()? {
-        Reply::Bulk(json) => serde_json::from_slice(&json).ok(),
-        _ => None,
-    }
+    let Reply::Bulk(json) = client.call(&["RAFT.STATUS"]).ok()? else { return None };
+    let status = serde_json::from_slice(&json).ok()?;
+    // Released versions name themselves only in `INFO`, which a user may have no right to.
+    let info = Info::ask(&mut client, "server").ok().flatten();
+    let version = info.and_then(|info| info.text("raft_version").map(str::to_owned));
+    Some(Answer { status, version })
 }
 
-fn table(status: &ClusterStatus) -> String {
+/// Adds the versions here, because a new field in `MemberStatus` would break its users' code.
+fn json(status: &ClusterStatus, versions: &Versions) -> serde_json::Result<serde_json::Value> {
+    let mut json = serde_json::to_value(status)?;
+    for (place, member) in status.members.iter().enumerate() {
+        json["members"][place]["version"] = versions.get(&member.name).cloned().into();
+    }
+    Ok(json)
+}
+
+fn table(status: &ClusterStatus, versions: &Versions) -> String {
     let mut table = Table::new();
     table.load_style(presets::NOTHING);
-    table.set_header(["node", "address", "role", "match", "commit", "applied", "last", "heard"]);
+    table.set_header([
+        "node", "address", "role", "match", "commit", "applied", "last", "heard", "version",
+    ]);
     for member in &status.members {
         let number = |number: Option<u64>| number.map_or("-".into(), |number| number.to_string());
         table.add_row([
@@ -169,6 +194,7 @@ fn table(status: &ClusterStatus) -> String {
             number(member.applied),
             number(member.last),
             member.lag_ms.map_or("-".into(), |lag| format!("{lag} ms ago")),
+            versions.get(&member.name).map_or("-".into(), |version| text::plain(version)),
         ]);
     }
     for column in table.column_iter_mut().skip(3) {

@@ -1,0 +1,77 @@
+//! Versions can be told apart: by the program, by `INFO`, and for a whole cluster by `raft status`.
+
+use std::sync::{Arc, OnceLock};
+
+use serde_json::{Value, json};
+use testbed::fake::Fake;
+use testbed::view::Info;
+
+use crate::common::cluster::Cluster;
+use crate::common::raft;
+
+/// What the released versions call themselves.
+const RELEASED: &str = "0.1.0";
+
+fn printed(arguments: &[&str]) -> String {
+    String::from_utf8(raft().args(arguments).output().expect("it runs").stdout).expect("text")
+}
+
+/// Returns the members' versions in the table of `raft status`, and in its JSON.
+fn shown(at: &str, members: usize) -> (Vec<String>, Value) {
+    let table = printed(&["status", "--at", at]);
+    let last_word = |line: &str| line.split_whitespace().last().expect("a row").to_owned();
+    let json = printed(&["status", "--at", at, "-o", "json"]);
+    let json: Value = serde_json::from_str(&json).expect("JSON");
+    let version = |place: usize| json["members"][place].get("version").expect("the key").clone();
+    (
+        table.lines().skip(1).take(members).map(last_word).collect(),
+        (0..members).map(version).collect(),
+    )
+}
+
+#[test]
+fn program_and_node_name_one_version_that_no_release_has() {
+    let said = printed(&["--version"]);
+    let version = said.split_whitespace().nth(1).expect("a version");
+    assert_ne!(version, RELEASED);
+    let cluster = Cluster::start_new(1, &[]);
+    let node = cluster.leader();
+    let info = Info::ask(&mut cluster.client(node), "server");
+    assert_eq!(info.expect("an answer").expect("a text").text("raft_version"), Some(version));
+    assert_eq!(shown(&cluster.address(node), 1), (vec![version.to_owned()], json!([version])));
+}
+
+fn bulk(text: &str) -> String {
+    format!("${}\r\n{text}\r\n", text.len())
+}
+
+/// Starts a server that gives the status of `node` in `cluster`, and this reply to `INFO`.
+fn member(node: &str, cluster: &str, info: String, members: &Arc<OnceLock<Value>>) -> Fake {
+    let members = Arc::clone(members);
+    let status = json!({
+        "cluster": cluster, "node": node, "role": "follower", "term": 1, "refused_frames": 0,
+    });
+    Fake::start(move |words| {
+        let mut status = status.clone();
+        status["members"] = members.wait().clone();
+        let reply = if words[0] == "INFO" { info.clone() } else { bulk(&status.to_string()) };
+        Some(reply.into_bytes())
+    })
+}
+
+#[test]
+fn status_shows_the_version_that_each_member_names() {
+    let members = Arc::new(OnceLock::new());
+    let runs = |version: &str| bulk(&format!("# Server\r\nraft_version:{version}\r\n"));
+    let nodes = [
+        member("1", "ours", runs("0.2.0"), &members),
+        member("2", "ours", runs(RELEASED), &members),
+        member("3", "ours", "-NOPERM no right to INFO\r\n".to_owned(), &members),
+        member("4", "another", runs("0.3.0"), &members),
+    ];
+    let row = |(number, node): (u8, &Fake)| json!({"name": number.to_string(), "id": "0", "address": node.address, "voter": true});
+    members.set((1..).zip(&nodes).map(row).collect()).expect("set once");
+    let (table, json) = shown(&nodes[0].address, nodes.len());
+    assert_eq!(table, ["0.2.0", RELEASED, "-", "-"]);
+    assert_eq!(json, json!(["0.2.0", RELEASED, null, null]));
+}
