@@ -1,9 +1,10 @@
 //! Checks that a cluster can be moved from an older release to the current program node by node,
-//! under a load of all commands. After each step all nodes must hold the same data. `raft upgrade`
-//! must fail until the last node is moved, and then succeed. Exits 1 and keeps the data if a check
-//! fails. Builds `raft` first, or takes `--raft PATH`.
+//! under a load of all commands. After each step all nodes must hold the same data, and
+//! `raft status` must name the version of each. If the release has a lower level, `raft upgrade`
+//! must fail until the last node is moved; else it must have nothing to do. Exits 1 and keeps the
+//! data if a check fails. Builds `raft` first, or takes `--raft PATH`.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::{Command, ExitCode, Output};
 use std::time::{Duration, Instant};
 
@@ -11,6 +12,9 @@ use anyhow::{Context, Result, ensure};
 use behavioral_tests::cluster_options::{ClusterOptions, PATIENCE};
 use behavioral_tests::command_line;
 use behavioral_tests::{every_command, same_data};
+use client::cluster::Cluster as Addresses;
+use client::status;
+use library::Level;
 use structopt::StructOpt;
 use structopt::clap::AppSettings;
 use testbed::Cluster;
@@ -72,23 +76,27 @@ struct Move {
 impl Move {
     fn run(mut self) -> Result<()> {
         self.under_load("the old program everywhere", |_| Ok(()))?;
+        let has_newest_level = self.level()? == Level::NEWEST;
         for node in 1..=self.cluster.nodes.len() {
-            let refused = self.upgrade()?;
-            ensure!(!refused.status.success(), "node {node} is old, and the level raised");
+            if has_newest_level {
+                let said = self.upgrade()?;
+                ensure!(said.contains("nothing to do"), "the level is the newest, and: {said}");
+            } else {
+                let refused = self.raft(&["upgrade"])?;
+                ensure!(!refused.status.success(), "node {node} is old, and the level raised");
+            }
             self.under_load(&format!("node {node} moved"), |moving| moving.replace(node))?;
         }
-        self.under_load("the level raised", |moving| {
-            let start = Instant::now();
-            loop {
-                let taken = moving.upgrade()?;
-                if taken.status.success() {
-                    return Ok(());
-                }
-                let why = String::from_utf8_lossy(&taken.stderr).into_owned();
-                ensure!(start.elapsed() < PATIENCE, "all nodes are new, and: {why}");
-            }
-        })?;
+        if has_newest_level {
+            return Ok(());
+        }
+        self.under_load("the level raised", |moving| moving.upgrade().map(drop))?;
         self.under_load("at the new level", |_| Ok(()))
+    }
+
+    fn level(&self) -> Result<Level> {
+        let status = status::ask(&mut Addresses::new(Some(&self.addresses.join(",")))?)?;
+        Ok(status.level.map_or(Level::FIRST, Level))
     }
 
     /// Stops a node as a service manager would, and starts it with the new program.
@@ -98,10 +106,41 @@ impl Move {
         self.cluster.start_node(node)
     }
 
-    fn upgrade(&self) -> Result<Output> {
+    /// Runs a subcommand of the new program on the cluster.
+    fn raft(&self, arguments: &[&str]) -> Result<Output> {
         let mut command = Command::new(&self.program);
-        command.args(["upgrade", "--at", &self.addresses.join(",")]);
-        command.output().context("cannot run raft upgrade")
+        command.args(arguments).args(["--at", &self.addresses.join(",")]);
+        command.output().with_context(|| format!("cannot run {}", self.program.display()))
+    }
+
+    /// Runs `raft upgrade` until it succeeds, and returns what it said.
+    fn upgrade(&self) -> Result<String> {
+        let start = Instant::now();
+        loop {
+            let taken = self.raft(&["upgrade"])?;
+            if taken.status.success() {
+                return Ok(String::from_utf8(taken.stdout)?);
+            }
+            let why = String::from_utf8_lossy(&taken.stderr);
+            ensure!(start.elapsed() < PATIENCE, "all nodes know the newest level, and: {why}");
+        }
+    }
+
+    /// Checks that `raft status` names the version of each node's program, and returns these.
+    fn versions(&self) -> Result<Vec<String>> {
+        let programs = self.cluster.nodes.iter().map(|node| version(&node.program));
+        let running: Vec<String> = programs.collect::<Result<_>>()?;
+        let start = Instant::now();
+        // A busy node may answer too late to be shown.
+        loop {
+            let json = self.raft(&["status", "-o", "json"])?.stdout;
+            let status: serde_json::Value = serde_json::from_slice(&json)?;
+            let shown = |place: usize| &status["members"][place]["version"];
+            if running.iter().enumerate().all(|(place, version)| shown(place) == version) {
+                return Ok(running);
+            }
+            ensure!(start.elapsed() < PATIENCE, "{running:?} run, and the status is {status}");
+        }
     }
 
     /// Makes a change while clients send all kinds of commands to all nodes, then checks that all
@@ -120,7 +159,14 @@ impl Move {
         changed?;
         self.cluster.wait_for_leader(Instant::now())?;
         let keys = same_data::check(&self.addresses)?;
-        println!("{what:27} {commands:6} commands, {keys} keys, the same everywhere");
+        let versions = self.versions()?.join(" ");
+        println!("{what:27} {versions}, {commands:6} commands, {keys} keys, the same everywhere");
         Ok(())
     }
+}
+
+fn version(program: &Path) -> Result<String> {
+    let said = String::from_utf8(Command::new(program).arg("--version").output()?.stdout)?;
+    let version = said.split_whitespace().nth(1);
+    Ok(version.with_context(|| format!("{} names no version", program.display()))?.to_owned())
 }
