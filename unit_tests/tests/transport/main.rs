@@ -23,6 +23,7 @@ use std::net::SocketAddr;
 use std::task::Poll;
 use std::time::Duration;
 
+use allocation_counter::measure;
 use messages::NodeId;
 #[cfg(feature = "libzmq")]
 use servers::transport::libzmq::LibZmq;
@@ -211,6 +212,20 @@ async fn next_within(transport: &mut dyn Transport, time: Duration) -> Option<Ve
 /// The next frame; panics if none arrives.
 async fn next(transport: &mut dyn Transport) -> Vec<u8> {
     next_within(transport, PATIENCE).await.expect("a frame arrives")
+}
+
+/// Lets a transport read the beginning of a frame, until it has allocated at least `least` bytes.
+/// Returns how many it has allocated.
+async fn read_until_allocated(transport: &mut dyn Transport, least: u64) -> u64 {
+    let mut used = 0;
+    let read = async {
+        while used < least {
+            tokio::time::sleep(PACE).await;
+            used += measure(|| assert_eq!(transport.receive(), None)).bytes_total;
+        }
+    };
+    timeout(PATIENCE, read).await.unwrap_or_else(|_| panic!("only {used} bytes were allocated"));
+    used
 }
 
 /// The next frame within a while. `from` is flushed repeatedly, because it may still hold frames.

@@ -4,7 +4,6 @@
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
 
-use allocation_counter::measure;
 use servers::transport::Change;
 
 use super::changes::next_unflushed;
@@ -261,10 +260,8 @@ fn a_claimed_length_takes_no_memory() {
         stream.write_all(&[&length[..], &[7; 60_000]].concat()).expect("written");
         assert_eq!(next_within(&mut *b, A_WHILE / 4).await, None);
         stream.write_all(&[7; 10_000]).expect("written"); // beyond the usual buffer
-        tokio::time::sleep(A_WHILE / 10).await; // until it has arrived
-        let used = measure(|| assert_eq!(b.receive(), None));
-        assert!(used.bytes_max > 0, "it was read");
-        assert!(used.bytes_max <= 256 << 10, "{} bytes", used.bytes_max);
+        let used = read_until_allocated(&mut *b, 64 << 10).await;
+        assert!(used <= 256 << 10, "{used} bytes");
     });
 }
 
@@ -283,10 +280,17 @@ fn a_frame_that_is_no_longer_than_an_earlier_one_gets_its_memory_at_once() {
         assert_eq!(next_within(&mut *b, PATIENCE).await.map(|frame| frame.len()), Some(1 << 20));
         let (mut stream, frame) = writer.join().expect("it has written");
         stream.write_all(&frame[..1_000]).expect("written");
-        tokio::time::sleep(A_WHILE / 10).await; // until it has arrived
-        let used = measure(|| assert_eq!(b.receive(), None));
-        assert!((1 << 20..(1 << 20) + (256 << 10)).contains(&used.bytes_total), "{used:?}");
+        let used = read_until_allocated(&mut *b, 1 << 20).await;
+        assert!(used < (1 << 20) + (256 << 10), "{used} bytes");
     });
+}
+
+/// Waits until the runtime has noticed what was sent over the loopback interface so far: a
+/// connection that is opened now takes the same way, behind it.
+async fn loopback_is_drained() {
+    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.expect("a free port");
+    let _caller = TcpStream::connect(listener.local_addr().expect("bound")).expect("it listens");
+    listener.accept().await.expect("the caller");
 }
 
 /// Writes as much as the other end accepts within a while, though no frames are taken there.
@@ -321,7 +325,7 @@ fn a_connection_whose_frames_nobody_takes_is_not_read() {
         // limited number of its frames.
         assert_eq!(next(&mut *b).await, [1; 1_000]);
         assert_eq!(a.send(B, Lane::Log, b"patient".to_vec()), Sent::Queued);
-        tokio::time::sleep(A_WHILE / 10).await;
+        loopback_is_drained().await;
         let before = std::iter::from_fn(|| b.receive()).position(|frame| *frame == *b"patient");
         assert!(before.is_some_and(|before| before <= 3 * 64), "{before:?} frames before it");
         drop(hasty);

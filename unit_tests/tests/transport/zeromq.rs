@@ -4,7 +4,6 @@
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
 
-use allocation_counter::measure;
 use servers::transport::Change;
 
 use super::changes::next_unflushed;
@@ -159,10 +158,8 @@ fn a_length_that_is_only_claimed_takes_no_memory() {
         stream.write_all(&[&[2], &length[..], &[7; 60_000]].concat()).expect("written");
         assert_eq!(next_within(&mut *b, A_WHILE / 4).await, None);
         stream.write_all(&[7; 10_000]).expect("written"); // beyond the usual buffer
-        tokio::time::sleep(A_WHILE / 10).await; // until it has arrived
-        let used = measure(|| assert_eq!(b.receive(), None));
-        assert!(used.bytes_max > 0, "it was read");
-        assert!(used.bytes_max <= 256 << 10, "{} bytes", used.bytes_max);
+        let used = read_until_allocated(&mut *b, 64 << 10).await;
+        assert!(used <= 256 << 10, "{used} bytes");
     });
 }
 
