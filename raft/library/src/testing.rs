@@ -4,7 +4,8 @@
 use std::future::{Future as _, poll_fn};
 use std::path::Path;
 use std::task::Poll;
-use std::time::Duration;
+use std::time::{Duration, Instant};
+use std::{io, thread};
 
 use servers::machine::StateMachine;
 use servers::node::start::StartError;
@@ -12,7 +13,12 @@ use servers::transport::memory::Hub;
 use states::Role;
 use tempfile::TempDir;
 
-use crate::node::{Config, Node};
+use crate::node::{Config, Node, aside};
+
+/// Maximum time to wait for new nodes.
+const PATIENCE: Duration = Duration::from_secs(60);
+/// Interval between two looks at a new node.
+const LOOK: Duration = Duration::from_millis(5);
 
 /// A cluster in this process. Its folders are deleted when it is dropped.
 #[derive(Debug)]
@@ -24,10 +30,11 @@ pub struct Cluster {
 }
 
 /// Starts a cluster of `nodes` nodes, each with a copy of `machine`, in the system's folder for
-/// temporary files.
+/// temporary files. Returns when every node counts for the majority, so that a test may stop any
+/// minority at once.
 ///
 /// # Errors
-/// If a folder or a thread cannot be created.
+/// If a folder or a thread cannot be created, or the nodes do not meet within a minute.
 pub async fn cluster<M>(nodes: usize, machine: M) -> Result<Cluster, StartError>
 where
     M: StateMachine + Clone + 'static,
@@ -38,7 +45,7 @@ where
 /// Like [`cluster`], with the data in a new temporary folder inside `folder`, which must exist.
 ///
 /// # Errors
-/// If a folder or a thread cannot be created.
+/// If a folder or a thread cannot be created, or the nodes do not meet within a minute.
 pub async fn cluster_below<M>(
     folder: &Path,
     nodes: usize,
@@ -56,7 +63,24 @@ where
         config.timeout = Duration::from_secs(10); // a busy test machine is no fault
         started.push(Node::start_over(config, machine.clone(), hub.network()).await?);
     }
+    until_trusted(&started).await.map_err(StartError::System)?;
     Ok(Cluster { nodes: started, _data: data })
+}
+
+/// Waits until all nodes count for the majority. A node with a new folder does so only once the
+/// others know that it has forgotten nothing.
+async fn until_trusted(nodes: &[Node]) -> io::Result<()> {
+    let end = Instant::now() + PATIENCE;
+    for node in nodes {
+        while node.status().forgetful {
+            if Instant::now() > end {
+                return Err(io::Error::new(io::ErrorKind::TimedOut, "the nodes do not meet"));
+            }
+            // The caller's executor need not have a timer.
+            aside(|| thread::sleep(LOOK)).await?;
+        }
+    }
+    Ok(())
 }
 
 impl Cluster {
@@ -128,6 +152,15 @@ mod tests {
         }
     }
 
+    #[tokio::test]
+    async fn a_new_cluster_can_do_without_any_node_at_once() {
+        let mut cluster = cluster(3, Count::default()).await.expect("it starts");
+        assert!(cluster.nodes.iter().all(|node| !node.status().forgetful));
+        cluster.nodes.remove(0).shutdown().await.expect("a healthy disk");
+        assert_eq!(cluster.leader().await.propose("one").await.expect("a majority").reply[0], 1);
+        cluster.shutdown().await;
+    }
+
     /// A write is on the first and the third node. The third loses its folder, and the second, which
     /// lacks the write, must not be elected with its help.
     #[tokio::test]
@@ -140,12 +173,10 @@ mod tests {
             config.timeout = Duration::from_secs(3);
             Node::start_over(config, Count::default(), hub.network()).await.expect("it starts")
         };
-        let (first, second, third) = (start(1).await, start(2).await, start(3).await);
-        assert_eq!(first.propose("one").await.expect("a majority").reply[0], 1);
-        // A node with a new folder helps only once the others know that it has forgotten nothing.
-        while [&first, &second, &third].iter().any(|node| node.status().forgetful) {
-            tokio::time::sleep(Duration::from_millis(5)).await;
-        }
+        let nodes = [start(1).await, start(2).await, start(3).await];
+        assert_eq!(nodes[0].propose("one").await.expect("a majority").reply[0], 1);
+        until_trusted(&nodes).await.expect("they meet");
+        let [first, second, third] = nodes;
         second.shutdown().await.expect("a healthy disk");
         assert_eq!(first.propose("two").await.expect("a majority").reply[0], 2);
         first.shutdown().await.expect("a healthy disk");
