@@ -2,8 +2,6 @@
 //! folder where they are installed: a Python environment with redis-py in `venv`, and node-redis in
 //! `node`.
 
-mod common;
-
 use std::io::{self, BufRead, BufReader, Write};
 use std::net::{Ipv4Addr, TcpListener, TcpStream};
 use std::path::PathBuf;
@@ -13,9 +11,10 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread;
 
 use client::Reply;
-use common::cluster::{CALM, Cluster, await_some};
-use common::http::{get, metric, monitored};
-use common::{Ports, Process};
+
+use crate::common::cluster::{CALM, Cluster, await_some};
+use crate::common::http::{get, metric, monitored};
+use crate::common::{Ports, Process};
 
 const SCRIPTS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../behavioral_tests/processes/clients");
 

@@ -1,14 +1,12 @@
 //! Real nodes whose wall clocks are wrong and later corrected. This needs libfaketime, so the tests
 //! only run with `--ignored`.
 
-mod common;
-
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use behavioral_tests::chaos::clock::Clock;
 use client::Reply;
 
-use common::cluster::{CALM, Cluster, await_some, ok};
+use crate::common::cluster::{CALM, Cluster, await_some, ok};
 
 const DAY: f64 = 86_400.0;
 

@@ -2,8 +2,6 @@
 //! acknowledged write is lost. Also file systems that lack some operations, which nodes do without.
 //! The tests inject the errors with strace, so they only run with `--ignored`.
 
-mod common;
-
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
@@ -11,8 +9,8 @@ use std::time::{Duration, Instant};
 
 use client::Reply;
 
-use common::cluster::{CALM, Cluster, ask, bulk, ok};
-use common::{PATIENCE, Process, raft};
+use crate::common::cluster::{CALM, Cluster, ask, bulk, ok};
+use crate::common::{PATIENCE, Process, raft};
 
 /// Makes a system call fail in all threads of a running node, until the returned process ends.
 fn fail(cluster: &mut Cluster, node: usize, call: &str, error: &str) -> Process {

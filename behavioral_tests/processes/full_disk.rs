@@ -3,8 +3,6 @@
 //! own, and fails if the user may not create one. The test with btrfs also needs root and loop
 //! devices; it prints a note if it was skipped.
 
-mod common;
-
 use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::io::Write;
@@ -13,8 +11,8 @@ use std::process::Command;
 
 use client::{Client, Reply};
 
-use common::cluster::{CALM, Cluster, ask, await_some, ok};
-use common::{Process, namespace, raft};
+use crate::common::cluster::{CALM, Cluster, ask, await_some, ok};
+use crate::common::{Process, namespace, raft};
 
 /// Size of each node's file system, in bytes.
 const SIZE: u64 = 64 << 20;
@@ -83,7 +81,7 @@ fn is_oom(reply: &Reply) -> bool {
 #[test]
 #[ignore = "needs the right to mount"]
 fn a_cluster_of_one_refuses_writes_while_its_disk_is_full() {
-    if !namespace::is_inside("a_cluster_of_one_refuses_writes_while_its_disk_is_full", &[]) {
+    if !namespace::is_inside(&[]) {
         return;
     }
     let mut cluster = found(1, in_memory);
@@ -117,7 +115,7 @@ fn a_cluster_of_one_refuses_writes_while_its_disk_is_full() {
 #[test]
 #[ignore = "needs the right to mount"]
 fn a_leader_whose_disk_is_full_lets_another_lead_and_catches_up() {
-    if !namespace::is_inside("a_leader_whose_disk_is_full_lets_another_lead_and_catches_up", &[]) {
+    if !namespace::is_inside(&[]) {
         return;
     }
     let mut cluster = found(3, in_memory);
@@ -157,10 +155,10 @@ fn a_leader_whose_disk_is_full_lets_another_lead_and_catches_up() {
     }
 }
 
-/// Returns the folder where a btrfs is mounted for this process. If there is none, runs the test
-/// `test` again with one, checks that it succeeds, and returns `None`. Prints a note if btrfs cannot
+/// Returns the folder where a btrfs is mounted for this process. If there is none, runs this test
+/// again with one, checks that it succeeds, and returns `None`. Prints a note if btrfs cannot
 /// be mounted.
-fn btrfs(test: &str) -> Option<PathBuf> {
+fn btrfs() -> Option<PathBuf> {
     if let Some(mounted) = std::env::var_os(BTRFS) {
         return Some(mounted.into());
     }
@@ -182,9 +180,10 @@ fn btrfs(test: &str) -> Option<PathBuf> {
         std::io::stderr().write_all(text).expect("somebody reads");
         return None;
     }
+    let test = namespace::this_test();
     let program = std::env::current_exe().expect("a test");
     let program = program.to_str().expect("text");
-    assert!(within(&[program, "--exact", test, "--include-ignored", "--nocapture"]), "{test}");
+    assert!(within(&[program, "--exact", &test, "--include-ignored", "--nocapture"]), "{test}");
     None
 }
 
@@ -221,7 +220,7 @@ fn put_back(data: &Path) {
 #[test]
 #[ignore = "needs btrfs, root and loop devices"]
 fn on_btrfs_a_full_disk_is_no_failure_either() {
-    let Some(btrfs) = btrfs("on_btrfs_a_full_disk_is_no_failure_either") else { return };
+    let Some(btrfs) = btrfs() else { return };
     let folder = btrfs.join("data");
     fs::create_dir(&folder).expect("a folder");
     let mut cluster = found(1, |data| {

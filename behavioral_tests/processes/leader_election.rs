@@ -1,8 +1,6 @@
 //! Leader election with real processes: which nodes can win an election, which cannot, and when
 //! there must be none (paper, sections 5.2 and 5.4.1).
 
-mod common;
-
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
@@ -10,7 +8,9 @@ use std::time::{Duration, Instant};
 
 use client::{Client, Reply};
 
-use common::cluster::{CALM, Cluster, Info, ask, await_some, bulk, is_refused, is_uncertain, ok};
+use crate::common::cluster::{
+    CALM, Cluster, Info, ask, await_some, bulk, is_refused, is_uncertain, ok,
+};
 
 /// Collects the leaders of each term from the log lines of all nodes.
 fn leaders_by_term(cluster: &mut Cluster) -> BTreeMap<u64, BTreeSet<usize>> {

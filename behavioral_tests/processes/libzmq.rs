@@ -1,14 +1,10 @@
 //! A cluster in which some nodes use this project's implementation of ZeroMQ's protocol and others
-//! use libzmq: `cargo test --features libzmq --test libzmq --test transport`.
-
-#![cfg(feature = "libzmq")]
-
-mod common;
+//! use libzmq: `cargo test --features libzmq libzmq::`.
 
 use client::Reply;
 
-use common::cluster::{CALM, Cluster, bulk, ok};
-use common::raft;
+use crate::common::cluster::{CALM, Cluster, bulk, ok};
+use crate::common::raft;
 
 #[test]
 fn nodes_with_and_without_the_library_are_one_cluster() {

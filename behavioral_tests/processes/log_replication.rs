@@ -1,15 +1,13 @@
 //! Log replication with real processes: every node ends up with the same log, entry for entry, and
 //! it contains every acknowledged write (paper, section 5.3).
 
-mod common;
-
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::thread;
 
 use client::{Client, Reply};
 
-use common::cluster::{CALM, Cluster, await_some, bulk, is_refused, is_uncertain, ok};
+use crate::common::cluster::{CALM, Cluster, await_some, bulk, is_refused, is_uncertain, ok};
 
 /// An entry as `raft inspect` shows it: `5@3  SET a 1`.
 #[derive(Debug, PartialEq, Eq)]

@@ -2,8 +2,6 @@
 //! stops answering, names that become known only later, and names whose address changes. Each test
 //! has a network and a hosts file of its own, and a name server if it needs one.
 
-mod common;
-
 use std::fs;
 use std::net::UdpSocket;
 use std::path::PathBuf;
@@ -16,8 +14,8 @@ use std::time::Duration;
 use client::Client;
 use rustix::process::Signal;
 
-use common::cluster::{CALM, Cluster, ask, await_some, ok};
-use common::{PATIENCE, namespace};
+use crate::common::cluster::{CALM, Cluster, ask, await_some, ok};
+use crate::common::{PATIENCE, namespace};
 
 const TRANSPORTS: [&str; 2] = ["zeromq", "tcp"];
 
@@ -93,8 +91,7 @@ fn found(host: &str, transport: &'static str) -> Cluster {
 #[test]
 #[ignore = "needs the right to make namespaces"]
 fn members_are_listened_at_and_reached_at_all_addresses_of_a_name() {
-    let test = "members_are_listened_at_and_reached_at_all_addresses_of_a_name";
-    if !namespace::is_inside(test, &["--net"]) {
+    if !namespace::is_inside(&["--net"]) {
         return;
     }
     // As in Debian's hosts file.
@@ -116,8 +113,7 @@ fn members_are_listened_at_and_reached_at_all_addresses_of_a_name() {
 #[test]
 #[ignore = "needs the right to make namespaces"]
 fn a_silent_name_server_and_a_dead_follower_stop_no_majority() {
-    let test = "a_silent_name_server_and_a_dead_follower_stop_no_majority";
-    if !namespace::is_inside(test, &["--net"]) {
+    if !namespace::is_inside(&["--net"]) {
         return;
     }
     let _names = Names::new("127.0.0.1 localhost\n");
@@ -145,8 +141,7 @@ fn a_silent_name_server_and_a_dead_follower_stop_no_majority() {
 #[test]
 #[ignore = "needs the right to make namespaces"]
 fn names_that_are_known_only_later_are_waited_for() {
-    let test = "names_that_are_known_only_later_are_waited_for";
-    if !namespace::is_inside(test, &["--net"]) {
+    if !namespace::is_inside(&["--net"]) {
         return;
     }
     let names = Names::new("127.0.0.1 localhost\n");
@@ -175,8 +170,7 @@ fn names_that_are_known_only_later_are_waited_for() {
 #[test]
 #[ignore = "needs the right to make namespaces"]
 fn a_member_that_comes_back_at_another_address_is_found() {
-    let test = "a_member_that_comes_back_at_another_address_is_found";
-    if !namespace::is_inside(test, &["--net"]) {
+    if !namespace::is_inside(&["--net"]) {
         return;
     }
     let names = Names::new("");

@@ -1,8 +1,6 @@
 //! Helpers for tests of the whole program: starting processes that never outlive the test, and
 //! reading their output.
 
-#![allow(dead_code, reason = "each test uses its part")]
-
 pub mod cluster;
 pub mod http;
 pub mod load;

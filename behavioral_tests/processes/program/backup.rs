@@ -18,7 +18,7 @@ use testbed::links::Cut;
 
 use crate::common::cluster::{CALM, Cluster, ask, await_some, builder, bulk, is_uncertain, ok};
 use crate::common::{PATIENCE, Ports, Process, namespace, raft};
-use crate::output::{done, failed, run};
+use crate::program::output::{done, failed, run};
 
 fn names(folder: &Path) -> Vec<String> {
     let files = fs::read_dir(folder).expect("a folder").map(|file| file.expect("a file"));
@@ -334,8 +334,7 @@ fn a_backup_that_fails_leaves_no_file() {
 #[test]
 #[ignore = "needs the right to mount"]
 fn a_backup_for_which_there_is_no_room_leaves_no_file() {
-    let test = "backup::a_backup_for_which_there_is_no_room_leaves_no_file";
-    if !namespace::is_inside(test, &[]) {
+    if !namespace::is_inside(&[]) {
         return;
     }
     let cluster = Cluster::start_new(1, &CALM);
@@ -357,7 +356,7 @@ fn a_backup_for_which_there_is_no_room_leaves_no_file() {
 #[test]
 #[ignore = "needs the right to mount"]
 fn a_backup_can_have_a_temporary_name() {
-    if !namespace::is_inside("backup::a_backup_can_have_a_temporary_name", &[]) {
+    if !namespace::is_inside(&[]) {
         return;
     }
     let cluster = Cluster::start_new(1, &CALM);

@@ -10,7 +10,7 @@ use servers::storage::{FolderDisk, Superblock};
 
 use crate::common::cluster::{CALM, Cluster, ask, await_some, builder, bulk, ok};
 use crate::common::{Ports, Process, raft};
-use crate::output::{done, failed};
+use crate::program::output::{done, failed};
 
 /// Writes some keys, all of which were answered.
 fn fill(cluster: &Cluster, keys: std::ops::Range<usize>) {

@@ -12,7 +12,7 @@ use tempfile::TempDir;
 
 use crate::common::cluster::{CALM, ask, await_some, ok};
 use crate::common::{PATIENCE, Ports, Process, init, raft};
-use crate::output::{done, failed, run};
+use crate::program::output::{done, failed, run};
 
 /// A cluster of three, and room for more nodes beside it.
 struct Club {

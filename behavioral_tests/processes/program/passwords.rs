@@ -8,7 +8,7 @@ use client::{Client, Reply};
 
 use crate::common::cluster::{CALM, Cluster, ask, await_some, bulk, ok};
 use crate::common::{Process, raft};
-use crate::output::{done, failed};
+use crate::program::output::{done, failed};
 
 const SECRET: &str = "pä$$ 'w\\ord#";
 

@@ -1,7 +1,7 @@
 //! `raft why-leader` and `raft why-no-leader` on a cluster whose leaders are killed, transferred and gone.
 
 use crate::common::cluster::{CALM, Cluster, await_some};
-use crate::output::{done, failed, run};
+use crate::program::output::{done, failed, run};
 
 /// Returns what a command says, with all nodes to ask.
 fn says(cluster: &Cluster, command: &str) -> String {

@@ -151,7 +151,7 @@ impl Workspace {
 
 /// Returns the package of a test target.
 pub fn package_of(target: &str) -> &'static str {
-    if target == "program" { "raft" } else { "unit_tests" }
+    if target == "processes" { "raft" } else { "unit_tests" }
 }
 
 /// Copies what cargo has built in the original workspace, unless the copy was built before: cargo
@@ -208,13 +208,9 @@ fn files(root: &Path) -> Result<BTreeSet<String>> {
     Ok(names.split('\0').filter(exists).map(str::to_owned).collect())
 }
 
-/// Copies a file or a link, unless both are equal: a new modification time would make cargo build it again.
+/// Copies a file, unless both are equal: a new modification time would make cargo build it again.
 fn copy_file(from: &Path, to: &Path) -> Result<()> {
     fs::create_dir_all(to.parent().context("a file lies in a folder")?)?;
-    if let Ok(target) = fs::read_link(from) {
-        drop(fs::remove_file(to)); // fails if there is none yet
-        return Ok(std::os::unix::fs::symlink(target, to)?);
-    }
     let bytes = fs::read(from)?;
     match fs::read(to) {
         Ok(old) if old == bytes => return Ok(()),

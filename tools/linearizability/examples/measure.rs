@@ -7,7 +7,7 @@ use linearizability::kv;
 
 use generator::{Random, Shape};
 
-#[path = "../tests/generator/mod.rs"]
+#[path = "../tests/checker/generator/mod.rs"]
 mod generator;
 
 /// Processor time of this thread in milliseconds, so that other load does not count.

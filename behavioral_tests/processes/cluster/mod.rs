@@ -1,8 +1,5 @@
 //! Clusters of real processes: forwarding, snapshots, warnings, what applications see, chaos.
 
-#[path = "../common/mod.rs"]
-mod common;
-
 mod applications;
 mod chaos;
 mod counts;

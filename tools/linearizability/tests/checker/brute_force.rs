@@ -6,9 +6,7 @@ use std::collections::BTreeMap;
 use linearizability::kv::{self, Bytes, Command, Operation, Reply};
 use linearizability::{Event, Model, Verdict, check};
 
-use generator::{Random, Shape, answer};
-
-mod generator;
+use crate::generator::{self, Random, Shape, answer};
 
 type Store = BTreeMap<Bytes, Bytes>;
 

@@ -1,8 +1,5 @@
 //! The program `raft` as a user runs it: its subcommands, prompts, files, signals and exit codes.
 
-#[path = "../common/mod.rs"]
-mod common;
-
 mod backup;
 mod bad_input;
 mod bench;

@@ -46,23 +46,29 @@ fn every_patch_applies_to_the_sources() {
 fn every_test_that_must_find_a_defect_exists() {
     for defect in load(&root()).unwrap() {
         let Detector::Test { target, name } = &defect.detector else { continue };
-        let short = name.rsplit("::").next().unwrap();
-        let folder = root().join("unit_tests");
-        let sources = [folder.join("tests"), root().join("raft/tests")]
-            .map(|tests| texts(&tests, target))
-            .concat();
-        let is_function = sources.iter().any(|text| text.contains(&format!("fn {short}(")));
-        let is_script = folder.join("scripts").join(target).join(short).exists();
+        let (modules, short) = name.rsplit_once("::").unwrap_or(("", name));
+        let folder = match target.as_str() {
+            "processes" => root().join("behavioral_tests/processes"),
+            _ => root().join("unit_tests/tests").join(target),
+        };
+        let is_function = texts(&folder).iter().any(|text| text.contains(&format!("fn {short}(")));
+        let scripts = if modules.is_empty() { target } else { modules };
+        let is_script = root().join("unit_tests/scripts").join(scripts).join(short).exists();
         assert!(is_function || is_script, "{}: no test {name} in {target}", defect.name);
     }
 }
 
-/// Returns the sources of a test target: one file, a folder of them, or both.
-fn texts(folder: &Path, target: &str) -> Vec<String> {
-    let beside = fs::read_dir(folder.join(target)).into_iter().flatten();
-    let files = beside.map(|file| file.unwrap().path());
-    let files = files.chain([folder.join(format!("{target}.rs"))]);
-    files.filter(|file| file.exists()).map(|file| fs::read_to_string(file).unwrap()).collect()
+/// Returns the Rust sources in a folder and its subfolders.
+fn texts(folder: &Path) -> Vec<String> {
+    let mut found = Vec::new();
+    for path in fs::read_dir(folder).unwrap().map(|file| file.unwrap().path()) {
+        if path.is_dir() {
+            found.extend(texts(&path));
+        } else if path.extension() == Some("rs".as_ref()) {
+            found.push(fs::read_to_string(path).unwrap());
+        }
+    }
+    found
 }
 
 #[test]

@@ -4,7 +4,7 @@
 use linearizability::Verdict;
 use linearizability::kv::check;
 
-mod notation;
+use crate::notation;
 
 struct Pair {
     name: &'static str,

@@ -1,0 +1,7 @@
+//! The checker against known histories and against a search that tries every order.
+
+mod brute_force;
+mod commands;
+mod generator;
+mod known;
+mod notation;
