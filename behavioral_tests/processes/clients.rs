@@ -12,7 +12,7 @@ use std::thread;
 
 use client::Reply;
 
-use crate::common::cluster::{CALM, Cluster, await_some};
+use crate::common::cluster::{Cluster, await_some};
 use crate::common::http::{get, metric, monitored};
 use crate::common::{Ports, Process};
 
@@ -44,7 +44,7 @@ fn succeed(command: &mut Command) -> (String, String) {
 }
 
 fn cluster() -> (Cluster, Vec<String>) {
-    let cluster = Cluster::start_new(3, &CALM);
+    let cluster = Cluster::start_new(3, &[]);
     let port = |node| cluster.address(node).rsplit_once(':').expect("HOST:PORT").1.to_owned();
     let ports = cluster.all().into_iter().map(port).collect();
     (cluster, ports)
@@ -102,7 +102,7 @@ fn redis_benchmark_runs_without_a_warning() {
 /// Kills the leader three times while a client writes that finds it through sentinels. The client must go
 /// on each time, and the store must have the last number that it was told.
 fn goes_on_through_sentinels(client: &mut Command) {
-    let mut cluster = Cluster::start_new(3, &CALM);
+    let mut cluster = Cluster::start_new(3, &[]);
     let port = |node| cluster.address(node).rsplit_once(':').expect("HOST:PORT").1.parse::<u16>();
     let ports = cluster.all().into_iter().map(|node| port(node).expect("a port") + 20_000);
     let client = client.args(ports.map(|port| port.to_string())).stdout(Stdio::piped());

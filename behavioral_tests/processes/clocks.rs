@@ -6,7 +6,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use behavioral_tests::chaos::clock::Clock;
 use client::Reply;
 
-use crate::common::cluster::{CALM, Cluster, await_some, ok};
+use crate::common::cluster::{Cluster, await_some, ok};
 
 const DAY: f64 = 86_400.0;
 
@@ -21,7 +21,7 @@ impl Clocks {
     /// Starts three nodes whose clocks are ahead by these numbers of seconds.
     fn start(ahead: [f64; 3]) -> Clocks {
         let files = tempfile::tempdir().expect("a folder");
-        let mut cluster = Cluster::found(3, &CALM);
+        let mut cluster = Cluster::found(3, &[]);
         let mut clocks = Vec::new();
         for (node, ahead) in (1..).zip(ahead) {
             let clock = Clock::new(&files.path().join(format!("clock{node}"))).expect("faketime");

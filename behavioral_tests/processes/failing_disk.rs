@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use client::Reply;
 
-use crate::common::cluster::{CALM, Cluster, ask, bulk, ok};
+use crate::common::cluster::{Cluster, ask, bulk, ok};
 use crate::common::{PATIENCE, Process, raft};
 
 /// Makes a system call fail in all threads of a running node, until the returned process ends.
@@ -49,7 +49,7 @@ fn check_end(cluster: &mut Cluster, node: usize, doing: &str, error: &str) {
 }
 
 fn a_failure_ends_the_node(call: &str, error: &str, doing: &str, text: &str) {
-    let mut cluster = Cluster::start_new(1, &CALM);
+    let mut cluster = Cluster::start_new(1, &[]);
     let mut client = cluster.client(1);
     assert_eq!(ask(&mut client, &["SET", "key", "kept"]), ok());
     let _strace = fail(&mut cluster, 1, call, error);
@@ -79,7 +79,7 @@ fn a_failed_write_ends_the_node_with_74_and_the_files_name() {
 #[test]
 #[ignore = "needs strace"]
 fn a_failed_write_of_a_long_value_is_not_acknowledged() {
-    let mut cluster = Cluster::start_new(1, &CALM);
+    let mut cluster = Cluster::start_new(1, &[]);
     let (mut client, value) = (cluster.client(1), "v".repeat(64 << 10));
     assert_eq!(ask(&mut client, &["SET", "key", &value.repeat(2)]), ok()); // the buffer grows
     let _strace = fail(&mut cluster, 1, "pwritev", "EIO");
@@ -98,7 +98,7 @@ fn a_full_disk_ends_the_node_with_74_and_the_files_name() {
 #[test]
 #[ignore = "needs strace"]
 fn a_leader_whose_disk_fails_is_replaced_and_what_was_acknowledged_is_kept() {
-    let mut cluster = Cluster::start_new(3, &CALM);
+    let mut cluster = Cluster::start_new(3, &[]);
     let (leader, term) = cluster.leader_after(0);
     for value in 1..=20 {
         assert_eq!(cluster.ask(leader, &["INCR", "hits"]), Reply::Integer(value));
@@ -125,7 +125,7 @@ fn a_leader_whose_disk_fails_is_replaced_and_what_was_acknowledged_is_kept() {
 #[test]
 #[ignore = "needs strace"]
 fn a_leader_whose_syncs_crawl_lets_another_lead_once() {
-    let mut cluster = Cluster::start_new(3, &CALM);
+    let mut cluster = Cluster::start_new(3, &[]);
     let (slow, term) = cluster.leader_after(0);
     let mut client = cluster.client(cluster.others(slow)[0]);
     let _strace = inject(&mut cluster, slow, "fdatasync", "delay_enter=500000");
@@ -185,7 +185,7 @@ fn what_some_file_systems_refuse_is_done_without() {
         assert!(inspected.status.success(), "{refused}: {inspected:?}");
         fs::remove_dir_all(&cluster).expect("created");
     }
-    let mut cluster = Cluster::start_new(1, &CALM);
+    let mut cluster = Cluster::start_new(1, &[]);
     let _strace = fail(&mut cluster, 1, "pwrite64", "EINVAL:when=1");
     for value in ["1", "2"] {
         assert_eq!(cluster.ask(1, &["SET", "key", value]), ok());
@@ -195,7 +195,7 @@ fn what_some_file_systems_refuse_is_done_without() {
 #[test]
 #[ignore = "needs strace"]
 fn a_folder_is_read_where_nothing_can_be_locked_and_that_is_said() {
-    let mut cluster = Cluster::start_new(1, &CALM);
+    let mut cluster = Cluster::start_new(1, &[]);
     assert_eq!(cluster.ask(1, &["SET", "key", "kept"]), ok());
     cluster.kill_all();
     let mut inspect = raft();

@@ -11,7 +11,7 @@ use std::process::Command;
 
 use client::{Client, Reply};
 
-use crate::common::cluster::{CALM, Cluster, ask, await_some, ok};
+use crate::common::cluster::{Cluster, ask, await_some, ok};
 use crate::common::{Process, namespace, raft};
 
 /// Size of each node's file system, in bytes.
@@ -26,7 +26,7 @@ const BTRFS: &str = "TEST_BTRFS";
 /// Creates a cluster and moves each node's data to a file system of its own. Logs stay outside: a
 /// full disk must not hide what a node reports.
 fn found(nodes: usize, mount: impl Fn(&Path) -> Command) -> Cluster {
-    let settings = [CALM[0], CALM[1], ("RAFT_STORAGE_SEGMENT", "4MiB")];
+    let settings = [("RAFT_STORAGE_SEGMENT", "4MiB")];
     let cluster = Cluster::found(nodes, &settings);
     for node in cluster.all() {
         let data = cluster.data(node);

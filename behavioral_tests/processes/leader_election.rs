@@ -61,7 +61,7 @@ fn start_two(cluster: &mut Cluster, eager: usize, patient: usize) {
 
 #[test]
 fn a_node_whose_log_is_shorter_does_not_lead_before_it_has_the_rest() {
-    let mut cluster = Cluster::start_new(3, &CALM);
+    let mut cluster = Cluster::start_new(3, &[]);
     let behind = cluster.others(cluster.leader())[0];
     cluster.kill(behind);
     let leader = cluster.leader();
@@ -81,7 +81,7 @@ fn a_node_whose_log_is_shorter_does_not_lead_before_it_has_the_rest() {
 
 #[test]
 fn nor_does_one_whose_log_is_longer_but_of_an_older_term() {
-    let patient = [("RAFT_HEARTBEAT", "100ms"), ("RAFT_ELECTION", "2s")];
+    let patient = [("RAFT_ELECTION", "2s")];
     let mut cluster = Cluster::start_new(3, &patient);
     let (old, term) = cluster.leader_after(0);
     assert_eq!(cluster.ask(old, &["SET", "key", "old"]), ok());
@@ -114,7 +114,7 @@ fn nor_does_one_whose_log_is_longer_but_of_an_older_term() {
 
 #[test]
 fn a_killed_leader_is_replaced_again_and_again() {
-    let mut cluster = Cluster::start_new(3, &CALM);
+    let mut cluster = Cluster::start_new(3, &[]);
     let mut led = BTreeSet::new();
     for value in 1..=3 {
         let (leader, term) = cluster.leader_after(0);
@@ -158,7 +158,7 @@ fn two_nodes_that_stand_at_the_same_moment_never_both_lead() {
 
 #[test]
 fn nobody_stands_while_the_leader_lives() {
-    let patient = [("RAFT_HEARTBEAT", "100ms"), ("RAFT_ELECTION", "2s")];
+    let patient = [("RAFT_ELECTION", "2s")];
     let longest = Duration::from_secs(3); // the longest random election timeout
     let cluster = Cluster::start_new(3, &patient);
     cluster.caught_up();
@@ -196,7 +196,7 @@ fn nobody_stands_while_the_leader_lives() {
 /// timeout is long enough that the connections to a paused node are closed by then, and none of
 /// their messages waits there. Returns the cluster, the leader and its term.
 fn self_assured() -> (Cluster, usize, u64) {
-    let patient = [("RAFT_HEARTBEAT", "100ms"), ("RAFT_ELECTION", "4s")];
+    let patient = [("RAFT_ELECTION", "4s")];
     let mut cluster = Cluster::found(3, &patient);
     cluster.start(1);
     cluster.start(2);
@@ -261,7 +261,7 @@ fn a_paused_leader_is_replaced_and_never_answers_with_the_past() {
 /// lost connection can tell them that the leader is gone.
 #[test]
 fn a_killed_leader_is_replaced_long_before_any_election_timeout() {
-    let mut cluster = Cluster::found(3, &CALM);
+    let mut cluster = Cluster::found(3, &[]);
     for patient in [2, 3] {
         cluster.set(patient, "RAFT_ELECTION", "60s");
     }

@@ -3,12 +3,12 @@
 
 use client::Reply;
 
-use crate::common::cluster::{CALM, Cluster, bulk, ok};
+use crate::common::cluster::{Cluster, bulk, ok};
 use crate::common::raft;
 
 #[test]
 fn nodes_with_and_without_the_library_are_one_cluster() {
-    let mut cluster = Cluster::found(3, &CALM);
+    let mut cluster = Cluster::found(3, &[]);
     cluster.set(1, "RAFT_PEER_TRANSPORT", "libzmq");
     cluster.start_all();
     let mut hits = 0;

@@ -7,7 +7,7 @@ use std::thread;
 
 use client::{Client, Reply};
 
-use crate::common::cluster::{CALM, Cluster, await_some, bulk, is_refused, is_uncertain, ok};
+use crate::common::cluster::{Cluster, await_some, bulk, is_refused, is_uncertain, ok};
 
 /// An entry as `raft inspect` shows it: `5@3  SET a 1`.
 #[derive(Debug, PartialEq, Eq)]
@@ -60,7 +60,7 @@ fn local(cluster: &Cluster, node: usize, key: &str) -> Reply {
 
 #[test]
 fn an_entry_has_command_index_and_term_and_is_the_same_on_all_nodes() {
-    let mut cluster = Cluster::start_new(3, &CALM);
+    let mut cluster = Cluster::start_new(3, &[]);
     let mut acknowledged = Vec::new();
     for round in 0..2 {
         for number in 0..15 {
@@ -104,7 +104,7 @@ fn an_entry_has_command_index_and_term_and_is_the_same_on_all_nodes() {
 
 #[test]
 fn a_follower_that_was_away_gets_what_it_missed() {
-    let mut cluster = Cluster::start_new(3, &CALM);
+    let mut cluster = Cluster::start_new(3, &[]);
     let away = cluster.others(cluster.leader())[0];
     cluster.kill(away);
     let mut client = cluster.client(cluster.leader());
@@ -134,7 +134,7 @@ fn a_follower_that_was_away_gets_what_it_missed() {
 /// Entries that an old leader wrote while it was alone are replaced by what was committed since.
 #[test]
 fn a_log_that_went_its_own_way_is_replaced_from_where_it_did() {
-    let patient = [("RAFT_HEARTBEAT", "100ms"), ("RAFT_ELECTION", "2s")];
+    let patient = [("RAFT_ELECTION", "2s")];
     let mut cluster = Cluster::start_new(3, &patient);
     assert_eq!(cluster.ask(1, &["SET", "key", "common"]), ok());
     let last = cluster.caught_up();
@@ -226,7 +226,7 @@ impl Counter {
 
 #[test]
 fn all_nodes_killed_at_once_under_load_lose_nothing_that_was_acknowledged() {
-    let mut cluster = Cluster::start_new(3, &CALM);
+    let mut cluster = Cluster::start_new(3, &[]);
     let counter = |number| Counter { key: format!("c{number}"), acknowledged: 0, uncertain: 0 };
     let mut counters: Vec<Counter> = (0..6).map(counter).collect();
     for _ in 0..2 {
@@ -253,7 +253,7 @@ fn all_nodes_killed_at_once_under_load_lose_nothing_that_was_acknowledged() {
 /// if all nodes were killed in between. The other keys stay.
 #[test]
 fn keys_go_when_their_time_is_over() {
-    let mut cluster = Cluster::start_new(3, &CALM);
+    let mut cluster = Cluster::start_new(3, &[]);
     let far = Reply::Integer(4_102_444_800);
     assert_eq!(cluster.ask(1, &["SET", "far", "x", "EXAT", "4102444800"]), ok());
     assert_eq!(cluster.ask(2, &["SET", "near", "x", "PX", "300"]), ok());

@@ -14,7 +14,7 @@ use std::time::Duration;
 use client::Client;
 use rustix::process::Signal;
 
-use crate::common::cluster::{CALM, Cluster, ask, await_some, ok};
+use crate::common::cluster::{Cluster, ask, await_some, ok};
 use crate::common::{PATIENCE, namespace};
 
 const TRANSPORTS: [&str; 2] = ["zeromq", "tcp"];
@@ -74,7 +74,7 @@ fn name_server() -> Arc<AtomicBool> {
 
 /// Creates a cluster, and rewrites each node's configuration.
 fn found_with(transport: &'static str, rewrite: impl Fn(&Cluster, String) -> String) -> Cluster {
-    let cluster = Cluster::found(3, &[CALM[0], CALM[1], ("RAFT_PEER_TRANSPORT", transport)]);
+    let cluster = Cluster::found(3, &[("RAFT_PEER_TRANSPORT", transport)]);
     for node in cluster.all() {
         let file = cluster.data(node).with_extension("toml");
         let text = fs::read_to_string(&file).expect("readable");

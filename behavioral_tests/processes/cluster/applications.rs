@@ -8,8 +8,7 @@ use client::{Client, Reply};
 use crate::common::cluster::{Cluster, await_some, bulk, is_refused};
 
 const TIMEOUT: Duration = Duration::from_secs(3);
-const SETTINGS: [(&str, &str); 3] =
-    [("RAFT_HEARTBEAT", "100ms"), ("RAFT_ELECTION", "1s"), ("RAFT_CLIENT_TIMEOUT", "3s")];
+const SETTINGS: [(&str, &str); 1] = [("RAFT_CLIENT_TIMEOUT", "3s")];
 
 fn role(client: &mut Client) -> Vec<Reply> {
     match client.call(&["ROLE"]).expect("an answer") {

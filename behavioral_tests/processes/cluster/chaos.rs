@@ -12,11 +12,14 @@ use testbed::load;
 
 use crate::common::cluster::builder;
 
+/// Short faults must cause elections.
+const QUICK: [(&str, &str); 2] = [("RAFT_HEARTBEAT", "50ms"), ("RAFT_ELECTION", "300ms")];
+
 #[test]
 fn what_clients_see_while_links_and_processes_fail_is_linearizable() {
     let folder = tempfile::tempdir().expect("a folder");
     let report = chaos::run(&Plan {
-        cluster: builder(3, &[]),
+        cluster: builder(3, &QUICK),
         folder: folder.path().to_owned(),
         seed: 1,
         time: Duration::from_secs(10),

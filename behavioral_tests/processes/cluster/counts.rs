@@ -3,13 +3,13 @@
 
 use behavioral_tests::counts::{self, Plan, Report, violations};
 
-use crate::common::cluster::{CALM, builder};
+use crate::common::cluster::builder;
 
 const COUNTS: usize = 2_000;
 
 fn run(sessions: bool) -> Report {
     let report = counts::run(&Plan {
-        cluster: builder(3, &CALM),
+        cluster: builder(3, &[]),
         counts: COUNTS as u64,
         clients: 8,
         sessions,

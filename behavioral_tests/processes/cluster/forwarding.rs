@@ -9,11 +9,11 @@ use std::time::{Duration, Instant};
 use client::{Client, Reply};
 
 use crate::common::PATIENCE;
-use crate::common::cluster::{CALM, Cluster, await_some, bulk, is_refused, is_uncertain, ok};
+use crate::common::cluster::{Cluster, await_some, bulk, is_refused, is_uncertain, ok};
 
 /// Starts a cluster whose timeouts are so long that no reply is uncertain on a slow machine.
 fn unhurried() -> Cluster {
-    let settings = [CALM[0], ("RAFT_ELECTION", "2s"), ("RAFT_CLIENT_TIMEOUT", "20s")];
+    let settings = [("RAFT_ELECTION", "2s"), ("RAFT_CLIENT_TIMEOUT", "20s")];
     let cluster = Cluster::start_new(3, &settings);
     cluster.caught_up();
     cluster
@@ -155,7 +155,7 @@ fn what_the_leader_can_answer_every_node_can() {
 /// The replies are more than the queue of one connection between nodes holds.
 #[test]
 fn long_answers_of_many_clients_all_arrive() {
-    let settings = [CALM[0], ("RAFT_CLIENT_TIMEOUT", "20s"), ("RAFT_PEER_TRANSPORT", "tcp")];
+    let settings = [("RAFT_CLIENT_TIMEOUT", "20s"), ("RAFT_PEER_TRANSPORT", "tcp")];
     let cluster = Cluster::start_new(3, &settings);
     cluster.caught_up();
     let follower = cluster.others(cluster.leader())[0];
@@ -180,8 +180,8 @@ fn long_answers_of_many_clients_all_arrive() {
 
 /// The client timeout is so short that clients get their reply before a leader without a majority
 /// steps down, and before the connections to a paused node are closed.
-const IMPATIENT: [(&str, &str); 3] =
-    [CALM[0], ("RAFT_ELECTION", "1500ms"), ("RAFT_CLIENT_TIMEOUT", "500ms")];
+const IMPATIENT: [(&str, &str); 2] =
+    [("RAFT_ELECTION", "1500ms"), ("RAFT_CLIENT_TIMEOUT", "500ms")];
 
 /// The client timeout, and some time for a busy machine.
 const LATEST: Duration = Duration::from_millis(500 + 5_000);

@@ -6,7 +6,7 @@ use std::thread;
 
 use client::{Client, Reply};
 
-use crate::common::cluster::{CALM, Cluster, await_some, bulk};
+use crate::common::cluster::{Cluster, await_some, bulk};
 
 /// Counts a key up until told to stop, or until the connection ends. Returns the last count, and whether the
 /// connection still stands.
@@ -26,7 +26,7 @@ fn count_up(mut client: Client, key: &str, is_over: &AtomicBool) -> (i64, bool) 
 
 #[test]
 fn every_node_is_restarted_in_turn_and_no_client_is_left_in_doubt() {
-    let mut cluster = Cluster::start_new(3, &CALM);
+    let mut cluster = Cluster::start_new(3, &[]);
     for node in cluster.all() {
         let is_over = AtomicBool::new(false);
         let key = |at: usize| format!("{at} while {node} restarts");

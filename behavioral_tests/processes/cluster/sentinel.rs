@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use client::{Client, Reply};
 
 use crate::common::PATIENCE;
-use crate::common::cluster::{CALM, Cluster, ask, await_some, bulk};
+use crate::common::cluster::{Cluster, ask, await_some, bulk};
 
 /// The address at which a node answers as a sentinel.
 fn sentinel(cluster: &Cluster, node: usize) -> String {
@@ -39,7 +39,7 @@ fn leave_alone(cluster: &mut Cluster, leader: usize) {
 
 #[test]
 fn every_node_names_the_leader_and_the_others() {
-    let cluster = Cluster::start_new(3, &CALM);
+    let cluster = Cluster::start_new(3, &[]);
     let leader = cluster.leader();
     for node in cluster.all() {
         let mut client = Client::connect(&sentinel(&cluster, node), PATIENCE).expect("it listens");
@@ -65,7 +65,7 @@ fn every_node_names_the_leader_and_the_others() {
 
 #[test]
 fn a_new_leader_is_announced() {
-    let mut cluster = Cluster::start_new(3, &CALM);
+    let mut cluster = Cluster::start_new(3, &[]);
     let leader = cluster.leader();
     let other = cluster.others(leader)[0];
     let mut lines = subscribe(&sentinel(&cluster, other));
@@ -78,7 +78,7 @@ fn a_new_leader_is_announced() {
 
 #[test]
 fn a_node_without_a_majority_waits_for_an_election_and_then_names_nobody() {
-    let mut cluster = Cluster::start_new(3, &CALM);
+    let mut cluster = Cluster::start_new(3, &[]);
     let leader = cluster.leader();
     let mut client = Client::connect(&sentinel(&cluster, leader), PATIENCE).expect("it listens");
     let question = ["SENTINEL", "get-master-addr-by-name", "mymaster"];
@@ -92,7 +92,7 @@ fn a_node_without_a_majority_waits_for_an_election_and_then_names_nobody() {
 
 #[test]
 fn a_client_that_came_while_nobody_led_hears_of_the_leader() {
-    let mut cluster = Cluster::start_new(3, &CALM);
+    let mut cluster = Cluster::start_new(3, &[]);
     let alone = cluster.leader();
     leave_alone(&mut cluster, alone);
     let mut lines = subscribe(&sentinel(&cluster, alone));

@@ -13,7 +13,7 @@ use rand::{RngExt, SeedableRng};
 use testbed::links::Cut;
 
 use crate::common::PATIENCE;
-use crate::common::cluster::{CALM, Cluster, await_some, builder};
+use crate::common::cluster::{Cluster, await_some, builder};
 use crate::common::load::{Load, Size};
 
 /// Interval between two checks of a folder.
@@ -54,7 +54,7 @@ fn restored(cluster: &mut Cluster, node: usize) -> usize {
 
 #[test]
 fn a_node_that_was_down_through_five_snapshots_comes_back_under_load() {
-    let settings = [CALM[0], CALM[1], ("RAFT_STORAGE_SNAPSHOT", "64KiB")];
+    let settings = [("RAFT_STORAGE_SNAPSHOT", "64KiB")];
     let mut cluster = Cluster::start_new(3, &settings);
     let away = follower(&cluster);
     let size = Size { clients: 4, keys: 256, bytes: 4 << 10 };
@@ -108,8 +108,8 @@ fn receiving(data: &Path) -> Option<Receiving> {
 }
 
 /// Settings under which it takes a second to send a snapshot of data of [`SIZE`].
-const SLOW: [(&str, &str); 4] =
-    [CALM[0], CALM[1], ("RAFT_STORAGE_SNAPSHOT", "4MiB"), ("RAFT_STORAGE_SNAPSHOT_RATE", "4MiB")];
+const SLOW: [(&str, &str); 2] =
+    [("RAFT_STORAGE_SNAPSHOT", "4MiB"), ("RAFT_STORAGE_SNAPSHOT_RATE", "4MiB")];
 const SIZE: Size = Size { clients: 4, keys: 128, bytes: 32 << 10 };
 /// `RAFT_STORAGE_SNAPSHOT` of [`SLOW`], in bytes.
 const THRESHOLD: u64 = 4 << 20;

@@ -3,7 +3,7 @@
 
 use client::{Client, Reply};
 
-use crate::common::cluster::{CALM, Cluster, ask, await_some, bulk, ok};
+use crate::common::cluster::{Cluster, ask, await_some, bulk, ok};
 use crate::common::{PATIENCE, Ports, Process, raft};
 
 /// Increments a counter through the leader, and checks its new value.
@@ -14,7 +14,7 @@ fn incr(cluster: &Cluster, value: i64) {
 
 #[test]
 fn a_cluster_over_tcp_survives_the_loss_of_its_leader_and_a_rolling_restart() {
-    let over_tcp = [CALM[0], CALM[1], ("RAFT_PEER_TRANSPORT", "tcp")];
+    let over_tcp = [("RAFT_PEER_TRANSPORT", "tcp")];
     let mut cluster = Cluster::start_new(3, &over_tcp);
     for (node, value) in (1..).zip(["a", "b", "c"]) {
         assert_eq!(cluster.ask(node, &["SET", "key", value]), ok(), "through node {node}");
@@ -47,7 +47,7 @@ fn a_cluster_over_tcp_survives_the_loss_of_its_leader_and_a_rolling_restart() {
 /// transport.
 #[test]
 fn a_node_with_another_transport_is_left_out_and_does_no_harm() {
-    let mut cluster = Cluster::found(3, &[CALM[0], CALM[1], ("RAFT_PEER_TRANSPORT", "tcp")]);
+    let mut cluster = Cluster::found(3, &[("RAFT_PEER_TRANSPORT", "tcp")]);
     cluster.set(3, "RAFT_PEER_TRANSPORT", "zeromq");
     cluster.start_all();
     let leader = await_some("a leader of the two", || cluster.info(1).leader());

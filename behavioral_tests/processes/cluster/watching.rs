@@ -5,11 +5,11 @@ use std::thread;
 
 use client::{Client, Reply};
 
-use crate::common::cluster::{CALM, Cluster, bulk, is_refused, is_uncertain, ok};
+use crate::common::cluster::{Cluster, bulk, is_refused, is_uncertain, ok};
 
 /// Starts a cluster whose timeouts are so long that no reply is uncertain on a slow machine.
 fn unhurried() -> Cluster {
-    let settings = [CALM[0], ("RAFT_ELECTION", "2s"), ("RAFT_CLIENT_TIMEOUT", "20s")];
+    let settings = [("RAFT_ELECTION", "2s"), ("RAFT_CLIENT_TIMEOUT", "20s")];
     let cluster = Cluster::start_new(3, &settings);
     cluster.caught_up();
     cluster
@@ -82,7 +82,7 @@ fn a_watched_key_that_is_changed_through_another_node_stops_the_transaction() {
 /// under the one before.
 #[test]
 fn what_is_watched_outlives_the_leader() {
-    let mut cluster = Cluster::start_new(3, &CALM);
+    let mut cluster = Cluster::start_new(3, &[]);
     assert_eq!(cluster.ask(1, &["MSET", "a", "1", "b", "1"]), ok());
     let (leader, term) = cluster.leader_after(0);
     let others = cluster.others(leader);
@@ -146,7 +146,7 @@ fn count(mut client: Client, rounds: usize) -> Counted {
 
 #[test]
 fn no_count_is_lost_between_clients_that_watch_while_the_leader_dies() {
-    let mut cluster = Cluster::start_new(3, &CALM);
+    let mut cluster = Cluster::start_new(3, &[]);
     let (leader, term) = cluster.leader_after(0);
     let clients: Vec<Client> = cluster
         .all()

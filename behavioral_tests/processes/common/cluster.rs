@@ -13,7 +13,7 @@ use testbed::{Builder, view};
 
 use super::{PATIENCE, raft};
 
-/// Timeouts for tests that do not measure elections, long enough that a busy machine causes none.
+/// The timing of every cluster that asks for no other: a busy machine causes no election.
 pub const CALM: [(&str, &str); 2] = [("RAFT_HEARTBEAT", "100ms"), ("RAFT_ELECTION", "1s")];
 
 /// Interval between two checks of an awaited condition.
@@ -29,10 +29,15 @@ pub struct Cluster {
 /// A node's reply to `INFO`.
 pub struct Info(view::Info);
 
-/// Returns a builder for a cluster that runs the program under test.
+/// Returns a builder for a cluster that runs the program under test, with [`CALM`] timing unless
+/// the settings say otherwise.
 pub fn builder(nodes: usize, settings: &[(&'static str, &'static str)]) -> Builder {
     let program = Path::new(env!("CARGO_BIN_EXE_raft"));
-    Builder::new(nodes as u16).program(program).patience(PATIENCE).settings(settings)
+    Builder::new(nodes as u16)
+        .program(program)
+        .patience(PATIENCE)
+        .settings(&CALM)
+        .settings(settings)
 }
 
 impl Cluster {

@@ -3,12 +3,12 @@
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
 
-use super::cluster::{CALM, Cluster};
+use super::cluster::Cluster;
 use super::{PATIENCE, Ports};
 
 /// Starts a cluster. The function returns a node's `http.listen`.
 pub fn monitored(nodes: usize) -> (Cluster, impl Fn(usize) -> SocketAddr) {
-    let mut cluster = Cluster::found(nodes, &CALM);
+    let mut cluster = Cluster::found(nodes, &[]);
     let ports = Ports::claim(nodes as u16).expect("free ports");
     let address = move |node: usize| ports.address(node as u16 - 1);
     for node in cluster.all() {

@@ -94,7 +94,7 @@ fn a_backup_under_load_has_all_that_was_answered_as_it_was_at_one_moment() {
         ("RAFT_STORAGE_SNAPSHOT_RATE", "512KiB"), // so newer snapshots replace the one that is read
         ("RAFT_CLIENT_TIMEOUT", "20s"),
     ];
-    let cluster = Cluster::start_new(3, &[&CALM[..], &settings].concat());
+    let cluster = Cluster::start_new(3, &settings);
     let folder = tempfile::tempdir().expect("a folder");
     let counts: Vec<Count> = (0..6).map(|_| Count::default()).collect();
     let over = AtomicBool::new(false);
@@ -142,7 +142,7 @@ fn a_backup_under_load_has_all_that_was_answered_as_it_was_at_one_moment() {
 /// A node that is cut off from the others has an old state, and does not know it.
 #[test]
 fn a_node_that_is_cut_off_makes_no_backup() {
-    let mut cluster = Cluster::create(&builder(3, &CALM).links());
+    let mut cluster = Cluster::create(&builder(3, &[]).links());
     cluster.start_all();
     let leader = cluster.leader();
     let alone = cluster.others(leader)[0];
@@ -167,7 +167,7 @@ fn a_node_that_is_cut_off_makes_no_backup() {
 
 /// A cluster of one with some keys, and a backup of it in a folder.
 fn small() -> (Cluster, TempDir, PathBuf) {
-    let cluster = Cluster::start_new(1, &CALM);
+    let cluster = Cluster::start_new(1, &[]);
     for words in [
         &["SET", "user:1", "Ann"][..],
         &["SET", "user:2", "\r\n\0 Bob"],
@@ -223,7 +223,7 @@ fn dump(cluster: &Cluster, folder: &Path) -> PathBuf {
 fn a_backup_as_commands_can_be_sent_to_a_cluster() {
     let (cluster, folder, _) = small();
     let commands = fs::read(dump(&cluster, folder.path())).expect("a file");
-    let empty = Cluster::start_new(1, &CALM);
+    let empty = Cluster::start_new(1, &[]);
     let mut stream = TcpStream::connect(empty.address(1)).expect("it listens");
     stream.write_all(&[&commands[..], b"*1\r\n$4\r\nQUIT\r\n"].concat()).expect("it reads");
     let mut replies = String::new();
@@ -249,7 +249,7 @@ fn redis_cli_sends_a_backup_to_a_cluster_and_to_redis() {
     redis.current_dir(folder.path()).stdout(Stdio::piped()).stderr(Stdio::piped());
     let mut redis = Process::start(&mut redis);
     redis.line_where(|line| line.contains("Ready to accept connections"));
-    let empty = Cluster::start_new(1, &CALM);
+    let empty = Cluster::start_new(1, &[]);
     for address in [format!("127.0.0.1:{port}"), empty.address(1)] {
         let mut pipe = Command::new("redis-cli");
         pipe.args(["--pipe", "-p", address.split(':').nth(1).expect("a port")]);
@@ -337,7 +337,7 @@ fn a_backup_for_which_there_is_no_room_leaves_no_file() {
     if !namespace::is_inside(&[]) {
         return;
     }
-    let cluster = Cluster::start_new(1, &CALM);
+    let cluster = Cluster::start_new(1, &[]);
     assert_eq!(cluster.ask(1, &["SET", "large", &"x".repeat(200_000)]), ok());
     let folder = tempfile::tempdir().expect("a folder");
     let mut mount = Command::new("mount");
@@ -359,7 +359,7 @@ fn a_backup_can_have_a_temporary_name() {
     if !namespace::is_inside(&[]) {
         return;
     }
-    let cluster = Cluster::start_new(1, &CALM);
+    let cluster = Cluster::start_new(1, &[]);
     assert_eq!(cluster.ask(1, &["SET", "a", "1"]), ok());
     let folder = tempfile::tempdir().expect("a folder");
     let backup = |name: &str, options: &[&str]| {

@@ -7,7 +7,7 @@ use std::path::Path;
 
 use client::{Client, Reply};
 
-use crate::common::cluster::{CALM, Cluster, ask, await_some, bulk, ok};
+use crate::common::cluster::{Cluster, ask, await_some, bulk, ok};
 use crate::common::raft;
 
 /// Sends the words of a line. Returns the reply as text; an error begins with `-`.
@@ -37,7 +37,7 @@ fn seen(client: &mut Client) -> Vec<String> {
 
 #[test]
 fn what_clients_should_not_ask_is_answered_and_changes_nothing() {
-    let cluster = Cluster::start_new(1, &CALM);
+    let cluster = Cluster::start_new(1, &[]);
     let (mut client, mut watcher) = (cluster.client(1), cluster.client(1));
     assert_eq!(ask(&mut client, &["SET", "a", "1", "PXAT", "4102444800123"]), ok());
     let id = say(&mut client, "RAFT.SESSION OPEN").trim_start_matches(':').to_owned();
@@ -102,7 +102,7 @@ fn what_clients_should_not_ask_is_answered_and_changes_nothing() {
 #[test]
 fn of_a_hundred_thousand_sessions_of_one_client_the_newest_are_there() {
     const ALL: usize = 100_000;
-    let cluster = Cluster::start_new(1, &CALM);
+    let cluster = Cluster::start_new(1, &[]);
     let mut client = cluster.client(1);
     let mut ids = Vec::new();
     while ids.len() < ALL {
@@ -131,7 +131,7 @@ fn of_a_hundred_thousand_sessions_of_one_client_the_newest_are_there() {
 /// log. The node was killed.
 fn with_snapshots() -> Cluster {
     let small = [("RAFT_STORAGE_SNAPSHOT", "64KiB"), ("RAFT_STORAGE_SEGMENT", "1MiB")];
-    let mut cluster = Cluster::start_new(1, &[CALM, small].concat());
+    let mut cluster = Cluster::start_new(1, &small);
     let mut client = cluster.client(1);
     let value = "x".repeat(8 << 10);
     await_some("the first segment is gone, and there are two snapshots", || {

@@ -7,7 +7,7 @@ use std::process::Command;
 use client::{Client, Reply};
 use tls::testing::Authority;
 
-use crate::common::cluster::{CALM, Cluster, await_some};
+use crate::common::cluster::{Cluster, await_some};
 use crate::common::{PATIENCE, Ports, raft};
 
 /// Returns a node's file with its certificate and key.
@@ -17,7 +17,7 @@ fn own(cluster: &Cluster, node: usize) -> PathBuf {
 
 /// Creates a cluster whose files require TLS everywhere.
 fn found(nodes: usize, authority: &Authority) -> Cluster {
-    let cluster = Cluster::found(nodes, &CALM);
+    let cluster = Cluster::found(nodes, &[]);
     for node in cluster.all() {
         fs::copy(authority.member(&node.to_string()), own(&cluster, node)).unwrap();
         let file = cluster.data(node).with_extension("toml");

@@ -15,7 +15,7 @@ use crate::common::PATIENCE;
 use crate::common::cluster::{Cluster, ask, await_some, ok};
 
 /// Timeouts that are long enough that a busy machine causes no election.
-const PATIENT: [(&str, &str); 2] = [("RAFT_HEARTBEAT", "100ms"), ("RAFT_ELECTION", "3s")];
+const PATIENT: [(&str, &str); 1] = [("RAFT_ELECTION", "3s")];
 const ALONE: [(&str, &str); 2] = [("RAFT_HEARTBEAT", "20ms"), ("RAFT_ELECTION", "100ms")];
 
 /// Limit for the growth of a node's memory during a test, in KiB.

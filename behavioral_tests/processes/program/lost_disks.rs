@@ -50,7 +50,7 @@ fn votes_again(cluster: &mut Cluster, node: usize) {
 
 #[test]
 fn a_node_whose_folder_was_removed_gets_everything_again() {
-    let mut cluster = Cluster::start_new(3, &CALM);
+    let mut cluster = Cluster::start_new(3, &[]);
     fill(&cluster, 0..200);
     cluster.caught_up();
     let lost = cluster.leader() % 3 + 1;
@@ -111,7 +111,7 @@ fn a_node_with_an_older_folder_elects_nobody() {
 
 /// A cluster that has answered ten writes, with its leader and the two others.
 fn filled() -> (Cluster, [usize; 3]) {
-    let cluster = Cluster::start_new(3, &CALM);
+    let cluster = Cluster::start_new(3, &[]);
     fill(&cluster, 0..10);
     cluster.caught_up();
     let leader = cluster.leader();
@@ -242,7 +242,7 @@ fn an_empty_folder_does_not_take_the_name_of_a_living_voter() {
 
 #[test]
 fn a_copy_of_a_node_refuses_to_run_beside_it() {
-    let cluster = Cluster::start_new(3, &CALM);
+    let cluster = Cluster::start_new(3, &[]);
     fill(&cluster, 0..10);
     cluster.caught_up();
     let ports = Ports::claim(2).expect("free ports");
@@ -259,7 +259,7 @@ fn a_copy_of_a_node_refuses_to_run_beside_it() {
 
 #[test]
 fn two_emptied_folders_of_three_elect_nobody() {
-    let mut cluster = Cluster::start_new(3, &CALM);
+    let mut cluster = Cluster::start_new(3, &[]);
     fill(&cluster, 0..20);
     cluster.caught_up();
     cluster.kill_all();

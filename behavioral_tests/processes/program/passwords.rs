@@ -6,7 +6,7 @@ use std::process::{Output, Stdio};
 
 use client::{Client, Reply};
 
-use crate::common::cluster::{CALM, Cluster, ask, await_some, bulk, ok};
+use crate::common::cluster::{Cluster, ask, await_some, bulk, ok};
 use crate::common::{Process, raft};
 use crate::program::output::{done, failed};
 
@@ -36,7 +36,7 @@ fn holds_no_secret(cluster: &Cluster, node: usize) {
 
 #[test]
 fn subcommands_and_an_emptied_node_log_in_with_the_password() {
-    let mut cluster = Cluster::found(3, &[CALM[0], CALM[1], ("RAFT_CLIENT_PASSWORD", SECRET)]);
+    let mut cluster = Cluster::found(3, &[("RAFT_CLIENT_PASSWORD", SECRET)]);
     cluster.start_all();
     keeps_out(cluster.client(1));
     await_some("a write", || {
@@ -64,7 +64,7 @@ fn subcommands_and_an_emptied_node_log_in_with_the_password() {
 
 #[test]
 fn a_node_that_starts_alone_or_has_missed_the_users_lets_no_stranger_in() {
-    let mut cluster = Cluster::start_new(3, &CALM);
+    let mut cluster = Cluster::start_new(3, &[]);
     assert_eq!(cluster.ask(1, &["SET", "a", "1"]), ok());
     cluster.caught_up();
     for node in [1, 3] {

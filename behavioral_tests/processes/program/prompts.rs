@@ -10,7 +10,7 @@ use std::time::Instant;
 use rustix::process::{Pid, Signal, kill_process};
 use rustix::pty::{OpenptFlags, grantpt, openpt, ptsname, unlockpt};
 
-use crate::common::cluster::{CALM, Cluster};
+use crate::common::cluster::Cluster;
 use crate::common::{PATIENCE, raft};
 
 const CTRL_C: &str = "\x03";
@@ -117,7 +117,7 @@ fn ctrl_c_ends_what_the_demonstration_does_and_not_the_cluster() {
 
 #[test]
 fn at_the_prompt_of_cli_ctrl_c_drops_a_line_and_ctrl_d_ends() {
-    let cluster = Cluster::start_new(1, &CALM);
+    let cluster = Cluster::start_new(1, &[]);
     let mut cli = Terminal::start(raft().args(["cli", "--at", &cluster.address(1)]));
     cli.shows("> ");
     cli.types("set a 1");

@@ -8,7 +8,7 @@ use std::process::Output;
 
 use rustix::process::Signal;
 
-use crate::common::cluster::{CALM, Cluster, bulk, ok};
+use crate::common::cluster::{Cluster, bulk, ok};
 use crate::common::raft;
 
 fn snapshot(cluster: &Cluster, node: usize) -> Output {
@@ -33,7 +33,7 @@ fn files(cluster: &Cluster, node: usize) -> Vec<PathBuf> {
 
 #[test]
 fn a_snapshot_is_taken_when_asked_for_and_started_from() {
-    let mut cluster = Cluster::start_new(3, &CALM);
+    let mut cluster = Cluster::start_new(3, &[]);
     for number in 0..50 {
         let (key, value) = (format!("key{number}"), format!("value{number}"));
         assert_eq!(cluster.ask(1 + number % 3, &["SET", &key, &value]), ok());
@@ -66,7 +66,7 @@ fn a_snapshot_is_taken_when_asked_for_and_started_from() {
 /// There is nothing to take a snapshot of, so the command fails and says why.
 #[test]
 fn a_node_that_has_applied_nothing_says_so() {
-    let mut cluster = Cluster::found(3, &CALM);
+    let mut cluster = Cluster::found(3, &[]);
     cluster.start(1); // alone of three, so nothing can be committed
     let output = snapshot(&cluster, 1);
     assert_eq!(output.status.code(), Some(69), "{output:?}");
@@ -88,7 +88,7 @@ fn limit(cluster: &Cluster, node: usize, name: &str) -> (u64, Option<u64>) {
 #[test]
 fn what_a_node_holds_stays_within_its_limits() {
     let small = [("RAFT_STORAGE_SNAPSHOT", "64KiB"), ("RAFT_STORAGE_SEGMENT", "1MiB")];
-    let cluster = Cluster::start_new(3, &[&CALM[..], &small].concat());
+    let cluster = Cluster::start_new(3, &small);
     let (leader, value) = (cluster.leader(), "x".repeat(4_000));
     let mut sessions = Vec::new();
     for number in 0..200 {
@@ -135,7 +135,7 @@ fn what_a_node_holds_stays_within_its_limits() {
 #[test]
 fn a_node_that_takes_nothing_of_a_snapshot_is_given_up_and_said() {
     let small = [("RAFT_STORAGE_SNAPSHOT", "64KiB")];
-    let mut cluster = Cluster::start_new(3, &[&CALM[..], &small].concat());
+    let mut cluster = Cluster::start_new(3, &small);
     let leader = cluster.leader();
     let gone = cluster.others(leader)[0];
     cluster.caught_up();

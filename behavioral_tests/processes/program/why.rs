@@ -1,6 +1,6 @@
 //! `raft why-leader` and `raft why-no-leader` on a cluster whose leaders are killed, transferred and gone.
 
-use crate::common::cluster::{CALM, Cluster, await_some};
+use crate::common::cluster::{Cluster, await_some};
 use crate::program::output::{done, failed, run};
 
 /// Returns what a command says, with all nodes to ask.
@@ -11,7 +11,7 @@ fn says(cluster: &Cluster, command: &str) -> String {
 
 #[test]
 fn each_change_of_the_leader_has_its_reason() {
-    let mut cluster = Cluster::start_new(3, &CALM);
+    let mut cluster = Cluster::start_new(3, &[]);
     let (first, term) = cluster.leader_after(0);
     let said = says(&cluster, "why-leader");
     assert!(said.starts_with(&format!("node {first} leads in term {term}, since ")), "{said}");
