@@ -11,7 +11,7 @@ use std::time::Instant;
 
 use anyhow::{Context, Result};
 use behavioral_tests::command_line;
-use behavioral_tests::defects::selection::{Selection, commits};
+use behavioral_tests::defects::selection::Selection;
 use behavioral_tests::defects::workspace::Workspace;
 use behavioral_tests::defects::{self, run};
 use structopt::StructOpt;
@@ -35,10 +35,10 @@ struct Options {
     /// Tries only these defects
     #[structopt(long, value_name = "NAME,...", group = "task", parse(from_str = names))]
     only: Option<Names>,
-    /// Tries this number of defects, others after each commit
+    /// Tries this number of defects, others in each turn
     #[structopt(long, value_name = "COUNT", group = "task")]
     sample: Option<usize>,
-    /// Position in the rotation for --sample [default: the number of commits]
+    /// Position in the rotation for --sample [default: 0]
     #[structopt(long, value_name = "N", requires = "sample")]
     turn: Option<u64>,
     /// Number of seeds that the simulator must pass first, without a defect
@@ -68,15 +68,12 @@ fn names(text: &str) -> Names {
 }
 
 impl Options {
-    fn selection(self, root: &Path) -> Result<Selection> {
-        Ok(match (self.only, self.sample) {
+    fn selection(self) -> Selection {
+        match (self.only, self.sample) {
             (Some(names), _) => Selection::Only(names),
-            (None, Some(count)) => {
-                let turn = self.turn.map_or_else(|| commits(root), Ok)?;
-                Selection::Sample { count, turn }
-            }
+            (None, Some(count)) => Selection::Sample { count, turn: self.turn.unwrap_or(0) },
             (None, None) => Selection::All,
-        })
+        }
     }
 }
 
@@ -89,7 +86,7 @@ fn perform(options: Options) -> Result<bool> {
     } else if let Some(name) = options.build {
         build(&root, all, name).map(|()| true)
     } else {
-        seed(&root, all, options.healthy_seeds, &options.selection(&root)?)
+        seed(&root, all, options.healthy_seeds, &options.selection())
     }
 }
 
@@ -156,7 +153,7 @@ mod tests {
     }
 
     fn selection(words: &[&str]) -> Selection {
-        read(words).expect("options").selection(Path::new(ROOT)).expect("a selection")
+        read(words).expect("options").selection()
     }
 
     #[test]
@@ -168,12 +165,11 @@ mod tests {
     }
 
     #[test]
-    fn a_turn_belongs_to_a_sample_and_is_the_number_of_commits_otherwise() {
+    fn a_turn_belongs_to_a_sample_and_is_the_first_unless_it_is_named() {
         let sixth = Selection::Sample { count: 6, turn: 3 };
         assert_eq!(selection(&["--sample", "6", "--turn", "3"]), sixth);
         assert_eq!(selection(&["--turn", "3", "--sample", "6"]), sixth);
-        let turn = commits(Path::new(ROOT)).expect("git counts");
-        assert_eq!(selection(&["--sample", "6"]), Selection::Sample { count: 6, turn });
+        assert_eq!(selection(&["--sample", "6"]), Selection::Sample { count: 6, turn: 0 });
         for words in [&["--turn", "3"][..], &["--turn", "3", "--list"], &["--sample", "six"]] {
             assert!(read(words).is_err(), "{words:?}");
         }

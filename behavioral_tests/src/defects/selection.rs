@@ -1,10 +1,7 @@
 //! Selects the defects that a run seeds. A sample follows from its turn alone, never from chance,
 //! so that every defect has its turn.
 
-use std::path::Path;
-use std::process::Command;
-
-use anyhow::{Context, Result, ensure};
+use anyhow::{Result, ensure};
 
 use super::Defect;
 
@@ -65,17 +62,4 @@ pub fn rotation(total: usize, count: usize, turn: u64) -> Vec<usize> {
     let turn = (turn % turns as u64) as usize;
     // Defects with similar names are alike, so each turn selects some from all over the list.
     (turn..total).step_by(turns).collect()
-}
-
-/// Returns the number of commits of the workspace at `root`. It rises with each change, and so
-/// serves as the turn.
-///
-/// # Errors
-/// If git fails.
-pub fn commits(root: &Path) -> Result<u64> {
-    let mut git = Command::new("git");
-    let output = git.args(["rev-list", "--count", "HEAD"]).current_dir(root).output();
-    let output = output.context("cannot run git")?;
-    ensure!(output.status.success(), "git rev-list: {}", String::from_utf8_lossy(&output.stderr));
-    String::from_utf8_lossy(&output.stdout).trim().parse().context("git rev-list gives a number")
 }
