@@ -27,13 +27,20 @@ pub enum Verdict {
     Broken(String),
 }
 
+/// The folders with the sources of the simulator, its checker and its clients.
+const SIMULATOR: [&str; 2] = ["tools", "behavioral_tests"];
+
 /// Interprets a run of the simulator.
 pub fn of_simulation(ended: &Ended) -> Verdict {
     match ended.code {
         Some(0) => Verdict::Missed,
         Some(1) => match ended.output.lines().find_map(failed_seed) {
             // A panic in the simulator's own sources is an error of the detector.
-            Some((_, what)) if what.starts_with("panicked at behavioral_tests/") => {
+            Some((_, what))
+                if SIMULATOR
+                    .iter()
+                    .any(|folder| what.starts_with(&format!("panicked at {folder}/"))) =>
+            {
                 Verdict::Broken(format!("the simulator itself {what}"))
             }
             Some((seed, what)) => {
