@@ -207,7 +207,7 @@ impl Client {
     /// Sends several commands at once without waiting: replies come in the order of the commands.
     pub fn send_all<W: AsRef<[u8]>>(&mut self, commands: &[Vec<W>]) -> Result<(), CallError> {
         self.check_open().map_err(CallError::NotSent)?;
-        let bytes: Vec<u8> = commands.iter().flat_map(|words| request(words)).collect();
+        let bytes = commands.iter().map(|words| request(words)).collect::<Vec<_>>().concat();
         self.write(&bytes).map_err(CallError::Unknown)
     }
 

@@ -285,8 +285,8 @@ async fn stream(a: &mut dyn Transport, b: &mut dyn Transport, lane: Lane, total:
 /// sent before.
 fn fill(a: &mut dyn Transport, lane: Lane) -> u64 {
     for number in 0.. {
-        let mut frame = numbered(number);
-        frame.resize(64 << 10, 0);
+        let mut frame = vec![0; 64 << 10];
+        frame[..8].copy_from_slice(&numbered(number));
         if a.send(B, lane, frame) == Sent::Dropped {
             return number;
         }

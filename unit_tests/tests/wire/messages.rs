@@ -408,11 +408,20 @@ fn nesting_has_an_end() {
 
 #[test]
 fn no_changed_byte_makes_a_panic_or_a_value_that_does_not_survive() {
+    let read = std::thread::scope(|scope| {
+        let low = scope.spawn(|| read_with_a_byte_changed_to(0..=127));
+        read_with_a_byte_changed_to(128..=255) + low.join().expect("the low bytes pass")
+    });
+    assert!(read > 10_000, "changed numbers and bytes are still values: {read}");
+}
+
+/// Sets each byte of each case to each of these, and returns how many of the results can be read.
+fn read_with_a_byte_changed_to(bytes: std::ops::RangeInclusive<u8>) -> u64 {
     let mut read = 0;
     for case in cases() {
         for at in 0..case.encoded.len() {
             let mut changed = case.encoded.clone();
-            for byte in 0..=255 {
+            for byte in bytes.clone() {
                 changed[at] = byte;
                 if (case.reads)(&changed).is_ok() {
                     assert!((case.survives)(&changed), "{}: {changed:x?}", case.name);
@@ -421,5 +430,5 @@ fn no_changed_byte_makes_a_panic_or_a_value_that_does_not_survive() {
             }
         }
     }
-    assert!(read > 10_000, "changed numbers and bytes are still values: {read}");
+    read
 }

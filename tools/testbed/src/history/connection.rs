@@ -76,7 +76,7 @@ impl Connection {
         let mut words: Vec<Vec<Bytes>> = commands.iter().map(Command::arguments).collect();
         for (command, words) in commands.iter().zip(&mut words) {
             if let (Command::Set(..), [_, _, value]) = (command, &mut words[..]) {
-                value.resize(value.len().max(self.padding), b' ');
+                value.extend(b" ".repeat(self.padding.saturating_sub(value.len())));
             }
         }
         match self.client.send_all(&words) {
