@@ -104,7 +104,11 @@ fn no_package_depends_on_a_higher_folder() {
     let all = FLOORS.iter().flat_map(|folder| files(&root().join(folder), "toml"));
     for path in all.filter(|path| path.ends_with("Cargo.toml")) {
         let package = manifest(&path);
-        let tables = ["dependencies", "build-dependencies"].map(|name| package.get(name));
+        // Cargo builds a program only for the tests of its own package, so the tests that start
+        // `raft` have their dependencies there.
+        let own_tests = (path != root().join("raft/Cargo.toml")).then_some("dev-dependencies");
+        let tables = [Some("dependencies"), Some("build-dependencies"), own_tests];
+        let tables = tables.map(|name| package.get(name?));
         for (name, needed) in tables.iter().flatten().filter_map(|each| each.as_table()).flatten() {
             let (base, needed) = match needed.get("workspace") {
                 Some(_) => (root(), &workspace["workspace"]["dependencies"][name]),
@@ -168,4 +172,34 @@ fn the_store_has_floors_and_no_circle() {
         imports.remove(&free);
     }
     assert!(imports.is_empty(), "a circle is among {:?}", imports.keys());
+}
+
+/// Manifests turn off the test programs and the passes over examples that would be empty.
+#[test]
+fn no_test_stands_where_cargo_does_not_look() {
+    let is_off = |target: &toml::Value, key| target.get(key) == Some(&false.into());
+    let mut looked_at = 0;
+    for (path, text) in sources() {
+        let is_package = |folder: &&Path| folder.join("Cargo.toml").exists();
+        let folder = path.ancestors().find(is_package).expect("a package");
+        let Ok(file) = path.strip_prefix(folder.join("src")) else { continue };
+        let package = manifest(&folder.join("Cargo.toml"));
+        let target = if file.starts_with("bin") || file == Path::new("main.rs") {
+            let name = if file.starts_with("bin") { file.file_stem() } else { folder.file_name() };
+            let mut bins =
+                package.get("bin").and_then(|bins| bins.as_array()).into_iter().flatten();
+            bins.find(|bin| bin["name"].as_str() == name.and_then(|name| name.to_str()))
+        } else {
+            package.get("lib")
+        };
+        let Some(target) = target else { continue };
+        let has_test = text.contains("#[test]") || text.contains("#[tokio::test");
+        assert!(!(has_test && is_off(target, "test")), "{path:?}: remove `test = false`");
+        let comments = text.lines().map(str::trim_start).filter(|line| line.starts_with("//"));
+        let mut openings = comments.filter_map(|line| line.split_once(" ```")).step_by(2);
+        let has_example = openings.any(|(_, language)| !["text", "console"].contains(&language));
+        assert!(!(has_example && is_off(target, "doctest")), "{path:?}: remove `doctest = false`");
+        looked_at += 1;
+    }
+    assert!(looked_at > FLOORS.len(), "the check would see nothing");
 }
