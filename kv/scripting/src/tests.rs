@@ -167,6 +167,48 @@ fn endless_scripts_end_in_the_round_in_which_they_always_did() {
     assert_eq!(rounds.collect::<Vec<_>>(), LOOPS);
 }
 
+/// Scripts like those of locks and counters, each with the sum of its steps over all delays.
+const USUAL: &[(&str, u32)] = &[
+    ("", 354_000),
+    (
+        "if redis.call('$2\\r\\nme\\r\\n') == ARGV[1] then return redis.call(':1\\r\\n') end",
+        492_500,
+    ),
+    (
+        "local token = redis.pcall('$-1\\r\\n') if not token or token ~= ARGV[1] then return end",
+        420_000,
+    ),
+    ("for i, word in ipairs(ARGV) do redis.call(word .. ':' .. i, '+OK\\r\\n') end", 1_589_890),
+    ("for i = 1, #ARGV do if tonumber(ARGV[2]) / 5 <= i then return i > 1 end end", 447_000),
+    (
+        "local count = tonumber(false) or -ARGV[2] return redis.call(count * 2, '+OK\\r\\n').ok",
+        464_500,
+    ),
+    ("redis.call(ARGV[3] == ARGV[4] and ARGV[5], ',1.5\\r\\n') return ARGV[3]", 518_500),
+    ("return redis.call('+OK\\r\\n')", 467_500),
+];
+
+/// The numbers are replicated state, too. The hook pays for many instructions at once, so a single
+/// one shows only with the delay that moves the end past a payment.
+#[test]
+fn usual_scripts_take_the_steps_that_they_always_did() {
+    // Two long strings are equal, and the third differs only in a byte that Lua does not hash.
+    let long = ["a".repeat(600), "a".repeat(600), "b".to_owned() + &"a".repeat(599)];
+    let engine = Engine::default();
+    let sums = USUAL.iter().map(|&(script, _)| {
+        let delayed = format!("for _ = 1, tonumber(ARGV[6]) do end {script}");
+        let steps = (0..500).map(|delay| {
+            let delay = delay.to_string();
+            let arguments = ["me", "12", &long[0], &long[1], &long[2], &delay].map(str::as_bytes);
+            let (reply, _, left) = run_with(&engine, &delayed, &arguments, MAX_STEPS);
+            assert!(!reply.starts_with('-'), "{script}: {reply}");
+            MAX_STEPS - left
+        });
+        (script, steps.sum())
+    });
+    assert_eq!(sums.collect::<Vec<_>>(), USUAL);
+}
+
 #[test]
 fn the_limit_may_strike_anywhere() {
     let script = "for i = 1, ARGV[1] do end local t = {} for i = 1, 40 do t = {t, t} end
