@@ -9,7 +9,6 @@ use store::{Store, arguments, transactions};
 const AT: At = At { index: LogIndex(1), place: 0, time: LogTime(0) };
 
 const TEN: &str = "for i = 1, 10 do redis.call('set', KEYS[i], ARGV[1]) end return 1";
-const NOT_SIMPLE: &str = "for i = 1, 10 do redis.call('set', KEYS[i], ARGV[1]) end return #{1}";
 const RELEASE: &str =
     "if redis.call('get', KEYS[1]) == ARGV[1] then return redis.call('del', KEYS[1]) end return 0";
 const KEYS: [&str; 10] = ["k0", "k1", "k2", "k3", "k4", "k5", "k6", "k7", "k8", "k9"];
@@ -34,19 +33,13 @@ fn ten_by_script(bencher: Bencher) {
     repeat(bencher, &[call(TEN, &KEYS, VALUE)], b":1\r\n");
 }
 
-/// With a table of its own, a script is not simple.
-#[divan::bench(sample_size = 2_000)]
-fn ten_by_script_in_lua(bencher: Bencher) {
-    repeat(bencher, &[call(NOT_SIMPLE, &KEYS, VALUE)], b":1\r\n");
-}
-
 #[divan::bench(sample_size = 2_000)]
 fn lock_and_release(bencher: Bencher) {
     let lock = encode(&["set", "lock", "me", "nx", "px", "30000"]);
     repeat(bencher, &[lock, call(RELEASE, &["lock"], "me")], b"+OK\r\n:1\r\n");
 }
 
-/// The least that a script which runs in Lua can cost more than [`ten_in_multi`].
+/// The least that [`ten_by_script`] can cost more than [`ten_in_multi`].
 #[divan::bench(sample_size = 2_000)]
 fn ten_in_bare_lua(bencher: Bencher) {
     let lua = Lua::new();
@@ -75,7 +68,7 @@ fn call(script: &str, keys: &[&str], argument: &str) -> Vec<u8> {
 fn repeat(bencher: Bencher, requests: &[Vec<u8>], expected: &[u8]) {
     let (mut store, mut reply) = (Store::new(), Vec::new());
     store.raise_level(Level::NEWEST);
-    for script in [TEN, NOT_SIMPLE, RELEASE] {
+    for script in [TEN, RELEASE] {
         store.apply(AT, &encode(&["script", "load", script]), &mut reply);
     }
     bencher.bench_local(|| {

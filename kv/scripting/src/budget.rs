@@ -9,9 +9,6 @@ pub const MAX_STEPS: u32 = 1 << 23;
 /// Number of bytes that are copied or allocated for one step.
 pub(crate) const BYTES_A_STEP: usize = 8;
 
-/// Number of instructions that are paid for at a time.
-pub(crate) const HOOK_PERIOD: u32 = 500;
-
 /// The price of moving a value between Lua and Rust.
 pub(crate) const VALUE: usize = 12;
 
@@ -53,13 +50,6 @@ impl Budget {
     /// As [`spend`](Budget::spend).
     pub fn spend_bytes(&self, bytes: usize) -> Result<(), Exhausted> {
         self.spend(VALUE + bytes / BYTES_A_STEP)
-    }
-
-    /// Returns the result of some work, and the steps that it has asked for.
-    pub(crate) fn measure<T>(&self, work: impl FnOnce() -> T) -> (T, usize) {
-        let before = self.0.get();
-        let result = work();
-        (result, usize::try_from(before.abs_diff(self.0.get())).unwrap_or(usize::MAX))
     }
 
     pub(crate) fn is_exhausted(&self) -> bool {

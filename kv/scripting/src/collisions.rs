@@ -20,15 +20,10 @@ pub struct Collisions {
 impl Collisions {
     /// Notes a long string in Lua's memory, and returns the steps that it took to put it there.
     pub fn price(&mut self, string: &[u8]) -> usize {
-        self.price_at(string, string.as_ptr().addr())
-    }
-
-    /// The same for a string elsewhere, with a number that it shares with just the equal ones.
-    pub fn price_at(&mut self, string: &[u8], address: usize) -> usize {
         let mut hashed = string.rchunks_exact(string.len() / 32 + 1).filter_map(<[u8]>::last);
         let hashed = std::array::from_fn(|_| hashed.next().copied().unwrap_or(0));
         let alike = self.alike.entry((string.len(), hashed)).or_default();
-        *alike += usize::from(self.addresses.insert(address));
+        *alike += usize::from(self.addresses.insert(string.as_ptr().addr()));
         2 * VALUE + alike.saturating_sub(1) * (1 + string.len() / 128)
     }
 }

@@ -4,13 +4,40 @@
 
 use std::collections::BTreeMap;
 
-use super::bytecode::{
-    ADD, BOOLEAN, CALL, CLOSURE, CONCAT, CONSTANT, FORLOOP, FORPREP, GETGLOBAL, HEADER, JMP, LE,
-    LOADK, LOADNIL, LT, MAX_WIDE, MOVE, NEWTABLE, NUMBER, POW, SETGLOBAL, SETLIST, SETTABLE,
-    STRING, TAILCALL, TFORLOOP, UNM, VARARG, fields, take, take_string, take_word, take_words,
-    wide,
-};
+const MOVE: u32 = 0;
+const LOADK: u32 = 1;
+const LOADNIL: u32 = 3;
+const GETGLOBAL: u32 = 5;
+const SETGLOBAL: u32 = 7;
+const SETTABLE: u32 = 9;
+const NEWTABLE: u32 = 10;
+const ADD: u32 = 12;
+const POW: u32 = 17;
+const UNM: u32 = 18;
+const CONCAT: u32 = 21;
+const JMP: u32 = 22;
+const LT: u32 = 24;
+const LE: u32 = 25;
+const CALL: u32 = 28;
+const TAILCALL: u32 = 29;
+const FORLOOP: u32 = 31;
+const FORPREP: u32 = 32;
+const TFORLOOP: u32 = 33;
+const SETLIST: u32 = 34;
+const CLOSURE: u32 = 36;
+const VARARG: u32 = 37;
 
+// The types of constants.
+const BOOLEAN: u8 = 1;
+const NUMBER: u8 = 3;
+const STRING: u8 = 4;
+
+/// Size of a dump's header, in bytes.
+const HEADER: usize = 12;
+/// An operand below this is a register; the others are constants, counted from here.
+const CONSTANT: u32 = 256;
+/// Maximum of the wide operand. That of a jump is its distance plus half of this.
+const MAX_WIDE: u32 = (1 << 18) - 1;
 /// Number of registers for a guard and its arguments. They lie above those of the function.
 const SCRATCH: u8 = 3;
 /// Number of registers that one step may fill.
@@ -23,6 +50,18 @@ pub fn insert(mut dump: &[u8]) -> Option<Vec<u8>> {
     Some(out)
 }
 
+fn take<const N: usize>(rest: &mut &[u8]) -> Option<[u8; N]> {
+    rest.split_off(..N)?.try_into().ok()
+}
+
+fn take_word(rest: &mut &[u8]) -> Option<u32> {
+    take(rest).map(u32::from_ne_bytes)
+}
+
+fn take_words(rest: &mut &[u8]) -> Option<Vec<u32>> {
+    (0..take_word(rest)?).map(|_| take_word(rest)).collect()
+}
+
 fn put_words(words: &[u32], out: &mut Vec<u8>) {
     out.extend((words.len() as u32).to_ne_bytes());
     out.extend(words.iter().flat_map(|word| word.to_ne_bytes()));
@@ -33,10 +72,8 @@ fn copy_word(rest: &mut &[u8], out: &mut Vec<u8>) -> Option<u32> {
 }
 
 fn copy_string(rest: &mut &[u8], out: &mut Vec<u8>) -> Option<()> {
-    let string = take_string(rest)?;
-    out.extend(string.len().to_ne_bytes());
-    out.extend(string);
-    Some(())
+    let length = usize::from_ne_bytes(*rest.first_chunk()?);
+    rest.split_off(..size_of::<usize>() + length).map(|string| out.extend(string))
 }
 
 /// Rewrites a function with those in it, and returns the number of its upvalues.
@@ -78,6 +115,15 @@ fn copy_debug_information(rest: &mut &[u8], places: &[u32], out: &mut Vec<u8>) -
         }
     }
     (0..copy_word(rest, out)?).try_for_each(|_| copy_string(rest, out))
+}
+
+/// Returns an instruction's operation and its operands A, B and C.
+fn fields(word: u32) -> [u32; 4] {
+    [word & 63, (word >> 6) & 255, word >> 23, (word >> 14) & 511]
+}
+
+fn wide(word: u32) -> u32 {
+    word >> 14
 }
 
 fn instruction(operation: u32, a: u32, b: u32, c: u32) -> u32 {

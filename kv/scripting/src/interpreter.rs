@@ -9,10 +9,9 @@ use mlua::{
     Table, Value, VmState,
 };
 
-use super::budget::{BYTES_A_STEP, Budget, HOOK_PERIOD};
+use super::budget::{BYTES_A_STEP, Budget};
 use super::collisions::LONG;
 use super::native::{Call, Context, FEW, Library, Outcome, Settings};
-use super::simple::{Journal, SimpleScript};
 use super::{
     Definitions, Host, Program, Run, Sha, compiler, header, json, msgpack, numbers, redis,
     registration, replies, strings, structs,
@@ -48,6 +47,9 @@ const HIDDEN: Library = &[
     ("cut", strings::cut),
 ];
 
+/// Number of instructions that are paid for at a time.
+const HOOK_PERIOD: u32 = 500;
+
 /// Bytes of garbage that are left alone, besides as many as are in use.
 const GARBAGE: usize = 128 << 10;
 
@@ -62,22 +64,14 @@ const OWN_FRAMES: usize = 24;
 pub struct Interpreter {
     /// `run` of `sandbox/run.lua`.
     entry: Function,
-    /// Programs by their SHA and whether they are libraries.
-    compiled: BTreeMap<(Sha, bool), Compiled>,
+    /// Programs by their SHA and whether they are libraries. With the source, since SHAs can collide.
+    compiled: BTreeMap<(Sha, bool), (Vec<u8>, RegistryKey)>,
     /// Size of all these sources, in bytes.
     sources: usize,
     context: Rc<Context>,
     /// Bytes in use after the last collection.
     kept: usize,
     lua: Lua,
-}
-
-#[derive(Debug)]
-struct Compiled {
-    /// SHAs can collide.
-    source: Vec<u8>,
-    function: RegistryKey,
-    simple: Option<SimpleScript>,
 }
 
 impl Interpreter {
@@ -137,17 +131,10 @@ impl Interpreter {
         self.compile(script, false).map(drop)
     }
 
-    fn cached(&self, program: Program, is_library: bool) -> Option<&Compiled> {
-        self.compiled
-            .get(&(program.sha, is_library))
-            .filter(|cached| cached.source == program.source)
-    }
-
     fn compile(&mut self, program: Program, is_library: bool) -> Result<Function, String> {
-        let cached = self.cached(program, is_library);
-        if let Some(function) =
-            cached.and_then(|cached| self.lua.registry_value(&cached.function).ok())
-        {
+        let cached = self.compiled.get(&(program.sha, is_library));
+        let cached = cached.filter(|(source, _)| source == program.source);
+        if let Some(function) = cached.and_then(|(_, key)| self.lua.registry_value(key).ok()) {
             return Ok(function);
         }
         let (name, kind) = if is_library {
@@ -158,9 +145,7 @@ impl Interpreter {
         let function = compiler::compile(&self.lua, header::split(program.source).1, name)
             .map_err(|message| format!("ERR Error compiling {kind}: {message}"))?;
         if let Ok(key) = self.lua.create_registry_value(&function) {
-            let simple = SimpleScript::of(&function.dump(false));
-            let compiled = Compiled { source: program.source.to_vec(), function: key, simple };
-            self.compiled.insert((program.sha, is_library), compiled);
+            self.compiled.insert((program.sha, is_library), (program.source.to_vec(), key));
             self.sources += program.source.len();
         }
         Ok(function)
@@ -190,36 +175,6 @@ impl Interpreter {
 
     /// Appends the reply, or else a part of it and returns the text of an error.
     pub fn run(
-        &mut self,
-        run: Run,
-        host: &mut dyn Host,
-        reply: &mut Vec<u8>,
-    ) -> Result<(), String> {
-        let mut journal = Journal::new(host);
-        match self.run_simply(run, &mut journal, reply) {
-            Some(()) => Ok(()),
-            None => self.run_in_lua(run, &mut journal, reply),
-        }
-    }
-
-    /// Appends the reply if the script needs no Lua for this run.
-    pub fn run_simply(
-        &mut self,
-        run: Run,
-        journal: &mut Journal,
-        reply: &mut Vec<u8>,
-    ) -> Option<()> {
-        if run.function.is_some() {
-            return None;
-        }
-        let compiled = match self.cached(run.program, false) {
-            Some(compiled) => compiled,
-            None => self.check(run.program).ok().and_then(|()| self.cached(run.program, false))?,
-        };
-        compiled.simple.as_ref()?.run(run, journal, self.budget(), reply)
-    }
-
-    pub fn run_in_lua(
         &mut self,
         run: Run,
         host: &mut dyn Host,
@@ -259,8 +214,7 @@ impl Interpreter {
         })??;
         let settings = self.context.settings();
         if succeeded {
-            let (is_resp3, budget) = (settings.is_resp3, self.budget());
-            return replies::Writer { is_resp3, budget, out: reply }.value(&result, 0);
+            return replies::write(&result, settings.is_resp3, self.budget(), reply);
         }
         let (mut text, place) = read_report(&result);
         if let Some(place) = place {

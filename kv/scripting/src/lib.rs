@@ -5,15 +5,13 @@
 //! `sandbox`, whose instructions count too, changes what a log entry does.
 //!
 //! - `budget`, `collisions`: the one limit of time and memory; `header`: a program's first line;
-//! - `compiler`, `bytecode`, `guards`: source to bytecode, with checks before some instructions;
+//! - `compiler`, `guards`: source to bytecode, with checks before some instructions;
 //! - `interpreter`: the Lua state; `sandbox/*.lua`: all that scripts see of it;
-//! - `simple`: a shortcut for scripts that need little of Lua;
 //! - `native`: functions in Rust that scripts call, namely those of `redis`, `registration`,
 //!   `strings` with `patterns`, `numbers`, `json`, `msgpack` and `structs`;
 //! - `replies`: RESP to Lua and back; `words`: a command for the host.
 
 mod budget;
-mod bytecode;
 mod collisions;
 mod compiler;
 mod guards;
@@ -27,7 +25,6 @@ mod patterns;
 mod redis;
 mod registration;
 mod replies;
-mod simple;
 mod strings;
 mod structs;
 #[cfg(test)]

@@ -22,7 +22,7 @@ pub const FEW: usize = 40;
 pub const MAX_DEPTH: usize = 200;
 
 /// The price of a call.
-pub const CALL: usize = 30;
+const CALL: usize = 30;
 
 /// Functions by their names.
 pub type Library = &'static [(&'static str, fn(&mut Call) -> Outcome)];

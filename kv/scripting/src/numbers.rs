@@ -6,9 +6,6 @@ use super::native::{Call, Failure, Library, Outcome};
 /// Number of digits from which every number can be read back.
 pub const EXACT: usize = 17;
 
-/// Number of digits with which Lua makes a string of a number.
-pub const OF_LUA: usize = 14;
-
 pub const MATH: Library = &[
     ("acos", |call| unary(call, libm::acos)),
     ("asin", |call| unary(call, libm::asin)),
@@ -54,8 +51,7 @@ pub fn print_exactly(number: f64) -> String {
     general(number, EXACT)
 }
 
-/// Returns whether a number is printed as an integer with `digits` significant digits.
-pub fn is_whole(number: f64, digits: usize) -> bool {
+fn is_whole(number: f64, digits: usize) -> bool {
     let whole = number as i64;
     (whole as f64).to_bits() == number.to_bits() && whole.unsigned_abs() < 10_u64.pow(digits as u32)
 }

@@ -3,7 +3,7 @@
 use mlua::Value;
 
 use super::native::{Call, Failure, Library, Outcome, number_of};
-use super::{Host, Words, replies, sha};
+use super::{Host, Words, numbers, replies, sha};
 
 pub const REDIS: Library = &[
     ("sha1hex", sha1hex),
@@ -19,7 +19,10 @@ const PCALL: u8 = 2;
 const ACL_CHECK: u8 = 3;
 
 /// The price of a command, without its bytes.
-pub const COMMAND: usize = 40;
+const COMMAND: usize = 40;
+
+/// Size that few commands and replies exceed, in bytes.
+const USUAL: usize = 256;
 
 /// The host of a run, and the memory of its last command and reply.
 pub struct Commands<'a> {
@@ -30,7 +33,7 @@ pub struct Commands<'a> {
 
 impl<'a> Commands<'a> {
     pub fn new(host: &'a mut dyn Host) -> Commands<'a> {
-        Commands { host, words: Words::new(), reply: Vec::new() }
+        Commands { host, words: Words::with_capacity(USUAL), reply: Vec::with_capacity(USUAL) }
     }
 
     /// `redis.call`, `redis.pcall` and `redis.acl_check_cmd`.
@@ -65,14 +68,20 @@ impl<'a> Commands<'a> {
         self.words.clear();
         for at in 0..call.count {
             let value = call.lend(at)?;
-            let wrong =
-                || Failure::reply("Lua redis lib command arguments must be strings or integers");
-            match number_of(&value) {
-                Some(number) => self.words.add_number(number, call.budget)?,
-                None => {
-                    self.words.add(&value.as_string().ok_or_else(wrong)?.as_bytes(), call.budget)?
-                }
+            if let Some(number) = number_of(&value) {
+                self.words
+                    .bytes
+                    .extend(numbers::print(number, numbers::EXACT, call.budget)?.bytes());
+            } else {
+                let wrong = || {
+                    Failure::reply("Lua redis lib command arguments must be strings or integers")
+                };
+                call.append(
+                    &mut self.words.bytes,
+                    &value.as_string().ok_or_else(wrong)?.as_bytes(),
+                )?;
             }
+            self.words.cut();
         }
         call.drop_arguments();
         Ok(())

@@ -7,9 +7,6 @@ use super::budget::{Budget, VALUE};
 use super::native::{Call, MAX_DEPTH, Outcome, fields, number_of, shape};
 use super::numbers;
 
-/// The price of looking for the tags in a table that a script returns.
-pub const TAGS: usize = 7 * VALUE;
-
 const UNREADABLE: &str = "the reply of the command is not RESP";
 
 /// Returns a table with one field, as for a status or an error.
@@ -39,8 +36,10 @@ pub fn put_line(kind: u8, text: &[u8], out: &mut Vec<u8>) {
 /// Takes a reply of the host from the front of `rest`.
 pub fn read(call: &Call, rest: &mut &[u8]) -> Outcome<Value> {
     call.budget.spend(VALUE)?;
-    let (kind, text) = take_line(rest)?;
-    let number = || number(text);
+    let line = rest.iter().position(|byte| *byte == b'\n').and_then(|end| rest.split_off(..=end));
+    let Some([kind, text @ .., _, _]) = line else { return Err(UNREADABLE.into()) };
+    let number =
+        || str::from_utf8(text).ok().and_then(|text| text.parse::<f64>().ok()).ok_or(UNREADABLE);
     let tag = |tag, value: Value| Ok(tagged(call.lua, tag, value)?);
     match (kind, call.settings.is_resp3) {
         (b'$' | b'*', true) if text == b"-1" => Ok(Value::Nil),
@@ -68,10 +67,10 @@ pub fn read(call: &Call, rest: &mut &[u8]) -> Outcome<Value> {
             let table = call.new_table()?;
             for _ in 0..number()? as usize {
                 let key = read(call, rest)?;
-                let value = if kind == b'%' { read(call, rest)? } else { Value::Boolean(true) };
+                let value = if *kind == b'%' { read(call, rest)? } else { Value::Boolean(true) };
                 call.set(&table, key, value)?;
             }
-            tag(if kind == b'%' { "map" } else { "set" }, Value::Table(table))
+            tag(if *kind == b'%' { "map" } else { "set" }, Value::Table(table))
         }
         (b'&', true) => {
             let table = call.new_table()?;
@@ -94,30 +93,23 @@ pub fn read(call: &Call, rest: &mut &[u8]) -> Outcome<Value> {
     }
 }
 
-/// Takes the first line of a reply, and returns its kind and its text.
-pub fn take_line<'a>(rest: &mut &'a [u8]) -> Outcome<(u8, &'a [u8])> {
-    let line = rest.iter().position(|byte| *byte == b'\n').and_then(|end| rest.split_off(..=end));
-    let Some([kind, text @ .., _, _]) = line else { return Err(UNREADABLE.into()) };
-    Ok((*kind, text))
-}
-
-pub fn number(text: &[u8]) -> Outcome<f64> {
-    Ok(str::from_utf8(text).ok().and_then(|text| text.parse().ok()).ok_or(UNREADABLE)?)
-}
-
-pub fn take_body<'a>(rest: &mut &'a [u8], length: f64) -> Outcome<&'a [u8]> {
+fn take_body<'a>(rest: &mut &'a [u8], length: f64) -> Outcome<&'a [u8]> {
     Ok(&rest.split_off(..length as usize + 2).ok_or(UNREADABLE)?[..length as usize])
 }
 
 /// Appends the result of a script.
-pub struct Writer<'a> {
-    pub is_resp3: bool,
-    pub budget: &'a Budget,
-    pub out: &'a mut Vec<u8>,
+pub fn write(value: &Value, is_resp3: bool, budget: &Budget, out: &mut Vec<u8>) -> Outcome {
+    Writer { is_resp3, budget, out }.value(value, 0)
+}
+
+struct Writer<'a> {
+    is_resp3: bool,
+    budget: &'a Budget,
+    out: &'a mut Vec<u8>,
 }
 
 impl Writer<'_> {
-    pub fn value(&mut self, value: &Value, depth: usize) -> Outcome {
+    fn value(&mut self, value: &Value, depth: usize) -> Outcome {
         match value {
             Value::String(string) => self.bulk(b'$', b"", &string.as_bytes()),
             Value::Boolean(yes) if self.is_resp3 => self.line(b'#', if *yes { b"t" } else { b"f" }),
@@ -134,7 +126,7 @@ impl Writer<'_> {
         }
     }
 
-    pub fn line(&mut self, kind: u8, text: &[u8]) -> Outcome {
+    fn line(&mut self, kind: u8, text: &[u8]) -> Outcome {
         self.budget.spend(VALUE + text.len())?;
         put_line(kind, text, self.out);
         Ok(())
@@ -144,7 +136,7 @@ impl Writer<'_> {
         self.line(kind, count.to_string().as_bytes())
     }
 
-    pub fn bulk(&mut self, kind: u8, prefix: &[u8], body: &[u8]) -> Outcome {
+    fn bulk(&mut self, kind: u8, prefix: &[u8], body: &[u8]) -> Outcome {
         self.budget.spend_bytes(body.len())?;
         self.header(kind, prefix.len() + body.len())?;
         [prefix, body, b"\r\n"].into_iter().for_each(|part| self.out.extend(part));
@@ -153,7 +145,7 @@ impl Writer<'_> {
 
     /// Appends the reply if the table stands for one without elements, and returns whether it did.
     fn tagged_scalar(&mut self, table: &Table) -> Outcome<bool> {
-        self.budget.spend(TAGS)?;
+        self.budget.spend(7 * VALUE)?;
         if let Value::String(text) = table.raw_get("err")? {
             self.budget.spend(text.as_bytes().len())?;
             self.line(b'-', without_line_end(until_zero(&text.as_bytes())))?;
