@@ -40,7 +40,7 @@ use crate::{Answer, Decision, Follower, Replica, RequestId, Role, State, Time, W
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Leader {
     progress: BTreeMap<NodeId, Progress>,
-    /// Index of this term's first entry, which has no commands. No read gets an index before it
+    /// Index of this term's first entry, which has no commands. No read runs before it is committed
     /// (paper, section 8).
     no_op: LogIndex,
     rounds: Rounds,

@@ -37,11 +37,6 @@
 //! [`leader`] · `voting` (elections, for all roles) · [`replica`] (facts that do not depend on the
 //! role) · [`raft`] (both together) · [`log`] · `quorum` · [`forgetful`] · `fast_election` (after a
 //! hint that the leader is gone) · `lending` (of entries, to who lacks some for an election) · [`input`], [`effects`] · [`config`], [`time`], [`random`].
-//!
-//! # What is missing
-//!
-//! Reads of a new leader while an earlier one may hold a lease ("Leases" in `docs/design.md`): they wait
-//! until it commits again.
 
 #![warn(clippy::wildcard_enum_match_arm)] // so that no new variant is handled by accident
 

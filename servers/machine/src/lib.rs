@@ -98,8 +98,9 @@ pub trait StateMachine: Send {
         self.next_due().is_some_and(|due| due <= now)
     }
 
-    /// Returns whether a command could change the reply to a query, in any state. If none could that
-    /// a new leader has not committed yet, the query need not wait for the old leader's lease.
+    /// Returns whether a command could change the reply to a query. No node asks this: all reads
+    /// wait until a new leader has committed an entry.
+    #[deprecated(note = "it is never called; remove your implementation")]
     fn may_change(&self, _command: &[u8], _query: &[u8]) -> bool {
         true
     }

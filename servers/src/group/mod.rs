@@ -7,7 +7,6 @@
 //!   knows the server;
 //! - [`requests`]: requests that wait; `proposals`: passing them to the rules; `forward`:
 //!   forwarding them to the leader; `read_index`: reads that run here although another node leads;
-//!   `inherited_reads`: reads that do not wait for an earlier lease;
 //!   `answers`: long replies to forwarded requests;
 //! - [`applier`]: applies committed entries to the state machine and returns outcomes to their
 //!   requests; [`sessions`]: commands that take effect exactly once;
@@ -23,7 +22,6 @@ pub mod api;
 pub mod applier;
 mod due;
 mod forward;
-mod inherited_reads;
 mod introductions;
 pub mod levels;
 pub mod orders;

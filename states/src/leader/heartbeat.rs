@@ -167,7 +167,7 @@ impl Leader {
             replica.send(*peer, Message::Heartbeat(heartbeat));
         }
         if for_reads {
-            self.reads.ask(self.rounds.latest, replica.commit_index.max(self.no_op));
+            self.reads.ask(self.rounds.latest, replica.commit_index);
         }
         self.count_echoes(replica); // its own included, which is all that a sole voter needs
     }

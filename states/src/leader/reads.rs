@@ -1,6 +1,6 @@
 //! Linearizable reads that do not enter the log: ReadIndex (thesis, section 6.4). One round of
 //! heartbeats serves all reads that waited when it started. Must never answer a read because of a
-//! round that was sent before the read arrived, nor with an index before this term's no-op entry.
+//! round that was sent before the read arrived, nor before this term's no-op entry is committed.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -78,11 +78,9 @@ impl Reads {
 impl Leader {
     /// Returns whether to start a round for reads: some wait, few rounds are under way, and the
     /// leader knows what is committed. "a leader must have the latest information on which entries
-    /// are committed" (paper, section 8). While it waits for an earlier lease, it asks at once: some
-    /// reads need not wait for their index.
+    /// are committed" (paper, section 8).
     pub(super) fn reads_want_round(&self, replica: &Replica) -> bool {
-        let is_ready = replica.commit_index >= self.no_op || self.leases.deferred_until().is_some();
-        self.reads.wait_for_round() && self.reads.may_ask() && is_ready
+        self.reads.wait_for_round() && self.reads.may_ask() && replica.commit_index >= self.no_op
     }
 
     /// Notes that a follower asks for an index. Returns it, if its reads need no round.
@@ -108,7 +106,7 @@ impl Leader {
         self.reads.readers.retain(|follower, reader| {
             let Some(progress) = self.progress.get(follower) else { return false };
             if reader.asks {
-                reader.awaited = replica.commit_index.max(self.no_op);
+                reader.awaited = replica.commit_index;
                 reader.asks = !all_have_index;
             }
             let commit = replica.commit_index.min(progress.matched());

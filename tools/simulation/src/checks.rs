@@ -38,10 +38,6 @@ pub struct Checks<M> {
     applied: BTreeMap<u64, u64>,
     /// The list after each command.
     seen: Vec<Seen>,
-    /// Each command of that list, with the term of its entry.
-    commands: Vec<(Term, Bytes)>,
-    /// Whether an entry has stated a lease.
-    has_leases: bool,
     /// Commands committed since the last `take_fresh`.
     fresh: Vec<Bytes>,
     /// A state machine apart from the nodes. It executes what is committed, once, in the order of
@@ -91,8 +87,6 @@ impl<M: StateMachine> Checks<M> {
             committed_in: Vec::new(),
             applied: BTreeMap::new(),
             seen: Vec::new(),
-            commands: Vec::new(),
-            has_leases: false,
             fresh: Vec::new(),
             reference: Witness::new(machine),
             aged: false,
@@ -154,8 +148,6 @@ impl<M: StateMachine> Checks<M> {
         };
         for entry in entries {
             let LogPosition { term, index } = entry.position;
-            self.has_leases |=
-                matches!(&entry.payload, Payload::Members(members) if members.lease > 0);
             link = chain(link ^ payload_hash(entry), &term.0.to_le_bytes());
             match self.find(entry.position).map(|known| known.chain) {
                 Some(known) if known == link => {}
@@ -362,7 +354,6 @@ impl<M: StateMachine> Checks<M> {
             let number = number_of(command);
             self.reference.apply(at, command, &mut Vec::new());
             self.aged = false;
-            self.commands.push((entry.position.term, command.clone()));
             self.fresh.push(own_part(command));
             self.seen.push(self.reference.seen());
             if self.applied.insert(number, self.seen.len() as u64).is_some() {
@@ -444,22 +435,12 @@ impl<M: StateMachine> Checks<M> {
             }
             Operation::OpenSession | Operation::Outcome { .. } | Operation::CloseSession(_) => 0,
         };
-        if length < floor + commands && !self.may_inherit(operation, length..floor) {
+        if length < floor + commands {
             return Err(format!(
                 "stale: an answer shows {length} commands, {floor} were there before it was asked"
             ));
         }
         Ok(())
-    }
-
-    /// Whether an inherited read may miss these commands: they are of earlier leaders, and do not concern it.
-    fn may_inherit(&self, operation: &Operation, mut missed: std::ops::Range<u64>) -> bool {
-        let Operation::Query(query) = operation else { return false };
-        self.has_leases
-            && missed.all(|place| {
-                let (term, command) = &self.commands[place as usize];
-                *term < self.newest_leader() && !self.reference.may_change(command, query)
-            })
     }
 
     fn list_of(&self, length: u64) -> Option<Seen> {

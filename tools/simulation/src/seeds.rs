@@ -11,7 +11,7 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread;
 
-use crate::coverage::{BATCH, OF_TIME};
+use crate::coverage::{BATCH, OF_TIME, RETIRED};
 use crate::settings::Kind;
 use crate::shrink::shrink;
 use crate::tally::Named;
@@ -144,7 +144,8 @@ impl Seeds {
         let seeds = self.range.end.saturating_sub(self.range.start);
         let timeless = OF_TIME.iter().all(|mark| total.coverage.of(*mark) == 0);
         let asked = |name: &&str| !timeless || OF_TIME.iter().all(|mark| mark.name() != *name);
-        let situations = total.coverage.missed().filter(asked);
+        let situations =
+            total.coverage.missed().filter(asked).filter(|name| *name != RETIRED.name());
         let missed: Vec<_> = situations.chain(total.faults.missed()).collect();
         let is_whole = seeds >= BATCH && self.without.is_empty() && self.nodes.is_none();
         if !is_whole || missed.is_empty() {

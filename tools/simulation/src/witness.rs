@@ -184,10 +184,6 @@ impl<M: StateMachine> StateMachine for Witness<M> {
         self.machine.is_due(query, now)
     }
 
-    fn may_change(&self, command: &[u8], query: &[u8]) -> bool {
-        self.machine.may_change(&command[own_start(command)..], query)
-    }
-
     fn fresh(&self) -> Witness<M> {
         Witness::new(self.machine.fresh())
     }

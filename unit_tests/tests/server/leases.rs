@@ -150,31 +150,20 @@ fn fail_over(bench: &mut Bench, last: &str) {
 }
 
 #[test]
-fn after_an_election_only_reads_of_what_is_in_doubt_wait_for_the_old_lease() {
+fn after_an_election_reads_wait_for_the_old_lease() {
     for node in [2, 3] {
         let mut bench = leased();
         fail_over(&mut bench, "a");
-        let [other, doubtful] = ["alarms", "all"].map(|text| bench.submit(node, vec![query(text)]));
-        bench.run_for(1);
-        assert_eq!((reply(&bench, other), reply(&bench, doubtful)), (Some("alarms=0"), None));
-        bench.run_for(150);
-        assert_eq!(reply(&bench, doubtful), Some("all=1"));
+        let read = bench.submit(node, vec![query("all")]);
+        bench.run_for(50);
+        assert_eq!(bench.outcome(read), None);
+        bench.run_for(100);
+        assert_eq!(reply(&bench, read), Some("all=1"));
     }
 }
 
-/// Another node may have been elected since.
 #[test]
-fn a_new_leader_that_nobody_hears_inherits_no_reads() {
-    let mut bench = leased();
-    fail_over(&mut bench, "a");
-    bench.isolate(2);
-    let read = bench.submit(2, vec![query("alarms")]);
-    bench.run_for(50);
-    assert_eq!(bench.outcome(read), None);
-}
-
-#[test]
-fn an_inherited_read_sees_nothing_that_is_due() {
+fn a_read_that_waited_for_the_old_lease_sees_nothing_that_is_due() {
     for node in [2, 3] {
         let mut bench = leased();
         bench.submit(1, vec![command("alarm 10")]);

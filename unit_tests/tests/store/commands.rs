@@ -356,17 +356,3 @@ fn a_snapshot_is_of_its_moment_however_the_store_changes_between_its_chunks() {
     assert_eq!((restored.len(), restored.digest()), (keys, digest));
     assert_eq!(run(&mut restored, "get key99999"), "$6\r\nbefore\r\n");
 }
-
-#[test]
-fn only_a_command_on_other_keys_certainly_changes_no_reply() {
-    let may_change = |command, query| Store::new().may_change(&request(command), &request(query));
-    for (command, query) in [("set a b", "get b"), ("mset a 1 b c", "mget c d")] {
-        assert!(!may_change(command, query), "{command}, {query}");
-    }
-    for query in ["get a", "mget b a", "ttl a", "dbsize", "keys b*", "watch b", "exec"] {
-        assert!(may_change("mset c 1 a 1", query), "{query}");
-    }
-    for command in ["flushall", "del b a", "exec", "unknown b"] {
-        assert!(may_change(command, "get a"), "{command}");
-    }
-}

@@ -58,10 +58,6 @@ impl StateMachine for History {
         query == b"alarms" && self.next_due().is_some_and(|due| due <= now)
     }
 
-    fn may_change(&self, command: &[u8], query: &[u8]) -> bool {
-        query != b"alarms" || command.starts_with(b"alarm ")
-    }
-
     fn fresh(&self) -> History {
         History::default()
     }

@@ -3,8 +3,8 @@
 
 use bytes::Bytes;
 use messages::{
-    Boot, Content, Envelope, Forward, ForwardOutcome, ForwardReply, LogIndex, LogTime, NodeId,
-    NotAppended, Operation, Origin, Term,
+    Boot, Content, Envelope, Forward, ForwardOutcome, ForwardReply, LogIndex, NodeId, NotAppended,
+    Operation, Origin, Term,
 };
 use states::{Answer, RequestId, Time};
 
@@ -12,7 +12,6 @@ use super::Server;
 use crate::group::api::{Batch, Outcome, Token};
 use crate::group::applier::{AsOf, Finished};
 use crate::group::forward::Replied;
-use crate::group::inherited_reads;
 use crate::group::proposals::{ask, refused, timed_out};
 use crate::group::read_index::{NEVER, end_of_patience, may_run_here};
 use crate::group::requests::{PeerCopy, Request, Requester, Stage};
@@ -130,7 +129,6 @@ impl<M: StateMachine> Server<M> {
     /// Handles what the rules answer to a request.
     pub(super) fn on_answer(&mut self, id: RequestId, answer: Answer) {
         let Some(request) = self.requests.get(id) else { return }; // a read may have timed out
-        let time = self.log_time.unwrap_or_default();
         match answer {
             Answer::Appended(position) => {
                 self.applier.wait_for(position, id);
@@ -139,12 +137,10 @@ impl<M: StateMachine> Server<M> {
             Answer::ReadAt(index) => match request.requester {
                 Requester::Peer { copy, .. } if request.operations.is_empty() => {
                     self.release(id);
+                    let time = self.log_time.unwrap_or_default();
                     self.reply_to_peer(copy, ForwardOutcome::ReadAt(index, time));
                 }
-                _ if index <= self.replica().commit_index() => {
-                    self.read_at(id, index, AsOf::Now, NEVER);
-                }
-                _ => self.inherit_or_read_at(id, index, AsOf::Now, time),
+                _ => self.read_at(id, index, AsOf::Now, NEVER),
             },
             Answer::NotLeader => self.not_appended(id),
             Answer::Busy => self.reply(id, refused(request, Outcome::Busy)),
@@ -177,23 +173,14 @@ impl<M: StateMachine> Server<M> {
         match self.copies.on_reply(&mut self.requests, (from, boot), reply, self.now) {
             Some((id, Replied::Outcome(outcome))) => self.reply(id, outcome),
             Some((question, Replied::ReadAt(index, time))) => {
+                let until = end_of_patience(self.now, self.replica());
                 self.questions.on_index(self.requests[question].arrived, index);
                 for read in self.questions.close(&self.requests, question) {
-                    self.inherit_or_read_at(read, index, AsOf::Then(time), time);
+                    self.read_at(read, index, AsOf::Then(time), until);
                 }
                 self.release(question);
             }
             None => {}
-        }
-    }
-
-    /// Lets a read run at once if it need not wait for `index`. Else it waits only for a while, as the log
-    /// of a deposed leader may never reach that index. `time` is the leader's.
-    fn inherit_or_read_at(&mut self, id: RequestId, index: LogIndex, as_of: AsOf, time: LogTime) {
-        let queries = &self.requests[id].operations;
-        match inherited_reads::as_of(queries, index, time, &self.raft, &self.applier) {
-            Some(inherited) => self.read_at(id, self.applied(), inherited, NEVER),
-            None => self.read_at(id, index, as_of, end_of_patience(self.now, self.replica())),
         }
     }
 
@@ -236,13 +223,6 @@ impl<M: StateMachine> Server<M> {
                 _ if expired => {} // may still be answered in this turn
                 Stage::Unplaced { .. } => self.requests.set(id, Stage::Unplaced { avoid: None }),
                 Stage::Forwarded(_) => self.recall(id),
-                // Asking itself again would cost a leader a round, and give the same index.
-                Stage::ReadAt(index, _)
-                    if self.log_time.is_some() && index <= self.replica().log().last().index =>
-                {
-                    let until = end_of_patience(self.now, self.replica());
-                    self.requests.set(id, Stage::ReadAt(index, until));
-                }
                 Stage::ReadAt(..) => self.leave_to_leader(id),
                 Stage::Asked | Stage::Appended(_) => {}
             }

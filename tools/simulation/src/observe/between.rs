@@ -150,12 +150,6 @@ impl<W: Workload> World<W> {
                 if reads && is_quick && server.replica().membership().voters.len() > 1 {
                     coverage.add(Mark::ReadByLease);
                 }
-                if reads
-                    && self.nodes[node].leads()
-                    && server.applied() < self.observed.nodes[node].no_op
-                {
-                    coverage.add(Mark::ReadInherited);
-                }
                 if asked.stale && server.machine().seen().length < self.checks.length() {
                     coverage.add(Mark::StaleRead);
                     let newest = self.checks.newest_leader();

@@ -80,10 +80,6 @@ impl<M: StateMachine> StateMachine for Watched<M> {
         self.machine.is_due(query, now)
     }
 
-    fn may_change(&self, command: &[u8], query: &[u8]) -> bool {
-        self.machine.may_change(command, query)
-    }
-
     fn fresh(&self) -> Watched<M> {
         Watched {
             machine: self.machine.fresh(),
