@@ -189,11 +189,12 @@ impl Stage {
         let (state, replica) = (raft.state(), &raft.replica);
         match self {
             Stage::Appended(position) if applied >= position.index => {
-                let term = replica.log().term_at(position.index);
-                match term.is_none_or(|term| term == position.term) {
-                    true => Some(Ok(Done::Stated(position))),
-                    false => Some(Err(NotDone::NotLeader)), // another entry took its place
-                }
+                Some(match replica.log().term_at(position.index) {
+                    Some(term) if term == position.term => Ok(Done::Stated(position)),
+                    Some(_) => Err(NotDone::NotLeader), // another entry took its place
+                    // An installed snapshot does not tell which entries it covers.
+                    None => Err(NotDone::Uncertain),
+                })
             }
             Stage::HandsOver(to) => match state.leader(replica)? {
                 leader if leader != replica.id => Some(Ok(Done::LedBy(leader))),

@@ -17,6 +17,7 @@ mod leases;
 mod local_reads;
 mod long_replies;
 mod node;
+mod orders;
 mod own_snapshots;
 mod requests;
 mod sessions;

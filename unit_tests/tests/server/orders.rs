@@ -1,0 +1,61 @@
+//! What a leader reports of an order.
+
+use std::sync::Arc;
+
+use messages::{Level, LogPosition, Membership, NodeId, SnapshotMeta};
+use servers::group::orders::{Done, NotDone, Order};
+use servers::group::server::Event;
+use servers::group::snapshots::SnapshotEvent;
+use servers::storage::snapshot_files::SnapshotFiles;
+use simulation::SimulatedDisk;
+use states::{Time, WallTime};
+
+use crate::cluster::Bench;
+use crate::snapshot_files::{OWNER, meta, part, snapshot_of};
+
+/// Orders node 1 to change the lease, and lets it append that. Returns the order's number.
+fn order_change(bench: &mut Bench) -> u64 {
+    let present = Membership::clone(bench.server(1).replica().membership());
+    let wanted = Arc::new(Membership { lease: 1_000, ..present });
+    let number = bench.server_mut(1).order(Order::Change(wanted));
+    bench.turn(1);
+    number
+}
+
+/// Node 1 installs a snapshot of node 2, which leads the next term and has replaced the last entry.
+fn install_snapshot_of_next_leader(bench: &mut Bench, level: Level) {
+    let server = bench.server_mut(1);
+    let last = server.replica().log().last();
+    let (from, term) = (NodeId(2), last.term.next());
+    let position = LogPosition { index: last.index.next(), term };
+    let file = snapshot_of(OWNER.cluster, position, vec![vec![1; 8]]);
+    let mut files = SnapshotFiles::new(SimulatedDisk::new(), OWNER.cluster);
+    let mut stored = files.store(from, &part(&file, position, 0, file.len())).unwrap();
+    let meta = SnapshotMeta { level, ..meta(position) };
+    stored.whole.as_mut().expect("all of it").meta = meta.clone();
+    let stored = SnapshotEvent::Stored { from, term, meta: meta.clone(), stored };
+    server.receive(Time(0), WallTime(0), [Event::Snapshot(stored)]);
+    server.restored(meta, server.fresh());
+    server.receive(Time(0), WallTime(0), [Event::Snapshot(SnapshotEvent::Restored)]);
+    server.apply();
+    assert_eq!(server.applied(), position.index);
+}
+
+#[test]
+fn a_change_is_done_when_its_entry_is_applied() {
+    let mut bench = Bench::newest(3);
+    let number = order_change(&mut bench);
+    let position = bench.server(1).replica().log().last();
+    assert_eq!(bench.server_mut(1).finished_orders(), []);
+    bench.run_for(10);
+    assert_eq!(bench.server_mut(1).finished_orders(), [(number, Ok(Done::Stated(position)))]);
+}
+
+#[test]
+fn a_change_whose_place_an_installed_snapshot_covers_is_uncertain() {
+    let mut bench = Bench::newest(3);
+    bench.isolate(1);
+    let number = order_change(&mut bench);
+    install_snapshot_of_next_leader(&mut bench, Level::NEWEST);
+    assert_eq!(bench.server_mut(1).finished_orders(), [(number, Err(NotDone::Uncertain))]);
+}
