@@ -10,8 +10,9 @@
 //!   `answers`: long replies to forwarded requests;
 //! - [`applier`]: applies committed entries to the state machine and returns outcomes to their
 //!   requests; [`sessions`]: commands that take effect exactly once;
-//! - `due`: no-op entries when only time passes; [`levels`]: raising the log's level; [`orders`]:
-//!   handing the leadership over, and changes of the members; `slow_disk`: when another node is to lead;
+//! - `due`: no-op entries when only time passes; [`orders`]: handing the leadership over, changing
+//!   the members and raising the level; [`levels`]: why the level was not raised; `slow_disk`: when
+//!   another node is to lead;
 //! - [`snapshots`]: when to take one, receiving and sending;
 //! - [`outbox`]: the work that a turn leaves to the driver; `peers`: what frames told about the
 //!   other nodes; `introductions`: nodes remember each other's starts; [`status`]: the server's view

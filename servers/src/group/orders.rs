@@ -1,5 +1,5 @@
-//! Orders of people to a leader: to hand over, and to change the members. Must never decide whether
-//! an order is allowed: the rules do.
+//! Orders of people to a leader: to hand over, to change the members, and to raise the log's level.
+//! Must never decide whether an order is allowed: the rules do.
 
 use std::collections::VecDeque;
 use std::fmt;
@@ -9,7 +9,7 @@ use messages::{Level, LogIndex, LogPosition, Membership, NodeId};
 use states::{Answer, Input, Raft, RequestId, Time};
 
 /// Identifies what an order asks of the rules. No request has this id.
-pub(crate) const ORDER: RequestId = RequestId(u64::MAX - 1);
+pub(crate) const ORDER: RequestId = RequestId(u64::MAX);
 
 /// An order to a leader.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -18,6 +18,8 @@ pub enum Order {
     HandOver(Option<NodeId>),
     /// Change the members to these, which were made from the present ones.
     Change(Arc<Membership>),
+    /// Raise the log's level to the newest that this program knows.
+    RaiseLevel,
 }
 
 /// Result of an order that was carried out.
@@ -28,6 +30,8 @@ pub enum Done {
     /// The entry at this position states the members. If it changes the voters, the leader goes on
     /// by itself.
     Stated(LogPosition),
+    /// The applied log has the newest level.
+    Raised,
 }
 
 /// Reason why an order was not carried out.
@@ -115,8 +119,14 @@ enum Stage {
 }
 
 impl Orders {
-    /// Adds an order that ends at `until`. Returns its number.
+    /// Adds an order that ends at `until`. Returns its number. An order to raise the level joins
+    /// one that is under way.
     pub fn add(&mut self, order: Order, until: Time) -> u64 {
+        if order == Order::RaiseLevel
+            && let Some(open) = self.open.iter().find(|open| open.order == order)
+        {
+            return open.number;
+        }
         let number = self.next;
         self.next += 1;
         self.open.push_back(Open { number, order, stage: Stage::Wanted, until });
@@ -133,13 +143,15 @@ impl Orders {
         self.open.iter().any(|open| matches!(open.order, Order::HandOver(_)))
     }
 
-    /// Returns what the next new order asks of the rules.
-    pub fn next_input(&mut self) -> Option<Input> {
-        let open = self.open.iter_mut().find(|open| open.stage == Stage::Wanted)?;
+    /// Returns what the next new order asks of the rules. `level` is that of the applied log.
+    pub fn next_input(&mut self, level: Level) -> Option<Input> {
+        let is_new = |open: &&mut Open| open.stage == Stage::Wanted && !open.is_met_by(level);
+        let open = self.open.iter_mut().find(is_new)?;
         open.stage = Stage::Asked;
         Some(match &open.order {
             Order::HandOver(to) => Input::HandOver(ORDER, *to),
             Order::Change(wanted) => Input::Change(ORDER, Arc::clone(wanted)),
+            Order::RaiseLevel => Input::Raise(ORDER, Level::NEWEST),
         })
     }
 
@@ -167,10 +179,10 @@ impl Orders {
     }
 
     /// Ends the orders of which something has come, or whose time is over.
-    pub fn settle(&mut self, now: Time, applied: LogIndex, raft: &Raft) {
+    pub fn settle(&mut self, now: Time, applied: LogIndex, level: Level, raft: &Raft) {
         self.open.retain(|open| {
             let late = (open.until <= now).then_some(Err(NotDone::Uncertain));
-            let result = open.stage.result(applied, raft).or(late);
+            let result = open.result(applied, level, raft).or(late);
             self.done.extend(result.map(|result| (open.number, result)));
             result.is_none()
         });
@@ -184,16 +196,26 @@ impl Orders {
     }
 }
 
-impl Stage {
-    fn result(self, applied: LogIndex, raft: &Raft) -> Option<Result<Done, NotDone>> {
+impl Open {
+    fn is_met_by(&self, level: Level) -> bool {
+        self.order == Order::RaiseLevel && level >= Level::NEWEST
+    }
+
+    fn result(
+        &self,
+        applied: LogIndex,
+        level: Level,
+        raft: &Raft,
+    ) -> Option<Result<Done, NotDone>> {
         let (state, replica) = (raft.state(), &raft.replica);
-        match self {
+        match self.stage {
+            _ if self.is_met_by(level) => Some(Ok(Done::Raised)),
             Stage::Appended(position) if applied >= position.index => {
                 Some(match replica.log().term_at(position.index) {
                     Some(term) if term == position.term => Ok(Done::Stated(position)),
-                    Some(_) => Err(NotDone::NotLeader), // another entry took its place
-                    // An installed snapshot does not tell which entries it covers.
-                    None => Err(NotDone::Uncertain),
+                    // An installed snapshot tells its level, but not which entries it covers.
+                    None if self.order != Order::RaiseLevel => Err(NotDone::Uncertain),
+                    _ => Err(NotDone::NotLeader), // another entry took its place
                 })
             }
             Stage::HandsOver(to) => match state.leader(replica)? {

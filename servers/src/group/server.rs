@@ -9,7 +9,7 @@ mod requests;
 mod snapshots;
 pub mod status;
 
-use messages::{Boot, Content, Envelope, Level, LogTime, NodeId, Term};
+use messages::{Boot, Content, Envelope, LogTime, NodeId, Term};
 use states::{Effects, Input, Raft, Replica, Role, Space, Time, WallTime, WriteId};
 
 use crate::group::answers::Answers;
@@ -18,7 +18,6 @@ use crate::group::applier::Applier;
 use crate::group::due::{NO_OP, NoOps};
 use crate::group::forward::Copies;
 use crate::group::introductions::Introductions;
-use crate::group::levels::{NotRaised, RAISING, Raising};
 use crate::group::orders::{Done, NotDone, ORDER, Order, Orders};
 use crate::group::outbox::{Job, Outbox, Parcels};
 use crate::group::peers::Peers;
@@ -75,7 +74,6 @@ pub struct Server<M> {
     sending: Sending,
     receiving: Receiving<M>,
     no_ops: NoOps,
-    raising: Raising,
     orders: Orders,
     slow_disk: SlowDisk,
     outbox: Outbox,
@@ -128,7 +126,6 @@ impl<M: StateMachine> Server<M> {
             no_ops: NoOps::default(),
             log_time: None,
             reads_left: 0,
-            raising: Raising::default(),
             orders: Orders::default(),
             slow_disk: SlowDisk::default(),
             settings,
@@ -158,14 +155,12 @@ impl<M: StateMachine> Server<M> {
         self.log_time = self.raft.log_time();
         let no_op = self.no_ops.input(self.now, self.no_op_deadline());
         self.step(no_op);
-        let raise = self.raising.input(self.applier.level());
-        self.step(raise);
         let disk = self.slow_disk.input(self.now, &self.raft.replica);
         self.step(disk);
         if self.state().role() == Role::Leader && self.slow_disk.hands_over(self.now) {
             self.order(Order::HandOver(None));
         }
-        while let Some(order) = self.orders.next_input() {
+        while let Some(order) = self.orders.next_input(self.applier.level()) {
             self.step(order);
         }
         self.introductions.repeat(self.now, &self.raft.replica, &self.peers);
@@ -190,8 +185,7 @@ impl<M: StateMachine> Server<M> {
                 self.time_out(id);
             }
         }
-        self.raising.settle(self.now, self.applier.applied(), self.applier.level());
-        self.orders.settle(self.now, self.applier.applied(), &self.raft);
+        self.orders.settle(self.now, self.applier.applied(), self.applier.level(), &self.raft);
         self.send_answers();
         let log = self.raft.replica.log();
         self.outbox.tasks.extend(self.snapshots.take_if_due(self.now, log, &mut self.applier));
@@ -213,7 +207,6 @@ impl<M: StateMachine> Server<M> {
             self.requests.deadline(),
             self.sending.deadline(),
             self.no_op_deadline(),
-            self.raising.deadline(),
             self.orders.deadline(),
             self.answers.deadline(),
             self.introductions.deadline(self.replica()),
@@ -247,17 +240,6 @@ impl<M: StateMachine> Server<M> {
     /// Returns the results since the last call, each with the number of its order.
     pub fn finished_orders(&mut self) -> Vec<(u64, Result<Done, NotDone>)> {
         self.orders.take_results()
-    }
-
-    /// Requests that the log's level becomes the newest that this program knows. [`Server::raised`]
-    /// returns the result.
-    pub fn want_newest_level(&mut self) {
-        self.raising.want(self.now + self.settings.client_timeout);
-    }
-
-    /// Returns the result of the request once it is known.
-    pub fn raised(&mut self) -> Option<Result<Level, NotRaised>> {
-        self.raising.take_result()
     }
 
     /// Hands over if this node leads, since it is about to stop. Until then it serves on.
@@ -397,7 +379,6 @@ impl<M: StateMachine> Server<M> {
         for (id, answer) in answers {
             match id {
                 NO_OP => self.on_no_op(answer),
-                RAISING => self.raising.on_answer(answer),
                 ORDER => self.orders.on_answer(answer),
                 _ => self.on_answer(id, answer),
             }

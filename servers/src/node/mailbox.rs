@@ -120,7 +120,7 @@ impl Mailbox {
     /// If this node does not lead, or a member is not heard or runs an older program; see
     /// [`NotRaised`] for the others.
     pub async fn raise_level(&self) -> Result<Level, NotRaised> {
-        self.ask(Question::Level).await.unwrap_or(Err(NotRaised::Stopped))
+        self.order(Order::RaiseLevel).await.map(|_| Level::NEWEST).map_err(NotRaised::of)
     }
 
     /// Gives an order to the leader, which this node must be, and waits for the result.

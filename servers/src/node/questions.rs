@@ -1,14 +1,11 @@
-//! What others ask of a node besides batches: snapshots, the newest level, the end of the log, and
-//! orders to the leader. The driver passes them to the server, and returns the results.
+//! What others ask of a node besides batches: snapshots, the end of the log, and orders to the
+//! leader. The driver passes them to the server, and returns the results.
 
-use std::collections::BTreeMap;
-
-use messages::{Level, LogIndex, LogPosition};
+use messages::{LogIndex, LogPosition};
 use states::Log;
 use tokio::sync::oneshot::Sender;
 
 use crate::group::api::{NoSnapshot, Snapshot};
-use crate::group::levels::NotRaised;
 use crate::group::orders::{Done, NotDone, Order};
 use crate::group::server::Server;
 use crate::machine::StateMachine;
@@ -24,8 +21,6 @@ pub enum Question {
     Snapshot(Sender<Result<Snapshot, NoSnapshot>>),
     /// A part of a snapshot's file.
     Part(PartQuestion),
-    /// The newest level.
-    Level(Sender<Result<Level, NotRaised>>),
     /// An order to the leader.
     Order(Order, Sender<Result<Done, NotDone>>),
 }
@@ -35,9 +30,8 @@ pub enum Question {
 pub struct OpenQuestions {
     /// Each with the index that its snapshot must cover.
     snapshots: Vec<(LogIndex, Sender<Result<Snapshot, NoSnapshot>>)>,
-    levels: Vec<Sender<Result<Level, NotRaised>>>,
-    /// By the number of the order.
-    orders: BTreeMap<u64, Sender<Result<Done, NotDone>>>,
+    /// Each with the number of its order, which several may share.
+    orders: Vec<(u64, Sender<Result<Done, NotDone>>)>,
 }
 
 impl OpenQuestions {
@@ -55,11 +49,7 @@ impl OpenQuestions {
                 None => send(to, Err(NoSnapshot::NothingApplied)),
             },
             Question::Part(part) => snapshot_thread.read(part),
-            Question::Level(to) => {
-                server.want_newest_level();
-                self.levels.push(to);
-            }
-            Question::Order(order, to) => drop(self.orders.insert(server.order(order), to)),
+            Question::Order(order, to) => self.orders.push((server.order(order), to)),
         }
     }
 
@@ -73,13 +63,9 @@ impl OpenQuestions {
                 self.snapshots.extract_if(.., |(index, _)| *index <= snapshot.position.index);
             done.for_each(|(_, to)| send(to, Ok(snapshot)));
         }
-        if let Some(result) = server.raised() {
-            self.levels.drain(..).for_each(|to| send(to, result));
-        }
         for (number, result) in server.finished_orders() {
-            if let Some(to) = self.orders.remove(&number) {
-                send(to, result);
-            }
+            let done = self.orders.extract_if(.., |(awaited, _)| *awaited == number);
+            done.for_each(|(_, to)| send(to, result));
         }
     }
 }

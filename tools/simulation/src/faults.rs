@@ -2,6 +2,7 @@
 //! that fail.
 
 use rand::RngExt;
+use servers::group::orders::Order;
 
 use crate::checks::Violation;
 use crate::network::{LinkId, Room};
@@ -41,7 +42,7 @@ impl<W: Workload> World<W> {
             Kind::WallJump => self.nodes[node].set_wall(&mut self.random),
             Kind::Raise => {
                 if let Some(leader) = self.nodes.iter().position(Node::leads) {
-                    self.nodes[leader].want_newest_level();
+                    self.nodes[leader].order(Order::RaiseLevel);
                     self.wake(leader);
                 }
             }

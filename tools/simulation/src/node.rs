@@ -241,13 +241,6 @@ impl<M: StateMachine> Node<M> {
         self.wall = random.random_range(-3_600_000_000..3_600_000_000);
     }
 
-    /// Asks its server to raise the log's level to the newest.
-    pub fn want_newest_level(&mut self) {
-        if let Some(up) = &mut self.up {
-            up.server.want_newest_level();
-        }
-    }
-
     /// Gives its server an order. Nobody waits for the result.
     pub fn order(&mut self, order: Order) {
         if let Some(up) = &mut self.up {

@@ -59,3 +59,41 @@ fn a_change_whose_place_an_installed_snapshot_covers_is_uncertain() {
     install_snapshot_of_next_leader(&mut bench, Level::NEWEST);
     assert_eq!(bench.server_mut(1).finished_orders(), [(number, Err(NotDone::Uncertain))]);
 }
+
+/// A cluster at the first level, whose leader has heard which levels the others know.
+fn at_first_level() -> Bench {
+    let mut bench = Bench::elected(3);
+    bench.run_for(100);
+    bench
+}
+
+#[test]
+fn orders_to_raise_the_level_share_one_entry() {
+    let mut bench = at_first_level();
+    let before = bench.server(1).replica().log().last().index;
+    let first = bench.server_mut(1).order(Order::RaiseLevel);
+    bench.turn(1);
+    assert_eq!(bench.server_mut(1).order(Order::RaiseLevel), first);
+    bench.run_for(100);
+    assert_eq!(bench.server_mut(1).finished_orders(), [(first, Ok(Done::Raised))]);
+    for node in [1, 2] {
+        let again = bench.server_mut(node).order(Order::RaiseLevel);
+        bench.turn(node);
+        assert_eq!(bench.server_mut(node).finished_orders(), [(again, Ok(Done::Raised))]);
+    }
+    assert_eq!(bench.server(1).replica().log().last().index, before.next());
+}
+
+#[test]
+fn an_installed_snapshot_tells_whether_the_level_was_raised() {
+    let lost = Err(NotDone::NotLeader);
+    for (level, expected) in [(Level::FIRST, lost), (Level::NEWEST, Ok(Done::Raised))] {
+        let mut bench = at_first_level();
+        bench.isolate(1);
+        let number = bench.server_mut(1).order(Order::RaiseLevel);
+        bench.turn(1);
+        assert_eq!(bench.server_mut(1).finished_orders(), []);
+        install_snapshot_of_next_leader(&mut bench, level);
+        assert_eq!(bench.server_mut(1).finished_orders(), [(number, expected)]);
+    }
+}

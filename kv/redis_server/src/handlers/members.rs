@@ -21,6 +21,7 @@ pub fn carried_out(_: &mut ConnectionState, call: Call) {
         Some(Ok(Done::Stated(position))) => {
             return reply::bulk(out, position.to_string().as_bytes());
         }
+        Some(Ok(Done::Raised)) => return reply::ok(out),
         Some(Err(Refused::Wrong(error))) => return reply::error(out, error),
         Some(Err(Refused::NotDone(why))) => *why,
         None => return reply::error(out, "ERR not allowed inside MULTI"),

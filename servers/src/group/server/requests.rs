@@ -145,7 +145,7 @@ impl<M: StateMachine> Server<M> {
             Answer::NotLeader => self.not_appended(id),
             Answer::Busy => self.reply(id, refused(request, Outcome::Busy)),
             Answer::Full => self.reply(id, refused(request, Outcome::Full)),
-            // Only to orders, and if the level is raised.
+            // Only to orders.
             Answer::Unheard(_)
             | Answer::Outdated(..)
             | Answer::HandsOver(_)
