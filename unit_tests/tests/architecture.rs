@@ -74,13 +74,17 @@ fn no_file_is_too_long_to_read() {
 }
 
 /// The lints forbid `unsafe` and require documentation of public items, but only in packages that
-/// inherit them.
+/// inherit them. `host/allocator` alone may allow `unsafe`, for single functions.
 #[test]
 fn every_package_takes_over_the_lints() {
+    let mut weaker = manifest(&root().join("Cargo.toml"))["workspace"]["lints"].clone();
+    weaker["rust"]["unsafe_code"] = "deny".into();
     for path in files(&root(), "toml").iter().filter(|path| path.ends_with("Cargo.toml")) {
-        let manifest = fs::read_to_string(path).expect("UTF-8");
-        if manifest.contains("[package]") && !path.parent().expect("a folder").ends_with("fuzz") {
-            assert!(manifest.contains("[lints]\nworkspace = true"), "{path:?}");
+        let text = fs::read_to_string(path).expect("UTF-8");
+        if path.ends_with("host/allocator/Cargo.toml") {
+            assert_eq!(manifest(path)["lints"], weaker);
+        } else if text.contains("[package]") && !path.ends_with("fuzz/Cargo.toml") {
+            assert!(text.contains("[lints]\nworkspace = true"), "{path:?}");
         }
     }
 }

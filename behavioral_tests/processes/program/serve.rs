@@ -89,20 +89,6 @@ fn a_signal_ends_it_with_0_and_what_was_answered_is_there_again() {
 }
 
 #[test]
-fn its_allocator_keeps_free_memory_for_100_ms_unless_told_otherwise() {
-    let cluster = Cluster::found(1);
-    for (given, expected) in [(None, "100"), (Some("7"), "7")] {
-        let mut command = cluster.serve(1);
-        command.env_remove("MIMALLOC_PURGE_DELAY").env("MIMALLOC_VERBOSE", "1");
-        let mut node = Process::start(command.envs(given.map(|ms| ("MIMALLOC_PURGE_DELAY", ms))));
-        node.log_where(|line| line.contains(" ready: "));
-        let mut log = node.log_so_far().iter().rev();
-        let told = log.find_map(|line| Some(line.split_once("option 'purge_delay':")?.1.trim()));
-        assert_eq!(told, Some(expected));
-    }
-}
-
-#[test]
 fn an_idle_node_gives_back_the_memory_of_its_former_log() {
     let cluster = Cluster::found(1);
     let mut command = cluster.serve(1);

@@ -1,7 +1,6 @@
 //! Gives free memory back to the kernel once writes have calmed down. mimalloc does that only while it
 //! is used, so a node that was filled and is then idle would keep the memory of its former log.
 
-use std::hint::black_box;
 use std::time::Duration;
 
 use messages::LogPosition;
@@ -23,16 +22,7 @@ pub async fn trim_when_calm(mailbox: Mailbox) {
         (base, bytes) = (status.log_base, status.log_bytes);
         if is_calm && trimmed != base {
             trimmed = base;
-            trim();
+            allocator::trim();
         }
-    }
-}
-
-/// mimalloc has no safe function for this, but frees all that it can before it lets an allocation fail
-/// (`_mi_malloc_generic`).
-fn trim() {
-    // More than the address space has left, but not so much that mimalloc refuses it without trying.
-    if let Ok(size) = usize::try_from(255_u64 << 40) {
-        let _ = black_box(&mut Vec::<u8>::new()).try_reserve_exact(size);
     }
 }
