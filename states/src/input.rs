@@ -137,5 +137,5 @@ pub enum Answer {
     /// one does not.
     Lags(NodeId),
     /// The members cannot be changed to this: without a voter, or with a change begun.
-    Senseless,
+    InvalidMembers,
 }

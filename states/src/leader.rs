@@ -4,9 +4,9 @@
 //!
 //! Its parts are `progress` (the replication to one follower), `replicate`, `commit`, `heartbeat`
 //! (rounds, and stepping down without a quorum), `reads` (the index for a read), `clock` (log
-//! time), `walls` (wall clocks), `space` (full disks), `levels` (members with different programs),
-//! `hand_over` (another node is to lead), `members` (changes of the members), `leases` (reads without
-//! a round), and `trust` (followers that may have forgotten what they promised).
+//! time), `wall_clocks`, `space` (full disks), `levels` (members with different programs),
+//! `hand_over` (another node is to lead), `members` (changes of the members), `leases` (reads
+//! without a round), and `trust` (followers that may have forgotten what they promised).
 
 mod clock;
 mod commit;
@@ -20,7 +20,7 @@ mod reads;
 mod replicate;
 mod space;
 mod trust;
-mod walls;
+mod wall_clocks;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -33,7 +33,7 @@ use self::leases::Leases;
 use self::members::Changes;
 use self::progress::Progress;
 use self::reads::Reads;
-use self::walls::Walls;
+use self::wall_clocks::WallClocks;
 use crate::{Answer, Decision, Follower, Replica, RequestId, Role, State, Time, WallTime, voting};
 
 /// Facts that only a leader needs.
@@ -53,7 +53,7 @@ pub struct Leader {
     hand_over: Option<Box<HandOver>>,
     changes: Changes,
     clock: LogClock,
-    walls: Walls,
+    wall_clocks: WallClocks,
     /// Index up to which entries are committed and also durable on this node.
     settled: LogIndex,
     /// Size of the entries after `settled`, in bytes. This node must keep them in memory.
@@ -88,7 +88,7 @@ impl Leader {
             hand_over: None,
             changes: Changes::default(),
             clock,
-            walls: Walls::start(replica.now),
+            wall_clocks: WallClocks::start(replica.now),
             settled,
             unsettled_bytes: commit::bytes_after(replica, settled),
         };
@@ -245,9 +245,9 @@ impl Leader {
         self.beat(replica);
         self.confirm_reads(replica);
         self.restore_trust(replica);
-        self.tend_members(replica);
+        self.advance_members(replica);
         self.replicate(replica);
-        self.tend_hand_over(replica);
+        self.advance_hand_over(replica);
         self.compact(replica);
     }
 

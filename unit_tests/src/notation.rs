@@ -136,7 +136,7 @@ pub fn answer(answer: &Answer) -> String {
         Answer::Changing => "another change is under way".to_owned(),
         Answer::OtherVersion(version) => format!("the members have version {version}"),
         Answer::Lags(voter) => format!("{} lags", node(*voter)),
-        Answer::Senseless => "senseless".to_owned(),
+        Answer::InvalidMembers => "invalid members".to_owned(),
     }
 }
 

@@ -96,7 +96,7 @@ impl Stage<'_> {
             | Answer::Changing
             | Answer::OtherVersion(_)
             | Answer::Lags(_)
-            | Answer::Senseless => {
+            | Answer::InvalidMembers => {
                 if waiting.operation == Operation::Read {
                     self.met.add(Mark::ReadRefused);
                 }

@@ -93,7 +93,7 @@ pub enum PreVotes {
     /// One action: a node times out, another one would vote for it, and it stands for election.
     AtOnce,
     /// Each message is an action of its own.
-    Apart,
+    Separate,
 }
 
 /// When a node's disk writes.
@@ -102,7 +102,7 @@ pub enum DiskPace {
     /// Within the action that causes the write.
     Prompt,
     /// At any later time, as an action of its own, while a crash may still come.
-    Apart,
+    Separate,
 }
 
 /// A request of a client or of an operator.
@@ -186,7 +186,7 @@ pub const PLAIN: Setting = Setting {
 
 /// The base of settings with clocks. An election timeout is two heartbeat intervals.
 const TIMED: Setting =
-    Setting { election: Micros(2), heartbeat: Micros(1), pre_votes: PreVotes::Apart, ..PLAIN };
+    Setting { election: Micros(2), heartbeat: Micros(1), pre_votes: PreVotes::Separate, ..PLAIN };
 
 /// All small worlds, the smallest first.
 pub const SETTINGS: &[Setting] = &[
@@ -194,8 +194,8 @@ pub const SETTINGS: &[Setting] = &[
         name: "M0",
         about: "a sole voter, two crashes, two writes: what is not durable never counts",
         voters: 1,
-        pre_votes: PreVotes::Apart,
-        disk: DiskPace::Apart,
+        pre_votes: PreVotes::Separate,
+        disk: DiskPace::Separate,
         clients: &[&[Write(1)], &[Write(2)]],
         bounds: Bounds { terms: 3, crashes: 2, repeats: 0, losses: 0, clocks: &[0] },
         marks: &[Mark::Elected, Mark::Committed, Mark::CrashLost],
@@ -242,7 +242,7 @@ pub const SETTINGS: &[Setting] = &[
     Setting {
         name: "M2",
         about: "as M1 with one write, disks that lag, and one crash that forgets what was not durable",
-        disk: DiskPace::Apart,
+        disk: DiskPace::Separate,
         clients: &[&[Write(1)]],
         bounds: Bounds { terms: 2, crashes: 1, repeats: 0, losses: 0, clocks: &[] },
         marks: &[Mark::Elected, Mark::CrashLost, Mark::VoteLostAndRepeated],
@@ -252,7 +252,7 @@ pub const SETTINGS: &[Setting] = &[
     Setting {
         name: "M2b",
         about: "as M2, from where n1 leads and all hold its no-op entry",
-        disk: DiskPace::Apart,
+        disk: DiskPace::Separate,
         clients: &[&[Write(1)]],
         prelude: Some(|play| {
             n1_leads(play);

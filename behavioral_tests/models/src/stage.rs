@@ -264,7 +264,7 @@ impl<'a> Stage<'a> {
     /// Whether writes may wait. Without another crash to come, that would only delay promises, which
     /// the network does as well.
     fn disks_lag(&self) -> bool {
-        self.setting.disk == DiskPace::Apart
+        self.setting.disk == DiskPace::Separate
             && self.world.used.crashes < self.setting.bounds.crashes
     }
 

@@ -32,7 +32,7 @@ fn nothing_is_broken_at_the_beginning_of_the_others() {
 /// Forbids term 2, which a second election reaches: so a rule is broken.
 const NO_SECOND_TERM: Setting = Setting {
     name: "no second term",
-    disk: DiskPace::Apart,
+    disk: DiskPace::Separate,
     clients: &[&[Operation::Write(1)]],
     undisturbed: Some(1),
     ..PLAIN
@@ -42,7 +42,7 @@ const NO_SECOND_TERM: Setting = Setting {
 static NO_SECOND_TERM_ALONE: Setting = Setting {
     name: "no second term, alone",
     voters: 1,
-    pre_votes: PreVotes::Apart,
+    pre_votes: PreVotes::Separate,
     bounds: Bounds { terms: 2, crashes: 1, repeats: 0, losses: 0, clocks: &[0] },
     ..NO_SECOND_TERM
 };

@@ -37,7 +37,7 @@ use crate::server::{Place, RedisServer};
 use crate::state::ConnectionState;
 use admission::Told;
 use ahead::Ahead;
-use requests::{Requests, scope_query};
+use requests::{Pipeline, scope_query};
 
 /// Number of bytes read ahead at which reading pauses while a batch is in flight.
 const MAX_AHEAD: usize = 256 << 10;
@@ -72,7 +72,7 @@ pub struct Connection<B> {
     place: Place,
     backend: Rc<B>,
     state: ConnectionState,
-    requests: Requests,
+    requests: Pipeline,
     ahead: Ahead,
     /// Whether the client has closed its side of the connection.
     ended: bool,
@@ -103,7 +103,7 @@ impl<B: Backend> Connection<B> {
         Connection {
             stream,
             state: ConnectionState::new(client),
-            requests: Requests::new(
+            requests: Pipeline::new(
                 place.server.settings.max_request,
                 backend.status().level,
                 login,

@@ -20,7 +20,7 @@ use states::{Micros, RequestId, Time};
 
 use crate::group::api::Outcome;
 use crate::group::proposals::refused;
-use crate::group::requests::{Avoid, Copy, Request, Requester, Requests, Stage};
+use crate::group::requests::{Avoid, ForwardedCopy, Request, Requester, Requests, Stage};
 
 /// Number of heartbeat intervals without a reply after which a forwarded read is sent again. A
 /// batch that enters the log waits twice as long, and twice as long again after each copy, so that
@@ -113,7 +113,7 @@ impl Copies {
             number,
             leader_term: term,
             operations: requests[id].operations.clone(),
-            first: requests.set_forwarded(id, Copy { number, to, term, boot, repeat }),
+            first: requests.set_forwarded(id, ForwardedCopy { number, to, term, boot, repeat }),
             takes_parts: true,
             batch: id.0,
             floor: requests.floor(),
@@ -178,7 +178,12 @@ impl Copies {
     }
 
     /// Returns the request that waits for a reply to this copy from this node.
-    fn awaited(&self, requests: &Requests, number: u64, to: NodeId) -> Option<(RequestId, Copy)> {
+    fn awaited(
+        &self,
+        requests: &Requests,
+        number: u64,
+        to: NodeId,
+    ) -> Option<(RequestId, ForwardedCopy)> {
         let id = self.out.get(&number)?.request;
         match requests.get(id)?.stage {
             Stage::Forwarded(copy) if copy.number == number && copy.to == to => Some((id, copy)),

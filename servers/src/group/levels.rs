@@ -60,7 +60,7 @@ impl NotRaised {
             | NotDone::Changing
             | NotDone::OtherVersion(_)
             | NotDone::Lags(_)
-            | NotDone::Senseless => NotRaised::NotLeader,
+            | NotDone::InvalidMembers => NotRaised::NotLeader,
         }
     }
 }

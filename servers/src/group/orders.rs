@@ -55,7 +55,7 @@ pub enum NotDone {
     /// No majority of the next voters has the log and answers. This one does not.
     Lags(NodeId),
     /// There would be no voter.
-    Senseless,
+    InvalidMembers,
     /// Too many writes wait.
     Busy,
     /// The disk is full.
@@ -77,7 +77,7 @@ impl fmt::Display for NotDone {
             NotDone::Changing => "another change is under way, or the leader is new",
             NotDone::OtherVersion(_) => "the members have changed meanwhile",
             NotDone::Lags(_) => "most of the next voters must have the log and answer",
-            NotDone::Senseless => "a cluster needs a voter",
+            NotDone::InvalidMembers => "a cluster needs a voter",
             NotDone::Busy => "too many writes wait",
             NotDone::Full => "no space left on the disk",
             NotDone::Uncertain => "no majority has taken it yet; it may still come",
@@ -171,7 +171,7 @@ impl Orders {
             Answer::Changing => NotDone::Changing,
             Answer::OtherVersion(version) => NotDone::OtherVersion(version),
             Answer::Lags(voter) => NotDone::Lags(voter),
-            Answer::Senseless => NotDone::Senseless,
+            Answer::InvalidMembers => NotDone::InvalidMembers,
         };
         let number = open.number;
         self.open.retain(|open| open.number != number);

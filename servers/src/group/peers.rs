@@ -18,11 +18,11 @@ struct Peer {
     /// Number of frames from it.
     frames: u64,
     /// The newest copy of a batch that this node has accepted from it.
-    copy: Option<Copy>,
+    copy: Option<AdmittedCopy>,
 }
 
 #[derive(Debug)]
-struct Copy {
+struct AdmittedCopy {
     boot: Boot,
     number: u64,
     takes_parts: bool,
@@ -43,10 +43,10 @@ impl Peers {
     pub fn admit(&mut self, from: NodeId, boot: Boot, forward: &Forward) -> bool {
         let Forward { number, takes_parts, .. } = *forward;
         let Some(peer) = self.0.get_mut(&from) else { return false };
-        let is_new = |seen: &Copy| (boot, number) > (seen.boot, seen.number);
+        let is_new = |seen: &AdmittedCopy| (boot, number) > (seen.boot, seen.number);
         let is_admitted = number > 0 && peer.copy.as_ref().is_none_or(is_new);
         if is_admitted {
-            peer.copy = Some(Copy { boot, number, takes_parts });
+            peer.copy = Some(AdmittedCopy { boot, number, takes_parts });
         }
         is_admitted
     }

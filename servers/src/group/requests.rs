@@ -39,7 +39,7 @@ pub struct Request {
     /// enter the log.
     copies: u32,
     /// The first copy that was sent to the present leader in its term.
-    first: Option<Copy>,
+    first: Option<ForwardedCopy>,
     /// Time when the first bytes of the batch were read.
     pub arrived: Time,
     /// Time when a reply is due, whatever is known by then.
@@ -98,7 +98,7 @@ pub enum Stage {
     /// another node should run it instead.
     ReadAt(LogIndex, Time),
     /// A copy was sent to the leader.
-    Forwarded(Copy),
+    Forwarded(ForwardedCopy),
 }
 
 /// A leader that refused a request or could not be reached.
@@ -114,7 +114,7 @@ pub struct Avoid {
 
 /// The one copy of a request whose reply is awaited.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Copy {
+pub struct ForwardedCopy {
     /// The number of the copy. Replies name it.
     pub number: u64,
     /// The leader that the copy was sent to.
@@ -296,10 +296,10 @@ impl Requests {
 
     /// Notes that a copy was sent. Returns the number of the first copy for the same leader and
     /// term. For a read, returns the number of this copy, since each copy of a read is executed.
-    pub fn set_forwarded(&mut self, id: RequestId, copy: Copy) -> u64 {
+    pub fn set_forwarded(&mut self, id: RequestId, copy: ForwardedCopy) -> u64 {
         self.set(id, Stage::Forwarded(copy));
         let request = self.waiting_mut(id);
-        let is_same = |first: &Copy| (first.to, first.term) == (copy.to, copy.term);
+        let is_same = |first: &ForwardedCopy| (first.to, first.term) == (copy.to, copy.term);
         request.first.take_if(|first| !is_same(first));
         if request.writes { request.first.get_or_insert(copy).number } else { copy.number }
     }
@@ -309,7 +309,10 @@ impl Requests {
         let request = self.waiting_mut(id);
         request.expires = request.expires.max(expires);
         if let Stage::Forwarded(copy) = request.stage {
-            self.set(id, Stage::Forwarded(Copy { repeat: copy.repeat.max(repeat), ..copy }));
+            self.set(
+                id,
+                Stage::Forwarded(ForwardedCopy { repeat: copy.repeat.max(repeat), ..copy }),
+            );
         }
     }
 

@@ -151,7 +151,7 @@ impl<M: StateMachine> Server<M> {
         }
         self.wake_requests();
         self.place_requests();
-        self.tend_transfer();
+        self.advance_transfer();
         self.log_time = self.raft.log_time();
         let no_op = self.no_ops.input(self.now, self.no_op_deadline());
         self.step(no_op);

@@ -17,6 +17,7 @@ use crate::group::server::{Event, Server};
 use crate::group::snapshots::SnapshotEvent;
 use crate::group::status::Leadership;
 use crate::machine::StateMachine;
+use crate::node::admin::OpenAdminRequests;
 use crate::node::alarm::Alarm;
 use crate::node::clock::{now, wall};
 use crate::node::ending::Ending;
@@ -25,7 +26,6 @@ use crate::node::history::{self, Happened};
 use crate::node::mailbox::Mailbox;
 use crate::node::notices::{self, Notices};
 use crate::node::polling::{self, Polling};
-use crate::node::questions::OpenQuestions;
 use crate::node::snapshot_thread::{Report, SnapshotThread};
 use crate::node::troubles::{Facts, Notice, Troubles};
 use crate::node::turn::{self, Edges, Moment};
@@ -70,7 +70,7 @@ pub struct Driver<M> {
     waiting: Waiting,
     events: Vec<Event>,
     leadership: Leadership,
-    questions: OpenQuestions,
+    admin_requests: OpenAdminRequests,
     /// The members to which there are connections.
     members: Arc<Membership>,
     notices: Notices,
@@ -89,7 +89,7 @@ impl<M: StateMachine + 'static> Driver<M> {
             waiting: Waiting::default(),
             events: Vec::new(),
             leadership,
-            questions: OpenQuestions::default(),
+            admin_requests: OpenAdminRequests::default(),
             members: Arc::default(),
             notices: Notices::default(),
             troubles,
@@ -184,13 +184,13 @@ impl<M: StateMachine + 'static> Driver<M> {
         turn::take(server, &mut edges, &mut self.events)?;
         self.follow_members();
         self.deliver(); // messages leave before commands are applied
-        for question in self.parts.mailbox.take_questions() {
-            self.questions.add(question, &mut self.parts.server, &self.parts.snapshot_thread);
+        for request in self.parts.mailbox.take_admin_requests() {
+            self.admin_requests.add(request, &mut self.parts.server, &self.parts.snapshot_thread);
         }
         self.apply()?;
         self.publish(); // before the replies: a client with a reply can see its effects
         self.deliver();
-        self.questions.answer(&mut self.parts.server);
+        self.admin_requests.answer(&mut self.parts.server);
         Ok(())
     }
 

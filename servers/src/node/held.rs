@@ -25,9 +25,9 @@ impl HeldSnapshot {
     }
 }
 
-/// A question for a part of a snapshot in place, and the channel for its bytes.
+/// A request for a part of a snapshot in place, and the channel for its bytes.
 #[derive(Debug)]
-pub struct PartQuestion {
+pub struct PartRequest {
     pub(crate) held: HeldSnapshot,
     pub(crate) offset: u64,
     pub(crate) length: usize,

@@ -12,9 +12,9 @@ use crate::group::api::{Batch, NoSnapshot, Outcome, Snapshot, Status};
 use crate::group::levels::NotRaised;
 use crate::group::orders::{Done, NotDone, Order};
 use crate::group::status::Leadership;
-use crate::node::held::{HeldSnapshot, PartQuestion};
+use crate::node::admin::AdminRequest;
+use crate::node::held::{HeldSnapshot, PartRequest};
 use crate::node::history::History;
-use crate::node::questions::Question;
 
 /// A handle to a running server. Clones share one queue.
 #[derive(Clone, Debug)]
@@ -39,7 +39,7 @@ struct Shared {
 #[derive(Debug, Default)]
 struct Queue {
     letters: Vec<Letter>,
-    questions: Vec<Question>,
+    admin_requests: Vec<AdminRequest>,
     /// All clients' connections have ended.
     is_left: bool,
     closed: bool,
@@ -89,7 +89,7 @@ impl Mailbox {
     /// Returns the positions of the last `count` entries in the node's log, oldest first, or
     /// nothing if the server has ended.
     pub async fn log_tail(&self, count: usize) -> Vec<LogPosition> {
-        self.ask(|answer| Question::Tail(count, answer)).await.unwrap_or_default()
+        self.ask(|answer| AdminRequest::Tail(count, answer)).await.unwrap_or_default()
     }
 
     /// Requests a snapshot of what the node has applied now, unless there is one already, and waits
@@ -98,7 +98,7 @@ impl Mailbox {
     /// # Errors
     /// If nothing was applied yet, the disk is full, or the node stops.
     pub async fn snapshot(&self) -> Result<Snapshot, NoSnapshot> {
-        self.ask(Question::Snapshot).await.unwrap_or(Err(NoSnapshot::Stopped))
+        self.ask(AdminRequest::Snapshot).await.unwrap_or(Err(NoSnapshot::Stopped))
     }
 
     /// Reads at most `length` bytes at `offset` of a snapshot's file, on the snapshot thread. Returns
@@ -110,7 +110,7 @@ impl Mailbox {
         length: usize,
     ) -> Option<Vec<u8>> {
         let held = held.clone();
-        self.ask(|bytes| Question::Part(PartQuestion { held, offset, length, bytes })).await?
+        self.ask(|bytes| AdminRequest::Part(PartRequest { held, offset, length, bytes })).await?
     }
 
     /// Raises the log's level to the newest that this program knows, and waits until that is done.
@@ -128,7 +128,7 @@ impl Mailbox {
     /// # Errors
     /// If the order was not carried out, or it is not known whether it will be.
     pub async fn order(&self, order: Order) -> Result<Done, NotDone> {
-        self.ask(|answer| Question::Order(order, answer)).await.unwrap_or(Err(NotDone::Stopped))
+        self.ask(|answer| AdminRequest::Order(order, answer)).await.unwrap_or(Err(NotDone::Stopped))
     }
 
     /// Returns a receiver that is notified when the leader, the term or the role changes, as this
@@ -182,9 +182,9 @@ impl Mailbox {
         mem::take(&mut lock(&self.shared.queue).letters)
     }
 
-    /// Takes all questions.
-    pub(super) fn take_questions(&self) -> Vec<Question> {
-        mem::take(&mut lock(&self.shared.queue).questions)
+    /// Takes all requests that are no batches.
+    pub(super) fn take_admin_requests(&self) -> Vec<AdminRequest> {
+        mem::take(&mut lock(&self.shared.queue).admin_requests)
     }
 
     /// Publishes the server's status. Only for the server.
@@ -202,22 +202,22 @@ impl Mailbox {
         let mut queue = lock(&self.shared.queue);
         queue.closed = true;
         let letters = mem::take(&mut queue.letters);
-        queue.questions.clear(); // dropping the channels tells those who wait
+        queue.admin_requests.clear(); // dropping the channels tells those who wait
         drop(queue);
         for (_, sender) in letters {
             let _ = sender.send(Outcome::Stopped); // the receiver may be gone
         }
     }
 
-    /// Adds a question, and waits for the answer. Returns `None` if the server has ended.
-    async fn ask<T>(&self, question: impl FnOnce(oneshot::Sender<T>) -> Question) -> Option<T> {
+    /// Adds a request, and waits for the answer. Returns `None` if the server has ended.
+    async fn ask<T>(&self, request: impl FnOnce(oneshot::Sender<T>) -> AdminRequest) -> Option<T> {
         let (sender, answer) = oneshot::channel();
         {
             let mut queue = lock(&self.shared.queue);
             if queue.closed {
                 return None;
             }
-            queue.questions.push(question(sender));
+            queue.admin_requests.push(request(sender));
         }
         self.wake();
         answer.await.ok()

@@ -2,7 +2,7 @@
 //!
 //! In reading order:
 //! - [`creation`]: creates a cluster's data folders; [`start`]: opens one and starts the threads;
-//! - [`mailbox`]: takes clients' requests, and other `questions`; [`held`]: snapshots that they read;
+//! - [`mailbox`]: takes clients' requests, and those of `admin`; [`held`]: snapshots that they read;
 //! - [`directory`]: the other nodes; [`gate`]: checks their frames;
 //! - [`turn`]: the order in which every driver runs a server; [`driver`]: the driver of real nodes,
 //!   [`clock`]: its clocks, `alarm`: its timer, `polling`: when it does not sleep, `ending`: its end;
@@ -10,6 +10,7 @@
 //! - `notices` and [`troubles`]: log lines for people; [`history`]: what the node remembers of
 //!   elections.
 
+mod admin;
 mod alarm;
 pub mod clock;
 pub mod creation;
@@ -22,7 +23,6 @@ pub mod history;
 pub mod mailbox;
 mod notices;
 mod polling;
-mod questions;
 pub mod snapshot_thread;
 pub mod start;
 pub mod survivor;

@@ -15,7 +15,7 @@ use messages::SnapshotMeta;
 
 use crate::group::snapshots::{Replicated, SnapshotEvent, Task, restore};
 use crate::machine::StateMachine;
-use crate::node::held::PartQuestion;
+use crate::node::held::PartRequest;
 use crate::storage::snapshot_files::{SnapshotFiles, Whole};
 use crate::storage::{Disk, OpenError, WalError};
 
@@ -38,7 +38,7 @@ pub enum Report<M> {
 enum Order<M> {
     Task(Task),
     Restore(Whole, Replicated<M>),
-    Read(PartQuestion),
+    Read(PartRequest),
 }
 
 /// A handle to the thread, for the node's thread.
@@ -98,9 +98,9 @@ impl<M: StateMachine + 'static> SnapshotThread<M> {
         self.order(order);
     }
 
-    /// Queues a question for a part of a snapshot.
-    pub fn read(&self, question: PartQuestion) {
-        self.order(Order::Read(question));
+    /// Queues a request for a part of a snapshot.
+    pub fn read(&self, request: PartRequest) {
+        self.order(Order::Read(request));
     }
 
     fn order(&self, order: Order<M>) {
@@ -166,7 +166,7 @@ impl<M: StateMachine, D: Disk, W: Fn()> Side<M, D, W> {
             match order {
                 Some(Order::Task(task)) => self.perform(task)?,
                 Some(Order::Restore(whole, fresh)) => self.restore(&whole, fresh)?,
-                Some(Order::Read(question)) => self.read(question),
+                Some(Order::Read(request)) => self.read(request),
                 None => {
                     if let Some(taken) = self.snapshot_files.go_on()? {
                         self.tell(Report::Event(SnapshotEvent::Taken(taken)));
@@ -185,8 +185,8 @@ impl<M: StateMachine, D: Disk, W: Fn()> Side<M, D, W> {
 
     /// Reads a part of a snapshot for a client. If that fails, only the client is told: the node may
     /// never need this file.
-    fn read(&mut self, question: PartQuestion) {
-        let PartQuestion { held, offset, length, bytes } = question;
+    fn read(&mut self, request: PartRequest) {
+        let PartRequest { held, offset, length, bytes } = request;
         let position = held.snapshot.position;
         self.snapshot_files.hold(position, held.holder());
         let read = self.snapshot_files.read(position, offset, length).unwrap_or_else(|error| {

@@ -68,7 +68,7 @@ impl Leader {
     }
 
     /// Asks the successor to stand as soon as it has the whole log, or gives up.
-    pub(super) fn tend_hand_over(&mut self, replica: &mut Replica) {
+    pub(super) fn advance_hand_over(&mut self, replica: &mut Replica) {
         let Some(hand_over) = &mut self.hand_over else { return };
         let (to, asked) = (hand_over.to, hand_over.asked);
         if replica.now >= hand_over.until {

@@ -135,7 +135,7 @@ impl Leader {
             return;
         }
         if let Some(progress) = self.progress.get_mut(&from) {
-            self.walls.note(replica, from, WallTime(reply.wall), replica.now);
+            self.wall_clocks.note(replica, from, WallTime(reply.wall), replica.now);
             progress.on_echo(reply.round, reply.full);
             if progress.on_level(reply.level, replica.now) && reply.level < replica.log.level() {
                 replica.decide(Decision::Outdated(from));

@@ -60,7 +60,7 @@ impl Leader {
             return Answer::Outdated(replica.id, replica.log.level());
         }
         if wanted.is_joint() || wanted.voters.is_empty() || wanted.lease > LONGEST_LEASE {
-            return Answer::Senseless;
+            return Answer::InvalidMembers;
         }
         if wanted.voters == present.voters {
             let mut next = Membership { version: present.version + 1, ..(*wanted).clone() };
@@ -91,7 +91,7 @@ impl Leader {
         let is_ready = |voter| voter == replica.id || self.keeps_up(replica, voter);
         if !quorum::is_majority(&next_voters, is_ready) {
             let lags = next_voters.into_iter().find(|voter| !is_ready(*voter));
-            return lags.map_or(Answer::Senseless, Answer::Lags);
+            return lags.map_or(Answer::InvalidMembers, Answer::Lags);
         }
         let before = Arc::clone(replica.membership());
         let answer = self.append_members(replica, members.towards(next_voters));
@@ -119,7 +119,7 @@ impl Leader {
 
     /// Goes on with what the members state: ends a change, lets learners vote, or takes a change
     /// back that takes too long.
-    pub(super) fn tend_members(&mut self, replica: &mut Replica) {
+    pub(super) fn advance_members(&mut self, replica: &mut Replica) {
         self.let_former_members_go(replica);
         if replica.commit_index < self.no_op {
             return;

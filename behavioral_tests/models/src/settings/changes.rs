@@ -87,7 +87,7 @@ pub(super) const C4: Setting = Setting {
 pub(super) const C5: Setting = Setting {
     name: "C5",
     about: "as C2, with disks that lag and one crash",
-    disk: DiskPace::Apart,
+    disk: DiskPace::Separate,
     clients: &[&[Change(&[1])]],
     prelude: Some(|play| {
         play.campaign(1);

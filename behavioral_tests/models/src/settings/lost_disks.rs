@@ -37,7 +37,7 @@ pub(super) const E1B: Setting = Setting {
 pub(super) const E1C: Setting = Setting {
     name: "E1c",
     about: "as E1b with two terms, disks that lag, and one crash of any node",
-    disk: DiskPace::Apart,
+    disk: DiskPace::Separate,
     bounds: Bounds { crashes: 1, ..PLAIN.bounds },
     ..E1B
 };

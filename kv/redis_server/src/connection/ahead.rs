@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 
 use states::{Micros, Time};
 
-use super::requests::Requests;
+use super::requests::Pipeline;
 
 /// Time after the first read of a chunk within which further reads count as the same arrival.
 const SAME_ARRIVAL: Micros = Micros(1000);
@@ -32,7 +32,7 @@ impl Ahead {
     }
 
     /// Moves requests into `requests` until that is full or nothing is left.
-    pub fn read(&mut self, requests: &mut Requests) {
+    pub fn read(&mut self, requests: &mut Pipeline) {
         while !requests.is_full() {
             let Some(chunk) = self.chunks.front_mut() else { return };
             let mut rest = &chunk.bytes[chunk.read..];

@@ -38,7 +38,7 @@ struct Held {
     scope: Option<Scope>,
     /// Size of what the store executes for the request, in bytes, and whether that is a command.
     part: (usize, bool),
-    /// Offset of the request's end in `Requests::bytes`.
+    /// Offset of the request's end in `Pipeline::bytes`.
     end: usize,
     /// Size of all transactions that are executed up to this request, in bytes.
     executed: usize,
@@ -115,7 +115,7 @@ impl Holds {
 }
 
 /// Complete requests that are not answered yet, and the beginning of the next one.
-pub struct Requests {
+pub struct Pipeline {
     pub parser: Parser,
     /// All requests, as encoded in the log.
     bytes: Vec<u8>,
@@ -136,11 +136,11 @@ pub struct Requests {
     parked: Option<(Ask, Time)>,
 }
 
-impl Requests {
+impl Pipeline {
     /// Creates an empty collection. `max_request` is the maximum size of a request, and of a
     /// transaction, in bytes. The log has reached at least `level`.
-    pub fn new(max_request: usize, level: Level, login: Rc<Login>) -> Requests {
-        Requests {
+    pub fn new(max_request: usize, level: Level, login: Rc<Login>) -> Pipeline {
+        Pipeline {
             parser: Parser::new(max_request),
             bytes: Vec::new(),
             alone: None,
@@ -198,7 +198,7 @@ impl Requests {
     }
 
     /// Returns the question for which the next request waits, if all before it are answered. The
-    /// caller must pass the result to [`on_request`](Requests::on_request).
+    /// caller must pass the result to [`on_request`](Pipeline::on_request).
     pub fn take_parked(&mut self) -> Option<(Ask, Time)> {
         self.parked.take_if(|_| self.held.is_empty())
     }
@@ -208,7 +208,7 @@ impl Requests {
         self.held.last().map_or((0, 0), |last| (last.end, last.executed))
     }
 
-    /// Like [`on_request`](Requests::on_request), with a shortcut for the usual request.
+    /// Like [`on_request`](Pipeline::on_request), with a shortcut for the usual request.
     fn on_new_request(&mut self, at: Time) {
         let ((begin, executed), end) = (self.held_sizes(), self.bytes.len());
         let Some(command) = self.admission.usual(&self.transactions, &self.bytes[begin..]) else {

@@ -5,7 +5,7 @@ use store::arguments::Arguments;
 use store::categories::FAST;
 use store::reply;
 
-use super::requests::Requests;
+use super::requests::Pipeline;
 use crate::server::RedisServer;
 use crate::server::adjustable::{SLOWLOG_LENGTH, SLOWLOG_THRESHOLD};
 use crate::server::roster::Client;
@@ -20,7 +20,7 @@ const SECRET: [&str; 5] = ["auth", "hello", "acl|", "config|set", "command|getke
 
 /// Records a batch if it was slow. Its requests took their time together, so one stands for all,
 /// unless all are asked for.
-pub fn note(server: &RedisServer, client: &Client, requests: &Requests, took: Micros) {
+pub fn note(server: &RedisServer, client: &Client, requests: &Pipeline, took: Micros) {
     let threshold = server.adjustable.get(SLOWLOG_THRESHOLD);
     if !(0..=took.0 as i64).contains(&threshold) {
         return;

@@ -49,7 +49,7 @@ pub fn carried_out(_: &mut ConnectionState, call: Call) {
             "TRYAGAIN most of the next voters must have the log and answer; node {} does not",
             name(node)
         ),
-        NotDone::Senseless => "ERR a cluster needs a voter".into(),
+        NotDone::InvalidMembers => "ERR a cluster needs a voter".into(),
         NotDone::Busy => "TRYAGAIN too many writes wait".into(),
         NotDone::Full => "OOM no space left on the disk".into(),
         NotDone::Uncertain => "UNCERTAIN no majority has it yet; see `raft member list`".into(),

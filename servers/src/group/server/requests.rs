@@ -153,7 +153,7 @@ impl<M: StateMachine> Server<M> {
             | Answer::Changing
             | Answer::OtherVersion(_)
             | Answer::Lags(_)
-            | Answer::Senseless => {}
+            | Answer::InvalidMembers => {}
         }
     }
 

@@ -62,7 +62,7 @@ impl<M: StateMachine> Server<M> {
     }
 
     /// Continues the present transfer to a follower, or begins the next.
-    pub(super) fn tend_transfer(&mut self) {
+    pub(super) fn advance_transfer(&mut self) {
         let failed = self.sending.give_up(self.now, self.raft.state());
         self.step(failed);
         let (term, logged) = (self.replica().term(), self.replica().log().bytes() as u64);

@@ -9,51 +9,51 @@ use crate::group::api::{NoSnapshot, Snapshot};
 use crate::group::orders::{Done, NotDone, Order};
 use crate::group::server::Server;
 use crate::machine::StateMachine;
-use crate::node::held::PartQuestion;
+use crate::node::held::PartRequest;
 use crate::node::snapshot_thread::SnapshotThread;
 
-/// A question, with the channel for its answer.
+/// A request, with the channel for its answer.
 #[derive(Debug)]
-pub enum Question {
+pub enum AdminRequest {
     /// The positions of this number of the log's last entries.
     Tail(usize, Sender<Vec<LogPosition>>),
     /// A snapshot of what is applied now.
     Snapshot(Sender<Result<Snapshot, NoSnapshot>>),
     /// A part of a snapshot's file.
-    Part(PartQuestion),
+    Part(PartRequest),
     /// An order to the leader.
     Order(Order, Sender<Result<Done, NotDone>>),
 }
 
-/// The questions that wait for the server.
+/// The requests that wait for the server.
 #[derive(Default)]
-pub struct OpenQuestions {
+pub struct OpenAdminRequests {
     /// Each with the index that its snapshot must cover.
     snapshots: Vec<(LogIndex, Sender<Result<Snapshot, NoSnapshot>>)>,
     /// Each with the number of its order, which several may share.
     orders: Vec<(u64, Sender<Result<Done, NotDone>>)>,
 }
 
-impl OpenQuestions {
-    /// Answers a question, or passes it on.
+impl OpenAdminRequests {
+    /// Answers a request, or passes it on.
     pub fn add<M: StateMachine + 'static>(
         &mut self,
-        question: Question,
+        request: AdminRequest,
         server: &mut Server<M>,
         snapshot_thread: &SnapshotThread<M>,
     ) {
-        match question {
-            Question::Tail(count, to) => send(to, tail(server.replica().log(), count)),
-            Question::Snapshot(to) => match server.want_snapshot() {
+        match request {
+            AdminRequest::Tail(count, to) => send(to, tail(server.replica().log(), count)),
+            AdminRequest::Snapshot(to) => match server.want_snapshot() {
                 Some(index) => self.snapshots.push((index, to)),
                 None => send(to, Err(NoSnapshot::NothingApplied)),
             },
-            Question::Part(part) => snapshot_thread.read(part),
-            Question::Order(order, to) => self.orders.push((server.order(order), to)),
+            AdminRequest::Part(part) => snapshot_thread.read(part),
+            AdminRequest::Order(order, to) => self.orders.push((server.order(order), to)),
         }
     }
 
-    /// Answers the questions for which the server has results.
+    /// Answers the requests for which the server has results.
     pub fn answer<M: StateMachine>(&mut self, server: &mut Server<M>) {
         if server.take_found_no_room() {
             self.snapshots.drain(..).for_each(|(_, to)| send(to, Err(NoSnapshot::NoSpace)));

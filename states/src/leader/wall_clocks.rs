@@ -23,7 +23,7 @@ const HEARTBEATS: u64 = 10;
 /// What a leader knows of the nodes' wall clocks. All are compared with the leader's monotonic
 /// clock.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(super) struct Walls {
+pub(super) struct WallClocks {
     heard: BTreeMap<NodeId, Heard>,
     /// Microseconds by which each clock that was heard lately is ahead of the median.
     off: BTreeMap<NodeId, i64>,
@@ -43,10 +43,10 @@ struct Heard {
     highest_before: i64,
 }
 
-impl Walls {
+impl WallClocks {
     /// Creates the state of a new leader, which has not heard any clock.
-    pub fn start(now: Time) -> Walls {
-        Walls { heard: BTreeMap::new(), off: BTreeMap::new(), next: now, may_tell: now }
+    pub fn start(now: Time) -> WallClocks {
+        WallClocks { heard: BTreeMap::new(), off: BTreeMap::new(), next: now, may_tell: now }
     }
 
     /// Records a reading of a node's wall clock. Zero means that the node did not tell it.
@@ -102,7 +102,7 @@ fn ahead(wall: u64, now: Time) -> i64 {
 impl Leader {
     /// Returns by how many microseconds a node's wall clock is ahead of the median of all.
     pub(crate) fn clock_ahead(&self, node: NodeId) -> Option<i64> {
-        self.walls.off.get(&node).copied()
+        self.wall_clocks.off.get(&node).copied()
     }
 
     /// Compares all clocks, once in each heartbeat interval. Appends an entry that records their
@@ -111,29 +111,29 @@ impl Leader {
     /// nodes are heard and their clocks differ, neither is preferred.
     pub(super) fn compare_clocks(&mut self, replica: &mut Replica) {
         let now = replica.now;
-        if now < self.walls.next {
+        if now < self.wall_clocks.next {
             return;
         }
-        self.walls.next = now + replica.config.heartbeat;
-        self.walls.note(replica, replica.id, replica.wall, now);
-        let Some((low, high)) = self.walls.middle(replica, now) else {
-            self.walls.off.clear();
+        self.wall_clocks.next = now + replica.config.heartbeat;
+        self.wall_clocks.note(replica, replica.id, replica.wall, now);
+        let Some((low, high)) = self.wall_clocks.middle(replica, now) else {
+            self.wall_clocks.off.clear();
             return;
         };
         let time = self.log_time(replica);
         let said = ahead(time.0.saturating_add_signed(replica.log.wall_ahead()), now);
         let median = said.clamp(low, high);
         let off = |(node, ahead): (NodeId, i64)| (node, ahead.saturating_sub(median));
-        self.walls.off = self.walls.recent(replica, now).map(off).collect();
-        let wrong = self.walls.off.iter().filter(|(_, off)| off.unsigned_abs() > WRONG);
+        self.wall_clocks.off = self.wall_clocks.recent(replica, now).map(off).collect();
+        let wrong = self.wall_clocks.off.iter().filter(|(_, off)| off.unsigned_abs() > WRONG);
         replica.wrong_clocks = wrong.map(|(node, off)| WrongClock::new(*node, *off)).collect();
         let payload = Payload::Clock(now.0.saturating_add_signed(median));
         if replica.log.level() >= Level::SECOND
             && median.abs_diff(said) > TOLERATED
-            && now >= self.walls.may_tell
+            && now >= self.wall_clocks.may_tell
             && self.refusal(replica, &payload).is_none()
         {
-            self.walls.may_tell = now + PACE;
+            self.wall_clocks.may_tell = now + PACE;
             self.append(replica, payload);
         }
     }
