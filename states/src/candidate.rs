@@ -68,7 +68,8 @@ impl Candidate {
                 State::Candidate(self)
             }
             // "While waiting for votes, a candidate may receive an AppendEntries RPC from another
-            // server claiming to be leader" (paper, section 5.2): of this term, so it is one.
+            // server claiming to be leader" (paper, section 5.2). The message has this node's term,
+            // so its sender has won the election.
             Message::AppendEntries(_) | Message::Heartbeat(_) => {
                 Follower::new(replica).on_message(replica, from, message)
             }

@@ -136,6 +136,7 @@ pub enum Answer {
     /// The members are not changed: no majority of the next voters has the log and answers. This
     /// one does not.
     Lags(NodeId),
-    /// The members cannot be changed to this: without a voter, or with a change begun.
+    /// The members cannot be changed to these: they have no voter, are in the middle of a change,
+    /// or have too long a lease.
     InvalidMembers,
 }

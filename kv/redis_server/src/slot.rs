@@ -18,9 +18,10 @@ pub enum Slot {
     Once(Once),
     /// The server itself, by executing this command.
     Own(&'static Command),
-    /// None, since the request is invalid. [`refuse`] appends the error.
+    /// No part answers, since the request is invalid. [`refuse`] appends the error.
     Invalid,
-    /// None, since the request was not let in. The error has taken the place of its bytes.
+    /// No part answers, since the client may not make this request. The connection has stored the
+    /// error reply in place of the request's bytes.
     Denied {
         /// Whether the connection closes, since its login holds no longer.
         ends: bool,

@@ -58,7 +58,7 @@ pub struct Series {
     /// Name of the series.
     pub series: &'static str,
     pub points: Vec<Point>,
-    /// Reason why the series ends before the last value of the cause.
+    /// Why the series stopped before all its points were measured; `None` if it is complete.
     pub ended: Option<String>,
 }
 

@@ -195,7 +195,7 @@ fn a_stopped_node_answers_so_and_frees_its_folder() {
     let mailbox = node.mailbox().clone();
     let begun = Instant::now();
     node.shutdown().unwrap();
-    assert!(begun.elapsed() < Duration::from_secs(5), "the contract's limit (section 6)");
+    assert!(begun.elapsed() < Duration::from_secs(5), "a node stops within five seconds");
     assert_eq!(block_on(mailbox.submit(batch(vec![add()]))), Outcome::Stopped);
     drop(cluster.start(1)); // the folder is not locked; the drop stops the node
     drop(cluster.start(1));
@@ -262,7 +262,7 @@ fn a_stop_answers_what_it_cannot_finish() {
     }
     let begun = Instant::now();
     alone.shutdown().unwrap();
-    assert!(begun.elapsed() < Duration::from_secs(5), "the contract's limit (section 6)");
+    assert!(begun.elapsed() < Duration::from_secs(5), "a node stops within five seconds");
     assert!(matches!(client.join().unwrap(), Outcome::Uncertain { position: Some(_) }));
 }
 
