@@ -9,7 +9,7 @@ pub mod transactions;
 use machine::{Applied, Chunks, StateMachine, Unreadable};
 use messages::{Level, LogTime};
 
-use crate::commands::{self, databases, table};
+use crate::commands::{databases, table};
 use crate::keyspace::store::{Draws, Store};
 use crate::keyspace::view::View;
 use crate::memory::hasher;
@@ -93,10 +93,6 @@ impl StateMachine for Store {
             let view = View { scope, ..self.view() };
             keys.any(|key| view.pair(key).is_some_and(|pair| pair.is_due(now)))
         })
-    }
-
-    fn may_change(&self, command: &[u8], query: &[u8]) -> bool {
-        commands::may_share_keys(command, query)
     }
 
     fn fresh(&self) -> Store {
