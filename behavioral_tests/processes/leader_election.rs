@@ -8,9 +8,7 @@ use std::time::{Duration, Instant};
 
 use client::{Client, Reply};
 
-use crate::common::cluster::{
-    CALM, Cluster, Info, ask, await_some, bulk, is_refused, is_uncertain, ok,
-};
+use crate::common::cluster::{Cluster, Info, ask, await_some, bulk, is_refused, is_uncertain, ok};
 
 /// Collects the leaders of each term from the log lines of all nodes.
 fn leaders_by_term(cluster: &mut Cluster) -> BTreeMap<u64, BTreeSet<usize>> {

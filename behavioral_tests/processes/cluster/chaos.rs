@@ -27,7 +27,10 @@ fn what_clients_see_while_links_and_processes_fail_is_linearizable() {
         without: kinds::FURTHER.into(),
     });
     let report = report.unwrap_or_else(|error| panic!("{error:#}"));
-    assert!(report.failures.is_empty(), "{:#?}\n{report}", report.failures);
+    // The rate depends on the tests that run beside this one.
+    let is_rate = |failure: &String| failure.contains("operations a second");
+    assert!(report.failures.iter().all(is_rate), "{:#?}\n{report}", report.failures);
+    assert!(report.load.acknowledged >= 300, "too few operations\n{report}");
     assert!(report.faults.values().sum::<u64>() > 3, "too few faults\n{report}");
 }
 
