@@ -27,8 +27,10 @@ def new_path(
     path: str, old: dict[str, str], new: dict[str, str], additions: set[str]
 ) -> Iterator[str]:
     now, owner = new[path], parent(path)
-    is_part = "." in path or now.removeprefix("hidden ").startswith("variant ")
-    if is_part and old.get(owner, "").endswith(" exhaustive"):
+    is_variant = now.removeprefix("hidden ").startswith("variant ")
+    if is_variant and owner.startswith("~"):
+        return  # nobody can write a pattern for an enum that has no path
+    if ("." in path or is_variant) and old.get(owner, "").endswith(" exhaustive"):
         yield f"{path} is new in an exhaustive type, which breaks users' literals and patterns"
     elif now.startswith("required ") and owner in old:
         yield f"{path} is new and has no default, which breaks users' impls"

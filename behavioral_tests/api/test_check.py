@@ -17,7 +17,8 @@ pub struct Closed { a: u8 }
 pub struct Growing { pub a: u8 }
 pub enum Choice { A, B(u8) }
 pub trait Machine { fn apply(&self); fn idle(&self) {} }
-mod far { pub struct Unnamed { pub b: u8 } }
+mod far { pub struct Unnamed { pub b: u8 } pub enum Passed { On } }
+pub fn pass(_: far::Passed) {}
 pub fn make(plain: Plain) -> far::Unnamed { far::Unnamed { b: plain.a } }
 impl Closed { pub fn get(&self) -> u8 { self.a } }
 """
@@ -49,6 +50,7 @@ ALLOWED = [
     ("pub fn make(plain: Plain)", "type Same = Plain; pub const fn make(plain: Same)"),
     ("mod far", "#[doc(hidden)] pub mod shared { pub struct Any; } mod far"),
     ("#[derive(Clone)]", "#[derive(Clone, Debug)]"),
+    ("Passed { On", "Passed { Off(u8), On"),
 ]
 
 

@@ -93,16 +93,18 @@ fn action<const HIGH: usize, const LOW: usize>(handler: Handler) -> Action {
     }
 }
 
+type ActionOf = fn(Handler) -> Action;
+
 macro_rules! actions {
     ($($number:literal)*) => {{
-        const fn sixteen<const HIGH: usize>() -> [fn(Handler) -> Action; 16] {
+        const fn sixteen<const HIGH: usize>() -> [ActionOf; 16] {
             [$(action::<HIGH, $number>),*]
         }
         [$(sixteen::<$number>()),*]
     }};
 }
 
-static ACTIONS: [[fn(Handler) -> Action; 16]; 16] = actions!(0 1 2 3 4 5 6 7 8 9 10 11 12 13 14 15);
+static ACTIONS: [[ActionOf; 16]; 16] = actions!(0 1 2 3 4 5 6 7 8 9 10 11 12 13 14 15);
 
 fn frozen(row: &Row) -> Command {
     let number = rows().position(|other| other.name == row.name).expect("one of the rows");

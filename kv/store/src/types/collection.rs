@@ -83,8 +83,9 @@ impl Type for Collection {
     fn requests(&self, room: usize, _: &mut Option<String>, put: &mut dyn FnMut(&[&[u8]])) {
         /// More than the lengths and the score of an element take in a request.
         const FRAMING: usize = 48;
+        type WordsOf = fn(Element) -> Vec<Vec<u8>>;
         put(&[b"DEL", self.key()]);
-        let (name, words_of): (_, fn(Element) -> Vec<Vec<u8>>) = match self.kind() {
+        let (name, words_of): (_, WordsOf) = match self.kind() {
             Kind::Hash => ("HSET", |each| vec![each.member.into(), each.value.into()]),
             Kind::List => ("RPUSH", |each| vec![each.member.into()]),
             Kind::Set => ("SADD", |each| vec![each.member.into()]),

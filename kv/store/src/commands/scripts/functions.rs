@@ -106,7 +106,7 @@ fn at_most_one(arguments: &Arguments, subcommand: &str) -> Result {
 }
 
 fn flush(store: &mut Store, call: &mut Call) -> Result {
-    at_most_one(&mut call.arguments, "flush")?;
+    at_most_one(&call.arguments, "flush")?;
     store.scripts.libraries =
         is_flush_mode(&mut call.arguments).then(Libraries::default).ok_or(BAD_FUNCTION_FLUSH)?;
     reply::ok(call.reply);
@@ -125,7 +125,7 @@ fn dump(store: &mut Store, call: &mut Call) -> Result {
 
 fn restore(store: &mut Store, call: &mut Call) -> Result {
     let payload = call.shift();
-    at_most_one(&mut call.arguments, "restore")?;
+    at_most_one(&call.arguments, "restore")?;
     let policy = call.arguments.next().unwrap_or(b"APPEND").to_ascii_uppercase();
     let mut libraries =
         match &policy[..] {
