@@ -5,8 +5,19 @@ from collections.abc import Iterator
 from listing import Listing, parent
 
 
+def is_variant(signature: str) -> bool:
+    return signature.removeprefix("hidden ").startswith("variant ")
+
+
+def usable(listing: Listing) -> dict[str, str]:
+    """Leaves out the variants of enums without a path, since nobody can write a pattern for one."""
+    every = listing.signatures
+    unnamed = {path for path in every if path.startswith("~") and is_variant(every[path])}
+    return {path: every[path] for path in every if not {path, parent(path)} & unnamed}
+
+
 def violations(released: Listing, present: Listing, additions: set[str]) -> Iterator[str]:
-    old, new = released.signatures, present.signatures
+    old, new = usable(released), usable(present)
     for path, was in old.items():
         if path not in new:
             if parent(path) in new or parent(path) not in old:
@@ -27,10 +38,7 @@ def new_path(
     path: str, old: dict[str, str], new: dict[str, str], additions: set[str]
 ) -> Iterator[str]:
     now, owner = new[path], parent(path)
-    is_variant = now.removeprefix("hidden ").startswith("variant ")
-    if is_variant and owner.startswith("~"):
-        return  # nobody can write a pattern for an enum that has no path
-    if ("." in path or is_variant) and old.get(owner, "").endswith(" exhaustive"):
+    if ("." in path or is_variant(now)) and old.get(owner, "").endswith(" exhaustive"):
         yield f"{path} is new in an exhaustive type, which breaks users' literals and patterns"
     elif now.startswith("required ") and owner in old:
         yield f"{path} is new and has no default, which breaks users' impls"

@@ -50,7 +50,7 @@ ALLOWED = [
     ("pub fn make(plain: Plain)", "type Same = Plain; pub const fn make(plain: Same)"),
     ("mod far", "#[doc(hidden)] pub mod shared { pub struct Any; } mod far"),
     ("#[derive(Clone)]", "#[derive(Clone, Debug)]"),
-    ("Passed { On", "Passed { Off(u8), On"),
+    ("Passed { On", "Passed { Off(u8)"),
 ]
 
 

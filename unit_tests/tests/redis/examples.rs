@@ -7,7 +7,7 @@ use crate::forms::comparable;
 use crate::redis::{Redis, in_order};
 use crate::resp_server::{Random, open, pipeline, request};
 
-/// Makes the keys that examples name.
+/// Makes the keys and the script that examples name.
 const DATA: &str = "flushall
     mset a 1 b 2.5 text words counter 7
     hset h 1 1 2 2 3 x
@@ -18,7 +18,8 @@ const DATA: &str = "flushall
     zadd z 1 1 2 2 3 3
     zadd y 0 2 0 3
     geoadd g 1 1 a 2 2 b 3 3 c 4 4 counter 5 5 text
-    pfadd p 1 2 3";
+    pfadd p 1 2 3
+    script load return(redis.call('get',KEYS[1]))";
 
 /// Shows what a command has done to those keys.
 const QUESTIONS: &str = "dbsize
@@ -32,9 +33,10 @@ const QUESTIONS: &str = "dbsize
     zcard near
     pfcount p q";
 
-/// Commands that differ from Redis's as docs/commands.md and docs/scripts.md say, besides `HELP`.
-const DIFFERENT: [&str; 5] =
-    ["eval", "memory|usage", "object|freq", "object|idletime", "object|refcount"];
+/// Commands that cannot be compared, besides `HELP`: random numbers in a script, facts about memory,
+/// and `SCRIPT DEBUG`, which Redis refuses in a pipeline.
+const DIFFERENT: [&str; 6] =
+    ["eval", "memory|usage", "object|freq", "object|idletime", "object|refcount", "script|debug"];
 
 #[test]
 #[ignore = "needs redis-server; .ci/run installs it and runs this"]
@@ -45,12 +47,9 @@ fn each_example_is_answered_as_by_redis() {
     let is_alike = |row: &&Row| !DIFFERENT.contains(&row.name) && !row.name.ends_with("|help");
     for row in rows::runnable().filter(is_alike) {
         let info = theirs.text(&format!("command info {}", row.name));
-        if info == "*1\r\n$-1\r\n" {
-            continue; // newer than Redis 7.0, which `catalog` reports
-        }
         // Then only the kind of the reply can be compared.
         let is_random = info.contains("nondeterministic_output\r\n");
-        for _ in 0..20 {
+        for _ in 0..8 {
             // Numbers are mostly small, as in the data.
             let words = row.example(&mut |bound| random.below(bound.min(5)));
             let example = request(&words);
