@@ -17,7 +17,7 @@ pub const FIRST: Level = Level::FIRST;
 pub const EIGHTH: Level = Level::EIGHTH;
 pub const NINTH: Level = Level::NINTH;
 
-/// A command, or a subcommand. [`row`] makes one.
+/// A command, or a subcommand. The function `row` begins one.
 #[derive(Clone, Copy, Debug)]
 #[non_exhaustive]
 pub struct Row {
