@@ -31,10 +31,10 @@ pub enum Payload {
     /// Raises the log's level: later entries are applied by the rules of this one.
     Level(Level),
     /// Median of the nodes' wall clocks at the entry's time, in microseconds since the UNIX epoch.
-    /// Used from [`Level::SECOND`] on.
+    /// Used from [`Level::NINTH`] on.
     Clock(u64),
     /// The members from here on. In force as soon as it is in a node's log, committed or not.
-    /// Exists from [`Level::THIRD`] on.
+    /// Exists from [`Level::NINTH`] on.
     Members(Arc<Membership>),
 }
 
@@ -64,7 +64,7 @@ pub enum Item {
     /// Ends a session.
     CloseSession(SessionId),
     /// The first item of a batch that may be in the log several times, as it was handed from one leader
-    /// to the next, and takes effect once. Exists from [`Level::FOURTH`] on.
+    /// to the next, and takes effect once. Exists from [`Level::NINTH`] on.
     Origin(Origin),
 }
 

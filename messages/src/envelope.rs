@@ -42,12 +42,12 @@ pub enum Content {
     /// Acknowledges parts of a snapshot.
     SnapshotPartReply(SnapshotPartReply),
     /// A node tells another one which of its starts its data folder knows. Exists from
-    /// [`Level::SIXTH`](crate::Level::SIXTH) on, like the answer.
+    /// [`Level::NINTH`](crate::Level::NINTH) on, like the answer.
     Introduction(Introduction),
     /// Answers an introduction, when the present start of the other node is remembered durably.
     Recognition(Recognition),
     /// The sender's log is committed, and durable on its disk, up to here. Exists from
-    /// [`Level::SIXTH`](crate::Level::SIXTH) on.
+    /// [`Level::NINTH`](crate::Level::NINTH) on.
     Kept(LogPosition),
 }
 
@@ -162,7 +162,7 @@ pub enum ForwardOutcome {
     /// The batch was not appended and never will be: it can be forwarded to another leader.
     NotAppended(NotAppended),
     /// The batch was empty, which asks when reads may run elsewhere: as soon as the log is applied up to
-    /// this index. The time is the leader's log time. Exists from [`Level::SIXTH`](crate::Level::SIXTH) on.
+    /// this index. The time is the leader's log time. Exists from [`Level::NINTH`](crate::Level::NINTH) on.
     ReadAt(LogIndex, LogTime),
 }
 

@@ -9,7 +9,7 @@ use crate::{Boot, ClusterId, DecodeError, Envelope, NodeId, wire};
 pub const HEADER: usize = 48;
 
 /// Maximum size of a frame in bytes, header included. Receivers refuse longer frames, so senders
-/// put less than this into each. Programs that do not know [`Level::EIGHTH`](crate::Level::EIGHTH) take
+/// put less than this into each. Programs that do not know [`Level::NINTH`](crate::Level::NINTH) take
 /// 8 MiB.
 pub const MAX_FRAME: usize = 20 << 20;
 

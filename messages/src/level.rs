@@ -13,37 +13,27 @@ impl Level {
     /// The level of a log that states none, and of a node that reports none.
     pub const FIRST: Level = Level(1);
 
-    /// Absolute times refer to the median wall clock (`Payload::Clock`); `GETEX` with `PERSIST`
-    /// does not change a key without a time to live.
-    pub const SECOND: Level = Level(2);
-
-    /// Members can change (`Payload::Members`).
-    pub const THIRD: Level = Level(3);
-
-    /// A batch says where it comes from, and takes effect once though the log has it several times
-    /// (`Item::Origin`).
-    pub const FOURTH: Level = Level(4);
-
-    /// Leaders may hold leases for reads (`Membership::lease`).
-    pub const FIFTH: Level = Level(5);
-
-    /// Nodes remember each other's starts ([`Introduction`](crate::Introduction)), and run their clients'
-    /// reads themselves ([`ForwardOutcome::ReadAt`](crate::ForwardOutcome::ReadAt)).
-    pub const SIXTH: Level = Level(6);
-
-    /// A node that refuses its vote because the other log lacks entries sends them
-    /// ([`Message::LentEntries`](crate::Message::LentEntries)).
-    pub const SEVENTH: Level = Level(7);
-
-    /// The store has several databases, more commands and longer strings, and its keys are in the same
-    /// order on all nodes. Frames may be longer.
-    pub const EIGHTH: Level = Level(8);
-
-    /// The store has hashes, lists, sets and sorted sets.
+    /// The level of version d0e0c67. `docs/upgrading.md` lists what it brings. No release has had a
+    /// level between the first and this one.
     pub const NINTH: Level = Level(9);
 
     /// The highest level that this program supports.
     pub const NEWEST: Level = Level::NINTH;
+
+    /// Another name of [`Level::NINTH`].
+    pub const SECOND: Level = Level::NINTH;
+    /// Another name of [`Level::NINTH`].
+    pub const THIRD: Level = Level::NINTH;
+    /// Another name of [`Level::NINTH`].
+    pub const FOURTH: Level = Level::NINTH;
+    /// Another name of [`Level::NINTH`].
+    pub const FIFTH: Level = Level::NINTH;
+    /// Another name of [`Level::NINTH`].
+    pub const SIXTH: Level = Level::NINTH;
+    /// Another name of [`Level::NINTH`].
+    pub const SEVENTH: Level = Level::NINTH;
+    /// Another name of [`Level::NINTH`].
+    pub const EIGHTH: Level = Level::NINTH;
 }
 
 impl Default for Level {

@@ -20,7 +20,7 @@ pub struct Membership {
     /// Names and addresses. Founders of which nothing is stated keep those of the configuration.
     pub contacts: BTreeSet<Contact>,
     /// For how long after a quorum has answered a leader answers reads by itself, in microseconds; at
-    /// most [`LONGEST_LEASE`]. Above zero only from [`Level::FIFTH`](crate::Level::FIFTH) on.
+    /// most [`LONGEST_LEASE`]. Above zero only from [`Level::NINTH`](crate::Level::NINTH) on.
     pub lease: u64,
 }
 

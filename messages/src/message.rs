@@ -27,7 +27,7 @@ pub enum Message {
     /// The sender holds everything up to the end of a snapshot, which it installed or did not need.
     SnapshotReply(SnapshotReply),
     /// Asks a follower to stand for election at once, since the leader hands over (thesis, section
-    /// 3.10). Only for programs that know [`Level::THIRD`].
+    /// 3.10). Only for programs that know [`Level::NINTH`].
     TimeoutNow,
     /// A reply of a node that may have forgotten what it promised. It counts for no quorum.
     Forgetful(Forgetful),
@@ -37,7 +37,7 @@ pub enum Message {
     /// Tells a forgetful node that it may vote again: it has everything that it could have promised.
     Trust(Trust),
     /// Asks a node with a longer log for the entries after this position. Exists from
-    /// [`Level::SEVENTH`] on, like the answer.
+    /// [`Level::NINTH`] on, like the answer.
     AskForEntries(LogPosition),
     /// Entries for a node that gets no vote because it lacks them. Follows such a refusal, or answers
     /// [`AskForEntries`](Message::AskForEntries).

@@ -22,7 +22,7 @@ use crate::{Decision, Replica};
 
 /// Asks a node for the entries that this one lacks, if there are any.
 pub(crate) fn ask(replica: &mut Replica, node: NodeId) {
-    if replica.log.level() >= Level::SEVENTH && replica.may_stand() {
+    if replica.log.level() >= Level::NINTH && replica.may_stand() {
         replica.send(node, Message::AskForEntries(replica.log.last()));
     }
 }
@@ -34,7 +34,7 @@ pub(crate) fn lend(replica: &mut Replica, to: NodeId, after: LogPosition) {
         return ask(replica, to);
     }
     let previous = replica.log.last_not_above(after);
-    if replica.log.level() < Level::SEVENTH
+    if replica.log.level() < Level::NINTH
         || !replica.membership().is_member(to)
         || previous.index > after.index
     {

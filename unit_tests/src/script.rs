@@ -23,7 +23,7 @@
 //! | `snapshot_failed n1 peer=n2` | the peer accepted no part of its snapshot for too long |
 //! | `disk n1 full`, `disk n1 exhausted`, `disk n1 free` | reports the free space for n1's log |
 //! | `lost n1 peer=n2` | n1 loses its connection to the peer |
-//! | `propose n1 [bytes=1] [leader_term=3]`, `no-op n1`, `read n1`, `raise n1 [level=2]` | a request to n1 |
+//! | `propose n1 [bytes=1] [leader_term=3]`, `no-op n1`, `read n1`, `raise n1 [level=9]` | a request to n1 |
 //! | `hand_over n1 [to=n2]` | n1 is to let another voter lead |
 //! | `change n1 [voters="n1 n2"] [learners=n3] [joins=n4] [replaces=n2] [version=0]` | n1 is to change the members; what is not given stays |
 //! | `add n4` | creates a node that is no member |

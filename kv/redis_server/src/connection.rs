@@ -63,9 +63,9 @@ const LINGER: Duration = Duration::from_secs(1);
 /// Maximum number of bytes that are still read after the last reply.
 const LINGER_BYTES: usize = 64 << 20;
 
-/// Maximum size of a batch below [`Level::EIGHTH`], in bytes, so that its frames reach older programs.
+/// Maximum size of a batch below [`Level::NINTH`], in bytes, so that its frames reach older programs.
 const FIRST_MAX_BATCH: usize = 7 << 20;
-const NEEDS_LEVEL: &[u8] = b"-ERR a request of more than 7 MiB needs level 8: raft upgrade\r\n";
+const NEEDS_LEVEL: &[u8] = b"-ERR a request of more than 7 MiB needs level 9: raft upgrade\r\n";
 
 pub struct Connection<B> {
     stream: Socket,
@@ -220,7 +220,7 @@ impl<B: Backend> Connection<B> {
 
     fn surely_fits(&self, batch: &Batch) -> bool {
         let size: usize = batch.operations.iter().map(Operation::size).sum();
-        size <= FIRST_MAX_BATCH || self.backend.status().level >= Level::EIGHTH
+        size <= FIRST_MAX_BATCH || self.backend.status().level >= Level::NINTH
     }
 
     /// Has a long batch executed, which is a single request. Returns `None` if the log's level is too low

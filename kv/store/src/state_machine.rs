@@ -51,7 +51,7 @@ impl StateMachine for Store {
     fn raise_level(&mut self, level: Level) {
         self.level = level;
         self.mirror.on_level(level);
-        if level >= Level::SECOND {
+        if level >= Level::NINTH {
             self.now.ahead.get_or_insert(0);
         }
     }

@@ -98,7 +98,7 @@ impl Copies {
             return None;
         }
         // What is applied is committed, so every leader from now on knows that level, too.
-        if applied < Level::FOURTH {
+        if applied < Level::NINTH {
             requests.set_plain(id);
         }
         let number = self.next;

@@ -44,7 +44,7 @@ pub(crate) struct Introductions {
 
 impl Introductions {
     pub fn new(boot: Boot, lineage: Lineage, replica: &Replica) -> Introductions {
-        let is_strict = lineage.introduction().is_some() && replica.log().level() >= Level::SIXTH;
+        let is_strict = lineage.introduction().is_some() && replica.log().level() >= Level::NINTH;
         Introductions { boot, lineage, is_strict, ..Introductions::default() }
     }
 
@@ -77,7 +77,7 @@ impl Introductions {
     /// Tells a node that was heard of this start, until it remembers that.
     pub fn introduce(&mut self, to: NodeId, its_boot: Boot, now: Time, replica: &Replica) {
         if self.known_to.get(&to) == Some(&its_boot)
-            || replica.log().level() < Level::SIXTH
+            || replica.log().level() < Level::NINTH
             || self.asked.get(&to).is_some_and(|at| now < *at + replica.config.heartbeat)
         {
             return;

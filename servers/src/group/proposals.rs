@@ -24,7 +24,7 @@ pub fn ask(requests: &mut Requests, id: RequestId, replica: &Replica, boot: Boot
         }
     };
     // With its origin in the log, the batch takes effect once, however many leaders get it.
-    let origin = origin.filter(|_| replica.log().level() >= Level::FOURTH);
+    let origin = origin.filter(|_| replica.log().level() >= Level::NINTH);
     let commands = request.operations.iter().filter_map(as_item);
     let items = origin.map(Item::Origin).into_iter().chain(commands).collect();
     if origin.is_none() {

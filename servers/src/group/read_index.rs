@@ -76,7 +76,7 @@ pub fn may_run_here(request: &Request, replica: &Replica, applied: Level) -> boo
         // The leader takes a question for an echo, and that of a forgetful node must not count.
         && !replica.is_forgetful()
         // What is applied is committed, so every leader from now on knows such questions.
-        && applied >= Level::SIXTH
+        && applied >= Level::NINTH
 }
 
 /// Returns the time until which a read waits here for its index.

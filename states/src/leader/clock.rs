@@ -27,7 +27,7 @@ impl LogClock {
     pub fn start(replica: &Replica, median_wall: WallTime, now: Time) -> LogClock {
         let level = replica.log.level();
         let by_wall = LogTime(median_wall.0.saturating_add_signed(-replica.log.wall_ahead()));
-        let time = if level < Level::SECOND { None } else { replica.heard_log_time(now) };
+        let time = if level < Level::NINTH { None } else { replica.heard_log_time(now) };
         let reading = replica.log.last_time().max(time.unwrap_or(by_wall));
         LogClock { reading, read_at: now, unslewed: 0, level }
     }
@@ -43,7 +43,7 @@ impl LogClock {
         let due = self.reading.0.saturating_add(elapsed);
         self.read_at = now;
         self.reading =
-            if self.level < Level::SECOND { self.slew(due, elapsed, wall) } else { LogTime(due) };
+            if self.level < Level::NINTH { self.slew(due, elapsed, wall) } else { LogTime(due) };
         self.reading
     }
 

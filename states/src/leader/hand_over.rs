@@ -47,13 +47,13 @@ impl Leader {
     }
 
     /// Returns the refusal that names a voter whose program may not know what a hand-over is. From
-    /// the third level on, no such program takes part.
+    /// level 9 on, no such program takes part.
     fn ignorant_voter(&self, replica: &Replica) -> Option<Answer> {
-        if replica.log.level() >= Level::THIRD {
+        if replica.log.level() >= Level::NINTH {
             return None;
         }
         replica.peers().into_iter().find_map(|peer| match self.level_of(peer) {
-            Some(level) => (level < Level::THIRD).then_some(Answer::Outdated(peer, level)),
+            Some(level) => (level < Level::NINTH).then_some(Answer::Outdated(peer, level)),
             None => Some(Answer::Unheard(peer)),
         })
     }

@@ -47,7 +47,7 @@ impl Leader {
     /// Changes the members to these, which the caller has made from the present ones.
     pub(crate) fn on_change(&mut self, replica: &mut Replica, wanted: Arc<Membership>) -> Answer {
         let present = replica.membership();
-        if replica.log.level() < Level::THIRD {
+        if replica.log.level() < Level::NINTH {
             return Answer::Outdated(replica.id, replica.log.level());
         }
         if wanted.version != present.version {
@@ -55,9 +55,6 @@ impl Leader {
         }
         if !self.may_change(replica) {
             return Answer::Changing;
-        }
-        if wanted.lease > 0 && replica.log.level() < Level::FIFTH {
-            return Answer::Outdated(replica.id, replica.log.level());
         }
         if wanted.is_joint() || wanted.voters.is_empty() || wanted.lease > LONGEST_LEASE {
             return Answer::InvalidMembers;

@@ -30,7 +30,7 @@ impl Leader {
     /// Reminds a follower, which seems to lack them, of the entries that it has acknowledged in this
     /// term. A late reply may be the reason, so only the follower knows whether that is so.
     pub(super) fn remind(&mut self, replica: &mut Replica, follower: NodeId) {
-        if self.level_of(follower).is_some_and(|level| level >= Level::THIRD) {
+        if self.level_of(follower).is_some_and(|level| level >= Level::NINTH) {
             let index = self.matched(follower).unwrap_or_default();
             let term = replica.log.term_at(index).unwrap_or_default();
             replica.send(follower, Message::Remind(LogPosition { term, index }));

@@ -128,7 +128,7 @@ impl Leader {
         let wrong = self.wall_clocks.off.iter().filter(|(_, off)| off.unsigned_abs() > WRONG);
         replica.wrong_clocks = wrong.map(|(node, off)| WrongClock::new(*node, *off)).collect();
         let payload = Payload::Clock(now.0.saturating_add_signed(median));
-        if replica.log.level() >= Level::SECOND
+        if replica.log.level() >= Level::NINTH
             && median.abs_diff(said) > TOLERATED
             && now >= self.wall_clocks.may_tell
             && self.refusal(replica, &payload).is_none()

@@ -110,7 +110,7 @@ pub fn message(choices: &mut Choices, near: &Near, term: Term) -> Message {
             Message::HeartbeatReply(HeartbeatReply {
                 round,
                 full: round.0 % 4 == 1,
-                level: Level(1 + round.0 % 3),
+                level: level(round.0),
                 wall: if round.0.is_multiple_of(3) { near.time } else { round.0 },
             })
         }
@@ -145,7 +145,7 @@ pub fn message(choices: &mut Choices, near: &Near, term: Term) -> Message {
         _ => {
             let request_term = Term(number(choices, near.term));
             let (granted, wall) = (!choices.one_in(3), number(choices, near.time));
-            let level = Level(1 + wall % 3);
+            let level = level(wall);
             Message::RequestVoteReply(RequestVoteReply { request_term, granted, wall, level })
         }
     }
@@ -315,4 +315,9 @@ fn forward_reply(choices: &mut Choices, near: &Near) -> ForwardReply {
         _ => ForwardOutcome::Done((0..choices.below(4)).map(|_| request(choices)).collect()),
     };
     ForwardReply { number, outcome }
+}
+
+/// Returns the level of an older, the same or a newer program.
+fn level(number: u64) -> Level {
+    [Level::FIRST, Level::NEWEST, Level(Level::NEWEST.0 + 1)][(number % 3) as usize]
 }

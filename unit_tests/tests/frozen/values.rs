@@ -137,7 +137,7 @@ fn snapshot_meta(level: Level, wall: u64) -> SnapshotMeta {
 }
 
 fn snapshot_part(offset: u64, bytes: Vec<u8>) -> Content {
-    let (term, meta, bytes) = (Term(7), snapshot_meta(Level::SECOND, WALL), bytes.into());
+    let (term, meta, bytes) = (Term(7), snapshot_meta(Level(2), WALL), bytes.into());
     Content::SnapshotPart(SnapshotPart { term, meta, size: 1 << 32, offset, bytes })
 }
 
@@ -196,9 +196,9 @@ fn entry_cases() -> Vec<Case> {
         case("membership/nobody", membership([])),
         case("membership/changing", changing()),
         case("membership/leased", Membership { lease: 25_000, ..changing() }),
-        case("snapshot_meta", snapshot_meta(Level::SECOND, WALL)),
+        case("snapshot_meta", snapshot_meta(Level(2), WALL)),
         case("payload/blank", Payload::NoOp),
-        case("payload/level", Payload::Level(Level::SECOND)),
+        case("payload/level", Payload::Level(Level(2))),
         case("payload/clock", Payload::Clock(1_700_000_000_000_000)),
         case("payload/members", Payload::Members(changing().into())),
         case("payload/command", Payload::Batch([plain("SET a 1"), plain("")].into())),
@@ -244,8 +244,7 @@ fn message_cases() -> Vec<Case> {
         ),
         case("message/timeout_now", Message::TimeoutNow),
         case("message/forgetful", {
-            let reply =
-                HeartbeatReply { round: Round(5), full: false, level: Level::THIRD, wall: 0 };
+            let reply = HeartbeatReply { round: Round(5), full: false, level: Level(3), wall: 0 };
             let reply = Message::HeartbeatReply(reply).into();
             Message::Forgetful(Forgetful { run: 99, reply })
         }),
@@ -256,7 +255,7 @@ fn message_cases() -> Vec<Case> {
             let (previous, entries) = (LogPosition::new(4, 2), vec![entry_no_op()]);
             Message::LentEntries(LentEntries { last, previous, entries })
         }),
-        case("message/request_vote_reply", request_vote_reply(Level::SECOND)),
+        case("message/request_vote_reply", request_vote_reply(Level(2))),
         case("message/append_entries", append_entries(vec![entry_command(), entry_no_op()])),
         case("message/append_entries/probe", Message::AppendEntries(probe)),
         case("message/append_entries_reply/matched", reply(matched())),
@@ -365,7 +364,7 @@ fn forward_reply_taken() -> Content {
 }
 
 fn heartbeat_reply(full: bool) -> Message {
-    heartbeat_reply_at(Level::SECOND, 1_700_000_000_000_000, full)
+    heartbeat_reply_at(Level(2), 1_700_000_000_000_000, full)
 }
 
 fn heartbeat_reply_at(level: Level, wall: u64, full: bool) -> Message {

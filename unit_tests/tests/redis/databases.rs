@@ -60,22 +60,13 @@ fn a_transaction_selects_only_if_it_is_executed() {
 
 #[test]
 fn before_an_upgrade_nothing_new_takes_effect_and_the_error_says_what_to_do() {
-    let server = open_at(Level::SEVENTH, |_| {});
+    let server = open_at(Level::FIRST, |_| {});
     assert_eq!(replies(&server, "set a 1; select 1"), "+OK -ERR DB index is out of range");
-    for sent in ["select 1; flushdb", "unlink a", "scan 0", "multi; del a; unlink b; exec"] {
+    for sent in ["select 1; flushdb", "unlink a", "scan 0", "multi; del a; hset h f v; exec"] {
         let replied = replies(&server, sent);
         assert!(replied.ends_with("not applied: run `raft upgrade`"), "{sent}: {replied}");
         assert_eq!(replies(&server, "exists a"), ":1", "{sent}");
     }
-}
-
-#[test]
-fn below_level_9_a_transaction_with_a_collection_has_no_effect() {
-    let server = open_at(Level::EIGHTH, |_| {});
-    for sent in ["hgetall h", "multi; setbit a 1 1; hset h f v; setbit a 2 1; exec"] {
-        assert!(replies(&server, sent).ends_with("not applied: run `raft upgrade`"), "{sent}");
-    }
-    assert_eq!(replies(&server, "dbsize"), ":0");
 }
 
 #[test]

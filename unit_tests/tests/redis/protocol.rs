@@ -526,10 +526,10 @@ fn a_server_that_stops_answers_what_is_in_flight() {
 #[test]
 fn long_requests_and_strings_need_their_level() {
     for (level, mebibytes, expected) in [
-        (7, 4, "+OK"),
-        (7, 5, "-ERR string exceeds maximum allowed size"),
-        (7, 8, "-ERR a request of more than 7 MiB needs level 8"),
-        (8, 15, "+OK"),
+        (1, 4, "+OK"),
+        (1, 5, "-ERR string exceeds maximum allowed size"),
+        (1, 8, "-ERR a request of more than 7 MiB needs level 9"),
+        (9, 15, "+OK"),
     ] {
         let server = crate::resp_server::open_at(messages::Level(level), |settings| {
             settings.max_request = 16 << 20

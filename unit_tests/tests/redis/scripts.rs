@@ -151,7 +151,7 @@ fn libraries_move_from_redis_and_back() {
 
 #[test]
 fn a_cluster_that_is_not_upgraded_has_only_function_flush() {
-    let server = open_at(Level::SEVENTH, |_| {});
+    let server = open_at(Level::FIRST, |_| {});
     let mut client = server.connect();
     assert_eq!(client.call("function flush"), b"+OK\r\n");
     assert!(client.text("function list").contains("raft upgrade"));

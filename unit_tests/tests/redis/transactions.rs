@@ -150,15 +150,14 @@ const CHANGES: [(&str, &str, bool); 30] = [
 /// program must reach the same state there.
 #[test]
 fn what_changes_nothing_is_no_change_from_the_second_level_on() {
-    for level in [Level::FIRST, Level::SECOND] {
+    for level in [Level::FIRST, Level::NINTH] {
         for (before, command, changes) in CHANGES {
             let mut machine = Machine::new();
             machine.0.raise_level(level);
             machine.run(before);
             let version = machine.version("k");
             machine.run(command);
-            let differs =
-                level < Level::SECOND && (before, command) == (CHANGES[0].0, CHANGES[0].1);
+            let differs = level < Level::NINTH && (before, command) == (CHANGES[0].0, CHANGES[0].1);
             let unchanged = machine.unchanged("k", &version);
             assert_eq!(unchanged, !changes && !differs, "{level}: {before}; {command}");
         }

@@ -83,7 +83,7 @@ fn a_cluster_that_begins_with_a_state_has_ids_and_positions_of_its_own() {
             name: name.to_owned(),
             folder: folder.path().join(restored).join(name),
         });
-        let meta = SnapshotMeta { level: Level::SECOND, ..meta(at(5, 3)) };
+        let meta = SnapshotMeta { level: Level::NINTH, ..meta(at(5, 3)) };
         let mut chunks = || one_chunk(b"state".to_vec());
         let origin = Origin { meta: meta.clone(), chunks: &mut chunks };
         let options = Options::default();
@@ -92,7 +92,7 @@ fn a_cluster_that_begins_with_a_state_has_ids_and_positions_of_its_own() {
         for (founder, identity) in founders.iter().zip(&identities) {
             let disk = FolderDisk::open(&founder.folder).expect("a folder");
             let opened = storage::open(disk, &identity.expected(), &options, 5).expect("whole");
-            assert_eq!(opened.first_level, Level::SECOND);
+            assert_eq!(opened.first_level, Level::NINTH);
             let Recovered { hard_state, snapshot, entries, lost, cut } = opened.recovered;
             assert_eq!((entries, lost, cut), (vec![], vec![], None));
             assert_eq!(

@@ -6,7 +6,6 @@ use std::ops::Range;
 use messages::Level;
 use redis_server::parser::{Parser, Progress};
 use servers::machine::StateMachine;
-use store::scope::Scope;
 use store::{Store, arguments};
 
 use crate::keyspace::{at, request, restored, run, upgraded};
@@ -175,26 +174,6 @@ fn a_dump_makes_the_same_collections_also_if_it_is_loaded_twice() {
     }
     assert!(contents(&mut copy) == contents(&mut store));
     assert_eq!(run(&mut copy, "pttl z"), ":500");
-}
-
-#[test]
-fn level_8_knows_no_collections() {
-    let (mut old, mut dumped) = (Store::new(), Vec::new());
-    old.raise_level(Level::EIGHTH);
-    filled(1).query(&request("dump s"), &mut dumped);
-    let payload = redis_server::replies::body(&dumped).unwrap();
-    for (command, error) in [
-        (arguments::encode([&b"restore"[..], b"s", b"0", payload]), "-ERR Bad data format"),
-        (
-            Scope { level: Level::NINTH, ..Scope::default() }.around(&request("set a 1")),
-            "-ERR unknown command 'raft.in'",
-        ),
-        (request("eval return(redis.pcall('sadd','s',1)) 0"), "-ERR Unknown Redis command"),
-    ] {
-        let mut reply = Vec::new();
-        old.apply(at(1), &command, &mut reply);
-        assert!(reply.starts_with(error.as_bytes()), "{}", reply.escape_ascii());
-    }
 }
 
 #[test]

@@ -386,7 +386,7 @@ fn what_is_left_of_a_time_is_less_at_each_look() {
 /// first.
 fn telling() -> Log {
     let mut log = Log::new();
-    log.store.raise_level(Level::SECOND);
+    log.store.raise_level(Level::NINTH);
     log
 }
 
@@ -441,7 +441,7 @@ fn the_first_level_knows_log_time_alone() {
     let mut log = Log::new();
     log.run("set a 1 pxat 1000000005000");
     let digest = log.store.digest();
-    log.store.raise_level(Level::SECOND);
+    log.store.raise_level(Level::NINTH);
     assert_eq!(log.store.digest(), digest);
     log.tell_wall(-2000);
     assert_eq!(log.run("pttl a"), ":5000");
@@ -499,7 +499,7 @@ fn the_digest_knows_deadlines() {
 
 #[test]
 fn a_restored_store_knows_deadlines_and_the_time() {
-    for (level, ahead) in [(Level::FIRST, 0), (Level::SECOND, 0), (Level::SECOND, 5)] {
+    for (level, ahead) in [(Level::FIRST, 0), (Level::NINTH, 0), (Level::NINTH, 5)] {
         restores(level, ahead);
     }
 }

@@ -118,7 +118,6 @@ fn snapshots_and_digests_hold_all_databases() {
 #[test]
 fn below_its_level_a_command_is_as_unknown_as_to_older_programs() {
     let mut store = Store::new();
-    store.raise_level(Level::SEVENTH);
     let (old, new): (Vec<&rows::Row>, _) =
         rows::all().partition(|command| command.level == Level::FIRST);
     assert_eq!(old.len(), 34, "a new command needs a level");

@@ -343,7 +343,7 @@ fn a_log_remembers_what_it_said_of_clocks() {
         position: messages::LogPosition::new(5, 1),
         time: LogTime(1_000),
         membership: Membership::default().into(),
-        level: Level::SECOND,
+        level: Level::NINTH,
         wall,
     };
     let entry = |index, payload| Entry {

@@ -422,7 +422,7 @@ impl Pipeline {
     }
 }
 
-/// Returns a query whose reply shows whether the log has reached [`Level::EIGHTH`].
+/// Returns a query whose reply shows whether the log has reached [`Level::NINTH`].
 pub fn scope_query() -> Operation {
     Operation::Query(Scope::default().around(&arguments::encode([&b"dbsize"[..]])).into())
 }

@@ -138,7 +138,7 @@ impl Transactions {
     pub fn select(&mut self, request: &[u8], slot: Slot, database: Option<u8>) -> Slot {
         let Some(open) = &mut self.open else {
             (self.scope.database, self.elsewhere) = (database.unwrap_or(0), database.is_none());
-            let is_doubtful = self.scope.database > 0 && self.level < Level::EIGHTH;
+            let is_doubtful = self.scope.database > 0 && self.level < Level::NINTH;
             return if is_doubtful { Slot::Select } else { slot };
         };
         open.after.database = database.unwrap_or(0);

@@ -4,7 +4,7 @@ use std::ops::Range;
 
 use crate::commands::bits;
 use crate::commands::row::Price::{Free, Growth};
-use crate::commands::row::{Call, EIGHTH, Row, row};
+use crate::commands::row::{Call, NINTH, Row, row};
 use crate::keyspace::store::Store;
 use crate::keyspace::view::View;
 use crate::protocol::arguments::Arguments;
@@ -16,9 +16,9 @@ use crate::protocol::reply::{self, SYNTAX_ERROR};
 
 #[rustfmt::skip]
 pub const ROWS: &[Row] = &[
-    row("bitfield", -2, EIGHTH, &[BITMAP], key_by(use_in), Growth(0), "K incrby u8 N N")
+    row("bitfield", -2, NINTH, &[BITMAP], key_by(use_in), Growth(0), "K incrby u8 N N")
         .grows(bitfield),
-    row("bitfield_ro", -2, EIGHTH, &[BITMAP, FAST], key(READS), Free, "K get u8 N")
+    row("bitfield_ro", -2, NINTH, &[BITMAP, FAST], key(READS), Free, "K get u8 N")
         .reads(bitfield_ro),
 ];
 

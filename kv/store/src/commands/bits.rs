@@ -4,7 +4,7 @@ use std::ops::Range;
 
 use crate::commands::ranges;
 use crate::commands::row::Price::{By, Free, Growth};
-use crate::commands::row::{Bill, Call, EIGHTH, Row, STRINGS, row};
+use crate::commands::row::{Bill, Call, NINTH, Row, STRINGS, row};
 use crate::keyspace::store::{Lifetime, Store};
 use crate::keyspace::view::View;
 use crate::protocol::arguments::Arguments;
@@ -18,15 +18,15 @@ use crate::protocol::reply::{self, SYNTAX_ERROR};
 
 #[rustfmt::skip]
 pub const ROWS: &[Row] = &[
-    row("getbit", 3, EIGHTH, &[BITMAP, FAST], key(READS), Free, "K N")
+    row("getbit", 3, NINTH, &[BITMAP, FAST], key(READS), Free, "K N")
         .reads(getbit),
-    row("setbit", 4, EIGHTH, &[BITMAP], key(CHANGES), Growth(0), "K N 1")
+    row("setbit", 4, NINTH, &[BITMAP], key(CHANGES), Growth(0), "K N 1")
         .grows(setbit),
-    row("bitcount", -2, EIGHTH, &[BITMAP], key(READS), STRINGS, "K")
+    row("bitcount", -2, NINTH, &[BITMAP], key(READS), STRINGS, "K")
         .reads(bitcount),
-    row("bitpos", -3, EIGHTH, &[BITMAP], key(READS), STRINGS, "K 1")
+    row("bitpos", -3, NINTH, &[BITMAP], key(READS), STRINGS, "K 1")
         .reads(bitpos),
-    row("bitop", -4, EIGHTH, &[BITMAP], unlike(Rest, REPLACES, READS), By(price_of_bitop),
+    row("bitop", -4, NINTH, &[BITMAP], unlike(Rest, REPLACES, READS), By(price_of_bitop),
         "xor K K K")
         .grows(bitop),
 ];

@@ -1,7 +1,7 @@
 //! Commands that involve more than one database.
 
 use crate::commands::row::Price::Free;
-use crate::commands::row::{Call, EIGHTH, Row, STRINGS, row};
+use crate::commands::row::{Call, NINTH, Row, STRINGS, row};
 use crate::keyspace::store::Store;
 use crate::keyspace::work;
 use crate::protocol::categories::{self, DANGEROUS, FAST};
@@ -13,12 +13,12 @@ use crate::protocol::scope::DATABASES;
 
 #[rustfmt::skip]
 pub const ROWS: &[Row] = &[
-    row("move", 3, EIGHTH, &[categories::KEYSPACE, FAST], key(CHANGES), STRINGS, "K 1")
+    row("move", 3, NINTH, &[categories::KEYSPACE, FAST], key(CHANGES), STRINGS, "K 1")
         .writes(move_key),
-    row("copy", -3, EIGHTH, &[categories::KEYSPACE], unlike(Two, READS, REPLACES), STRINGS,
+    row("copy", -3, NINTH, &[categories::KEYSPACE], unlike(Two, READS, REPLACES), STRINGS,
         "K K db 1 replace")
         .grows(copy),
-    row("swapdb", 3, EIGHTH, &[categories::KEYSPACE, FAST, DANGEROUS], ANY_KEY, Free, "0 1")
+    row("swapdb", 3, NINTH, &[categories::KEYSPACE, FAST, DANGEROUS], ANY_KEY, Free, "0 1")
         .writes(swapdb),
 ];
 

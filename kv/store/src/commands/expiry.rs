@@ -228,7 +228,7 @@ fn getex(store: &mut Store, call: &mut Call) -> Result {
         }
         Lifetime::Until(deadline) => store.change(key, |pair| pair.set_deadline(Some(deadline))),
         // At the first level, the key counts as changed for `WATCH` in any case.
-        Lifetime::Endless if has_deadline || store.level < Level::SECOND => {
+        Lifetime::Endless if has_deadline || store.level < Level::NINTH => {
             store.change(key, |pair| pair.set_deadline(None));
         }
         Lifetime::Endless | Lifetime::AsBefore => {}

@@ -5,7 +5,7 @@ use rustc_apfloat::ieee::X87DoubleExtended as LongDouble;
 use rustc_apfloat::{Float, Round, Status};
 
 use crate::commands::row::Price::By;
-use crate::commands::row::{Bill, Call, EIGHTH, Row, row};
+use crate::commands::row::{Bill, Call, NINTH, Row, row};
 use crate::keyspace::store::{Lifetime, Store};
 use crate::protocol::categories::{FAST, STRING};
 use crate::protocol::error::Result;
@@ -14,7 +14,7 @@ use crate::protocol::{reply, scores};
 
 #[rustfmt::skip]
 pub const ROWS: &[Row] = &[
-    row("incrbyfloat", 3, EIGHTH, &[STRING, FAST], key(CHANGES), By(price), "K 0.1")
+    row("incrbyfloat", 3, NINTH, &[STRING, FAST], key(CHANGES), By(price), "K 0.1")
         .grows(incrbyfloat),
 ];
 

@@ -1,7 +1,7 @@
 //! Commands on keys of any type.
 
 use crate::commands::row::Price::{By, Free, PerArgument};
-use crate::commands::row::{Bill, Call, EIGHTH, FIRST, NINTH, Row, STRINGS, container, help, row};
+use crate::commands::row::{Bill, Call, FIRST, NINTH, Row, STRINGS, container, help, row};
 use crate::keyspace::store::Store;
 use crate::keyspace::view::View;
 use crate::protocol::arguments::Arguments;
@@ -32,29 +32,29 @@ pub const ROWS: &[Row] = &[
         .writes(|store, call| flush(call, || store.in_each_database(Store::clear))),
     row("flushdb", -1, FIRST, &[KEYSPACE, DANGEROUS], ANY_KEY, Free, "")
         .writes(|store, call| flush(call, || store.clear())),
-    row("unlink", -2, EIGHTH, &[KEYSPACE, FAST], keys(All, REMOVES), Free, "K")
+    row("unlink", -2, NINTH, &[KEYSPACE, FAST], keys(All, REMOVES), Free, "K")
         .writes(del),
-    row("touch", -2, EIGHTH, &[KEYSPACE, FAST], keys(All, INSPECTS), Free, "K")
+    row("touch", -2, NINTH, &[KEYSPACE, FAST], keys(All, INSPECTS), Free, "K")
         .reads(exists),
-    row("rename", 3, EIGHTH, &[KEYSPACE], unlike(Two, TAKES, REPLACES), STRINGS, "K K")
+    row("rename", 3, NINTH, &[KEYSPACE], unlike(Two, TAKES, REPLACES), STRINGS, "K K")
         .writes(rename),
-    row("renamenx", 3, EIGHTH, &[KEYSPACE, FAST], unlike(Two, TAKES, CREATES), STRINGS, "K K")
+    row("renamenx", 3, NINTH, &[KEYSPACE, FAST], unlike(Two, TAKES, CREATES), STRINGS, "K K")
         .writes(renamenx),
-    container("object", EIGHTH, &[KEYSPACE], OBJECT),
+    container("object", NINTH, &[KEYSPACE], OBJECT),
     container("memory", NINTH, &[], MEMORY),
 ];
 
 #[rustfmt::skip]
 const OBJECT: &[Row] = &[
-    row("object|encoding", 3, EIGHTH, &[KEYSPACE], key(INSPECTS), Free, "K")
+    row("object|encoding", 3, NINTH, &[KEYSPACE], key(INSPECTS), Free, "K")
         .reads(encoding),
-    row("object|refcount", 3, EIGHTH, &[KEYSPACE], key(INSPECTS), Free, "K")
+    row("object|refcount", 3, NINTH, &[KEYSPACE], key(INSPECTS), Free, "K")
         .reads(refcount),
-    row("object|idletime", 3, EIGHTH, &[KEYSPACE], key(INSPECTS), Free, "K")
+    row("object|idletime", 3, NINTH, &[KEYSPACE], key(INSPECTS), Free, "K")
         .reads(untracked),
-    row("object|freq", 3, EIGHTH, &[KEYSPACE], key(INSPECTS), Free, "K")
+    row("object|freq", 3, NINTH, &[KEYSPACE], key(INSPECTS), Free, "K")
         .reads(untracked),
-    row("object|help", 2, EIGHTH, &[KEYSPACE], NO_KEYS, Free, "")
+    row("object|help", 2, NINTH, &[KEYSPACE], NO_KEYS, Free, "")
         .reads(|_, call| help(call, OBJECT_HELP)),
 ];
 

@@ -1,7 +1,7 @@
 //! `LCS`: the longest common subsequence of two strings.
 
 use crate::commands::row::Price::By;
-use crate::commands::row::{Bill, Call, EIGHTH, Row, row};
+use crate::commands::row::{Bill, Call, NINTH, Row, row};
 use crate::keyspace::view::View;
 use crate::protocol::categories::STRING;
 use crate::protocol::error::Result;
@@ -12,7 +12,7 @@ use crate::protocol::reply::{self, SYNTAX_ERROR};
 
 #[rustfmt::skip]
 pub const ROWS: &[Row] = &[
-    row("lcs", -3, EIGHTH, &[STRING], keys(Two, READS), By(price), "K K")
+    row("lcs", -3, NINTH, &[STRING], keys(Two, READS), By(price), "K K")
         .reads(lcs),
 ];
 

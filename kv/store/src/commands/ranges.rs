@@ -3,7 +3,7 @@
 use std::ops::Range;
 
 use crate::commands::row::Price::{Free, Growth};
-use crate::commands::row::{Call, EIGHTH, Row, row};
+use crate::commands::row::{Call, NINTH, Row, row};
 use crate::commands::strings::TOO_LONG;
 use crate::keyspace::store::Store;
 use crate::keyspace::view::View;
@@ -16,11 +16,11 @@ use crate::protocol::reply;
 
 #[rustfmt::skip]
 pub const ROWS: &[Row] = &[
-    row("getrange", 4, EIGHTH, &[STRING], key(READS), Free, "K 0 N")
+    row("getrange", 4, NINTH, &[STRING], key(READS), Free, "K 0 N")
         .reads(getrange),
-    row("substr", 4, EIGHTH, &[STRING], key(READS), Free, "K 0 N")
+    row("substr", 4, NINTH, &[STRING], key(READS), Free, "K 0 N")
         .reads(getrange),
-    row("setrange", 4, EIGHTH, &[STRING], key(UPDATES), Growth(0), "K N N")
+    row("setrange", 4, NINTH, &[STRING], key(UPDATES), Growth(0), "K N N")
         .grows(setrange),
 ];
 

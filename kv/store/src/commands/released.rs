@@ -33,7 +33,7 @@ pub struct Command {
     pub level: Level,
     /// Names of the subcommands that `action` executes itself, in lower case.
     pub subcommands: &'static [&'static str],
-    /// Subcommands with rows of their own, named `command|subcommand`, from level 8 on.
+    /// Subcommands with rows of their own, named `command|subcommand`, from level 9 on.
     pub rows: &'static [Command],
 }
 

@@ -14,7 +14,6 @@ use crate::users::checks::Attempt;
 
 /// The level of the commands that every version has.
 pub const FIRST: Level = Level::FIRST;
-pub const EIGHTH: Level = Level::EIGHTH;
 pub const NINTH: Level = Level::NINTH;
 
 /// A command, or a subcommand. The function `row` begins one.
@@ -33,7 +32,7 @@ pub struct Row {
     pub keys: KeyUses,
     /// Whether the command may make the store hold more than before.
     pub grows: bool,
-    /// The subcommands. From level 8 on, only they are executed.
+    /// The subcommands. From level 9 on, only they are executed.
     pub subcommands: &'static [Row],
     pub(crate) price: Price,
     pub(crate) handler: Handler,
@@ -244,7 +243,7 @@ pub fn resolve(
     let count = request.len();
     let exists = |row: &&Row| row.level <= level;
     let mut row = find(request.shift()).filter(exists).ok_or(Invalid::Unknown)?;
-    if !row.subcommands.is_empty() && level >= Level::EIGHTH {
+    if !row.subcommands.is_empty() && level >= Level::NINTH {
         row = subcommand(row, request.shift()).filter(exists).ok_or(Invalid::For(row))?;
     }
     if takes(row.arity, count) { Ok((row, request)) } else { Err(Invalid::For(row)) }

@@ -2,16 +2,14 @@
 //! the key and the replicated seed of the hash. So every node can go on from a cursor. Also
 //! the scans of collections.
 
-use messages::Level;
-
 use crate::commands::keys::price_of_match;
 use crate::commands::row::Price::By;
-use crate::commands::row::{Bill, Call, EIGHTH, Row, row};
+use crate::commands::row::{Bill, Call, NINTH, Row, row};
 use crate::keyspace::pair::Pair;
 use crate::keyspace::view::View;
 use crate::keyspace::work;
 use crate::memory::element::{Element, Kind};
-use crate::memory::hasher::{self, DROPPED_BITS};
+use crate::memory::hasher::DROPPED_BITS;
 use crate::protocol::arguments::Arguments;
 use crate::protocol::categories::KEYSPACE;
 use crate::protocol::error::Result;
@@ -23,9 +21,9 @@ use crate::protocol::{glob, scores};
 
 #[rustfmt::skip]
 pub const ROWS: &[Row] = &[
-    row("scan", -2, EIGHTH, &[KEYSPACE], ANY_KEY, By(price_of_scan), "0")
+    row("scan", -2, NINTH, &[KEYSPACE], ANY_KEY, By(price_of_scan), "0")
         .reads(scan),
-    row("randomkey", 1, EIGHTH, &[KEYSPACE], ANY_KEY, By(price_of_randomkey), "")
+    row("randomkey", 1, NINTH, &[KEYSPACE], ANY_KEY, By(price_of_randomkey), "")
         .reads(randomkey),
 ];
 
@@ -164,11 +162,7 @@ fn price_of_randomkey(bill: Bill) -> usize {
 }
 
 fn randomkey(view: View, call: &mut Call) -> Result {
-    let drawn = if view.store.level >= Level::NINTH {
-        view.draw()
-    } else {
-        view.store.hasher.hash(&hasher::fold(view.now.time.0, view.store.revision).to_le_bytes())
-    };
+    let drawn = view.draw();
     let first = drawn >> DROPPED_BITS;
     let before = pairs_from(view, 0).take_while(|(cursor, _)| *cursor < first);
     let all = pairs_from(view, first).chain(before).filter(|(_, pair)| !pair.is_due(view.now));

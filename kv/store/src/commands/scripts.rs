@@ -8,7 +8,7 @@ use scripting::{Engine, Flags, Run, Sha};
 
 use crate::commands::keys::is_flush_mode;
 use crate::commands::row::Price::Forbidden;
-use crate::commands::row::{Call, EIGHTH, Row, container, help, row};
+use crate::commands::row::{Call, NINTH, Row, container, help, row};
 use crate::commands::scripts::host::{Access, Caller};
 use crate::keyspace::store::Store;
 use crate::keyspace::view::View;
@@ -24,36 +24,36 @@ use crate::scripts::source::Source;
 
 #[rustfmt::skip]
 pub const ROWS: &[Row] = &[
-    row("eval", -3, EIGHTH, &[SCRIPTING], keys(Declared, CHANGES), Forbidden, WRITING)
+    row("eval", -3, NINTH, &[SCRIPTING], keys(Declared, CHANGES), Forbidden, WRITING)
         .grows(|store, call| run(Access::Write(store), call, by_source)),
-    row("evalsha", -3, EIGHTH, &[SCRIPTING], keys(Declared, CHANGES), Forbidden, BY_SHA)
+    row("evalsha", -3, NINTH, &[SCRIPTING], keys(Declared, CHANGES), Forbidden, BY_SHA)
         .grows(|store, call| run(Access::Write(store), call, by_sha)),
-    row("fcall", -3, EIGHTH, &[SCRIPTING], keys(Declared, CHANGES), Forbidden, "first 1 K")
+    row("fcall", -3, NINTH, &[SCRIPTING], keys(Declared, CHANGES), Forbidden, "first 1 K")
         .grows(|store, call| run(Access::Write(store), call, by_name)),
-    row("eval_ro", -3, EIGHTH, &[SCRIPTING], keys(Declared, READS), Forbidden, READING)
+    row("eval_ro", -3, NINTH, &[SCRIPTING], keys(Declared, READS), Forbidden, READING)
         .reads(|view, call| run(Access::Read(view), call, by_source)),
-    row("evalsha_ro", -3, EIGHTH, &[SCRIPTING], keys(Declared, READS), Forbidden, BY_SHA)
+    row("evalsha_ro", -3, NINTH, &[SCRIPTING], keys(Declared, READS), Forbidden, BY_SHA)
         .reads(|view, call| run(Access::Read(view), call, by_sha)),
-    row("fcall_ro", -3, EIGHTH, &[SCRIPTING], keys(Declared, READS), Forbidden, "first 1 K")
+    row("fcall_ro", -3, NINTH, &[SCRIPTING], keys(Declared, READS), Forbidden, "first 1 K")
         .reads(|view, call| run(Access::Read(view), call, by_name)),
-    container("script", EIGHTH, &[SCRIPTING], SCRIPT),
+    container("script", NINTH, &[SCRIPTING], SCRIPT),
 ];
 
 #[rustfmt::skip]
 const SCRIPT: &[Row] = &[
-    row("script|load", 3, EIGHTH, &[SCRIPTING], NO_KEYS, Forbidden,
+    row("script|load", 3, NINTH, &[SCRIPTING], NO_KEYS, Forbidden,
         "return(redis.call('get',KEYS[1]))")
         .grows(load),
-    row("script|flush", -2, EIGHTH, &[SCRIPTING], NO_KEYS, Forbidden, "sync")
+    row("script|flush", -2, NINTH, &[SCRIPTING], NO_KEYS, Forbidden, "sync")
         .writes(flush),
-    row("script|exists", -3, EIGHTH, &[SCRIPTING], NO_KEYS, Forbidden,
+    row("script|exists", -3, NINTH, &[SCRIPTING], NO_KEYS, Forbidden,
         "c77382aa965ed715a9230ae8a1d2409e254c2b00")
         .reads(exists),
-    row("script|kill", 2, EIGHTH, &[SCRIPTING], NO_KEYS, Forbidden, "")
+    row("script|kill", 2, NINTH, &[SCRIPTING], NO_KEYS, Forbidden, "")
         .reads(|_, _| Err(NOT_BUSY.into())),
-    row("script|debug", 3, EIGHTH, &[SCRIPTING], NO_KEYS, Forbidden, "no")
+    row("script|debug", 3, NINTH, &[SCRIPTING], NO_KEYS, Forbidden, "no")
         .reads(debug),
-    row("script|help", 2, EIGHTH, &[SCRIPTING], NO_KEYS, Forbidden, "")
+    row("script|help", 2, NINTH, &[SCRIPTING], NO_KEYS, Forbidden, "")
         .reads(|_, call| help(call, HELP)),
 ];
 

@@ -1,11 +1,9 @@
 //! `DUMP` and `RESTORE`, in the format of Redis, so that keys can move between the two.
 
-use messages::Level;
-
 use crate::commands::elements::REPLY_TOO_LONG;
 use crate::commands::expiry::{Form, RequestedTtl};
 use crate::commands::row::Price::{By, Growth};
-use crate::commands::row::{Bill, Call, EIGHTH, Row, row};
+use crate::commands::row::{Bill, Call, NINTH, Row, row};
 use crate::commands::strings::TOO_LONG;
 use crate::keyspace::pair::Pair;
 use crate::keyspace::store::Store;
@@ -23,9 +21,9 @@ use crate::types::value::Value;
 
 #[rustfmt::skip]
 pub const ROWS: &[Row] = &[
-    row("dump", 2, EIGHTH, &[KEYSPACE], key(READS), By(price_of_dump), "K")
+    row("dump", 2, NINTH, &[KEYSPACE], key(READS), By(price_of_dump), "K")
         .reads(dump),
-    row("restore", -4, EIGHTH, &[KEYSPACE, DANGEROUS], key(REPLACES), Growth(4), "K 0 N")
+    row("restore", -4, NINTH, &[KEYSPACE, DANGEROUS], key(REPLACES), Growth(4), "K 0 N")
         .grows(restore),
 ];
 
@@ -60,7 +58,6 @@ fn restore(store: &mut Store, call: &mut Call) -> Result {
         _ => RequestedTtl::For(form, time),
     };
     let value = Value::of_dump(key, rdb::checked(payload).ok_or(rdb::DAMAGED)?)
-        .filter(|value| store.level >= Level::NINTH || matches!(value, Value::String(_)))
         .ok_or("ERR Bad data format")?;
     store.view().spend(work::of(value.as_type()));
     if value.as_type().size() > MAX_VALUE {

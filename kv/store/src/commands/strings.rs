@@ -133,7 +133,7 @@ impl SetOptions<'_> {
 
 /// Refuses a string of this length if it is too long for the store's level.
 fn check_length(store: &Store, length: usize) -> Result {
-    let most = if store.level >= Level::EIGHTH { MAX_VALUE } else { FIRST_MAX_VALUE };
+    let most = if store.level >= Level::NINTH { MAX_VALUE } else { FIRST_MAX_VALUE };
     if length > most { Err(TOO_LONG.into()) } else { Ok(()) }
 }
 

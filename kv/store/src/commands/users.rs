@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use crate::commands::row::Price::Forbidden;
-use crate::commands::row::{Call, EIGHTH, Row, container, row};
+use crate::commands::row::{Call, NINTH, Row, container, row};
 use crate::keyspace::store::Store;
 use crate::protocol::categories::ADMIN;
 use crate::protocol::error::Result;
@@ -15,13 +15,13 @@ use crate::users::all::{DEFAULT_NAME, Users};
 use crate::users::rule::{self, Rule};
 use crate::users::user::User;
 
-pub const ROWS: &[Row] = &[container("acl", EIGHTH, &[ADMIN], ACL)];
+pub const ROWS: &[Row] = &[container("acl", NINTH, &[ADMIN], ACL)];
 
 #[rustfmt::skip]
 const ACL: &[Row] = &[
-    row("acl|setuser", -3, EIGHTH, &[ADMIN], NO_KEYS, Forbidden, "K on +@read")
+    row("acl|setuser", -3, NINTH, &[ADMIN], NO_KEYS, Forbidden, "K on +@read")
         .grows(setuser),
-    row("acl|deluser", -3, EIGHTH, &[ADMIN], NO_KEYS, Forbidden, "K")
+    row("acl|deluser", -3, NINTH, &[ADMIN], NO_KEYS, Forbidden, "K")
         .writes(deluser),
 ];
 

@@ -29,7 +29,7 @@ pub struct Store {
     pub(crate) scripts: Scripts,
     /// The scope of the command that is being applied.
     pub(crate) scope: Scope,
-    /// Below [`Level::EIGHTH`], each node has a hasher of its own, and so its own order of keys.
+    /// Below [`Level::NINTH`], each node has a hasher of its own, and so its own order of keys.
     pub(crate) hasher: Hasher,
     pub(crate) users: Arc<Users>,
     /// Shows the users to this node's server.
@@ -210,7 +210,7 @@ impl Store {
     /// Gives all nodes the same order of keys, once, at the entry that raises the level. Outsiders do
     /// not know its microsecond.
     pub(crate) fn agree_on_hasher(&mut self, at: Applied) {
-        if self.level >= Level::EIGHTH && self.hasher.replicated_seed().is_none() {
+        if self.level >= Level::NINTH && self.hasher.replicated_seed().is_none() {
             self.hasher = Hasher::replicated(hasher::fold(at.time.0, at.revision()));
             self.databases.iter_mut().for_each(|database| database.rehash(self.hasher));
         }

@@ -2,7 +2,7 @@
 
 /// Maximum size of a string, in bytes. It decides what a command does, so it changes only with the level.
 pub const MAX_VALUE: usize = 64 << 20;
-/// The same below level 8.
+/// The same below level 9.
 pub const FIRST_MAX_VALUE: usize = 4 << 20;
 
 /// Maximum size of the reply to one query, in bytes: `MGET` of one long value ten thousand times is

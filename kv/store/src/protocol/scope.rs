@@ -1,5 +1,5 @@
 //! The scope of a request: what its connection had chosen, the database and the user. In the log, two
-//! arguments before the command's name state it. Below [`Level::EIGHTH`], or below the level that they state,
+//! arguments before the command's name state it. Below [`Level::NINTH`], or below the level that they state,
 //! they make the request an unknown command, for old and new programs alike.
 
 use messages::Level;
@@ -22,7 +22,7 @@ pub struct Scope {
     pub user: UserId,
     /// Whether a session keeps the reply. Only stated together with a user.
     pub in_session: bool,
-    /// The level that the request needs. Only stated if it is above [`Level::EIGHTH`].
+    /// The level that the request needs. Only stated from [`Level::NINTH`] on.
     pub level: Level,
 }
 
@@ -74,7 +74,7 @@ impl Scope {
     }
 
     fn stated_bytes(self) -> usize {
-        self.bytes_before_level() + usize::from(self.level > Level::EIGHTH)
+        self.bytes_before_level() + usize::from(self.level >= Level::NINTH)
     }
 
     fn bytes_before_level(self) -> usize {

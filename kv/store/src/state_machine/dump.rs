@@ -125,7 +125,7 @@ mod tests {
     #[test]
     fn times_are_those_of_the_wall_clocks() {
         let mut store = Store::new();
-        store.raise_level(Level::SECOND);
+        store.raise_level(Level::NINTH);
         let at = Applied { index: LogIndex(1), place: 0, time: LogTime(1_000_000) };
         store.advance(at);
         store.on_wall_time(at, 5_000_000);

@@ -25,7 +25,7 @@ impl Store {
         };
         let mut within = request.clone();
         let scope =
-            Scope::take(&mut within).filter(|scope| self.level >= scope.level.max(Level::EIGHTH));
+            Scope::take(&mut within).filter(|scope| self.level >= scope.level.max(Level::NINTH));
         Some(scope.map_or((Scope::default(), request), |scope| (scope, within)))
     }
 

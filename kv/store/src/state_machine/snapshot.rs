@@ -34,7 +34,7 @@ const TAGGED: &[u8] = b"collections";
 /// Marks the first chunk: log time, revision of the last command, and removals. If the log records
 /// wall clocks, their lead over the log time follows, as used for deadlines and as recorded last.
 const FIRST: &[u8] = b"first";
-/// Marks the second chunk, from level 8 on: the seed of the hash, and for each database the revision
+/// Marks the second chunk, from level 9 on: the seed of the hash, and for each database the revision
 /// of its last swap.
 const LAYOUT: &[u8] = b"layout";
 

@@ -195,7 +195,7 @@ fn are_unchanged(view: View, watched: &[u8]) -> Option<bool> {
 fn is_unchanged(view: View, key: &[u8], version: &[u8]) -> Option<bool> {
     let revision = |digits: &[u8]| str::from_utf8(digits).ok()?.parse::<u64>().ok();
     let (view, version) = match version {
-        [DATABASE, number @ 0..DATABASES, version @ ..] if view.store.level >= Level::EIGHTH => {
+        [DATABASE, number @ 0..DATABASES, version @ ..] if view.store.level >= Level::NINTH => {
             (view.of_database(*number), version)
         }
         version => (view.of_database(0), version),

@@ -66,7 +66,7 @@ impl Mirror {
     /// Takes the reply to a linearizable [`question`](Mirror::question). Returns whether it is one.
     pub fn learn(&self, answer: &[u8]) -> bool {
         if answer == reply::NULL {
-            self.on_level(Level::EIGHTH);
+            self.on_level(Level::NINTH);
         } else if !scope::is_unknown(answer) {
             let Some(users) = Users::decode(answer) else { return false };
             self.publish(Arc::new(users));
@@ -76,11 +76,11 @@ impl Mirror {
     }
 
     pub(crate) fn on_level(&self, level: Level) {
-        self.0.has_level.fetch_or(level >= Level::EIGHTH, Ordering::Release);
+        self.0.has_level.fetch_or(level >= Level::NINTH, Ordering::Release);
     }
 
     pub(crate) fn publish(&self, users: Arc<Users>) {
-        self.on_level(Level::EIGHTH);
+        self.on_level(Level::NINTH);
         self.0.has_users.store(true, Ordering::Release);
         let mut known = self.known();
         if users.version > known.committed.version {

@@ -183,7 +183,7 @@ fn begin(
     edit: impl FnOnce(&mut Vec<String>),
 ) -> Result<(ClusterStatus, Plan), Failure> {
     let status = leading::status(&mut Cluster::new(change.at.as_deref())?)?;
-    if status.level.is_none_or(|level| level < Level::THIRD.0) {
+    if status.level.is_none_or(|level| level < Level::NINTH.0) {
         let text =
             "the cluster's level is too low: run this version on all nodes, then `raft upgrade`";
         return Err(Failure::new(exit::FAILED, text));

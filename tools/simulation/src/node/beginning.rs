@@ -120,7 +120,7 @@ impl<M: StateMachine> Node<M> {
         let (replica, log) = (up.server.replica(), up.server.replica().log());
         let is_alone = replica.membership().others(self.id).next().is_none();
         let rests = !up.syncing && up.queued.is_empty() && up.undone.is_empty();
-        if rests && log.level() >= Level::SIXTH && !is_alone && !self.promises.forgets() {
+        if rests && log.level() >= Level::NINTH && !is_alone && !self.promises.forgets() {
             let (disk, held) = (self.disk.fork(), self.promises.durable());
             self.older = Some(OlderDisk { disk, held, boot: self.boot, last: log.last().index });
         }

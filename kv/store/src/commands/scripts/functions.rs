@@ -2,7 +2,7 @@
 
 use crate::commands::keys::is_flush_mode;
 use crate::commands::row::Price::Forbidden;
-use crate::commands::row::{Call, EIGHTH, FIRST, Row, help, row};
+use crate::commands::row::{Call, FIRST, NINTH, Row, help, row};
 use crate::commands::scripts::{ENGINE, NOT_BUSY};
 use crate::keyspace::store::Store;
 use crate::protocol::arguments::Arguments;
@@ -23,21 +23,21 @@ pub const ROWS: &[Row] = &[row("function", -2, FIRST, &[SCRIPTING], NO_KEYS, For
 const SUBCOMMANDS: &[Row] = &[
     row("function|flush", -2, FIRST, &[SCRIPTING, WRITE], NO_KEYS, Forbidden, "")
         .writes(flush),
-    row("function|load", -3, EIGHTH, &[SCRIPTING, WRITE], NO_KEYS, Forbidden, EXAMPLE)
+    row("function|load", -3, NINTH, &[SCRIPTING, WRITE], NO_KEYS, Forbidden, EXAMPLE)
         .grows(load),
-    row("function|delete", 3, EIGHTH, &[SCRIPTING, WRITE], NO_KEYS, Forbidden, "keys")
+    row("function|delete", 3, NINTH, &[SCRIPTING, WRITE], NO_KEYS, Forbidden, "keys")
         .writes(delete),
-    row("function|restore", -3, EIGHTH, &[SCRIPTING, WRITE], NO_KEYS, Forbidden, "N")
+    row("function|restore", -3, NINTH, &[SCRIPTING, WRITE], NO_KEYS, Forbidden, "N")
         .grows(restore),
-    row("function|dump", 2, EIGHTH, &[SCRIPTING], NO_KEYS, Forbidden, "")
+    row("function|dump", 2, NINTH, &[SCRIPTING], NO_KEYS, Forbidden, "")
         .writes(dump),
-    row("function|list", -2, EIGHTH, &[SCRIPTING], NO_KEYS, Forbidden, "withcode")
+    row("function|list", -2, NINTH, &[SCRIPTING], NO_KEYS, Forbidden, "withcode")
         .writes(list),
-    row("function|stats", 2, EIGHTH, &[SCRIPTING], NO_KEYS, Forbidden, "")
+    row("function|stats", 2, NINTH, &[SCRIPTING], NO_KEYS, Forbidden, "")
         .writes(stats),
-    row("function|kill", 2, EIGHTH, &[SCRIPTING], NO_KEYS, Forbidden, "")
+    row("function|kill", 2, NINTH, &[SCRIPTING], NO_KEYS, Forbidden, "")
         .writes(|_, _| Err(NOT_BUSY.into())),
-    row("function|help", 2, EIGHTH, &[SCRIPTING], NO_KEYS, Forbidden, "")
+    row("function|help", 2, NINTH, &[SCRIPTING], NO_KEYS, Forbidden, "")
         .writes(|_, call| help(call, HELP)),
 ];
 
@@ -219,7 +219,7 @@ fn stats(store: &mut Store, call: &mut Call) -> Result {
 
 const BAD_FUNCTION_FLUSH: &str = "ERR FUNCTION FLUSH only supports SYNC|ASYNC option";
 
-/// `FUNCTION` below level 8: only `FLUSH`, which test suites send, and no functions to flush.
+/// `FUNCTION` below level 9: only `FLUSH`, which test suites send, and no functions to flush.
 fn without_functions(_: &mut Store, call: &mut Call) -> Result {
     let subcommand = call.shift();
     if !subcommand.eq_ignore_ascii_case(b"FLUSH") {

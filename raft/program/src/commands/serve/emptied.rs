@@ -96,7 +96,7 @@ fn check(config: &Config, leader: &ClusterStatus) -> Verdict {
         ));
     };
     let leads = leader.members.iter().find(|member| member.name == leader.node);
-    if leads.is_none_or(|member| member.level.is_none_or(|level| level < Level::THIRD.0)) {
+    if leads.is_none_or(|member| member.level.is_none_or(|level| level < Level::NINTH.0)) {
         return Verdict::Later("the leader runs an older version".to_owned());
     }
     let Some(row) = standing::row(leader, *node) else { return Verdict::Later(String::new()) };
