@@ -99,8 +99,8 @@ fn redis_benchmark_runs_without_a_warning() {
     assert!(!stdout.contains("WARN") && !stdout.to_lowercase().contains("error"), "{stdout}");
 }
 
-/// Kills the leader three times while a client writes that finds it through sentinels. The client must go
-/// on each time, and the store must have the last number that it was told.
+/// Kills the leader three times while a client writes that finds it through sentinels. The client
+/// must go on each time, and the store must have the last number that it was told.
 fn goes_on_through_sentinels(client: &mut Command) {
     let mut cluster = Cluster::start_new(3, &[]);
     let port = |node| cluster.address(node).rsplit_once(':').expect("HOST:PORT").1.parse::<u16>();

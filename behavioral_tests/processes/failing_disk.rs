@@ -17,7 +17,8 @@ fn fail(cluster: &mut Cluster, node: usize, call: &str, error: &str) -> Process 
     inject(cluster, node, call, &format!("error={error}"))
 }
 
-/// Does something to a system call in all threads of a running node, until the returned process ends.
+/// Does something to a system call in all threads of a running node, until the returned process
+/// ends.
 fn inject(cluster: &mut Cluster, node: usize, call: &str, what: &str) -> Process {
     let mut strace = Command::new("strace");
     strace.args(["-f", "-e", &format!("trace={call}"), "-o", "/dev/null"]);

@@ -253,7 +253,8 @@ fn on_btrfs_a_full_disk_is_no_failure_either() {
         cluster.kill(1);
     }
     // Without free space the node cannot replace the restored files by ones that are overwritten in
-    // place. It then warns that a full disk may stop it. But btrfs may find space at any later moment.
+    // place. It then warns that a full disk may stop it. But btrfs may find space at any later
+    // moment.
     await_some("a start without space for copies", || {
         put_back(&cluster.data(1));
         let ballast = fill_up(&btrfs);

@@ -45,8 +45,9 @@ fn check_one_leader_a_term(cluster: &mut Cluster) -> BTreeMap<u64, BTreeSet<usiz
     leaders
 }
 
-/// Starts two nodes, of which `eager` becomes a candidate long before `patient` does, and waits until one leads.
-/// `eager` may, once it has got what it lacks: after a refused vote, or as soon as the two meet.
+/// Starts two nodes, of which `eager` becomes a candidate long before `patient` does, and waits
+/// until one leads. `eager` may, once it has got what it lacks: after a refused vote, or as soon as
+/// the two meet.
 fn start_two(cluster: &mut Cluster, eager: usize, patient: usize) {
     cluster.set(eager, "RAFT_HEARTBEAT", "50ms");
     cluster.set(eager, "RAFT_ELECTION", "200ms");

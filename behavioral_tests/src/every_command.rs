@@ -1,4 +1,5 @@
-//! A load with the examples of all commands of the store, for tests that change a cluster meanwhile.
+//! A load with the examples of all commands of the store, for tests that change a cluster
+//! meanwhile.
 
 use std::sync::LazyLock;
 

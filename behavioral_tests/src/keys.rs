@@ -26,8 +26,9 @@ const FAR: &str = "1000000000000";
 /// Maximum number of steps in the search for a valid order of the operations on one pair of keys.
 const BUDGET: u64 = 10_000;
 
-/// A script that does what the command in its arguments does. It also changes a key of each type by a number
-/// that it draws, which shows in digests. A long member, added and removed, gives them the large form.
+/// A script that does what the command in its arguments does. It also changes a key of each type by
+/// a number that it draws, which shows in digests. A long member, added and removed, gives them the
+/// large form.
 const WRITING: &str = "local n, call = math.random(99), redis.pcall call('set', 'drawn', n) \
     call('hset', 'H', n % 9, n) call('lpush', 'L', n) call('ltrim', 'L', 0, 5) \
     call('sadd', 'S', n % 9, n % 7) call('zincrby', 'Z', n / 7, call('spop', 'S')) call('pfadd', 'P', n % 9) \

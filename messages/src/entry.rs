@@ -63,8 +63,8 @@ pub enum Item {
     },
     /// Ends a session.
     CloseSession(SessionId),
-    /// The first item of a batch that may be in the log several times, as it was handed from one leader
-    /// to the next, and takes effect once. Exists from [`Level::NINTH`] on.
+    /// The first item of a batch that may be in the log several times, as it was handed from one
+    /// leader to the next, and takes effect once. Exists from [`Level::NINTH`] on.
     Origin(Origin),
 }
 
@@ -77,8 +77,8 @@ pub struct Origin {
     pub boot: Boot,
     /// The node's number for the batch; unique since that start.
     pub number: u64,
-    /// The lowest number of a batch whose client still waited when this copy was made. Nothing below it
-    /// takes effect any more.
+    /// The lowest number of a batch whose client still waited when this copy was made. Nothing
+    /// below it takes effect any more.
     pub floor: u64,
 }
 

@@ -65,7 +65,8 @@ pub struct Introduction {
 pub struct Recognition {
     /// The start that is answered.
     pub boot: Boot,
-    /// A start that the other node's folder does not know, so it is an older copy; zero if there is none.
+    /// A start that the other node's folder does not know, so it is an older copy; zero if there is
+    /// none.
     pub missing: Boot,
     /// The other node's log reached at least up to here, and all of that was committed.
     pub kept: LogPosition,
@@ -86,8 +87,8 @@ pub struct Forward {
     pub first: u64,
     /// The sender accepts a long result in parts.
     pub takes_parts: bool,
-    /// The sender's number for the batch, the same in all copies ([`Origin`](crate::Origin)). Zero from
-    /// older programs.
+    /// The sender's number for the batch, the same in all copies ([`Origin`](crate::Origin)). Zero
+    /// from older programs.
     pub batch: u64,
     /// The lowest such number whose client still waits.
     pub floor: u64,
@@ -161,8 +162,9 @@ pub enum ForwardOutcome {
     Done(Vec<Bytes>),
     /// The batch was not appended and never will be: it can be forwarded to another leader.
     NotAppended(NotAppended),
-    /// The batch was empty, which asks when reads may run elsewhere: as soon as the log is applied up to
-    /// this index. The time is the leader's log time. Exists from [`Level::NINTH`](crate::Level::NINTH) on.
+    /// The batch was empty, which asks when reads may run elsewhere: as soon as the log is applied
+    /// up to this index. The time is the leader's log time. Exists from
+    /// [`Level::NINTH`](crate::Level::NINTH) on.
     ReadAt(LogIndex, LogTime),
 }
 

@@ -9,8 +9,8 @@ use crate::{Boot, ClusterId, DecodeError, Envelope, NodeId, wire};
 pub const HEADER: usize = 48;
 
 /// Maximum size of a frame in bytes, header included. Receivers refuse longer frames, so senders
-/// put less than this into each. Programs that do not know [`Level::NINTH`](crate::Level::NINTH) take
-/// 8 MiB.
+/// put less than this into each. Programs that do not know [`Level::NINTH`](crate::Level::NINTH)
+/// take 8 MiB.
 pub const MAX_FRAME: usize = 20 << 20;
 
 /// A frame stays in memory for the commands in it if it is at most this many times larger than they

@@ -74,22 +74,22 @@ impl Boot {
         Boot((((self.0 >> 32) + 1) << 32) | u64::from(random))
     }
 
-    /// The boot of a node that starts at this moment, in microseconds since the UNIX epoch: the seconds,
-    /// what is left, and room for twelve random bits.
+    /// The boot of a node that starts at this moment, in microseconds since the UNIX epoch: the
+    /// seconds, what is left, and room for twelve random bits.
     pub fn at(now: u64) -> Boot {
         Boot(((now / 1_000_000) << 32) | ((now % 1_000_000) << 12))
     }
 
-    /// This boot with a mark, its lowest bit, if the node's folder was found empty within an hour before
-    /// it. Its starts are counted from `began` on; zero if the folder was never found empty.
+    /// This boot with a mark, its lowest bit, if the node's folder was found empty within an hour
+    /// before it. Its starts are counted from `began` on; zero if the folder was never found empty.
     #[must_use]
     pub fn marked(self, began: Boot) -> Boot {
         let is_fresh = began != Boot(0) && self.seconds_since(began).is_some_and(|ago| ago < HOUR);
         Boot((self.0 & !1) | u64::from(is_fresh))
     }
 
-    /// Returns how many seconds before `now` a node started whose folder was found empty within an hour
-    /// before that, if it was within an hour again.
+    /// Returns how many seconds before `now` a node started whose folder was found empty within an
+    /// hour before that, if it was within an hour again.
     pub fn emptied_before(self, now: Boot) -> Option<u64> {
         let ago = now.seconds_since(self).filter(|ago| *ago < HOUR);
         ago.filter(|_| self.0 & 1 == 1)

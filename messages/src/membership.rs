@@ -19,12 +19,13 @@ pub struct Membership {
     pub learners: BTreeSet<Learner>,
     /// Names and addresses. Founders of which nothing is stated keep those of the configuration.
     pub contacts: BTreeSet<Contact>,
-    /// For how long after a quorum has answered a leader answers reads by itself, in microseconds; at
-    /// most [`LONGEST_LEASE`]. Above zero only from [`Level::NINTH`](crate::Level::NINTH) on.
+    /// For how long after a quorum has answered a leader answers reads by itself, in microseconds;
+    /// at most [`LONGEST_LEASE`]. Above zero only from [`Level::NINTH`](crate::Level::NINTH) on.
     pub lease: u64,
 }
 
-/// The longest lease of a leader, in microseconds. Writes may wait this long after a leader has died.
+/// The longest lease of a leader, in microseconds. Writes may wait this long after a leader has
+/// died.
 pub const LONGEST_LEASE: u64 = 100_000;
 
 /// A node that gets the log and does not vote.
@@ -120,8 +121,8 @@ impl Membership {
         self.contacts = contacts;
     }
 
-    /// Describes the members, such as `voters: 1, 2, 3, becoming 1, 2; learners: 4`. `name` returns the
-    /// name that people use for a node.
+    /// Describes the members, such as `voters: 1, 2, 3, becoming 1, 2; learners: 4`. `name` returns
+    /// the name that people use for a node.
     pub fn describe(&self, name: impl Fn(NodeId) -> String) -> String {
         let names = |nodes: &mut dyn Iterator<Item = NodeId>| {
             let mut names: Vec<String> = nodes.map(&name).collect();

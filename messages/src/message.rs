@@ -31,16 +31,17 @@ pub enum Message {
     TimeoutNow,
     /// A reply of a node that may have forgotten what it promised. It counts for no quorum.
     Forgetful(Forgetful),
-    /// Tells a follower that it had acknowledged all entries up to this one, which it seems to lack. The
-    /// term is zero if the leader does not know it any more.
+    /// Tells a follower that it had acknowledged all entries up to this one, which it seems to
+    /// lack. The term is zero if the leader does not know it any more.
     Remind(LogPosition),
-    /// Tells a forgetful node that it may vote again: it has everything that it could have promised.
+    /// Tells a forgetful node that it may vote again: it has everything that it could have
+    /// promised.
     Trust(Trust),
     /// Asks a node with a longer log for the entries after this position. Exists from
     /// [`Level::NINTH`] on, like the answer.
     AskForEntries(LogPosition),
-    /// Entries for a node that gets no vote because it lacks them. Follows such a refusal, or answers
-    /// [`AskForEntries`](Message::AskForEntries).
+    /// Entries for a node that gets no vote because it lacks them. Follows such a refusal, or
+    /// answers [`AskForEntries`](Message::AskForEntries).
     LentEntries(LentEntries),
 }
 

@@ -1,5 +1,5 @@
-//! A state machine of one's own under 1,000 seeds of trouble: about a minute with `cargo run --release
-//! --example simulated_machine`.
+//! A state machine of one's own under 1,000 seeds of trouble: about a minute with
+//! `cargo run --release --example simulated_machine`.
 
 use raft::simulation::Simulation;
 use raft::{At, Chunks, StateMachine, Unreadable, one_chunk};

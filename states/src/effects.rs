@@ -93,7 +93,8 @@ pub enum Decision {
     /// This node removed its entries from this index on, because they conflict with the leader's
     /// (paper, section 5.3).
     Truncated(LogPosition),
-    /// This node has got what its log lacked from this one, which had refused its vote for that reason.
+    /// This node has got what its log lacked from this one, which had refused its vote for that
+    /// reason.
     Completed(NodeId),
     /// This node has no entry at this position, on which the leader's append builds.
     Mismatched(NodeId, LogPosition),
@@ -108,7 +109,8 @@ pub enum Decision {
     /// This leader knows of a match beyond the end of this node's log. So this node has lost
     /// entries that it had acknowledged: it is `Forgot`, as the follower sees it.
     Lacks(NodeId, LogIndex),
-    /// This follower may have forgotten votes and entries. It does not count until it has everything.
+    /// This follower may have forgotten votes and entries. It does not count until it has
+    /// everything.
     Distrusts(NodeId),
     /// This follower has everything that it may have forgotten, and counts again.
     Trusts(NodeId),
@@ -145,7 +147,8 @@ pub enum Decision {
     HandsOver(NodeId),
     /// The chosen voter did not take the leadership over in time, so this node leads on.
     LeadsOn(NodeId),
-    /// This node leads, and commits nothing for this long, since an earlier leader may hold a lease.
+    /// This node leads, and commits nothing for this long, since an earlier leader may hold a
+    /// lease.
     Defers(Micros),
     /// This node leads and begins to change the voters, with the entry at this index.
     ChangesVoters(LogIndex),
@@ -179,7 +182,8 @@ pub enum Refusal {
 }
 
 impl Decision {
-    /// The reason in [`Decision::Impossible`] if the sender's log lacks entries that are committed here.
+    /// The reason in [`Decision::Impossible`] if the sender's log lacks entries that are committed
+    /// here.
     pub const TWO_PASTS: &'static str = "committed entries are never replaced";
 }
 

@@ -143,8 +143,8 @@ impl Follower {
         }
         if let AppendOutcome::Matched(matched) = outcome {
             replica.matched = replica.matched.max(matched);
-            // Step 5: "set commitIndex = min(leaderCommit, index of last new entry)", so only what this
-            // message proved to match.
+            // Step 5: "set commitIndex = min(leaderCommit, index of last new entry)", so only what
+            // this message proved to match.
             replica.commit(request.commit.min(matched));
         }
         let reply = AppendEntriesReply { outcome };
@@ -164,7 +164,8 @@ impl Follower {
             replica.heard_time = Some((heartbeat.time, replica.now));
             replica.wrong_clocks = heartbeat.wrong_clocks;
         }
-        // Our own leaders tell no more than they know to match here; others may tell all that is committed.
+        // Our own leaders tell no more than they know to match here; others may tell all that is
+        // committed.
         replica.commit(heartbeat.commit.min(replica.matched));
         let full = replica.space != Space::Enough;
         let (round, level, wall) = (heartbeat.round, Level::NEWEST, replica.wall.0);

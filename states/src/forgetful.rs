@@ -1,16 +1,16 @@
 //! Nodes that may have forgotten votes and entries that they had promised to keep: the disk was
-//! emptied, or holds an older copy. A quorum that counts on such a promise is not one any more, so the
-//! node gets the log and counts for nothing, and votes for nobody.
+//! emptied, or holds an older copy. A quorum that counts on such a promise is not one any more, so
+//! the node gets the log and counts for nothing, and votes for nobody.
 //!
-//! That ends when it holds an entry which its leader appended *after* it had heard of this start of the
-//! node, and which a quorum without the node has stored. Whatever the node had promised before:
+//! That ends when it holds an entry which its leader appended *after* it had heard of this start of
+//! the node, and which a quorum without the node has stored. Whatever the node had promised before:
 //!
-//! - An entry that was committed with its help, in this term or an earlier one, is in this leader's log
-//!   before that entry, so the node has it again.
-//! - A leader of a later term, elected with its help, would have a vote of one of that quorum, which then
-//!   could not have stored an entry of this term any more.
-//! - A candidate of a later term that has its vote, and is not elected yet, lacks that entry. It gets no
-//!   vote of that quorum, and without them no majority.
+//! - An entry that was committed with its help, in this term or an earlier one, is in this leader's
+//!   log before that entry, so the node has it again.
+//! - A leader of a later term, elected with its help, would have a vote of one of that quorum,
+//!   which then could not have stored an entry of this term any more.
+//! - A candidate of a later term that has its vote, and is not elected yet, lacks that entry. It
+//!   gets no vote of that quorum, and without them no majority.
 //!
 //! The first leader of a new cluster has nothing to lose, and trusts all at once. Nodes without any
 //! entry elect it as usual: a majority of emptied disks cannot be told from a new cluster.
@@ -27,14 +27,14 @@ impl Replica {
         self.hard_state().forgetful
     }
 
-    /// Returns whether this node may stand for election. A forgetful one may if it never had an entry,
-    /// as it can only win among others like it.
+    /// Returns whether this node may stand for election. A forgetful one may if it never had an
+    /// entry, as it can only win among others like it.
     pub(crate) fn may_stand(&self) -> bool {
         self.is_voter() && (!self.is_forgetful() || self.is_blank())
     }
 
-    /// Returns whether a vote for a candidate with this last entry might contradict what this node has
-    /// forgotten.
+    /// Returns whether a vote for a candidate with this last entry might contradict what this node
+    /// has forgotten.
     pub(crate) fn may_have_promised_more(&self, last: LogPosition) -> bool {
         self.is_forgetful() && !(self.is_blank() && last == LogPosition::ZERO)
     }
@@ -48,16 +48,16 @@ impl Replica {
         self.set_forgetful(true);
     }
 
-    /// Begins as a node that knows this entry to be committed, if it has it. So it keeps the entry even from a
-    /// leader that an older copy has elected. Must be called before the first turn.
+    /// Begins as a node that knows this entry to be committed, if it has it. So it keeps the entry
+    /// even from a leader that an older copy has elected. Must be called before the first turn.
     pub fn begin_committed(&mut self, position: LogPosition) {
         if self.log.holds(position) {
             self.commit_index = self.commit_index.max(position.index);
         }
     }
 
-    /// Handles the leader's claim that this node has acknowledged everything up to `promised`. If that is
-    /// not there, the disk holds an older copy.
+    /// Handles the leader's claim that this node has acknowledged everything up to `promised`. If
+    /// that is not there, the disk holds an older copy.
     pub(crate) fn on_reminded(&mut self, promised: LogPosition) {
         let is_there = match self.log.term_at(promised.index) {
             Some(term) => promised.term == Term(0) || term == promised.term,
@@ -76,9 +76,10 @@ impl Replica {
         }
     }
 
-    /// Records that the leader of this term trusts this node, unless that is meant for another start.
-    /// Promises the leader to remember that. A node that remembers it from an earlier start promises it
-    /// again: the first promise may have been lost, and the leader ignores it until it has one.
+    /// Records that the leader of this term trusts this node, unless that is meant for another
+    /// start. Promises the leader to remember that. A node that remembers it from an earlier start
+    /// promises it again: the first promise may have been lost, and the leader ignores it until it
+    /// has one.
     pub(crate) fn on_trust(&mut self, leader: NodeId, run: u64) {
         if self.is_forgetful() {
             if run != self.run() {
@@ -88,8 +89,9 @@ impl Replica {
                 self.decide(Decision::Trusted); // no news in a new cluster
             }
             self.remember();
-            // The node may have voted in this term. If so, and not for this leader, that candidate has
-            // lost: another vote could not make it win, and this one makes a second leader impossible.
+            // The node may have voted in this term. If so, and not for this leader, that candidate
+            // has lost: another vote could not make it win, and this one makes a second leader
+            // impossible.
             if self.hard_state().voted_for.is_none() {
                 self.vote_for(leader);
             }
@@ -103,8 +105,8 @@ impl Replica {
         self.set_forgetful(false);
     }
 
-    /// Marks a reply to a leader, so that it does not count, if this node is forgetful. Programs that do
-    /// not know the mark cannot read the reply, and do not count it either.
+    /// Marks a reply to a leader, so that it does not count, if this node is forgetful. Programs
+    /// that do not know the mark cannot read the reply, and do not count it either.
     pub(crate) fn marked(&self, message: Message) -> Message {
         match message {
             Message::AppendEntriesReply(_)

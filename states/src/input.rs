@@ -77,7 +77,8 @@ pub enum Input {
     Raise(RequestId, Level),
     /// Find an index at which a linearizable read may run.
     Read(RequestId),
-    /// The same for reads that had arrived at this other node when it was in this term, and not forgetful.
+    /// The same for reads that had arrived at this other node when it was in this term, and not
+    /// forgetful.
     ReadFor(RequestId, NodeId, Term),
     /// Let this voter lead, or the one that is best prepared.
     HandOver(RequestId, Option<NodeId>),

@@ -163,8 +163,8 @@ impl Leader {
                     self.on_reply(replica, from, &reply);
                 }
             }
-            // Votes that arrived after the election was won, and entries that are not needed any more.
-            // A node that lacks some gets them by appends.
+            // Votes that arrived after the election was won, and entries that are not needed any
+            // more. A node that lacks some gets them by appends.
             Message::PreVoteReply(_)
             | Message::RequestVoteReply(_)
             | Message::AskForEntries(_)
@@ -234,9 +234,9 @@ impl Leader {
         }
     }
 
-    /// Ends the turn: commits first, then handles reads and heartbeats, then the members, then sends
-    /// entries. Reads are confirmed twice: before the heartbeats, so that waiting reads can start a
-    /// round, and after them, because a sole voter confirms that round by itself.
+    /// Ends the turn: commits first, then handles reads and heartbeats, then the members, then
+    /// sends entries. Reads are confirmed twice: before the heartbeats, so that waiting reads can
+    /// start a round, and after them, because a sole voter confirms that round by itself.
     pub(crate) fn finish(&mut self, replica: &mut Replica) {
         self.compare_clocks(replica);
         self.advance_commit(replica);

@@ -1,17 +1,18 @@
-//! A node that nobody elects only because its log lacks entries gets them from the nodes that refuse their votes for
-//! that reason. It may be the only one that reaches a majority. Must never replace an entry unless the other log is
-//! more up to date (paper, section 5.4.1).
+//! A node that nobody elects only because its log lacks entries gets them from the nodes that
+//! refuse their votes for that reason. It may be the only one that reaches a majority. Must never
+//! replace an entry unless the other log is more up to date (paper, section 5.4.1).
 //!
-//! Then no entry is lost on which a quorum counts. Say that this node has acknowledged an entry, and a quorum has
-//! it, or will have it in the same term. Every log that is more up to date than one with this entry contains it, too:
-//! if the last entry of that log is of the same term, the logs are one leader's; if it is of a later one, that term's
-//! leader had the entry (Leader Completeness, paper, section 5.4.3).
+//! Then no entry is lost on which a quorum counts. Say that this node has acknowledged an entry,
+//! and a quorum has it, or will have it in the same term. Every log that is more up to date than
+//! one with this entry contains it, too: if the last entry of that log is of the same term, the
+//! logs are one leader's; if it is of a later one, that term's leader had the entry (Leader
+//! Completeness, paper, section 5.4.3).
 //!
-//! Other entries may go although the leader of this term knows that this node had them. So the node leaves that
-//! term, and what it has acknowledged there says nothing any more.
+//! Other entries may go although the leader of this term knows that this node had them. So the node
+//! leaves that term, and what it has acknowledged there says nothing any more.
 //!
-//! Nodes also compare their logs when they meet while none leads. So a leader elected after a stop of all has what
-//! any running node has, even if its disk is an older copy that nobody recognizes.
+//! Nodes also compare their logs when they meet while none leads. So a leader elected after a stop
+//! of all has what any running node has, even if its disk is an older copy that nobody recognizes.
 
 use messages::{
     AppendEntries, AppendOutcome, LentEntries, Level, LogIndex, LogPosition, Message, NodeId,
@@ -27,8 +28,9 @@ pub(crate) fn ask(replica: &mut Replica, node: NodeId) {
     }
 }
 
-/// Sends what follows this position, or the last one before it that this log may share, to a member that lacks it.
-/// If a snapshot covers that, the member has to wait for a leader. If the member has more, it is asked in turn.
+/// Sends what follows this position, or the last one before it that this log may share, to a member
+/// that lacks it. If a snapshot covers that, the member has to wait for a leader. If the member has
+/// more, it is asked in turn.
 pub(crate) fn lend(replica: &mut Replica, to: NodeId, after: LogPosition) {
     if after > replica.log.last() {
         return ask(replica, to);

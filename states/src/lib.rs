@@ -36,7 +36,8 @@
 //! [`state`] (the only way into the rules) · [`follower`] · [`pre_candidate`] · [`candidate`] ·
 //! [`leader`] · `voting` (elections, for all roles) · [`replica`] (facts that do not depend on the
 //! role) · [`raft`] (both together) · [`log`] · `quorum` · [`forgetful`] · `fast_election` (after a
-//! hint that the leader is gone) · `lending` (of entries, to who lacks some for an election) · [`input`], [`effects`] · [`config`], [`time`], [`random`].
+//! hint that the leader is gone) · `lending` (of entries, to who lacks some for an election) ·
+//! [`input`], [`effects`] · [`config`], [`time`], [`random`].
 
 #![warn(clippy::wildcard_enum_match_arm)] // so that no new variant is handled by accident
 

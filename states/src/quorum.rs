@@ -30,7 +30,8 @@ pub fn is_majority(voters: &BTreeSet<NodeId>, agrees: impl Fn(NodeId) -> bool) -
     voters.iter().filter(|voter| agrees(**voter)).count() >= majority(voters.len())
 }
 
-/// Returns how many more of the voters that are well may fail while a quorum remains; negative if there is none.
+/// Returns how many more of the voters that are well may fail while a quorum remains; negative if
+/// there is none.
 pub fn spare(membership: &Membership, is_well: impl Fn(NodeId) -> bool) -> i64 {
     let of = |voters: &BTreeSet<NodeId>| {
         more_failures(voters.iter().filter(|voter| is_well(**voter)).count(), voters.len())

@@ -172,8 +172,8 @@ impl State {
         }
     }
 
-    /// Returns whether a read that has arrived by this turn may run at the commit index without being
-    /// handed in: this node leads, and its lease need not be renewed yet. Only within a turn.
+    /// Returns whether a read that has arrived by this turn may run at the commit index without
+    /// being handed in: this node leads, and its lease need not be renewed yet. Only within a turn.
     pub fn has_fresh_lease(&self, replica: &Replica) -> bool {
         matches!(self, State::Leader(leader) if leader.has_fresh_lease(replica))
     }

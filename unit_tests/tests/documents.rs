@@ -1,5 +1,5 @@
-//! The documents agree with the program: its keys, its commands, its exit codes. And their links lead
-//! somewhere.
+//! The documents agree with the program: its keys, its commands, its exit codes. And their links
+//! lead somewhere.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;

@@ -1,6 +1,6 @@
-//! The rules alone: three state objects on one thread, a fresh trio for each sample. An *entry* is a
-//! log entry of one command of 64 bytes, proposed by itself; a batch of N is N proposals in one turn
-//! of the leader, and the next batch is proposed when nobody has anything left to say.
+//! The rules alone: three state objects on one thread, a fresh trio for each sample. An *entry* is
+//! a log entry of one command of 64 bytes, proposed by itself; a batch of N is N proposals in one
+//! turn of the leader, and the next batch is proposed when nobody has anything left to say.
 
 use benches::rules::{Passing, Trio};
 use divan::Bencher;

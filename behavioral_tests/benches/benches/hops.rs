@@ -1,6 +1,7 @@
 //! What this machine allows one client alone: requests of 64 bytes over loopback TCP, handed on by
-//! threads that do nothing else. There is no Raft in it: whatever asks as many others and syncs as many
-//! logs for a request cannot answer sooner here. The logs are below `target`, on whatever disk that is.
+//! threads that do nothing else. There is no Raft in it: whatever asks as many others and syncs as
+//! many logs for a request cannot answer sooner here. The logs are below `target`, on whatever disk
+//! that is.
 
 use std::io::{ErrorKind, Read, Write};
 use std::net::{Ipv4Addr, TcpListener, TcpStream};
@@ -16,13 +17,15 @@ fn main() {
     divan::main();
 }
 
-/// A read that is answered after `asked` other threads: 0 for a single server, 1 for a leader of three.
+/// A read that is answered after `asked` other threads: 0 for a single server, 1 for a leader of
+/// three.
 #[divan::bench(args = [0, 1], sample_size = 1, sample_count = 50_000)]
 fn read(bencher: Bencher, asked: usize) {
     measure(bencher, (0..asked).map(|_| None).collect(), None);
 }
 
-/// A write that is synced in `logs` logs at once, and answered when two of them, or the only one, are durable.
+/// A write that is synced in `logs` logs at once, and answered when two of them, or the only one,
+/// are durable.
 #[divan::bench(args = [1, 2, 3], sample_size = 1, sample_count = 10_000)]
 fn write(bencher: Bencher, logs: usize) {
     let create = || Some(Log::create(Path::new(env!("CARGO_TARGET_TMPDIR"))));

@@ -1,4 +1,5 @@
-//! What a script costs each node: in the store, and in a Lua that has no sandbox, no limits and no store.
+//! What a script costs each node: in the store, and in a Lua that has no sandbox, no limits and no
+//! store.
 
 use divan::Bencher;
 use library::{At, StateMachine};

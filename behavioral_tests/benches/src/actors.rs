@@ -1,6 +1,6 @@
-//! Three servers on one thread, with the store, the codec and the log over files in memory: all that
-//! a write costs but sockets, threads and the disk itself. Must never hand a server anything in
-//! another order than a driver does.
+//! Three servers on one thread, with the store, the codec and the log over files in memory: all
+//! that a write costs but sockets, threads and the disk itself. Must never hand a server anything
+//! in another order than a driver does.
 
 use messages::Operation;
 use servers::group::api::{Batch, Outcome, Token};

@@ -51,8 +51,8 @@ impl Trio {
         trio
     }
 
-    /// Proposes `entries` entries of `commands` commands each in one turn of the leader, and goes on
-    /// until no message is left: then the leader knows that they are committed, and the
+    /// Proposes `entries` entries of `commands` commands each in one turn of the leader, and goes
+    /// on until no message is left: then the leader knows that they are committed, and the
     /// followers will with the next append.
     pub fn commit(&mut self, entries: usize, commands: usize) {
         for _ in 0..entries {

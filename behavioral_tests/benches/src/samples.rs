@@ -42,7 +42,8 @@ pub fn pipeline(requests: u64) -> Vec<u8> {
     (0..requests).flat_map(request).collect()
 }
 
-/// Returns `count` keys below `keys`, far from each other in any order: the steps of a Weyl sequence.
+/// Returns `count` keys below `keys`, far from each other in any order: the steps of a Weyl
+/// sequence.
 pub fn scattered(keys: u64, count: u64) -> impl Iterator<Item = u64> {
     (0..count).map(move |step| step.wrapping_mul(0x9E37_79B9_7F4A_7C15) % keys)
 }

@@ -57,8 +57,8 @@ pub enum Action {
         /// The node that would vote for it.
         asked: NodeId,
     },
-    /// As `Stand`, but as many others are asked as must vote for it: while voters change, one is not
-    /// always enough.
+    /// As `Stand`, but as many others are asked as must vote for it: while voters change, one is
+    /// not always enough.
     Campaign(NodeId),
     /// A leader has waited for so long that it gives up a change or a hand-over.
     GiveUp(NodeId),

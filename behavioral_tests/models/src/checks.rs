@@ -139,8 +139,8 @@ fn append_only(stage: &mut Stage, before: &Node, after: &Node) {
     }
 }
 
-/// "A candidate wins an election if it receives votes from a majority" (section 5.2). A node in a later
-/// term may have voted for it.
+/// "A candidate wins an election if it receives votes from a majority" (section 5.2). A node in a
+/// later term may have voted for it.
 fn election(stage: &mut Stage, before: &Node, after: &Node) {
     if before.leads() || !after.leads() {
         return;
@@ -215,8 +215,8 @@ fn sends(stage: &mut Stage, node: &Node, effects: &Effects) {
     }
 }
 
-/// Checks a write. As each vote is durable when it leaves, a node that votes for two candidates in a
-/// term writes both.
+/// Checks a write. As each vote is durable when it leaves, a node that votes for two candidates in
+/// a term writes both.
 pub(crate) fn write(stage: &mut Stage, id: NodeId, before: HardState) {
     let after = stage.world.node(id).disk().hard_state;
     let revokes = after.term == before.term

@@ -1,5 +1,5 @@
-//! The hash by which states, nodes and messages are told apart. Most of a run's time goes into it, so
-//! it is a quick one; it must be the same in all threads.
+//! The hash by which states, nodes and messages are told apart. Most of a run's time goes into it,
+//! so it is a quick one; it must be the same in all threads.
 
 use std::hash::BuildHasher;
 

@@ -99,9 +99,9 @@ impl Node {
     /// Gives the node one input, as a turn of its own. What must be durable first waits in the node
     /// until `write_one`. The last value returned is whether the promises wait, too.
     ///
-    /// If members change, the election timeout is zero only where it would protect a leader, so that
-    /// any node may still stand at any moment. Elsewhere, a leader that has ever heard a member hears
-    /// it now.
+    /// If members change, the election timeout is zero only where it would protect a leader, so
+    /// that any node may still stand at any moment. Elsewhere, a leader that has ever heard a
+    /// member hears it now.
     pub(crate) fn turn(&self, input: Input) -> (Node, Effects, bool) {
         let (mut raft, mut jobs) = (self.raft.clone(), self.jobs.clone());
         let (disk, clock) = (Arc::clone(&self.disk), self.clock);

@@ -88,8 +88,8 @@ impl Stage<'_> {
         any
     }
 
-    /// Lets the same time pass on all clocks, until the next deadline. Some always passes: a node that asks
-    /// in vain may ask again at once, and the others must have their turns.
+    /// Lets the same time pass on all clocks, until the next deadline. Some always passes: a node
+    /// that asks in vain may ask again at once, and the others must have their turns.
     fn pass_time(&mut self, core: &[NodeId]) {
         let left = |stage: &Self, id: NodeId| {
             let node = stage.world.node(id);

@@ -2,9 +2,10 @@
 //!
 //! A message arrives by a command that contains all of it, whatever else is under way. Scripts have
 //! one clock for all nodes, in milliseconds. So for settings with clocks, a script repeats the
-//! inputs but not the times, and only notes where time passed. Where members change, a script is for
-//! people alone: it shows entries by their positions, and its one election timeout refuses changes. The
-//! same is so for what a node that lost its disk says or is told, as no script can name its start.
+//! inputs but not the times, and only notes where time passed. Where members change, a script is
+//! for people alone: it shows entries by their positions, and its one election timeout refuses
+//! changes. The same is so for what a node that lost its disk says or is told, as no script can
+//! name its start.
 
 use std::fmt::Write as _;
 

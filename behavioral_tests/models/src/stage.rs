@@ -132,8 +132,8 @@ impl<'a> Stage<'a> {
         matches!(self.world.node(id).role(), Role::Candidate | Role::Leader)
     }
 
-    /// Lets the node stand, as `stand` does, if enough others would vote for it. Those that would not
-    /// do not hear of it.
+    /// Lets the node stand, as `stand` does, if enough others would vote for it. Those that would
+    /// not do not hear of it.
     fn campaign(&mut self, id: NodeId) -> bool {
         let term = self.world.node(id).term();
         self.time_out(id);
@@ -261,8 +261,8 @@ impl<'a> Stage<'a> {
         true
     }
 
-    /// Whether writes may wait. Without another crash to come, that would only delay promises, which
-    /// the network does as well.
+    /// Whether writes may wait. Without another crash to come, that would only delay promises,
+    /// which the network does as well.
     fn disks_lag(&self) -> bool {
         self.setting.disk == DiskPace::Separate
             && self.world.used.crashes < self.setting.bounds.crashes
@@ -364,9 +364,9 @@ impl<'a> Stage<'a> {
     }
 }
 
-/// Whether a reply has lost its purpose: it tells no new term, even after a crash of its receiver, and
-/// the receiver has left the candidacy or leadership to which it belongs. By the time the receiver
-/// stands again, the reply is of an older term.
+/// Whether a reply has lost its purpose: it tells no new term, even after a crash of its receiver,
+/// and the receiver has left the candidacy or leadership to which it belongs. By the time the
+/// receiver stands again, the reply is of an older term.
 fn is_spent(receiver: &Node, parcel: &Parcel) -> bool {
     let role = receiver.role();
     let is_over = match &parcel.message {

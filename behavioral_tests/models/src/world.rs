@@ -87,8 +87,8 @@ pub(crate) struct Memory {
     /// Terms of votes that were not durable when their node crashed. Only a mark uses them, so
     /// states do not differ in them.
     pub lost_votes: BTreeMap<NodeId, Term>,
-    /// The disk that was lost, and its node. What was on it may have been promised. States do not differ
-    /// in it: the rules know only what was sent.
+    /// The disk that was lost, and its node. What was on it may have been promised. States do not
+    /// differ in it: the rules know only what was sent.
     pub lost_disk: Option<(NodeId, Arc<Disk>)>,
     /// Candidates that a leader asked to stand, with their terms: for a mark, too.
     pub successors: BTreeMap<NodeId, Term>,

@@ -1,5 +1,5 @@
-//! Restarts of one node after another: clients of the others get no error, and clients of the node itself
-//! are answered whatever it has taken.
+//! Restarts of one node after another: clients of the others get no error, and clients of the node
+//! itself are answered whatever it has taken.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
@@ -8,8 +8,8 @@ use client::{Client, Reply};
 
 use crate::common::cluster::{Cluster, await_some, bulk};
 
-/// Counts a key up until told to stop, or until the connection ends. Returns the last count, and whether the
-/// connection still stands.
+/// Counts a key up until told to stop, or until the connection ends. Returns the last count, and
+/// whether the connection still stands.
 fn count_up(mut client: Client, key: &str, is_over: &AtomicBool) -> (i64, bool) {
     let mut count = 0;
     while !is_over.load(Ordering::Relaxed) {

@@ -64,7 +64,8 @@ struct Count {
     answered: AtomicU64,
 }
 
-/// Adds to the client's counters, and writes large values so that nodes take snapshots all the time.
+/// Adds to the client's counters, and writes large values so that nodes take snapshots all the
+/// time.
 fn add(client: &mut Client, number: usize, count: &Count, over: &AtomicBool) {
     let [one, other] = ["one", "other"].map(|name| format!("{name}{number}"));
     let large = "x".repeat(10_000);

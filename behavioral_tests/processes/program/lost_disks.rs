@@ -1,5 +1,5 @@
-//! Nodes that lose their data folders, get older ones, or run twice; and clusters that have lost most
-//! nodes. What was answered is there, or the program says what is missing.
+//! Nodes that lose their data folders, get older ones, or run twice; and clusters that have lost
+//! most nodes. What was answered is there, or the program says what is missing.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -88,8 +88,8 @@ fn a_node_with_an_older_folder_gets_what_it_lacks() {
     assert_eq!(cluster.ask(old, &["SET", "after", "it"]), ok());
 }
 
-/// The leader that knows what the older folder lacks is gone. With the vote of that node, one might lead
-/// that lacks it, too.
+/// The leader that knows what the older folder lacks is gone. With the vote of that node, one might
+/// lead that lacks it, too.
 #[test]
 fn a_node_with_an_older_folder_elects_nobody() {
     let (mut cluster, [leader, old, other]) = filled();
@@ -143,8 +143,8 @@ fn remembered(cluster: &Cluster, witness: usize, node: usize) {
     });
 }
 
-/// Writes without `other`, kills all, and starts `other` beside an older copy of `old`: together they lack
-/// the last writes, and must elect nobody.
+/// Writes without `other`, kills all, and starts `other` beside an older copy of `old`: together
+/// they lack the last writes, and must elect nobody.
 fn is_noticed_after_a_stop(mut cluster: Cluster, [old, other]: [usize; 2], folders: &Folders) {
     remembered(&cluster, other, old);
     cluster.kill(other);
@@ -176,7 +176,8 @@ fn a_copy_of_a_running_leader_is_noticed_though_all_nodes_had_stopped() {
     is_noticed_after_a_stop(cluster, [old, other], &folders);
 }
 
-/// Nobody has had the time to remember anything. The node with the last writes is too slow to be elected.
+/// Nobody has had the time to remember anything. The node with the last writes is too slow to be
+/// elected.
 #[test]
 fn a_copy_that_nobody_notices_loses_nothing_if_all_nodes_start() {
     let (mut cluster, [old, other, complete]) = filled();

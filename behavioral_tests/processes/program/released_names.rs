@@ -1,5 +1,5 @@
-//! Code for version 63a381b of the crate `raft` must still compile. Names every item of that version,
-//! and the signatures and fields that exist only for such code.
+//! Code for version 63a381b of the crate `raft` must still compile. Names every item of that
+//! version, and the signatures and fields that exist only for such code.
 
 #![allow(deprecated, unused_imports, clippy::type_complexity, reason = "it only names things")]
 

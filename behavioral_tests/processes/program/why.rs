@@ -1,4 +1,5 @@
-//! `raft why-leader` and `raft why-no-leader` on a cluster whose leaders are killed, transferred and gone.
+//! `raft why-leader` and `raft why-no-leader` on a cluster whose leaders are killed, transferred
+//! and gone.
 
 use crate::common::cluster::{Cluster, await_some};
 use crate::program::output::{done, failed, run};

@@ -1,6 +1,6 @@
 //! Shows what a change of the members costs those who write: a cluster of 3 nodes grows to 5 and
-//! shrinks to 3 again, and then each of the first nodes is replaced, all by `raft member`. Prints how
-//! long each change took, and the longest time without an answered write meanwhile. Exits 1 and
+//! shrinks to 3 again, and then each of the first nodes is replaced, all by `raft member`. Prints
+//! how long each change took, and the longest time without an answered write meanwhile. Exits 1 and
 //! keeps the data if an answered write is lost, the history is not linearizable, or a pause is too
 //! long. Builds `raft` first, or takes `--raft PATH`.
 
@@ -15,7 +15,8 @@ use console::signals;
 use structopt::StructOpt;
 use structopt::clap::AppSettings;
 
-/// Measures how long writes pause while members join, leave and are replaced, and checks that none is lost
+/// Measures how long writes pause while members join, leave and are replaced, and checks that none
+/// is lost
 #[derive(StructOpt)]
 #[structopt(
     name = "changing_members",

@@ -21,7 +21,8 @@ use structopt::clap::AppSettings;
 /// Names of kinds of faults.
 type Kinds = BTreeSet<&'static str>;
 
-/// Injects faults into a cluster of real processes, and checks that what clients see is linearizable
+/// Injects faults into a cluster of real processes, and checks that what clients see is
+/// linearizable
 #[derive(Debug, StructOpt)]
 #[structopt(
     name = "chaos",

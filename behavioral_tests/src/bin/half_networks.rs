@@ -1,6 +1,7 @@
-//! Leaves five nodes only a part of the links between them, again and again, such that one node still reaches a
-//! majority in both directions. A write there must be answered, and no term may rise more than an election needs.
-//! Builds `raft` first, or takes `--raft PATH`. Exits 1 if a write is never answered, or terms climb.
+//! Leaves five nodes only a part of the links between them, again and again, such that one node
+//! still reaches a majority in both directions. A write there must be answered, and no term may
+//! rise more than an election needs. Builds `raft` first, or takes `--raft PATH`. Exits 1 if a
+//! write is never answered, or terms climb.
 
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
@@ -104,8 +105,8 @@ fn run(options: &Options) -> Result<()> {
     Ok(())
 }
 
-/// Partitions the cluster once, and heals it. Returns the time until a write was answered, and by how much the
-/// term has risen in the end.
+/// Partitions the cluster once, and heals it. Returns the time until a write was answered, and by
+/// how much the term has risen in the end.
 fn once(cluster: &mut Cluster, shape: Shape, round: usize) -> Result<(Duration, u64)> {
     let (leader, view, _) = cluster.wait_for_leader(Instant::now())?;
     let hub = (leader + round % (NODES - 1)) % NODES + 1;

@@ -1,7 +1,7 @@
-//! Lets the leader of a cluster of processes die, hang or be cut off, again and again, while clients of the
-//! other nodes count as fast as they can, each on a key of its own. None of them may get an error, and each
-//! key must have the number that its client was told. Builds `raft` first, or takes `--raft PATH`. Exits 1
-//! if a client noticed more than a pause.
+//! Lets the leader of a cluster of processes die, hang or be cut off, again and again, while
+//! clients of the other nodes count as fast as they can, each on a key of its own. None of them may
+//! get an error, and each key must have the number that its client was told. Builds `raft` first,
+//! or takes `--raft PATH`. Exits 1 if a client noticed more than a pause.
 
 use std::collections::BTreeMap;
 use std::process::ExitCode;

@@ -41,8 +41,8 @@ pub struct Report {
 }
 
 impl Report {
-    /// Adds a failure if an answered write is lost, a write was applied twice, or the history is not
-    /// linearizable.
+    /// Adds a failure if an answered write is lost, a write was applied twice, or the history is
+    /// not linearizable.
     pub(super) fn check(&mut self) {
         let before = std::mem::take(&mut self.failures);
         match &self.findings.checked.verdict {

@@ -14,7 +14,8 @@ use anyhow::{Context, Result, bail};
 use super::verdict::{self, Ended, Verdict};
 use super::workspace::{Workspace, package_of};
 
-/// Maximum run time of a detector. It is killed after that. Beside other work, it may get little of a processor.
+/// Maximum run time of a detector. It is killed after that. Beside other work, it may get little of
+/// a processor.
 const LIMIT: Duration = Duration::from_secs(2_400);
 /// Interval at which a running detector is checked.
 const LOOK: Duration = Duration::from_millis(5);

@@ -16,8 +16,8 @@ const LONGEST: usize = 512;
 pub struct Password(String);
 
 impl Password {
-    /// Takes a password without what an editor or `echo` adds when it is saved: a byte order mark and
-    /// line ends. Returns `None` if nothing is left.
+    /// Takes a password without what an editor or `echo` adds when it is saved: a byte order mark
+    /// and line ends. Returns `None` if nothing is left.
     pub fn new(text: &str) -> Option<Password> {
         let text = text.trim_start_matches('\u{feff}').trim_end_matches(['\r', '\n']);
         (!text.is_empty()).then(|| Password(text.to_owned()))

@@ -22,8 +22,8 @@ pub struct Tls {
     pub client_certificates: bool,
 }
 
-/// How far a port uses TLS. Nodes in neighbouring modes understand each other, so a running cluster can go
-/// from the first to the last.
+/// How far a port uses TLS. Nodes in neighbouring modes understand each other, so a running cluster
+/// can go from the first to the last.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Mode {
     /// No TLS.
@@ -56,8 +56,8 @@ impl Tls {
         self.clients.max(self.peers) > Mode::Off
     }
 
-    /// Returns a key that contradicts the others, and what was expected of it. Settings must never look
-    /// as if they protected what they leave open.
+    /// Returns a key that contradicts the others, and what was expected of it. Settings must never
+    /// look as if they protected what they leave open.
     pub(super) fn contradiction(&self) -> Option<(&'static str, &'static str)> {
         let files = [
             ("tls.certificate", &self.certificate),

@@ -1,7 +1,8 @@
 //! Splits a line into words with quotes, as Redis does: for prompts and for inline requests.
 
 /// Splits a line into words. Bytes for which `is_space` holds are skipped before a word and may
-/// follow a closing quote. Those of them for which `ends_word` holds also end a word without quotes.
+/// follow a closing quote. Those of them for which `ends_word` holds also end a word without
+/// quotes.
 pub fn words(
     mut line: &[u8],
     is_space: impl Fn(u8) -> bool,

@@ -1,5 +1,6 @@
-//! The settings of rustls for a node's files. Must never take a certificate that nodes with the same
-//! authorities would refuse. Sessions are not resumed, so that each connection shows a valid certificate.
+//! The settings of rustls for a node's files. Must never take a certificate that nodes with the
+//! same authorities would refuse. Sessions are not resumed, so that each connection shows a valid
+//! certificate.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -16,7 +17,8 @@ use rustls::{ClientConfig, ServerConfig};
 use crate::pem::Pem;
 use crate::{describe, name_of};
 
-/// Checks the files of the node of this name, if it uses TLS. The error names the file and the cause.
+/// Checks the files of the node of this name, if it uses TLS. The error names the file and the
+/// cause.
 pub fn check(settings: &Tls, name: &str) -> Result<(), String> {
     if settings.is_on() {
         Files::read(settings)?.credentials(settings, name)?;

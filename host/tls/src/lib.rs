@@ -1,5 +1,5 @@
-//! TLS for clients and between nodes, by rustls (`docs/tls.md`). Must never show a private key, and never
-//! fall back to a plain connection when a handshake fails.
+//! TLS for clients and between nodes, by rustls (`docs/tls.md`). Must never show a private key, and
+//! never fall back to a plain connection when a handshake fails.
 //!
 //! - `pem`: reads the files; `credentials`: checks them, and makes the settings of rustls;
 //! - [`Node`]: the ports of a node, and the renewal of its files;

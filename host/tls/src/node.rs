@@ -49,8 +49,8 @@ struct Port {
 }
 
 impl Node {
-    /// Reads the files of the node of this name, now and whenever they change. Returns `None` if the
-    /// node uses no TLS. The error names the file and the cause.
+    /// Reads the files of the node of this name, now and whenever they change. Returns `None` if
+    /// the node uses no TLS. The error names the file and the cause.
     pub fn start(settings: &Tls, name: &str) -> Result<Option<Node>, String> {
         if !settings.is_on() {
             return Ok(None);
@@ -151,7 +151,8 @@ impl Port {
     }
 }
 
-/// Closes a connection so that the other end gets the reason, which unread bytes here would discard.
+/// Closes a connection so that the other end gets the reason, which unread bytes here would
+/// discard.
 async fn close(mut stream: TcpStream, last_words: &[u8]) {
     let closing = async {
         stream.write_all(last_words).await?;

@@ -15,7 +15,8 @@ use crate::{credentials, describe, explain, name_of, refusal};
 #[derive(Clone, Debug)]
 pub struct Connector(pub(crate) Arc<ClientConfig>);
 
-/// A connection that may be encrypted. What was written must be flushed. Its socket may block or not.
+/// A connection that may be encrypted. What was written must be flushed. Its socket may block or
+/// not.
 #[derive(Debug)]
 pub struct Stream {
     socket: TcpStream,
@@ -73,7 +74,8 @@ impl Stream {
         &self.socket
     }
 
-    /// Returns whether the connection is encrypted. Then a short read does not mean that nothing is left.
+    /// Returns whether the connection is encrypted. Then a short read does not mean that nothing is
+    /// left.
     pub fn is_encrypted(&self) -> bool {
         self.session.is_some()
     }

@@ -52,7 +52,8 @@ impl Authority {
         file.keep().expect("kept").1
     }
 
-    /// Returns the settings of a node that requires TLS, with the certificate and the key in this file.
+    /// Returns the settings of a node that requires TLS, with the certificate and the key in this
+    /// file.
     pub fn settings(&self, own: PathBuf) -> Tls {
         Tls {
             clients: Mode::Required,

@@ -1,5 +1,5 @@
-//! The user and the database that were chosen on a connection, for the one that replaces it. A command
-//! must never run in another database, or as another user, because a connection was lost.
+//! The user and the database that were chosen on a connection, for the one that replaces it. A
+//! command must never run in another database, or as another user, because a connection was lost.
 
 use std::{fmt, io};
 

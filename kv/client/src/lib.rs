@@ -53,8 +53,8 @@ pub enum Reply {
 }
 
 impl Reply {
-    /// Returns whether the reply says that this node cannot serve the command, but others may, since
-    /// it is no member of the cluster. The command was not applied and never will be.
+    /// Returns whether the reply says that this node cannot serve the command, but others may,
+    /// since it is no member of the cluster. The command was not applied and never will be.
     pub fn is_of_outsider(&self) -> bool {
         self.is_unavailable() && matches!(self, Reply::Error(text) if text.contains(OUTSIDER))
     }
@@ -124,7 +124,8 @@ pub struct Client {
 
 impl Client {
     /// Connects to `HOST:PORT`, at the first of the host's addresses that answers. `timeout` limits
-    /// the time to connect to each of them, and of each later read and write. Logs in if that is [enabled](login).
+    /// the time to connect to each of them, and of each later read and write. Logs in if that is
+    /// [enabled](login).
     pub fn connect(address: &str, timeout: Duration) -> io::Result<Client> {
         let mut client = Client::open(address, timeout)?;
         client.log_in()?;

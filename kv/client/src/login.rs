@@ -1,5 +1,5 @@
-//! How this process logs in to the nodes that it connects to. Until [`enable`] is called it does not,
-//! so that a password never goes to a server that the process has started for itself.
+//! How this process logs in to the nodes that it connects to. Until [`enable`] is called it does
+//! not, so that a password never goes to a server that the process has started for itself.
 
 use std::io;
 use std::net::TcpStream;
@@ -18,16 +18,16 @@ static LOGINS: OnceLock<Vec<Vec<Vec<u8>>>> = OnceLock::new();
 /// Set if connections are encrypted.
 static CONNECTOR: OnceLock<Connector> = OnceLock::new();
 
-/// Lets all later connections use TLS and log in as the environment says. Fails if it names a file that
-/// cannot be used.
+/// Lets all later connections use TLS and log in as the environment says. Fails if it names a file
+/// that cannot be used.
 pub fn enable_by_environment() -> Result<(), Failure> {
     let connector = Connector::of_environment();
     enable(None, connector.map_err(|why| Failure::new(exit::CONFIGURATION, why))?);
     Ok(())
 }
 
-/// Lets all later connections use this TLS, and log in: with the password of this process's node, or else
-/// as the environment says.
+/// Lets all later connections use this TLS, and log in: with the password of this process's node,
+/// or else as the environment says.
 pub fn enable(own: Option<&Password>, connector: Option<Connector>) {
     if let Some(connector) = connector {
         CONNECTOR.get_or_init(|| connector);

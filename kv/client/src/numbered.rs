@@ -49,8 +49,8 @@ enum Opening {
 }
 
 impl Session {
-    /// The cluster refuses numbers far above those that it has seen. Yet the number of a failed write
-    /// is not used again: the error may be the command's own reply, which the session keeps.
+    /// The cluster refuses numbers far above those that it has seen. Yet the number of a failed
+    /// write is not used again: the error may be the command's own reply, which the session keeps.
     fn is_usable(&self) -> bool {
         self.used.elapsed() < STALE && self.number.abs_diff(self.logged) < WINDOW
     }

@@ -97,7 +97,8 @@ pub struct ClusterStatus {
     /// The voters are being changed.
     #[serde(default)]
     pub changing: bool,
-    /// For how long after a majority has answered the leader answers reads by itself, in milliseconds.
+    /// For how long after a majority has answered the leader answers reads by itself, in
+    /// milliseconds.
     #[serde(default)]
     pub lease_ms: u64,
     /// The protocol between the nodes, as the configuration names it.

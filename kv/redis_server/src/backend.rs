@@ -24,8 +24,8 @@ pub trait Backend: 'static {
         None
     }
 
-    /// Returns what the node remembers of elections in JSON, for `RAFT.HISTORY`, whose reply is nil for
-    /// `None`.
+    /// Returns what the node remembers of elections in JSON, for `RAFT.HISTORY`, whose reply is nil
+    /// for `None`.
     fn history(&self) -> Option<String> {
         None
     }
@@ -47,9 +47,9 @@ pub trait Backend: 'static {
     /// least everything that the node has applied now.
     fn snapshot(&self) -> impl Future<Output = Result<Snapshot, NoSnapshot>>;
 
-    /// Reads the next part of a snapshot's file from `offset` on, for `RAFT.BACKUP`. Returns `None` if
-    /// the snapshot no longer exists. It exists at least until `held` and its clones are dropped,
-    /// once a part was read.
+    /// Reads the next part of a snapshot's file from `offset` on, for `RAFT.BACKUP`. Returns `None`
+    /// if the snapshot no longer exists. It exists at least until `held` and its clones are
+    /// dropped, once a part was read.
     fn read_snapshot(
         &self,
         held: &HeldSnapshot,

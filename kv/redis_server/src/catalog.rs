@@ -1,4 +1,5 @@
-//! `COMMAND`: describes the rows of the store's tables and of the server's, in the form of Redis 7.0.
+//! `COMMAND`: describes the rows of the store's tables and of the server's, in the form of Redis
+//! 7.0.
 
 mod flags;
 mod key_specs;

@@ -63,7 +63,8 @@ const LINGER: Duration = Duration::from_secs(1);
 /// Maximum number of bytes that are still read after the last reply.
 const LINGER_BYTES: usize = 64 << 20;
 
-/// Maximum size of a batch below [`Level::NINTH`], in bytes, so that its frames reach older programs.
+/// Maximum size of a batch below [`Level::NINTH`], in bytes, so that its frames reach older
+/// programs.
 const FIRST_MAX_BATCH: usize = 7 << 20;
 const NEEDS_LEVEL: &[u8] = b"-ERR a request of more than 7 MiB needs level 9: raft upgrade\r\n";
 
@@ -122,7 +123,8 @@ impl<B: Backend> Connection<B> {
         if self.place.server.guard.shuts_out(self.state.login.client) {
             return self.close_with(PROTECTED).await;
         }
-        // Polled once, so that the task is woken when the server stops, and no request pays for that.
+        // Polled once, so that the task is woken when the server stops, and no request pays for
+        // that.
         let server = Rc::clone(&self.place.server);
         let mut stopped = pin!(server.stopped());
         let _ = poll_fn(|cx| Poll::Ready(stopped.as_mut().poll(cx))).await;
@@ -223,8 +225,8 @@ impl<B: Backend> Connection<B> {
         size <= FIRST_MAX_BATCH || self.backend.status().level >= Level::NINTH
     }
 
-    /// Has a long batch executed, which is a single request. Returns `None` if the log's level is too low
-    /// for it. Asks the leader, since this node may only be behind.
+    /// Has a long batch executed, which is a single request. Returns `None` if the log's level is
+    /// too low for it. Asks the leader, since this node may only be behind.
     async fn submit_if_it_fits(&mut self, batch: Batch) -> io::Result<Option<Outcome>> {
         let question = Batch { operations: vec![scope_query()], stale: None, ..batch };
         match self.submit(question).await? {
@@ -266,8 +268,8 @@ impl<B: Backend> Connection<B> {
         Poll::Ready(Ok(()))
     }
 
-    /// Reads once from the socket, and returns the number of bytes. Those that `requests` cannot take,
-    /// because it is full or a batch is in flight, are kept in `ahead`.
+    /// Reads once from the socket, and returns the number of bytes. Those that `requests` cannot
+    /// take, because it is full or a batch is in flight, are kept in `ahead`.
     fn poll_read(&mut self, cx: &mut Context, in_flight: bool) -> Poll<io::Result<usize>> {
         let server = &self.place.server;
         let mut buffer = server.buffer.borrow_mut();
@@ -411,8 +413,8 @@ impl<B: Backend> Connection<B> {
     }
 }
 
-/// Returns a refusal after `SHORT_WAIT` if no leader was known since an earlier request of the client
-/// waited in vain until `gave_up`, and no majority is heard.
+/// Returns a refusal after `SHORT_WAIT` if no leader was known since an earlier request of the
+/// client waited in vain until `gave_up`, and no majority is heard.
 async fn early_refusal<B: Backend>(
     backend: &B,
     server: &RedisServer,

@@ -1,5 +1,5 @@
-//! `/metrics`, `/livez` and `/readyz`, at a port of their own. Asks for no password, so it must never
-//! tell a key or a value, and never change anything.
+//! `/metrics`, `/livez` and `/readyz`, at a port of their own. Asks for no password, so it must
+//! never tell a key or a value, and never change anything.
 
 mod exposition;
 mod metrics;

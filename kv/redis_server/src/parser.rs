@@ -351,7 +351,8 @@ impl Parser {
 
     fn on_body(&mut self, left: usize, input: &mut &[u8], output: &mut Vec<u8>) -> bool {
         let part = &input[..input.len().min(left)];
-        // Memory doubles as bytes arrive. The last step takes only what is needed, so that the log can keep it.
+        // Memory doubles as bytes arrive. The last step takes only what is needed, so that the log
+        // can keep it.
         let is_last_step = left <= output.len() + 2 * part.len();
         let is_only_value = self.left <= 1 + OPTIONS && output.len() < self.size;
         if output.capacity() - output.len() < part.len() && is_last_step && is_only_value {

@@ -1,5 +1,6 @@
 //! Brings a connection's memory into the processor's caches. Between two of its requests, all other
-//! connections and the kernel have used these, and its task would wait for one line after the other.
+//! connections and the kernel have used these, and its task would wait for one line after the
+//! other.
 
 use std::pin::Pin;
 use std::task::{Context, Poll};

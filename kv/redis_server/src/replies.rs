@@ -228,8 +228,8 @@ fn translate(reply: &[u8], protocol: Protocol, out: &mut Vec<u8>) {
     out.extend_from_slice(rest);
 }
 
-/// Returns the size of the short bulk strings at the front. Most replies of collections consist of them,
-/// and both protocols take them as they are.
+/// Returns the size of the short bulk strings at the front. Most replies of collections consist of
+/// them, and both protocols take them as they are.
 fn short_strings(replies: &[u8]) -> usize {
     let mut rest = replies;
     loop {

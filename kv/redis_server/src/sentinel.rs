@@ -1,10 +1,10 @@
-//! Answers what clients ask of Redis Sentinel, so that they find the leader when their node has died.
-//! Each node does so at a port of its own, since some clients tell a sentinel from a server by its
-//! answers. Must never name a leader that its node has given up: a client asks the next sentinel only
-//! if this one names none, and would else come back to a node that is cut off.
+//! Answers what clients ask of Redis Sentinel, so that they find the leader when their node has
+//! died. Each node does so at a port of its own, since some clients tell a sentinel from a server
+//! by its answers. Must never name a leader that its node has given up: a client asks the next
+//! sentinel only if this one names none, and would else come back to a node that is cut off.
 //!
-//! The replies follow Redis's documentation of Sentinel, as far as clients read them. Some clients take
-//! the fields of a master by their place: name, ip and port come first.
+//! The replies follow Redis's documentation of Sentinel, as far as clients read them. Some clients
+//! take the fields of a master by their place: name, ip and port come first.
 
 use std::cell::Cell;
 use std::io;

@@ -184,7 +184,8 @@ impl RedisServer {
         }
     }
 
-    /// Sets up the encryption of a new connection. Returns `None` if that fails, or the server stops.
+    /// Sets up the encryption of a new connection. Returns `None` if that fails, or the server
+    /// stops.
     pub(crate) async fn secure(&self, stream: TcpStream) -> Option<Socket> {
         let Some(encryption) = &self.settings.access.encryption else { return Some(stream.into()) };
         let from = stream.peer_addr().ok()?.ip();

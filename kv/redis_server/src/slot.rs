@@ -41,7 +41,8 @@ pub enum Slot {
 }
 
 impl Slot {
-    /// Returns the name of the command that is executed; `None` if the request is refused or queued.
+    /// Returns the name of the command that is executed; `None` if the request is refused or
+    /// queued.
     pub fn name(self) -> Option<&'static str> {
         Some(match self {
             Slot::Store(command) => command.name,

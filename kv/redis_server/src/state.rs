@@ -146,7 +146,8 @@ impl ConnectionState {
         reply::ok(call.out);
     }
 
-    /// Like `READONLY`, but only while this node's state is no older than the argument, in milliseconds.
+    /// Like `READONLY`, but only while this node's state is no older than the argument, in
+    /// milliseconds.
     pub fn staleness(&mut self, mut call: Call) {
         match reply::parse_decimal(call.arguments.shift()) {
             Some(milliseconds @ 1..=LONGEST_STALENESS) => {

@@ -1,5 +1,5 @@
-//! The limit of a run, in steps. An instruction is a step; other work and memory have prices in steps.
-//! Memory is paid for when it is asked for, so neither garbage nor the allocator has a say.
+//! The limit of a run, in steps. An instruction is a step; other work and memory have prices in
+//! steps. Memory is paid for when it is asked for, so neither garbage nor the allocator has a say.
 
 use std::cell::Cell;
 

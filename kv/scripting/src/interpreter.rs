@@ -53,7 +53,8 @@ const HOOK_PERIOD: u32 = 500;
 /// Bytes of garbage that are left alone, besides as many as are in use.
 const GARBAGE: usize = 128 << 10;
 
-/// Maximum size of the compiled programs, and of their sources, in bytes. Beyond it, all are compiled anew.
+/// Maximum size of the compiled programs, and of their sources, in bytes. Beyond it, all are
+/// compiled anew.
 const MAX_KEPT: usize = 64 << 20;
 
 /// Maximum number of frames that the sandbox puts above a script's own.
@@ -64,7 +65,8 @@ const OWN_FRAMES: usize = 24;
 pub struct Interpreter {
     /// `run` of `sandbox/run.lua`.
     entry: Function,
-    /// Programs by their SHA and whether they are libraries. With the source, since SHAs can collide.
+    /// Programs by their SHA and whether they are libraries. With the source, since SHAs can
+    /// collide.
     compiled: BTreeMap<(Sha, bool), (Vec<u8>, RegistryKey)>,
     /// Size of all these sources, in bytes.
     sources: usize,

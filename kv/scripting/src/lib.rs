@@ -1,8 +1,9 @@
-//! Runs the Lua scripts of Redis. The result of a run depends only on the program, its input and the
-//! replies of its [`Host`]: not on earlier runs, addresses, garbage or clocks (docs/scripts.md).
+//! Runs the Lua scripts of Redis. The result of a run depends only on the program, its input and
+//! the replies of its [`Host`]: not on earlier runs, addresses, garbage or clocks
+//! (docs/scripts.md).
 //!
-//! Where a script runs out of steps is replicated state. So a change of any price, or of the code in
-//! `sandbox`, whose instructions count too, changes what a log entry does.
+//! Where a script runs out of steps is replicated state. So a change of any price, or of the code
+//! in `sandbox`, whose instructions count too, changes what a log entry does.
 //!
 //! - `budget`, `collisions`: the one limit of time and memory; `header`: a program's first line;
 //! - `compiler`, `guards`: source to bytecode, with checks before some instructions;

@@ -1,5 +1,6 @@
-//! Replies as Lua values and Lua values as replies, by the rules of Redis. Replies are RESP3 with the
-//! two nils of RESP2, and `&` for an array of pairs; a script sees them in the protocol that it has chosen.
+//! Replies as Lua values and Lua values as replies, by the rules of Redis. Replies are RESP3 with
+//! the two nils of RESP2, and `&` for an array of pairs; a script sees them in the protocol that it
+//! has chosen.
 
 use mlua::{IntoLua, Lua, Table, Value};
 

@@ -1,5 +1,5 @@
-//! Measures a cluster through the service for clients: each client sends a batch of `SET`s in one call, and
-//! the next ones when it has their replies.
+//! Measures a cluster through the service for clients: each client sends a batch of `SET`s in one
+//! call, and the next ones when it has their replies.
 //!
 //! ```console
 //! $ cargo run --release -p grpc --features grpc --example load -- 50 16 127.0.0.1:5001 127.0.0.1:5002 127.0.0.1:5003

@@ -1,9 +1,10 @@
-//! Checks a node of any language against `languages/raft.proto`, rule by rule. The kit plays the other two
-//! members of the node's cluster: it sends what they might send, and looks at the node's answers.
+//! Checks a node of any language against `languages/raft.proto`, rule by rule. The kit plays the
+//! other two members of the node's cluster: it sends what they might send, and looks at the node's
+//! answers.
 //!
 //! A check is a short script. In reading order: [`voting`], `following`, [`standing`], [`leading`],
-//! [`strings`], [`greeting`] and [`restarting`] are the checks; [`scenes`] has the situations in which
-//! they begin; [`kit`] sends and expects; [`streams`] are the streams to the node.
+//! [`strings`], [`greeting`] and [`restarting`] are the checks; [`scenes`] has the situations in
+//! which they begin; [`kit`] sends and expects; [`streams`] are the streams to the node.
 
 pub mod applying;
 mod following;

@@ -1,5 +1,5 @@
-//! The messages of `languages/raft.proto`, and those of this program that say the same. What only this
-//! program's nodes tell each other, such as levels and clocks, is left out.
+//! The messages of `languages/raft.proto`, and those of this program that say the same. What only
+//! this program's nodes tell each other, such as levels and clocks, is left out.
 
 use std::fmt;
 use std::sync::Arc;
@@ -16,8 +16,8 @@ use servers::node::clock;
 use crate::proto::peer_message::Kind;
 use crate::proto::{self, Command, PeerMessage};
 
-/// An entry has an operation that this program does not know. To skip it would make this node's machine
-/// differ from the others'.
+/// An entry has an operation that this program does not know. To skip it would make this node's
+/// machine differ from the others'.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct UnknownOperation(pub LogIndex);
 
@@ -80,9 +80,9 @@ pub fn to_proto(term: Term, message: Message) -> PeerMessage {
         Message::SnapshotReply(SnapshotReply { position }) => {
             Kind::SnapshotReply(proto::SnapshotReply { index: position.index.0 })
         }
-        // `TimeoutNow` and `Remind` go only to nodes that report a level, which nobody does here. The
-        // others are of and for nodes whose folder was made anew, which these do not tell, or for logs of a higher
-        // level.
+        // `TimeoutNow` and `Remind` go only to nodes that report a level, which nobody does here.
+        // The others are of and for nodes whose folder was made anew, which these do not tell, or
+        // for logs of a higher level.
         Message::TimeoutNow
         | Message::Forgetful(_)
         | Message::Remind(_)

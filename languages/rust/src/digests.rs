@@ -1,5 +1,6 @@
-//! Whether the nodes' machines agree: each node sends the digest of its state after every thousandth
-//! entry. Must never say that a node differs unless a majority of the members agree on another digest.
+//! Whether the nodes' machines agree: each node sends the digest of its state after every
+//! thousandth entry. Must never say that a node differs unless a majority of the members agree on
+//! another digest.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};

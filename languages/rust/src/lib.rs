@@ -1,13 +1,13 @@
 //! A node for clusters whose other nodes are written in other languages. They speak the protocol of
-//! `languages/raft.proto` and replicate its small machine. Rules, log and snapshots are those of any
-//! other node.
+//! `languages/raft.proto` and replicate its small machine. Rules, log and snapshots are those of
+//! any other node.
 //!
-//! In reading order: [`machine`], the replicated strings; [`convert`], the protocol's messages and the
-//! ones that this program has for them; [`peers`], the streams to the other nodes as a transport;
-//! [`snapshot`], the protocol's snapshots; [`clients`], the service for clients; [`digests`], whether
-//! the nodes' machines agree; [`node`] puts it together. [`store_clients`] is the service for clients over
-//! the key-value store instead. [`conformance`] checks nodes of any language,
-//! and [`table`] reads what the machine must reply.
+//! In reading order: [`machine`], the replicated strings; [`convert`], the protocol's messages and
+//! the ones that this program has for them; [`peers`], the streams to the other nodes as a
+//! transport; [`snapshot`], the protocol's snapshots; [`clients`], the service for clients;
+//! [`digests`], whether the nodes' machines agree; [`node`] puts it together. [`store_clients`] is
+//! the service for clients over the key-value store instead. [`conformance`] checks nodes of any
+//! language, and [`table`] reads what the machine must reply.
 
 #![cfg(feature = "grpc")]
 

@@ -16,7 +16,8 @@ use crate::proto::{Client, Command, Error, Pair, Reply, Snapshot, reply};
 const LONGEST_KEY: usize = 1_024;
 const LONGEST_VALUE: usize = 65_536;
 const MOST_BYTES: usize = 33_554_432;
-/// Number of bytes that each key counts more, so that a snapshot with many short ones fits into a message.
+/// Number of bytes that each key counts more, so that a snapshot with many short ones fits into a
+/// message.
 const KEY_COST: usize = 16;
 const MOST_CLIENTS: usize = 1_000;
 /// Number of pairs or clients in one chunk of a snapshot.

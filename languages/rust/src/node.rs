@@ -25,7 +25,8 @@ use crate::peers::Peers;
 use crate::proto::clients_server::ClientsServer;
 use crate::proto::peer_server::PeerServer;
 
-/// Time between two heartbeats, and the minimum election timeout, as `languages/raft.proto` has them.
+/// Time between two heartbeats, and the minimum election timeout, as `languages/raft.proto` has
+/// them.
 const HEARTBEAT: Micros = Micros(100_000);
 const ELECTION: Micros = Micros(500_000);
 /// Maximum time from the arrival of a call to its answer.
@@ -48,7 +49,8 @@ pub struct Running {
     fatal: UnboundedReceiver<String>,
 }
 
-/// Starts a node. `on_leadership` gets each change of the role or the leader, with the leader's address.
+/// Starts a node. `on_leadership` gets each change of the role or the leader, with the leader's
+/// address.
 ///
 /// # Errors
 /// If the folder belongs to another node or cannot be read, or the port is taken.

@@ -1,6 +1,6 @@
-//! The streams to the other nodes, as a transport of this program's nodes. Each pair of nodes shares one
-//! stream; the node whose address comes first calls the other. Must never pass an entry on that has an
-//! unknown operation.
+//! The streams to the other nodes, as a transport of this program's nodes. Each pair of nodes
+//! shares one stream; the node whose address comes first calls the other. Must never pass an entry
+//! on that has an unknown operation.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::pin::Pin;
@@ -124,8 +124,8 @@ impl Peers {
         }
     }
 
-    /// Calls a peer, and reads what it sends until the stream ends. The error says what is wrong if the
-    /// peer answers but does not take this node for its peer.
+    /// Calls a peer, and reads what it sends until the stream ends. The error says what is wrong if
+    /// the peer answers but does not take this node for its peer.
     async fn call_once(&self, peer: NodeId, address: &str) -> Result<(), String> {
         let endpoint = Endpoint::from_shared(format!("http://{address}"));
         let endpoint = endpoint.map_err(|error| format!("is no address: {error}"))?;
@@ -303,7 +303,8 @@ impl Peers {
             for (index, digest) in new {
                 for peer in self.0.identity.members.keys() {
                     let kind = Some(Kind::Digest(Digest { index, digest }));
-                    let _ = self.send_message(*peer, PeerMessage { term: 0, kind }); // the next will do
+                    // The next will do.
+                    let _ = self.send_message(*peer, PeerMessage { term: 0, kind });
                 }
             }
             if let Some(index) = differing {

@@ -27,8 +27,8 @@ impl Outgoing {
         self.position
     }
 
-    /// Takes a part. Returns the reply to the server, and the message for the peer if this was the last
-    /// part.
+    /// Takes a part. Returns the reply to the server, and the message for the peer if this was the
+    /// last part.
     pub fn take(&mut self, part: &SnapshotPart) -> (Content, Option<Kind>) {
         let position = part.meta.position;
         if self.position != position {

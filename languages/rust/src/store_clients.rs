@@ -1,7 +1,8 @@
-//! The service for clients over the key-value store of `raft serve`, so that one client program talks to
-//! both. Any node answers. Commands have the replies of the machine `strings-1`: the keys that they name
-//! are read, the machine executes them on a copy, and a transaction writes the result if nobody has
-//! changed these keys meanwhile. What is remembered of a client lies in a key of its own for an hour.
+//! The service for clients over the key-value store of `raft serve`, so that one client program
+//! talks to both. Any node answers. Commands have the replies of the machine `strings-1`: the keys
+//! that they name are read, the machine executes them on a copy, and a transaction writes the
+//! result if nobody has changed these keys meanwhile. What is remembered of a client lies in a key
+//! of its own for an hour.
 
 use std::collections::BTreeSet;
 use std::net::TcpListener;

@@ -61,7 +61,8 @@ fn node() -> Node {
     Node { settings: Settings { own, peers: vec![first, second], data }, running: None }
 }
 
-/// Checks a node. Returns the rules that it breaks, with what was said, and those that were not checked.
+/// Checks a node. Returns the rules that it breaks, with what was said, and those that were not
+/// checked.
 fn check(own: &str, process: Option<Box<dyn Process>>) -> (Vec<String>, Vec<&'static str>) {
     let (mut broken, mut open) = (Vec::new(), Vec::new());
     let told = conformance::check(own, process, |row| {

@@ -106,7 +106,8 @@ impl<T: Decode> FromElements for Arc<[T]> {
         mut elements: A,
         source: Source<'_>,
     ) -> Result<Arc<[T]>, A::Error> {
-        // Most entries have an origin and one command: built directly, they need no `Vec` that is copied.
+        // Most entries have an origin and one command: built directly, they need no `Vec` that is
+        // copied.
         if elements.size_hint() == Some(2)
             && let Some(first) = next(&mut elements, source)?
             && let Some(second) = next(&mut elements, source)?

@@ -161,8 +161,8 @@ mod tests {
         cluster.shutdown().await;
     }
 
-    /// A write is on the first and the third node. The third loses its folder, and the second, which
-    /// lacks the write, must not be elected with its help.
+    /// A write is on the first and the third node. The third loses its folder, and the second,
+    /// which lacks the write, must not be elected with its help.
     #[tokio::test]
     async fn an_emptied_folder_costs_no_answered_command() {
         let (data, hub) = (TempDir::new().expect("a folder"), Hub::new());

@@ -102,8 +102,8 @@ pub struct Run {
     /// Removes the node's old data first; use it on all nodes of the cluster or on none
     #[structopt(long)]
     pub fresh: bool,
-    /// Transport between the nodes, the same on all: zeromq or tcp [default: zeromq]; grpc is for nodes in
-    /// other languages, uses the ports themselves and adds to no counter
+    /// Transport between the nodes, the same on all: zeromq or tcp [default: zeromq]; grpc is for
+    /// nodes in other languages, uses the ports themselves and adds to no counter
     #[structopt(long, value_name = "TRANSPORT")]
     pub transport: Option<Protocol>,
     /// Number that the node adds to the key `counter` while it leads
@@ -417,8 +417,8 @@ pub struct Conformance {
     /// Address of the node; a PORT alone is on this machine
     #[structopt(value_name = "HOST:PORT", parse(try_from_str = grpc::conformance::address))]
     pub node: String,
-    /// Starts the node with this shell command, kills it, and starts it again to see what it remembers;
-    /// what it prints is lost unless COMMAND redirects it
+    /// Starts the node with this shell command, kills it, and starts it again to see what it
+    /// remembers; what it prints is lost unless COMMAND redirects it
     #[structopt(long, value_name = "COMMAND")]
     pub start: Option<String>,
     /// Output format

@@ -1,5 +1,5 @@
-//! Gives free memory back to the kernel once writes have calmed down. mimalloc does that only while it
-//! is used, so a node that was filled and is then idle would keep the memory of its former log.
+//! Gives free memory back to the kernel once writes have calmed down. mimalloc does that only while
+//! it is used, so a node that was filled and is then idle would keep the memory of its former log.
 
 use std::time::Duration;
 
@@ -11,8 +11,8 @@ const LOOK: Duration = Duration::from_secs(1);
 /// Writes are calm if the log grows by less than this between two looks, in bytes.
 const TRICKLE: usize = 256 << 10;
 
-/// Trims memory each time that the log has become shorter and writes are calm. Must run on the node's
-/// thread, since mimalloc has a heap for each.
+/// Trims memory each time that the log has become shorter and writes are calm. Must run on the
+/// node's thread, since mimalloc has a heap for each.
 pub async fn trim_when_calm(mailbox: Mailbox) {
     let (mut trimmed, mut base, mut bytes) = (LogPosition::ZERO, LogPosition::ZERO, 0);
     loop {

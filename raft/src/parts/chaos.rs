@@ -22,8 +22,8 @@ pub mod load {
         pub keys: Keys,
         /// Maximum number of operations per second, of all clients together.
         pub rate: Option<u64>,
-        /// Maximum number of operations in the history. When it is half full, clients slow down more
-        /// and more.
+        /// Maximum number of operations in the history. When it is half full, clients slow down
+        /// more and more.
         pub most: usize,
         /// Maximum time to wait for a reply. Must be longer than the nodes' client time-out.
         pub patience: Duration,

@@ -56,8 +56,9 @@ pub trait StateMachine: Send {
     /// the first chunk. Ignore this if your commands never change their meaning.
     fn raise_level(&mut self, _: Level) {}
 
-    /// Shows the machine, when its node starts, each command that the log holds after the snapshot. It
-    /// is not applied until a leader says so, and may never be. Must change nothing that is replicated.
+    /// Shows the machine, when its node starts, each command that the log holds after the snapshot.
+    /// It is not applied until a leader says so, and may never be. Must change nothing that is
+    /// replicated.
     fn on_recovered(&self, _command: &[u8]) {}
 
     /// Tells the machine which commands and queries probably come next, at most [`MAX_PREFETCH`]. A

@@ -25,8 +25,8 @@ pub struct Batch {
     /// The requests. A batch with commands becomes one log entry; a batch without is one
     /// linearizable read.
     pub operations: Vec<Operation>,
-    /// Queries may be answered from this node's own state if it is at most so old. Ignored if the batch has
-    /// commands.
+    /// Queries may be answered from this node's own state if it is at most so old. Ignored if the
+    /// batch has commands.
     pub stale: Option<Micros>,
 }
 

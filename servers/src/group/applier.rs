@@ -134,7 +134,8 @@ impl<M: StateMachine> Applier<M> {
         }
     }
 
-    /// Lets the clients of this node know their results from the log, whichever leader appended them.
+    /// Lets the clients of this node know their results from the log, whichever leader appended
+    /// them.
     pub fn of_node(self, node: NodeId, boot: Boot) -> Applier<M> {
         Applier { own: Some((node, boot)), ..self }
     }
@@ -265,8 +266,8 @@ impl<M: StateMachine> Applier<M> {
         finished
     }
 
-    /// Returns the request of this node's client whose batch the entry holds, whatever has become of the
-    /// copy that the request waits for.
+    /// Returns the request of this node's client whose batch the entry holds, whatever has become
+    /// of the copy that the request waits for.
     fn own_request(&self, entry: &Entry, requests: &Requests) -> Option<RequestId> {
         let origin = origin_of(entry)?;
         let id = RequestId(origin.number);
@@ -274,9 +275,9 @@ impl<M: StateMachine> Applier<M> {
         (is_own && requests.get(id).is_some_and(Request::is_clients_write)).then_some(id)
     }
 
-    /// Continues with the entry after `applied`. When it is finished, returns whether it had no effect
-    /// as a repeated batch. The entry's items change the state machine. The batch that waits for the
-    /// entry only adds its queries, each at its place ("Order within a connection" in
+    /// Continues with the entry after `applied`. When it is finished, returns whether it had no
+    /// effect as a repeated batch. The entry's items change the state machine. The batch that waits
+    /// for the entry only adds its queries, each at its place ("Order within a connection" in
     /// `docs/design.md`). `later` are the entries after it.
     fn apply_entry<'a>(
         &mut self,

@@ -1,13 +1,13 @@
 //! The copies of batches that this node has forwarded to the leader ("Forwarding" in
-//! `docs/design.md`). Must never let a batch take effect twice, although frames arrive twice and late,
-//! nodes restart, and leaders change.
+//! `docs/design.md`). Must never let a batch take effect twice, although frames arrive twice and
+//! late, nodes restart, and leaders change.
 //!
-//! A batch can have several copies: the next leader gets one if the last is gone. In the log they say
-//! where they come from, so that only the first takes effect, and the client's node knows its result when
-//! it applies that entry. Logs of older levels do not say so. There only batches that may be executed
-//! again have several copies, and their client gets the reply to the newest, which is also the last in
-//! the log: each copy is for one leader in one term, terms in the log never decrease, and a leader
-//! accepts no copy after a later one for the same term.
+//! A batch can have several copies: the next leader gets one if the last is gone. In the log they
+//! say where they come from, so that only the first takes effect, and the client's node knows its
+//! result when it applies that entry. Logs of older levels do not say so. There only batches that
+//! may be executed again have several copies, and their client gets the reply to the newest, which
+//! is also the last in the log: each copy is for one leader in one term, terms in the log never
+//! decrease, and a leader accepts no copy after a later one for the same term.
 
 use std::collections::BTreeMap;
 
@@ -27,8 +27,9 @@ use crate::group::requests::{Avoid, ForwardedCopy, Request, Requester, Requests,
 /// a busy leader does not get more work for being slow. Each MiB of a batch adds an interval.
 pub const SILENT_HEARTBEATS: u64 = 4;
 
-/// Size of the unanswered copies from which long batches wait here, in bytes. Otherwise they would overflow
-/// the connection, and this node would encode them again and again instead of following the log.
+/// Size of the unanswered copies from which long batches wait here, in bytes. Otherwise they would
+/// overflow the connection, and this node would encode them again and again instead of following
+/// the log.
 const WINDOW: usize = 4 << 20;
 /// Size from which a batch is long, in bytes.
 const LONG: usize = 64 << 10;
@@ -80,7 +81,8 @@ impl Copies {
         request.bytes >= LONG && self.bytes >= WINDOW
     }
 
-    /// Returns a new copy of a request for a leader, unless the request avoids that one or is held back.
+    /// Returns a new copy of a request for a leader, unless the request avoids that one or is held
+    /// back.
     pub fn hand_out(
         &mut self,
         requests: &mut Requests,
@@ -137,7 +139,8 @@ impl Copies {
             ForwardOutcome::ReadAt(index, time) if request.requester == Requester::Reads => {
                 return Some((id, Replied::ReadAt(index, time)));
             }
-            ForwardOutcome::Done(_) | ForwardOutcome::ReadAt(..) => return None, // no correct peer sends that
+            // No correct peer sends that.
+            ForwardOutcome::Done(_) | ForwardOutcome::ReadAt(..) => return None,
             // Only the boot that the copy was meant for knows whether it was appended.
             ForwardOutcome::NotAppended(_) if request.writes && copy.boot != Some(boot) => {
                 return None;
@@ -152,7 +155,8 @@ impl Copies {
         Some((id, Replied::Outcome(outcome)))
     }
 
-    /// Handles a part of a long reply. Returns its acknowledgement, and the reply once it is complete.
+    /// Handles a part of a long reply. Returns its acknowledgement, and the reply once it is
+    /// complete.
     pub fn on_part(
         &mut self,
         requests: &mut Requests,
@@ -200,9 +204,9 @@ impl Copies {
         requests.set(id, Stage::Unplaced { avoid: Some(avoid) });
     }
 
-    /// Returns the repeatable requests to take back after the leader has changed: the forwarded ones,
-    /// unless a part of their reply has come. Those in this node's own log are among them only if there
-    /// is a new leader, since they may still be committed there.
+    /// Returns the repeatable requests to take back after the leader has changed: the forwarded
+    /// ones, unless a part of their reply has come. Those in this node's own log are among them
+    /// only if there is a new leader, since they may still be committed there.
     pub fn to_recall(&self, requests: &Requests, is_led: bool) -> Vec<RequestId> {
         let unanswered = self.out.values().filter(|out| out.answer.is_empty());
         let mut ids: Vec<_> = unanswered.map(|out| out.request).collect();

@@ -1,10 +1,10 @@
-//! Nodes remember each other's starts, so that one whose data folder is an older copy is recognized, even if
-//! the whole cluster was stopped meanwhile. Must never let a message of the rules in whose sender does not
-//! remember the present start of this node: with whom it votes and stores entries, that one must be able to
-//! say so later, when the folder was replaced.
+//! Nodes remember each other's starts, so that one whose data folder is an older copy is
+//! recognized, even if the whole cluster was stopped meanwhile. Must never let a message of the
+//! rules in whose sender does not remember the present start of this node: with whom it votes and
+//! stores entries, that one must be able to say so later, when the folder was replaced.
 //!
-//! A copy that was made while its node ran knows the newest start. So nodes also remember how far each other's
-//! logs reach.
+//! A copy that was made while its node ran knows the newest start. So nodes also remember how far
+//! each other's logs reach.
 
 use std::collections::BTreeMap;
 
@@ -14,8 +14,8 @@ use states::{Config, Input, Micros, Raft, Replica, Time};
 use crate::group::peers::Peers;
 use crate::storage::Lineage;
 
-/// Interval at which a node tells how far its log reaches, and writes down what the others have told. That
-/// costs a sync, for which entries wait.
+/// Interval at which a node tells how far its log reaches, and writes down what the others have
+/// told. That costs a sync, for which entries wait.
 const EXCHANGE_EVERY: Micros = Micros(1_000_000);
 
 /// What a server has told other nodes of its starts, and they to it.
@@ -31,8 +31,8 @@ pub(crate) struct Introductions {
     /// How far this node's log reaches, as each of the others was last told.
     told: BTreeMap<NodeId, LogPosition>,
     next_exchange: Time,
-    /// Whether others must remember this start before they are listened to. A node whose log was at a
-    /// lower level when it started may have heard them before.
+    /// Whether others must remember this start before they are listened to. A node whose log was at
+    /// a lower level when it started may have heard them before.
     is_strict: bool,
     /// The boots of the nodes that remember this start.
     known_to: BTreeMap<NodeId, Boot>,
@@ -92,8 +92,9 @@ impl Introductions {
         self.asked.values().min().map(|at| *at + replica.config.heartbeat)
     }
 
-    /// Repeats introductions to nodes that were heard lately. The first one often comes before the connection,
-    /// and without a leader no other frame follows until the election, which must find the logs compared.
+    /// Repeats introductions to nodes that were heard lately. The first one often comes before the
+    /// connection, and without a leader no other frame follows until the election, which must find
+    /// the logs compared.
     pub fn repeat(&mut self, now: Time, replica: &Replica, peers: &Peers) {
         let Config { heartbeat, election, .. } = replica.config;
         let due = self.asked.extract_if(.., |_, at| *at + heartbeat <= now);
@@ -116,7 +117,8 @@ impl Introductions {
         self.promises.push((from, Content::Recognition(recognition)));
     }
 
-    /// Learns what another node remembers of this one. The node is forgetful if its folder lacks something.
+    /// Learns what another node remembers of this one. The node is forgetful if its folder lacks
+    /// something.
     pub fn on_recognition(&mut self, from: NodeId, its: Boot, told: Recognition) -> Option<Input> {
         let Recognition { boot, missing, kept } = told;
         if boot != self.boot {
@@ -132,7 +134,8 @@ impl Introductions {
         is_news.then_some(Input::Recognized { by: from, is_older: !is_known, kept })
     }
 
-    /// Calls [`exchange_kept`](Self::exchange_kept) at intervals. Heartbeats bring enough turns for that.
+    /// Calls [`exchange_kept`](Self::exchange_kept) at intervals. Heartbeats bring enough turns for
+    /// that.
     pub fn exchange_kept_if_due(&mut self, now: Time, raft: &Raft) {
         if now >= self.next_exchange {
             self.next_exchange = now + EXCHANGE_EVERY;

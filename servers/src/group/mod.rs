@@ -15,8 +15,8 @@
 //!   another node is to lead;
 //! - [`snapshots`]: when to take one, receiving and sending;
 //! - [`outbox`]: the work that a turn leaves to the driver; `peers`: what frames told about the
-//!   other nodes; `introductions`: nodes remember each other's starts; [`status`]: the server's view
-//!   of itself and its peers; [`trace`]: a log line for each input and message.
+//!   other nodes; `introductions`: nodes remember each other's starts; [`status`]: the server's
+//!   view of itself and its peers; [`trace`]: a log line for each input and message.
 
 mod answers;
 pub mod api;

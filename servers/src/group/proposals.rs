@@ -1,5 +1,5 @@
-//! What a waiting request asks of the rules, and what its client is told if nothing comes of it. Must
-//! never tell a client more than the stage of its request makes certain.
+//! What a waiting request asks of the rules, and what its client is told if nothing comes of it.
+//! Must never tell a client more than the stage of its request makes certain.
 
 use messages::{Boot, Item, Level, Operation, Origin};
 use states::{Input, Replica, RequestId, Time};
@@ -8,8 +8,8 @@ use crate::group::api::Outcome;
 use crate::group::peers::Peers;
 use crate::group::requests::{Request, Requester, Requests, Stage};
 
-/// Returns the input that passes a request to the rules of this node. They answer in this turn, or in
-/// a later one if it is a read.
+/// Returns the input that passes a request to the rules of this node. They answer in this turn, or
+/// in a later one if it is a read.
 pub fn ask(requests: &mut Requests, id: RequestId, replica: &Replica, boot: Boot) -> Input {
     requests.set(id, Stage::Asked);
     let request = &requests[id];

@@ -1,6 +1,6 @@
-//! Reads of this node's clients that run here although another node leads: the leader only says up to which
-//! index the log must be applied, once for all that wait. Must never let a read join a question that was sent
-//! before it arrived.
+//! Reads of this node's clients that run here although another node leads: the leader only says up
+//! to which index the log must be applied, once for all that wait. Must never let a read join a
+//! question that was sent before it arrived.
 
 use std::collections::BTreeMap;
 
@@ -10,12 +10,13 @@ use states::{Micros, Replica, RequestId, Time};
 use crate::group::api::ANY_AGE;
 use crate::group::requests::{Request, Requester, Requests, Stage};
 
-/// Maximum number of questions under way. With two, a read need not wait for the answer to a question that
-/// was sent before it arrived. With more, there would be many questions for few reads.
+/// Maximum number of questions under way. With two, a read need not wait for the answer to a
+/// question that was sent before it arrived. With more, there would be many questions for few
+/// reads.
 const MOST: usize = 2;
 
-/// Number of heartbeat intervals after which the leader runs a read itself, if this node has not applied
-/// the log that far.
+/// Number of heartbeat intervals after which the leader runs a read itself, if this node has not
+/// applied the log that far.
 const PATIENCE: u64 = 4;
 
 /// The questions to the leader.
@@ -23,13 +24,14 @@ const PATIENCE: u64 = 4;
 pub(crate) struct Questions {
     /// Those under way, each with the reads that wait for its answer.
     open: BTreeMap<RequestId, Vec<RequestId>>,
-    /// When the last answered one was asked, and its index: what is applied up to there is not older.
+    /// When the last answered one was asked, and its index: what is applied up to there is not
+    /// older.
     answered: Option<(Time, LogIndex)>,
 }
 
 impl Questions {
-    /// Returns a new request that asks the leader at which index these reads may run. If enough questions are
-    /// under way, the reads wait.
+    /// Returns a new request that asks the leader at which index these reads may run. If enough
+    /// questions are under way, the reads wait.
     pub fn ask(
         &mut self,
         requests: &mut Requests,
@@ -60,8 +62,8 @@ impl Questions {
         reads
     }
 
-    /// Returns whether this node's state is at most so old. Its age counts from when a leader was asked, not
-    /// from when the answer came.
+    /// Returns whether this node's state is at most so old. Its age counts from when a leader was
+    /// asked, not from when the answer came.
     pub fn is_fresh(&self, age: Micros, now: Time, applied: LogIndex) -> bool {
         age == ANY_AGE
             || self.answered.is_some_and(|(asked, index)| now - asked <= age && index <= applied)

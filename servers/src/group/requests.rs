@@ -25,11 +25,11 @@ pub struct Request {
     pub operations: Vec<Operation>,
     /// Whether the batch enters the log.
     pub writes: bool,
-    /// Whether the batch may be placed again wherever its copies are, even if they do not say where it
-    /// comes from: it only reads, or sessions make sure that nothing takes effect twice.
+    /// Whether the batch may be placed again wherever its copies are, even if they do not say where
+    /// it comes from: it only reads, or sessions make sure that nothing takes effect twice.
     repeatable: bool,
-    /// A copy may be in a log that does not say where it comes from. Together with another one it would
-    /// take effect twice.
+    /// A copy may be in a log that does not say where it comes from. Together with another one it
+    /// would take effect twice.
     is_plain: bool,
     /// The leader runs this read, not this node.
     pub is_for_leader: bool,
@@ -94,8 +94,8 @@ pub enum Stage {
     Asked,
     /// The batch is at this position in this node's log; the applier has it.
     Appended(LogPosition),
-    /// A read that runs when the log is applied up to this index; the applier has it. From this time on,
-    /// another node should run it instead.
+    /// A read that runs when the log is applied up to this index; the applier has it. From this
+    /// time on, another node should run it instead.
     ReadAt(LogIndex, Time),
     /// A copy was sent to the leader.
     Forwarded(ForwardedCopy),

@@ -284,7 +284,8 @@ impl<M: StateMachine> Server<M> {
         match event {
             Event::Batch { token, batch } => self.on_batch(token, batch),
             Event::Envelopes { from, boot, envelopes } => {
-                // Also of a node that is no member yet: it may lead, and have an entry that makes it one.
+                // Also of a node that is no member yet: it may lead, and have an entry that makes
+                // it one.
                 if self.peers.note(from, boot, self.now) {
                     self.step(Input::PeerLost(from)); // its former process is gone
                 }

@@ -200,7 +200,8 @@ impl Sessions {
         Answer::Reply(&[]).write(reply);
         let own = reply.len();
         if own > MOST_REPLIES / 2 {
-            // A machine may refuse to add to long replies, and only the node that answers has those.
+            // A machine may refuse to add to long replies, and only the node that answers has
+            // those.
             let mut alone = Vec::new();
             apply(&mut alone);
             reply.append(&mut alone);

@@ -1,9 +1,10 @@
-//! Notices that this node's disk lags behind those of a majority, so that a leader lets another node
-//! lead, and a follower stands for election later than others. A leader's own disk is not needed to commit,
-//! but all others wait for it when they lack entries, and its log fills the memory meanwhile.
+//! Notices that this node's disk lags behind those of a majority, so that a leader lets another
+//! node lead, and a follower stands for election later than others. A leader's own disk is not
+//! needed to commit, but all others wait for it when they lack entries, and its log fills the
+//! memory meanwhile.
 //!
-//! The disk is compared with the others only: if all are slow, as on a busy machine, nothing is gained
-//! by another leader. Must never make the leadership go to and fro.
+//! The disk is compared with the others only: if all are slow, as on a busy machine, nothing is
+//! gained by another leader. Must never make the leadership go to and fro.
 
 use messages::LogIndex;
 use states::{Input, Micros, Replica, Time};
@@ -66,8 +67,9 @@ impl SlowDisk {
 mod tests {
     use super::*;
 
-    /// Looks every 10 ms for `millis` milliseconds, while a majority stores an entry each millisecond and
-    /// this disk lags by `lag` milliseconds. Returns when another node was to lead, in milliseconds.
+    /// Looks every 10 ms for `millis` milliseconds, while a majority stores an entry each
+    /// millisecond and this disk lags by `lag` milliseconds. Returns when another node was to lead,
+    /// in milliseconds.
     fn hands_over(disk: &mut SlowDisk, from: u64, millis: u64, lag: u64) -> Vec<u64> {
         let due = |at: &u64| {
             // A sync ends every `lag` milliseconds.

@@ -47,7 +47,8 @@ pub enum Task {
         /// The part.
         part: SnapshotPart,
     },
-    /// Read a part of the snapshot that covers the log up to `position`. `SnapshotEvent::Read` follows.
+    /// Read a part of the snapshot that covers the log up to `position`. `SnapshotEvent::Read`
+    /// follows.
     Read {
         /// The follower that the part is for.
         to: NodeId,
@@ -155,7 +156,8 @@ impl Snapshots {
         usize::try_from(grown).unwrap_or(usize::MAX)
     }
 
-    /// Requests a snapshot that covers this index. Returns the index, unless there is nothing to cover.
+    /// Requests a snapshot that covers this index. Returns the index, unless there is nothing to
+    /// cover.
     pub fn want(&mut self, index: LogIndex) -> Option<LogIndex> {
         self.wanted = index;
         (index > LogIndex(0)).then_some(index)
@@ -193,8 +195,8 @@ impl Snapshots {
         Some(Task::Take { meta, chunks })
     }
 
-    /// Returns the job that puts a snapshot in place. It goes through the writer's queue: the entries
-    /// that the snapshot covers are in it already.
+    /// Returns the job that puts a snapshot in place. It goes through the writer's queue: the
+    /// entries that the snapshot covers are in it already.
     pub fn on_taken(&mut self, taken: Taken, now: Time) -> Option<Job> {
         match taken {
             Taken::NoSpace { why } => {

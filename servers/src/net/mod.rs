@@ -1,5 +1,5 @@
-//! Addresses and connections: looking up names, listening at all addresses of a name, the ports that the
-//! system uses for outgoing connections, and connections that may be encrypted.
+//! Addresses and connections: looking up names, listening at all addresses of a name, the ports
+//! that the system uses for outgoing connections, and connections that may be encrypted.
 
 pub mod listen;
 pub mod names;

@@ -1,5 +1,5 @@
-//! A TCP connection that may be encrypted. The encryption is handed in, so that a program without it
-//! builds no cryptography.
+//! A TCP connection that may be encrypted. The encryption is handed in, so that a program without
+//! it builds no cryptography.
 
 use std::fmt;
 use std::io::{self, IoSlice};
@@ -39,12 +39,13 @@ pub trait Encrypted: Send + Sync {
     /// Returns the connection below.
     fn tcp(&self) -> &TcpStream;
 
-    /// Returns whether the other end has proved to be the member of this name; for `None`, to be a node.
+    /// Returns whether the other end has proved to be the member of this name; for `None`, to be a
+    /// node.
     fn is_member(&self, member: Option<&str>) -> bool;
 }
 
-/// A connection. It is used either as a stream, which must be flushed, or by readiness and `try_…`, as a
-/// [`TcpStream`] is. Then `poll_read_ready` sends what is left over.
+/// A connection. It is used either as a stream, which must be flushed, or by readiness and `try_…`,
+/// as a [`TcpStream`] is. Then `poll_read_ready` sends what is left over.
 pub struct Socket(Kind);
 
 enum Kind {
@@ -137,8 +138,8 @@ impl Socket {
         }
     }
 
-    /// Writes a few bytes, even before the socket's readiness is known. Returns whether there was room
-    /// for all of them.
+    /// Writes a few bytes, even before the socket's readiness is known. Returns whether there was
+    /// room for all of them.
     pub(crate) fn say(&mut self, words: &[u8]) -> bool {
         let written = match &mut self.0 {
             _ if words.is_empty() => Some(0),

@@ -33,9 +33,9 @@ pub struct Origin<'a> {
 }
 
 /// Minimum number of positions between a backup and the cluster that begins with it; up to as many
-/// follow at random, since one backup may be restored twice. The ids of sessions come from positions.
-/// So a client that still has a session of the old cluster must not find that of another client
-/// under its id.
+/// follow at random, since one backup may be restored twice. The ids of sessions come from
+/// positions. So a client that still has a session of the old cluster must not find that of another
+/// client under its id.
 const GAP: u64 = 1 << 32;
 
 /// Creates a cluster at the newest level, with random ids and one folder for each node. Returns the
@@ -130,9 +130,9 @@ pub fn create_at(
     Superblock::create(disk, identity, level, Boot(0))
 }
 
-/// Makes an empty folder this node's while the node starts. The node may have been a member before the
-/// folder was emptied. So it begins as one that may have forgotten what it promised, and `began` must be
-/// above all its earlier boots; see [`present`].
+/// Makes an empty folder this node's while the node starts. The node may have been a member before
+/// the folder was emptied. So it begins as one that may have forgotten what it promised, and
+/// `began` must be above all its earlier boots; see [`present`].
 pub fn remake(
     disk: &mut impl Disk,
     identity: &Identity,
@@ -239,8 +239,8 @@ pub fn seed() -> u64 {
     rand::rng().next_u64()
 }
 
-/// Makes sure that the folder is this node's, and creates its content if there is none: then the node may
-/// have been a member before, see [`remake`]. `seed` must be random.
+/// Makes sure that the folder is this node's, and creates its content if there is none: then the
+/// node may have been a member before, see [`remake`]. `seed` must be random.
 ///
 /// # Errors
 /// `Foreign` if the folder belongs to another node or cluster.
@@ -253,8 +253,8 @@ pub fn remake_if_empty(
     own(folder, identity, |disk| remake(disk, identity, options, seed, present()))
 }
 
-/// Makes sure that the folder is this node's, and creates its content if there is none, as for a node
-/// that never was a member. `seed` must be random.
+/// Makes sure that the folder is this node's, and creates its content if there is none, as for a
+/// node that never was a member. `seed` must be random.
 ///
 /// # Errors
 /// `Foreign` if the folder belongs to another node or cluster.

@@ -1,12 +1,13 @@
-//! What this process knows of other nodes: name, address and newest boot. The gate checks frames against it,
-//! the transport is told its addresses, and log lines take its names. Must never decide who is a member.
+//! What this process knows of other nodes: name, address and newest boot. The gate checks frames
+//! against it, the transport is told its addresses, and log lines take its names. Must never decide
+//! who is a member.
 
 use std::collections::BTreeMap;
 
 use messages::{Boot, Contact, Membership, NodeId};
 
-/// Maximum number of nodes that frames can add. A cluster has a handful of nodes in its life; the limit
-/// prevents invented ones from filling the memory.
+/// Maximum number of nodes that frames can add. A cluster has a handful of nodes in its life; the
+/// limit prevents invented ones from filling the memory.
 const MAX_NODES: usize = 4096;
 
 /// The nodes that the data folder or the log has named, or that have sent a frame.
@@ -35,7 +36,8 @@ impl Directory {
         known.address.replace(contact.peer.clone()) != known.address
     }
 
-    /// Notes a boot of a node, and returns its newest one; `None` if there is no room for another node.
+    /// Notes a boot of a node, and returns its newest one; `None` if there is no room for another
+    /// node.
     pub fn note_boot(&mut self, id: NodeId, boot: Boot) -> Option<Boot> {
         if self.0.len() >= MAX_NODES && !self.0.contains_key(&id) {
             return None;

@@ -97,8 +97,8 @@ impl<M: StateMachine + 'static> Driver<M> {
         }
     }
 
-    /// Runs until the mailbox is told to stop or the disk fails. A leader hands over first, while clients'
-    /// connections still answer what they have read.
+    /// Runs until the mailbox is told to stop or the disk fails. A leader hands over first, while
+    /// clients' connections still answer what they have read.
     pub async fn run(mut self) -> Result<(), WalError> {
         let mut ending: Option<Ending> = None;
         loop {
@@ -355,13 +355,14 @@ impl Edges for RealEdges<'_> {
         Ok(())
     }
 
-    /// Greets whom it can reach by a frame without messages. So all nodes know each other's newest boot,
-    /// and can tell later if a folder is an older copy.
+    /// Greets whom it can reach by a frame without messages. So all nodes know each other's newest
+    /// boot, and can tell later if a folder is an older copy.
     fn change(&mut self) -> Option<Change> {
         let change = if self.drained { self.transport.change() } else { None };
         if let Some(Change::Found(peer)) = change {
             let frame = self.gate.seal(self.boot, peer, Lane::Control, &[]);
-            let _ = self.transport.send(peer, Lane::Control, frame); // lost if the connection is again
+            // Lost if the connection is again.
+            let _ = self.transport.send(peer, Lane::Control, frame);
         }
         change
     }

@@ -8,8 +8,8 @@ use crate::node::mailbox::Mailbox;
 
 /// Maximum time that a stop waits for requests under way.
 const LIMIT: Duration = Duration::from_millis(3_500);
-/// Maximum time for the clients' connections to answer what they have read, and then to send the last
-/// replies.
+/// Maximum time for the clients' connections to answer what they have read, and then to send the
+/// last replies.
 pub(super) const LAST_REPLIES_LIMIT: Duration = Duration::from_millis(500);
 
 /// A stop under way.

@@ -1,4 +1,5 @@
-//! What a node remembers of elections, so that people can be told why a node leads, or why none does.
+//! What a node remembers of elections, so that people can be told why a node leads, or why none
+//! does.
 
 use std::collections::VecDeque;
 

@@ -101,8 +101,9 @@ impl Mailbox {
         self.ask(AdminRequest::Snapshot).await.unwrap_or(Err(NoSnapshot::Stopped))
     }
 
-    /// Reads at most `length` bytes at `offset` of a snapshot's file, on the snapshot thread. Returns
-    /// `None` if the snapshot no longer exists or cannot be read, or if the server has ended.
+    /// Reads at most `length` bytes at `offset` of a snapshot's file, on the snapshot thread.
+    /// Returns `None` if the snapshot no longer exists or cannot be read, or if the server has
+    /// ended.
     pub async fn read_snapshot(
         &self,
         held: &HeldSnapshot,
@@ -137,8 +138,8 @@ impl Mailbox {
         self.shared.leadership.subscribe()
     }
 
-    /// Asks the server to stop. Clients' connections answer what they have read, and end. Then the server
-    /// accepts no more batches, and finishes those under way.
+    /// Asks the server to stop. Clients' connections answer what they have read, and end. Then the
+    /// server accepts no more batches, and finishes those under way.
     pub fn stop(&self) {
         self.shared.stopping.send_replace(true);
         self.wake();

@@ -2,7 +2,8 @@
 //!
 //! In reading order:
 //! - [`creation`]: creates a cluster's data folders; [`start`]: opens one and starts the threads;
-//! - [`mailbox`]: takes clients' requests, and those of `admin`; [`held`]: snapshots that they read;
+//! - [`mailbox`]: takes clients' requests, and those of `admin`; [`held`]: snapshots that they
+//!   read;
 //! - [`directory`]: the other nodes; [`gate`]: checks their frames;
 //! - [`turn`]: the order in which every driver runs a server; [`driver`]: the driver of real nodes,
 //!   [`clock`]: its clocks, `alarm`: its timer, `polling`: when it does not sleep, `ending`: its end;

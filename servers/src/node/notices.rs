@@ -111,8 +111,8 @@ mod tests {
 
     use super::*;
 
-    /// The operator is warned once that a follower fails to take its snapshot, and again after it took
-    /// one or in another term.
+    /// The operator is warned once that a follower fails to take its snapshot, and again after it
+    /// took one or in another term.
     #[test]
     fn what_a_follower_gets_no_more_is_said_once() {
         let mut notices = Notices::default();

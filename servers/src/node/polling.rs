@@ -1,7 +1,7 @@
-//! Decides when the node's thread looks for news again and again instead of sleeping. To fall asleep and
-//! to be woken takes longer than to answer a read. Must never poll while something is written: the disk
-//! and the other nodes need the processor. Nor while other nodes pass requests on: clients were spread over
-//! them to relieve this one.
+//! Decides when the node's thread looks for news again and again instead of sleeping. To fall
+//! asleep and to be woken takes longer than to answer a read. Must never poll while something is
+//! written: the disk and the other nodes need the processor. Nor while other nodes pass requests
+//! on: clients were spread over them to relieve this one.
 
 use std::future::{Future, poll_fn};
 use std::pin::pin;
@@ -15,8 +15,8 @@ use crate::node::clock::now;
 const LONGEST: Micros = Micros(60);
 /// Time without other work after which the reads of this node's clients count as all that happens.
 const CALM: Micros = Micros(2_000);
-/// Maximum number of requests that wait, or are answered together. More clients share the time of waking,
-/// and need the processor themselves.
+/// Maximum number of requests that wait, or are answered together. More clients share the time of
+/// waking, and need the processor themselves.
 const FEW: usize = 4;
 
 /// When the node last had other work, and when it last answered a client.

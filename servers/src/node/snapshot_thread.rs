@@ -1,6 +1,6 @@
 //! The thread for a folder's snapshots: writes, receives, reads and restores them, so that neither
-//! the writer thread nor the node's thread waits for that many bytes. The disk is there for the log, so
-//! it must never hurry, unless the log would outgrow the snapshot.
+//! the writer thread nor the node's thread waits for that many bytes. The disk is there for the
+//! log, so it must never hurry, unless the log would outgrow the snapshot.
 
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -21,8 +21,8 @@ use crate::storage::{Disk, OpenError, WalError};
 
 /// Pause after each chunk that is written.
 const REST: Duration = Duration::from_millis(2);
-/// Ratio of the log's growth to what is written of a snapshot, above which there is no pause. The log
-/// stays in memory until the snapshot is complete.
+/// Ratio of the log's growth to what is written of a snapshot, above which there is no pause. The
+/// log stays in memory until the snapshot is complete.
 const LEAD: u64 = 2;
 
 /// Result of the thread's work.
@@ -183,8 +183,8 @@ impl<M: StateMachine, D: Disk, W: Fn()> Side<M, D, W> {
         Ok(())
     }
 
-    /// Reads a part of a snapshot for a client. If that fails, only the client is told: the node may
-    /// never need this file.
+    /// Reads a part of a snapshot for a client. If that fails, only the client is told: the node
+    /// may never need this file.
     fn read(&mut self, request: PartRequest) {
         let PartRequest { held, offset, length, bytes } = request;
         let position = held.snapshot.position;

@@ -33,8 +33,8 @@ pub struct NodeSettings {
     pub folder: PathBuf,
     /// The node that the folder must belong to.
     pub expected: Expected,
-    /// The folder is an older copy, as the other members know a later start of the node. Then the node
-    /// votes for nobody until it has everything.
+    /// The folder is an older copy, as the other members know a later start of the node. Then the
+    /// node votes for nobody until it has everything.
     pub is_older: bool,
     /// The layout of the log on disk.
     pub log: storage::Options,

@@ -1,12 +1,13 @@
-//! The starts that a data folder knows: those of its own node, and the newest one of each other node. By
-//! them an older copy of a folder is recognized, even if the whole cluster was stopped meanwhile.
+//! The starts that a data folder knows: those of its own node, and the newest one of each other
+//! node. By them an older copy of a folder is recognized, even if the whole cluster was stopped
+//! meanwhile.
 
 use std::collections::BTreeMap;
 
 use messages::{Boot, Introduction, LogIndex, LogPosition, NodeId, Term};
 
-/// Maximum number of the node's own starts that are kept. Another node that has met none of them since is
-/// out of date itself.
+/// Maximum number of the node's own starts that are kept. Another node that has met none of them
+/// since is out of date itself.
 const MAX_OWN: usize = 32;
 /// Maximum number of other nodes that are remembered. Those that have not started for longest are
 /// forgotten first.
@@ -47,8 +48,8 @@ impl Lineage {
         }
     }
 
-    /// Takes for forgotten what earlier starts than the present one have promised. Returns whether that is
-    /// news.
+    /// Takes for forgotten what earlier starts than the present one have promised. Returns whether
+    /// that is news.
     pub fn forget(&mut self) -> bool {
         let present = self.own.last().copied().unwrap_or_default();
         std::mem::replace(&mut self.forgotten, present) != present
@@ -59,8 +60,8 @@ impl Lineage {
         self.own.last() == Some(&self.forgotten)
     }
 
-    /// Returns a start of another node that the folder of that node has lost; `None` if it has lost none,
-    /// as far as is known here.
+    /// Returns a start of another node that the folder of that node has lost; `None` if it has lost
+    /// none, as far as is known here.
     pub fn missing(&self, node: NodeId, introduction: &Introduction) -> Option<Boot> {
         let newest = self.others.get(&node)?.boot;
         let is_known = introduction.starts.contains(&newest) || newest < introduction.forgotten;
@@ -84,8 +85,8 @@ impl Lineage {
         is_news
     }
 
-    /// Remembers how far the log of another node reaches, if a start of it is known. Returns whether that
-    /// is news.
+    /// Remembers how far the log of another node reaches, if a start of it is known. Returns
+    /// whether that is news.
     pub fn note_kept(&mut self, node: NodeId, kept: LogPosition) -> bool {
         let last = self.others.get_mut(&node).filter(|last| last.kept < kept);
         last.map(|last| last.kept = kept).is_some()
@@ -103,8 +104,8 @@ impl Lineage {
             && self.others.iter().map(start).eq(other.others.iter().map(start))
     }
 
-    /// Encodes as much as fits into `room` numbers: all own starts or nothing, and the newest starts of
-    /// others.
+    /// Encodes as much as fits into `room` numbers: all own starts or nothing, and the newest
+    /// starts of others.
     pub(in crate::storage) fn encode(&self, room: usize) -> Vec<u64> {
         let Some(room) = room.checked_sub(MAX_OWN + 3) else { return Vec::new() };
         let mut words = vec![self.forgotten.0, self.own.len() as u64];

@@ -5,8 +5,8 @@
 //! - [`files`]: a flat folder of files, real or simulated;
 //! - [`format`](mod@format): the encoding of batches, segments and snapshots;
 //! - `recovery`: tells what a crash has left from damage;
-//! - [`wal`]: the log, synchronous: `stage`, `sync`, `mark`; `staged`: its buffer; [`writer`]: the thread
-//!   that owns it;
+//! - [`wal`]: the log, synchronous: `stage`, `sync`, `mark`; `staged`: its buffer; [`writer`]: the
+//!   thread that owns it;
 //! - [`snapshot_files`]: snapshots that are being written, received or read;
 //! - [`superblock`]: the folder's owner (`identity`), and the starts that it knows ([`Lineage`]);
 //! - `inspect`: reads the folder of a stopped node;
@@ -73,8 +73,8 @@ pub fn open<D: Disk>(
     open_at(Boot(0), disk, expected, options, seed)
 }
 
-/// Opens a node's data folder. `present` stands for the time ([`Boot::at`]). `seed` must be random, and
-/// different at each start; all other random numbers here derive from it.
+/// Opens a node's data folder. `present` stands for the time ([`Boot::at`]). `seed` must be random,
+/// and different at each start; all other random numbers here derive from it.
 ///
 /// The boot is counted last, so a start that fails leaves no trace.
 pub fn open_at<D: Disk>(

@@ -160,8 +160,8 @@ pub(crate) fn put<D: Disk>(
 }
 
 impl<D: Disk> SnapshotFiles<D> {
-    /// Creates the access to the snapshots of an open folder. Unfinished files of earlier runs must have been
-    /// removed.
+    /// Creates the access to the snapshots of an open folder. Unfinished files of earlier runs must
+    /// have been removed.
     pub fn new(disk: D, cluster: ClusterId) -> SnapshotFiles<D> {
         SnapshotFiles { disk, cluster, taking: None, receiving: None, held: Vec::new(), begun: 0 }
     }

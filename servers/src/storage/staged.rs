@@ -1,5 +1,5 @@
-//! Batches that wait in memory for one write. They begin at the same place within a page of memory as
-//! within a page of their file, so that the device can read them where they are. That is only
+//! Batches that wait in memory for one write. They begin at the same place within a page of memory
+//! as within a page of their file, so that the device can read them where they are. That is only
 //! quicker: nothing must depend on it, as a buffer moves when it grows.
 
 /// Size of a page of memory and of a file, in bytes.

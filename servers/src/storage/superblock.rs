@@ -1,6 +1,7 @@
-//! The superblock: the folder's owner, and the starts that it knows. It has two slots with checksums
-//! and the same starts. They are written one after the other, so that one of them is always whole,
-//! and one may be lost later. Must never be written before the log is known to belong to this node.
+//! The superblock: the folder's owner, and the starts that it knows. It has two slots with
+//! checksums and the same starts. They are written one after the other, so that one of them is
+//! always whole, and one may be lost later. Must never be written before the log is known to belong
+//! to this node.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -21,9 +22,9 @@ pub struct Superblock {
     pub first_level: Level,
     /// The newest boot; `began` before the first.
     pub boot: Boot,
-    /// The boot from which on the starts are counted. Zero in a folder that was created together with
-    /// the cluster, or in order to join one. Otherwise the folder was empty when the node started: the
-    /// node may have been a member before, under earlier boots, and have forgotten it.
+    /// The boot from which on the starts are counted. Zero in a folder that was created together
+    /// with the cluster, or in order to join one. Otherwise the folder was empty when the node
+    /// started: the node may have been a member before, under earlier boots, and have forgotten it.
     pub began: Boot,
     /// The starts that the folder knows. Empty in one that only older programs have used.
     pub lineage: Lineage,
@@ -160,17 +161,18 @@ impl Superblock {
         })
     }
 
-    /// Counts a start. The boot of the result was never used before and is durable in both slots, so
-    /// that it is known even if one of them is lost later. It is at least `present`: the others refuse
-    /// boots below the newest they know, and would refuse one that an older copy of the folder counts.
+    /// Counts a start. The boot of the result was never used before and is durable in both slots,
+    /// so that it is known even if one of them is lost later. It is at least `present`: the others
+    /// refuse boots below the newest they know, and would refuse one that an older copy of the
+    /// folder counts.
     pub fn next_boot(
         &self,
         disk: &mut impl Disk,
         present: Boot,
         random: u32,
     ) -> Result<Superblock, OpenError> {
-        // Unless the clock was set back, the time decides alone: a copy that starts later in the same second
-        // must be above the original, too.
+        // Unless the clock was set back, the time decides alone: a copy that starts later in the
+        // same second must be above the original, too.
         let now = Boot(present.0 | u64::from(random & 0xFFF));
         let boot =
             if present > self.boot { now } else { self.boot.next(random) }.marked(self.began);
@@ -178,8 +180,8 @@ impl Superblock {
         next.lineage.add(boot);
         self.write_again(disk)?;
         next.write(disk, 2)?;
-        // Long names may leave no room for the starts. The others must then hear of none, since the next
-        // start would not know this one.
+        // Long names may leave no room for the starts. The others must then hear of none, since the
+        // next start would not know this one.
         Superblock::read(disk)
     }
 
@@ -192,13 +194,15 @@ impl Superblock {
             OpenError::Io(error) => error,
             other => WalError::new(disk.describe(FILE), "read", io::Error::other(other)),
         })?;
-        // Nobody was promised that the ends of other logs are remembered, so one slot is enough for them.
+        // Nobody was promised that the ends of other logs are remembered, so one slot is enough for
+        // them.
         let slots = if lineage.has_starts_of(&read.lineage) { 1 } else { 2 };
         Superblock { lineage, ..read }.write(disk, slots)
     }
 
-    /// Makes the slot durable that this was read from, before the other one is overwritten. The last process
-    /// may have ended before its sync, or that has failed. The same bytes cannot tear what was whole.
+    /// Makes the slot durable that this was read from, before the other one is overwritten. The
+    /// last process may have ended before its sync, or that has failed. The same bytes cannot tear
+    /// what was whole.
     fn write_again(&self, disk: &mut impl Disk) -> Result<(), WalError> {
         let bytes =
             disk.read(FILE).map_err(|error| WalError::new(disk.describe(FILE), "read", error))?;
@@ -206,8 +210,8 @@ impl Superblock {
         self.write_slot(disk, slot.unwrap_or_default())
     }
 
-    /// Writes one slot or both. The older one is first, since the newer one must stay whole until that
-    /// is durable.
+    /// Writes one slot or both. The older one is first, since the newer one must stay whole until
+    /// that is durable.
     fn write(&mut self, disk: &mut impl Disk, slots: usize) -> Result<(), WalError> {
         for _ in 0..slots {
             self.generation += 1;

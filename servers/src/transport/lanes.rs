@@ -9,13 +9,15 @@
 //!
 //! **Order.** Each connection has a name that consists of its node and lane. The connections of one
 //! process are numbered. A later one replaces an earlier one of the same name, of which nothing
-//! more is delivered. The name is no proof of identity: without encryption, anybody can use any name.
+//! more is delivered. The name is no proof of identity: without encryption, anybody can use any
+//! name.
 //!
 //! **Sending** takes one system call for each frame, at once. What the kernel does not accept waits
 //! in a bounded backlog, which is dropped with its connection.
 //!
-//! **Wake-ups.** Every socket rings a `Bell`, which wakes the task that last waited, so each call can
-//! continue whatever is ready. Waiting ends when a whole frame or a change of a connection is there.
+//! **Wake-ups.** Every socket rings a `Bell`, which wakes the task that last waited, so each call
+//! can continue whatever is ready. Waiting ends when a whole frame or a change of a connection is
+//! there.
 //!
 //! **Lost peers.** When a peer's process ends, its connections close, which this node notices at
 //! once because it also reads from them. A host that falls silent is given up when it acknowledges
@@ -109,8 +111,8 @@ impl<P: Protocol> Lanes<P> {
         Lanes::open_with(node, listen, peers, None)
     }
 
-    /// Returns a network that listens at `listen`, `host:port`, and reaches each member at its address
-    /// in `peers`.
+    /// Returns a network that listens at `listen`, `host:port`, and reaches each member at its
+    /// address in `peers`.
     pub fn network(
         listen: String,
         peers: BTreeMap<String, String>,

@@ -39,8 +39,8 @@ impl Network {
         }))
     }
 
-    /// Returns the same network with connections to more members, such as those that have joined since
-    /// the others were configured.
+    /// Returns the same network with connections to more members, such as those that have joined
+    /// since the others were configured.
     pub fn with_members(self, more: Vec<(NodeId, String)>) -> Network {
         Network(Box::new(move |own, members| {
             let mut transport = self.open(own, members)?;

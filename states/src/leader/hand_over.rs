@@ -1,7 +1,8 @@
 //! Handing the leadership over (thesis, section 3.10): a voter that has the whole log is asked to
 //! stand for election at once. Must never ask while a voter's program may not know that such a
-//! candidate is not to be refused: it would depose this leader, and nobody would lead. Nor may it ask
-//! before it has committed an entry of its own: an earlier leader might hold a lease until then.
+//! candidate is not to be refused: it would depose this leader, and nobody would lead. Nor may it
+//! ask before it has committed an entry of its own: an earlier leader might hold a lease until
+//! then.
 
 use messages::{Level, Message, NodeId};
 
@@ -58,8 +59,8 @@ impl Leader {
         })
     }
 
-    /// Returns whether this voter answers, has room on its disk and has forgotten nothing, and stays a
-    /// voter.
+    /// Returns whether this voter answers, has room on its disk and has forgotten nothing, and
+    /// stays a voter.
     fn could_lead(&self, replica: &Replica, peer: NodeId) -> bool {
         let members = replica.membership();
         let stays = !members.is_joint() || members.next_voters.contains(&peer);

@@ -1,12 +1,13 @@
 //! Leases, with which a leader answers reads by itself for a short time after a quorum has answered
 //! (LeaseGuard: Davis, Demirbas and Deng, SIGMOD 2026). Elections stay as they are. Instead, a new
-//! leader commits nothing while an earlier one may hold a lease. Must never show anything that is not
-//! committed, nor count from the time at which an answer arrived.
+//! leader commits nothing while an earlier one may hold a lease. Must never show anything that is
+//! not committed, nor count from the time at which an answer arrived.
 //!
 //! Why nobody reads what is out of date: a lease counts from when a round was sent that a quorum
-//! echoed. Each of them echoed it before it voted in a later term, and one of them has voted for the
-//! next leader. So the next leader is elected after that round was sent, and the lease ends at most its
-//! length after the election. Until then nothing is committed that the old leader does not know.
+//! echoed. Each of them echoed it before it voted in a later term, and one of them has voted for
+//! the next leader. So the next leader is elected after that round was sent, and the lease ends at
+//! most its length after the election. Until then nothing is committed that the old leader does not
+//! know.
 
 use messages::Membership;
 
@@ -64,8 +65,8 @@ enum Lease {
 }
 
 impl Leader {
-    /// Answers the waiting reads if this node holds a lease. Returns whether the next lease is to be
-    /// asked for.
+    /// Answers the waiting reads if this node holds a lease. Returns whether the next lease is to
+    /// be asked for.
     pub(super) fn read_by_lease(&mut self, replica: &mut Replica) -> bool {
         if !self.reads.wait_for_round() {
             return false;

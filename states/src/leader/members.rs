@@ -1,7 +1,7 @@
-//! Changes of the members (paper, section 6): joint consensus for the voters, a single entry for all
-//! else. Each entry is in force as soon as it is in the log. Must never begin a change while another
-//! is under way, nor before this leader has committed an entry of its own term: only then does it
-//! know whether a change that it has found in its log is committed.
+//! Changes of the members (paper, section 6): joint consensus for the voters, a single entry for
+//! all else. Each entry is in force as soon as it is in the log. Must never begin a change while
+//! another is under way, nor before this leader has committed an entry of its own term: only then
+//! does it know whether a change that it has found in its log is committed.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -34,10 +34,11 @@ pub(super) struct Progress {
 enum Memory {
     /// The follower has forgotten nothing.
     Whole,
-    /// The follower may have forgotten something, and `run` identifies its present start. It counts again when it
-    /// has the entry at `from`, and that is committed without it.
+    /// The follower may have forgotten something, and `run` identifies its present start. It counts
+    /// again when it has the entry at `from`, and that is committed without it.
     Doubtful { run: u64, from: LogIndex },
-    /// The follower has everything again. `told` is when it was last told so; `None` once it knows, and counts.
+    /// The follower has everything again. `told` is when it was last told so; `None` once it knows,
+    /// and counts.
     Restored { run: u64, told: Option<Time> },
 }
 
@@ -86,8 +87,8 @@ impl Progress {
         }
     }
 
-    /// Begins anew with a follower that may have forgotten something: it counts again when it has the
-    /// entry at `from`.
+    /// Begins anew with a follower that may have forgotten something: it counts again when it has
+    /// the entry at `from`.
     pub fn distrust(&mut self, run: u64, from: LogIndex, next: LogIndex, now: Time) {
         let memory = Memory::Doubtful { run, from };
         *self = Progress { memory, level: self.level, ..Progress::new(next, None, now) };
@@ -101,8 +102,8 @@ impl Progress {
         }
     }
 
-    /// Handles a reply that does not say that the follower is forgetful. Returns whether it counts. Only
-    /// a promise proves that the follower will not be forgetful again after a crash.
+    /// Handles a reply that does not say that the follower is forgetful. Returns whether it counts.
+    /// Only a promise proves that the follower will not be forgetful again after a crash.
     pub fn on_plain_reply(&mut self, is_promise: bool) -> bool {
         if let Memory::Restored { told, .. } = &mut self.memory {
             told.take_if(|_| is_promise);
@@ -138,7 +139,8 @@ impl Progress {
         })
     }
 
-    /// Returns whether the follower has everything up to `last`, and counts again after one more entry.
+    /// Returns whether the follower has everything up to `last`, and counts again after one more
+    /// entry.
     pub fn waits_for_entry(&self, last: LogIndex) -> bool {
         matches!(self.memory, Memory::Doubtful { from, .. } if from > last) && self.matched == last
     }
@@ -222,7 +224,8 @@ impl Progress {
         let is_news = index > self.matched || (index == self.matched && index == last);
         self.matched = self.matched.max(index);
         match &mut self.flow {
-            // A probe asks for what is not known yet, while there is any: this answers something older.
+            // A probe asks for what is not known yet, while there is any: this answers something
+            // older.
             Flow::Probe { .. } if !is_news => {}
             Flow::Probe { .. } => {
                 self.next = self.matched.next();
@@ -324,8 +327,8 @@ impl Progress {
         was_under_way
     }
 
-    /// Returns what to send now, of the entries up to `end`. A follower whose program does not know the
-    /// log's level gets nothing.
+    /// Returns what to send now, of the entries up to `end`. A follower whose program does not know
+    /// the log's level gets nothing.
     pub fn next(&mut self, replica: &Replica, end: LogIndex) -> Next {
         if self.level.map_or(Level::FIRST, |(level, _)| level) < replica.log.level() {
             return Next::Nothing;
@@ -389,8 +392,8 @@ impl Progress {
     }
 }
 
-/// Returns the time that long entries get to arrive and be stored: a heartbeat interval for each MiB.
-/// Otherwise they would be repeated faster than they travel.
+/// Returns the time that long entries get to arrive and be stored: a heartbeat interval for each
+/// MiB. Otherwise they would be repeated faster than they travel.
 fn time_for(bytes: usize, replica: &Replica) -> Micros {
     Micros((bytes >> 20) as u64 * replica.config.heartbeat.0)
 }

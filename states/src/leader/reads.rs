@@ -94,8 +94,8 @@ impl Leader {
         self.is_confirmed_by(replica, follower, term).then_some(replica.commit_index)
     }
 
-    /// Adds the followers whose reads wait for a commit index to those that get a heartbeat in this turn.
-    /// `opens_round` says that all waiting reads get their index now.
+    /// Adds the followers whose reads wait for a commit index to those that get a heartbeat in this
+    /// turn. `opens_round` says that all waiting reads get their index now.
     pub(super) fn add_readers(
         &mut self,
         replica: &Replica,
@@ -118,8 +118,9 @@ impl Leader {
         });
     }
 
-    /// Returns whether a follower's reads need no round. Its question proves what its echo would: that it
-    /// was still in this term after the reads had arrived. In a cluster of three, that makes a quorum.
+    /// Returns whether a follower's reads need no round. Its question proves what its echo would:
+    /// that it was still in this term after the reads had arrived. In a cluster of three, that
+    /// makes a quorum.
     fn is_confirmed_by(&self, replica: &Replica, follower: NodeId, term: Term) -> bool {
         term == replica.term()
             && replica.commit_index >= self.no_op

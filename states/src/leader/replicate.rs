@@ -99,9 +99,9 @@ impl Leader {
     }
 }
 
-/// Returns the last entry that this follower may get now. A node that does not vote any more learns of
-/// it only when that is committed: if this leader lost the entry in a crash, it would need the vote of
-/// that node, whose log would be longer, and which would stand for no election itself.
+/// Returns the last entry that this follower may get now. A node that does not vote any more learns
+/// of it only when that is committed: if this leader lost the entry in a crash, it would need the
+/// vote of that node, whose log would be longer, and which would stand for no election itself.
 fn last_for(replica: &Replica, follower: NodeId) -> LogIndex {
     let stated = replica.log.membership_index();
     if stated <= replica.commit_index || replica.membership().is_voter(follower) {

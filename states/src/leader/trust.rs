@@ -1,6 +1,6 @@
-//! Followers that may have forgotten votes and entries ([`crate::forgetful`] has the rule, and why it is
-//! safe). Must never count one before it has an entry that was appended after this leader heard of its
-//! forgetfulness, and that a quorum without it has committed.
+//! Followers that may have forgotten votes and entries ([`crate::forgetful`] has the rule, and why
+//! it is safe). Must never count one before it has an entry that was appended after this leader
+//! heard of its forgetfulness, and that a quorum without it has committed.
 
 use messages::{Level, LogIndex, LogPosition, Message, NodeId, Payload, Trust};
 
@@ -8,8 +8,9 @@ use super::Leader;
 use crate::{Decision, Replica};
 
 impl Leader {
-    /// Notes that a follower was forgetful when it sent a reply. Returns whether the reply says anything:
-    /// if the follower counts by now, it is a late one, and what it promised does not count.
+    /// Notes that a follower was forgetful when it sent a reply. Returns whether the reply says
+    /// anything: if the follower counts by now, it is a late one, and what it promised does not
+    /// count.
     pub(super) fn on_forgetful(&mut self, replica: &mut Replica, from: NodeId, run: u64) -> bool {
         match self.progress.get(&from) {
             Some(progress) if !progress.is_known_forgetful(run) => {
@@ -27,8 +28,8 @@ impl Leader {
         self.progress.get_mut(&from).is_none_or(|progress| progress.on_plain_reply(is_promise))
     }
 
-    /// Reminds a follower, which seems to lack them, of the entries that it has acknowledged in this
-    /// term. A late reply may be the reason, so only the follower knows whether that is so.
+    /// Reminds a follower, which seems to lack them, of the entries that it has acknowledged in
+    /// this term. A late reply may be the reason, so only the follower knows whether that is so.
     pub(super) fn remind(&mut self, replica: &mut Replica, follower: NodeId) {
         if self.level_of(follower).is_some_and(|level| level >= Level::NINTH) {
             let index = self.matched(follower).unwrap_or_default();
@@ -48,8 +49,8 @@ impl Leader {
         }
     }
 
-    /// Trusts followers again that have everything which they may have forgotten, and tells them until
-    /// they know.
+    /// Trusts followers again that have everything which they may have forgotten, and tells them
+    /// until they know.
     pub(super) fn restore_trust(&mut self, replica: &mut Replica) {
         for (peer, progress) in &mut self.progress {
             let was_doubtful = progress.is_doubtful();

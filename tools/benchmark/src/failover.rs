@@ -1,5 +1,5 @@
-//! `raft bench failover`: measures how long a cluster accepts no writes when its leader dies, hangs or
-//! is restarted, and how long the clients of the other nodes wait.
+//! `raft bench failover`: measures how long a cluster accepts no writes when its leader dies, hangs
+//! or is restarted, and how long the clients of the other nodes wait.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -99,8 +99,8 @@ pub fn failover(options: Failover) -> anyhow::Result<()> {
     ended
 }
 
-/// Makes the leader fail once. Adds the errors that clients got, and the connections that they lost. When
-/// it returns, all nodes follow a leader again.
+/// Makes the leader fail once. Adds the errors that clients got, and the connections that they
+/// lost. When it returns, all nodes follow a leader again.
 fn once(
     hosted: &mut Hosted,
     fault: Fault,

@@ -32,8 +32,8 @@ pub struct Findings {
     /// Latencies of the requests that were due within the measured time, in nanoseconds. An
     /// unanswered request counts with its age when it was given up.
     pub latencies: Histogram<u64>,
-    /// Longest time from when a request was due until it was answered, even by an error, or given up,
-    /// in nanoseconds.
+    /// Longest time from when a request was due until it was answered, even by an error, or given
+    /// up, in nanoseconds.
     pub longest_wait: u64,
     /// Number of error replies, by first word.
     pub errors: BTreeMap<String, u64>,

@@ -120,9 +120,9 @@ impl Generator {
         })
     }
 
-    /// Keeps up the load while `strike` does something to the servers. Returns how long it took from then
-    /// until a request succeeded that was due later, or `None` if none does within `patience`. The
-    /// findings also have what became of all others.
+    /// Keeps up the load while `strike` does something to the servers. Returns how long it took
+    /// from then until a request succeeded that was due later, or `None` if none does within
+    /// `patience`. The findings also have what became of all others.
     pub fn through(
         mut self,
         strike: impl FnOnce() -> anyhow::Result<()>,

@@ -73,10 +73,12 @@ pub struct Compare {
     /// Leader's lease for reads, as `raft set lease` sets it
     #[structopt(long, value_name = "DURATION", default_value = "0", parse(try_from_str = words::duration))]
     pub lease: Duration,
-    /// Also measures more clients and more requests in flight, and draws the curves as SVG files in DIR
+    /// Also measures more clients and more requests in flight, and draws the curves as SVG files in
+    /// DIR
     #[structopt(long, value_name = "DIR", parse(from_os_str))]
     pub plots: Option<PathBuf>,
-    /// Folder for the servers' logs, on a real disk [default: the system's folder for temporary files]
+    /// Folder for the servers' logs, on a real disk
+    /// [default: the system's folder for temporary files]
     #[structopt(long, value_name = "DIR", parse(from_os_str))]
     pub data: Option<PathBuf>,
     #[structopt(flatten)]
@@ -93,7 +95,8 @@ pub struct Failover {
     /// Leader's lease for reads, as `raft set lease` sets it
     #[structopt(long, value_name = "DURATION", default_value = "0", parse(try_from_str = words::duration))]
     pub lease: Duration,
-    /// What happens to the leader: kill (SIGKILL), pause (SIGSTOP) or stop (SIGTERM, as in a restart)
+    /// What happens to the leader: kill (SIGKILL), pause (SIGSTOP) or stop (SIGTERM, as in a
+    /// restart)
     #[structopt(long, value_name = "FAULT", default_value = "kill", parse(try_from_str = fault))]
     pub fault: Fault,
     /// Number of nodes
@@ -105,11 +108,13 @@ pub struct Failover {
     pub output: Output,
 }
 
-/// Measures how cost grows with values, keys, nodes, connections, sessions and the length of the log
+/// Measures how cost grows with values, keys, nodes, connections, sessions and the length of the
+/// log
 #[derive(Debug, StructOpt)]
 #[structopt(after_help = "EXAMPLE:\n    raft bench growth --only size,idle --plots plots")]
 pub struct Growth {
-    /// Measures only these series: size, keys, nodes, where, idle, once, sessions, restart, snapshot, catchup, time (ten minutes) [default: all but time]
+    /// Measures only these series: size, keys, nodes, where, idle, once, sessions, restart,
+    /// snapshot, catchup, time (ten minutes) [default: all but time]
     #[structopt(long, value_name = "NAME,...", use_delimiter = true, hide_possible_values = true, possible_values = &growth::NAMES)]
     pub only: Vec<String>,
     /// Measures for a shorter time, and leaves out the largest sizes
@@ -157,7 +162,8 @@ pub struct Output {
 // Options for clusters that are created for a measurement.
 #[derive(Clone, Debug, StructOpt)]
 pub struct Hosting {
-    /// Folder for the nodes' data, on a real disk [default: the system's folder for temporary files]
+    /// Folder for the nodes' data, on a real disk
+    /// [default: the system's folder for temporary files]
     #[structopt(long, value_name = "DIR", parse(from_os_str))]
     pub data: Option<PathBuf>,
     /// Protocol between the nodes: zeromq or tcp
@@ -196,7 +202,8 @@ pub struct Load {
     /// How long to load before measuring [default: a fifth of --time, at most 2 s]
     #[structopt(long, value_name = "S", parse(try_from_str = warm_up))]
     pub warm_up: Option<Duration>,
-    /// Sends this many requests a second, however slowly the servers reply; latency counts from when each is due
+    /// Sends this many requests a second, however slowly the servers reply; latency counts from
+    /// when each is due
     #[structopt(long, value_name = "R", parse(try_from_str = rate))]
     pub rate: Option<f64>,
     /// Seed for the choice of keys

@@ -38,7 +38,8 @@ pub struct Pending {
 
 /// The final outcome of a command, as far as its client knows it.
 pub enum Known {
-    /// The command took effect: the state machine's reply, and the command's place among all commands.
+    /// The command took effect: the state machine's reply, and the command's place among all
+    /// commands.
     Done(Bytes, u64),
     /// The command has not taken effect, and never will.
     Refused,

@@ -45,7 +45,8 @@ named! {
         /// A leader was elected whose log ended with uncommitted entries of older terms (paper,
         /// section 5.4.2).
         OldTail = "leader elected with an uncommitted tail of older terms",
-        /// A leader asked a follower to stand, and that one won the next term (thesis, section 3.10).
+        /// A leader asked a follower to stand, and that one won the next term (thesis, section
+        /// 3.10).
         HandedOver = "leadership handed over",
         /// A new leader committed nothing while an earlier one could hold a lease.
         Deferred = "commits deferred for an earlier lease",

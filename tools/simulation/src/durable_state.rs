@@ -267,7 +267,8 @@ impl Promises {
         let found = kept(recovered);
         while !self.durable.is(&found) {
             let Some(batch) = self.staged.pop_front() else {
-                // A full disk may have room for a received snapshot, and not for the log's new beginning.
+                // A full disk may have room for a received snapshot, and not for the log's new
+                // beginning.
                 let covers =
                     |kept: &Kept| found.base.index.0 >= kept.base.index.0 + kept.log.len() as u64;
                 if found.log.is_empty()

@@ -11,11 +11,11 @@
 //!
 //! - what a user supplies: [`workload`]
 //! - what a seed draws: [`settings`]
-//! - what happens: [`world`], `turns`, `crashes`, `connections`, `faults`, `lost_disks`, `operator`,
-//!   `recovery`, `figure8`
+//! - what happens: [`world`], `turns`, `crashes`, `connections`, `faults`, `lost_disks`,
+//!   `operator`, `recovery`, `figure8`
 //! - who takes part: `node`, `network`, `clients`, `numbered`, [`disk`], [`witness`]
-//! - what is checked: [`checks`], [`stated`], [`durable_state`], [`node_checks`], [`message_checks`],
-//!   [`stickiness`], `once`, `ledger`, [`damage`]; `observe` feeds these
+//! - what is checked: [`checks`], [`stated`], [`durable_state`], [`node_checks`],
+//!   [`message_checks`], [`stickiness`], `once`, `ledger`, [`damage`]; `observe` feeds these
 //! - situations that a batch of seeds must reach: [`coverage`]
 //! - the last events before a failure: [`trace`]
 

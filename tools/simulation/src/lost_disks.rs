@@ -1,5 +1,6 @@
-//! Nodes that lose their disks, and start with empty ones or with older copies. What a majority has promised
-//! must survive, so one node at a time loses its disk, and none while its absence leaves no majority.
+//! Nodes that lose their disks, and start with empty ones or with older copies. What a majority has
+//! promised must survive, so one node at a time loses its disk, and none while its absence leaves
+//! no majority.
 
 use rand::RngExt;
 
@@ -45,7 +46,8 @@ impl<W: Workload> World<W> {
         Ok(())
     }
 
-    /// Ends the node, and mostly all others, so that only their disks can tell that its disk is older.
+    /// Ends the node, and mostly all others, so that only their disks can tell that its disk is
+    /// older.
     fn put_older_disk_back(&mut self, node: usize, ends: u64) -> Result<(), Violation> {
         self.report.faults.add(Kind::OlderDisk);
         let ends_all = self.thief.random_bool(0.7) && self.agree_on_members();
@@ -68,8 +70,9 @@ impl<W: Workload> World<W> {
         first.is_some() && members.all(|other| other == first)
     }
 
-    /// Whether all others keep their promises, have some of the log, and are a majority by all logs. The node's own
-    /// counts, too: it may have sent a change of the members that nobody has yet.
+    /// Whether all others keep their promises, have some of the log, and are a majority by all
+    /// logs. The node's own counts, too: it may have sent a change of the members that nobody has
+    /// yet.
     fn may_lose_disk(&self, node: usize) -> bool {
         let others = || self.nodes.iter().enumerate().filter(|(place, _)| *place != node);
         let keeps = |other: &Node<_>| !other.promises().forgets() && !other.promises().is_blank();

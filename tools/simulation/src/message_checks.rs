@@ -150,7 +150,8 @@ impl Lines {
         }
     }
 
-    /// The turn takes a question for an index, which a follower sent then, in this term. It is as good as an echo.
+    /// The turn takes a question for an index, which a follower sent then, in this term. It is as
+    /// good as an echo.
     pub fn on_question(&mut self, from: usize, term: Term, sent: u64) {
         if let Some(office) = self.office.as_mut().filter(|office| office.term == term) {
             office.echoed[from] = office.echoed[from].max(sent);
@@ -215,8 +216,8 @@ impl Lines {
         }
     }
 
-    /// The turn has ended, and the leader replicates to this node, or not. It begins anew with one that
-    /// is added: replies up to the end of that turn may have come too early to count.
+    /// The turn has ended, and the leader replicates to this node, or not. It begins anew with one
+    /// that is added: replies up to the end of that turn may have come too early to count.
     pub fn on_follower(&mut self, place: usize, is_follower: bool) {
         let Some(office) = &mut self.office else { return };
         if !is_follower || office.followers[place].is_stranger {

@@ -1,5 +1,6 @@
-//! A model of sessions, and of batches that the log has several times: finds out which commands of the
-//! committed log take effect. It forgets nothing, and shares no code with the tables of the nodes.
+//! A model of sessions, and of batches that the log has several times: finds out which commands of
+//! the committed log take effect. It forgets nothing, and shares no code with the tables of the
+//! nodes.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -64,8 +65,8 @@ impl Once {
         self.is_void = self.is_void(entry);
     }
 
-    /// Whether an entry has no effect: a copy of its batch had one before, or the client of that batch
-    /// waits no longer.
+    /// Whether an entry has no effect: a copy of its batch had one before, or the client of that
+    /// batch waits no longer.
     fn is_void(&mut self, entry: &Entry) -> bool {
         let Payload::Batch(items) = &entry.payload else { return false };
         let Some(origin) = split_origin(items).0 else { return false };

@@ -222,7 +222,8 @@ pub struct Trouble {
     pub changes: bool,
     /// Whether people let another node lead.
     pub hand_overs: bool,
-    /// Whether people set leases. Only if clocks run at nearly the same rate, and never stand still.
+    /// Whether people set leases. Only if clocks run at nearly the same rate, and never stand
+    /// still.
     pub leases: bool,
     /// Average time between two moments when a node loses its disk; zero: none.
     pub empty_every: u64,

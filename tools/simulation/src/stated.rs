@@ -1,5 +1,5 @@
-//! The members that the logs of the nodes state, and what a majority of them is. Shares no code with
-//! what it checks.
+//! The members that the logs of the nodes state, and what a majority of them is. Shares no code
+//! with what it checks.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -70,8 +70,8 @@ impl Stated {
         stated.map(|(_, members)| &**members).chain([&self.founders])
     }
 
-    /// Returns the voters by the newest statements of a log: the last one, and the one before, which
-    /// may have been in force earlier in the same turn.
+    /// Returns the voters by the newest statements of a log: the last one, and the one before,
+    /// which may have been in force earlier in the same turn.
     pub fn voters(
         &self,
         log: &Log,

@@ -136,8 +136,8 @@ impl Cluster {
         self.folder.join(format!("n{number}"))
     }
 
-    /// Lets leaders answer reads by themselves for this long after a majority has answered; with zero, as
-    /// in a new cluster, never.
+    /// Lets leaders answer reads by themselves for this long after a majority has answered; with
+    /// zero, as in a new cluster, never.
     pub fn set_lease(&mut self, lease: Duration) -> anyhow::Result<()> {
         if lease.is_zero() {
             return Ok(());

@@ -178,8 +178,9 @@ fn unknown(choices: &mut Choices, deepest: &mut usize) -> Vec<u8> {
         3 => [&[0xcb][..], &choices.number().to_be_bytes()].concat(),
         4 => [&[0xa0 | text.len() as u8], text].concat(), // text, perhaps not in UTF-8
         5 => [&[0xc4, text.len() as u8], text].concat(),
-        6 => [&[0x82, 0x01, 0xa1, b'x', 0x93, 1, 2, 3, 0xc3][..]].concat(), // {1: "x", [1, 2, 3]: true}
-        7 => [&[0xc7, text.len() as u8, 5], text].concat(),                 // an extension
+        // {1: "x", [1, 2, 3]: true}.
+        6 => [&[0x82, 0x01, 0xa1, b'x', 0x93, 1, 2, 3, 0xc3][..]].concat(),
+        7 => [&[0xc7, text.len() as u8, 5], text].concat(), // an extension
         8 => vec![0xe0 | choices.byte()],
         9 => [&[0xd3][..], &choices.number().to_be_bytes()].concat(),
         _ => {

@@ -60,8 +60,8 @@ mod figure_8 {
         cluster
     }
 
-    /// (c) "S5 crashes; S1 restarts, is elected leader, and continues replication. At this point, the
-    /// log entry from term 2 has been replicated on a majority of the servers, but it is not
+    /// (c) "S5 crashes; S1 restarts, is elected leader, and continues replication. At this point,
+    /// the log entry from term 2 has been replicated on a majority of the servers, but it is not
     /// committed."
     fn c() -> Cluster {
         let mut cluster = b();
@@ -108,8 +108,8 @@ mod figure_8 {
         assert_eq!(cluster.node(1).commit(), 0, "restarted, and nothing of term 4 on a majority");
     }
 
-    /// (d) "If S1 crashes as in (d), S5 could be elected leader (with votes from S2, S3, and S4) and
-    /// overwrite the entry with its own entry from term 3."
+    /// (d) "If S1 crashes as in (d), S5 could be elected leader (with votes from S2, S3, and S4)
+    /// and overwrite the entry with its own entry from term 3."
     #[test]
     fn d_the_older_terms_entry_is_overwritten() {
         let mut cluster = c();
@@ -132,8 +132,8 @@ mod figure_8 {
     }
 
     /// (e) "However, if S1 replicates an entry from its current term on a majority of the servers
-    /// before crashing, as in (e), then this entry is committed (S5 cannot win an election). At this
-    /// point all preceding entries in the log are committed as well."
+    /// before crashing, as in (e), then this entry is committed (S5 cannot win an election). At
+    /// this point all preceding entries in the log are committed as well."
     #[test]
     fn e_with_an_entry_of_its_own_term_all_before_it_is_committed() {
         let mut cluster = c();
@@ -152,8 +152,9 @@ mod figure_8 {
 }
 
 /// "Raft never commits log entries from previous terms by counting replicas. Only log entries from
-/// the leader's current term are committed by counting replicas; once an entry from the current term
-/// has been committed in this way, then all prior entries are committed indirectly" (section 5.4.2).
+/// the leader's current term are committed by counting replicas; once an entry from the current
+/// term has been committed in this way, then all prior entries are committed indirectly" (section
+/// 5.4.2).
 #[test]
 fn only_entries_of_the_current_term_are_committed_by_counting() {
     let mut cluster = roles::leader(4, &[1, 2, 2]);

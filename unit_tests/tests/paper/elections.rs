@@ -22,7 +22,8 @@ fn when_servers_start_up_they_begin_as_followers() {
     assert_eq!(cluster.node(1).commit(), 0, "volatile: initialized to 0");
 }
 
-/// "A server remains in follower state as long as it receives valid RPCs from a leader or candidate".
+/// "A server remains in follower state as long as it receives valid RPCs from a leader or
+/// candidate".
 #[test]
 fn a_server_remains_follower_as_long_as_it_receives_valid_rpcs() {
     let mut cluster = roles::follower(1, &[1], 0);
@@ -59,8 +60,9 @@ fn only_the_current_leader_and_a_granted_vote_put_an_election_off() {
     assert!(cluster.node(1).raft.state().deadline() >= Some(now + Micros(300_000)), "granted");
 }
 
-/// "To begin an election, a follower increments its current term and transitions to candidate state.
-/// It then votes for itself and issues RequestVote RPCs in parallel to each of the other servers".
+/// "To begin an election, a follower increments its current term and transitions to candidate
+/// state. It then votes for itself and issues RequestVote RPCs in parallel to each of the other
+/// servers".
 #[test]
 fn a_candidate_increments_its_term_votes_for_itself_and_asks_all() {
     let mut cluster = roles::pre_candidate(4, &[1, 3]);
@@ -93,8 +95,8 @@ fn a_candidate_wins_with_votes_from_a_majority_for_the_same_term() {
     assert_eq!(cluster.node(1).role(), Role::Leader);
 }
 
-/// "Once a candidate wins an election, it becomes leader. It then sends heartbeat messages to all of
-/// the other servers to establish its authority and prevent new elections".
+/// "Once a candidate wins an election, it becomes leader. It then sends heartbeat messages to all
+/// of the other servers to establish its authority and prevent new elections".
 #[test]
 fn a_new_leader_sends_heartbeats_to_all() {
     let (_, effects) = roles::elected(5, &[1, 3]);
@@ -119,8 +121,8 @@ fn a_leader_repeats_heartbeats_during_idle_periods() {
     assert_eq!(cluster.node(1).role(), Role::Leader);
 }
 
-/// "If the leader's term (included in its RPC) is at least as large as the candidate's current term,
-/// then the candidate recognizes the leader as legitimate and returns to follower state".
+/// "If the leader's term (included in its RPC) is at least as large as the candidate's current
+/// term, then the candidate recognizes the leader as legitimate and returns to follower state".
 #[test]
 fn a_candidate_recognizes_a_legitimate_leader_and_returns_to_follower() {
     for role in [Role::PreCandidate, Role::Candidate] {
@@ -152,8 +154,8 @@ fn a_candidate_rejects_an_older_leader_and_continues() {
     }
 }
 
-/// "If many followers become candidates at the same time, votes could be split … each candidate will
-/// time out and start a new election by incrementing its term".
+/// "If many followers become candidates at the same time, votes could be split … each candidate
+/// will time out and start a new election by incrementing its term".
 #[test]
 fn a_candidate_without_a_majority_times_out_and_starts_a_new_election() {
     let mut cluster = roles::candidate(4, &[1, 2]);

@@ -109,7 +109,8 @@ fn only_entries_not_already_in_the_log_are_appended() {
     assert_eq!(write(&effects), "term=2 vote=none [5@2]");
 }
 
-/// "5. If leaderCommit > commitIndex, set commitIndex = min(leaderCommit, index of last new entry)".
+/// "5. If leaderCommit > commitIndex, set commitIndex = min(leaderCommit, index of last new
+/// entry)".
 #[test]
 fn commit_index_is_the_least_of_leader_commit_and_last_new_entry() {
     // Entries 3 to 5 come from an older leader. This message does not prove that they match, so
@@ -138,8 +139,8 @@ fn request_vote_of_an_older_term_is_refused() {
 
 /// "2. If votedFor is null or candidateId, and candidate's log is at least as up-to-date as
 /// receiver's log, grant vote". "If the logs have last entries with different terms, then the log
-/// with the later term is more up-to-date. If the logs end with the same term, then whichever log is
-/// longer is more up-to-date" (section 5.4.1).
+/// with the later term is more up-to-date. If the logs end with the same term, then whichever log
+/// is longer is more up-to-date" (section 5.4.1).
 #[test]
 fn the_vote_is_granted_to_a_log_at_least_as_up_to_date() {
     for (last, granted) in [

@@ -38,8 +38,9 @@ fn an_entry_is_committed_once_a_majority_holds_it() {
     assert_eq!(cluster.write_one(1).commit, Some(LogIndex(2)), "three");
 }
 
-/// "The leader keeps track of the highest index it knows to be committed, and it includes that index
-/// in future AppendEntries RPCs (including heartbeats) so that the other servers eventually find out".
+/// "The leader keeps track of the highest index it knows to be committed, and it includes that
+/// index in future AppendEntries RPCs (including heartbeats) so that the other servers eventually
+/// find out".
 #[test]
 fn followers_learn_of_the_commit_index() {
     let mut cluster = Cluster::new(3);
@@ -73,10 +74,10 @@ fn the_leader_retries_append_entries_indefinitely() {
     assert_eq!(cluster.node(3).log(), log(&[1, 1]));
 }
 
-/// "After a rejection, the leader decrements nextIndex and retries the AppendEntries RPC. Eventually
-/// nextIndex will reach a point where the leader and follower logs match"; by terms, "one
-/// AppendEntries RPC will be required for each term with conflicting entries, rather than one RPC
-/// per entry".
+/// "After a rejection, the leader decrements nextIndex and retries the AppendEntries RPC.
+/// Eventually nextIndex will reach a point where the leader and follower logs match"; by terms,
+/// "one AppendEntries RPC will be required for each term with conflicting entries, rather than one
+/// RPC per entry".
 #[test]
 fn after_a_rejection_the_leader_goes_back_and_retries() {
     let (mut cluster, effects) = roles::elected(5, &[1, 1, 2, 2, 4, 4]);

@@ -1,4 +1,5 @@
-//! Ongaro's thesis, "Consensus: Bridging Theory and Practice" (2014): sections 4.2.3, 6.2, 6.4, 9.6.
+//! Ongaro's thesis, "Consensus: Bridging Theory and Practice" (2014): sections 4.2.3, 6.2, 6.4,
+//! 9.6.
 
 use messages::{Entry, LogTime, Membership, NodeId, Payload};
 use states::{Answer, Config, Decision, Input, Micros, RequestId, Role};
@@ -8,8 +9,8 @@ use unit_tests::{Cluster, inputs, roles};
 
 use crate::{hard_state, starting};
 
-/// Section 4.2.3: "if a server receives a RequestVote request within the minimum election timeout of
-/// hearing from a current leader, it does not update its term or grant its vote".
+/// Section 4.2.3: "if a server receives a RequestVote request within the minimum election timeout
+/// of hearing from a current leader, it does not update its term or grant its vote".
 #[test]
 fn who_hears_a_leader_does_not_update_its_term_or_grant_its_vote() {
     let mut cluster = roles::follower(4, &[1, 2], 0);
@@ -110,8 +111,9 @@ fn a_partitioned_server_does_not_disrupt_the_cluster_when_it_rejoins() {
     assert_eq!(cluster.node(3).role(), Role::Follower);
 }
 
-/// Section 4.2.2 lets a server that is removed disturb nobody. Here it learns that by its leader's last
-/// message, and then loses the connection to it, which is a hint to stand for election at once.
+/// Section 4.2.2 lets a server that is removed disturb nobody. Here it learns that by its leader's
+/// last message, and then loses the connection to it, which is a hint to stand for election at
+/// once.
 #[test]
 fn a_node_that_was_just_removed_stands_for_no_election() {
     let mut cluster = roles::follower(4, &[1, 2], 0);

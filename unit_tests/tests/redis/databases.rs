@@ -4,7 +4,8 @@ use messages::Level;
 
 use crate::resp_server::{Open, open, open_at, pipeline};
 
-/// Sends requests at once over a new connection. Returns all lines of the replies, with spaces between.
+/// Sends requests at once over a new connection. Returns all lines of the replies, with spaces
+/// between.
 fn replies(server: &Open, requests: &str) -> String {
     let mut client = server.connect();
     client.send(&pipeline(&requests.replace(';', "\n")));

@@ -1,5 +1,5 @@
-//! Sends the examples of every row to a running Redis 7.0 and to our server. So no command is left out
-//! of the comparison.
+//! Sends the examples of every row to a running Redis 7.0 and to our server. So no command is left
+//! out of the comparison.
 
 use store::rows::{self, Row};
 
@@ -33,8 +33,8 @@ const QUESTIONS: &str = "dbsize
     zcard near
     pfcount p q";
 
-/// Commands that cannot be compared, besides `HELP`: random numbers in a script, facts about memory,
-/// and `SCRIPT DEBUG`, which Redis refuses in a pipeline.
+/// Commands that cannot be compared, besides `HELP`: random numbers in a script, facts about
+/// memory, and `SCRIPT DEBUG`, which Redis refuses in a pipeline.
 const DIFFERENT: [&str; 6] =
     ["eval", "memory|usage", "object|freq", "object|idletime", "object|refcount", "script|debug"];
 

@@ -1,4 +1,5 @@
-//! Draws requests from forms, and sends them to a running Redis 7.0 and to our server, in both protocols.
+//! Draws requests from forms, and sends them to a running Redis 7.0 and to our server, in both
+//! protocols.
 
 use crate::redis::Redis;
 use crate::resp_server::{Random, open, request};
@@ -23,7 +24,8 @@ fn draw(random: &mut Random, form: &str, choices: &[(&str, &str)]) -> Vec<String
     form.split(' ').flat_map(words).collect()
 }
 
-/// Returns a reply without the differences that docs/commands.md names: open order, and the sign of a zero.
+/// Returns a reply without the differences that docs/commands.md names: open order, and the sign of
+/// a zero.
 pub fn comparable(request: &str, reply: &[u8]) -> String {
     let text = reply.escape_ascii().to_string().replace(r"\r\n", " ");
     let name = request.split(' ').next().unwrap();
@@ -36,8 +38,9 @@ pub fn comparable(request: &str, reply: &[u8]) -> String {
     format!("{}{items:?}", parts[0])
 }
 
-/// Compares all replies. In a form, a capital letter stands for one of its choices, in which commas part
-/// words; `MANY` for 400 integers, `FRACTION` for a number from -60 to 60, and `NOTHING` for no word.
+/// Compares all replies. In a form, a capital letter stands for one of its choices, in which commas
+/// part words; `MANY` for 400 integers, `FRACTION` for a number from -60 to 60, and `NOTHING` for
+/// no word.
 pub fn compare(forms: &str, choices: &[(&str, &str)]) {
     let (mut redis, server) = (Redis::start(), open(|_| {}));
     let (mut theirs, mut ours) = (redis.connect(), server.connect());

@@ -1,5 +1,5 @@
-//! The Redis server in one process: its protocol, transactions and sessions. The tests beside a real Redis
-//! are ignored without `redis-server`.
+//! The Redis server in one process: its protocol, transactions and sessions. The tests beside a
+//! real Redis are ignored without `redis-server`.
 
 #[path = "../support/redis.rs"]
 mod redis;

@@ -1,5 +1,5 @@
-//! Random commands on hashes, lists, sets, sorted sets, places and HyperLogLogs, small and large, also on keys
-//! of other types and with wrong numbers. The replies must be those of Redis.
+//! Random commands on hashes, lists, sets, sorted sets, places and HyperLogLogs, small and large,
+//! also on keys of other types and with wrong numbers. The replies must be those of Redis.
 
 use crate::forms;
 

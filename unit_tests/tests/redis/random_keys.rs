@@ -1,5 +1,5 @@
-//! Random commands on databases, parts of strings, bits and floats, sent to a running Redis 7.0 and to
-//! our server, in both protocols. All replies must be equal, byte for byte.
+//! Random commands on databases, parts of strings, bits and floats, sent to a running Redis 7.0 and
+//! to our server, in both protocols. All replies must be equal, byte for byte.
 
 use crate::forms;
 use crate::redis::Redis;

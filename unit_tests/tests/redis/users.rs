@@ -17,7 +17,8 @@ use crate::resp_server::{Client, Open, open, pipeline};
 
 const NO_LEADER: Outcome = Outcome::NoLeader { waited: 0, heard: 1, members: 3 };
 
-/// Sends each `request => reply`, and checks that the reply begins so. A blank stands for a line end.
+/// Sends each `request => reply`, and checks that the reply begins so. A blank stands for a line
+/// end.
 #[track_caller]
 pub fn talk(client: &mut Client<TcpStream>, lines: &str) {
     for line in lines.lines() {

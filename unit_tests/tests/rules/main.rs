@@ -71,8 +71,8 @@ fn an_answer_to_a_heartbeat_of_an_older_term_confirms_no_read() {
     assert_eq!(read_answers(&effects), [], "nobody has echoed round 2 of term 2");
 }
 
-/// What a node said while it was forgetful never counts, not even if that arrives when the node counts
-/// again.
+/// What a node said while it was forgetful never counts, not even if that arrives when the node
+/// counts again.
 #[test]
 fn a_late_echo_of_a_forgetful_node_confirms_no_read() {
     let mut cluster = Cluster::new(3);

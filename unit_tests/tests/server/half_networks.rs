@@ -40,7 +40,8 @@ fn say(bench: &mut Bench, from: u64, term: u64, message: Message) {
     bench.turn(2);
 }
 
-/// Node 2, which hears nobody any more. Returns its last position, and a no-op entry of each term after that.
+/// Node 2, which hears nobody any more. Returns its last position, and a no-op entry of each term
+/// after that.
 fn alone() -> (Bench, LogPosition, impl Fn(u64) -> Entry) {
     let mut bench = Bench::newest(3);
     bench.run_for(100);
@@ -68,8 +69,8 @@ fn nobody_takes_entries_of_an_older_log() {
     assert_eq!(bench.server(2).replica().log().last(), entry(8).position);
 }
 
-/// The leader of term 9 counts on an entry that node 2 has replaced since. What it says later of its log does not
-/// hold for the other entry.
+/// The leader of term 9 counts on an entry that node 2 has replaced since. What it says later of
+/// its log does not hold for the other entry.
 #[test]
 fn who_replaces_what_a_leader_was_told_leaves_its_term() {
     let (mut bench, previous, entry) = alone();

@@ -16,8 +16,8 @@ fn is_first(bench: &Bench, token: Token) -> bool {
     replies[0] == Bytes::from_static(b"a#1")
 }
 
-/// Node 1 appends the batch of node 2's client and commits it with node 3. Then it is gone, and its reply
-/// with it. The next leader appends another copy.
+/// Node 1 appends the batch of node 2's client and commits it with node 3. Then it is gone, and its
+/// reply with it. The next leader appends another copy.
 #[test]
 fn a_batch_in_two_copies_counts_once_and_is_answered() {
     let mut bench = Bench::newest(3);

@@ -138,7 +138,8 @@ fn a_turn_runs_only_some_of_very_many_reads_by_lease() {
     assert!(reads.iter().all(|read| is_done(&bench, *read)));
 }
 
-/// Node 1 answers a command and dies. Node 2 leads since a moment, and does not know that it was committed.
+/// Node 1 answers a command and dies. Node 2 leads since a moment, and does not know that it was
+/// committed.
 fn fail_over(bench: &mut Bench, last: &str) {
     let write = bench.submit(1, vec![command(last)]);
     bench.run_for(0);

@@ -1,5 +1,5 @@
-//! Reads that run where their client is, though another node leads: they see what was answered to anybody
-//! before, or are no older than their client allows.
+//! Reads that run where their client is, though another node leads: they see what was answered to
+//! anybody before, or are no older than their client allows.
 
 use servers::group::api::Outcome;
 use states::Micros;
@@ -100,7 +100,8 @@ fn a_follower_that_is_a_majority_with_the_leader_reads_after_one_round_trip() {
     }
 }
 
-/// No later entry tells the follower that the write is committed, and the next heartbeat may be far.
+/// No later entry tells the follower that the write is committed, and the next heartbeat may be
+/// far.
 #[test]
 fn a_read_after_a_write_waits_for_no_heartbeat() {
     for (nodes, written_at) in [(3, 1), (3, 2), (5, 2), (5, 3)] {

@@ -1,4 +1,5 @@
-//! A Raft server with its requests, sessions and snapshots, without threads, sockets or clocks; and a whole node.
+//! A Raft server with its requests, sessions and snapshots, without threads, sockets or clocks; and
+//! a whole node.
 
 #[path = "../support/cluster.rs"]
 mod cluster;

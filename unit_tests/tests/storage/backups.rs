@@ -1,5 +1,5 @@
-//! Backups: a snapshot that is read is not removed, a backup with any changed byte is refused, and a
-//! cluster that begins with one cannot be mistaken for the old one.
+//! Backups: a snapshot that is read is not removed, a backup with any changed byte is refused, and
+//! a cluster that begins with one cannot be mistaken for the old one.
 
 use std::fs::{self, File};
 use std::sync::Arc;

@@ -1,4 +1,5 @@
-//! The log and the snapshots on disk: what is durable, what damage is found, how a start reads them.
+//! The log and the snapshots on disk: what is durable, what damage is found, how a start reads
+//! them.
 
 #[path = "../support/log.rs"]
 mod log;

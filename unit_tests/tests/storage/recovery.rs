@@ -145,8 +145,8 @@ fn what_was_cut_never_comes_back() {
     }
 }
 
-/// A reused file still has intact records of its former segment. They must not be taken for records of
-/// a batch of the same shape whose other sectors were lost.
+/// A reused file still has intact records of its former segment. They must not be taken for records
+/// of a batch of the same shape whose other sectors were lost.
 #[test]
 fn records_of_an_older_segment_are_not_mixed_into_a_batch() {
     let append = |fixture: &mut Fixture| {

@@ -255,7 +255,8 @@ fn a_snapshot_of_a_term_above_the_nodes_is_damage_at_the_first_start() {
 #[test]
 fn a_reset_drops_the_log_and_what_follows_it_stays() {
     let mut folder = folder(&[2]);
-    folder.set(HardState { term: Term(3), voted_for: None, forgetful: false }); // the sender's term comes first
+    // The sender's term comes first.
+    folder.set(HardState { term: Term(3), voted_for: None, forgetful: false });
     let whole = folder.received(at(20, 3));
     keep(&mut folder.wal, whole);
     folder.reset(at(20, 3), 3);
@@ -341,7 +342,8 @@ fn without_any_snapshot_a_log_needs_its_first_segment() {
 #[test]
 fn no_older_snapshot_stands_in_where_the_log_was_reset() {
     let mut folder = folder(&[2]);
-    folder.set(HardState { term: Term(3), voted_for: None, forgetful: false }); // the sender's term comes first
+    // The sender's term comes first.
+    folder.set(HardState { term: Term(3), voted_for: None, forgetful: false });
     let whole = folder.received(at(20, 3));
     keep(&mut folder.wal, whole);
     folder.reset(at(20, 3), 3);

@@ -49,8 +49,8 @@ fn a_created_folder_opens_again_and_again_each_time_as_another_boot() {
     assert_eq!(counters, [1, 2, 3, 4, 5, 6, 7, 8]);
 }
 
-/// The others know the newest boot of a node. They would refuse one that an older copy of its folder
-/// counts, had the clock not gone on.
+/// The others know the newest boot of a node. They would refuse one that an older copy of its
+/// folder counts, had the clock not gone on.
 #[test]
 fn a_copy_that_starts_later_has_a_higher_boot() {
     let mut disk = SimulatedDisk::new();
@@ -98,8 +98,8 @@ fn an_older_copy_lacks_a_start_that_others_remember() {
     assert_eq!(meet(&copy), None);
 }
 
-/// If the names of the members leave no room for the starts, the others hear of none. Otherwise each start would
-/// look like one of an older copy.
+/// If the names of the members leave no room for the starts, the others hear of none. Otherwise
+/// each start would look like one of an older copy.
 #[test]
 fn no_length_of_names_makes_a_start_look_like_one_of_an_older_copy() {
     let mut introduced = 0;
@@ -165,7 +165,8 @@ fn a_torn_slot_falls_back_to_the_other_and_no_boot_comes_twice() {
     }
 }
 
-/// Two starts end early, each perhaps between the write of a slot and its sync, and then the power fails.
+/// Two starts end early, each perhaps between the write of a slot and its sync, and then the power
+/// fails.
 #[test]
 fn both_slots_are_never_under_way_at_once() {
     for ends in (0..10).flat_map(|first| (0..10).map(move |second| [first, second])) {

@@ -1,4 +1,5 @@
-//! Hashes, lists, sets and sorted sets are the same on every node, whatever snapshots and queries it has seen.
+//! Hashes, lists, sets and sorted sets are the same on every node, whatever snapshots and queries
+//! it has seen.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -261,7 +262,8 @@ fn the_estimate_of_memory_follows_the_content() {
     assert_eq!(run(&mut filled(1), "memory usage none"), "$-1");
 }
 
-/// Logs and snapshots of level 9 rely on the limits of the small form, the hash of members and the draws.
+/// Logs and snapshots of level 9 rely on the limits of the small form, the hash of members and the
+/// draws.
 #[test]
 fn orders_and_draws_stay_what_they_were() {
     let popped = [128, 129].map(|count| members(&run(&mut filled(count), "spop s 3")));

@@ -1,5 +1,5 @@
-//! What `StateMachine::prefetch` promises: a machine is told of commands and queries before they run,
-//! at most `MAX_PREFETCH` at once, and the store is not changed by that.
+//! What `StateMachine::prefetch` promises: a machine is told of commands and queries before they
+//! run, at most `MAX_PREFETCH` at once, and the store is not changed by that.
 
 use std::cell::{Cell, RefCell};
 

@@ -616,8 +616,8 @@ proptest! {
 
 const _: () = assert!(WINDOW == 64, "the texts above say 64");
 
-/// The log holds batch 5 of a node's earlier start, batch 1 of a later one, and then another copy of the
-/// first.
+/// The log holds batch 5 of a node's earlier start, batch 1 of a later one, and then another copy
+/// of the first.
 #[test]
 fn a_late_copy_of_an_earlier_start_has_no_effect() {
     let mut sessions = Sessions::new(Limits::default());

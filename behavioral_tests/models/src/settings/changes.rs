@@ -1,6 +1,6 @@
-//! The small worlds in which voters change or the leadership is handed over. Changes of one voter are
-//! safe even without joint consensus, so in most of them a majority of the old voters and one of the
-//! new voters need not share a node.
+//! The small worlds in which voters change or the leadership is handed over. Changes of one voter
+//! are safe even without joint consensus, so in most of them a majority of the old voters and one
+//! of the new voters need not share a node.
 
 use super::Operation::{Change, HandOver, Teach, Write};
 use super::{Bounds, DiskPace, PLAIN, Setting, refusals};

@@ -1,5 +1,5 @@
-//! The small worlds in which a node loses its disk, and starts with an empty one. All begin when the
-//! cluster has a committed entry: before that, an empty disk cannot be told from a new node.
+//! The small worlds in which a node loses its disk, and starts with an empty one. All begin when
+//! the cluster has a committed entry: before that, an empty disk cannot be told from a new node.
 
 use super::Operation::Write;
 use super::{Bounds, DiskPace, PLAIN, Setting, TIMED, n1_leads, nothing, timed_n1_leads};

@@ -1,5 +1,5 @@
-//! Decides what becomes of a request that has arrived: it is routed, it is refused, or it waits until
-//! the cluster has told its users.
+//! Decides what becomes of a request that has arrived: it is routed, it is refused, or it waits
+//! until the cluster has told its users.
 
 use std::rc::Rc;
 
@@ -54,8 +54,8 @@ impl Admission {
         is_usual.then_some(command)
     }
 
-    /// Routes the request that `bytes` hold from `begin` on, and may replace it there. The error says
-    /// that nothing was done, since the cluster must be asked first.
+    /// Routes the request that `bytes` hold from `begin` on, and may replace it there. The error
+    /// says that nothing was done, since the cluster must be asked first.
     pub fn admit(
         &self,
         transactions: &mut Transactions,

@@ -1,5 +1,5 @@
-//! Decides which part of the server answers a request, given the connection's transaction, and updates
-//! that.
+//! Decides which part of the server answers a request, given the connection's transaction, and
+//! updates that.
 
 use store::arguments::Arguments;
 use store::databases;

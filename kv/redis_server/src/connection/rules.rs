@@ -1,5 +1,5 @@
-//! Prepares `ACL SETUSER` for the log, which must never get a plain password: not in a rule, and not
-//! as a word that was meant to be one.
+//! Prepares `ACL SETUSER` for the log, which must never get a plain password: not in a rule, and
+//! not as a word that was meant to be one.
 
 use store::arguments::{self, Arguments};
 use store::reply;
@@ -12,7 +12,8 @@ use crate::slot::Slot;
 /// Maximum number of rules in one request.
 const MOST_WORDS: usize = 1024;
 
-/// Commands of Redis 7.0 that rules may name even without a row, as rules that were written for Redis do.
+/// Commands of Redis 7.0 that rules may name even without a row, as rules that were written for
+/// Redis do.
 const ABSENT: &str = "acl|load asking bgrewriteaof bgsave blmove blmpop blpop brpop brpoplpush bzmpop \
     bzpopmax bzpopmin client|caching client|getredir client|pause client|tracking \
     client|trackinginfo client|unblock client|unpause cluster config|rewrite debug failover \

@@ -92,7 +92,8 @@ impl Transactions {
         }
     }
 
-    /// Returns the scope that a single request must state. A level that the log has reached needs none.
+    /// Returns the scope that a single request must state. A level that the log has reached needs
+    /// none.
     pub fn scope_of(&self, slot: Slot) -> Option<Scope> {
         slot.stated(self.scope)
             .filter(|scope| scope.level > self.level || self.scope != Scope::default())
@@ -133,8 +134,8 @@ impl Transactions {
         self.watched.lost = true;
     }
 
-    /// Handles `SELECT`. If there is no such database, all further requests are refused: many clients
-    /// ignore the error, and would go on with the data of others.
+    /// Handles `SELECT`. If there is no such database, all further requests are refused: many
+    /// clients ignore the error, and would go on with the data of others.
     pub fn select(&mut self, request: &[u8], slot: Slot, database: Option<u8>) -> Slot {
         let Some(open) = &mut self.open else {
             (self.scope.database, self.elsewhere) = (database.unwrap_or(0), database.is_none());

@@ -1,5 +1,5 @@
-//! Fetches a backup: a snapshot of this node, part by part. The snapshot must have everything that any
-//! node had acknowledged before the command came, also on a follower.
+//! Fetches a backup: a snapshot of this node, part by part. The snapshot must have everything that
+//! any node had acknowledged before the command came, also on a follower.
 
 use std::time::Duration;
 
@@ -60,9 +60,9 @@ pub async fn begin<B: Backend>(backend: &B, server: &RedisServer) -> Begun {
     backend.snapshot().await.map(HeldSnapshot::new).map_err(NoBackup::NoSnapshot)
 }
 
-/// Returns the index of the last command that the leader had applied at some moment after `now`. The
-/// leader tells it with the version of an absent key, which every version of this program can ask
-/// for.
+/// Returns the index of the last command that the leader had applied at some moment after `now`.
+/// The leader tells it with the version of an absent key, which every version of this program can
+/// ask for.
 async fn acknowledged<B: Backend>(
     backend: &B,
     server: &RedisServer,

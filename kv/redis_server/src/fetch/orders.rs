@@ -1,5 +1,6 @@
-//! Orders of people to the leader: `RAFT.TRANSFER` lets another node lead, `RAFT.MEMBER` changes the
-//! members, `RAFT.SET` what is stated with them. Must never decide whether a change is safe: the rules do.
+//! Orders of people to the leader: `RAFT.TRANSFER` lets another node lead, `RAFT.MEMBER` changes
+//! the members, `RAFT.SET` what is stated with them. Must never decide whether a change is safe:
+//! the rules do.
 
 use std::collections::BTreeSet;
 

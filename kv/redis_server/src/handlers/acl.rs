@@ -1,5 +1,5 @@
-//! The subcommands of `ACL` that change no user. The store executes the others, and `catalog::rights`
-//! those that ask about commands.
+//! The subcommands of `ACL` that change no user. The store executes the others, and
+//! `catalog::rights` those that ask about commands.
 
 use store::reply::{self, NOT_AN_INTEGER};
 use store::users::Denial;

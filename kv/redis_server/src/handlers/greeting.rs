@@ -37,7 +37,8 @@ impl ConnectionState {
         self.put_hello(call);
     }
 
-    /// Logs in with the next argument as password. Returns `false` and appends the error if that fails.
+    /// Logs in with the next argument as password. Returns `false` and appends the error if that
+    /// fails.
     fn log_in(&self, user: &[u8], call: &mut Call) -> bool {
         if self.login.log_in(user, call.arguments.shift()) {
             return true;

@@ -1,5 +1,6 @@
 //! Commands that Redis does not have: `RAFT.STATUS`, `RAFT.HISTORY`, `RAFT.POSITION` and `RAFT.LOG`
-//! report on the node, `RAFT.SNAPSHOT` and `RAFT.UPGRADE` make it act. None of them may use the store.
+//! report on the node, `RAFT.SNAPSHOT` and `RAFT.UPGRADE` make it act. None of them may use the
+//! store.
 
 use messages::NodeId;
 use servers::group::api::{NoSnapshot, Snapshot};

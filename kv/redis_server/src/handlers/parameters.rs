@@ -47,8 +47,8 @@ fn all(settings: &Settings) -> Vec<(&'static str, String)> {
     fixed.chain(own).collect()
 }
 
-/// Returns the unchangeable parameters that match any of the names or patterns. One that is requested
-/// by name is returned with the name as it was written, as in Redis.
+/// Returns the unchangeable parameters that match any of the names or patterns. One that is
+/// requested by name is returned with the name as it was written, as in Redis.
 pub fn get(settings: &Settings, asked: Arguments) -> BTreeMap<Vec<u8>, String> {
     matching(&all(settings), asked)
 }

@@ -32,8 +32,8 @@ pub struct Access {
     pub protected: bool,
     /// The encryption of all connections, also of those to the sentinel.
     pub encryption: Option<Arc<dyn Encryption>>,
-    /// The mirror of the node's store. Without one, the server learns of users only when a client logs
-    /// in or changes them, and until then just the store checks requests.
+    /// The mirror of the node's store. Without one, the server learns of users only when a client
+    /// logs in or changes them, and until then just the store checks requests.
     pub users: Option<Mirror>,
 }
 

@@ -1,5 +1,6 @@
 //! The user of a connection, and whether it has the rights for a request. The store checks its own
-//! commands again. A password that only this node's old knowledge accepts must never reach new data.
+//! commands again. A password that only this node's old knowledge accepts must never reach new
+//! data.
 
 use std::cell::{Cell, RefCell};
 use std::net::SocketAddr;
@@ -82,8 +83,8 @@ impl Login {
         self.is_anonymous() && self.guard.is_locked()
     }
 
-    /// Returns whether the cluster is known to have neither users nor a password, so that there is nothing
-    /// to check or to ask before a command on data.
+    /// Returns whether the cluster is known to have neither users nor a password, so that there is
+    /// nothing to check or to ask before a command on data.
     pub fn is_unrestricted(&self) -> bool {
         let guard = &self.guard;
         self.is_anonymous()
@@ -135,7 +136,8 @@ impl Login {
         self.guard.denials.borrow_mut().note(fields, self.client, now);
     }
 
-    /// Returns whether the cluster is asked before a request is refused, which newer users may allow.
+    /// Returns whether the cluster is asked before a request is refused, which newer users may
+    /// allow.
     pub fn ask_before_refusal(&self) -> Option<Ask> {
         (!self.is_anonymous() || !self.guard.has_password()).then_some(Ask::IfLed)
     }

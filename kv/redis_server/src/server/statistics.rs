@@ -1,5 +1,5 @@
-//! Counts what the clients of this node do. Each request passes here, so counting must not allocate,
-//! hash or read a clock, except when a command or an error comes for the first time.
+//! Counts what the clients of this node do. Each request passes here, so counting must not
+//! allocate, hash or read a clock, except when a command or an error comes for the first time.
 
 use std::collections::BTreeMap;
 
@@ -27,7 +27,8 @@ pub struct Statistics {
     pub errors: u64,
     pub errors_by_code: BTreeMap<String, u64>,
     commands: Vec<(&'static str, Calls)>,
-    /// Places in `commands` by the address and length of the name, which compare faster than its letters.
+    /// Places in `commands` by the address and length of the name, which compare faster than its
+    /// letters.
     places: BTreeMap<(usize, usize), usize>,
     /// The place of the last command, which is often the next one's.
     last: usize,
@@ -65,8 +66,8 @@ impl Calls {
 }
 
 impl Statistics {
-    /// Counts a request that got this reply after `took`. `executed` is the command that ran; after an
-    /// error, `rejected` returns the one that was refused instead.
+    /// Counts a request that got this reply after `took`. `executed` is the command that ran; after
+    /// an error, `rejected` returns the one that was refused instead.
     #[inline]
     pub fn count(
         &mut self,

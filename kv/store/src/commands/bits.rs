@@ -133,7 +133,8 @@ fn bitpos(view: View, call: &mut Call) -> Result {
     Ok(())
 }
 
-/// Returns the first such bit within a range. One without an end includes the zeros behind the string.
+/// Returns the first such bit within a range. One without an end includes the zeros behind the
+/// string.
 fn find(string: &[u8], wanted: bool, range: &mut Arguments) -> Result<Option<u64>> {
     if range.len() > 3 {
         return Err(SYNTAX_ERROR.into());

@@ -1,5 +1,5 @@
-//! HyperLogLog: estimates of the number of different members. Hash, format and estimator are those that
-//! Redis uses, so the strings can move between the two.
+//! HyperLogLog: estimates of the number of different members. Hash, format and estimator are those
+//! that Redis uses, so the strings can move between the two.
 
 mod registers;
 

@@ -1,5 +1,5 @@
-//! The commands up to level 9 as version 0.1.0 shows them to users of the crate. [`Command`] can get no
-//! further field, so it is a frozen copy of a [`Row`]. The store itself must never use it.
+//! The commands up to level 9 as version 0.1.0 shows them to users of the crate. [`Command`] can
+//! get no further field, so it is a frozen copy of a [`Row`]. The store itself must never use it.
 
 use std::collections::BTreeSet;
 use std::sync::LazyLock;

@@ -39,8 +39,8 @@ pub struct Row {
     examples: &'static str,
 }
 
-/// A function that executes a command. It may rely on the arity, and appends exactly one reply. If it
-/// fails, it must have changed nothing; the error replaces what it has appended.
+/// A function that executes a command. It may rely on the arity, and appends exactly one reply. If
+/// it fails, it must have changed nothing; the error replaces what it has appended.
 #[derive(Clone, Copy, Debug)]
 pub enum Handler {
     Read(fn(View, &mut Call) -> Result),
@@ -49,8 +49,8 @@ pub enum Handler {
 }
 
 /// What a script pays for a command, in steps, besides the size of request and reply and the
-/// [work](crate::keyspace::work) that the handler counts. Prices decide where a script ends, so they
-/// must depend only on replicated state, and change only with the level.
+/// [work](crate::keyspace::work) that the handler counts. Prices decide where a script ends, so
+/// they must depend only on replicated state, and change only with the level.
 #[derive(Clone, Copy, Debug)]
 pub enum Price {
     /// Scripts may not call the command.
@@ -89,9 +89,10 @@ impl Bill<'_> {
 /// A row that lacks only its handler.
 pub struct Draft(Row);
 
-/// Begins a row. `examples` are the arguments of requests, which ` | ` separates. Tests send them to
-/// a Redis too, and to clusters that are being upgraded. `K` stands for a key with a string, `N`
-/// for a small number, `T` for a time in the far future in seconds, and `M` for one in milliseconds.
+/// Begins a row. `examples` are the arguments of requests, which ` | ` separates. Tests send them
+/// to a Redis too, and to clusters that are being upgraded. `K` stands for a key with a string, `N`
+/// for a small number, `T` for a time in the far future in seconds, and `M` for one in
+/// milliseconds.
 pub const fn row(
     name: &'static str,
     arity: i32,

@@ -72,7 +72,8 @@ fn restore(store: &mut Store, call: &mut Call) -> Result {
     Ok(())
 }
 
-/// Returns whether a key may be replaced, and the form of its time. Hints for eviction are only checked.
+/// Returns whether a key may be replaced, and the form of its time. Hints for eviction are only
+/// checked.
 fn options(arguments: &mut Arguments) -> Result<(bool, Form)> {
     let (mut replaces, mut form) = (false, Form::MILLISECONDS);
     let (mut idle, mut frequency) = (None, None);

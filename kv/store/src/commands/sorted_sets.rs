@@ -70,7 +70,8 @@ pub struct Adding {
 }
 
 impl Adding {
-    /// Takes the options from the front of the arguments; those about scores only if they are allowed.
+    /// Takes the options from the front of the arguments; those about scores only if they are
+    /// allowed.
     pub fn take(arguments: &mut Arguments, about_scores: bool) -> Adding {
         let mut adding = Adding::default();
         loop {

@@ -19,7 +19,8 @@ impl View<'_> {
         (self.draw() % bound as u64) as usize
     }
 
-    /// Draws `count` different places among `len`, by as many steps of a shuffle; all come in order.
+    /// Draws `count` different places among `len`, by as many steps of a shuffle; all come in
+    /// order.
     pub fn draw_places(self, count: usize, len: usize) -> Vec<usize> {
         if count >= len {
             return (0..len).collect();

@@ -20,8 +20,8 @@ const _: () = assert!(size_of::<Option<Pair>>() <= 24, "every key takes this in 
 
 /// The forms of a key and its value in memory.
 ///
-/// All values are shared with snapshots. Else a change of a neighbour in the table would copy them, and the
-/// originals would leave holes that the allocator cannot give back.
+/// All values are shared with snapshots. Else a change of a neighbour in the table would copy them,
+/// and the originals would leave holes that the allocator cannot give back.
 #[derive(Clone, Debug)]
 enum Body {
     Short(Short),
@@ -163,7 +163,8 @@ impl Pair {
         self.key().len() + self.value().size()
     }
 
-    /// Replaces the value by a string, in place if it was one of the same length that no snapshot shares.
+    /// Replaces the value by a string, in place if it was one of the same length that no snapshot
+    /// shares.
     pub fn set(&mut self, string: &[u8]) {
         let is_own = match self.body.form() {
             Form::Short(short) => !short.bytes().is_shared(),

@@ -115,8 +115,8 @@ impl Store {
         self.write(key, None, change);
     }
 
-    /// Gives `key` a new string, if there is one, and then changes its pair. All changes of pairs go
-    /// through here or [`edit`](Store::edit), since these update deadlines and versions.
+    /// Gives `key` a new string, if there is one, and then changes its pair. All changes of pairs
+    /// go through here or [`edit`](Store::edit), since these update deadlines and versions.
     pub(crate) fn write(
         &mut self,
         key: &[u8],
@@ -207,8 +207,8 @@ impl Store {
         }
     }
 
-    /// Gives all nodes the same order of keys, once, at the entry that raises the level. Outsiders do
-    /// not know its microsecond.
+    /// Gives all nodes the same order of keys, once, at the entry that raises the level. Outsiders
+    /// do not know its microsecond.
     pub(crate) fn agree_on_hasher(&mut self, at: Applied) {
         if self.level >= Level::NINTH && self.hasher.replicated_seed().is_none() {
             self.hasher = Hasher::replicated(hasher::fold(at.time.0, at.revision()));

@@ -1,5 +1,5 @@
-//! Access to a key's value as a certain type. An absent key is an empty collection, and a collection that
-//! becomes empty is removed.
+//! Access to a key's value as a certain type. An absent key is an empty collection, and a
+//! collection that becomes empty is removed.
 
 use std::sync::OnceLock;
 
@@ -51,8 +51,8 @@ impl Store {
         self.view().collection(key, kind)
     }
 
-    /// Changes a collection. `change` returns a count, which is passed on; 0 must mean that nothing has
-    /// changed, and then `WATCH` notices nothing.
+    /// Changes a collection. `change` returns a count, which is passed on; 0 must mean that nothing
+    /// has changed, and then `WATCH` notices nothing.
     pub(crate) fn edit(
         &mut self,
         key: &[u8],

@@ -1,6 +1,6 @@
-//! The work of commands on collections, where it exceeds their arguments and replies. The unit is about
-//! one lookup of an element. Scripts pay for it, and it is limited, since every node does it, and again
-//! at each start. So it must depend only on replicated state.
+//! The work of commands on collections, where it exceeds their arguments and replies. The unit is
+//! about one lookup of an element. Scripts pay for it, and it is limited, since every node does it,
+//! and again at each start. So it must depend only on replicated state.
 
 use std::sync::atomic::Ordering::Relaxed;
 

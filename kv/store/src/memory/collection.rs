@@ -1,6 +1,6 @@
-//! Hashes, lists, sets and sorted sets in memory. Each is a sequence of elements, [`packed`] while it is
-//! small and [`large`] ever after. The order of a hash or a set depends on that form, so the form is
-//! replicated state: snapshots and digests hold it.
+//! Hashes, lists, sets and sorted sets in memory. Each is a sequence of elements, [`packed`] while
+//! it is small and [`large`] ever after. The order of a hash or a set depends on that form, so the
+//! form is replicated state: snapshots and digests hold it.
 
 mod large;
 mod leaf;
@@ -118,7 +118,8 @@ impl Collection {
         }
     }
 
-    /// Iterates from a cursor on, with each element's cursor. In a small collection all have the cursor 0.
+    /// Iterates from a cursor on, with each element's cursor. In a small collection all have the
+    /// cursor 0.
     pub fn scan(&self, cursor: u64) -> Box<dyn Iterator<Item = (u64, Element<'_>)> + '_> {
         let Form::Large(large) = &self.0 else {
             return Box::new(self.iter().map(|each| (0, each)));
@@ -165,8 +166,8 @@ impl Collection {
         }
     }
 
-    /// Appends to a list; otherwise adds a member or replaces its value. Returns whether that made the
-    /// collection longer.
+    /// Appends to a list; otherwise adds a member or replaces its value. Returns whether that made
+    /// the collection longer.
     pub fn put(&mut self, element: Element) -> bool {
         if self.kind() == Kind::List {
             self.insert(self.len(), element.member);

@@ -1,5 +1,5 @@
-//! Hashes: the one that places keys in their table, and a plain one for digests and orders. The seed
-//! of the first is secret, so that the users of an application cannot pick keys that collide.
+//! Hashes: the one that places keys in their table, and a plain one for digests and orders. The
+//! seed of the first is secret, so that the users of an application cannot pick keys that collide.
 
 use std::hash::{BuildHasher, RandomState};
 

@@ -1,5 +1,5 @@
-//! A key and a short string in one allocation, so that finding the key also fetches the string. It holds
-//! two bytes of the key's length, the deadline if there is one, the key, and the string.
+//! A key and a short string in one allocation, so that finding the key also fetches the string. It
+//! holds two bytes of the key's length, the deadline if there is one, the key, and the string.
 
 use crate::memory::deadline::Deadline;
 use crate::memory::thin::Thin;

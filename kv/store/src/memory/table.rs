@@ -120,9 +120,9 @@ impl<T> Table<T> {
         bucket.get(bucket.position(hash, is_it)?)
     }
 
-    /// Iterates over buckets in the order of their elements' *ranks*, from the bucket of `rank` on. A
-    /// rank is a hash with its bits reversed. A split keeps this order, so it is the same for tables
-    /// of any size.
+    /// Iterates over buckets in the order of their elements' *ranks*, from the bucket of `rank` on.
+    /// A rank is a hash with its bits reversed. A split keeps this order, so it is the same for
+    /// tables of any size.
     pub fn buckets_from(&self, rank: u64) -> impl Iterator<Item = impl Iterator<Item = &T>> {
         let mut next = Some(rank);
         std::iter::from_fn(move || {
@@ -135,9 +135,9 @@ impl<T> Table<T> {
         })
     }
 
-    /// Prefetches the elements that these hashes probably belong to, and returns them. Each step first
-    /// reads from all its places without deciding anything by that, so that the processor waits for
-    /// memory once for all of them.
+    /// Prefetches the elements that these hashes probably belong to, and returns them. Each step
+    /// first reads from all its places without deciding anything by that, so that the processor
+    /// waits for memory once for all of them.
     pub fn likely<const N: usize>(&self, hashes: [u64; N]) -> [Option<&T>; N] {
         let buckets = hashes.map(|hash| self.bucket(self.number(hash)));
         black_box(buckets.map(Bucket::ends));

@@ -1,5 +1,5 @@
-//! Shared bytes behind one word. Their length lies with them, not beside the pointer, so that every key
-//! takes less room in the table.
+//! Shared bytes behind one word. Their length lies with them, not beside the pointer, so that every
+//! key takes less room in the table.
 
 use std::ops::Deref;
 

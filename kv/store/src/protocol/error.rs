@@ -2,7 +2,8 @@
 
 use std::borrow::Cow;
 
-/// The text of an error reply, which begins with a code such as `ERR`. It may quote a client's bytes.
+/// The text of an error reply, which begins with a code such as `ERR`. It may quote a client's
+/// bytes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Error(Cow<'static, [u8]>);
 

@@ -40,7 +40,8 @@ impl Keys {
             .then(|| self.named(arguments))
     }
 
-    /// Returns the keys among the arguments after the name, whether or not the command acts on others.
+    /// Returns the keys among the arguments after the name, whether or not the command acts on
+    /// others.
     pub fn named(self, arguments: Arguments<'_>) -> impl Iterator<Item = &[u8]> {
         let counted = |at: usize| {
             let count = arguments.clone().nth(at).and_then(reply::parse_decimal);

@@ -1,6 +1,7 @@
 //! Limits on values and replies.
 
-/// Maximum size of a string, in bytes. It decides what a command does, so it changes only with the level.
+/// Maximum size of a string, in bytes. It decides what a command does, so it changes only with the
+/// level.
 pub const MAX_VALUE: usize = 64 << 20;
 /// The same below level 9.
 pub const FIRST_MAX_VALUE: usize = 4 << 20;

@@ -1,7 +1,8 @@
 //! Replies, with the error messages of Redis. Each function appends one reply or one part of it.
 //!
-//! Replies are replicated state, so they do not depend on a client's protocol. They are RESP3, except
-//! that nil has the two forms of RESP2, and for [`pairs`]. So a server can make both protocols of them.
+//! Replies are replicated state, so they do not depend on a client's protocol. They are RESP3,
+//! except that nil has the two forms of RESP2, and for [`pairs`]. So a server can make both
+//! protocols of them.
 
 use crate::protocol::arguments::Arguments;
 use crate::protocol::error::Error;
@@ -93,8 +94,8 @@ pub(crate) fn whole_double(reply: &mut Vec<u8>, number: i64) {
     header(reply, b',', number);
 }
 
-/// Appends the header of an array of pairs, which are arrays of two in RESP3 and not nested in RESP2.
-/// The caller appends two strings or numbers for each.
+/// Appends the header of an array of pairs, which are arrays of two in RESP3 and not nested in
+/// RESP2. The caller appends two strings or numbers for each.
 pub fn pairs(reply: &mut Vec<u8>, pairs: usize) {
     header(reply, b'&', pairs as i64);
 }

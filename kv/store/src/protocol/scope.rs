@@ -1,6 +1,6 @@
-//! The scope of a request: what its connection had chosen, the database and the user. In the log, two
-//! arguments before the command's name state it. Below [`Level::NINTH`], or below the level that they state,
-//! they make the request an unknown command, for old and new programs alike.
+//! The scope of a request: what its connection had chosen, the database and the user. In the log,
+//! two arguments before the command's name state it. Below [`Level::NINTH`], or below the level
+//! that they state, they make the request an unknown command, for old and new programs alike.
 
 use messages::Level;
 

@@ -7,7 +7,8 @@ use crate::protocol::reply;
 
 pub const NOT_A_FLOAT: &str = "ERR value is not a valid float";
 
-/// Parses the bound of a range. It may be empty, begin with blanks, or be beyond what a double holds.
+/// Parses the bound of a range. It may be empty, begin with blanks, or be beyond what a double
+/// holds.
 pub fn parse_bound(text: &[u8]) -> Option<f64> {
     if let Some(integer) = reply::parse_decimal(text) {
         return Some(integer as f64);
@@ -21,7 +22,8 @@ pub fn parse(text: &[u8]) -> Result<f64> {
     Ok(number.filter(|number| !is_out_of_range(*number, text)).ok_or(NOT_A_FLOAT)?)
 }
 
-/// Returns whether a number is zero or infinite only because a double cannot hold what the text says.
+/// Returns whether a number is zero or infinite only because a double cannot hold what the text
+/// says.
 pub fn is_out_of_range(number: f64, text: &[u8]) -> bool {
     let mut mantissa = text.iter().take_while(|byte| !matches!(byte, b'e' | b'E'));
     (number == 0.0 || number.is_infinite()) && mantissa.any(|byte| matches!(byte, b'1'..=b'9'))

@@ -1,5 +1,5 @@
-//! The scripts that `EVALSHA` finds. They are replicated state, and so is the order in which they go
-//! when there are too many.
+//! The scripts that `EVALSHA` finds. They are replicated state, and so is the order in which they
+//! go when there are too many.
 
 use std::collections::{BTreeMap, BTreeSet};
 

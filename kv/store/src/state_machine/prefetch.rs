@@ -1,6 +1,7 @@
-//! Brings what the next commands, or the next chunk of a snapshot, need into the processor's caches. Each step
-//! reads from all its places without deciding anything by that, so that the processor waits for memory once for
-//! all of them. `black_box` keeps the compiler from removing the reads, and from mixing the steps.
+//! Brings what the next commands, or the next chunk of a snapshot, need into the processor's
+//! caches. Each step reads from all its places without deciding anything by that, so that the
+//! processor waits for memory once for all of them. `black_box` keeps the compiler from removing
+//! the reads, and from mixing the steps.
 
 use std::hint::black_box;
 
@@ -58,7 +59,8 @@ fn is_same(one: &[u8], other: &[u8]) -> bool {
     one.last() == other.last() && one == other
 }
 
-/// Reads from the first two lines and the last. The processor fetches others by itself when they are read in order.
+/// Reads from the first two lines and the last. The processor fetches others by itself when they
+/// are read in order.
 fn read_lines(bytes: &[u8]) -> u8 {
     [bytes.first(), bytes.get(LINE), bytes.last()]
         .into_iter()

@@ -24,18 +24,18 @@ use crate::users::all::{self, Users};
 /// Maximum size of the pairs in a chunk, in bytes. A larger pair has a chunk of its own.
 const CHUNK: usize = 64 << 10;
 
-/// Marks a chunk of strings: each key with its string, its version, and its deadline, which may be empty.
-/// Unless they are of database 0, a byte with the number of theirs comes before them.
+/// Marks a chunk of strings: each key with its string, its version, and its deadline, which may be
+/// empty. Unless they are of database 0, a byte with the number of theirs comes before them.
 const PAIRS: &[u8] = b"pairs";
 /// Marks a chunk of keys of the other types, from level 9 on. After the mark and the database come
-/// records: key, tag, bytes, version, deadline. A large value may take several records in a row. Only
-/// the last has its deadline, or an expired one would begin anew with each.
+/// records: key, tag, bytes, version, deadline. A large value may take several records in a row.
+/// Only the last has its deadline, or an expired one would begin anew with each.
 const TAGGED: &[u8] = b"collections";
 /// Marks the first chunk: log time, revision of the last command, and removals. If the log records
 /// wall clocks, their lead over the log time follows, as used for deadlines and as recorded last.
 const FIRST: &[u8] = b"first";
-/// Marks the second chunk, from level 9 on: the seed of the hash, and for each database the revision
-/// of its last swap.
+/// Marks the second chunk, from level 9 on: the seed of the hash, and for each database the
+/// revision of its last swap.
 const LAYOUT: &[u8] = b"layout";
 
 /// The chunks of a store's snapshot.
@@ -44,7 +44,8 @@ pub struct StoreChunks {
     first: VecDeque<Vec<u8>>,
     /// The pairs that are left, by database. The last one is written first.
     databases: Vec<Peekable<Frozen<Pair>>>,
-    /// The pairs of the last database that were taken and hold no string. The last one is written first.
+    /// The pairs of the last database that were taken and hold no string. The last one is written
+    /// first.
     tagged: Vec<Pair>,
     /// Where the next record of that one begins.
     from: usize,
@@ -167,7 +168,8 @@ pub fn read(store: &mut Store, chunk: &[u8]) -> Option<()> {
     }
 }
 
-/// Restores keys, even those that have expired: they are removed by the same log entry as on other nodes.
+/// Restores keys, even those that have expired: they are removed by the same log entry as on other
+/// nodes.
 fn read_keys(
     store: &mut Store,
     database: &[u8],

@@ -94,7 +94,8 @@ impl<'a> Transaction<'a> {
         }
     }
 
-    /// Checks all rights beforehand, so that a user who has lost one gets no part of the transaction.
+    /// Checks all rights beforehand, so that a user who has lost one gets no part of the
+    /// transaction.
     fn check(&self, view: View) -> Result<(), Denial<'a>> {
         if view.store.users.are_initial() {
             return Ok(());

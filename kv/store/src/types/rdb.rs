@@ -1,5 +1,5 @@
-//! The parts of Redis's RDB format that all types share: lengths, strings, and the end of a payload of
-//! `DUMP`, which is that format's version and a checksum.
+//! The parts of Redis's RDB format that all types share: lengths, strings, and the end of a payload
+//! of `DUMP`, which is that format's version and a checksum.
 
 use crc::{CRC_64_REDIS, Crc};
 
@@ -98,8 +98,8 @@ pub fn take_string(rest: &mut &[u8]) -> Option<Vec<u8>> {
     Some(number.to_string().into_bytes())
 }
 
-/// Decodes LZF, whose items are bytes as they are, or repeat earlier ones. Stops once the string is too
-/// long for the store.
+/// Decodes LZF, whose items are bytes as they are, or repeat earlier ones. Stops once the string is
+/// too long for the store.
 fn decompress(mut items: &[u8]) -> Option<Vec<u8>> {
     let mut string = Vec::new();
     while let Some(first) = take_byte(&mut items).filter(|_| string.len() <= MAX_VALUE) {

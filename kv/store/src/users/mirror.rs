@@ -29,7 +29,8 @@ struct Shared {
 #[derive(Debug, Default)]
 struct Known {
     committed: Arc<Users>,
-    /// The users after all entries that the node found at its start, until the cluster has answered.
+    /// The users after all entries that the node found at its start, until the cluster has
+    /// answered.
     presumed: Option<Arc<Users>>,
 }
 

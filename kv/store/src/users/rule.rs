@@ -53,7 +53,8 @@ pub struct KeyPattern {
 pub struct Grant {
     /// Whether they are allowed.
     pub allows: bool,
-    /// `@category`, `command`, or `command|word` with a subcommand or first argument; in lower case.
+    /// `@category`, `command`, or `command|word` with a subcommand or first argument; in lower
+    /// case.
     pub name: String,
     /// The category, if the name is one.
     pub category: Option<Categories>,

@@ -1,4 +1,5 @@
-//! A follower's machine, which shows only in its digest. A node that cannot lead yet is checked, too.
+//! A follower's machine, which shows only in its digest. A node that cannot lead yet is checked,
+//! too.
 
 use servers::machine::StateMachine;
 

@@ -1,4 +1,5 @@
-//! How a follower's log becomes the leader's. A leads; positions are those behind what is committed.
+//! How a follower's log becomes the leader's. A leads; positions are those behind what is
+//! committed.
 
 use std::time::{Duration, Instant};
 
@@ -384,7 +385,8 @@ fn send_snapshot(kit: &mut Kit, term: u64, covered: Position) -> Checked {
     kit.expect(A, term, Kind::SnapshotReply(SnapshotReply { index: covered.index }))
 }
 
-/// Leaves the node with only a snapshot without keys. Returns A's term, and the position, of the term before.
+/// Leaves the node with only a snapshot without keys. Returns A's term, and the position, of the
+/// term before.
 pub fn emptied(kit: &mut Kit) -> Result<(u64, Position), Wrong> {
     let term = kit.follow(&[1])?.term;
     let covered = at(kit.last().index + 50, term - 1);

@@ -168,8 +168,8 @@ fn refused(kit: &mut Kit, hello: Hello, why: &str) -> Checked {
     ends_stream(kit, &PeerMessage { term: 0, kind: Some(Kind::Hello(hello)) }, &[why])
 }
 
-/// Calls the node with this first message, and expects a refusal that begins with one of the texts, if any
-/// are given.
+/// Calls the node with this first message, and expects a refusal that begins with one of the texts,
+/// if any are given.
 fn ends_stream(kit: &mut Kit, message: &PeerMessage, texts: &[&str]) -> Checked {
     let channel = kit.channel.clone();
     let (sender, receiver) = tokio::sync::mpsc::unbounded_channel();

@@ -1,5 +1,5 @@
-//! What a node still knows after `kill -9`. This does not show whether the node waits for `fsync`: what
-//! was written survives the end of a process, and only a crash of the machine takes it away.
+//! What a node still knows after `kill -9`. This does not show whether the node waits for `fsync`:
+//! what was written survives the end of a process, and only a crash of the machine takes it away.
 
 use std::time::{Duration, Instant};
 

@@ -1,5 +1,5 @@
-//! The situations in which checks begin. Each can follow on any other, so a check that fails does not make
-//! the next one fail, unless the node has lost what was committed.
+//! The situations in which checks begin. Each can follow on any other, so a check that fails does
+//! not make the next one fail, unless the node has lost what was committed.
 
 use std::time::Duration;
 
@@ -24,7 +24,8 @@ pub struct Scene {
 }
 
 impl Scene {
-    /// Returns the position of the n-th entry behind what is committed; `term` as the check named it.
+    /// Returns the position of the n-th entry behind what is committed; `term` as the check named
+    /// it.
     pub fn entry(&self, n: u64, term: u64) -> Position {
         at(self.committed.index + n, self.base + term)
     }
@@ -80,7 +81,8 @@ impl Kit {
 
     /// Sees to it that the node hears no leader, so that it may vote. Returns its term.
     pub fn leaderless(&mut self) -> Result<u64, Wrong> {
-        // In a new term there is no leader yet. A reply tells the node of it, as replies are not refused.
+        // In a new term there is no leader yet. A reply tells the node of it, as replies are not
+        // refused.
         let term = self.term + 1;
         self.send(A, term, heartbeat_reply(0));
         for _ in 0..20 {
@@ -96,14 +98,15 @@ impl Kit {
         Ok(self.status()?.term)
     }
 
-    /// Sends a heartbeat of A, and waits for the answer: then the node has also taken what A sent before.
+    /// Sends a heartbeat of A, and waits for the answer: then the node has also taken what A sent
+    /// before.
     pub fn beat(&mut self, term: u64, round: u64, commit: u64) -> Result<(), Wrong> {
         self.send(A, term, heartbeat(round, commit));
         self.expect(A, term, heartbeat_reply(round))
     }
 
-    /// Lets the node lead, with A and B as good followers. Returns its term when it has committed its
-    /// log.
+    /// Lets the node lead, with A and B as good followers. Returns its term when it has committed
+    /// its log.
     pub fn let_it_lead(&mut self) -> Result<u64, Wrong> {
         self.connect()?;
         self.played.iter_mut().for_each(|it| it.answers = Answers::ALL);

@@ -1,5 +1,5 @@
-//! The streams between the node and the members that the kit plays. Messages leave as bytes, so that a
-//! check can send what `raft.proto` does not know.
+//! The streams between the node and the members that the kit plays. Messages leave as bytes, so
+//! that a check can send what `raft.proto` does not know.
 
 use std::convert::Infallible;
 use std::pin::Pin;

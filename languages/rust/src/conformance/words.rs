@@ -104,7 +104,8 @@ pub fn name(message: &PeerMessage) -> &'static str {
     }
 }
 
-/// Returns a message as a line for people: `RequestVoteReply { request_term: 7, granted: true }, term 7`.
+/// Returns a message as a line for people:
+/// `RequestVoteReply { request_term: 7, granted: true }, term 7`.
 pub fn shown(message: &PeerMessage) -> String {
     let text = match &message.kind {
         Some(Kind::Snapshot(it)) => format!(

@@ -1,5 +1,5 @@
-//! The parts of a node, each alone. They are tested here and not in `src`, so that `languages/test` need not
-//! build the package, and most of what it depends on, once more.
+//! The parts of a node, each alone. They are tested here and not in `src`, so that `languages/test`
+//! need not build the package, and most of what it depends on, once more.
 
 mod machine;
 

@@ -1,5 +1,5 @@
-//! `raft backup`: writes all data of a running cluster to a file. Must never overwrite anything, and
-//! never leave a file that it has not read again as a whole.
+//! `raft backup`: writes all data of a running cluster to a file. Must never overwrite anything,
+//! and never leave a file that it has not read again as a whole.
 
 pub mod content;
 pub mod progress;

@@ -1,5 +1,5 @@
-//! `raft conformance`: checks a node of any language against `languages/raft.proto`, and prints a row for
-//! each rule. With `--start` it must never leave the node running.
+//! `raft conformance`: checks a node of any language against `languages/raft.proto`, and prints a
+//! row for each rule. With `--start` it must never leave the node running.
 
 use std::fs::File;
 use std::io::{Read, Seek, SeekFrom};

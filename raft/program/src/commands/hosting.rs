@@ -67,7 +67,8 @@ pub fn log_options(config: &Config) -> Options {
 }
 
 /// Starts the node that the configuration describes. Its data folder must have been initialized
-/// before. Listens for clients before other nodes can hear of this one. `machine` may wrap the store.
+/// before. Listens for clients before other nodes can hear of this one. `machine` may wrap the
+/// store.
 pub fn start<M: StateMachine + 'static>(
     config: &Config,
     identity: &Identity,

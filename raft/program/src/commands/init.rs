@@ -65,7 +65,8 @@ fn existing(addresses: &str) -> Result<Existing, Failure> {
     })
 }
 
-/// Returns the members that a node states, with their ids; `None` if its version does not state all.
+/// Returns the members that a node states, with their ids; `None` if its version does not state
+/// all.
 pub fn members(status: &ClusterStatus) -> Option<Vec<(NodeId, Member)>> {
     let member = |member: &MemberStatus| {
         let (name, client) = (member.name.clone(), member.address.clone());
@@ -78,8 +79,8 @@ fn id(text: &str) -> Option<u64> {
     u64::from_str_radix(text, 16).ok()
 }
 
-/// Returns the paths, the last of which is a folder, and the members' addresses. If paths come after
-/// the members, the command line takes them for the last of these.
+/// Returns the paths, the last of which is a folder, and the members' addresses. If paths come
+/// after the members, the command line takes them for the last of these.
 pub fn paths_and_members<const N: usize>(
     command: &str,
     given: [Option<PathBuf>; N],

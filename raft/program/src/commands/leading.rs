@@ -1,5 +1,5 @@
-//! Requests that only the leader answers, for `raft transfer` and `raft member`. Must never send one
-//! twice.
+//! Requests that only the leader answers, for `raft transfer` and `raft member`. Must never send
+//! one twice.
 
 use std::time::Duration;
 

@@ -86,7 +86,8 @@ pub fn warn_if_exposed(config: &Config) {
     }
 }
 
-/// Refuses an address for gRPC at which clients would get around the password, TLS or protected mode.
+/// Refuses an address for gRPC at which clients would get around the password, TLS or protected
+/// mode.
 #[cfg(feature = "grpc")]
 pub fn check_grpc(config: &Config, address: &str) -> Result<(), Failure> {
     let conflict = if config.password.is_some() {

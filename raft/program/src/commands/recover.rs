@@ -1,5 +1,5 @@
-//! `raft recover`: creates a cluster of what is left of one whose majority is lost for good. Must never
-//! change the folders that it reads, and never make a node that could join the old cluster.
+//! `raft recover`: creates a cluster of what is left of one whose majority is lost for good. Must
+//! never change the folders that it reads, and never make a node that could join the old cluster.
 
 use std::path::Path;
 

@@ -1,5 +1,5 @@
-//! `raft restore`: creates a cluster that begins with a backup. Must never write anything before the
-//! whole backup was read, and never make a node that could join the cluster it was made of.
+//! `raft restore`: creates a cluster that begins with a backup. Must never write anything before
+//! the whole backup was read, and never make a node that could join the cluster it was made of.
 
 use std::fs::{self, File};
 use std::io;

@@ -1,6 +1,6 @@
 //! `raft serve`: runs a node in the foreground, as a service does. Logs to stderr, and prints
-//! nothing on stdout. Must never initialize a data folder, except for a member that has lost its own
-//! ([`emptied`]).
+//! nothing on stdout. Must never initialize a data folder, except for a member that has lost its
+//! own ([`emptied`]).
 
 mod emptied;
 mod standing;
@@ -118,8 +118,8 @@ fn make_anew(config: &Config, stop: &mut Stop) -> anyhow::Result<bool> {
     })
 }
 
-/// Returns the superblock of the data folder, whose identity must match the configuration. The folder is
-/// unlocked on return; the node locks it again.
+/// Returns the superblock of the data folder, whose identity must match the configuration. The
+/// folder is unlocked on return; the node locks it again.
 fn superblock(config: &Config) -> anyhow::Result<Superblock> {
     let expected = Expected { cluster: config.cluster, name: config.name.clone() };
     let disk = FolderDisk::open(&config.data)?;

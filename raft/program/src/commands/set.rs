@@ -1,4 +1,5 @@
-//! `raft set`: changes a setting of the whole cluster. Must never report it before a majority has it.
+//! `raft set`: changes a setting of the whole cluster. Must never report it before a majority has
+//! it.
 
 use client::cluster::Cluster;
 use console::exit::{self, Failure};

@@ -1,5 +1,5 @@
-//! `raft why-leader` and `raft why-no-leader`: tell in sentences how an election ended, from what the
-//! nodes that answer remember. Must never claim more than they say.
+//! `raft why-leader` and `raft why-no-leader`: tell in sentences how an election ended, from what
+//! the nodes that answer remember. Must never claim more than they say.
 
 mod sentences;
 
@@ -46,8 +46,8 @@ pub fn explain(address: &str) -> anyhow::Result<String> {
     Ok(lines.join("\n"))
 }
 
-/// Asks all members. Returns the status of one that knows the leader, if any does, and what each that
-/// answers remembers.
+/// Asks all members. Returns the status of one that knows the leader, if any does, and what each
+/// that answers remembers.
 fn ask(at: Option<&str>) -> anyhow::Result<(ClusterStatus, Vec<Account>)> {
     let first = status::ask(&mut Cluster::new(at)?)?;
     let answers: Vec<Option<(ClusterStatus, Account)>> = thread::scope(|scope| {

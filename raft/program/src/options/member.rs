@@ -24,8 +24,8 @@ pub struct MemberList {
     pub at: Option<String>,
 }
 
-// How a change of the members is made. (A documentation comment would replace those of the commands in
-// their help.)
+// How a change of the members is made. (A documentation comment would replace those of the commands
+// in their help.)
 #[derive(Debug, StructOpt)]
 pub struct Change {
     /// Addresses of the cluster, tried in this order [default: $RAFT_AT, else 127.0.0.1:7001]

@@ -42,7 +42,8 @@ impl<M: StateMachine> Applier<M> {
         true
     }
 
-    /// Tells the machine of the next reads that may run and have a single query, unless it knows them.
+    /// Tells the machine of the next reads that may run and have a single query, unless it knows
+    /// them.
     fn prefetch_reads(&mut self, requests: &Requests) {
         if self.prefetched_reads == 0 {
             let ready = self.reads.keys().take_while(|(index, _)| *index <= self.applied);
@@ -55,8 +56,8 @@ impl<M: StateMachine> Applier<M> {
         self.prefetched_reads = self.prefetched_reads.saturating_sub(1);
     }
 
-    /// Runs queries by the leader's time `now`, unless they would have to wait: for entries up to `index`,
-    /// or because they ask for something that is due.
+    /// Runs queries by the leader's time `now`, unless they would have to wait: for entries up to
+    /// `index`, or because they ask for something that is due.
     pub fn read_at_once(
         &mut self,
         log: &Log,
@@ -67,7 +68,8 @@ impl<M: StateMachine> Applier<M> {
         self.is_readable_at(index).then(|| self.read(log, queries, AsOf::Now, Some(now)))?
     }
 
-    /// Returns the replies to queries, or `None` if they must wait because they ask for something that is due.
+    /// Returns the replies to queries, or `None` if they must wait because they ask for something
+    /// that is due.
     fn read(
         &mut self,
         log: &Log,

@@ -1,5 +1,5 @@
-//! The way of a request through the tables, in its order: it arrives, is passed to the rules or to the
-//! leader, is answered by them, perhaps comes back, and ends.
+//! The way of a request through the tables, in its order: it arrives, is passed to the rules or to
+//! the leader, is answered by them, perhaps comes back, and ends.
 
 use bytes::Bytes;
 use messages::{
@@ -157,7 +157,8 @@ impl<M: StateMachine> Server<M> {
         }
     }
 
-    /// Handles what the rules answer to a no-op entry: the reads that wait for it go on, or are refused.
+    /// Handles what the rules answer to a no-op entry: the reads that wait for it go on, or are
+    /// refused.
     pub(super) fn on_no_op(&mut self, answer: Answer) {
         for id in self.no_ops.take_held() {
             match answer {
@@ -184,7 +185,8 @@ impl<M: StateMachine> Server<M> {
         }
     }
 
-    /// Lets a read run when the log is applied up to `index`; from `until` on, another node runs it.
+    /// Lets a read run when the log is applied up to `index`; from `until` on, another node runs
+    /// it.
     fn read_at(&mut self, id: RequestId, index: LogIndex, as_of: AsOf, until: Time) {
         self.applier.read_at(index, id, as_of);
         self.requests.set(id, Stage::ReadAt(index, until));

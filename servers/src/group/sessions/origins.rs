@@ -1,11 +1,11 @@
-//! Which batches have taken effect, by where they come from. A leader that is replaced may have appended
-//! a batch that the next one gets as well; then the log has it twice, and only the first copy counts.
-//! Replicated state, as the sessions are. Must never forget the newest start of a node: a late copy of
-//! an earlier start would take effect.
+//! Which batches have taken effect, by where they come from. A leader that is replaced may have
+//! appended a batch that the next one gets as well; then the log has it twice, and only the first
+//! copy counts. Replicated state, as the sessions are. Must never forget the newest start of a
+//! node: a late copy of an earlier start would take effect.
 //!
-//! In a chunk of a snapshot: 3, then for each node, in the order of their ids, its id, its start, its
-//! floor, the number of words that follow, and the words. Their bits, the lowest first, stand for the
-//! numbers from the greatest multiple of 64 on that is not above the floor.
+//! In a chunk of a snapshot: 3, then for each node, in the order of their ids, its id, its start,
+//! its floor, the number of words that follow, and the words. Their bits, the lowest first, stand
+//! for the numbers from the greatest multiple of 64 on that is not above the floor.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -16,8 +16,8 @@ use crate::machine::Unreadable;
 
 pub(super) const KIND: u8 = 3;
 
-/// Maximum number of batches between the oldest that waits and a new one. A number further on comes from
-/// no correct node.
+/// Maximum number of batches between the oldest that waits and a new one. A number further on comes
+/// from no correct node.
 const SPAN: u64 = 1 << 24;
 
 const WORD: u64 = 64;

@@ -61,8 +61,8 @@ pub fn file(
     file
 }
 
-/// Returns the chunks of the state machine in a snapshot's file, or `None` if the file is not as it was
-/// written.
+/// Returns the chunks of the state machine in a snapshot's file, or `None` if the file is not as it
+/// was written.
 pub fn machine_chunks(file: &[u8]) -> Option<Vec<&[u8]>> {
     let chunks = format::snapshot::chunks(file)?;
     let machine = chunks.into_iter().filter_map(|chunk| chunk.strip_prefix(&[MACHINE]));

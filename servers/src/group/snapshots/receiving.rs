@@ -1,5 +1,5 @@
-//! A snapshot on its way from a leader: its parts, then its file, then the state restored from it. The
-//! rules decide at each step whether it is still wanted.
+//! A snapshot on its way from a leader: its parts, then its file, then the state restored from it.
+//! The rules decide at each step whether it is still wanted.
 
 use messages::{NodeId, SnapshotMeta, SnapshotPart};
 use states::Input;

@@ -86,7 +86,8 @@ impl Sending {
         }
     }
 
-    /// Forgets the followers that need no snapshot any more, and gives up one that makes no progress.
+    /// Forgets the followers that need no snapshot any more, and gives up one that makes no
+    /// progress.
     pub fn give_up(&mut self, now: Time, state: &State) -> Option<Input> {
         self.needy.retain(|peer| state.needs_snapshot(*peer));
         self.transfer.take_if(|each| !state.needs_snapshot(each.to));
@@ -95,8 +96,8 @@ impl Sending {
         Some(Input::SnapshotFailed(given_up.to))
     }
 
-    /// Returns an empty part that begins the next transfer, or continues one after silence. Its reply
-    /// tells how much the follower has, perhaps from an earlier connection.
+    /// Returns an empty part that begins the next transfer, or continues one after silence. Its
+    /// reply tells how much the follower has, perhaps from an earlier connection.
     pub fn ask_how_far(
         &mut self,
         now: Time,

@@ -82,8 +82,8 @@ impl Output {
         self.file.write_all_at(bytes, offset)
     }
 
-    /// Extends the file by space that reads as zeros, without writing them. Returns false if the file
-    /// system cannot do that.
+    /// Extends the file by space that reads as zeros, without writing them. Returns false if the
+    /// file system cannot do that.
     pub fn reserve(&self, offset: u64, length: u64) -> io::Result<bool> {
         match fallocate(&self.file, FallocateFlags::empty(), offset, length)
             .map_err(io::Error::from)
@@ -182,8 +182,8 @@ impl Direct {
     }
 }
 
-/// Splits the bytes for `offset` in three. The middle is whole blocks that are aligned in memory, too;
-/// if there are not enough of them, all bytes are in the first part.
+/// Splits the bytes for `offset` in three. The middle is whole blocks that are aligned in memory,
+/// too; if there are not enough of them, all bytes are in the first part.
 fn split(offset: u64, bytes: &[u8]) -> (&[u8], &[u8], &[u8]) {
     let before = (offset.next_multiple_of(BLOCK as u64) - offset) as usize;
     match bytes.split_at_checked(before) {

@@ -1,5 +1,5 @@
-//! The files of one data folder, as the log needs them. `folder_disk` implements this with real files,
-//! and the simulator with its own.
+//! The files of one data folder, as the log needs them. `folder_disk` implements this with real
+//! files, and the simulator with its own.
 
 use std::io;
 
@@ -51,7 +51,8 @@ pub trait Disk: Send {
     /// this must never be called again for the same data.
     fn sync(&mut self, name: &str) -> io::Result<()>;
 
-    /// Tells that a file is synced up to `end`, and will not be read soon: it need not stay in memory.
+    /// Tells that a file is synced up to `end`, and will not be read soon: it need not stay in
+    /// memory.
     fn uncache(&mut self, _name: &str, _end: u64) {}
 
     /// Makes creations, renames and removals durable.

@@ -97,8 +97,8 @@ pub(in crate::storage) fn fill(path: &Path, length: u64) -> io::Result<()> {
 }
 
 /// Fills a file with zeros, without the page cache where that is possible: otherwise it would take
-/// as much memory for nothing. Later syncs are cheaper when the blocks were written before than when their
-/// space is only reserved, but that is not worth waiting for.
+/// as much memory for nothing. Later syncs are cheaper when the blocks were written before than
+/// when their space is only reserved, but that is not worth waiting for.
 fn fill_at(path: &Path, length: u64, pace: &Pace) -> io::Result<()> {
     let mut file = Output::create(path, length)?;
     let zeros = vec![0; HASTY_CHUNK as usize];

@@ -101,7 +101,8 @@ impl Encoder {
     }
 }
 
-/// Returns the chunks of a snapshot's file that is in memory, or `None` if it is not as it was written.
+/// Returns the chunks of a snapshot's file that is in memory, or `None` if it is not as it was
+/// written.
 pub(crate) fn chunks(file: &[u8]) -> Option<Vec<&[u8]>> {
     let fixed = file.get(..FIXED)?;
     let (head, mut rest) = file.split_at_checked(FIXED + get_u32(fixed, 12) as usize)?;

@@ -1,5 +1,6 @@
-//! Tells whether a group of sockets and timers has woken the task. A node has a dozen connections to its
-//! peers, of which a turn concerns one or two; asking all of them would take a tenth of the turn.
+//! Tells whether a group of sockets and timers has woken the task. A node has a dozen connections
+//! to its peers, of which a turn concerns one or two; asking all of them would take a tenth of the
+//! turn.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -58,7 +59,8 @@ impl Bell {
         self.shared.has_rung.load(Ordering::SeqCst)
     }
 
-    /// If the bell has rung, silences it, and returns the waker with which everything must now be polled.
+    /// If the bell has rung, silences it, and returns the waker with which everything must now be
+    /// polled.
     pub fn answer(&self) -> Option<Waker> {
         let has_rung = self.has_rung() && self.shared.has_rung.swap(false, Ordering::SeqCst);
         has_rung.then(|| self.waker.clone())

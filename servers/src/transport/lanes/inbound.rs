@@ -451,9 +451,9 @@ impl<P: Protocol> Connection<P> {
         Ok(count)
     }
 
-    /// Reserves space for the rest of a frame. Never reserves more than has already arrived, of this
-    /// frame or an earlier one, plus the usual size of a buffer, whatever length the other end claims.
-    /// A long frame ends in a buffer of just its size, since the log will keep that.
+    /// Reserves space for the rest of a frame. Never reserves more than has already arrived, of
+    /// this frame or an earlier one, plus the usual size of a buffer, whatever length the other end
+    /// claims. A long frame ends in a buffer of just its size, since the log will keep that.
     fn make_room(&mut self, missing: usize) {
         if self.buffer.is_empty() && self.has_grown {
             self.buffer = BytesMut::new();

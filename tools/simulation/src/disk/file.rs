@@ -66,7 +66,8 @@ impl SimulatedFile {
         self.durable == self.cached
     }
 
-    /// The same, but for zeros whose sync has failed. A log may have such behind its end (`Wal::settle`).
+    /// The same, but for zeros whose sync has failed. A log may have such behind its end
+    /// (`Wal::settle`).
     pub(super) fn is_durable_but_for_zeros(&self) -> bool {
         let mut bytes = self.cached.iter().zip(&self.durable);
         let is_synced = self.dirty.is_empty() && self.cached.len() == self.durable.len();

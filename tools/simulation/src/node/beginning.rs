@@ -113,8 +113,8 @@ impl<M: StateMachine> Node<M> {
         })
     }
 
-    /// Copies the disk while nothing is being written, unless there is a copy, or a node that starts with it would
-    /// ask nobody.
+    /// Copies the disk while nothing is being written, unless there is a copy, or a node that
+    /// starts with it would ask nobody.
     pub fn copy_disk(&mut self) {
         let Some(up) = self.up.as_ref().filter(|_| self.older.is_none()) else { return };
         let (replica, log) = (up.server.replica(), up.server.replica().log());

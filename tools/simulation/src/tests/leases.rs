@@ -36,7 +36,8 @@ fn pass(world: &mut World<Counting>, micros: u64) -> Result<(), Violation> {
     Ok(())
 }
 
-/// Cuts off a leader with a lease, again and again. The clocks of the others are faster by these ten-thousandths.
+/// Cuts off a leader with a lease, again and again. The clocks of the others are faster by these
+/// ten-thousandths.
 fn cut_off(drift: u32) -> Result<(), Violation> {
     let mut world = World::new(Counting, &Plan { nodes: Some(3), ..Plan::new(1, 0) }, false);
     world.trouble = Trouble {

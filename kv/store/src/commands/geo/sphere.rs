@@ -1,5 +1,5 @@
-//! Points on the earth, with the radius and the 52-bit geohashes of Redis. Trigonometry comes from `libm`,
-//! whose results are the same on all nodes.
+//! Points on the earth, with the radius and the 52-bit geohashes of Redis. Trigonometry comes from
+//! `libm`, whose results are the same on all nodes.
 
 use std::collections::BTreeSet;
 use std::f64::consts::FRAC_PI_2;

@@ -1,5 +1,5 @@
-//! The registers of a HyperLogLog as a string, in the format of Redis: a header, then six bits for each
-//! register (dense) or runs of equal ones (sparse). Clients can store any bytes there.
+//! The registers of a HyperLogLog as a string, in the format of Redis: a header, then six bits for
+//! each register (dense) or runs of equal ones (sparse). Clients can store any bytes there.
 
 use crate::protocol::error::Result;
 

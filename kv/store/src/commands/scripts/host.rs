@@ -12,8 +12,8 @@ use crate::protocol::keys::Keys;
 use crate::protocol::reply;
 use crate::users::checks::{Attempt, Denial};
 
-/// The commands of a connection or a node for which scripts get the error of a forbidden command, not
-/// that of an unknown one.
+/// The commands of a connection or a node for which scripts get the error of a forbidden command,
+/// not that of an unknown one.
 const OF_THE_SERVER: &[&str] = &[
     "auth",
     "client",

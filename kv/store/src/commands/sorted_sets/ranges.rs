@@ -83,8 +83,8 @@ impl Cut<'_> {
             Cut::At(Front) => 0,
             Cut::At(Back) => set.len(),
             Cut::Score(score, or_equal) => set.count_below(score, or_equal),
-            // By places, not along the tree: members of different scores are in no order, and all nodes
-            // must still find the same.
+            // By places, not along the tree: members of different scores are in no order, and all
+            // nodes must still find the same.
             Cut::Member(bound, or_equal) => {
                 let mut open = 0..set.len();
                 while !open.is_empty() {

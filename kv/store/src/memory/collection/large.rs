@@ -18,8 +18,8 @@ pub struct Large {
     in_order: Tree,
 }
 
-/// Returns the cursor at which a scan meets a member. It needs no secret: members that collide do not
-/// make a tree deeper.
+/// Returns the cursor at which a scan meets a member. It needs no secret: members that collide do
+/// not make a tree deeper.
 pub fn cursor(member: &[u8]) -> u64 {
     hasher::hash_key(member) >> hasher::DROPPED_BITS
 }

@@ -9,7 +9,8 @@ use crate::memory::element::Element;
 const ROUND: usize = 6;
 /// Maximum number of a leaf's elements, and of a branch's children.
 pub const WIDTH: usize = ROUND * ROUND;
-/// Maximum size of several elements, in bytes. A larger one is alone, so no neighbour's change moves it.
+/// Maximum size of several elements, in bytes. A larger one is alone, so no neighbour's change
+/// moves it.
 const BYTES: usize = 4 << 10;
 /// Size of a cache line, in bytes.
 const LINE: usize = 64;
@@ -29,7 +30,8 @@ struct Slot {
     member_length: u32,
 }
 
-/// Like `partition_point`, for up to [`WIDTH`] items. It waits for memory in two rounds, and not in six.
+/// Like `partition_point`, for up to [`WIDTH`] items. It waits for memory in two rounds, and not in
+/// six.
 #[inline]
 pub fn count_leading<T>(items: &[T], leads: impl Fn(&T) -> bool) -> usize {
     let Some(last) = items.len().checked_sub(1) else { return 0 };
@@ -85,7 +87,8 @@ impl Leaf {
         touched.fold(0, |all, at| all ^ bytes.get(at).unwrap_or(&0))
     }
 
-    /// Returns the place of this tag and member, if all are in that order, and their value if they are there.
+    /// Returns the place of this tag and member, if all are in that order, and their value if they
+    /// are there.
     pub fn search(&self, tag: u64, member: &[u8]) -> (usize, Option<&[u8]>) {
         let mut at = self.count_below(tag);
         while at < self.len && self.tag(at) == tag {

@@ -6,13 +6,14 @@ use std::ops::Range;
 use crate::memory::element::{Element, Kind, set_order};
 use crate::memory::thin::Thin;
 
-/// Maximum number of elements. The form decides the order, so both limits change only with the level.
+/// Maximum number of elements. The form decides the order, so both limits change only with the
+/// level.
 const MOST: usize = 128;
 /// Maximum size of the encoded elements, in bytes.
 const BYTES: usize = 8 << 10;
 
-/// Size of what comes before the key: the kind, the number of elements, and four bytes of the key's length.
-/// As fields they would make every key of the store larger.
+/// Size of what comes before the key: the kind, the number of elements, and four bytes of the key's
+/// length. As fields they would make every key of the store larger.
 const HEADER: usize = 6;
 
 #[derive(Clone, Debug)]
@@ -82,7 +83,8 @@ impl Packed {
         has_room
     }
 
-    /// Adds a member or replaces its value. Returns whether it is new, or `None` if there is no room.
+    /// Adds a member or replaces its value. Returns whether it is new, or `None` if there is no
+    /// room.
     pub fn put(&mut self, new: Element) -> Option<bool> {
         let old = self.place_of(new.member);
         let places = match (self.kind(), old) {

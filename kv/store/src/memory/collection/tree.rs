@@ -1,6 +1,6 @@
-//! A sequence of elements in a B-tree that counts them, so that any place is found in logarithmic time.
-//! A clone shares all nodes, and a change copies only those on its path. The shape depends on the
-//! tree's history, which a snapshot does not keep: no result may depend on it.
+//! A sequence of elements in a B-tree that counts them, so that any place is found in logarithmic
+//! time. A clone shares all nodes, and a change copies only those on its path. The shape depends on
+//! the tree's history, which a snapshot does not keep: no result may depend on it.
 
 use std::hint::black_box;
 use std::ops::Range;
@@ -79,7 +79,8 @@ impl Tree {
         }
     }
 
-    /// In a tree ordered by tag and member, returns the place of these, and their value if they are there.
+    /// In a tree ordered by tag and member, returns the place of these, and their value if they are
+    /// there.
     #[inline(always)] // most callers need only one of the two
     pub fn search(&self, tag: u64, member: &[u8]) -> (usize, Option<&[u8]>) {
         let (mut tree, mut before) = (self, 0);
@@ -97,8 +98,9 @@ impl Tree {
         }
     }
 
-    /// Fetches the elements with these tags from their trees, and returns them or their neighbours. All
-    /// searches take each step together, so that the processor waits for memory once for all of them.
+    /// Fetches the elements with these tags from their trees, and returns them or their neighbours.
+    /// All searches take each step together, so that the processor waits for memory once for all of
+    /// them.
     pub fn prefetch<const N: usize>(
         mut searches: [Option<(&Tree, u64)>; N],
         will_move: bool,
@@ -145,8 +147,8 @@ impl Tree {
         });
     }
 
-    /// Changes one leaf. `change` gets the place in it, and whether the way's key is there. It returns
-    /// the leaves that must follow this one.
+    /// Changes one leaf. `change` gets the place in it, and whether the way's key is there. It
+    /// returns the leaves that must follow this one.
     fn edit(&mut self, way: Way, change: impl FnOnce(&mut Leaf, usize, bool) -> Vec<Leaf>) {
         let mut siblings = self.edit_below(way, change);
         if !siblings.is_empty() {
@@ -251,7 +253,8 @@ impl Tree {
         }
     }
 
-    /// Returns whether two like this would be merged. Otherwise its neighbours are not worth fetching.
+    /// Returns whether two like this would be merged. Otherwise its neighbours are not worth
+    /// fetching.
     fn is_sparse(&self) -> bool {
         match &self.node {
             Node::Leaf(leaf) => leaf.fits_with(leaf),

@@ -1,5 +1,5 @@
-//! Collections in the payload of `DUMP`. Writes the plain types of RDB, which every Redis reads, and
-//! reads all that Redis 7.0 writes.
+//! Collections in the payload of `DUMP`. Writes the plain types of RDB, which every Redis reads,
+//! and reads all that Redis 7.0 writes.
 
 use crate::memory::collection::Collection;
 use crate::memory::element::{Element, Kind};
@@ -125,7 +125,8 @@ fn take_entry(rest: &mut &[u8]) -> Option<Vec<u8>> {
         form @ 0xf1..=0xf4 => take_integer(rest, [2, 3, 4, 8][form - 0xf1])?,
         _ => return None,
     };
-    // The entry's size follows, for reading backwards. From each of these sizes on it takes a byte more.
+    // The entry's size follows, for reading backwards. From each of these sizes on it takes a byte
+    // more.
     let steps = [0, 128, 16_383, 2_097_151, 268_435_455];
     let trailer = steps.into_iter().filter(|step| before - rest.len() >= *step).count();
     rest.split_off(..trailer).map(|_| entry)

@@ -48,8 +48,8 @@ impl Content {
         }
     }
 
-    /// Keeps only the keys that match a pattern of `KEYS`, and no sessions: what they remember may be
-    /// about other keys.
+    /// Keeps only the keys that match a pattern of `KEYS`, and no sessions: what they remember may
+    /// be about other keys.
     pub fn keep_only(&mut self, pattern: &[u8]) {
         self.replicated.0.keep_only(pattern);
         self.replicated.1 = Sessions::default();

@@ -1,5 +1,5 @@
-//! A line on stderr that tells a person how far long work is. Must never appear in a file or a pipe,
-//! and leaves nothing behind.
+//! A line on stderr that tells a person how far long work is. Must never appear in a file or a
+//! pipe, and leaves nothing behind.
 
 use std::io::{self, IsTerminal, Write};
 use std::time::{Duration, Instant};

@@ -49,8 +49,8 @@ pub fn until_it_ends(before: &ClusterStatus, plan: &Plan) -> anyhow::Result<()> 
     }
 }
 
-/// What a new member has of what it needs: first, perhaps, of a snapshot in bytes, then of the log in
-/// entries.
+/// What a new member has of what it needs: first, perhaps, of a snapshot in bytes, then of the log
+/// in entries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Progress {
     is_snapshot: bool,

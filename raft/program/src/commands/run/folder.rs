@@ -1,6 +1,6 @@
 //! The data folder of `raft run`: initialized at the first start, refused if it belongs to other
-//! ports. Without `--fresh`, must never remove data, also if the folder's identity is lost. Must never
-//! remove anything while another process uses the folder.
+//! ports. Without `--fresh`, must never remove data, also if the folder's identity is lost. Must
+//! never remove anything while another process uses the folder.
 
 use std::path::Path;
 
@@ -9,8 +9,8 @@ use console::exit::{self, Failure};
 use servers::node::creation;
 use servers::storage::{FolderDisk, Identity, OpenError, Options, Superblock};
 
-/// Opens the folder for this identity, and initializes it if it is empty. If `fresh` is true, empties
-/// the folder of any `raft run` first. `seed` must be random.
+/// Opens the folder for this identity, and initializes it if it is empty. If `fresh` is true,
+/// empties the folder of any `raft run` first. `seed` must be random.
 pub fn open(
     folder: &Path,
     identity: &Identity,

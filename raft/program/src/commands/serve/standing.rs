@@ -1,5 +1,6 @@
-//! What the other members know of this node before it takes part: whether it runs already, and where
-//! the present members are. Must never wait long: where no other node runs yet, this one must start.
+//! What the other members know of this node before it takes part: whether it runs already, and
+//! where the present members are. Must never wait long: where no other node runs yet, this one must
+//! start.
 
 use std::sync::{Once, mpsc};
 use std::thread;
@@ -28,8 +29,8 @@ pub struct Others {
 }
 
 impl Others {
-    /// Returns whether one of them knows a later start of this node than `last`, the last one that its
-    /// folder knows.
+    /// Returns whether one of them knows a later start of this node than `last`, the last one that
+    /// its folder knows.
     pub fn know_later(&self, node: NodeId, last: Boot) -> bool {
         let rows = self.heard.iter().filter_map(|status| row(status, node));
         rows.filter_map(start).any(|start| start > last)
@@ -93,7 +94,8 @@ pub fn start(member: &MemberStatus) -> Option<Boot> {
     u64::from_str_radix(member.boot.as_ref()?, 16).ok().map(Boot)
 }
 
-/// Fails if another process runs as this node: the folder is a copy. The other one would be shut out.
+/// Fails if another process runs as this node: the folder is a copy. The other one would be shut
+/// out.
 pub fn refuse_twin(config: &Config, node: NodeId, leader: &ClusterStatus) -> Result<(), Failure> {
     let mut seen = leader.clone();
     // Frames of a process that ended just now may still arrive, so they must go on.
