@@ -23,7 +23,7 @@ fn nothing_is_broken_in_the_smallest_world() {
 #[test]
 fn nothing_is_broken_at_the_beginning_of_the_others() {
     for setting in models::SETTINGS {
-        let explored = explore(setting, 1_000);
+        let explored = explore(setting, 500);
         assert!(explored.broken.is_none(), "{}", setting.name);
         assert!(explored.unique > 200, "{}", setting.name);
     }

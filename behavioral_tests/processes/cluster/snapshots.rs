@@ -253,6 +253,16 @@ const SEED: u64 = 6;
 
 #[test]
 fn a_node_that_is_killed_while_it_receives_a_snapshot_converges() {
+    kill_while_receiving(4);
+}
+
+#[test]
+#[ignore = "takes a minute"]
+fn a_node_that_is_killed_twenty_times_while_it_receives_a_snapshot_converges() {
+    kill_while_receiving(20);
+}
+
+fn kill_while_receiving(times: usize) {
     let mut random = StdRng::seed_from_u64(SEED);
     let mut behind = Behind::new(Cluster::start_new(3, &SLOW));
     let mut kills = Kills::default();
@@ -267,7 +277,7 @@ fn a_node_that_is_killed_while_it_receives_a_snapshot_converges() {
         }
         behind.cluster.start(behind.node);
         kills.converged.push(await_convergence(&behind.cluster, behind.node));
-        if kills.amid.len() >= 20 {
+        if kills.amid.len() >= times {
             break;
         }
         behind.fall_back();

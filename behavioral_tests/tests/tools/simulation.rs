@@ -26,8 +26,9 @@ fn a_dozen_seeds_hold() {
 
 #[test]
 fn a_seed_always_does_the_same() {
-    assert_eq!(report(25..28), report(25..28));
-    assert_ne!(report(26..27).digest, report(27..28).digest, "another seed does something else");
+    let first = report(25..27);
+    assert_eq!(first, report(25..27));
+    assert_ne!(first.digest, report(27..29).digest, "another seed does something else");
 }
 
 #[test]
