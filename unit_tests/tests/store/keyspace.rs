@@ -129,6 +129,21 @@ fn below_its_level_a_command_is_as_unknown_as_to_older_programs() {
 }
 
 #[test]
+fn a_request_that_states_a_higher_level_has_no_effect() {
+    let mut store = with_keys(0);
+    for (level, begin, keys) in [
+        (Level(Level::NEWEST.0 + 1), "-ERR unknown command 'raft.in'", 0),
+        (Level::NEWEST, "+OK", 1),
+    ] {
+        let scope = store::scope::Scope { level, ..Default::default() };
+        let mut reply = Vec::new();
+        store.apply(at(1), &scope.around(&request("set a 1")), &mut reply);
+        assert!(reply.starts_with(begin.as_bytes()), "{}", reply.escape_ascii());
+        assert_eq!(store.len(), keys);
+    }
+}
+
+#[test]
 fn strings_grow_in_place_up_to_their_limit() {
     let mut store = with_keys(0);
     for (line, reply) in [
