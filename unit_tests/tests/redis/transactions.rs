@@ -149,7 +149,7 @@ const CHANGES: [(&str, &str, bool); 30] = [
 /// At the first level `GETEX` with `PERSIST` always counts as a change, because all versions of the
 /// program must reach the same state there.
 #[test]
-fn what_changes_nothing_is_no_change_from_the_second_level_on() {
+fn what_changes_nothing_is_no_change_from_level_9_on() {
     for level in [Level::FIRST, Level::NINTH] {
         for (before, command, changes) in CHANGES {
             let mut machine = Machine::new();
