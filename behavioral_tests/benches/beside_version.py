@@ -3,7 +3,7 @@
 
 A shared machine changes its speed within seconds, so the two clusters take turns every tenth of a second.
 A young cluster fills ever larger segments, at moments that depend on the size of its entries, so both are
-aged first. The first program makes the load for both.
+aged first. The first program makes the load for both, and redis-benchmark that of HSET.
 """
 
 import argparse
@@ -18,7 +18,7 @@ import tempfile
 import time
 from collections.abc import Iterator
 
-# Operation, clients, requests in flight on each: the rows of `raft bench compare`.
+# Operation, clients, requests in flight on each: the rows of `raft bench compare`, and HSET.
 Load = tuple[str, int, int]
 HEAVIEST: Load = ("set", 256, 16)
 LOADS: list[Load] = [
@@ -30,7 +30,10 @@ LOADS: list[Load] = [
     ("get", 1, 1),
     ("get", 50, 1),
     ("get", 50, 16),
+    ("hset", 50, 16),
 ]
+# Requests in a turn of HSET.
+HSETS = 30_000
 # Where a cluster's memory happens to lie counts, too.
 CLUSTERS = 4
 ROUNDS = 40
@@ -73,6 +76,9 @@ def cluster(raft: str, transport: str, free: Iterator[int]) -> Iterator[list[int
 
 def rate(raft: str, ports: list[int], load: Load, span: str = "100ms") -> float:
     operation, clients, pipeline = load
+    if operation == "hset":
+        flags = f"-p {leader(ports)} -t hset -c {clients} -P {pipeline} -r 10000 -n {HSETS} --csv"
+        return float(subprocess.check_output(["redis-benchmark", *flags.split()]).splitlines()[-1].split(b'"')[3])
     flags = f"--at 127.0.0.1:{leader(ports)} --op {operation} --clients {clients} --pipeline {pipeline}"
     command = [raft, "bench", *flags.split(), "--time", span, "--warm-up", "30ms", "-o", "json"]
     return float(json.loads(subprocess.check_output(command))["operations_per_second"])
