@@ -93,6 +93,19 @@ fn a_snapshot_has_short_chunks_and_no_later_change() {
 }
 
 #[test]
+fn a_snapshot_restores_every_type_under_a_key_of_any_length() {
+    for (length, count) in [(300, 2), (5_000, 2), (200_000, 2), (5_000, 20_000)] {
+        let (mut store, key) = (upgraded(Store::new()), "k".repeat(length));
+        for name in ["hset", "rpush", "sadd", "zadd", "mset"] {
+            let more = if name == "mset" { " v" } else { "" };
+            let line = format!("{name} {key}{name}{more}{}", numbers(0..count));
+            assert!(!run(&mut store, &line).starts_with('-'), "{name}");
+        }
+        assert_eq!(restored(&mut store).digest(), store.digest(), "{length}");
+    }
+}
+
+#[test]
 fn a_digest_shows_type_order_members_and_values() {
     let lines = [
         "rpush k a b",

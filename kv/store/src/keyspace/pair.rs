@@ -107,9 +107,10 @@ impl Pair {
         if let Form::Value(value) = self.body.form_mut() { Some(value) } else { None }
     }
 
-    /// Returns what [`held`](Pair::held) does, and leaves an empty string in its place.
+    /// Returns the value unless it is a string, and leaves an empty string in its place. Under a
+    /// long key even an empty string is [`held`](Pair::held).
     pub fn take_held(&mut self) -> Option<Value> {
-        let value = self.held()?.clone();
+        let value = self.held().filter(|value| !matches!(value, Value::String(_)))?.clone();
         self.set(b"");
         Some(value)
     }
