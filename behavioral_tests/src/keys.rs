@@ -2,13 +2,17 @@
 //! that a single copy of the store could have given all answers. Must never look into the store: it
 //! knows only the answers, and the order in which commands were committed.
 
-use std::collections::HashMap;
+mod pressure;
+
+use std::collections::{HashMap, HashSet};
 
 use bytes::Bytes;
 use library::simulation::{Answer, Chance, Checked, Exchange, Request, Violation, Workload};
 use linearizability::kv::{self, Command, Keyspace, Operation, Reply};
 use linearizability::{Event, Verdict};
 use store::{Store, arguments};
+
+use self::pressure::Pressure;
 
 /// Pairs of keys; only a few, so that clients use the same ones. Each batch uses a single pair, and
 /// so does a command on two keys: thus the history falls into parts that can be checked separately.
@@ -40,6 +44,8 @@ const WRITING: &str = "local n, call = math.random(99), redis.pcall call('set', 
 const READING: &str = "return redis.pcall(unpack(ARGV))";
 /// One in this many requests is sent as a script.
 const SCRIPTED: u64 = 16;
+/// In a run with a memory limit, so many of a hundred requests press against it.
+const PRESSING: u64 = 12;
 
 /// The requests of clients, and everything that the clients saw.
 #[derive(Debug, Default)]
@@ -59,6 +65,11 @@ pub struct Keys {
     requests: u64,
     /// Whether a query has shown that the log's level has scripts, so that commands may use them.
     has_scripts: bool,
+    /// Whether this run has a memory limit; the first batch decides.
+    has_limit: Option<bool>,
+    pressure: Pressure,
+    /// The requests that `pressure` has drawn.
+    pressing: HashSet<Bytes>,
 }
 
 impl Keys {
@@ -140,6 +151,32 @@ impl Keys {
         }
     }
 
+    fn presses(&self, chance: &mut Chance) -> bool {
+        self.has_limit == Some(true) && self.has_scripts && chance.percent(PRESSING)
+    }
+
+    /// Notes a request of `pressure`. To the history it means as little as a read.
+    fn press(&mut self, request: Bytes) -> Bytes {
+        self.drawn.insert(request.clone(), Command::Get(Vec::new()));
+        self.pressing.insert(request.clone());
+        request
+    }
+
+    /// Takes the requests of `pressure` out of an exchange, and gives it their replies.
+    fn sift_pressure(&mut self, exchange: &mut Exchange) -> Result<(), Violation> {
+        for at in (0..exchange.operations.len()).rev() {
+            let (Request::Command(request) | Request::Query(request)) = &exchange.operations[at];
+            if self.pressing.contains(request) {
+                if let Answer::Done(replies) = &mut exchange.answer {
+                    self.pressure.on_reply(request, &replies.remove(at))?;
+                    exchange.places.remove(at);
+                }
+                exchange.operations.remove(at);
+            }
+        }
+        Ok(())
+    }
+
     /// Learns the level from the answers to scripts that read, and drops those that came too early.
     fn sift_scripts(&mut self, exchange: &mut Exchange) {
         let Answer::Done(replies) = &mut exchange.answer else { return };
@@ -176,16 +213,21 @@ impl Workload for Keys {
     }
 
     fn begin_batch(&mut self, chance: &mut Chance) {
+        self.has_limit.get_or_insert_with(|| chance.percent(50));
         self.pair = chance.below(PAIRS.len() as u64) as usize;
     }
 
     fn command(&mut self, chance: &mut Chance) -> Bytes {
+        if self.presses(chance) {
+            let command = self.pressure.command(chance, PAIRS[self.pair].map(str::as_bytes));
+            return self.press(command);
+        }
         let command = self.draw_command(chance);
         let mut words = command.arguments();
         if matches!(command, Command::Set(..)) {
             let millis = match chance.below(4) {
                 0..3 if self.pair == FLEETING => Some((1 + chance.below(2_000)).to_string()),
-                0 => Some(FAR.to_owned()),
+                0 if self.has_limit != Some(true) => Some(FAR.to_owned()), // else it may be evicted
                 _ => None,
             };
             words.extend(
@@ -199,11 +241,15 @@ impl Workload for Keys {
     }
 
     fn query(&mut self, chance: &mut Chance) -> Bytes {
+        if self.presses(chance) {
+            return self.press(Pressure::query(chance));
+        }
         let query = self.draw_query(chance);
         self.encode(query)
     }
 
     fn on_end(&mut self, mut exchange: Exchange) -> Result<(), Violation> {
+        self.sift_pressure(&mut exchange)?;
         self.sift_scripts(&mut exchange);
         let commands: Vec<Command> =
             exchange.operations.iter().map(|request| self.meaning(request)).collect();

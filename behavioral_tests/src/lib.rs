@@ -10,6 +10,8 @@
 //! - [`cluster_options`], [`command_line`], [`folder`], [`program`]: what the tools have in common.
 
 #[cfg(feature = "processes")]
+pub mod borders;
+#[cfg(feature = "processes")]
 pub mod changes;
 #[cfg(feature = "processes")]
 pub mod chaos;

@@ -17,8 +17,11 @@ impl Level {
     /// level between the first and this one.
     pub const NINTH: Level = Level(9);
 
+    /// The level of version 0.2.0.
+    pub const TENTH: Level = Level(10);
+
     /// The highest level that this program supports.
-    pub const NEWEST: Level = Level::NINTH;
+    pub const NEWEST: Level = Level::TENTH;
 
     /// Another name of [`Level::NINTH`].
     pub const SECOND: Level = Level::NINTH;

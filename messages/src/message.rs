@@ -129,7 +129,7 @@ pub enum AppendOutcome {
 /// Announces the leader of a term.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Heartbeat {
-    /// The round to echo.
+    /// The round to echo. Zero is a mere sign of life, from a leader that is busy.
     pub round: Round,
     /// The leader's commit index, limited to the index up to which this follower is known to match.
     pub commit: LogIndex,
@@ -137,6 +137,17 @@ pub struct Heartbeat {
     pub time: LogTime,
     /// The nodes whose wall clocks are wrong.
     pub wrong_clocks: Vec<WrongClock>,
+}
+
+impl Message {
+    /// Returns whether this is the sign of life of a busy node, or the echo of one.
+    pub fn is_sign_of_life(&self) -> bool {
+        matches!(
+            self,
+            Message::Heartbeat(Heartbeat { round: Round(0), .. })
+                | Message::HeartbeatReply(HeartbeatReply { round: Round(0), .. })
+        )
+    }
 }
 
 impl Heartbeat {

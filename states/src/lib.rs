@@ -21,6 +21,9 @@
 //! majority would vote for it, it remains a follower as before. Nodes that hear the leader refuse,
 //! so a connection that only one follower has lost changes nothing.
 //!
+//! A node whose state machine is busy for long has no turns. Its server then repeats a *sign of
+//! life* for it ([`State::sign_of_life`]), which puts off elections and stepping down.
+//!
 //! The log can forget what a snapshot of the state machine covers. A follower that needs the
 //! forgotten entries gets the snapshot instead, and acknowledges it as it acknowledges entries
 //! (paper, section 7).

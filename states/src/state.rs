@@ -5,13 +5,13 @@
 mod leading;
 
 use messages::{
-    AppendEntriesReply, AppendOutcome, HeartbeatReply, Level, LogIndex, LogPosition, Message,
-    NodeId, Payload, Round, SnapshotMeta, Term,
+    AppendEntriesReply, AppendOutcome, Heartbeat, HeartbeatReply, Level, LogIndex, LogPosition,
+    Message, NodeId, Payload, Round, SnapshotMeta, Term,
 };
 
 use crate::{
     Answer, Candidate, Decision, Follower, Input, Leader, PreCandidate, Refusal, Replica,
-    RequestId, Role, Time, WriteId, lending, voting,
+    RequestId, Role, Space, Time, WriteId, lending, voting,
 };
 
 /// Maximum difference between the term of a message and that of this node. Terms rise by one with
@@ -169,6 +169,22 @@ impl State {
             State::Follower(follower) => follower.leader(),
             State::PreCandidate(_) | State::Candidate(_) => None,
             State::Leader(_) => Some(replica.id),
+        }
+    }
+
+    /// Returns the message by which others learn that this node is alive while it is too busy for
+    /// a turn: a leader's for its followers, a follower's for its leader. It may be sent at any
+    /// time and any number of times, with the present term, since it is no more than a late
+    /// heartbeat, or the echo of one.
+    pub fn sign_of_life(&self, replica: &Replica) -> Option<Message> {
+        match self {
+            State::Leader(_) => Some(Message::Heartbeat(Heartbeat::new(Round(0), LogIndex(0)))),
+            State::Follower(follower) if follower.leader().is_some() && !replica.is_forgetful() => {
+                let (full, level) = (replica.space != Space::Enough, Level::NEWEST);
+                let echo = HeartbeatReply { round: Round(0), full, level, wall: 0 };
+                Some(Message::HeartbeatReply(echo))
+            }
+            State::Follower(_) | State::PreCandidate(_) | State::Candidate(_) => None,
         }
     }
 

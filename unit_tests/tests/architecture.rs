@@ -74,14 +74,14 @@ fn no_file_is_too_long_to_read() {
 }
 
 /// The lints forbid `unsafe` and require documentation of public items, but only in packages that
-/// inherit them. `host/allocator` alone may allow `unsafe`, for single functions.
+/// inherit them. Only `host/allocator` and `kv/lua` may allow `unsafe`, for single functions.
 #[test]
 fn every_package_takes_over_the_lints() {
     let mut weaker = manifest(&root().join("Cargo.toml"))["workspace"]["lints"].clone();
     weaker["rust"]["unsafe_code"] = "deny".into();
     for path in files(&root(), "toml").iter().filter(|path| path.ends_with("Cargo.toml")) {
         let text = fs::read_to_string(path).expect("UTF-8");
-        if path.ends_with("host/allocator/Cargo.toml") {
+        if path.ends_with("host/allocator/Cargo.toml") || path.ends_with("kv/lua/Cargo.toml") {
             assert_eq!(manifest(path)["lints"], weaker);
         } else if text.contains("[package]") && !path.ends_with("fuzz/Cargo.toml") {
             assert!(text.contains("[lints]\nworkspace = true"), "{path:?}");
@@ -147,6 +147,7 @@ fn the_store_has_floors_and_no_circle() {
         "types",
         "users",
         "scripts",
+        "capacity",
         "keyspace",
         "commands",
         "state_machine",

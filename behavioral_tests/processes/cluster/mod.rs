@@ -4,6 +4,7 @@ mod applications;
 mod chaos;
 mod counts;
 mod forwarding;
+mod limits;
 mod long_values;
 mod monitoring;
 mod restarts;

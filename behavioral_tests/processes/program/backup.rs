@@ -16,7 +16,9 @@ use tempfile::TempDir;
 use testbed::fake::Fake;
 use testbed::links::Cut;
 
-use crate::common::cluster::{CALM, Cluster, ask, await_some, builder, bulk, is_uncertain, ok};
+use crate::common::cluster::{
+    CALM, Cluster, Info, ask, await_some, builder, bulk, is_uncertain, ok,
+};
 use crate::common::{PATIENCE, Ports, Process, namespace, raft};
 use crate::program::output::{done, failed, run};
 
@@ -86,6 +88,21 @@ fn add(client: &mut Client, number: usize, count: &Count, over: &AtomicBool) {
 fn index(line: &str) -> u64 {
     let position = line.split(" up to ").nth(1).and_then(|rest| rest.split('@').next());
     position.and_then(|index| index.parse().ok()).expect("a position")
+}
+
+#[test]
+fn a_restored_cluster_keeps_the_limit_that_was_set_and_forgets_the_memory_of_the_old_voters() {
+    let cluster = Cluster::start_new(1, &[("RAFT_MEMORY", "128MiB")]);
+    let small = |info: Info| info.number("raft_memory_of_smallest_voter") == 128 << 20;
+    await_some("its memory", || small(cluster.info(1)).then_some(()));
+    assert_eq!(cluster.ask(1, &["config", "set", "maxmemory", "3mb"]), ok());
+    let folder = tempfile::tempdir().expect("a folder");
+    let file = folder.path().join("backup");
+    done(&raft().arg("backup").arg(&file).args(["--at", &cluster.address(1)]).output().unwrap());
+    let mut restored = Restored::start(&file, &[]);
+    let mut client = restored.client(1);
+    let is_new = |info: Info| info.number("maxmemory") == 3 << 20 && !small(info);
+    await_some("the limit", || is_new(Info::ask(&mut client)).then_some(()));
 }
 
 #[test]

@@ -345,6 +345,7 @@ fn check_config_says_where_each_value_comes_from() {
     let lines = [
         ("node.name = \"1\"", format!("{shown}:2")),
         ("node.data = \"/data\"", format!("{shown}:3")),
+        ("node.memory = \"0B\"", "default".into()),
         ("cluster.id = \"00000000000000c1\"", format!("{shown}:5")),
         ("cluster.readmit = true", "default".into()),
         ("peer.listen = \"127.0.0.1:21001\"", member.clone()),
@@ -369,8 +370,11 @@ fn check_config_says_where_each_value_comes_from() {
         ("tls.client_certificates = false", "default".into()),
         ("raft.heartbeat = \"50ms\"", "default".into()),
         ("raft.election = \"300ms\"", "default".into()),
+        ("raft.max_busy = \"10s\"", "default".into()),
         ("raft.max_uncommitted = \"64MiB\"", "default".into()),
         ("raft.max_in_flight = \"4MiB\"", "default".into()),
+        ("storage.maxmemory = \"0B\"", "default".into()),
+        ("storage.maxmemory_policy = \"noeviction\"", "default".into()),
         ("storage.segment = \"64MiB\"", "default".into()),
         ("storage.snapshot = \"16MiB\"", "default".into()),
         ("storage.snapshot_rate = \"12MiB\"", "default".into()),
@@ -378,7 +382,7 @@ fn check_config_says_where_each_value_comes_from() {
         ("log.format = \"text\"", "default".into()),
     ];
     let mut expected: String =
-        lines.iter().map(|(value, origin)| format!("{value:35}  # {origin}\n")).collect();
+        lines.iter().map(|(value, origin)| format!("{value:39}  # {origin}\n")).collect();
     expected.push_str(&format!(
         "# member \"1\": clients 127.0.0.1:11001, peers 127.0.0.1:21001  # \
          {shown}:6\n"

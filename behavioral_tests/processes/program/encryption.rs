@@ -83,6 +83,22 @@ fn a_cluster_serves_and_mends_a_lost_disk_over_tls() {
 }
 
 #[test]
+fn the_memory_limit_follows_the_voters_over_tls_and_whatever_the_default_user_may_do() {
+    let authority = Authority::default();
+    let (mut cluster, trusted) = (found(3, &authority), authority.file());
+    cluster.start_all();
+    succeeds(&mut tool(&cluster, 1, &trusted, "cli acl setuser default >secret -@all +info"));
+    cluster.kill(3);
+    cluster.set(3, "RAFT_MEMORY", "128MiB");
+    cluster.start(3);
+    let mut info = tool(&cluster, 2, &trusted, "cli info memory");
+    info.env("RAFT_PASSWORD", "secret");
+    await_some("the limit", || succeeds(&mut info).contains("maxmemory:16777216").then_some(()));
+    let mut set = tool(&cluster, 2, &trusted, "cli config set maxmemory 1gb");
+    fails(set.env("RAFT_PASSWORD", "secret"), "NOPERM");
+}
+
+#[test]
 fn no_client_gets_in_without_a_valid_certificate() {
     let (authority, other) = (Authority::default(), Authority::default());
     let (mut cluster, spare) = (found(1, &authority), Ports::claim(1).unwrap());

@@ -13,6 +13,7 @@ mod members;
 mod output;
 mod passwords;
 mod prompts;
+mod recover_until;
 mod released;
 mod released_names;
 mod serve;

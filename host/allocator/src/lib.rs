@@ -1,5 +1,4 @@
-//! The program's allocator, mimalloc 2, and when it gives free memory back to the kernel. This is
-//! the only package with `unsafe` code.
+//! The program's allocator, mimalloc 2, and when it gives free memory back to the kernel.
 
 use std::ffi::c_long;
 
@@ -22,11 +21,12 @@ pub fn delay_purging() {
     unsafe { mi_option_set_default(PURGE_DELAY, KEPT_FOR) }
 }
 
-/// Gives the free memory of this thread's heap back to the kernel now.
+/// Takes back what other threads have freed of this thread's heap. With `trims`, also gives the
+/// heap's free memory back to the kernel now.
 #[expect(unsafe_code, reason = "mimalloc has no safe way to collect")]
-pub fn trim() {
+pub fn collect(trims: bool) {
     // SAFETY: The call has no precondition, and touches no memory that is in use.
-    unsafe { mi_collect(true) }
+    unsafe { mi_collect(trims) }
 }
 
 #[cfg(test)]

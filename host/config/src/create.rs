@@ -260,7 +260,7 @@ fn configuration(
         peer_listen: member.peer.clone(),
         protected: true,
         unavailable: Unavailable::Loading,
-        sentinel: super::sentinel_beside(&member.client),
+        sentinel: super::reading::sentinel_beside(&member.client),
         ..Config::default()
     }
 }

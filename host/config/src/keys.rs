@@ -1,6 +1,6 @@
 //! The keys of the configuration, each with its description and its range. The file, the
 //! environment, the flags, `raft init` and `raft check-config` all use this table. The defaults are
-//! those of [`Config`].
+//! those of [`Extended`].
 
 use std::time::Duration;
 
@@ -9,12 +9,13 @@ use log::LevelFilter;
 use messages::ClusterId;
 
 use super::document::{Value, quoted};
+use super::extended::{Extended, POLICIES};
 use super::tls::Mode;
 use super::values::{
     address, choice, cluster_id, duration, name, optional_file, path, show_duration, show_file,
     size, text, whole_number, yes_or_no,
 };
-use super::{Config, LogFormat, Transport, Unavailable, password};
+use super::{LogFormat, Transport, Unavailable, password};
 
 /// A key of the configuration.
 #[derive(Debug)]
@@ -29,9 +30,9 @@ pub struct Key {
     /// Description in one line.
     pub comment: &'static str,
     /// Stores a value in the configuration, or returns a description of what was expected.
-    pub(super) read: fn(&mut Config, &Value) -> Result<(), String>,
+    pub(super) read: fn(&mut Extended, &Value) -> Result<(), String>,
     /// Returns the value in force, as TOML.
-    pub(super) show: fn(&Config) -> String,
+    pub(super) show: fn(&Extended) -> String,
 }
 
 /// Keys are equal if their names are.
@@ -91,6 +92,17 @@ pub static KEYS: &[Key] = &[
             Ok(())
         },
         show: |config| quoted(&config.data.to_string_lossy()),
+    },
+    Key {
+        name: "node.memory",
+        short: "memory",
+        required: false,
+        comment: "the memory that this node may take; with 0, the least of cgroup, ulimit and RAM",
+        read: |config, value| {
+            config.memory = size(value, 0..=1 << 50)?;
+            Ok(())
+        },
+        show: |config| quoted(&units::size_text(config.memory)),
     },
     Key {
         name: "cluster.id",
@@ -363,6 +375,17 @@ pub static KEYS: &[Key] = &[
         show: |config| show_duration(config.election),
     },
     Key {
+        name: "raft.max_busy",
+        short: "max-busy",
+        required: false,
+        comment: "a node that is busy with one request is waited for this long, and stays leader",
+        read: |config, value| {
+            config.max_busy = duration(value, Duration::ZERO..=Duration::from_secs(600))?;
+            Ok(())
+        },
+        show: |config| show_duration(config.max_busy),
+    },
+    Key {
         name: "raft.max_uncommitted",
         short: "max-uncommitted",
         required: false,
@@ -383,6 +406,28 @@ pub static KEYS: &[Key] = &[
             Ok(())
         },
         show: |config| quoted(&units::size_text(config.max_in_flight)),
+    },
+    Key {
+        name: "storage.maxmemory",
+        short: "maxmemory",
+        required: false,
+        comment: "the cluster's limit for data; with 0, about a quarter of the smallest voter's memory",
+        read: |config, value| {
+            config.maxmemory = size(value, 0..=1 << 50)?;
+            Ok(())
+        },
+        show: |config| quoted(&units::size_text(config.maxmemory)),
+    },
+    Key {
+        name: "storage.maxmemory_policy",
+        short: "maxmemory-policy",
+        required: false,
+        comment: "what happens at that limit, as in Redis: \"noeviction\", \"allkeys-lru\", \"volatile-ttl\" and so on",
+        read: |config, value| {
+            config.maxmemory_policy = choice(value, &POLICIES.map(|name| (name, name)))?;
+            Ok(())
+        },
+        show: |config| quoted(config.maxmemory_policy),
     },
     Key {
         name: "storage.segment",

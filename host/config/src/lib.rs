@@ -6,11 +6,14 @@ mod address;
 pub mod create;
 mod document;
 mod environment;
+#[doc(hidden)]
+pub mod extended;
 pub mod file;
 mod keys;
 pub mod limits;
 mod members;
 mod password;
+mod reading;
 mod template;
 #[cfg(test)]
 mod tests;
@@ -35,8 +38,9 @@ pub use password::Password;
 pub use template::template;
 pub use unavailable::Unavailable;
 
-use create::SENTINEL_PORT_OFFSET;
-use document::{Document, Value};
+use document::Value;
+use extended::Extended;
+use reading::Reading;
 
 /// The configuration of a node.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -251,6 +255,14 @@ pub fn load(file: &Path, flags: &[(&str, String)]) -> Result<Loaded, ConfigError
     read(file, &text, environment::variable, flags)
 }
 
+/// Like [`load`], with all keys.
+#[doc(hidden)]
+pub fn load_extended(file: &Path, flags: &[(&str, String)]) -> Result<Extended, ConfigError> {
+    let text = file::read(file).map_err(|why| ConfigError::new(file.display(), why))?;
+    let document = document::parse(&file.display().to_string(), &text)?;
+    Ok(Reading::of(file, &document, environment::variable, flags)?.config)
+}
+
 /// Like [`load`], with the file's text and the environment given by the caller.
 pub fn read(
     file: &Path,
@@ -259,169 +271,7 @@ pub fn read(
     flags: &[(&str, String)],
 ) -> Result<Loaded, ConfigError> {
     let document = document::parse(&file.display().to_string(), text)?;
-    let mut reading = Reading {
-        folder: file.parent().unwrap_or(Path::new("")).to_owned(),
-        file: document.file.clone(),
-        config: Config::default(),
-        origins: Vec::new(),
-    };
-    for key in KEYS {
-        reading.take(key, &document, &environment, flags)?;
-    }
-    members::read(&mut reading.config, &document)?;
-    reading.listen_at_own_addresses();
-    reading.check_required()?;
-    reading.check_relations()?;
-    Ok(reading.finish(&document))
-}
-
-/// Returns the address at which a node with this address for clients answers as a sentinel.
-fn sentinel_beside(client_listen: &str) -> String {
-    let beside = |address: Address| {
-        Some(address.with_port(address.port().checked_add(SENTINEL_PORT_OFFSET)?).to_string())
-    };
-    Address::read(client_listen).ok().and_then(beside).unwrap_or_else(|| OFF.to_owned())
-}
-
-/// A configuration that is being read.
-struct Reading {
-    folder: PathBuf,
-    file: String,
-    config: Config,
-    /// One for each of [`KEYS`].
-    origins: Vec<Origin>,
-}
-
-impl Reading {
-    /// Takes one key's value from the first source that has it.
-    fn take(
-        &mut self,
-        key: &'static Key,
-        document: &Document,
-        environment: &impl Fn(&str) -> Option<String>,
-        flags: &[(&str, String)],
-    ) -> Result<(), ConfigError> {
-        let flag = flags.iter().find(|(name, _)| *name == key.short);
-        let in_file = document.settings.iter().find(|found| found.name == key.name);
-        let (value, origin) = if let Some((_, value)) = flag {
-            (Value::Given(value.clone()), Origin::Flag(key.short))
-        } else if let Some(value) = environment::value(key, environment) {
-            (Value::Given(value), Origin::Environment(key))
-        } else if let Some(found) = in_file {
-            (found.value.clone(), Origin::File(found.line))
-        } else {
-            self.origins.push(Origin::Default);
-            return Ok(());
-        };
-        self.origins.push(origin);
-        (key.read)(&mut self.config, &value).map_err(|expected| {
-            ConfigError::value(origin.place(&self.file), key.name, &value, &expected)
-        })?;
-        let path = match key.name {
-            "node.data" => Some(&mut self.config.data),
-            "tls.certificate" => self.config.tls.certificate.as_mut(),
-            "tls.key" => self.config.tls.key.as_mut(),
-            "tls.authority" => self.config.tls.authority.as_mut(),
-            _ => None,
-        };
-        if let (Some(path), Origin::File(_)) = (path, origin) {
-            *path = self.folder.join(&*path);
-        }
-        Ok(())
-    }
-
-    /// Makes the node listen at its own addresses among the members, unless others were given.
-    fn listen_at_own_addresses(&mut self) {
-        let Some(me) = self.config.me().cloned() else { return };
-        for (position, key) in KEYS.iter().enumerate() {
-            let unsaid = self.origins[position] == Origin::Default;
-            match key.name {
-                "client.listen" if unsaid => self.config.client_listen = me.client.clone(),
-                "peer.listen" if unsaid => self.config.peer_listen = me.peer.clone(),
-                "client.sentinel" if unsaid => {
-                    self.config.sentinel = sentinel_beside(&self.config.client_listen);
-                }
-                _ => continue,
-            }
-            if unsaid {
-                self.origins[position] = Origin::Member;
-            }
-        }
-    }
-
-    fn check_required(&self) -> Result<(), ConfigError> {
-        for (key, origin) in KEYS.iter().zip(&self.origins) {
-            if key.required && *origin == Origin::Default {
-                let text = format!("{} is missing; it is {}", key.name, key.comment);
-                return Err(ConfigError::new(&self.file, text));
-            }
-        }
-        if self.config.members.is_empty() {
-            let text = "[[cluster.members]] is missing: expected one for each node, with name, \
-                        client and peer";
-            return Err(ConfigError::new(&self.file, text));
-        }
-        Ok(())
-    }
-
-    fn check_relations(&self) -> Result<(), ConfigError> {
-        let config = &self.config;
-        if config.me().is_none() {
-            let names: Vec<&str> = config.members.iter().map(|member| &*member.name).collect();
-            let expected = format!("the name of a member: {}", names.join(", "));
-            return Err(self.wrong("node.name", &expected));
-        }
-        if config.election < 2 * config.heartbeat {
-            return Err(self.heartbeats_too_rare());
-        }
-        if address::are_same(&config.client_listen, &config.peer_listen) {
-            return Err(self.wrong("peer.listen", "an address other than client.listen"));
-        }
-        let taken = [&config.client_listen, &config.peer_listen, &config.sentinel];
-        if config.http_listen != OFF
-            && taken.iter().any(|other| address::are_same(other, &config.http_listen))
-        {
-            return Err(self.wrong("http.listen", "an address that this node has no other use for"));
-        }
-        #[cfg(feature = "libzmq")]
-        if config.transport == Transport::LibZmq && config.tls.peers != tls::Mode::Off {
-            return Err(self.wrong("tls.peers", "\"off\", since libzmq has no TLS"));
-        }
-        config.tls.contradiction().map_or(Ok(()), |(key, expected)| Err(self.wrong(key, expected)))
-    }
-
-    /// Blames the key that was set, rather than one that has its default.
-    fn heartbeats_too_rare(&self) -> ConfigError {
-        let (heartbeat, _) = self.key("raft.heartbeat");
-        let (election, origin) = self.key("raft.election");
-        let shown = |key: &Key| format!("{}, which is {}", key.name, (key.show)(&self.config));
-        if origin == Origin::Default {
-            self.wrong(heartbeat.name, &format!("at most half of {}", shown(election)))
-        } else {
-            self.wrong(election.name, &format!("at least twice {}", shown(heartbeat)))
-        }
-    }
-
-    fn wrong(&self, name: &str, expected: &str) -> ConfigError {
-        let (key, origin) = self.key(name);
-        let value = Value::Source((key.show)(&self.config));
-        ConfigError::value(origin.place(&self.file), key.name, &value, expected)
-    }
-
-    fn key(&self, name: &str) -> (&'static Key, Origin) {
-        let position = KEYS.iter().position(|key| key.name == name).expect("a known key");
-        (&KEYS[position], self.origins[position])
-    }
-
-    fn finish(self, document: &Document) -> Loaded {
-        let settings = KEYS
-            .iter()
-            .zip(self.origins)
-            .map(|(key, origin)| Setting { key: key.name, value: (key.show)(&self.config), origin })
-            .collect();
-        let member_lines = document.members.iter().map(|member| member.line).collect();
-        Loaded { config: self.config, settings, member_lines, file: self.file }
-    }
+    Ok(Reading::of(file, &document, environment, flags)?.finish(&document))
 }
 
 impl Origin {

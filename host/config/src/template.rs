@@ -2,10 +2,11 @@
 
 use super::{Config, KEYS, Key};
 use crate::document::quoted;
+use crate::extended::Extended;
 
 /// Returns a configuration as the text of a file, with a comment for each key.
 pub fn template(config: &Config) -> String {
-    let defaults = Config::default();
+    let [config, defaults] = &[config.clone(), Config::default()].map(Extended::from);
     let mut text = String::from(
         "# A node of a Raft cluster. Start it with: raft serve --config THIS-FILE\n\
          # Precedence: flag of raft serve, environment variable (in brackets), this file, default.\n\
@@ -21,12 +22,12 @@ pub fn template(config: &Config) -> String {
             section = key.section();
             text.push_str(&format!("\n[{section}]\n"));
         }
-        text.push_str(&line(key, config, &defaults));
+        text.push_str(&line(key, config, defaults));
     }
     text
 }
 
-fn line(key: &Key, config: &Config, defaults: &Config) -> String {
+fn line(key: &Key, config: &Extended, defaults: &Extended) -> String {
     let default = (key.show)(defaults);
     let default = match default.as_str() {
         "\"\"" | "\"0000000000000000\"" => String::new(),

@@ -11,6 +11,7 @@ use store::categories::{Categories, NAMES, SCRIPTING};
 use store::commands::takes;
 use store::{glob, reply};
 
+use crate::protocol::{MAX_PATTERNS, PATTERNS_TOO_LONG};
 use crate::replies;
 use crate::state::{Call, ConnectionState};
 use key_specs::put_words;
@@ -130,6 +131,9 @@ pub fn list(call: Call) {
         [b"filterby", b"aclcat", name] => {
             let category = Categories::named(name);
             rows.retain(|row| category.is_some_and(|category| row.categories.meets(category)));
+        }
+        [b"filterby", b"pattern", pattern] if pattern.len() > MAX_PATTERNS => {
+            return reply::error(call.out, PATTERNS_TOO_LONG);
         }
         [b"filterby", b"pattern", pattern] => {
             rows.retain(|row| glob::matches(pattern, row.name.as_bytes()));

@@ -174,8 +174,8 @@ const COMMAND: &[Command] = &[
 ];
 
 const CONFIG: &[Command] = &[
-    command("config|get", -3, ADMIN, Plain, parameters::config_get),
-    command("config|set", -4, ADMIN, Mode, parameters::config_set),
+    command("config|get", -3, ADMIN, Kind::Fetch(Fetch::Limit), parameters::config_get),
+    command("config|set", -4, ADMIN, Kind::Fetch(Fetch::NewLimit), parameters::config_set),
     command("config|resetstat", 2, ADMIN, Plain, parameters::config_resetstat),
     command("config|help", 2, NONE, Plain, |_, call| reply::lines(call.out, parameters::HELP)),
 ];
@@ -337,7 +337,7 @@ impl Command {
             Mode | Kind::Login
                 | Kind::Reset
                 | Kind::Quit
-                | Kind::Fetch(Fetch::Backup | Fetch::Part)
+                | Kind::Fetch(Fetch::Backup | Fetch::Part | Fetch::NewLimit)
         );
         is_last || self.may_be_long() || self.is_order()
     }

@@ -7,6 +7,7 @@ mod compose;
 mod requests;
 mod routing;
 mod rules;
+mod sharing;
 mod slow;
 mod transactions;
 
@@ -27,13 +28,15 @@ use store::{reply, scope};
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt, ReadBuf};
 
 use crate::backend::Backend;
-use crate::fetch::{Fetched, NOTHING_FETCHED, users};
+use crate::commands::Kind;
+use crate::fetch::{Fetch, Fetched, NOTHING_FETCHED, memory, users};
+use crate::handlers::parameters;
 use crate::prefetch;
 use crate::protocol::{Protocol, ProtocolError};
 use crate::replies::{Asked, Replies};
 use crate::server::access::{Ask, PROTECTED};
 use crate::server::roster::{Client, Holding};
-use crate::server::{Place, RedisServer};
+use crate::server::{LITTLE, Place, RedisServer};
 use crate::state::ConnectionState;
 use admission::Told;
 use ahead::Ahead;
@@ -79,6 +82,9 @@ pub struct Connection<B> {
     ended: bool,
     /// Time when a request of this client last ended without a leader or with an unknown outcome.
     gave_up: Option<Time>,
+    /// Time until which the requests that were read ahead have waited for this client, or for its
+    /// earlier requests to be executed. That does not count for their time-out.
+    held_back_until: Time,
     out: Vec<u8>,
 }
 
@@ -114,6 +120,7 @@ impl<B: Backend> Connection<B> {
             ahead: Ahead::default(),
             ended: false,
             gave_up: None,
+            held_back_until: Time(0),
             out: Vec::new(),
         }
     }
@@ -149,8 +156,9 @@ impl<B: Backend> Connection<B> {
                 None => None,
             };
             self.prefetch();
-            if let Some(Outcome::Done { position: Some(position), .. }) = outcome {
-                self.state.position = Some(position);
+            if let Some(Outcome::Done { position, replies }) = &outcome {
+                self.state.position = position.or(self.state.position);
+                self.requests.keep_put_off(replies);
             }
             if self.requests.are_for_the_store() {
                 self.compose(outcome.as_ref(), &NOTHING_FETCHED);
@@ -164,9 +172,14 @@ impl<B: Backend> Connection<B> {
             if last {
                 self.refuse();
             }
-            self.write().await?;
+            let is_served = matches!(outcome, None | Some(Outcome::Done { .. }));
+            drop(outcome);
+            let has_waited = self.write().await?;
             if last || self.state.ends {
                 return self.linger().await;
+            }
+            if (is_served || has_waited) && !(self.ahead.bytes == 0 && self.requests.size() == 0) {
+                self.held_back_until = (server.settings.clock)();
             }
         }
     }
@@ -188,14 +201,19 @@ impl<B: Backend> Connection<B> {
         }
         let backup = self.state.backup.as_ref();
         let mut fetched = Fetched::new(&self.requests.needs(), backend, server, backup).await;
-        if let Some((command, request)) = self.requests.order() {
-            let arguments = command.arguments(Arguments::again(request));
+        let Some((command, request)) = self.requests.last_own() else { return fetched };
+        let arguments = command.arguments(Arguments::again(request));
+        if command.is_order() {
             fetched.carry_out(command.name, arguments, server, backend).await;
+        } else if let Kind::Fetch(Fetch::NewLimit) = command.kind
+            && let Some(setting) = parameters::new_limit(server, arguments, backend.status().level)
+        {
+            fetched.new_limit = Some(memory::set(setting, server, backend).await);
         }
         fetched
     }
 
-    /// Updates what `CLIENT LIST` tells of this connection.
+    /// Updates what `CLIENT LIST` tells of this connection, and what it counts for.
     fn show(&self) {
         let client = &self.state.client;
         if let Some((slot, arrived)) = self.requests.last() {
@@ -208,9 +226,10 @@ impl<B: Backend> Connection<B> {
             reads_stale: self.state.reads_stale.is_some(),
             queued: self.requests.transactions.queued(),
             unparsed_bytes: self.ahead.bytes,
-            request_bytes: self.requests.size(),
+            request_bytes: self.requests.size() + self.requests.transactions.watched_bytes(),
             reply_bytes: self.out.len(),
         });
+        self.place.hold(client.holding.get().bytes());
     }
 
     async fn close_with(&mut self, error: &[u8]) -> io::Result<()> {
@@ -260,7 +279,12 @@ impl<B: Backend> Connection<B> {
         self.prefetch();
         while !self.place.server.stopping.get() && !self.requests.is_full() && !self.ended {
             match self.poll_read(cx, false)? {
-                Poll::Pending if self.requests.is_empty() => return Poll::Pending,
+                Poll::Pending if self.requests.is_empty() => {
+                    if self.requests.size() > LITTLE {
+                        self.show();
+                    }
+                    return Poll::Pending;
+                }
                 Poll::Ready(count) if self.requests.is_empty() || count >= SHORT_READ => {}
                 Poll::Ready(_) | Poll::Pending => break,
             }
@@ -290,7 +314,8 @@ impl<B: Backend> Connection<B> {
 
     /// Has a batch executed. Reads ahead meanwhile, so that requests get their true time of
     /// arrival.
-    async fn submit(&mut self, batch: Batch) -> io::Result<Outcome> {
+    async fn submit(&mut self, mut batch: Batch) -> io::Result<Outcome> {
+        batch.arrived = batch.arrived.max(self.held_back_until);
         let backend = Rc::clone(&self.backend);
         let server = Rc::clone(&self.place.server);
         let writes = batch.operations.iter().any(Operation::is_command);
@@ -347,17 +372,18 @@ impl<B: Backend> Connection<B> {
         }
     }
 
-    /// Sends `out` to the client, and reads ahead meanwhile.
-    async fn write(&mut self) -> io::Result<()> {
+    /// Sends `out` to the client, and reads ahead meanwhile. Returns whether it had to wait.
+    async fn write(&mut self) -> io::Result<bool> {
         let server = Rc::clone(&self.place.server);
         let stall = server.settings.write_stall;
         let _counted = Counted::new(&server.unsent, self.out.len());
-        let mut written = 0;
+        let (mut written, mut has_waited) = (0, false);
         loop {
             // Most steps need no timer.
             let wrote = match poll_fn(|cx| Poll::Ready(self.poll_write(cx, written))).await {
                 Poll::Ready(wrote) => wrote?,
                 Poll::Pending => {
+                    has_waited = true;
                     self.show();
                     let step = poll_fn(|cx| self.poll_write(cx, written));
                     Box::pin(tokio::time::timeout(stall, step)).await??
@@ -372,7 +398,7 @@ impl<B: Backend> Connection<B> {
         self.out.clear();
         self.out.shrink_to(KEPT);
         self.show();
-        Ok(())
+        Ok(has_waited)
     }
 
     /// Sends more of `out`. Returns the number of bytes, or 0 when all have left.
@@ -388,6 +414,7 @@ impl<B: Backend> Connection<B> {
         let most = if self.state.login.is_stranger() { 0 } else { MAX_AHEAD_UNREAD };
         while !self.ended && self.ahead.bytes < most {
             ready!(self.poll_read(cx, true))?;
+            self.show();
         }
         Poll::Pending
     }

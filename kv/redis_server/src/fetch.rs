@@ -1,14 +1,15 @@
 //! Information that some commands need and that the node must fetch first, which takes time.
 
 pub mod backup;
+pub mod memory;
 pub mod orders;
 pub mod users;
 
 use std::sync::LazyLock;
 
 use config::limits::Files;
-use messages::{Level, LogPosition, Operation};
-use servers::group::api::{ANY_AGE, Batch, NoSnapshot, Outcome, Snapshot};
+use messages::{Level, LogPosition};
+use servers::group::api::{ANY_AGE, NoSnapshot, Outcome, Snapshot};
 use servers::group::levels::NotRaised;
 use store::arguments::Arguments;
 
@@ -30,8 +31,12 @@ pub enum Fetch {
     Snapshot,
     /// The size of the node's files.
     Files,
-    /// The number of keys in each database, as far as this node has applied the log.
+    /// The number of keys in each database and their size, as far as this node has applied the log.
     Keyspace,
+    /// The memory limit, as the cluster has it now.
+    Limit,
+    /// The outcome of a change of that limit.
+    NewLimit,
     /// A snapshot with everything that was acknowledged so far.
     Backup,
     /// The next part of the connection's backup.
@@ -51,6 +56,7 @@ pub struct Fetched {
     pub keyspace: Option<String>,
     pub level: Option<Result<Level, NotRaised>>,
     pub order: Option<orders::Result>,
+    pub new_limit: Option<Outcome>,
     pub backup: Option<Begun>,
     pub part: Option<Part>,
 }
@@ -78,6 +84,10 @@ impl Fetched {
         }
         if needs.contains(&Fetch::Keyspace) {
             fetched.keyspace = keyspace(backend, server).await;
+            memory::look(false, server, backend).await;
+        }
+        if needs.contains(&Fetch::Limit) {
+            memory::look(true, server, backend).await;
         }
         if needs.contains(&Fetch::Level) {
             fetched.level = Some(backend.raise_level().await);
@@ -108,8 +118,6 @@ impl Fetched {
 }
 
 async fn keyspace<B: Backend>(backend: &B, server: &RedisServer) -> Option<String> {
-    let operations = vec![Operation::Query(store::databases::KEYSPACE.into())];
-    let batch = Batch { arrived: (server.settings.clock)(), operations, stale: Some(ANY_AGE) };
-    let Outcome::Done { replies, .. } = backend.submit(batch).await else { return None };
-    String::from_utf8(replies::body(replies.first()?)?.to_vec()).ok()
+    let reply = memory::ask(store::databases::KEYSPACE, Some(ANY_AGE), server, backend).await?;
+    String::from_utf8(replies::body(&reply)?.to_vec()).ok()
 }

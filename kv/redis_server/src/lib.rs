@@ -41,6 +41,8 @@ use store::commands::Keys;
 
 pub use backend::Backend;
 use commands::{Kind, SessionCommand};
+#[doc(hidden)]
+pub use fetch::memory::keep_memory_limit;
 pub use handlers::parameters;
 pub use listener::serve;
 pub use server::RedisServer;

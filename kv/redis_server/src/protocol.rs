@@ -121,3 +121,8 @@ impl fmt::Display for ProtocolError {
 }
 
 impl std::error::Error for ProtocolError {}
+
+/// Maximum size of the patterns for names of commands or parameters in a request, in bytes. Each is
+/// tried at every place of every name.
+pub const MAX_PATTERNS: usize = 4096;
+pub const PATTERNS_TOO_LONG: &str = "ERR the patterns exceed 4096 bytes";

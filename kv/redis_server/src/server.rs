@@ -5,6 +5,7 @@ pub mod access;
 pub mod adjustable;
 mod denials;
 pub mod login;
+mod memory;
 pub mod process;
 pub mod roster;
 pub mod settings;
@@ -17,15 +18,19 @@ use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::time::Duration;
 
+use config::limits::Limit;
 use messages::{Contact, NodeId};
-use servers::group::api::{Outcome, PeerStatus, Status};
+use servers::group::api::{Outcome, PeerStatus, Status, Trouble};
 use servers::net::socket::Socket;
 use states::{Micros, Time, WallTime};
+use store::capacity::Host;
 use tokio::net::TcpStream;
 use tokio::sync::Notify;
+use tokio::task::AbortHandle;
 
 use access::Guard;
 use adjustable::{Adjustable, LATENCY_THRESHOLD};
+use memory::Memory;
 use roster::Roster;
 use settings::{Member, Settings};
 use slowlog::SlowLog;
@@ -35,6 +40,9 @@ use strangers::Strangers;
 
 /// Maximum number of bytes of one read. All connections share one buffer of this size.
 const READ: usize = 64 << 10;
+
+/// Bytes that a connection may hold without a look at the others.
+pub const LITTLE: usize = 16 << 10;
 
 /// Pause after a connection could not be accepted, for example because no file descriptor is free.
 pub const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
@@ -58,6 +66,9 @@ pub struct RedisServer {
     connected: Cell<usize>,
     pub(crate) waiting: Cell<usize>,
     pub(crate) unsent: Cell<usize>,
+    /// Size of the requests and replies that all connections hold, in bytes.
+    held: Cell<usize>,
+    pub(crate) memory: Memory,
     last_id: Cell<u64>,
     refused: Cell<u64>,
     pub(crate) strangers: Strangers,
@@ -88,6 +99,8 @@ impl RedisServer {
             connected: Cell::new(0),
             waiting: Cell::new(0),
             unsent: Cell::new(0),
+            held: Cell::new(0),
+            memory: Memory::default(),
             last_id: Cell::new(0),
             refused: Cell::new(0),
             strangers: Strangers::default(),
@@ -96,6 +109,47 @@ impl RedisServer {
             stopping: Cell::new(false),
             stop: Notify::new(),
             buffer: RefCell::new(vec![0; READ].into_boxed_slice()),
+        }
+    }
+
+    /// Tells the server its node's memory, and what the configuration says of the limit.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn on_host(mut self, host: Host) -> RedisServer {
+        self.memory.host = Some(host);
+        self
+    }
+
+    /// Returns the warning of a store that is nearly full.
+    #[doc(hidden)]
+    pub fn memory_trouble(&self) -> Option<Trouble> {
+        self.memory.trouble((self.settings.clock)())
+    }
+
+    /// Returns the limits of the data and of the clients' buffers.
+    #[doc(hidden)]
+    pub fn memory_limits(&self) -> [Limit; 2] {
+        self.memory.limits(self.held.get())
+    }
+
+    /// Disconnects the clients that hold most, until all but one fit into their memory together. So
+    /// a single client can have the longest request or reply.
+    fn shed(&self) {
+        let mut clients = self.roster.all();
+        clients.sort_by_key(|client| (!client.no_evict.get(), client.holding.get().bytes()));
+        let mut held: usize = clients.iter().map(|client| client.holding.get().bytes()).sum();
+        while let Some(largest) = clients.pop() {
+            let bytes = largest.holding.get().bytes();
+            held -= bytes;
+            if held <= self.memory.for_clients() {
+                return;
+            }
+            log::warn!(
+                "disconnected {}, which held {bytes} bytes: the clients' buffers are full",
+                largest.address
+            );
+            self.count_refused();
+            self.roster.remove(largest.id).inspect(AbortHandle::abort);
         }
     }
 
@@ -233,7 +287,7 @@ impl RedisServer {
         self.statistics.borrow_mut().connections += 1;
         self.connected.set(self.connected.get() + 1);
         self.last_id.set(self.last_id.get() + 1);
-        Some(Place { server: Rc::clone(self), id: self.last_id.get() })
+        Some(Place { server: Rc::clone(self), id: self.last_id.get(), held: Cell::new(0) })
     }
 }
 
@@ -241,10 +295,23 @@ impl RedisServer {
 pub struct Place {
     pub server: Rc<RedisServer>,
     pub id: u64,
+    held: Cell<usize>,
+}
+
+impl Place {
+    /// Notes how many bytes of requests and replies the connection holds.
+    pub fn hold(&self, bytes: usize) {
+        let (server, before) = (&self.server, self.held.replace(bytes));
+        server.held.update(|all| all + bytes - before);
+        if bytes > before.max(LITTLE) && server.held.get() - bytes > server.memory.for_clients() {
+            server.shed();
+        }
+    }
 }
 
 impl Drop for Place {
     fn drop(&mut self) {
+        self.hold(0);
         self.server.roster.remove(self.id);
         self.server.connected.set(self.server.connected.get() - 1);
     }

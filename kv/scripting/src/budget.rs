@@ -1,9 +1,10 @@
-//! The limit of a run, in steps. An instruction is a step; other work and memory have prices in
-//! steps. Memory is paid for when it is asked for, so neither garbage nor the allocator has a say.
+//! The limits of a run. An instruction is a step; other work has prices in steps. At level 9 memory
+//! has a price in steps, too. From level 10 on Lua itself counts work and memory (the package
+//! `lua`). Memory counts when it is asked for, so neither garbage nor the allocator has a say.
 
 use std::cell::Cell;
 
-/// Maximum number of steps in one run.
+/// Maximum number of steps in one run at level 9.
 pub const MAX_STEPS: u32 = 1 << 23;
 
 /// Number of bytes that are copied or allocated for one step.
@@ -15,33 +16,61 @@ pub(crate) const VALUE: usize = 12;
 /// The price of printing a number that is no integer.
 pub(crate) const FRACTION: usize = 80;
 
-/// The steps that a run has left.
+/// What a run has left.
 #[derive(Debug, Default)]
-pub struct Budget(Cell<i64>);
+pub struct Budget {
+    steps: Cell<i64>,
+    /// The limit of memory in bytes; `None` at level 9.
+    bytes: Cell<Option<usize>>,
+    lacks_memory: Cell<bool>,
+}
 
-/// A run has asked for more steps than it had.
+/// A run has asked for more than it had.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Exhausted;
 
 impl Budget {
-    /// Creates a budget of `steps` steps.
+    /// Creates a budget for a run by the rules of level 9.
     pub fn new(steps: u32) -> Budget {
-        Budget(Cell::new(steps.into()))
+        Budget { steps: Cell::new(steps.into()), ..Budget::default() }
+    }
+
+    /// Creates a budget for a run by the rules of level 10.
+    pub fn metered(steps: u32, bytes: usize) -> Budget {
+        Budget { bytes: Cell::new(Some(bytes)), ..Budget::new(steps) }
     }
 
     /// Number of steps that are left.
     pub fn left(&self) -> u32 {
-        u32::try_from(self.0.get()).unwrap_or(0)
+        u32::try_from(self.steps.get()).unwrap_or(0)
     }
 
-    /// Takes steps.
+    /// Takes steps, and those that Lua has counted. Only during a run.
     ///
     /// # Errors
-    /// If too few are left, and ever after.
+    /// If too few are left or the run has too much memory, and ever after.
     pub fn spend(&self, steps: usize) -> Result<(), Exhausted> {
-        let left = self.0.get().saturating_sub_unsigned(steps as u64);
-        self.0.set(left);
-        if left < 0 { Err(Exhausted) } else { Ok(()) }
+        let counted = self.bytes().map_or(0, |_| lua::take_steps());
+        self.steps
+            .update(|left| left.saturating_sub_unsigned(steps.saturating_add(counted) as u64));
+        self.hold(0)
+    }
+
+    /// Ends the run for a reason of the host's, and leaves the steps as they are.
+    ///
+    /// # Errors
+    /// Always.
+    pub fn end(&self) -> Result<(), Exhausted> {
+        self.lacks_memory.set(true);
+        Err(Exhausted)
+    }
+
+    /// Checks that there is memory for a buffer outside of Lua, and for a copy of it.
+    pub(crate) fn hold(&self, buffer: usize) -> Result<(), Exhausted> {
+        if self.bytes().is_some_and(|most| buffer > most / 2 || lua::bytes() + 2 * buffer > most) {
+            self.lacks_memory.set(true);
+        }
+        if self.is_exhausted() { Err(Exhausted) } else { Ok(()) }
     }
 
     /// Pays for the bytes of a string that is made, copied or searched.
@@ -52,11 +81,22 @@ impl Budget {
         self.spend(VALUE + bytes / BYTES_A_STEP)
     }
 
+    /// The limit of memory in bytes; `None` at level 9.
+    pub(crate) fn bytes(&self) -> Option<usize> {
+        self.bytes.get()
+    }
+
+    pub(crate) fn lacks_memory(&self) -> bool {
+        self.lacks_memory.get()
+    }
+
     pub(crate) fn is_exhausted(&self) -> bool {
-        self.0.get() < 0
+        self.steps.get() < 0 || self.lacks_memory()
     }
 
     pub(crate) fn adopt(&self, other: &Budget) {
-        self.0.set(other.0.get());
+        self.steps.set(other.steps.get());
+        self.bytes.set(other.bytes());
+        self.lacks_memory.set(other.lacks_memory());
     }
 }

@@ -1,5 +1,6 @@
-//! The price of similar strings. Lua hashes at most 32 bytes of a string, and compares a new one
-//! with all that have its hash. So values that differ only in a counter take quadratic time.
+//! The price of similar strings at level 9. There Lua hashes at most 32 bytes of a string, and
+//! compares a new one with all that have its hash. So values that differ only in a counter take
+//! quadratic time.
 
 use std::collections::{BTreeMap, BTreeSet};
 

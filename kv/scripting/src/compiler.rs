@@ -3,6 +3,7 @@
 use mlua::chunk::ChunkMode;
 use mlua::{Error, Function, Lua};
 
+use super::budget::Budget;
 use super::guards;
 use super::native::{Call, Outcome};
 
@@ -24,13 +25,13 @@ fn branches(source: &[u8]) -> usize {
     words.filter(|word| matches!(*word, b"and" | b"or" | b"elseif" | b"break")).count()
 }
 
-/// The price of compiling, in steps.
+/// Returns the price of compiling a source, in steps.
 pub fn price(source: &[u8]) -> usize {
     1000 + source.len() * 8 + branches(source).min(MAX_BRANCHES).pow(2) / 20
 }
 
 /// Returns the function, which cannot run until it gets an environment with guards, or a message.
-pub fn compile(lua: &Lua, source: &[u8], name: &str) -> Result<Function, String> {
+pub fn compile(lua: &Lua, source: &[u8], name: &str, budget: &Budget) -> Result<Function, String> {
     if source.len() > MAX_SOURCE {
         return Err(format!("source exceeds {} KiB", MAX_SOURCE >> 10));
     }
@@ -46,7 +47,7 @@ pub fn compile(lua: &Lua, source: &[u8], name: &str) -> Result<Function, String>
         Error::SyntaxError { message, .. } => message,
         _ => too_complex(),
     })?;
-    let guarded = guards::insert(&plain.dump(false));
+    let guarded = guards::insert(&plain.dump(false), budget.bytes().is_some());
     guarded.and_then(|code| load(&code, ChunkMode::Binary).ok()).ok_or_else(too_complex)
 }
 
@@ -57,7 +58,7 @@ pub fn loadstring(call: &mut Call) -> Outcome {
     call.budget.spend(4 * price(&source))?;
     let name = call.bytes(usize::from(!call.value(1)?.is_nil()))?;
     let name = String::from_utf8_lossy(&name[..name.len().min(QUOTED)]).replace('\0', " ");
-    match compile(call.lua, &source, &name) {
+    match compile(call.lua, &source, &name, call.budget) {
         Ok(function) => call.push(function),
         Err(message) => call.push(mlua::Nil).and_then(|()| call.push(message)),
     }

@@ -43,10 +43,11 @@ const SCRATCH: u8 = 3;
 /// Number of registers that one step may fill.
 const FREE_REGISTERS: u32 = 8;
 
-/// Returns a dump with guards; `None` if it would exceed what bytecode can express.
-pub fn insert(mut dump: &[u8]) -> Option<Vec<u8>> {
+/// Returns a dump with guards; `None` if it would exceed what bytecode can express. If Lua
+/// `is_metered`, it counts most work and all memory by itself.
+pub fn insert(mut dump: &[u8], is_metered: bool) -> Option<Vec<u8>> {
     let mut out = dump.split_off(..HEADER)?.to_vec();
-    function(&mut dump, &mut out)?;
+    function(&mut dump, is_metered, &mut out)?;
     Some(out)
 }
 
@@ -77,7 +78,7 @@ fn copy_string(rest: &mut &[u8], out: &mut Vec<u8>) -> Option<()> {
 }
 
 /// Rewrites a function with those in it, and returns the number of its upvalues.
-fn function(rest: &mut &[u8], out: &mut Vec<u8>) -> Option<u8> {
+fn function(rest: &mut &[u8], is_metered: bool, out: &mut Vec<u8>) -> Option<u8> {
     copy_string(rest, out)?;
     let first_and_last_line: [u8; 8] = take(rest)?;
     let [upvalues, parameters, variadic, registers] = take(rest)?;
@@ -85,13 +86,13 @@ fn function(rest: &mut &[u8], out: &mut Vec<u8>) -> Option<u8> {
     out.extend([upvalues, parameters, variadic, registers.checked_add(SCRATCH)?]);
 
     let old = take_words(rest)?;
-    let mut code = Code { scratch: registers.into(), ..Code::default() };
+    let mut code = Code { scratch: registers.into(), is_metered, ..Code::default() };
     for _ in 0..take_word(rest)? {
         code.copy_constant(rest)?;
     }
     let mut inner = Vec::new();
     for _ in 0..copy_word(rest, &mut inner)? {
-        code.upvalues.push(function(rest, &mut inner)?);
+        code.upvalues.push(function(rest, is_metered, &mut inner)?);
     }
     let places = code.rewrite(&old)?;
     put_words(&code.words, out);
@@ -152,6 +153,7 @@ struct Code {
     upvalues: Vec<u8>,
     /// The first register that the function does not use.
     scratch: u32,
+    is_metered: bool,
 }
 
 impl Code {
@@ -170,7 +172,9 @@ impl Code {
 
     /// Returns where the guards of each old instruction begin, and then where the code ends.
     fn rewrite(&mut self, old: &[u32]) -> Option<Vec<u32>> {
-        self.charge(self.scratch);
+        if !self.is_metered || self.scratch > 4 * FREE_REGISTERS {
+            self.charge(self.scratch);
+        }
         let (mut places, mut jumps, mut is_data) = (Vec::new(), Vec::new(), false);
         for &word in old {
             places.push(self.words.len() as u32);
@@ -201,6 +205,9 @@ impl Code {
         let [operation, a, b, c] = fields(word);
         match operation {
             SETGLOBAL => self.call("(refuse)", &[], 0),
+            NEWTABLE | CLOSURE | ADD..=UNM | CONCAT | LT | LE | FORPREP if self.is_metered => {}
+            SETTABLE if self.is_metered && b >= CONSTANT => {}
+            TFORLOOP if self.is_metered && c <= FREE_REGISTERS => {}
             SETTABLE => self.call("(key)", &[b], 0),
             NEWTABLE => self.charge(8 + 2 * table_size(b) + 5 * table_size(c)),
             CLOSURE => self.charge(8 + 6 * u32::from(*self.upvalues.get(wide(word) as usize)?)),
@@ -231,7 +238,7 @@ impl Code {
                 self.call("(power)", &[b, c], 1);
                 self.words.push(instruction(MOVE, a, self.scratch, 0));
             }
-            [CONCAT, a, ..] => {
+            [CONCAT, a, ..] if !self.is_metered => {
                 self.words.push(word);
                 self.call("(made)", &[a], 0);
             }

@@ -19,6 +19,11 @@ impl Flags {
         self.0 & 1 != 0
     }
 
+    /// Returns whether `allow-oom` is among them.
+    pub fn ignores_memory_limit(self) -> bool {
+        self.0 & 2 != 0
+    }
+
     /// Their names.
     pub fn names(self) -> impl Iterator<Item = &'static str> {
         (0..FLAGS.len()).filter(move |bit| self.0 & (1 << bit) != 0).map(|bit| FLAGS[bit])

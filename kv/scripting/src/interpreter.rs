@@ -11,9 +11,9 @@ use mlua::{
 
 use super::budget::{BYTES_A_STEP, Budget};
 use super::collisions::LONG;
-use super::native::{Call, Context, FEW, Library, Outcome, Settings};
+use super::native::{Call, Context, FEW, Failure, Library, Outcome, Settings};
 use super::{
-    Definitions, Host, Program, Run, Sha, compiler, header, json, msgpack, numbers, redis,
+    Definitions, Ended, Host, Program, Run, Sha, compiler, header, json, msgpack, numbers, redis,
     registration, replies, strings, structs,
 };
 
@@ -23,6 +23,19 @@ const SANDBOX: &str = concat!(
     include_str!("sandbox/libraries.lua"),
     include_str!("sandbox/run.lua"),
 );
+
+const METERED: &str = include_str!("sandbox/metered.lua");
+
+/// Parts of the errors for what Redis allows more of. A script that ends with one counts as ended
+/// by a limit.
+const OWN_LIMITS: [&str; 6] = [
+    "stack overflow",
+    "excessive nesting",
+    "too many nested data",
+    "Too many nested tables",
+    "pattern too complex",
+    "cannot be the key of a table",
+];
 
 const LIBRARIES: &[(&str, Library)] = &[
     ("string", strings::STRING),
@@ -55,7 +68,7 @@ const GARBAGE: usize = 128 << 10;
 
 /// Maximum size of the compiled programs, and of their sources, in bytes. Beyond it, all are
 /// compiled anew.
-const MAX_KEPT: usize = 64 << 20;
+const MAX_KEPT: usize = 16 << 20;
 
 /// Maximum number of frames that the sandbox puts above a script's own.
 const OWN_FRAMES: usize = 24;
@@ -73,11 +86,14 @@ pub struct Interpreter {
     context: Rc<Context>,
     /// Bytes in use after the last collection.
     kept: usize,
+    /// Whether it follows the rules of level 10.
+    pub is_metered: bool,
     lua: Lua,
 }
 
 impl Interpreter {
-    pub fn new() -> mlua::Result<Interpreter> {
+    /// Lua's meter must be switched as `is_metered` says.
+    pub fn new(is_metered: bool) -> mlua::Result<Interpreter> {
         let lua = Lua::new_with(StdLib::STRING | StdLib::TABLE | StdLib::MATH, LuaOptions::new())?;
         lua.gc_stop();
         let context = Rc::new(Context::default());
@@ -89,9 +105,11 @@ impl Interpreter {
         let payer = Rc::clone(&context);
         let pay = lua
             .create_function(move |_, steps: f64| Ok(payer.budget.spend(steps as usize).is_ok()))?;
+        let (more, long) = if is_metered { (METERED, f64::INFINITY) } else { ("", LONG as f64) };
         let given =
-            (natives, pay, lua.create_function(locate)?, BYTES_A_STEP, FEW, HOOK_PERIOD, LONG);
-        let entry = lua.load(SANDBOX).set_name("=sandbox").call(given)?;
+            (natives, pay, lua.create_function(locate)?, BYTES_A_STEP, FEW, HOOK_PERIOD, long);
+        let sandbox = [SANDBOX, more, "return run"].concat();
+        let entry = lua.load(sandbox).set_name("=sandbox").call(given)?;
         let payer = Rc::clone(&context);
         lua.set_global_hook(
             HookTriggers::new().every_nth_instruction(HOOK_PERIOD),
@@ -106,6 +124,7 @@ impl Interpreter {
             sources: 0,
             context,
             kept: lua.used_memory(),
+            is_metered,
             lua,
         })
     }
@@ -144,7 +163,8 @@ impl Interpreter {
         } else {
             ("@user_script", "script (new function)")
         };
-        let function = compiler::compile(&self.lua, header::split(program.source).1, name)
+        let code = header::split(program.source).1;
+        let function = compiler::compile(&self.lua, code, name, self.budget())
             .map_err(|message| format!("ERR Error compiling {kind}: {message}"))?;
         if let Ok(key) = self.lua.create_registry_value(&function) {
             self.compiled.insert((program.sha, is_library), (program.source.to_vec(), key));
@@ -156,6 +176,7 @@ impl Interpreter {
     /// Returns whether the program succeeded, and its result or the report of its error. A new
     /// coroutine has the same stack and the same count of instructions on every node.
     fn enter(&self, arguments: impl IntoLuaMulti) -> Outcome<(bool, Value)> {
+        self.budget().bytes().into_iter().for_each(lua::begin_run);
         self.budget().spend(HOOK_PERIOD as usize)?;
         let ended = self.lua.create_thread(self.entry.clone())?.resume(arguments)?;
         self.budget().spend(0)?;
@@ -175,22 +196,14 @@ impl Interpreter {
         Err(format!("ERR Error registering functions: {text}"))
     }
 
-    /// Appends the reply, or else a part of it and returns the text of an error.
-    pub fn run(
-        &mut self,
-        run: Run,
-        host: &mut dyn Host,
-        reply: &mut Vec<u8>,
-    ) -> Result<(), String> {
-        let chunk = self.compile(run.program, run.function.is_some())?;
-        let steps = self.budget().left();
-        self.answer(chunk, run, host, reply).map_err(|_| {
-            let limit = if self.budget().is_exhausted() {
-                format!("{steps} steps of work and memory")
-            } else {
-                "nesting".to_owned()
-            };
-            format!("ERR script exceeded its limit of {limit}; what it wrote before stays")
+    /// Appends the reply, or else a part of it and returns why the rest is missing.
+    pub fn run(&mut self, run: Run, host: &mut dyn Host, reply: &mut Vec<u8>) -> Result<(), Ended> {
+        let chunk = self.compile(run.program, run.function.is_some()).map_err(Ended::Invalid)?;
+        self.answer(chunk, run, host, reply).map_err(|failure| match failure {
+            _ if self.budget().lacks_memory() => Ended::Memory,
+            _ if self.budget().is_exhausted() => Ended::Steps,
+            Failure::Reply(text) => Ended::Nesting(String::from_utf8_lossy(&text).into_owned()),
+            _ => Ended::Nesting("ERR script exceeded its limit of nesting".into()),
         })
     }
 
@@ -225,6 +238,10 @@ impl Interpreter {
             text.extend([b" script: ", name, b", on ", &place, b"."].concat());
         }
         self.budget().spend_bytes(text.len())?;
+        let names = |limit: &&str| text.windows(limit.len()).any(|part| part == limit.as_bytes());
+        if self.is_metered && OWN_LIMITS.iter().any(names) {
+            return Err(Failure::Reply(text));
+        }
         replies::put_line(b'-', &text, reply);
         Ok(())
     }

@@ -5,7 +5,7 @@
 //! Where a script runs out of steps is replicated state. So a change of any price, or of the code
 //! in `sandbox`, whose instructions count too, changes what a log entry does.
 //!
-//! - `budget`, `collisions`: the one limit of time and memory; `header`: a program's first line;
+//! - `budget`, `collisions`: the limits of time and memory; `header`: a program's first line;
 //! - `compiler`, `guards`: source to bytecode, with checks before some instructions;
 //! - `interpreter`: the Lua state; `sandbox/*.lua`: all that scripts see of it;
 //! - `native`: functions in Rust that scripts call, namely those of `redis`, `registration`,
@@ -36,6 +36,7 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 
 pub use budget::{Budget, Exhausted, MAX_STEPS};
+pub use compiler::price as price_of_compiling;
 pub use header::{Flags, library_name, script_flags};
 use interpreter::Interpreter;
 pub use numbers::print_exactly;
@@ -93,6 +94,20 @@ pub struct Run<'a> {
     pub seed: u64,
 }
 
+/// The reason why a run has no reply.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Ended {
+    /// The program does not compile. Has the text of the error.
+    Invalid(String),
+    /// It has used up its steps.
+    Steps,
+    /// It has asked for too much memory, or the host has ended it.
+    Memory,
+    /// It has nested calls or values too deeply, or met another limit that Redis does not have. Has
+    /// the text of the error.
+    Nesting(String),
+}
+
 /// A function that a library registers.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Definition {
@@ -113,12 +128,12 @@ pub type Definitions = BTreeMap<String, Definition>;
 pub struct Engine(RefCell<Option<Box<Interpreter>>>);
 
 impl Engine {
-    /// Compiles a script.
+    /// Compiles a script by the rules of `budget`, and takes nothing from that.
     ///
     /// # Errors
     /// The text of the error reply.
-    pub fn check(&self, script: Program) -> Result<(), String> {
-        self.with(&Budget::new(0), |interpreter| interpreter.check(script))
+    pub fn check(&self, script: Program, budget: &Budget) -> Result<(), String> {
+        self.with(budget, |interpreter| interpreter.check(script))
     }
 
     /// Returns the functions that a library registers.
@@ -129,20 +144,31 @@ impl Engine {
         self.with(budget, |interpreter| interpreter.define(library))
     }
 
-    /// Runs a script or a function, and appends one reply, encoded like those of the host.
-    pub fn run(&self, run: Run, host: &mut dyn Host, budget: &Budget, reply: &mut Vec<u8>) {
-        let begin = reply.len();
-        if let Err(text) = self.with(budget, |interpreter| interpreter.run(run, host, reply)) {
-            reply.truncate(begin);
-            replies::put_line(b'-', text.as_bytes(), reply);
-        }
+    /// Runs a script or a function, and appends one reply, encoded like those of the host. That may
+    /// be an error that the script has raised.
+    ///
+    /// # Errors
+    /// If the script did not get to its end; then a part of a reply may be appended.
+    pub fn run(
+        &self,
+        run: Run,
+        host: &mut dyn Host,
+        budget: &Budget,
+        reply: &mut Vec<u8>,
+    ) -> Result<(), Ended> {
+        self.with(budget, |interpreter| interpreter.run(run, host, reply))
     }
 
     fn with<T>(&self, budget: &Budget, act: impl FnOnce(&mut Interpreter) -> T) -> T {
-        let new = || Box::new(Interpreter::new().expect("the sandbox is valid Lua"));
-        let mut interpreter = self.0.take().unwrap_or_else(new); // a panic drops it
+        let is_metered = budget.bytes().is_some();
+        let kept = self.0.take().filter(|kept| kept.is_metered == is_metered); // a panic drops it
+        lua::switch(is_metered);
+        let new = || Box::new(Interpreter::new(is_metered).expect("the sandbox is valid Lua"));
+        let mut interpreter = kept.unwrap_or_else(new);
+        lua::switch(is_metered); // making it must not count
         interpreter.budget().adopt(budget);
         let result = act(&mut interpreter);
+        lua::switch(false);
         budget.adopt(interpreter.budget());
         if interpreter.tidy() {
             self.0.replace(Some(interpreter));

@@ -44,6 +44,7 @@ fn pack(call: &mut Call) -> Outcome {
 
 fn put(call: &Call, value: &Value, depth: usize, out: &mut Vec<u8>) -> Outcome {
     call.budget.spend(VALUE)?;
+    call.budget.hold(out.len())?;
     match value {
         Value::Boolean(yes) => out.push(if *yes { TRUE } else { FALSE }),
         Value::String(string) => {

@@ -79,6 +79,8 @@ pub struct Settings {
     pub random: u64,
     pub json: json::Options,
     pub definitions: Definitions,
+    /// Size of the definitions, in bytes.
+    pub defined: usize,
     pub collisions: RefCell<Collisions>,
 }
 
@@ -86,7 +88,7 @@ impl Settings {
     /// Makes a string, and pays for Lua's search for an equal one.
     pub fn intern(&self, lua: &Lua, budget: &Budget, bytes: &[u8]) -> Outcome<Value> {
         let string = lua.create_string(bytes)?;
-        if bytes.len() >= LONG {
+        if bytes.len() >= LONG && budget.bytes().is_none() {
             budget.spend(self.collisions.borrow_mut().price(&string.as_bytes()))?;
         }
         Ok(Value::String(string))
@@ -270,6 +272,7 @@ impl Call<'_> {
     /// Appends bytes to a string that is being made.
     pub fn append(&self, out: &mut Vec<u8>, bytes: &[u8]) -> Outcome {
         self.budget.spend_bytes(bytes.len())?;
+        self.budget.hold(out.len() + bytes.len())?;
         out.extend_from_slice(bytes);
         Ok(())
     }

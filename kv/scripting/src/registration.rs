@@ -37,6 +37,9 @@ pub fn register(call: &mut Call) -> Outcome {
     let callback = callback.ok_or_else(|| missing("callback"))?;
     let name = valid_name(&name).ok_or_else(|| Failure::reply(BAD_NAME))?;
     let key = name.to_ascii_lowercase();
+    call.settings.defined += size_of::<Definition>() + key.len();
+    call.settings.defined += description.as_ref().map_or(0, Vec::len);
+    call.budget.hold(call.settings.defined)?;
     call.push_bytes(key.as_bytes())?;
     match call.settings.definitions.insert(key, Definition { name, description, flags }) {
         Some(_) => Err(Failure::reply("Function already exists in the library")),

@@ -100,13 +100,15 @@ fn take_body<'a>(rest: &mut &'a [u8], length: f64) -> Outcome<&'a [u8]> {
 
 /// Appends the result of a script.
 pub fn write(value: &Value, is_resp3: bool, budget: &Budget, out: &mut Vec<u8>) -> Outcome {
-    Writer { is_resp3, budget, out }.value(value, 0)
+    Writer { is_resp3, budget, begin: out.len(), out }.value(value, 0)
 }
 
 struct Writer<'a> {
     is_resp3: bool,
     budget: &'a Budget,
     out: &'a mut Vec<u8>,
+    /// Where the reply begins in `out`.
+    begin: usize,
 }
 
 impl Writer<'_> {
@@ -129,6 +131,7 @@ impl Writer<'_> {
 
     fn line(&mut self, kind: u8, text: &[u8]) -> Outcome {
         self.budget.spend(VALUE + text.len())?;
+        self.budget.hold(self.out.len() - self.begin)?;
         put_line(kind, text, self.out);
         Ok(())
     }

@@ -12,6 +12,7 @@ pub const STRING: Library = &[("find", find), ("match", first_match), ("rep", re
 
 fn rep(call: &mut Call) -> Outcome {
     let (text, times) = (call.bytes(0)?, call.integer(1)?.max(0) as usize);
+    call.budget.hold(text.len().saturating_mul(times))?;
     call.budget.spend_bytes(text.len().saturating_mul(times))?;
     call.push_bytes(&text.repeat(times))
 }

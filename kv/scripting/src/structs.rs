@@ -97,6 +97,7 @@ fn pack(call: &mut Call) -> Outcome {
     let text = call.bytes(0)?;
     let (mut format, mut out, mut at) = (Format::new(call, &text)?, Vec::new(), 0);
     while let Some(Field { letter, offset, size }) = format.field(out.len())? {
+        call.budget.hold(offset)?;
         out.resize(offset, 0);
         at += usize::from(letter != b'x');
         match letter {

@@ -3,9 +3,16 @@
 
 pub mod database;
 pub mod draws;
+pub mod eviction;
+pub mod journal;
+pub mod limits;
+pub mod meter;
 pub mod pair;
+pub mod reads;
 pub mod removals;
 pub mod store;
+pub mod touches;
 pub mod typed;
+pub mod undo;
 pub mod view;
 pub mod work;

@@ -7,11 +7,13 @@
 //! 1. `protocol`: requests, replies and errors as bytes;
 //! 2. `memory`: the hash table, the tree and the other structures that hold data;
 //! 3. `types`: what a key can hold, and the forms of each type in snapshots and in `DUMP`;
-//! 4. [`users`] and `scripts`: the replicated state besides the keys;
+//! 4. [`users`], `scripts` and `capacity`: the replicated state besides the keys;
 //! 5. `keyspace`: the [`Store`], and the ways to read and change its keys;
 //! 6. [`commands`]: a row and a handler for each command;
 //! 7. `state_machine`: entries, queries and snapshots.
 
+#[doc(hidden)]
+pub mod capacity;
 pub mod commands;
 mod keyspace;
 mod memory;
@@ -21,10 +23,14 @@ mod state_machine;
 mod types;
 pub mod users;
 
+#[doc(hidden)]
+pub use keyspace::meter::BATCH_IS_SPENT;
 pub use keyspace::store::{EXPIRED_AN_ENTRY, Store};
 pub use memory::table;
 pub use protocol::limits::{MAX_REPLY, MAX_VALUE};
 pub use protocol::{arguments, categories, glob, reply, scope};
+#[doc(hidden)]
+pub use state_machine::upkeep;
 pub use state_machine::{dump, transactions};
 
 /// The numbered databases.

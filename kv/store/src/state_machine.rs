@@ -5,15 +5,17 @@ mod prefetch;
 mod requests;
 mod snapshot;
 pub mod transactions;
+pub mod upkeep;
 
 use machine::{Applied, Chunks, StateMachine, Unreadable};
 use messages::{Level, LogTime};
 
 use crate::commands::{databases, table};
-use crate::keyspace::store::{Draws, Store};
+use crate::keyspace::store::{Draws, EXPIRED_AN_ENTRY, Store};
 use crate::keyspace::view::View;
 use crate::memory::hasher;
 use crate::protocol::arguments::Arguments;
+use crate::protocol::reply;
 use crate::protocol::scope::Scope;
 use crate::state_machine::snapshot::StoreChunks;
 use crate::state_machine::transactions::Transaction;
@@ -27,14 +29,14 @@ impl StateMachine for Store {
         self.scope = scope;
         self.draws = Draws::default();
         owner::put(scope, &self.users, reply);
-        match Transaction::of(&request) {
+        self.metered(reply, |store, reply| match Transaction::of(&request) {
             Some(transaction) => {
-                self.scripts.allowance.is_in_transaction = true;
-                transaction.apply(self, reply);
-                self.scripts.allowance.is_in_transaction = false;
+                store.scripts.allowance.is_in_transaction = true;
+                transaction.apply(store, reply);
+                store.scripts.allowance.is_in_transaction = false;
             }
-            None => self.execute(request, reply),
-        }
+            None => store.execute(request, reply),
+        });
         self.scope = Scope::default();
     }
 
@@ -71,9 +73,11 @@ impl StateMachine for Store {
     fn advance(&mut self, at: Applied) {
         self.now.time = at.time;
         self.agree_on_hasher(at);
-        self.remove_due();
+        self.remove_due(if self.is_metered() { 8 * EXPIRED_AN_ENTRY } else { EXPIRED_AN_ENTRY });
+        self.evict_some();
         self.follow_wall();
         self.scripts.allowance.begin_entry();
+        self.of_entry.begin_batch();
     }
 
     fn on_wall_time(&mut self, at: Applied, wall: u64) {
@@ -82,11 +86,11 @@ impl StateMachine for Store {
     }
 
     fn next_due(&self) -> Option<LogTime> {
-        self.first_deadline().map(|(deadline, ..)| deadline.over_at(self.now))
+        if self.must_evict() { Some(self.now.time) } else { self.next_expiry() }
     }
 
     fn is_due(&self, query: &[u8], now: LogTime) -> bool {
-        let due = self.next_due().is_some_and(|due| due <= now) && !mirror::is_question(query);
+        let due = self.next_expiry().is_some_and(|due| due <= now) && !mirror::is_question(query);
         let now = self.now.at(now);
         due && table::keys_of(query).is_none_or(|mut keys| {
             let scope = Scope::take(&mut Arguments::again(query)).unwrap_or_default();
@@ -113,7 +117,8 @@ impl StateMachine for Store {
         let pairs = databases.chain(self.hasher.replicated_seed()).fold(0, u64::wrapping_add);
         let pairs = pairs.wrapping_add(self.users.digest());
         let all = hasher::fold(pairs.wrapping_add(self.removals.digest()), self.revision);
-        let all = all.wrapping_add(self.scripts.digest());
+        let capacity = self.capacity_chunk().map_or(0, |chunk| hasher::hash_key(&chunk));
+        let all = all.wrapping_add(self.scripts.digest()).wrapping_add(capacity);
         match (self.now.ahead.unwrap_or(0), self.logged_ahead) {
             (0, 0) => all,
             (ahead, told) => hasher::fold(hasher::fold(all, ahead as u64), told as u64),
@@ -122,6 +127,31 @@ impl StateMachine for Store {
 }
 
 impl Store {
+    fn next_expiry(&self) -> Option<LogTime> {
+        self.first_deadline().map(|(deadline, ..)| deadline.over_at(self.now))
+    }
+
+    /// Runs a request of an entry within the entry's limits, and then makes up for what it has
+    /// added: by removing more expired keys than it gave deadlines, and by evicting.
+    #[inline]
+    fn metered(&mut self, reply: &mut Vec<u8>, run: impl FnOnce(&mut Store, &mut Vec<u8>)) {
+        if !self.is_metered() {
+            return run(self, reply);
+        }
+        let begin = reply.len();
+        (self.is_applying, self.deadlines_set) = (true, 0);
+        self.used_before = if self.can_evict() { self.used() } else { 0 };
+        match self.view().check_batch() {
+            Ok(()) => run(self, reply),
+            Err(refusal) => reply::error_bytes(reply, refusal.text()),
+        }
+        self.remove_due(2 * self.deadlines_set);
+        self.evict_added();
+        self.review_reads();
+        self.of_entry.end_request(reply.len() - begin);
+        self.is_applying = false;
+    }
+
     /// Shows this node's server the users as they will be if a command of the log is applied.
     fn presume(&self, (scope, request): (Scope, Arguments)) {
         if request.behind_name(b"acl").is_some() {
@@ -134,8 +164,22 @@ impl Store {
 }
 
 impl View<'_> {
-    /// Answers a query.
+    /// Answers a query within the limits of its batch, which begins with an empty buffer.
+    #[inline]
     fn ask(self, query: &[u8], reply: &mut Vec<u8>) {
+        let (begin, meter) = (reply.len(), &self.store.of_queries);
+        if begin == 0 {
+            meter.begin_batch();
+        }
+        match self.check_batch() {
+            Ok(()) => self.answer(query, reply),
+            Err(refusal) => reply::error_bytes(reply, refusal.text()),
+        }
+        meter.end_request(reply.len() - begin);
+    }
+
+    #[inline]
+    fn answer(self, query: &[u8], reply: &mut Vec<u8>) {
         let Some((scope, request)) = self.store.decode(query, reply) else { return };
         let view = View { scope, ..self };
         if let Some(transaction) = Transaction::of(&request) {
@@ -146,6 +190,10 @@ impl View<'_> {
             mirror::answer(&self.store.users, version, reply);
         } else if query == databases::KEYSPACE {
             databases::put_keyspace(self.store, reply);
+        } else if query == upkeep::GAUGE {
+            upkeep::put_gauge(self.store, reply);
+        } else if query == upkeep::READS {
+            upkeep::put_reads(self.store, reply);
         } else {
             view.execute(request, reply);
         }

@@ -291,6 +291,7 @@ where
     let log = Options::default();
     let seed = servers::node::creation::seed();
     creation::remake_if_empty(&config.data, identity, &log, seed).map_err(StartError::Storage)?;
+    let usual = servers::group::server::Settings::default();
     let settings = NodeSettings {
         folder: config.data,
         is_older: false,
@@ -304,8 +305,10 @@ where
         },
         client_timeout: config.timeout.into(),
         waiting_bytes: WAITING_BYTES,
-        snapshot_bytes: servers::group::server::Settings::default().snapshot_bytes,
-        snapshot_rate: servers::group::server::Settings::default().snapshot_rate,
+        max_busy: usual.max_busy,
+        snapshot_bytes: usual.snapshot_bytes,
+        log_bytes: usual.log_bytes,
+        snapshot_rate: usual.snapshot_rate,
         on_leadership: Box::new(|_| {}),
     };
     servers::node::start::Node::start(settings, machine, |mailbox: Mailbox| async move {

@@ -1,6 +1,7 @@
 //! The program `raft`. Parses the command line, runs a subcommand, and turns its result into an
 //! exit code and, after an error, one line on stderr.
 
+mod allowance;
 mod commands;
 mod options;
 mod trimming;

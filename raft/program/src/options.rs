@@ -2,6 +2,7 @@
 //! and does no work.
 
 mod member;
+mod until;
 
 use std::ffi::OsString;
 use std::path::PathBuf;
@@ -16,6 +17,7 @@ use structopt::StructOpt;
 use structopt::clap::AppSettings;
 
 pub use self::member::{Change, Member, MemberList, MemberMove};
+pub use self::until::Until;
 
 /// A replicated, fault-tolerant key-value store that any Redis client can use
 #[derive(Debug, StructOpt)]
@@ -340,7 +342,10 @@ pub struct Recover {
     /// Addresses for clients, one for each node; peers use each port + 10000
     #[structopt(long, value_name = "HOST:PORT,...", required_unless = "plan")]
     pub members: Vec<String>,
-    /// Shows what each node has, and creates nothing
+    /// Keeps the log only up to this entry (41@3, 41) or time (2027-01-31T14:05:00Z)
+    #[structopt(long, value_name = "POSITION|TIME")]
+    pub until: Option<Until>,
+    /// Shows what each node has and how far back it reaches, and creates nothing
     #[structopt(long)]
     pub plan: bool,
     /// Transport between the nodes: zeromq or tcp [default: zeromq]
@@ -442,6 +447,9 @@ pub struct Inspect {
     /// Data folder of the node
     #[structopt(value_name = "DIR", parse(from_os_str))]
     pub folder: PathBuf,
+    /// Shows the time of each entry
+    #[structopt(long)]
+    pub times: bool,
 }
 
 /// Parses a port for clients. The port for peers, 10000 above it, must exist, too. A comma may

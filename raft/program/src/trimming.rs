@@ -1,9 +1,11 @@
 //! Gives free memory back to the kernel once writes have calmed down. mimalloc does that only while
 //! it is used, so a node that was filled and is then idle would keep the memory of its former log.
 
+use std::future::poll_fn;
 use std::time::Duration;
 
 use messages::LogPosition;
+use servers::machine::disposal;
 use servers::node::mailbox::Mailbox;
 
 /// Time between two looks at the log.
@@ -22,7 +24,17 @@ pub async fn trim_when_calm(mailbox: Mailbox) {
         (base, bytes) = (status.log_base, status.log_bytes);
         if is_calm && trimmed != base {
             trimmed = base;
-            allocator::trim();
+            allocator::collect(true);
         }
+    }
+}
+
+/// Takes back what the thread for large values frees, a little at a time. mimalloc visits each such
+/// block on the node's thread, and would hold a request up for all of them.
+pub async fn collect_in_steps() {
+    loop {
+        poll_fn(disposal::poll_at_work).await;
+        tokio::time::sleep(Duration::from_millis(1)).await;
+        allocator::collect(false);
     }
 }

@@ -1,5 +1,8 @@
 //! The state machine that a user provides. It must never know of terms, votes or peers.
 
+#[doc(hidden)]
+pub mod disposal;
+
 use messages::{Level, LogIndex, LogTime};
 
 /// Number of different places that [`Applied::revision`] can tell apart in an entry; the maximum

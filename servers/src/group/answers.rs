@@ -12,6 +12,7 @@ use states::{Micros, Time};
 use crate::group::api::Outcome;
 use crate::group::forward::SILENT_HEARTBEATS;
 use crate::group::requests::PeerCopy;
+use crate::group::settings::Settings;
 
 /// Maximum size of replies in one frame, in bytes, for a node of an older version, which accepts no
 /// parts.
@@ -22,14 +23,15 @@ const MOST_IN_ONE_FRAME: usize = 7 << 20;
 const AT_ONCE: usize = 16;
 
 /// Size of all replies under way, in bytes, above which no more batches of other nodes are
-/// accepted.
-const MOST_BYTES: usize = 256 << 20;
+/// accepted, if the node has the memory for so many.
+const MOST_BYTES: u64 = 256 << 20;
 
 /// All long replies under way.
 #[derive(Debug)]
 pub struct Answers {
     nodes: BTreeMap<NodeId, ToNode>,
     bytes: usize,
+    most_bytes: usize,
     /// Maximum size of a part, in bytes.
     part: usize,
     /// Time until a part is sent again. It doubles with each repetition.
@@ -63,9 +65,11 @@ struct Answer {
 }
 
 impl Answers {
-    pub fn new(part: usize, heartbeat: Micros, timeout: Micros) -> Answers {
+    pub fn new(settings: &Settings, heartbeat: Micros) -> Answers {
+        let (part, timeout) = (settings.reply_part, settings.client_timeout);
+        let most_bytes = settings.log_bytes.min(MOST_BYTES) as usize;
         let patience = Micros(SILENT_HEARTBEATS * heartbeat.0);
-        Answers { nodes: BTreeMap::new(), bytes: 0, part, patience, timeout }
+        Answers { nodes: BTreeMap::new(), bytes: 0, most_bytes, part, patience, timeout }
     }
 
     /// Returns the reply to another node's batch that leaves in one frame. There is none if it is
@@ -98,8 +102,12 @@ impl Answers {
         }
     }
 
-    /// Adds an outcome for the node that sent `copy`.
+    /// Adds an outcome for the node that sent `copy`, if there is room. Else that node asks again,
+    /// or has the outcome from its own log.
     pub fn add(&mut self, copy: PeerCopy, outcome: &ForwardOutcome, now: Time) {
+        if self.is_full() {
+            return;
+        }
         let mut bytes = Vec::with_capacity(outcome.size() + 64);
         wire::encode(outcome, &mut bytes);
         let node = self.nodes.entry(copy.node).or_default();
@@ -186,7 +194,7 @@ impl Answers {
 
     /// Returns whether no more replies can be accepted.
     pub fn is_full(&self) -> bool {
-        self.bytes > MOST_BYTES
+        self.bytes > self.most_bytes
     }
 }
 

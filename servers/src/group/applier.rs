@@ -16,13 +16,17 @@ use messages::{
     Boot, Entry, Item, Level, LogIndex, LogPosition, LogTime, NodeId, Operation, Origin, Payload,
     SessionId, SnapshotMeta, Term, split_origin,
 };
-use states::{Log, RequestId};
+use states::{Log, Micros, RequestId};
 
 use self::replies::Replies;
+use crate::group::overtime::Overtime;
 use crate::group::requests::{Request, Requests};
 use crate::group::sessions::Sessions;
 use crate::group::snapshots::{Marked, Replicated};
 use crate::machine::{Applied, Chunks, MAX_PREFETCH, StateMachine};
+
+/// Size of the replies after which a turn ends, in bytes, so that they leave before more are made.
+const REPLIES_A_TURN: usize = 4 << 20;
 
 /// Result of a request that waited here.
 #[derive(Debug, PartialEq, Eq)]
@@ -83,12 +87,17 @@ pub struct Applier<M> {
     /// The node and its start, by which it knows its clients' batches in the log.
     own: Option<(NodeId, Boot)>,
     machine: M,
+    /// The machine that a snapshot has replaced, until the driver takes it.
+    pub(super) replaced: Option<M>,
     sessions: Sessions,
     /// Level of the log up to `applied`, or of the entry after it once that was begun.
     level: Level,
     applied: LogIndex,
     /// Size of the entries applied since the last snapshot, in bytes.
     logged: u64,
+    /// The time that they have taken, as far as the driver has told it.
+    worked: Micros,
+    overtime: Overtime,
     progress: Option<Progress>,
     /// Proposals by position, index first, so that those at one index are found together. There can
     /// be two: one whose entry this node has lost, and one that it appended there in a later term.
@@ -121,10 +130,13 @@ impl<M: StateMachine> Applier<M> {
         Applier {
             own: None,
             machine,
+            replaced: None,
             sessions,
             level: snapshot.map_or(Level::FIRST, |meta| meta.level),
             applied: snapshot.map_or(LogIndex(0), |meta| meta.position.index),
             logged: 0,
+            worked: Micros(0),
+            overtime: Overtime::default(),
             progress: None,
             proposals: BTreeMap::new(),
             reads: BTreeMap::new(),
@@ -170,13 +182,39 @@ impl<M: StateMachine> Applier<M> {
         self.logged
     }
 
+    /// Returns the time that these entries have taken.
+    pub fn worked(&self) -> Micros {
+        self.worked
+    }
+
+    /// Adds to that time.
+    pub fn note_work(&mut self, took: Micros) {
+        self.worked.0 += took.0;
+    }
+
+    /// Returns the flag that ends a turn.
+    pub fn overtime(&self) -> &Overtime {
+        &self.overtime
+    }
+
+    /// Begins a turn.
+    pub fn begin_turn(&mut self) {
+        self.overtime.lower();
+        self.replies.taken = 0;
+    }
+
+    /// Returns whether this turn has taken its time, or has made its replies.
+    pub fn has_done_enough(&self) -> bool {
+        self.overtime.is_raised() || self.replies.taken > REPLIES_A_TURN
+    }
+
     /// Returns a copy of state machine and sessions as they are after `applied`, or `None` in the
     /// middle of an entry.
     pub fn snapshot(&mut self) -> Option<Box<dyn Chunks>> {
         if self.progress.is_some() {
             return None;
         }
-        self.logged = 0;
+        (self.logged, self.worked) = (0, Micros(0));
         Some(Box::new(Marked::new(self.sessions.snapshot(), self.machine.snapshot())))
     }
 
@@ -185,9 +223,10 @@ impl<M: StateMachine> Applier<M> {
     pub fn install(&mut self, restored: Replicated<M>, meta: &SnapshotMeta) -> Vec<RequestId> {
         let applied = meta.position.index;
         assert!(applied > self.applied, "installing never moves applied back");
-        (self.machine, self.sessions) = restored;
+        self.sessions = restored.1;
+        self.replaced = Some(std::mem::replace(&mut self.machine, restored.0));
         (self.applied, self.level) = (applied, meta.level);
-        self.logged = 0;
+        (self.logged, self.worked) = (0, Micros(0));
         self.progress = None;
         self.prefetched = 0;
         self.replies.clear();
@@ -234,7 +273,7 @@ impl<M: StateMachine> Applier<M> {
     }
 
     /// Applies entries up to `commit` and runs the reads that are ready. Stops after about `budget`
-    /// operations, even inside an entry, so that heartbeats never wait for the state machine.
+    /// operations, or after one if the turn has done enough, even inside an entry.
     /// `requests` has the operations of all requests that wait here. `now` is the present log time,
     /// if this node knows it.
     pub fn apply(
@@ -247,7 +286,7 @@ impl<M: StateMachine> Applier<M> {
     ) -> Vec<Finished> {
         let mut finished = Vec::new();
         let mut left = budget;
-        while left > 0 {
+        while left == budget || (left > 0 && !self.has_done_enough()) {
             if self.run_read(log, requests, &mut left, now, &mut finished) {
                 continue;
             }
@@ -343,6 +382,9 @@ impl<M: StateMachine> Applier<M> {
                 (Some(_), Some(_)) => self.replies.cut(),
                 (Some(_), None) => {} // an item without a command: likewise
                 (None, _) => self.replies.clear(),
+            }
+            if self.overtime.is_raised() {
+                *left = 0;
             }
         }
     }

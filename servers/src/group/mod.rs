@@ -27,6 +27,7 @@ mod introductions;
 pub mod levels;
 pub mod orders;
 pub mod outbox;
+pub mod overtime;
 mod peers;
 mod proposals;
 mod read_index;

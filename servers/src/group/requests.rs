@@ -304,6 +304,14 @@ impl Requests {
         if request.writes { request.first.get_or_insert(copy).number } else { copy.number }
     }
 
+    /// Lets a request wait at least until this time.
+    pub fn put_off(&mut self, id: RequestId, expires: Time) {
+        let request = self.waiting_mut(id);
+        request.expires = request.expires.max(expires);
+        let stage = request.stage.clone();
+        self.set(id, stage);
+    }
+
     /// Extends the deadlines of a request when a part of its reply has arrived.
     pub fn prolong(&mut self, id: RequestId, repeat: Time, expires: Time) {
         let request = self.waiting_mut(id);

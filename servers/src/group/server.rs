@@ -5,6 +5,7 @@
 //! outbox; the same events always lead to the same outbox. Must never take a decision of the
 //! protocol: elections, votes and commitment are up to the state.
 
+mod busy;
 mod requests;
 mod snapshots;
 pub mod status;
@@ -85,6 +86,8 @@ pub struct Server<M> {
     log_time: Option<LogTime>,
     /// Number of queries that may still run in this turn before its messages leave.
     reads_left: usize,
+    /// Time until which no request times out, because this node or another was busy just before.
+    patient_until: Time,
     /// The node will stop, and no longer leads if another can.
     retiring: bool,
     stopping: bool,
@@ -103,8 +106,7 @@ impl<M: StateMachine> Server<M> {
         wall: WallTime,
     ) -> Server<M> {
         let newest = replica.snapshot().map(|meta| (meta.clone(), snapshot_size));
-        let snapshots =
-            Snapshots::new(newest, settings.snapshot_bytes, replica.config.pinned_bytes);
+        let snapshots = Snapshots::new(newest, &settings, replica.config.pinned_bytes);
         replica.config.pinned_bytes = snapshots.log_limit();
         let (heartbeat, timeout) = (replica.config.heartbeat, settings.client_timeout);
         Server {
@@ -116,7 +118,7 @@ impl<M: StateMachine> Server<M> {
             snapshots,
             sending: Sending::new(settings.snapshot_part, settings.snapshot_rate),
             receiving: Receiving::new(),
-            answers: Answers::new(settings.reply_part, heartbeat, timeout),
+            answers: Answers::new(&settings, heartbeat),
             peers: Peers::default(),
             introductions: Introductions::new(settings.boot, settings.lineage.clone(), &replica),
             outbox: Outbox::default(),
@@ -126,6 +128,7 @@ impl<M: StateMachine> Server<M> {
             no_ops: NoOps::default(),
             log_time: None,
             reads_left: 0,
+            patient_until: Time(0),
             orders: Orders::default(),
             slow_disk: SlowDisk::default(),
             settings,
@@ -143,6 +146,7 @@ impl<M: StateMachine> Server<M> {
         self.now = self.now.max(now);
         self.raft.begin(self.now, wall);
         self.reads_left = self.settings.apply_budget;
+        self.applier.begin_turn();
         for event in events {
             self.on_event(event);
         }
@@ -313,7 +317,12 @@ impl<M: StateMachine> Server<M> {
             }
             Content::Kept(kept) => self.introductions.on_kept(from, kept),
             Content::Raft { .. } | Content::SnapshotPart(_) if !self.listens_to(from) => {}
-            Content::Raft { term, message } => self.step(Input::Message { from, term, message }),
+            Content::Raft { term, message } => {
+                if message.is_sign_of_life() && term == self.replica().term() {
+                    self.on_busy(from);
+                }
+                self.step(Input::Message { from, term, message });
+            }
             Content::Forward(forward) => self.on_forward(from, boot, forward),
             Content::ForwardReply(reply) => self.on_forward_reply(from, boot, reply),
             Content::ForwardReplyPart(part) => {

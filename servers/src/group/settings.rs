@@ -17,6 +17,8 @@ pub struct Settings {
     pub lineage: Lineage,
     /// Maximum time from the arrival of a batch to its reply.
     pub client_timeout: Micros,
+    /// Maximum time by which that grows while a node is busy.
+    pub max_busy: Micros,
     /// Maximum size of the batches that wait, in bytes. Further ones are refused as `Busy`.
     pub waiting_bytes: usize,
     /// Maximum number of operations that one call of `Server::apply` executes, approximately.
@@ -24,6 +26,10 @@ pub struct Settings {
     /// Growth of the log, in bytes, after which the next snapshot is taken. If the last snapshot is
     /// larger than this, its size counts instead.
     pub snapshot_bytes: u64,
+    /// Memory for the log, in bytes. However large snapshots are, one is due at half of it, and no
+    /// more stays for followers. At twice as much, writes are refused. Long replies to other
+    /// nodes get as much.
+    pub log_bytes: u64,
     /// Maximum rate at which a snapshot is sent, in bytes per second.
     pub snapshot_rate: u64,
     /// Size of one part of a snapshot, in bytes; at least one.
@@ -42,9 +48,11 @@ impl Default for Settings {
             boot: Boot(0),
             lineage: Lineage::default(),
             client_timeout: Micros(2_500_000),
+            max_busy: Micros(10_000_000),
             waiting_bytes: 64 << 20,
             apply_budget: 256,
             snapshot_bytes: 16 << 20,
+            log_bytes: u64::MAX,
             snapshot_rate: 12 << 20,
             snapshot_part: 256 << 10,
             reply_part: 256 << 10,

@@ -14,6 +14,7 @@ use messages::{LogIndex, LogPosition, NodeId, SnapshotMeta, SnapshotPart, Term};
 use states::{Log, Micros, Time};
 
 use crate::group::applier::Applier;
+use crate::group::settings::Settings;
 use crate::machine::{Chunks, StateMachine};
 use crate::storage::Job;
 use crate::storage::snapshot_files::{InPlace, Stored, Taken, Whole};
@@ -30,6 +31,11 @@ const RETRY: Micros = Micros(1_000_000);
 const EARLIER_IN_A_LULL: u64 = 16;
 /// For a snapshot in a lull, the log must have grown by `storage.snapshot` divided by this.
 const LEAST_IN_A_LULL: u64 = 4;
+/// Bytes of the log that a microsecond of applying counts for, since a start repeats that work.
+/// Plain writes take less time for their size.
+const BYTES_A_MICROSECOND: u64 = 8;
+/// Work below this is not worth a snapshot, however small `storage.snapshot` is.
+const LEAST_WORK: Micros = Micros(500_000);
 
 /// Work on snapshots that the driver passes to the snapshot thread.
 pub enum Task {
@@ -117,6 +123,8 @@ pub(crate) struct Snapshots {
     growth: u64,
     /// Configured limit of the log in memory, in bytes.
     pinned_bytes: usize,
+    /// Memory for the log, in bytes. It limits how far these two grow with the snapshots.
+    room: u64,
     lull: Lull,
 }
 
@@ -129,8 +137,13 @@ enum Taking {
 }
 
 impl Snapshots {
-    pub fn new(newest: Option<(SnapshotMeta, u64)>, growth: u64, pinned_bytes: usize) -> Snapshots {
-        Snapshots { newest, growth, pinned_bytes, ..Snapshots::default() }
+    pub fn new(
+        newest: Option<(SnapshotMeta, u64)>,
+        settings: &Settings,
+        pinned_bytes: usize,
+    ) -> Snapshots {
+        let (growth, room) = (settings.snapshot_bytes, settings.log_bytes);
+        Snapshots { newest, growth, pinned_bytes, room, ..Snapshots::default() }
     }
 
     pub fn newest(&self) -> Option<&(SnapshotMeta, u64)> {
@@ -139,7 +152,7 @@ impl Snapshots {
 
     /// Returns the growth of the log after which the next snapshot is taken, in bytes.
     pub fn due_after(&self) -> u64 {
-        self.newest().map_or(0, |(_, size)| *size).max(self.growth)
+        self.newest().map_or(0, |(_, size)| *size).min(self.room / 2).max(self.growth)
     }
 
     /// Returns the growth of the log from which on a snapshot is taken in a lull, in bytes. Else a
@@ -153,7 +166,12 @@ impl Snapshots {
     pub fn log_limit(&self) -> usize {
         let usual = self.growth.max(1);
         let grown = self.pinned_bytes as u128 * u128::from(self.due_after()) / u128::from(usual);
-        usize::try_from(grown).unwrap_or(usize::MAX)
+        usize::try_from(grown.min(self.room.into())).unwrap_or(usize::MAX).max(self.pinned_bytes)
+    }
+
+    /// Returns whether the log may not grow until a snapshot has shortened it.
+    pub fn is_overdue(&self, log: &Log) -> bool {
+        log.bytes() as u64 / 2 > self.room.max(self.pinned_bytes as u64)
     }
 
     /// Requests a snapshot that covers this index. Returns the index, unless there is nothing to
@@ -167,7 +185,8 @@ impl Snapshots {
         std::mem::take(&mut self.found_no_room)
     }
 
-    /// Takes a snapshot if the log has grown enough since the last one, or if one was requested.
+    /// Takes a snapshot if the log has grown enough since the last one, in bytes or in work, or if
+    /// one was requested.
     pub fn take_if_due(
         &mut self,
         now: Time,
@@ -175,9 +194,11 @@ impl Snapshots {
         applier: &mut Applier<impl StateMachine>,
     ) -> Option<Task> {
         let newest = self.newest().map_or(LogPosition::ZERO, |(meta, _)| meta.position);
-        let is_lull = self.lull.note(now, applier.logged(), self.growth);
+        let worked = if applier.worked() < LEAST_WORK { 0 } else { applier.worked().0 };
+        let grown = applier.logged().max(worked * BYTES_A_MICROSECOND);
+        let is_lull = self.lull.note(now, grown, self.growth);
         let due_after = if is_lull { self.due_in_a_lull_after() } else { self.due_after() };
-        let is_due = applier.logged() >= due_after || self.wanted > newest.index;
+        let is_due = grown >= due_after || self.wanted > newest.index;
         if self.taking.is_some() || now < self.retry || !is_due {
             return None;
         }

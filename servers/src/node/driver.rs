@@ -2,12 +2,12 @@
 //! what the turn left in the outbox. One task on the node's thread. Must never wait for the disk or
 //! a peer.
 
-use std::future::pending;
+use std::future::{pending, poll_fn};
 use std::sync::Arc;
 use std::time::Duration;
 
 use log::{Level, debug, info, log, warn};
-use messages::{Boot, Membership};
+use messages::{Boot, Envelope, Membership, NodeId};
 use states::{Space, Time};
 use tokio::sync::oneshot;
 
@@ -17,6 +17,7 @@ use crate::group::server::{Event, Server};
 use crate::group::snapshots::SnapshotEvent;
 use crate::group::status::Leadership;
 use crate::machine::StateMachine;
+use crate::machine::disposal::dispose;
 use crate::node::admin::OpenAdminRequests;
 use crate::node::alarm::Alarm;
 use crate::node::clock::{now, wall};
@@ -27,10 +28,11 @@ use crate::node::mailbox::Mailbox;
 use crate::node::notices::{self, Notices};
 use crate::node::polling::{self, Polling};
 use crate::node::snapshot_thread::{Report, SnapshotThread};
+use crate::node::stand_in::StandIn;
 use crate::node::troubles::{Facts, Notice, Troubles};
 use crate::node::turn::{self, Edges, Moment};
 use crate::storage::{WalError, Writer};
-use crate::transport::{Change, Lane, Sent, Transport, readable};
+use crate::transport::{Change, Lane, Sent, Transport};
 
 /// Maximum number of frames in one turn. More of them wait for the next.
 const FRAMES_A_TURN: usize = 256;
@@ -47,8 +49,8 @@ pub type OnLeadership = Box<dyn FnMut(Leadership) + Send>;
 pub struct Parts<M> {
     /// The server.
     pub server: Server<M>,
-    /// The connections to other nodes.
-    pub transport: Box<dyn Transport>,
+    /// The connections to other nodes, and the thread that uses them while this one is busy.
+    pub stand_in: StandIn,
     /// The gate that checks frames.
     pub gate: Gate,
     /// This run of the data folder, for the headers of frames.
@@ -73,6 +75,8 @@ pub struct Driver<M> {
     admin_requests: OpenAdminRequests,
     /// The members to which there are connections.
     members: Arc<Membership>,
+    /// The sign of life that the stand-in has, and the leader at that time.
+    sign: (Option<Envelope>, Option<NodeId>),
     notices: Notices,
     troubles: Troubles,
     polling: Polling,
@@ -91,6 +95,7 @@ impl<M: StateMachine + 'static> Driver<M> {
             leadership,
             admin_requests: OpenAdminRequests::default(),
             members: Arc::default(),
+            sign: (None, None),
             notices: Notices::default(),
             troubles,
             polling: Polling::default(),
@@ -122,15 +127,16 @@ impl<M: StateMachine + 'static> Driver<M> {
         }
         self.end();
         let done = self.parts.writer.stop()?;
-        send_all(self.parts.transport.as_mut(), &self.parts.gate, self.parts.boot, &done.promises);
-        self.parts.transport.flush();
+        let transport = &mut self.parts.stand_in.lock().transport;
+        send_all(transport.as_mut(), &self.parts.gate, self.parts.boot, &done.promises);
+        transport.flush();
         Ok(())
     }
 
     /// Waits for news or a deadline. Always lets the clients' connections run before it returns, so
     /// that the next turn has what they read meanwhile.
     async fn wait(&mut self, stop_at: Option<Time>) {
-        let left_over = self.parts.transport.flush();
+        let left_over = self.parts.stand_in.lock().transport.flush();
         let deadlines = [self.parts.server.deadline(), Some(self.troubles.deadline()), stop_at];
         let deadline = deadlines.into_iter().flatten().min();
         let span = deadline.map(|deadline| Duration::from_micros((deadline - now()).0));
@@ -149,7 +155,7 @@ impl<M: StateMachine + 'static> Driver<M> {
             tokio::select! {
                 biased;
                 () = self.parts.mailbox.news() => {}
-                () = readable(self.parts.transport.as_mut()) => {}
+                () = poll_fn(|cx| self.parts.stand_in.lock().transport.poll_readable(cx)) => {}
                 () = nap => {}
             }
         };
@@ -162,8 +168,11 @@ impl<M: StateMachine + 'static> Driver<M> {
 
     /// Runs one turn of the server with everything that has arrived.
     fn turn(&mut self) -> Result<(), WalError> {
-        let Parts { server, transport, gate, boot, writer, mailbox, snapshot_thread, .. } =
+        let Parts { server, stand_in, gate, boot, writer, mailbox, snapshot_thread, .. } =
             &mut self.parts;
+        if stand_in.begin_turn() {
+            server.note_busy(now());
+        }
         for report in snapshot_thread.take()? {
             match report {
                 Report::Event(told) => self.events.push(Event::Snapshot(told)),
@@ -172,17 +181,12 @@ impl<M: StateMachine + 'static> Driver<M> {
         }
         let waiting = &mut self.waiting;
         let boot = *boot;
-        let mut edges = RealEdges {
-            transport: transport.as_mut(),
-            gate,
-            boot,
-            writer,
-            mailbox,
-            waiting,
-            drained: false,
-        };
+        let mut edges =
+            RealEdges { stand_in, gate, boot, writer, mailbox, waiting, drained: false };
         turn::take(server, &mut edges, &mut self.events)?;
+        server.take_replaced().into_iter().for_each(|machine| dispose(machine, 0));
         self.follow_members();
+        self.brief_stand_in();
         self.deliver(); // messages leave before commands are applied
         for request in self.parts.mailbox.take_admin_requests() {
             self.admin_requests.add(request, &mut self.parts.server, &self.parts.snapshot_thread);
@@ -197,16 +201,31 @@ impl<M: StateMachine + 'static> Driver<M> {
     /// Applies committed entries. Between two steps, promises leave that the disk has released
     /// meanwhile: a leader waits for them.
     fn apply(&mut self) -> Result<(), WalError> {
-        self.parts.server.apply();
+        let Parts { server, stand_in, gate, boot, writer, .. } = &mut self.parts;
+        let begun = server.has_entries_to_apply().then(now);
+        server.apply();
         for _ in 1..APPLIED_A_TURN {
-            if !self.parts.server.has_more_to_apply() {
+            if !server.has_more_to_apply() || server.has_done_enough() {
                 break;
             }
-            let Parts { transport, gate, boot, writer, .. } = &mut self.parts;
-            release(writer, transport.as_mut(), gate, *boot, &mut self.events)?;
-            self.parts.server.apply();
+            release(writer, stand_in.lock().transport.as_mut(), gate, *boot, &mut self.events)?;
+            server.apply();
+        }
+        if let Some(begun) = begun {
+            server.note_work(now() - begun);
         }
         Ok(())
+    }
+
+    /// Gives the stand-in the sign of life, if that has changed.
+    fn brief_stand_in(&mut self) {
+        let Parts { server, stand_in, gate, boot, .. } = &self.parts;
+        let sign = (server.sign_of_life(), server.leadership().leader);
+        if sign != self.sign {
+            let sealed = |to| Some((to, gate.seal(*boot, to, Lane::Control, &[sign.0.clone()?])));
+            stand_in.lock().signs = server.watchers().into_iter().filter_map(sealed).collect();
+            self.sign = sign;
+        }
     }
 
     /// Connects to members that are new or have moved, and learns their names.
@@ -215,11 +234,12 @@ impl<M: StateMachine + 'static> Driver<M> {
         if Arc::ptr_eq(members, &self.members) {
             return;
         }
-        self.members = Arc::clone(members);
+        (self.members, self.sign.1) = (Arc::clone(members), None); // the sign has other receivers
+        let transport = &mut self.parts.stand_in.lock().transport;
         for contact in &members.contacts {
             if self.parts.gate.directory.learn(contact) {
-                self.parts.transport.learn_name(contact.node, &contact.name);
-                self.parts.transport.connect(contact.node, &contact.peer);
+                transport.learn_name(contact.node, &contact.name);
+                transport.connect(contact.node, &contact.peer);
             }
         }
         if members.version > 0 {
@@ -229,12 +249,13 @@ impl<M: StateMachine + 'static> Driver<M> {
 
     /// Does what the turn left to be done, beginning with what others wait for.
     fn deliver(&mut self) {
-        let Parts { server, transport, gate, boot, writer, snapshot_thread, .. } = &mut self.parts;
+        let Parts { server, stand_in, gate, boot, writer, snapshot_thread, .. } = &mut self.parts;
         for task in std::mem::take(&mut server.outbox().tasks) {
             snapshot_thread.submit(task, || server.fresh());
         }
         let sends = server.outbox().sends.take();
-        for (to, _, envelopes) in send_all(transport.as_mut(), gate, *boot, &sends) {
+        let stayed = send_all(stand_in.lock().transport.as_mut(), gate, *boot, &sends);
+        for (to, _, envelopes) in stayed {
             server.not_sent(*to, envelopes);
         }
         let now = server.now();
@@ -264,7 +285,7 @@ impl<M: StateMachine + 'static> Driver<M> {
     /// Publishes the server's status and leadership.
     fn publish(&mut self) {
         let mut status = self.parts.server.status();
-        let counts = self.parts.transport.counts();
+        let counts = self.parts.stand_in.lock().transport.counts();
         let shapeless = counts.malformed + counts.unnamed; // dropped before the gate saw them
         status.refused_frames = shapeless + self.parts.gate.refused().total();
         self.look(&mut status);
@@ -280,11 +301,11 @@ impl<M: StateMachine + 'static> Driver<M> {
 
     /// Adds present troubles to the status, and logs those that begin or end.
     fn look(&mut self, status: &mut Status) {
-        let Parts { server, transport, gate, writer, .. } = &mut self.parts;
+        let Parts { server, stand_in, gate, writer, .. } = &mut self.parts;
         if server.now() < self.troubles.deadline() {
             return self.troubles.complete(status);
         }
-        let facts = Facts::gather(server, transport.as_ref(), gate, writer);
+        let facts = Facts::gather(server, stand_in.lock().transport.as_ref(), gate, writer);
         for notice in self.troubles.look(server.now(), status, &facts, &gate.directory) {
             match notice {
                 Notice::Wrong(text) => warn!("{text}"),
@@ -323,7 +344,7 @@ impl<M: StateMachine + 'static> Driver<M> {
 
 /// Disk, clients, peers and clocks of a running node.
 struct RealEdges<'a> {
-    transport: &'a mut dyn Transport,
+    stand_in: &'a StandIn,
     gate: &'a mut Gate,
     boot: Boot,
     writer: &'a Writer,
@@ -337,14 +358,15 @@ impl Edges for RealEdges<'_> {
     type Error = WalError;
 
     fn gather(&mut self, events: &mut Vec<Event>) -> Result<(), WalError> {
+        let transport = &mut self.stand_in.lock().transport;
         // Promises that the disk has released go first: others wait for them.
-        release(self.writer, self.transport, self.gate, self.boot, events)?;
+        release(self.writer, transport.as_mut(), self.gate, self.boot, events)?;
         for (batch, sender) in self.mailbox.take() {
             let token = self.waiting.add(sender);
             events.push(Event::Batch { token, batch });
         }
         for _ in 0..FRAMES_A_TURN {
-            let Some(frame) = self.transport.receive() else {
+            let Some(frame) = transport.receive() else {
                 self.drained = true;
                 break;
             };
@@ -358,11 +380,12 @@ impl Edges for RealEdges<'_> {
     /// Greets whom it can reach by a frame without messages. So all nodes know each other's newest
     /// boot, and can tell later if a folder is an older copy.
     fn change(&mut self) -> Option<Change> {
-        let change = if self.drained { self.transport.change() } else { None };
+        let transport = &mut self.stand_in.lock().transport;
+        let change = if self.drained { transport.change() } else { None };
         if let Some(Change::Found(peer)) = change {
             let frame = self.gate.seal(self.boot, peer, Lane::Control, &[]);
             // Lost if the connection is again.
-            let _ = self.transport.send(peer, Lane::Control, frame);
+            let _ = transport.send(peer, Lane::Control, frame);
         }
         change
     }

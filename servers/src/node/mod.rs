@@ -25,6 +25,7 @@ pub mod mailbox;
 mod notices;
 mod polling;
 pub mod snapshot_thread;
+pub mod stand_in;
 pub mod start;
 pub mod survivor;
 pub mod troubles;

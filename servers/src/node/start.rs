@@ -23,6 +23,7 @@ use crate::node::driver::{Driver, OnLeadership, Parts};
 use crate::node::ending::LAST_REPLIES_LIMIT;
 use crate::node::mailbox::Mailbox;
 use crate::node::snapshot_thread::SnapshotThread;
+use crate::node::stand_in::{Pulse, StandIn};
 use crate::node::{creation, turn};
 use crate::storage::{self, Expected, FolderDisk, Identity, Opened, WalError, Writer};
 use crate::transport::{self, Network};
@@ -44,10 +45,15 @@ pub struct NodeSettings {
     pub config: Config,
     /// Maximum time from the arrival of a batch to its reply.
     pub client_timeout: Micros,
+    /// Maximum time for which the node may be too busy for a turn before the others go on without
+    /// it.
+    pub max_busy: Micros,
     /// Maximum size of the batches that wait, in bytes. Further ones are refused.
     pub waiting_bytes: usize,
     /// Growth of the log, in bytes, after which the next snapshot is taken.
     pub snapshot_bytes: u64,
+    /// Memory for the log, in bytes: see [`Settings::log_bytes`].
+    pub log_bytes: u64,
     /// Maximum rate at which a snapshot is sent, in bytes per second.
     pub snapshot_rate: u64,
     /// Called on the node's thread when the node starts, and then with each change of role, term or
@@ -214,7 +220,11 @@ where
     D: FnOnce(Mailbox) -> F,
     F: Future<Output = ()> + 'static,
 {
+    let pulse = Pulse::default();
+    let (sleeping, waking) = (pulse.clone(), pulse.clone());
     let runtime = runtime::Builder::new_current_thread()
+        .on_thread_park(move || sleeping.sleep())
+        .on_thread_unpark(move || waking.beat())
         .enable_io()
         .enable_time()
         .event_interval(1_024) // tasks that run before the runtime looks for new input
@@ -227,12 +237,12 @@ where
         storage::open_at(creation::present(), disk, &settings.expected, &settings.log, seed)
             .map_err(StartError::Storage)?;
     let opened = Opened { is_older: settings.is_older, ..opened };
-    run(&runtime, settings, opened, machine, serve, started)
+    run((&runtime, pulse), settings, opened, machine, serve, started)
 }
 
 /// Runs the server and the clients' connections until the node ends.
 fn run<M, D, F>(
-    runtime: &LocalRuntime,
+    (runtime, pulse): (&LocalRuntime, Pulse),
     settings: NodeSettings,
     opened: Opened<FolderDisk>,
     machine: M,
@@ -251,6 +261,8 @@ where
     let (term, entries) = (opened.recovered.hard_state.term, opened.recovered.entries.len());
     let server_settings = Settings {
         client_timeout: settings.client_timeout,
+        max_busy: settings.max_busy,
+        log_bytes: settings.log_bytes,
         waiting_bytes: settings.waiting_bytes,
         snapshot_bytes: settings.snapshot_bytes,
         snapshot_rate: settings.snapshot_rate,
@@ -278,9 +290,12 @@ where
     let mailbox = Mailbox::new(server.status(), server.leadership());
     let (waker, other_waker) = (mailbox.clone(), mailbox.clone());
     let snapshot_thread = SnapshotThread::start(wal.snapshot_files(), move || other_waker.wake());
+    let (mut stand_in, heartbeat) =
+        (StandIn::new(transport, pulse), server.replica().config.heartbeat);
+    stand_in.start(heartbeat, settings.max_busy, server.overtime()).map_err(StartError::System)?;
     let driver = Driver::new(Parts {
         server,
-        transport,
+        stand_in,
         gate,
         boot,
         writer: Writer::start(wal, move || waker.wake()),

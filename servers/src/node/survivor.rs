@@ -1,9 +1,10 @@
-//! The state of a stopped node, read from its folder as if its whole log was committed. For what is
-//! left of a cluster whose majority is lost. Must never change the folder.
+//! The state of a stopped node, read from its folder as if its log was committed. For what is left
+//! of a cluster whose majority is lost, or that has applied what it should not have. Must never
+//! change the folder.
 
 use std::sync::Arc;
 
-use messages::SnapshotMeta;
+use messages::{LogIndex, SnapshotMeta};
 use states::Log;
 
 use crate::group::applier::Applier;
@@ -11,24 +12,36 @@ use crate::group::requests::Requests;
 use crate::group::sessions::Sessions;
 use crate::group::snapshots::{Replicated, restore};
 use crate::machine::StateMachine;
-use crate::storage::{self, Disk, Inspection, OpenError, Superblock, Verdict};
+use crate::storage::{self, Disk, Inspection, OpenError, Reach, Superblock, Verdict};
 
 /// What a stopped node holds.
 pub struct Survivor<M> {
     /// The folder's owner, and its level at the beginning.
     pub superblock: Superblock,
-    /// What the state covers: everything up to the end of the log.
+    /// What the state covers.
     pub meta: SnapshotMeta,
     /// State machine and sessions after the last entry.
     pub state: Replicated<M>,
 }
 
-/// Reads the folder of a stopped node. `machine` must be new.
+/// Reads the folder of a stopped node. `machine` must be new. Entries after `until` are left out;
+/// the folder must reach back to there.
 ///
 /// # Errors
 /// If the folder is empty or damaged.
-pub fn read<M: StateMachine>(disk: &impl Disk, machine: M) -> Result<Survivor<M>, OpenError> {
-    let Inspection { superblock, snapshot, entries, verdict, .. } = storage::inspect(disk)?;
+pub fn read<M: StateMachine>(
+    disk: &impl Disk,
+    machine: M,
+    until: Option<LogIndex>,
+) -> Result<Survivor<M>, OpenError> {
+    let mut found = storage::inspect(disk)?;
+    if let Some(until) = until {
+        if found.snapshot.as_ref().is_some_and(|meta| meta.position.index > until) {
+            found = storage::inspect_from(disk, Reach::Oldest)?;
+        }
+        found.entries.retain(|entry| entry.position.index <= until);
+    }
+    let Inspection { superblock, snapshot, entries, verdict, .. } = found;
     let superblock = superblock?;
     if let Verdict::Damaged(damage) = verdict {
         return Err(damage.into());

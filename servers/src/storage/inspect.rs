@@ -1,10 +1,10 @@
 //! Reads the folder of a stopped node, and changes nothing.
 
-use messages::{ClusterId, Entry, LogPosition, SnapshotMeta};
-use states::HardState;
+use messages::{ClusterId, Entry, LogPosition, Payload, SnapshotMeta};
+use states::{HardState, WallTime};
 
 use crate::storage::format::snapshot;
-use crate::storage::recovery::{self, Examined};
+use crate::storage::recovery::{self, Examined, Reach};
 use crate::storage::{Cut, Damage, Disk, OpenError, Superblock};
 
 /// The content of a data folder.
@@ -14,7 +14,7 @@ pub struct Inspection {
     pub superblock: Result<Superblock, OpenError>,
     /// Term and vote; if the log is damaged, as they were before the damage.
     pub hard_state: HardState,
-    /// The newest snapshot that is intact.
+    /// The snapshot from which the log was read.
     pub snapshot: Option<SnapshotMeta>,
     /// The entries of the log after that snapshot; if the log is damaged, those before the damage.
     pub entries: Vec<Entry>,
@@ -22,6 +22,22 @@ pub struct Inspection {
     pub segments: Vec<SegmentReport>,
     /// The result that recovery would have at the next start.
     pub verdict: Verdict,
+}
+
+impl Inspection {
+    /// Returns the position of the snapshot, if there is one, and that of each entry, with what the
+    /// wall clocks showed then.
+    pub fn moments(&self) -> impl Iterator<Item = (LogPosition, WallTime)> {
+        let mut ahead = self.snapshot.as_ref().map_or(0, SnapshotMeta::wall_ahead);
+        let covered = self.snapshot.iter().map(|meta| (meta.position, meta.time, &Payload::NoOp));
+        let entries = self.entries.iter().map(|entry| (entry.position, entry.time, &entry.payload));
+        covered.chain(entries).map(move |(position, time, payload)| {
+            if let Payload::Clock(wall) = payload {
+                ahead = time.to_wall(*wall);
+            }
+            (position, WallTime(time.0.saturating_add_signed(ahead)))
+        })
+    }
 }
 
 /// One file of the log.
@@ -53,8 +69,13 @@ pub enum Verdict {
 /// Reads a data folder without changing it. Damage is part of the result; an error only means that
 /// the folder could not be read.
 pub fn inspect(disk: &impl Disk) -> Result<Inspection, OpenError> {
+    inspect_from(disk, Reach::Newest)
+}
+
+/// Like [`inspect`]; the snapshot and the entries after it reach back as far as stated.
+pub fn inspect_from(disk: &impl Disk, reach: Reach) -> Result<Inspection, OpenError> {
     let superblock = Superblock::read(disk);
-    let examined = recovery::examine(disk, None)?;
+    let examined = recovery::examine(disk, None, reach)?;
     let verdict = match (&examined.damage, examined.cut(disk)) {
         (Some(damage), _) => Verdict::Damaged(damage.clone()),
         (None, Some(cut)) => Verdict::Cut(cut),

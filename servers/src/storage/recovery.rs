@@ -99,39 +99,59 @@ enum Refused {
     Unsupported(OpenError),
 }
 
+/// How far back a log is read.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Reach {
+    /// To the newest snapshot, as at a start.
+    Newest,
+    /// To the oldest snapshot from which the log goes on, or to the first entry if that is there.
+    Oldest,
+}
+
 /// Reads the whole log and changes nothing. Damage is part of the result; an error only means that
 /// the log could not be read. Snapshots must belong to `cluster`, or without one to the cluster
 /// that the log names.
-pub(crate) fn examine(disk: &impl Disk, cluster: Option<ClusterId>) -> Result<Examined, OpenError> {
+pub(crate) fn examine(
+    disk: &impl Disk,
+    cluster: Option<ClusterId>,
+    reach: Reach,
+) -> Result<Examined, OpenError> {
     let mut log = examine_log(disk)?;
     log.check_level(disk)?;
     let cluster = cluster.or(log.owner.map(|owner| owner.cluster));
     if let Some(cluster) = cluster.filter(|_| log.damage.is_none()) {
-        find_snapshot(disk, cluster, &mut log)?;
+        let all = snapshot::all(disk)?;
+        log.snapshot = first_intact(disk, cluster, all.iter().rev(), &mut log.lost)?;
+        let is_joined = log.snapshot.as_ref().is_some_and(|meta| log.holds(meta.position));
+        if reach == Reach::Oldest && is_joined {
+            let held = all.iter().filter(|position| log.holds(**position));
+            log.snapshot = match log.before.index {
+                LogIndex(0) => None,
+                _ => first_intact(disk, cluster, held, &mut Vec::new())?,
+            };
+        }
         log.join(disk);
     }
     Ok(log)
 }
 
-/// Finds the newest snapshot that is intact.
-fn find_snapshot(
+/// Returns the first of these snapshots that is intact. Describes those before it in `lost`.
+fn first_intact<'a>(
     disk: &impl Disk,
     cluster: ClusterId,
-    log: &mut Examined,
-) -> Result<(), OpenError> {
-    for position in snapshot::all(disk)?.into_iter().rev() {
+    positions: impl Iterator<Item = &'a LogPosition>,
+    lost: &mut Vec<String>,
+) -> Result<Option<SnapshotMeta>, OpenError> {
+    for &position in positions {
         let name = snapshot::name(position);
         match snapshot::check(disk, &name, cluster) {
-            Ok(meta) if meta.position == position => {
-                log.snapshot = Some(meta);
-                return Ok(());
-            }
-            Ok(_) => log.lost.push(format!("{} is renamed", disk.describe(&name))),
-            Err(OpenError::Damaged(damage)) => log.lost.push(damage.to_string()),
+            Ok(meta) if meta.position == position => return Ok(Some(meta)),
+            Ok(_) => lost.push(format!("{} is renamed", disk.describe(&name))),
+            Err(OpenError::Damaged(damage)) => lost.push(damage.to_string()),
             Err(error) => return Err(error),
         }
     }
-    Ok(())
+    Ok(None)
 }
 
 impl Examined {
@@ -145,6 +165,16 @@ impl Examined {
         match levels.max().filter(|level| *level > Level::NEWEST) {
             Some(level) => Err(OpenError::Outdated { file: disk.describe(""), level }),
             None => Ok(()),
+        }
+    }
+
+    /// Returns whether the log goes on from this position.
+    fn holds(&self, position: LogPosition) -> bool {
+        let Some(place) = position.index.0.checked_sub(self.before.index.0) else { return false };
+        match (place as usize).checked_sub(1) {
+            // Without a term, nothing known contradicts it.
+            None => self.before.term == Term(0) || self.before == position,
+            Some(place) => self.entries.get(place).is_some_and(|entry| entry.position == position),
         }
     }
 
@@ -166,14 +196,8 @@ impl Examined {
             self.damage = damage(covered, "the snapshot is of a term above the node's");
             return;
         }
-        let place = (covered.index.0 - self.before.index.0) as usize;
-        let there = match place.checked_sub(1) {
-            None if self.before.term == Term(0) => Some(covered), // nothing known contradicts it
-            None => Some(self.before),
-            Some(place) => self.entries.get(place).map(|entry| entry.position),
-        };
-        if there == Some(covered) {
-            self.entries.drain(..place);
+        if self.holds(covered) {
+            self.entries.drain(..(covered.index.0 - self.before.index.0) as usize);
         } else {
             self.entries.clear();
             self.contradicted = true;

@@ -17,7 +17,7 @@ use crate::storage::files::disk::{Blank, is_no_space};
 use crate::storage::format::record::{self, HEADER, Header, mix};
 use crate::storage::format::segment::{HEAD, Head, SegmentId, segment_length};
 use crate::storage::format::snapshot;
-use crate::storage::recovery::{self, Examined, Segment};
+use crate::storage::recovery::{self, Examined, Reach, Segment};
 use crate::storage::snapshot_files::{InPlace, SnapshotFiles, Whole};
 use crate::storage::staged::{PAGE, Staged};
 use crate::storage::{Cut, Disk, OpenError, Owner, WalError};
@@ -143,7 +143,7 @@ impl<D: Disk> Wal<D> {
         options: &Options,
         seed: u64,
     ) -> Result<(Wal<D>, Recovered), OpenError> {
-        let mut examined = recovery::examine(&disk, Some(owner.cluster))?;
+        let mut examined = recovery::examine(&disk, Some(owner.cluster), Reach::Newest)?;
         if let Some(damage) = examined.damage {
             return Err(damage.into());
         }

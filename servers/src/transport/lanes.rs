@@ -72,8 +72,8 @@ use crate::net::socket::Encryption;
 /// All lanes, the most urgent first.
 const LANES: [Lane; 3] = [Lane::Control, Lane::Log, Lane::Bulk];
 
-/// The transport of one node. Must be opened within a tokio runtime with I/O and time, and stay on
-/// the thread of that runtime.
+/// The transport of one node. Must be opened within a tokio runtime with I/O and time, and be
+/// used within that runtime.
 pub struct Lanes<P> {
     node: NodeId,
     /// Random number in the preambles of this transport's connections.
@@ -178,6 +178,7 @@ impl<P: Protocol> Lanes<P> {
             link.poll(context, &mut self.record);
         }
         while self.beat.as_mut().is_some_and(|beat| beat.poll_tick(context).is_ready()) {
+            self.excuse_busy_peers();
             self.inbound.beat();
             for link in self.links.values_mut() {
                 link.beat(&mut self.record);
@@ -185,6 +186,17 @@ impl<P: Protocol> Lanes<P> {
             }
         }
         self.has_backlog = self.links.values().any(Link::has_backlog);
+    }
+
+    /// Counts what a peer has sent on its control lane as an answer on all its connections. A busy
+    /// node answers no PING, but sends signs of life there.
+    fn excuse_busy_peers(&mut self) {
+        for ((lane, peer), link) in &mut self.links {
+            if self.inbound.hears(&preamble::name(*peer, Lane::Control)) {
+                link.excuse();
+                self.inbound.excuse(&preamble::name(*peer, *lane));
+            }
+        }
     }
 }
 

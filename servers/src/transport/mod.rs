@@ -66,11 +66,12 @@ pub enum Change {
     Found(NodeId),
 }
 
-/// Sends and receives whole frames. Used by one task; no call blocks.
+/// Sends and receives whole frames. Used by one task, and by another thread while that
+/// task is busy; no call blocks.
 ///
 /// A turn of that task: wait until something is readable, receive frames until there are none (or
 /// as many as a turn should have), act, send, [`flush`](Transport::flush).
-pub trait Transport {
+pub trait Transport: Send {
     /// Sends a frame, without a guarantee that it arrives. Frames of one lane leave in the order of
     /// these calls.
     ///

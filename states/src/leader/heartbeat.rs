@@ -4,8 +4,12 @@
 //!
 //! A round for reads first asks only as many followers as a quorum needs, those that confirmed the
 //! last round. The others are asked if these do not answer soon. Regular heartbeats go to all.
+//!
+//! Round zero is a *sign of life* from a node whose state machine is busy, or the echo of one. It
+//! proves nothing, so it serves no read and no lease. It only puts off stepping down, and so may
+//! count from its arrival.
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use messages::{Heartbeat, HeartbeatReply, Message, NodeId, Round};
 
@@ -25,6 +29,10 @@ pub(super) struct Rounds {
     confirmed: Round,
     /// Time when the confirmed round was sent; before the first one, the time of the election.
     quorum_at: Time,
+    /// When each follower's last sign of life arrived.
+    signs: BTreeMap<NodeId, Time>,
+    /// When a quorum was last alive, if signs of life count like echoes.
+    alive_at: Time,
     next_heartbeat: Time,
     step_down: Time,
     /// Followers that confirmed that round: with this node just enough for a quorum, unless a
@@ -43,6 +51,8 @@ impl Rounds {
             sent: VecDeque::new(),
             confirmed: Round(0),
             quorum_at: now,
+            signs: BTreeMap::new(),
+            alive_at: now,
             next_heartbeat: now,
             step_down: now,
             fastest: BTreeSet::new(),
@@ -52,7 +62,7 @@ impl Rounds {
 
     /// Returns when the leader steps down unless a quorum echoes another round.
     fn step_down_at(&self, config: &Config) -> Time {
-        self.quorum_at + config.election
+        self.quorum_at.max(self.alive_at) + config.election
     }
 
     /// Returns when the next heartbeat is due, a round has to go to more followers, or the leader
@@ -105,6 +115,13 @@ impl Rounds {
         }
     }
 
+    /// Returns when a follower that has echoed this round was last known to be alive, as far as no
+    /// quorum has confirmed that.
+    fn last_alive(&self, follower: NodeId, echoed: Round) -> Time {
+        let sent = self.sent.iter().find(|(round, _)| *round == echoed).map(|(_, at)| *at);
+        sent.max(self.signs.get(&follower).copied()).unwrap_or_default()
+    }
+
     fn confirm(&mut self, round: Round, echoed: impl FnOnce() -> BTreeSet<NodeId>) {
         if round <= self.confirmed {
             return;
@@ -134,7 +151,9 @@ impl Leader {
             replica.decide(Decision::Impossible(from, "an echo of a round never sent"));
             return;
         }
-        if let Some(progress) = self.progress.get_mut(&from) {
+        if reply.round == Round(0) {
+            self.on_sign_of_life(replica, from);
+        } else if let Some(progress) = self.progress.get_mut(&from) {
             self.wall_clocks.note(replica, from, WallTime(reply.wall), replica.now);
             progress.on_echo(reply.round, reply.full);
             if progress.on_level(reply.level, replica.now) && reply.level < replica.log.level() {
@@ -142,6 +161,17 @@ impl Leader {
             }
             self.count_echoes(replica); // now, because a timeout in the same turn depends on it
         }
+    }
+
+    fn on_sign_of_life(&mut self, replica: &Replica, from: NodeId) {
+        self.rounds.signs.insert(from, replica.now);
+        self.rounds.alive_at =
+            quorum::reached(replica.membership(), |voter| match self.progress.get(&voter) {
+                Some(progress) => self.rounds.last_alive(voter, progress.echoed()),
+                None if voter == replica.id => replica.now,
+                None => Time::default(),
+            });
+        self.rounds.step_down = self.rounds.step_down_at(&replica.config);
     }
 
     /// Has a heartbeat sent to a node whose pre-vote was refused, so that it knows at once that

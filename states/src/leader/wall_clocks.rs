@@ -29,6 +29,8 @@ pub(super) struct WallClocks {
     off: BTreeMap<NodeId, i64>,
     /// Time of the next comparison.
     next: Time,
+    /// Time of the last comparison.
+    compared: Time,
     /// Time from which on an entry may record the wall clocks again.
     may_tell: Time,
 }
@@ -46,7 +48,8 @@ struct Heard {
 impl WallClocks {
     /// Creates the state of a new leader, which has not heard any clock.
     pub fn start(now: Time) -> WallClocks {
-        WallClocks { heard: BTreeMap::new(), off: BTreeMap::new(), next: now, may_tell: now }
+        let (heard, off) = (BTreeMap::new(), BTreeMap::new());
+        WallClocks { heard, off, compared: now, next: now, may_tell: now }
     }
 
     /// Records a reading of a node's wall clock. Zero means that the node did not tell it.
@@ -113,6 +116,11 @@ impl Leader {
         let now = replica.now;
         if now < self.wall_clocks.next {
             return;
+        }
+        // What has waited for a busy leader looks like clocks that are behind.
+        let waited = now - std::mem::replace(&mut self.wall_clocks.compared, now);
+        if waited.0 > 2 * replica.config.heartbeat.0 + TOLERATED {
+            self.wall_clocks.heard.clear();
         }
         self.wall_clocks.next = now + replica.config.heartbeat;
         self.wall_clocks.note(replica, replica.id, replica.wall, now);

@@ -1,6 +1,7 @@
 //! Crashes, pauses and restarts of simulated nodes.
 
 use rand::RngExt;
+use servers::transport::Lane;
 
 use crate::checks::Violation;
 use crate::coverage::Mark;
@@ -130,7 +131,7 @@ impl<W: Workload> World<W> {
     }
 
     /// Pauses a node for a while, as when its host is suspended. Its clock may stop, too, and what
-    /// arrives meanwhile may be lost.
+    /// arrives meanwhile may be lost. With neither, the node is only busy.
     pub(crate) fn pause(&mut self, node: usize) {
         let ends = self.now + self.random.random_range(10_000..self.trouble.fault_length);
         let stands = self.random.random_bool(0.5) && !self.trouble.leases;
@@ -138,6 +139,21 @@ impl<W: Workload> World<W> {
         self.nodes[node].pause(self.now, stands, deaf);
         self.note(|| format!("n{} pauses, clock too: {stands}, deaf: {deaf}", self.nodes[node].id));
         self.schedule(ends, Event::Resume { node });
+        if !stands && !deaf {
+            self.schedule(self.now + 1, Event::StandIn { node });
+        }
+    }
+
+    /// Sends the signs of life of a paused node, as if it were busy, until its pause ends.
+    pub(crate) fn stand_in(&mut self, node: usize) -> Result<(), Violation> {
+        let server = self.nodes[node].server().filter(|_| !self.nodes[node].is_awake());
+        let Some(server) = server else { return Ok(()) };
+        let (sign, heartbeat) = (server.sign_of_life(), server.replica().config.heartbeat);
+        for (to, sign) in server.watchers().into_iter().zip(sign.iter().cycle()) {
+            self.send(node, (to, Lane::Control, vec![sign.clone()]))?;
+        }
+        self.schedule(self.now + heartbeat.0, Event::StandIn { node });
+        Ok(())
     }
 
     /// Ends a node's pause. The node goes on where it was interrupted.

@@ -459,9 +459,13 @@ fn sessions(mut random: SplitMix64) -> (u32, Limits) {
     (often, limits)
 }
 
-/// Draws the level at which the cluster is created: the first or the newest.
+/// Draws the level at which the cluster is created: the newest, or one that it is upgraded from.
 fn first_level(mut random: SplitMix64) -> Level {
-    if random.random_bool(0.5) { Level::FIRST } else { Level::NEWEST }
+    match random.random_bool(0.5) {
+        true => Level::FIRST,
+        false if random.random_bool(0.3) => Level::NINTH,
+        false => Level::NEWEST,
+    }
 }
 
 /// Draws weights: each kind is present with this chance, otherwise its weight is zero.

@@ -41,6 +41,7 @@ pub(crate) enum Event {
     Unstick { link: LinkId },
     Restart { node: usize },
     Resume { node: usize },
+    StandIn { node: usize },
     Free { node: usize },
     Keep { node: usize, run: u32 },
 }
@@ -249,6 +250,7 @@ impl<W: Workload> World<W> {
             Event::Unstick { link } => self.on_unstick(link),
             Event::Restart { node } => self.restart(node)?,
             Event::Resume { node } => self.resume(node)?,
+            Event::StandIn { node } => self.stand_in(node)?,
             Event::Free { node } => {
                 self.nodes[node].free_disk();
                 self.begin_sync(node)?;

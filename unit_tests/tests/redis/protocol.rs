@@ -183,21 +183,23 @@ fn errors_promise_what_the_outcome_is() {
 }
 
 #[test]
-fn what_waits_behind_a_batch_is_dated_when_it_arrives() {
-    let server = open(|_| {});
-    let mut client = server.connect();
-    client.send(&pipeline("get hold"));
-    server.await_batches(1);
-    client.send(&pipeline("get a"));
-    let wait = Duration::from_millis(100);
-    // The test measures time itself, so it must sleep.
-    std::thread::sleep(wait);
-    server.script.hold.add_permits(1);
-    client.reply();
-    client.reply();
-    let second = &server.batches()[1];
-    let waited = Duration::from_micros((second.submitted - second.arrived).0);
-    assert!(waited > wait / 2, "dated {waited:?} before its turn, not when it arrived");
+fn the_time_behind_an_earlier_batch_counts_only_if_that_was_not_served() {
+    for refusal in [None, Some(Outcome::Busy)] {
+        let (server, is_refused) = (open(|_| {}), refusal.is_some());
+        let mut client = server.connect();
+        client.send(&pipeline("get hold"));
+        server.await_batches(1);
+        client.send(&pipeline("get a"));
+        let wait = Duration::from_millis(200);
+        // The test measures time itself, so it must sleep.
+        std::thread::sleep(wait);
+        server.script.outcomes.lock().unwrap().extend(refusal);
+        let released = clock();
+        server.script.hold.add_permits(1);
+        client.reply();
+        client.reply();
+        assert_eq!(server.batches()[1].arrived < released, is_refused);
+    }
 }
 
 #[test]

@@ -10,6 +10,7 @@ mod snapshot_files;
 #[path = "../support/snapshot_leader.rs"]
 mod snapshot_leader;
 
+mod busy;
 mod due;
 mod half_networks;
 mod handed_on;

@@ -21,6 +21,7 @@ use servers::node::driver::{Driver, Parts};
 use servers::node::gate::Gate;
 use servers::node::mailbox::Mailbox;
 use servers::node::snapshot_thread::SnapshotThread;
+use servers::node::stand_in::{Pulse, StandIn};
 use servers::node::start::{Node, NodeSettings, StartError};
 use servers::storage::{self, Expected, Identity, Writer};
 use servers::transport::memory::Hub;
@@ -67,6 +68,8 @@ impl Cluster {
             client_timeout: Micros(10_000_000),
             snapshot_bytes: 16 << 20,
             snapshot_rate: 12 << 20,
+            max_busy: Micros(10_000_000),
+            log_bytes: u64::MAX,
             waiting_bytes: 64 << 20,
             on_leadership: Box::new(|_| {}),
         }
@@ -471,12 +474,15 @@ fn the_clock_is_read_after_what_waits_was_gathered() {
         SnapshotThread::start(opened.wal.snapshot_files(), move || keeping_waker.wake()).unwrap();
     let driver = Driver::new(Parts {
         server,
-        transport: Box::new(Asking {
-            frame: Some(frame.into()),
-            read: WallTime(0),
-            mailbox: mailbox.clone(),
-            answered: Arc::clone(&answered),
-        }),
+        stand_in: StandIn::new(
+            Box::new(Asking {
+                frame: Some(frame.into()),
+                read: WallTime(0),
+                mailbox: mailbox.clone(),
+                answered: Arc::clone(&answered),
+            }),
+            Pulse::default(),
+        ),
         gate: Gate::new(cluster, own),
         boot: opened.boot,
         writer: Writer::start(opened.wal, move || waker.wake()),

@@ -2,6 +2,8 @@
 //! without threads, and the snapshot thread's work is done step by step, so that the tests control
 //! the order of events.
 
+use states::Micros;
+
 use crate::single_server::Alone;
 use crate::snapshot_files::at;
 
@@ -134,4 +136,24 @@ fn in_a_lull_one_is_taken_before_the_log_is_as_large_as_the_last() {
     assert_eq!(node.taken(), None, "clients still write");
     node.pass(1_000);
     assert_eq!(node.taken().map(|position| position.index), Some(node.server.applied()));
+}
+
+#[test]
+fn work_makes_a_snapshot_due_as_bytes_do() {
+    let mut node = Alone::with_snapshot_bytes(16 << 20);
+    node.apply(1);
+    node.server.note_work(Micros(1_900_000));
+    node.turn();
+    assert_eq!(node.taken(), None);
+    node.server.note_work(Micros(300_000));
+    node.turn();
+    assert!(node.taken().is_some());
+    let whole = node.write_out();
+    node.kept(whole);
+    node.apply(1);
+    node.server.note_work(Micros(600_000));
+    node.turn();
+    assert_eq!(node.taken(), None, "the count begins anew");
+    node.pass(2_500);
+    assert!(node.taken().is_some(), "less is enough in a lull");
 }

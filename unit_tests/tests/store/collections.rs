@@ -9,7 +9,7 @@ use redis_server::parser::{Parser, Progress};
 use servers::machine::StateMachine;
 use store::{Store, arguments};
 
-use crate::keyspace::{at, request, restored, run, upgraded};
+use crate::keyspace::{at, request, restored, run, upgraded, upgraded_to};
 
 const READS: [&str; 4] = ["hgetall h", "lrange l 0 -1", "smembers s", "zrange z 0 -1 withscores"];
 
@@ -144,11 +144,12 @@ fn draws_differ_from_each_other_but_not_between_nodes() {
 }
 
 #[test]
-fn a_script_pays_for_its_own_work_alone() {
+fn at_level_9_a_script_pays_for_its_own_work_alone() {
     let script =
         "eval for\ti=1,999\tdo\tredis.call('sintercard',2,'s','s')redis.call('incr','n')end 0";
     let rounds = [0, 9].map(|queries| {
-        let mut store = filled(2_000);
+        let mut store = upgraded_to(Level::NINTH, Store::new());
+        add(&mut store, 0..2_000);
         (0..queries).for_each(|_| store.query(&request("sunion s s"), &mut Vec::new()));
         assert!(run(&mut store, script).starts_with('-'));
         members(&run(&mut store, "get n"))[0]

@@ -11,15 +11,23 @@ pub fn at(millis: u64) -> Applied {
     Applied { index: LogIndex(millis), place: 0, time: LogTime(1000 * millis) }
 }
 
-pub fn upgraded(mut store: Store) -> Store {
-    store.raise_level(Level::NEWEST);
+pub fn upgraded(store: Store) -> Store {
+    upgraded_to(Level::NEWEST, store)
+}
+
+pub fn upgraded_to(level: Level, mut store: Store) -> Store {
+    store.raise_level(level);
     store.advance(at(1));
     store
 }
 
 pub fn restored(store: &mut Store) -> Store {
+    restored_at(Level::NEWEST, store)
+}
+
+pub fn restored_at(level: Level, store: &mut Store) -> Store {
     let (mut chunks, mut copy) = (store.snapshot(), store.fresh());
-    copy.raise_level(Level::NEWEST);
+    copy.raise_level(level);
     while let Some(chunk) = chunks.next() {
         copy.restore(&chunk).unwrap();
     }

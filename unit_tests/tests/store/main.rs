@@ -4,6 +4,8 @@ mod collections;
 mod commands;
 mod expiry;
 mod keyspace;
+mod limits;
+mod memory;
 mod prefetch;
 mod query_time;
 mod scripts;

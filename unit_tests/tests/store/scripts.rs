@@ -1,9 +1,11 @@
 //! Scripts do the same on every node, whatever it has run before, and after a snapshot.
 
+use messages::Level;
 use servers::machine::StateMachine;
-use store::{Store, arguments, transactions};
+use store::capacity::Setting;
+use store::{Store, arguments, transactions, upkeep};
 
-use crate::keyspace::{at, restored, upgraded};
+use crate::keyspace::{at, restored, restored_at, upgraded, upgraded_to};
 
 const COUNTING: &str = "function|load|#!lua name=lib\nlocal n = 0 redis.register_function{\
     function_name = 'Count', description = 'd', callback = function() n = n + 1 return n end}";
@@ -40,7 +42,15 @@ fn transaction(lines: &[&str]) -> Vec<u8> {
 
 #[test]
 fn a_node_that_serves_reads_and_one_that_restarts_agree_with_the_others() {
-    let mut nodes = [(); 3].map(|()| upgraded(Store::new()));
+    agree_at(Level::NINTH, "$2 2");
+    agree_at(Level::NEWEST, "$-1");
+}
+
+/// `counted` is what stays of the count of a script that meets a limit.
+fn agree_at(level: Level, counted: &str) {
+    let mut nodes = [(); 3].map(|()| upgraded_to(level, Store::new()));
+    let limit = upkeep::set(Setting { bytes: Some(8 << 20), policy: None });
+    nodes.iter_mut().for_each(|node| drop(apply(node, 1, &limit)));
     let steps = [
         ("eval|return redis.call('time')|0", "*2 $1 0 $4 2000"),
         ("script|load|return 1", "e0e1f9fabfc9d4800c877a703b823ac0578ff8db"),
@@ -55,7 +65,7 @@ fn a_node_that_serves_reads_and_one_that_restarts_agree_with_the_others() {
         ("eval|redis.call('select', 1) return redis.call('get', 'a')|0", "$1 1"),
         ("get|a", "$-1"),
         ("eval|local s = 'x' while true do redis.call('incr', 'n') s = s .. s end|0", "limit"),
-        ("get|n", "$2 2"),
+        ("get|n", counted),
         (
             "eval|for i = 1, 99 do redis.call('setbit', 'b', 3e7, 1) redis.call('rename', 'b', 'c') redis.call('del', 'c') end|0",
             "limit",
@@ -64,7 +74,7 @@ fn a_node_that_serves_reads_and_one_that_restarts_agree_with_the_others() {
         ("eval|return redis.call('eval', 'return 1', 0)|0", "not allowed from script"),
     ];
     for (index, (line, expected)) in (2..).zip(steps) {
-        nodes[1] = restored(&mut nodes[1]);
+        nodes[1] = restored_at(level, &mut nodes[1]);
         let outcomes = [0, 1, 2].map(|number| {
             let (node, mut reply) = (&mut nodes[number], Vec::new());
             node.advance(at(index));
@@ -101,8 +111,8 @@ fn each_script_of_a_transaction_draws_other_numbers() {
 }
 
 #[test]
-fn the_scripts_of_one_entry_share_a_limit() {
-    let mut store = upgraded(Store::new());
+fn at_level_9_the_scripts_of_one_entry_share_a_limit() {
+    let mut store = upgraded_to(Level::NINTH, Store::new());
     for (index, name) in (2..).zip(["eval", "eval_ro", "eval"]) {
         let line = format!("{name}|{GREEDY}|0");
         let reply = apply(&mut store, index, &transaction(&[line.as_str(); 10]));

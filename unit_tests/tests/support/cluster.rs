@@ -13,6 +13,7 @@ use servers::group::outbox::{Job, Parcel};
 use servers::group::server::{Event, Server, Settings};
 use servers::group::sessions::Sessions;
 use servers::machine::{Applied, Chunks, StateMachine, Unreadable, one_chunk};
+use servers::transport::Lane;
 use states::{Config, HardState, Log, Micros, Replica, Role, Time, WallTime, WriteId};
 
 /// The virtual time at the start, above zero so that a test can use earlier times.
@@ -118,6 +119,8 @@ pub struct Bench {
     /// How many more parts arrive; later ones are lost.
     parts_to_pass: usize,
     slow_disks: BTreeSet<u64>,
+    /// Nodes that take no turns, but for which frames wait.
+    busy: Vec<u64>,
 }
 
 impl Bench {
@@ -191,6 +194,7 @@ impl Bench {
             reply_parts: Vec::new(),
             parts_to_pass: usize::MAX,
             slow_disks: BTreeSet::new(),
+            busy: Vec::new(),
         };
         for id in 1..=count {
             let boot = Boot(1 << 32);
@@ -335,10 +339,16 @@ impl Bench {
 
     /// Executes a turn of one server, with everything that it has received.
     pub fn turn(&mut self, id: u64) {
+        self.turn_with(id, |_| {});
+    }
+
+    /// Like [`Bench::turn`], with something that happens before entries are applied.
+    pub fn turn_with(&mut self, id: u64, meanwhile: impl FnOnce(&Server<History>)) {
         let (now, wall) = (self.now, self.wall());
         let node = self.nodes.get_mut(&id).unwrap();
         let events = std::mem::take(&mut node.inbox);
         node.server.receive(now, wall, events);
+        meanwhile(&node.server);
         node.server.apply();
         let outbox = node.server.outbox();
         let sends = outbox.sends.take();
@@ -388,6 +398,24 @@ impl Bench {
 
     pub fn now_millis(&self) -> u64 {
         self.now.0 / 1_000
+    }
+
+    /// Lets time pass in which these nodes take no turn, but send their signs of life.
+    pub fn busy_for(&mut self, millis: u64, ids: &[u64]) {
+        self.nodes.iter_mut().for_each(|(id, node)| node.running &= !ids.contains(id));
+        self.busy = ids.to_vec();
+        for _ in 0..millis / 50 {
+            for id in ids {
+                let server = self.server(*id);
+                let sign = Vec::from_iter(server.sign_of_life());
+                for to in server.watchers() {
+                    self.send(*id, (to, Lane::Control, sign.clone()));
+                }
+            }
+            self.run_for(50);
+        }
+        self.busy.clear();
+        self.nodes.iter_mut().for_each(|(id, node)| node.running |= ids.contains(id));
     }
 
     /// Kills the process of a node.
@@ -498,7 +526,10 @@ impl Bench {
 
     /// Delivers a frame of this boot of the sender.
     pub fn deliver_of(&mut self, boot: Boot, from: u64, to: u64, envelopes: Vec<Envelope>) {
-        let Some(node) = self.nodes.get_mut(&to).filter(|node| node.running) else { return };
+        let is_busy = self.busy.contains(&to);
+        let Some(node) = self.nodes.get_mut(&to).filter(|node| node.running || is_busy) else {
+            return;
+        };
         node.inbox.push(Event::Envelopes { from: NodeId(from), boot, envelopes });
     }
 

@@ -7,14 +7,15 @@ use bytes::Bytes;
 use messages::{Level, Operation};
 use servers::group::api::Batch;
 use states::{Micros, Time};
+use store::BATCH_IS_SPENT;
 use store::arguments::{self, Arguments};
 use store::scope::Scope;
 
 use super::admission::{Admission, Told};
+use super::sharing::{Holds, Kind};
 use super::transactions::{Transaction, Transactions};
 use crate::commands::{self, Command};
 use crate::fetch::Fetch;
-use crate::once::Once;
 use crate::parser::{Parser, Progress, ProtocolError};
 use crate::prefetch;
 use crate::server::access::Ask;
@@ -50,70 +51,6 @@ struct Held {
     ends_batch: bool,
 }
 
-/// Kind of a request, which decides what it can share a batch with. A batch of session commands may
-/// be executed again as a whole (`messages::is_repeatable`). A plain write in it would then take
-/// effect twice.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Kind {
-    /// A command that enters the log and takes effect each time.
-    Plain,
-    /// A command of a session, which enters the log and may safely be sent again.
-    Once,
-    /// The end of a session.
-    Close,
-    /// A request that only reads.
-    Read,
-}
-
-impl Kind {
-    /// Returns the kind, or `None` for a request that the server answers itself. `transaction` is
-    /// the one that an `EXEC` executes.
-    fn of(slot: Slot, transaction: Option<&Transaction>) -> Option<Kind> {
-        let store = |writes| if writes { Kind::Plain } else { Kind::Read };
-        match slot {
-            Slot::Store(command) => Some(store(command.is_write())),
-            Slot::Exec => transaction.filter(|each| each.asks()).map(|each| store(each.writes())),
-            Slot::Once(Once::Close(_)) => Some(Kind::Close),
-            Slot::Once(_) => Some(Kind::Once),
-            Slot::Watch | Slot::Select => Some(Kind::Read),
-            Slot::Own(_) | Slot::Invalid | Slot::Denied { .. } | Slot::Said(_) => None,
-        }
-    }
-}
-
-/// Contents of a batch.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-enum Holds {
-    #[default]
-    Nothing,
-    Reads,
-    /// Plain writes, with reads anywhere between them.
-    Plain,
-    /// Only commands of sessions.
-    Once,
-    /// Commands of sessions, then reads.
-    OnceThenReads,
-}
-
-impl Holds {
-    /// Returns the contents with another request added, or `None` if that request must begin a new
-    /// batch.
-    fn with(self, next: Kind) -> Option<Holds> {
-        match (self, next) {
-            (Holds::Nothing | Holds::Reads, Kind::Read) => Some(Holds::Reads),
-            (Holds::Nothing | Holds::Reads | Holds::Plain, Kind::Plain)
-            | (Holds::Plain, Kind::Read) => Some(Holds::Plain),
-            (Holds::Nothing, Kind::Once | Kind::Close) | (Holds::Once, Kind::Once) => {
-                Some(Holds::Once)
-            }
-            (Holds::Once | Holds::OnceThenReads, Kind::Read) => Some(Holds::OnceThenReads),
-            (Holds::Reads | Holds::Plain | Holds::OnceThenReads, Kind::Once)
-            | (Holds::Once | Holds::OnceThenReads, Kind::Plain)
-            | (_, Kind::Close) => None,
-        }
-    }
-}
-
 /// Complete requests that are not answered yet, and the beginning of the next one.
 pub struct Pipeline {
     pub parser: Parser,
@@ -122,7 +59,7 @@ pub struct Pipeline {
     /// What `bytes` held, if that is one long write whose memory the log shares.
     alone: Option<Bytes>,
     held: Vec<Held>,
-    /// Number of requests in the batch. At most one request is held beyond them.
+    /// Number of requests in the batch. Those that are held beyond them make it full.
     batch: usize,
     /// Contents of the batch.
     holds: Holds,
@@ -259,16 +196,16 @@ impl Pipeline {
         self.take_in();
     }
 
-    /// Adds the last request to the batch if it fits.
+    /// Adds the next request to the batch if it fits.
     #[inline]
     fn take_in(&mut self) {
-        let Some(held) = self.held.last() else { return };
-        let too_large = held.size() > MAX_BYTES && self.held.len() > 1;
+        let held = &self.held[self.batch];
+        let too_large = held.size() > MAX_BYTES && self.batch > 0;
         let holds = held.kind.map_or(Some(self.holds), |kind| self.holds.with(kind));
         match holds.filter(|_| !too_large) {
             Some(holds) => {
                 self.holds = holds;
-                self.batch = self.held.len();
+                self.batch += 1;
                 self.full = held.fills() || self.batch == MAX_REQUESTS;
             }
             None => self.full = true,
@@ -311,13 +248,11 @@ impl Pipeline {
         }
     }
 
-    /// Returns the order to the leader that ends the batch, if there is one.
-    pub fn order(&self) -> Option<(&'static Command, &[u8])> {
+    /// Returns the batch's last request, if the server answers it itself.
+    pub fn last_own(&self) -> Option<(&'static Command, &[u8])> {
         let (slot, request) = self.slots().last()?;
         match slot {
-            Slot::Own(command) if command.is_order() => {
-                Some((command.resolve(&Arguments::again(request))?, request))
-            }
+            Slot::Own(command) => Some((command.resolve(&Arguments::again(request))?, request)),
             _ => None,
         }
     }
@@ -397,7 +332,25 @@ impl Pipeline {
         bytes.into()
     }
 
-    /// Removes the batch. A request that was held beyond it begins the next one.
+    /// Leaves to the next batch what the store has put off, since this one had taken too much. Not
+    /// if a later write has run, nor in a session, which remembers the refusal.
+    pub fn keep_put_off(&mut self, replies: &[Bytes]) {
+        let is_put_off = |reply: &Bytes| matches!(&reply[..], [b'-', text @ ..] if text.starts_with(BATCH_IS_SPENT.as_bytes()));
+        let Some(first) = replies.iter().position(is_put_off) else { return };
+        let asked = self.held[..self.batch]
+            .iter()
+            .enumerate()
+            .filter_map(|(at, held)| Some((at, held.kind?)));
+        let mut rest = asked.zip(replies).skip(first).peekable();
+        let Some(&((at, _), _)) = rest.peek() else { return };
+        let had_no_effect =
+            |((_, kind), reply)| kind == Kind::Read || (kind == Kind::Plain && is_put_off(reply));
+        if at > 0 && rest.all(had_no_effect) {
+            self.batch = at;
+        }
+    }
+
+    /// Removes the batch. Requests that were held beyond it begin the next one.
     pub fn clear(&mut self) {
         let executed = self.executed().count();
         self.transactions.answered(executed);
@@ -414,7 +367,9 @@ impl Pipeline {
             held.executed -= executed;
         }
         (self.batch, self.holds, self.full) = (0, Holds::Nothing, false);
-        self.take_in(); // a request that was held beyond the batch
+        while !self.full && self.batch < self.held.len() {
+            self.take_in();
+        }
         if self.bytes.is_empty() {
             self.bytes.shrink_to(KEPT);
         }

@@ -112,6 +112,11 @@ impl Transactions {
         self.open.is_some()
     }
 
+    /// Returns the size of the watched keys, in bytes.
+    pub fn watched_bytes(&self) -> usize {
+        self.watched.bytes
+    }
+
     /// Returns the number and the size of the requests that are being queued.
     pub fn queued(&self) -> Option<(usize, usize)> {
         self.open.as_ref().map(|open| (open.queued.len(), open.size()))

@@ -18,7 +18,7 @@ pub const HELP: &[&str] = &[
     "KILL <host:port>: closes one of them.",
     "KILL <filter> <value> ...: closes all that match ID, ADDR, LADDR, USER, TYPE and SKIPME.",
     "REPLY ON | OFF | SKIP: sends all replies, none, or all but the next.",
-    "NO-EVICT ON | OFF: only sets a flag, since no client is evicted.",
+    "NO-EVICT ON | OFF: it is the last to be closed when the buffers of all clients are full.",
     "SETINFO LIB-NAME | LIB-VER <value>: does nothing.",
 ];
 

@@ -7,6 +7,7 @@ use messages::LogIndex;
 use servers::group::api::Status;
 use states::{Micros, Role, Space};
 use store::arguments::Arguments;
+use store::upkeep::Gauge;
 
 use super::role;
 use crate::protocol::REDIS_VERSION;
@@ -77,19 +78,25 @@ fn clients(node: &Node, _: &Status, text: &mut String) -> std::fmt::Result {
     write!(text, "maxclients:{}\r\n", node.server.settings.max_clients)
 }
 
-fn memory(_: &Node, _: &Status, text: &mut String) -> std::fmt::Result {
-    let (used, peak) = process::memory().unwrap_or_default();
+fn memory(node: &Node, status: &Status, text: &mut String) -> std::fmt::Result {
+    let (resident, peak) = process::memory().unwrap_or_default();
+    let Gauge { used, capacity } = node.server.memory.gauge();
     let sizes = [
         ("used_memory", used),
-        ("used_memory_rss", used),
+        ("used_memory_rss", resident),
         ("used_memory_peak", peak),
-        ("maxmemory", 0),
+        ("maxmemory", capacity.limit().unwrap_or(0)),
     ];
     for (name, bytes) in sizes {
         write!(text, "{name}:{bytes}\r\n")?;
         write!(text, "{name}_human:{}\r\n", human(bytes))?;
     }
-    write!(text, "maxmemory_policy:noeviction\r\n")
+    write!(text, "maxmemory_policy:{}\r\n", capacity.policy().name())?;
+    let smallest = capacity.smallest().map_or(0, |(_, host)| host.memory);
+    write!(text, "raft_memory_of_smallest_voter:{smallest}\r\n")?;
+    let untold =
+        status.membership.voters.iter().filter(|voter| !capacity.hosts.contains_key(voter));
+    write!(text, "raft_memory_untold:{}\r\n", untold.count())
 }
 
 /// Returns a size as Redis prints it, such as `1.50M`.
@@ -113,7 +120,7 @@ fn stats(node: &Node, _: &Status, text: &mut String) -> std::fmt::Result {
     write!(text, "total_net_input_bytes:{}\r\n", statistics.received_bytes)?;
     write!(text, "total_net_output_bytes:{}\r\n", statistics.sent_bytes)?;
     write!(text, "rejected_connections:{}\r\n", statistics.rejected_connections)?;
-    write!(text, "evicted_keys:0\r\n")?;
+    write!(text, "evicted_keys:{}\r\n", node.server.memory.gauge().capacity.evicted)?;
     write!(text, "total_error_replies:{}\r\n", statistics.errors)
 }
 

@@ -3,30 +3,34 @@
 
 use std::collections::BTreeMap;
 
+use messages::Level;
 use store::arguments::Arguments;
+use store::capacity::{Policy, Setting};
 use store::{glob, reply};
 
-use crate::server::adjustable::Parameter;
+use crate::protocol::{MAX_PATTERNS, PATTERNS_TOO_LONG};
+use crate::replies::{Asked, Replies};
+use crate::server::RedisServer;
+use crate::server::adjustable::{self, Parameter};
 use crate::server::settings::Settings;
 use crate::state::{Call, ConnectionState, quoted};
 
 pub(crate) const HELP: &[&str] = &[
     "CONFIG <subcommand> [<argument> ...]",
     "GET <pattern> ...: parameters under their names in Redis.",
-    "SET <name> <value> ...: changes those of SLOWLOG and LATENCY, at this node until it stops.",
+    "SET <name> <value> ...: changes maxmemory and maxmemory-policy for the cluster, and",
+    "    those of SLOWLOG and LATENCY at this node until it stops.",
     "RESETSTAT: sets this node's counts of requests, errors and connections to zero.",
 ];
 
 /// Parameters whose values never change.
-const FIXED: [(&str, &str); 13] = [
+const FIXED: [(&str, &str); 11] = [
     // Every write is on the disks of a majority before it is answered.
     ("appendfsync", "always"),
     ("appendonly", "yes"),
     ("cluster-enabled", "no"),
     ("databases", "16"),
     ("latency-tracking", "yes"),
-    ("maxmemory", "0"),
-    ("maxmemory-policy", "noeviction"),
     ("notify-keyspace-events", ""),
     // Followers take writes, and hand them to the leader.
     ("replica-read-only", "no"),
@@ -47,10 +51,20 @@ fn all(settings: &Settings) -> Vec<(&'static str, String)> {
     fixed.chain(own).collect()
 }
 
-/// Returns the unchangeable parameters that match any of the names or patterns. One that is
-/// requested by name is returned with the name as it was written, as in Redis.
+const LIMIT: &str = "maxmemory";
+const POLICY: &str = "maxmemory-policy";
+
+/// Returns the parameters of the memory limit, as somebody has set them.
+fn of_memory(setting: Setting) -> [(&'static str, String); 2] {
+    let policy = setting.policy.unwrap_or_default().name();
+    [(LIMIT, setting.bytes.unwrap_or(0).to_string()), (POLICY, policy.to_owned())]
+}
+
+/// Returns the unchangeable parameters, and the defaults of the memory limit, that match any of the
+/// names or patterns. One that is requested by name is returned with the name as it was written, as
+/// in Redis.
 pub fn get(settings: &Settings, asked: Arguments) -> BTreeMap<Vec<u8>, String> {
-    matching(&all(settings), asked)
+    matching(&[all(settings), of_memory(Setting::default()).into()].concat(), asked)
 }
 
 fn matching(all: &[(&str, String)], asked: Arguments) -> BTreeMap<Vec<u8>, String> {
@@ -72,7 +86,11 @@ fn matching(all: &[(&str, String)], asked: Arguments) -> BTreeMap<Vec<u8>, Strin
 /// Executes `CONFIG GET name...`.
 pub(crate) fn config_get(state: &mut ConnectionState, call: Call) {
     let server = call.node.server;
+    if call.arguments.size() > MAX_PATTERNS {
+        return reply::error(call.out, PATTERNS_TOO_LONG);
+    }
     let mut all = all(&server.settings);
+    all.extend(of_memory(server.memory.gauge().capacity.setting));
     all.extend(
         Parameter::all().map(|(name, each)| (name, server.adjustable.get(each).to_string())),
     );
@@ -87,20 +105,46 @@ pub(crate) fn config_get(state: &mut ConnectionState, call: Call) {
 /// Executes `CONFIG SET name value...`, wholly or not at all.
 pub(crate) fn config_set(_: &mut ConnectionState, call: Call) {
     let server = call.node.server;
-    match changes(&server.settings, call.arguments) {
-        Ok(changes) => {
-            changes.into_iter().for_each(|(each, value)| server.adjustable.set(each, value));
-            reply::ok(call.out);
+    let Changes { of_node, of_cluster } = match changes(&server.settings, call.arguments) {
+        Ok(changes) => changes,
+        Err(text) => return reply::error(call.out, &text),
+    };
+    let in_force = server.memory.gauge().capacity.setting;
+    if let Some(outcome) = &call.node.fetched.new_limit {
+        let mut replies = Replies::with(Some(outcome), server.settings.unavailable);
+        match replies.next(Asked { name: "config", writes: true }, call.out) {
+            Some(error) if error.starts_with(b"-") => return call.out.extend_from_slice(error),
+            Some(_) => {}
+            None => return,
         }
-        Err(text) => reply::error(call.out, &text),
+    } else if of_memory(of_cluster.or(in_force)) != of_memory(in_force) {
+        let why = match (call.node.status)().level < Level::TENTH {
+            true => "needs level 10: run `raft upgrade`",
+            false => "cannot be changed inside MULTI",
+        };
+        return reply::error(call.out, &format!("ERR CONFIG SET failed - the memory limit {why}"));
     }
+    of_node.into_iter().for_each(|(each, value)| server.adjustable.set(each, value));
+    reply::ok(call.out);
 }
 
-fn changes(settings: &Settings, mut words: Arguments) -> Result<Vec<(Parameter, i64)>, String> {
+/// Returns what a valid `CONFIG SET` changes for the whole cluster, if its level allows that.
+pub(crate) fn new_limit(server: &RedisServer, words: Arguments, level: Level) -> Option<Setting> {
+    let setting = changes(&server.settings, words).ok()?.of_cluster;
+    (setting != Setting::default() && level >= Level::TENTH).then_some(setting)
+}
+
+#[derive(Default)]
+struct Changes {
+    of_node: Vec<(Parameter, i64)>,
+    of_cluster: Setting,
+}
+
+fn changes(settings: &Settings, mut words: Arguments) -> Result<Changes, String> {
     if !words.len().is_multiple_of(2) {
         return Err(reply::SYNTAX_ERROR.into());
     }
-    let mut changes = Vec::new();
+    let mut changes = Changes::default();
     while let Some(word) = words.next() {
         let is_it = |name: &str| word.eq_ignore_ascii_case(name.as_bytes());
         let name = quoted(word);
@@ -113,15 +157,35 @@ fn changes(settings: &Settings, mut words: Arguments) -> Result<Vec<(Parameter, 
             }
             return Err(failed("can't set immutable config"));
         }
+        if is_it(LIMIT) || is_it(POLICY) {
+            let Setting { bytes, policy } = &mut changes.of_cluster;
+            let is_repeated = if is_it(LIMIT) {
+                let size = adjustable::size(words.shift());
+                bytes
+                    .replace(size.ok_or_else(|| failed("argument must be a memory value"))? as u64)
+                    .is_some()
+            } else {
+                let known = || Vec::from_iter(Policy::names()).join(", ");
+                let unknown =
+                    || failed(&format!("argument(s) must be one of the following: {}", known()));
+                policy.replace(Policy::named(words.shift()).ok_or_else(unknown)?).is_some()
+            };
+            if is_repeated {
+                return Err(failed("duplicate parameter"));
+            }
+            continue;
+        }
         let Some((_, parameter)) = Parameter::all().find(|(name, _)| is_it(name)) else {
             return Err(format!(
                 "ERR Unknown option or number of arguments for CONFIG SET - {name}"
             ));
         };
-        if changes.iter().any(|(earlier, _)| *earlier == parameter) {
+        if changes.of_node.iter().any(|(earlier, _)| *earlier == parameter) {
             return Err(failed("duplicate parameter"));
         }
-        changes.push((parameter, parameter.parse(words.shift()).map_err(|why| failed(&why))?));
+        changes
+            .of_node
+            .push((parameter, parameter.parse(words.shift()).map_err(|why| failed(&why))?));
     }
     Ok(changes)
 }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use servers::group::api::{PeerStatus, Status};
+use servers::group::api::{Filled, PeerStatus, Status};
 use states::{Role, Space};
 
 use super::exposition::Page;
@@ -16,7 +16,7 @@ pub fn page(server: &RedisServer, status: &Status, fetched: &Fetched, leaders_se
     consensus(&mut page, status, leaders_seen);
     members(&mut page, server, status);
     data(&mut page, status, fetched);
-    limits(&mut page, status);
+    limits(&mut page, server, status);
     clients(&mut page, server);
     requests(&mut page, &server.statistics.borrow());
     resources(&mut page, server);
@@ -88,8 +88,15 @@ fn data(page: &mut Page, status: &Status, fetched: &Fetched) {
         .is(u8::from(status.space != Space::Enough));
 }
 
-fn limits(page: &mut Page, Status { usage, .. }: &Status) {
+fn limits(page: &mut Page, server: &RedisServer, Status { usage, .. }: &Status) {
+    let [data, clients] = server
+        .memory_limits()
+        .map(|row| Filled { used: row.used.unwrap_or(0), limit: row.limit.unwrap_or(0) });
+    page.counter("raft_evicted_keys_total", "Keys that were evicted at the memory limit.")
+        .is(server.memory.gauge().capacity.evicted);
     let limited = [
+        ("data", data),
+        ("buffers_of_clients", clients),
         ("log", usage.log),
         ("since_snapshot", usage.since_snapshot),
         ("session_replies", usage.answers),

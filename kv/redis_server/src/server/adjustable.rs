@@ -59,7 +59,8 @@ impl Parameter {
     }
 }
 
-fn size(text: &[u8]) -> Option<i64> {
+/// Parses a size as Redis does.
+pub fn size(text: &[u8]) -> Option<i64> {
     let (digits, unit) = text.split_at(text.iter().take_while(|c| c.is_ascii_digit()).count());
     parse_decimal(digits)?.checked_mul(match &unit.to_ascii_lowercase()[..] {
         b"" | b"b" => 1,

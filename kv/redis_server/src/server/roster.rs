@@ -65,6 +65,14 @@ pub struct Holding {
     pub reply_bytes: usize,
 }
 
+impl Holding {
+    /// Returns the size of all its requests and replies.
+    pub fn bytes(self) -> usize {
+        let queued = self.queued.map_or(0, |(_, bytes)| bytes);
+        self.unparsed_bytes + self.request_bytes + queued + self.reply_bytes
+    }
+}
+
 impl Client {
     pub fn new(id: u64, stream: &TcpStream, guard: &Rc<Guard>, now: Time) -> Client {
         let text = |address: Option<SocketAddr>| address.map_or("?:0".into(), |at| at.to_string());
@@ -109,7 +117,7 @@ impl Client {
              user={user} redir=-1 resp={version}\n",
             name = self.name.borrow(),
             blocks = reply_bytes.min(1),
-            total = unparsed_bytes + request_bytes + queued_bytes + reply_bytes,
+            total = holding.bytes(),
             events = if reply_bytes > 0 { "rw" } else { "r" },
             command = self.command.get(),
             user = String::from_utf8_lossy(&self.user()),

@@ -43,6 +43,7 @@ fn print(call: &Call, value: &Value, reason: &str) -> Outcome<String> {
 
 fn put_string(call: &Call, string: &[u8], out: &mut Vec<u8>) -> Outcome {
     call.budget.spend(VALUE + string.len() / 2)?;
+    call.budget.hold(out.len() + string.len())?;
     out.push(b'"');
     for &byte in string {
         match ESCAPED.iter().position(|escaped| *escaped == byte) {

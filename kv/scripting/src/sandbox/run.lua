@@ -77,5 +77,3 @@ local function run(chunk, size, is_library, name, keys, arguments, new_host)
   of_scripts.KEYS, of_scripts.ARGV, identities, root, callback = false, false, nil, nil, nil
   return succeeded, result
 end
-
-return run

@@ -74,10 +74,15 @@ impl<'a> Operands<'a> {
         } else {
             of_all.min(of_lookups)
         })?;
+        if operator != Operator::Union {
+            self.view.check_gathered(first.0.len().min(self.limit))?;
+        }
         Ok(match operator {
             Operator::Union => {
+                self.view.pay(of_all * 3 * work::OF_UNIT)?; // a tree of all members is dear
                 let mut all = BTreeMap::new();
                 for (member, score) in self.weighted.iter().copied().flat_map(scored) {
+                    self.view.check_gathered(all.len())?;
                     all.entry(member)
                         .and_modify(|old| *old = (self.aggregate)(*old, score))
                         .or_insert(score);

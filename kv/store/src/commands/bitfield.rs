@@ -2,9 +2,9 @@
 
 use std::ops::Range;
 
-use crate::commands::bits;
 use crate::commands::row::Price::{Free, Growth};
 use crate::commands::row::{Call, NINTH, Row, row};
+use crate::commands::{bits, strings};
 use crate::keyspace::store::Store;
 use crate::keyspace::view::View;
 use crate::protocol::arguments::Arguments;
@@ -79,10 +79,14 @@ impl Field {
         self.wrapped(bits.fold(0, |value, bit| 2 * value + i128::from(bit)))
     }
 
-    fn write(&self, string: &mut [u8], value: i64) {
+    /// Returns the bytes of `string` that hold the field, with another value, and their offset.
+    fn changed(&self, string: &[u8], value: i64) -> (usize, Vec<u8>) {
+        let first = self.bits.start / 8;
+        let mut bytes = string[first as usize..self.bits.end.div_ceil(8) as usize].to_vec();
         for (shift, at) in self.bits.clone().rev().enumerate() {
-            bits::set_bit(string, at, (value >> shift) & 1 == 1);
+            bits::set_bit(&mut bytes, at - 8 * first, (value >> shift) & 1 == 1);
         }
+        (first as usize, bytes)
     }
 }
 
@@ -136,7 +140,8 @@ fn bitfield(store: &mut Store, call: &mut Call) -> Result {
     let (key, steps) = (call.shift(), parse(&mut call.arguments)?);
     let length = bits::length_for(written_end(&steps))?;
     if store.string(key)?.map_or(0, <[u8]>::len) < length {
-        store.change(key, |pair| pair.write_at(length, &[]));
+        strings::check_growth(store, key, length)?;
+        store.write_at(key, length, &[]);
     }
     reply::array(call.reply, steps.len());
     for (field, operation) in steps {
@@ -157,7 +162,8 @@ fn bitfield(store: &mut Store, call: &mut Call) -> Result {
             continue;
         };
         if new != old {
-            store.change(key, |pair| pair.change_padded(length, |all| field.write(all, new)));
+            let (offset, bytes) = field.changed(store.get(key).unwrap_or_default(), new);
+            store.write_at(key, offset, &bytes);
         }
         reply::integer(call.reply, if let Operation::Set(..) = operation { old } else { new });
     }

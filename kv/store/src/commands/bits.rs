@@ -2,14 +2,14 @@
 
 use std::ops::Range;
 
-use crate::commands::ranges;
 use crate::commands::row::Price::{By, Free, Growth};
 use crate::commands::row::{Bill, Call, NINTH, Row, STRINGS, row};
+use crate::commands::{ranges, strings};
 use crate::keyspace::store::{Lifetime, Store};
 use crate::keyspace::view::View;
 use crate::protocol::arguments::Arguments;
 use crate::protocol::categories::{BITMAP, FAST};
-use crate::protocol::error::Result;
+use crate::protocol::error::{Error, Result};
 use crate::protocol::key_uses::{CHANGES, READS, REPLACES, key, unlike};
 use crate::protocol::keys::Keys::Rest;
 use crate::protocol::limits::MAX_VALUE;
@@ -44,7 +44,8 @@ pub fn offset(argument: &[u8], width: u32) -> Result<u64> {
 
 /// Returns the length in bytes that a string needs for this number of bits, if it may be so long.
 pub fn length_for(bits: u64) -> Result<usize> {
-    Ok(Some(bits.div_ceil(8) as usize).filter(|length| *length <= MAX_VALUE).ok_or(BAD_OFFSET)?)
+    let length = Some(bits.div_ceil(8) as usize).filter(|length| *length <= MAX_VALUE);
+    length.ok_or_else(|| Error::limit(BAD_OFFSET))
 }
 
 /// Returns a bit; those behind the string are zero.
@@ -75,7 +76,10 @@ fn setbit(store: &mut Store, call: &mut Call) -> Result {
     let string = store.string(key)?.unwrap_or_default();
     let before = bit(string, offset);
     if before != on || string.len() < length {
-        store.change(key, |pair| pair.change_padded(length, |all| set_bit(all, offset, on)));
+        let mut byte = [string.get(length - 1).copied().unwrap_or(0)];
+        set_bit(&mut byte, offset % 8, on);
+        strings::check_growth(store, key, length)?;
+        store.write_at(key, length - 1, &byte);
     }
     reply::boolean(call.reply, before);
     Ok(())
@@ -160,8 +164,11 @@ fn bitop(store: &mut Store, call: &mut Call) -> Result {
         call.arguments.clone().map(|key| store.get(key).unwrap_or_default()).collect();
     let longest = strings.iter().map(|string| string.len()).max().unwrap_or(0);
     if longest as u64 * strings.len() as u64 > MAX_OPERANDS {
-        return Err("ERR BITOP would read more than 1 GiB: combine fewer keys at a time".into());
+        return Err(Error::limit(
+            "ERR BITOP would read more than 1 GiB: combine fewer keys at a time",
+        ));
     }
+    store.check_room(longest)?;
     let result = match &operation.to_ascii_uppercase()[..] {
         b"AND" => combine(vec![u8::MAX; longest], &strings, |one, other| one & other),
         b"OR" => combine(vec![0; longest], &strings, |one, other| one | other),

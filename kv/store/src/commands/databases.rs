@@ -87,8 +87,9 @@ fn copy(store: &mut Store, call: &mut Call) -> Result {
     let is_free = replaces || !store.view().of_database(target).contains(new);
     let copied = store.pair(old).filter(|_| is_free).cloned();
     if let Some(pair) = &copied {
+        store.check_room(pair.memory())?;
         store.view().spend(work::of(pair.value()));
-        store.in_database(target, |store| store.put(new, pair.renamed(new)));
+        store.in_database(target, |store| store.put(new, pair.copied(new)));
     }
     reply::boolean(call.reply, copied.is_some());
     Ok(())
@@ -99,10 +100,7 @@ fn swapdb(store: &mut Store, call: &mut Call) -> Result {
     let other = narrow(call.shift()).or(Err("ERR invalid second DB index"))?;
     let (one, other) = (existing(one)?, existing(other)?);
     if one != other {
-        for number in [one, other] {
-            store.in_database(number, |store| store.database().swapped = store.revision);
-        }
-        store.databases.swap(one.into(), other.into());
+        store.swap(one, other);
     }
     reply::ok(call.reply);
     Ok(())

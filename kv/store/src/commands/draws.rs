@@ -5,12 +5,14 @@ use crate::commands::row::Call;
 use crate::keyspace::view::View;
 use crate::memory::element::Kind;
 use crate::protocol::arguments::Arguments;
-use crate::protocol::error::Result;
+use crate::protocol::error::{Error, Result};
 use crate::protocol::numbers::integer;
 use crate::protocol::reply::{self, SYNTAX_ERROR};
 
 /// Maximum number of elements that are drawn with repetition.
 const MOST_REPEATED: u64 = 1 << 22;
+
+const TOO_MANY: &str = "ERR value is out of range, at most 4194304 elements are drawn at a time";
 
 /// `HRANDFIELD`, `SRANDMEMBER` and `ZRANDMEMBER`.
 pub fn random_elements(view: View, call: &mut Call, kind: Kind) -> Result {
@@ -27,14 +29,14 @@ pub fn random_elements(view: View, call: &mut Call, kind: Kind) -> Result {
     let all = view.collection(key, kind)?;
     let places = match count.unsigned_abs() {
         different if count >= 0 || all.is_empty() => {
+            view.check_gathered(all.len().min(different as usize))?;
             view.draw_places(different as usize, all.len())
         }
-        repeated @ ..=MOST_REPEATED => (0..repeated).map(|_| view.draw_below(all.len())).collect(),
-        _ => {
-            return Err(
-                "ERR value is out of range, at most 4194304 elements are drawn at a time".into()
-            );
+        repeated @ ..=MOST_REPEATED => {
+            view.check_scratch(repeated as usize * size_of::<u64>())?;
+            (0..repeated).map(|_| view.draw_below(all.len())).collect()
         }
+        _ => return Err(Error::limit(TOO_MANY)),
     };
     view.spend(places.len());
     elements::put_all(view, call.reply, shape, places.len(), places.iter().map(|at| all.get(*at)))

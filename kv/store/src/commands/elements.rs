@@ -9,14 +9,13 @@ use crate::keyspace::work;
 use crate::memory::element::{Element, End, Kind};
 use crate::protocol::arguments::Arguments;
 use crate::protocol::error::Result;
-use crate::protocol::limits::MAX_REPLY;
 use crate::protocol::numbers::{at_least, integer};
 use crate::protocol::reply::{self, SYNTAX_ERROR};
 use crate::protocol::scores;
 
 pub const NOT_POSITIVE: &str = "ERR value is out of range, must be positive";
 pub const NO_NUMKEYS: &str = "ERR numkeys should be greater than 0";
-pub const REPLY_TOO_LONG: &str = "ERR reply exceeds 64 MiB: ask for fewer elements at a time";
+pub const FEWER_ELEMENTS: &str = "ask for fewer elements at a time";
 
 /// The form of a reply with elements.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -34,7 +33,7 @@ pub enum Shape {
     NestedScores,
 }
 
-/// Appends the parts of a reply, and fails as soon as they exceed [`MAX_REPLY`].
+/// Appends the parts of a reply, and fails as soon as they exceed the limit.
 pub fn put_each<T>(
     view: View,
     reply: &mut Vec<u8>,
@@ -44,10 +43,8 @@ pub fn put_each<T>(
     let begin = reply.len();
     for part in parts {
         put(reply, part);
-        if reply.len() - begin > MAX_REPLY {
-            view.spend(MAX_REPLY / work::BYTES);
-            return Err(REPLY_TOO_LONG.into());
-        }
+        let checked = view.check_reply(reply.len() - begin, FEWER_ELEMENTS);
+        checked.inspect_err(|_| view.spend(view.store.limits.reply / work::BYTES))?;
     }
     Ok(())
 }

@@ -136,7 +136,7 @@ fn expire(store: &mut Store, call: &mut Call, form: Form) -> Result {
         store.pair(key).is_some_and(|pair| conditions.hold(pair.deadline(), moment, store.now));
     match Deadline::at(moment).filter(|_| !moment.is_past(store.now)) {
         _ if !sets => {}
-        Some(deadline) => store.change(key, |pair| pair.set_deadline(Some(deadline))),
+        Some(deadline) => store.set_deadline(key, Some(deadline)),
         None => drop(store.remove(key)),
     }
     reply::boolean(call.reply, sets);
@@ -198,7 +198,7 @@ fn persist(store: &mut Store, call: &mut Call) -> Result {
     let key = call.shift();
     let had_one = store.pair(key).is_some_and(|pair| pair.deadline().is_some());
     if had_one {
-        store.change(key, |pair| pair.set_deadline(None));
+        store.set_deadline(key, None);
     }
     reply::boolean(call.reply, had_one);
     Ok(())
@@ -226,10 +226,10 @@ fn getex(store: &mut Store, call: &mut Call) -> Result {
         Lifetime::Until(deadline) if deadline.moment().is_past(store.now) => {
             store.remove(key);
         }
-        Lifetime::Until(deadline) => store.change(key, |pair| pair.set_deadline(Some(deadline))),
+        Lifetime::Until(deadline) => store.set_deadline(key, Some(deadline)),
         // At the first level, the key counts as changed for `WATCH` in any case.
         Lifetime::Endless if has_deadline || store.level < Level::NINTH => {
-            store.change(key, |pair| pair.set_deadline(None));
+            store.set_deadline(key, None);
         }
         Lifetime::Endless | Lifetime::AsBefore => {}
     }

@@ -98,9 +98,11 @@ fn pfadd(store: &mut Store, call: &mut Call) -> Result {
             added.retain(|(index, value)| registers::get(dense, *index) < *value);
             reply::boolean(call.reply, !added.is_empty());
             for register in added {
-                store.change(key, |pair| {
-                    pair.change_padded(0, |all| registers::raise(all, register))
-                });
+                for (offset, bytes) in
+                    registers::raised(store.get(key).unwrap_or_default(), register)
+                {
+                    store.write_at(key, offset, &bytes);
+                }
             }
         }
         sparse => {

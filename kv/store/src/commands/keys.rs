@@ -2,17 +2,17 @@
 
 use crate::commands::row::Price::{By, Free, PerArgument};
 use crate::commands::row::{Bill, Call, FIRST, NINTH, Row, STRINGS, container, help, row};
+use crate::keyspace::pair::OF_KEY;
 use crate::keyspace::store::Store;
 use crate::keyspace::view::View;
+use crate::keyspace::work;
 use crate::protocol::arguments::Arguments;
 use crate::protocol::categories::{DANGEROUS, FAST, KEYSPACE};
 use crate::protocol::error::Result;
-use crate::protocol::glob;
 use crate::protocol::key_uses::{
     ANY_KEY, CREATES, INSPECTS, NO_KEYS, REMOVES, REPLACES, TAKES, key, keys, unlike,
 };
 use crate::protocol::keys::Keys::{All, Two};
-use crate::protocol::limits::MAX_REPLY;
 use crate::protocol::numbers::integer;
 use crate::protocol::reply::{self, SYNTAX_ERROR};
 
@@ -83,7 +83,6 @@ fn encoding(view: View, call: &mut Call) -> Result {
 
 /// Estimates from the content alone, since scripts must see the same on all nodes.
 fn usage(view: View, call: &mut Call) -> Result {
-    const OF_KEY: usize = 56;
     let key = call.shift();
     while let Some(option) = call.arguments.next() {
         let samples = call.arguments.next().filter(|_| option.eq_ignore_ascii_case(b"SAMPLES"));
@@ -126,6 +125,7 @@ fn renames(store: &mut Store, keys: &mut Arguments, replaces: bool) -> Result<bo
     let (old, new) = (keys.shift(), keys.shift());
     store.pair(old).ok_or("ERR no such key")?;
     let renames = old != new && (replaces || !store.contains(new));
+    store.check_room(new.len().saturating_sub(old.len()))?;
     if renames && let Some(pair) = store.remove(old) {
         store.put(new, pair.renamed(new));
     }
@@ -166,11 +166,16 @@ fn price_of_keys(bill: Bill) -> usize {
 /// `KEYS`: sorted, which Redis does not promise.
 fn list(view: View, call: &mut Call) -> Result {
     let pattern = call.shift();
-    let all = pattern == b"*";
-    let keys = view.sorted_keys(|key| all || glob::matches(pattern, key));
-    if keys.iter().map(|key| key.len() + 16).sum::<usize>() > MAX_REPLY {
-        return Err("ERR reply exceeds 64 MiB: use a narrower pattern".into());
-    }
+    let mut matched = Ok(true);
+    let keys = view.sorted_keys(|key| {
+        if pattern != b"*" && matched.is_ok() {
+            matched = view.matches(pattern, key);
+        }
+        matched == Ok(true)
+    });
+    matched?;
+    view.charge((view.database().pairs.len() + 3 * keys.len()) * work::OF_UNIT);
+    view.check_reply(keys.iter().map(|key| key.len() + 16).sum(), "use a narrower pattern")?;
     reply::array(call.reply, keys.len());
     for key in keys {
         reply::bulk(call.reply, key);
@@ -178,8 +183,8 @@ fn list(view: View, call: &mut Call) -> Result {
     Ok(())
 }
 
-/// Returns whether the only argument, if any, is `SYNC` or `ASYNC`. They make no difference: memory
-/// is always freed at once.
+/// Returns whether the only argument, if any, is `SYNC` or `ASYNC`. They make no difference: the
+/// keys are gone at once, and another thread frees them.
 pub fn is_flush_mode(arguments: &mut Arguments) -> bool {
     let mode = arguments.next();
     let known = mode.is_none_or(|mode| {

@@ -4,7 +4,7 @@ use crate::commands::row::Price::By;
 use crate::commands::row::{Bill, Call, NINTH, Row, row};
 use crate::keyspace::view::View;
 use crate::protocol::categories::STRING;
-use crate::protocol::error::Result;
+use crate::protocol::error::{Error, Result};
 use crate::protocol::key_uses::{READS, keys};
 use crate::protocol::keys::Keys::Two;
 use crate::protocol::numbers::integer;
@@ -16,11 +16,13 @@ pub const ROWS: &[Row] = &[
         .reads(lcs),
 ];
 
-/// Maximum product of the two lengths, which keeps a node busy for less than an election timeout.
+/// Maximum product of the two lengths.
 const MAX_CELLS: usize = 1 << 24;
 
 fn price(bill: Bill) -> usize {
-    bill.lengths().map(|length| length + 1).fold(1, usize::saturating_mul) / 2
+    let cells = bill.lengths().map(|length| length + 1).fold(1, usize::saturating_mul);
+    // More cells are refused, with an error that says why.
+    (if bill.view.store.is_metered() { cells.min(MAX_CELLS) } else { cells }) / 2
 }
 
 fn lcs(view: View, call: &mut Call) -> Result {
@@ -44,10 +46,10 @@ fn lcs(view: View, call: &mut Call) -> Result {
         return Err("ERR If you want both the length and indexes, please just use IDX.".into());
     }
     if one.len().saturating_mul(other.len()) > MAX_CELLS {
-        return Err(
-            "ERR strings too long for LCS: the product of their lengths exceeds 16777216".into()
-        );
+        let text = "ERR strings too long for LCS: the product of their lengths exceeds 16777216";
+        return Err(Error::limit(text));
     }
+    view.check_scratch((one.len() + 1) * (other.len() + 1) * size_of::<u16>())?;
     let common = common_places(one, other);
     if wants_runs {
         put_runs(&common, shortest, with_lengths, call.reply);

@@ -4,11 +4,11 @@ use std::ops::Range;
 
 use crate::commands::row::Price::{Free, Growth};
 use crate::commands::row::{Call, NINTH, Row, row};
-use crate::commands::strings::TOO_LONG;
+use crate::commands::strings::{TOO_LONG, check_growth};
 use crate::keyspace::store::Store;
 use crate::keyspace::view::View;
 use crate::protocol::categories::STRING;
-use crate::protocol::error::Result;
+use crate::protocol::error::{Error, Result};
 use crate::protocol::key_uses::{READS, UPDATES, key};
 use crate::protocol::limits::MAX_VALUE;
 use crate::protocol::numbers::integer;
@@ -53,9 +53,10 @@ fn setrange(store: &mut Store, call: &mut Call) -> Result {
     store.string(key)?;
     if !bytes.is_empty() {
         if offset + bytes.len() as u64 > MAX_VALUE as u64 {
-            return Err(TOO_LONG.into());
+            return Err(Error::limit(TOO_LONG));
         }
-        store.change(key, |pair| pair.write_at(offset as usize, bytes));
+        check_growth(store, key, offset as usize + bytes.len())?;
+        store.write_at(key, offset as usize, bytes);
     }
     reply::count(call.reply, store.get(key).map_or(0, <[u8]>::len));
     Ok(())

@@ -2,10 +2,15 @@
 
 use messages::Level;
 
-use crate::keyspace::store::Store;
+use crate::keyspace::meter::OUT_OF_MEMORY;
+use crate::keyspace::store::{Store, WRITTEN};
+use crate::keyspace::typed::{OF_ELEMENT, OF_LONG_KEY};
 use crate::keyspace::view::View;
+use crate::keyspace::work::OF_UNIT;
 use crate::protocol::arguments::Arguments;
-use crate::protocol::categories::{ADMIN, Categories, NONE, READ, SCRIPTING, WRITE};
+use crate::protocol::categories::{
+    ADMIN, Categories, GEO, NONE, READ, SCRIPTING, SORTED_SET, WRITE,
+};
 use crate::protocol::error::Result;
 use crate::protocol::key_uses::{KeyUses, NO_KEYS};
 use crate::protocol::limits::MAX_REPLY;
@@ -48,9 +53,10 @@ pub enum Handler {
     Write(fn(&mut Store, &mut Call) -> Result),
 }
 
-/// What a script pays for a command, in steps, besides the size of request and reply and the
-/// [work](crate::keyspace::work) that the handler counts. Prices decide where a script ends, so
-/// they must depend only on replicated state, and change only with the level.
+/// What a command costs, in steps, besides the size of request and reply and the
+/// [work](crate::keyspace::work) that the handler counts. At level 9 only scripts pay. Prices
+/// decide where a request ends, so they must depend only on replicated state, and change only with
+/// the level.
 #[derive(Clone, Copy, Debug)]
 pub enum Price {
     /// Scripts may not call the command.
@@ -79,6 +85,17 @@ pub struct Bill<'a> {
 }
 
 impl Bill<'_> {
+    /// Returns the price that the row states, as far as it is known before the command runs.
+    #[inline]
+    pub fn price(self) -> usize {
+        match self.row.price {
+            Price::Forbidden | Price::Free => 0,
+            Price::PerArgument => self.arguments.len() * OF_UNIT,
+            Price::By(price) => price(self),
+            Price::Growth(of_byte) => self.arguments.length() * of_byte,
+        }
+    }
+
     /// Iterates over the lengths of the keys' strings.
     pub fn lengths(&self) -> impl Iterator<Item = usize> {
         let keys = self.row.keys.places.named(self.arguments.clone());
@@ -167,6 +184,11 @@ impl Row {
     /// Returns whether the command changes users.
     pub fn changes_users(&self) -> bool {
         self.name.starts_with("acl|")
+    }
+
+    /// Returns whether the command is refused at the memory limit.
+    pub fn needs_memory(&self) -> bool {
+        self.grows && (self.stated.meets(WRITE) || !self.stated.meets(ADMIN.and(SCRIPTING)))
     }
 
     /// Returns whether scripts may call the command.
@@ -282,38 +304,69 @@ impl<'a> Call<'a> {
     #[inline]
     pub fn apply(&mut self, store: &mut Store) {
         let Handler::Write(handler) = self.row.handler else { return self.query(store.view()) };
-        self.answer(|call| {
-            call.check_rights(store.view())?;
+        let begin = self.reply.len();
+        let handled = self.admit(store.view()).and_then(|()| {
             let was_writing = std::mem::replace(&mut store.draws.is_writing, true);
-            let handled = handler(store, call);
+            let handled = handler(store, self);
             store.draws.is_writing = was_writing;
             handled
         });
+        self.answer(store.view(), begin, handled);
     }
 
     /// Executes the command, if it only reads.
     #[inline]
     pub fn query(&mut self, view: View) {
-        self.answer(|call| {
-            if call.reply.len() > MAX_REPLY {
-                return Err("ERR replies exceed 64 MiB: ask for less at a time".into());
+        let begin = self.reply.len();
+        let handled = match self.row.handler {
+            // From level 10 on the meter sees to that, since the buffer differs between nodes.
+            _ if begin > MAX_REPLY && !view.store.is_metered() => {
+                Err("ERR replies exceed 64 MiB: ask for less at a time".into())
             }
-            call.check_rights(view)?;
-            match call.row.handler {
-                Handler::Read(handler) => handler(view, call),
-                Handler::Write(_) => Err("ERR a query must not write".into()),
+            Handler::Read(handler) => self.admit(view).and_then(|()| handler(view, self)),
+            Handler::Write(_) => {
+                self.check_rights(view).and(Err("ERR a query must not write".into()))
             }
-        });
+        };
+        self.answer(view, begin, handled);
     }
 
-    /// Replaces what `handle` has appended by its error, if it fails.
+    /// Replaces what the handler has appended from `begin` on by its error, if it has failed.
     #[inline]
-    fn answer(&mut self, handle: impl FnOnce(&mut Self) -> Result) {
-        let begin = self.reply.len();
-        if let Err(error) = handle(self) {
+    fn answer(&mut self, view: View, begin: usize, handled: Result) {
+        view.charge((self.reply.len() - begin) / WRITTEN);
+        if let Err(error) = handled {
+            view.note(&error);
             self.reply.truncate(begin);
             reply::error_bytes(self.reply, error.text());
         }
+    }
+
+    /// Checks the rights, and from level 10 on takes the price and checks that there is memory for
+    /// as much as the arguments can add. A handler that adds more checks that itself.
+    #[inline]
+    fn admit(&self, view: View) -> Result {
+        self.check_rights(view)?;
+        let (store, row) = (view.store, self.row);
+        if !store.is_metered() {
+            return Ok(());
+        }
+        let (count, bytes) = (self.arguments.len(), self.arguments.length());
+        view.check_gathered(count)?;
+        let mut price = Bill { view, row, arguments: self.arguments.clone() }.price();
+        if matches!(row.price, Price::PerArgument) && row.is_write() {
+            price += count * (self.arguments.clone().shift().len() / OF_LONG_KEY);
+        }
+        view.pay(price.saturating_add((1 + count) * OF_UNIT + bytes / WRITTEN))?;
+        if row.needs_memory() {
+            let copies = if row.stated.meets(SORTED_SET.and(GEO)) { 2 } else { 1 };
+            // A transaction or a script that has begun goes on, as in Redis.
+            if store.is_full() && !store.journal.is_open() {
+                return Err(OUT_OF_MEMORY.into());
+            }
+            store.check_room(copies * bytes + count * OF_ELEMENT)?;
+        }
+        Ok(())
     }
 
     #[inline]

@@ -6,6 +6,7 @@ use crate::commands::keys::price_of_match;
 use crate::commands::row::Price::By;
 use crate::commands::row::{Bill, Call, NINTH, Row, row};
 use crate::keyspace::pair::Pair;
+use crate::keyspace::store::WRITTEN;
 use crate::keyspace::view::View;
 use crate::keyspace::work;
 use crate::memory::element::{Element, Kind};
@@ -14,10 +15,9 @@ use crate::protocol::arguments::Arguments;
 use crate::protocol::categories::KEYSPACE;
 use crate::protocol::error::Result;
 use crate::protocol::key_uses::ANY_KEY;
-use crate::protocol::limits::MAX_REPLY;
 use crate::protocol::numbers::integer;
 use crate::protocol::reply::{self, SYNTAX_ERROR};
-use crate::protocol::{glob, scores};
+use crate::protocol::scores;
 
 #[rustfmt::skip]
 pub const ROWS: &[Row] = &[
@@ -36,14 +36,14 @@ const MAX_COUNT: i64 = 1000;
 /// wide gaps.
 const NEIGHBOURS: usize = 16;
 
-/// Iterates over the pairs from a cursor on, expired ones too, each with its cursor.
-fn pairs_from(view: View<'_>, first: u64) -> impl Iterator<Item = (u64, &Pair)> {
-    let rank = first << DROPPED_BITS;
-    view.database().pairs.buckets_from(rank).flat_map(move |bucket| {
-        let ranked = bucket.map(|pair| (view.store.hasher.hash(pair.key()).reverse_bits(), pair));
-        let mut ranked: Vec<_> = ranked.filter(|(own, _)| *own >= rank).collect();
-        ranked.sort_unstable_by_key(|(rank, pair)| (*rank, pair.key()));
-        ranked.into_iter().map(|(rank, pair)| (rank >> DROPPED_BITS, pair))
+/// Gives each pair its cursor in place of its rank, and counts the work of hashing its key.
+fn with_cursors<'a>(
+    view: View<'a>,
+    ranked: impl Iterator<Item = (u64, &'a Pair)>,
+) -> impl Iterator<Item = (u64, &'a Pair)> {
+    ranked.map(move |(rank, pair)| {
+        view.charge(work::OF_UNIT + pair.key().len() / WRITTEN);
+        (rank >> DROPPED_BITS, pair)
     })
 }
 
@@ -80,13 +80,17 @@ impl<'a> Scan<'a> {
         Ok(Scan { count, pattern, type_name })
     }
 
-    fn matches(&self, name: &[u8]) -> bool {
-        self.pattern.is_none_or(|pattern| glob::matches(pattern, name))
+    /// Keeps the items whose names match.
+    fn filter<T>(&self, view: View, items: Vec<T>, name: fn(&T) -> &[u8]) -> Result<Vec<T>> {
+        let Some(pattern) = self.pattern else { return Ok(items) };
+        let matching = |item| Ok(view.matches(pattern, name(&item))?.then_some(item));
+        items.into_iter().map(matching).filter_map(Result::transpose).collect()
     }
 
     /// Begins the reply with the next cursor, and returns the items before that.
     fn page<T: Copy>(
         &self,
+        view: View,
         items: impl Iterator<Item = (u64, T)>,
         size: fn(T) -> usize,
         reply: &mut Vec<u8>,
@@ -95,7 +99,7 @@ impl<'a> Scan<'a> {
         for (cursor, item) in items {
             // Items that share a cursor must come in the same reply.
             if last.replace(cursor) != Some(cursor)
-                && (page.len() >= self.count || bytes > MAX_REPLY / 2)
+                && (page.len() >= self.count || bytes > view.store.limits.reply / 2)
             {
                 next = cursor;
                 break;
@@ -117,10 +121,11 @@ fn price_of_scan(Bill { view, arguments, .. }: Bill) -> usize {
 
 fn scan(view: View, call: &mut Call) -> Result {
     let (first, scan) = (cursor(call.shift())?, Scan::parse(&mut call.arguments, true)?);
-    let mut pairs = scan.page(pairs_from(view, first), |pair| pair.key().len(), call.reply);
+    let pairs = with_cursors(view, view.pairs_from(first << DROPPED_BITS));
+    let pairs = scan.page(view, pairs, |pair| pair.key().len(), call.reply);
+    let mut pairs = scan.filter(view, pairs, |pair| pair.key())?;
     pairs.retain(|pair| {
         !pair.is_due(view.now)
-            && scan.matches(pair.key())
             && scan
                 .type_name
                 .is_none_or(|name| name.eq_ignore_ascii_case(pair.value().name().as_bytes()))
@@ -138,10 +143,15 @@ pub fn scan_elements(view: View, call: &mut Call, kind: Kind) -> Result {
         call.arguments = Arguments::none(); // Redis does not check them then
     }
     let scan = Scan::parse(&mut call.arguments, false)?;
-    let mut elements = scan.page(all.scan(first), Element::size, call.reply);
+    let elements = scan.page(view, all.scan(first), Element::size, call.reply);
     let pattern = scan.pattern.map_or(0, <[u8]>::len);
-    view.afford(elements.iter().map(|each| 1 + each.member.len() * pattern / work::BYTES).sum())?;
-    elements.retain(|element| scan.matches(element.member));
+    if !view.store.is_metered() {
+        view.afford(
+            elements.iter().map(|each| 1 + each.member.len() * pattern / work::BYTES).sum(),
+        )?;
+    }
+    view.charge(elements.iter().map(|each| work::OF_UNIT + each.member.len() / WRITTEN).sum());
+    let elements = scan.filter(view, elements, |element| element.member)?;
     reply::array(call.reply, elements.len() * if kind == Kind::Set { 1 } else { 2 });
     for element in elements {
         reply::bulk(call.reply, element.member);
@@ -163,9 +173,8 @@ fn price_of_randomkey(bill: Bill) -> usize {
 
 fn randomkey(view: View, call: &mut Call) -> Result {
     let drawn = view.draw();
-    let first = drawn >> DROPPED_BITS;
-    let before = pairs_from(view, 0).take_while(|(cursor, _)| *cursor < first);
-    let all = pairs_from(view, first).chain(before).filter(|(_, pair)| !pair.is_due(view.now));
+    let all = with_cursors(view, view.pairs_around(drawn >> DROPPED_BITS << DROPPED_BITS));
+    let all = all.filter(|(_, pair)| !pair.is_due(view.now));
     let keys: Vec<&[u8]> = all.take(NEIGHBOURS).map(|(_, pair)| pair.key()).collect();
     let chosen = usize::from(drawn as u16).checked_rem(keys.len());
     reply::optional_bulk(call.reply, chosen.map(|chosen| keys[chosen]));

@@ -1,17 +1,22 @@
 //! `EVAL`, `FCALL` and their relatives, and `SCRIPT`. Every node runs a script when it applies the
 //! entry; the package `scripting` sees to it that all get the same result.
 
+mod budgets;
 pub mod functions;
 pub mod host;
 
-use scripting::{Engine, Flags, Run, Sha};
+use scripting::{Budget, Engine, Flags, Run, Sha};
 
 use crate::commands::keys::is_flush_mode;
 use crate::commands::row::Price::Forbidden;
 use crate::commands::row::{Call, NINTH, Row, container, help, row};
+use crate::commands::scripts::budgets::Grant;
 use crate::commands::scripts::host::{Access, Caller};
+use crate::keyspace::journal::Before;
+use crate::keyspace::meter::OUT_OF_MEMORY;
 use crate::keyspace::store::Store;
 use crate::keyspace::view::View;
+use crate::keyspace::work;
 use crate::protocol::arguments::Arguments;
 use crate::protocol::categories::SCRIPTING;
 use crate::protocol::error::Result;
@@ -19,23 +24,22 @@ use crate::protocol::key_uses::{CHANGES, NO_KEYS, READS, keys};
 use crate::protocol::keys::Keys::Declared;
 use crate::protocol::numbers::integer;
 use crate::protocol::reply;
-use crate::scripts::cache::Cache;
 use crate::scripts::source::Source;
 
 #[rustfmt::skip]
 pub const ROWS: &[Row] = &[
     row("eval", -3, NINTH, &[SCRIPTING], keys(Declared, CHANGES), Forbidden, WRITING)
-        .grows(|store, call| run(Access::Write(store), call, by_source)),
+        .grows(|store, call| run_whole(store, call, by_source)),
     row("evalsha", -3, NINTH, &[SCRIPTING], keys(Declared, CHANGES), Forbidden, BY_SHA)
-        .grows(|store, call| run(Access::Write(store), call, by_sha)),
+        .grows(|store, call| run_whole(store, call, by_sha)),
     row("fcall", -3, NINTH, &[SCRIPTING], keys(Declared, CHANGES), Forbidden, "first 1 K")
-        .grows(|store, call| run(Access::Write(store), call, by_name)),
+        .grows(|store, call| run_whole(store, call, by_name)),
     row("eval_ro", -3, NINTH, &[SCRIPTING], keys(Declared, READS), Forbidden, READING)
-        .reads(|view, call| run(Access::Read(view), call, by_source)),
+        .reads(|view, call| run(Access::Read(view), call, by_source, false)),
     row("evalsha_ro", -3, NINTH, &[SCRIPTING], keys(Declared, READS), Forbidden, BY_SHA)
-        .reads(|view, call| run(Access::Read(view), call, by_sha)),
+        .reads(|view, call| run(Access::Read(view), call, by_sha, false)),
     row("fcall_ro", -3, NINTH, &[SCRIPTING], keys(Declared, READS), Forbidden, "first 1 K")
-        .reads(|view, call| run(Access::Read(view), call, by_name)),
+        .reads(|view, call| run(Access::Read(view), call, by_name, false)),
     container("script", NINTH, &[SCRIPTING], SCRIPT),
 ];
 
@@ -73,6 +77,9 @@ const BY_SHA: &str = "c77382aa965ed715a9230ae8a1d2409e254c2b00 1 K";
 const NOT_BUSY: &str = "NOTBUSY No scripts in execution right now.";
 const NO_SCRIPT: &str = "NOSCRIPT No matching script. Please use EVAL.";
 
+/// The price of beginning a run, in steps.
+const OF_RUN: usize = 100;
+
 thread_local! {
     static ENGINE: Engine = Engine::default();
 }
@@ -101,7 +108,9 @@ fn by_source(access: &mut Access, arguments: &mut Arguments) -> Result<Target> {
     let keys = key_count(integer(arguments.shift())?, arguments)?;
     let source = match access {
         Access::Write(store) => keep(store, text, false)?,
-        Access::Read(_) => Source::new(text),
+        Access::Read(view) => {
+            view.pay(scripting::price_of_compiling(text)).map(|()| Source::new(text))?
+        }
     };
     Target::script(source, keys)
 }
@@ -137,15 +146,33 @@ fn key_count(count: i64, rest: &Arguments) -> Result<usize> {
     }
 }
 
-fn run(mut access: Access, call: &mut Call, find: Find) -> Result {
+/// Runs a script that may write.
+fn run_whole(store: &mut Store, call: &mut Call, find: Find) -> Result {
+    // A transaction that has begun goes on at the memory limit.
+    let is_full = store.is_full() && !store.journal.is_open();
+    store.whole_or_not(|store| {
+        let ran = run(Access::Write(store), call, find, is_full);
+        ran.inspect_err(|error| store.view().note(error))
+    })
+}
+
+/// If the store `is_full`, the script's first write must not need memory.
+fn run(mut access: Access, call: &mut Call, find: Find, is_full: bool) -> Result {
     let is_write = matches!(access, Access::Write(_));
-    let budget = access.view().store.scripts.allowance.grant(is_write)?;
+    Grant::new(access.view(), is_write)?; // at level 9 the script must not enter the cache then
     let Target { source, function, flags, keys } = find(&mut access, &mut call.arguments)?;
     if !is_write && flags.is_some_and(|flags| !flags.is_read_only()) {
         return Err("ERR Can not execute a script with write flag using *_ro command.".into());
     }
-    let View { store, now, .. } = access.view();
-    let spent = store.scripts.allowance.spent(is_write);
+    let is_full =
+        is_full && !flags.is_some_and(|it| it.is_read_only() || it.ignores_memory_limit());
+    if is_full && flags.is_some() {
+        return Err(OUT_OF_MEMORY.into());
+    }
+    let view @ View { store, now, .. } = access.view();
+    view.pay(OF_RUN + source.text.len() / work::BYTES)?;
+    let grant = Grant::new(view, is_write)?;
+    let spent = grant.distinction(view);
     let seed =
         store.hasher.hash([now.time.0, store.revision, spent].map(u64::to_le_bytes).as_flattened());
     let arguments: Vec<&[u8]> = call.arguments.clone().collect();
@@ -153,10 +180,16 @@ fn run(mut access: Access, call: &mut Call, find: Find) -> Result {
     let run =
         Run { program: source.program(), function: function.as_deref(), keys, arguments, seed };
     let may_write = is_write && !flags.is_some_and(Flags::is_read_only);
-    let mut caller = Caller::new(access, may_write, call.find);
-    ENGINE.with(|engine| engine.run(run, &mut caller, &budget, call.reply));
-    caller.access.view().store.scripts.allowance.settle(is_write, &budget);
-    Ok(())
+    let (mut caller, begin) =
+        (Caller::new(access, may_write, is_full, call.find), call.reply.len());
+    let ran = ENGINE.with(|engine| engine.run(run, &mut caller, &grant.budget, call.reply));
+    let view = caller.access.view();
+    grant.settle(view);
+    ran.map_err(|ended| budgets::error(view, ended))?;
+    match view.store.is_metered() {
+        true => view.check_reply(call.reply.len() - begin, "return less; not applied"),
+        false => Ok(()),
+    }
 }
 
 /// Adds a script to the cache, if it compiles.
@@ -164,7 +197,9 @@ fn keep(store: &mut Store, text: &[u8], is_loaded: bool) -> Result<Source> {
     let source = Source::new(text);
     if store.scripts.cache.get(&source.sha).is_none() {
         scripting::script_flags(text)?;
-        ENGINE.with(|engine| engine.check(source.program()))?;
+        store.view().pay(scripting::price_of_compiling(text))?;
+        let rules = if store.is_metered() { Budget::metered(0, 0) } else { Budget::new(0) };
+        ENGINE.with(|engine| engine.check(source.program(), &rules))?;
     }
     store.scripts.cache.insert(source.clone(), is_loaded, store.revision);
     Ok(source)
@@ -179,7 +214,8 @@ fn flush(store: &mut Store, call: &mut Call) -> Result {
     if !is_flush_mode(&mut call.arguments) {
         return Err("ERR SCRIPT FLUSH only support SYNC|ASYNC option".into());
     }
-    store.scripts.cache = Cache::default();
+    let old = std::mem::take(&mut store.scripts.cache);
+    store.record(Before::Cache(Box::new(old)));
     reply::ok(call.reply);
     Ok(())
 }

@@ -1,17 +1,17 @@
 //! `DUMP` and `RESTORE`, in the format of Redis, so that keys can move between the two.
 
-use crate::commands::elements::REPLY_TOO_LONG;
+use crate::commands::elements::FEWER_ELEMENTS;
 use crate::commands::expiry::{Form, RequestedTtl};
 use crate::commands::row::Price::{By, Growth};
 use crate::commands::row::{Bill, Call, NINTH, Row, row};
 use crate::commands::strings::TOO_LONG;
 use crate::keyspace::pair::Pair;
-use crate::keyspace::store::Store;
+use crate::keyspace::store::{Store, WRITTEN};
 use crate::keyspace::view::View;
 use crate::keyspace::work;
 use crate::protocol::arguments::Arguments;
 use crate::protocol::categories::{DANGEROUS, KEYSPACE};
-use crate::protocol::error::Result;
+use crate::protocol::error::{Error, Result};
 use crate::protocol::key_uses::{READS, REPLACES, key};
 use crate::protocol::limits::MAX_VALUE;
 use crate::protocol::numbers::integer;
@@ -36,9 +36,7 @@ fn dump(view: View, call: &mut Call) -> Result {
         reply::null(call.reply);
         return Ok(());
     };
-    if value.size() > MAX_VALUE {
-        return Err(REPLY_TOO_LONG.into());
-    }
+    view.check_reply(value.size(), FEWER_ELEMENTS)?;
     view.spend(work::of(value));
     let mut payload = Vec::new();
     value.dump(&mut payload);
@@ -57,12 +55,15 @@ fn restore(store: &mut Store, call: &mut Call) -> Result {
         0 => RequestedTtl::Endless,
         _ => RequestedTtl::For(form, time),
     };
-    let value = Value::of_dump(key, rdb::checked(payload).ok_or(rdb::DAMAGED)?)
+    let room = store.room();
+    let value = Value::of_dump(key, rdb::checked(payload).ok_or(rdb::DAMAGED)?, room)
         .ok_or("ERR Bad data format")?;
     store.view().spend(work::of(value.as_type()));
+    store.check_room(value.as_type().memory())?;
     if value.as_type().size() > MAX_VALUE {
-        return Err(TOO_LONG.into());
+        return Err(Error::limit(TOO_LONG));
     }
+    store.view().charge(value.as_type().size() / WRITTEN);
     store.set(key, b"", lasting.lifetime(store.now, "restore")?);
     // Unless its time is over, the key is there now, with its deadline.
     if let Some(pair) = store.pair(key) {

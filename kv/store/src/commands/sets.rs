@@ -69,6 +69,9 @@ fn smove(store: &mut Store, call: &mut Call) -> Result {
     let (source, target, member) = (call.shift(), call.shift(), call.shift());
     let is_member = store.collection(source, Set)?.contains(member);
     if store.contains(source) && source != target {
+        if is_member && !store.contains(target) {
+            store.check_room(target.len())?;
+        }
         store.edit(target, Set, |set| (is_member && set.put(Element::bare(member))).into())?;
         store.edit(source, Set, |set| set.delete(member))?;
     }
@@ -79,6 +82,7 @@ fn smove(store: &mut Store, call: &mut Call) -> Result {
 fn spop(store: &mut Store, call: &mut Call) -> Result {
     let (key, count) = (call.shift(), elements::optional_count(&mut call.arguments)?);
     let set = store.collection(key, Set)?;
+    store.view().check_gathered(set.len().min(count.unwrap_or(1)))?;
     let places = store.view().draw_places(count.unwrap_or(1), set.len());
     let mut drawn = places.iter().map(|at| set.get(*at));
     match count {
@@ -110,6 +114,7 @@ fn combine(view: View, call: &mut Call, operator: Operator) -> Result {
 fn combine_into(store: &mut Store, call: &mut Call, operator: Operator) -> Result {
     let target = call.shift();
     let members = Operands::of(store.view(), &mut call.arguments, &[Set])?.combine(operator)?;
+    store.check_building(Set, members.iter().map(|(member, _)| member.len()))?;
     let mut set = Collection::new(Set, target);
     set.extend(members.into_iter().map(|(member, _)| Element::bare(member)));
     reply::count(call.reply, store.set_collection(target, set));

@@ -97,6 +97,8 @@ impl<'a> Sorting<'a> {
         let is_text = self.is_text || self.by.is_none();
         let members: Vec<&[u8]> =
             if let Some(by) = self.by.or((all.kind() == Kind::Set).then_some(ITSELF)) {
+                view.check_gathered(all.len())?;
+                view.pay(all.len() * 3 * work::OF_UNIT)?;
                 let weigh = |Element { member, .. }| {
                     let weight = lookups.find(by, member)?;
                     Ok(if is_text {
@@ -118,9 +120,11 @@ impl<'a> Sorting<'a> {
                     .collect()
             } else {
                 let places = self.from.part(0..all.len(), self.skipped, self.count);
+                view.check_gathered(places.len() / 4)?;
                 all.elements(places, self.from).map(|element| element.member).collect()
             };
         work::check(members.len().saturating_mul(self.outputs.len()))?;
+        view.check_gathered(members.len() * self.outputs.len() / 2)?;
         let wanted = members
             .into_iter()
             .flat_map(|member| self.outputs.iter().map(move |pattern| (pattern, member)));
@@ -152,7 +156,7 @@ impl<'a> Lookups<'a> {
         let work = 1 + (pattern.len() + member.len() + found.map_or(0, <[u8]>::len)) / work::BYTES;
         self.view.spend(work);
         self.work += work;
-        work::check(self.work).map(|()| found)
+        work::check(self.work).and(self.view.pay(1)).map(|()| found)
     }
 
     /// Returns the string that `before*after` names, or the value that `before*after->field` does.
@@ -176,13 +180,11 @@ fn sort_ro(view: View, call: &mut Call) -> Result {
 fn sort(store: &mut Store, call: &mut Call) -> Result {
     let sorting = Sorting::parse(store.view(), &mut call.arguments, true)?;
     let Some(target) = sorting.target else { return sorting.put(store.view(), call.reply) };
+    let outputs = sorting.run(store.view())?;
+    let outputs = outputs.iter().map(|output| Element::bare(output.unwrap_or_default()));
+    store.check_building(Kind::List, outputs.clone().map(Element::size))?;
     let mut list = Collection::new(Kind::List, target);
-    list.extend(
-        sorting
-            .run(store.view())?
-            .into_iter()
-            .map(|output| Element::bare(output.unwrap_or_default())),
-    );
+    list.extend(outputs);
     reply::count(call.reply, store.set_collection(target, list));
     Ok(())
 }

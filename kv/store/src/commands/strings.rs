@@ -4,8 +4,8 @@
 use messages::Level;
 
 use crate::commands::expiry::{Form, RequestedTtl};
-use crate::commands::row::Price::Free;
-use crate::commands::row::{Call, FIRST, Row, STRINGS, row};
+use crate::commands::row::Price::{By, Free};
+use crate::commands::row::{Bill, Call, FIRST, Row, row};
 use crate::keyspace::store::{Lifetime, Store};
 use crate::keyspace::view::View;
 use crate::protocol::arguments::Arguments;
@@ -15,7 +15,7 @@ use crate::protocol::key_uses::{
     CHANGES, CREATES, INSERTS, INSPECTS, READS, REPLACES, TAKES, Use, key, key_by, keys,
 };
 use crate::protocol::keys::Keys::{All, Pairs};
-use crate::protocol::limits::{FIRST_MAX_VALUE, MAX_REPLY, MAX_VALUE};
+use crate::protocol::limits::{FIRST_MAX_VALUE, MAX_VALUE};
 use crate::protocol::numbers::integer;
 use crate::protocol::reply::{self, DECIMAL, SYNTAX_ERROR};
 
@@ -40,7 +40,7 @@ pub const ROWS: &[Row] = &[
         .grows(append),
     row("strlen", 2, FIRST, &[STRING, FAST], key(INSPECTS), Free, "K")
         .reads(strlen),
-    row("mget", -2, FIRST, &[STRING, FAST], keys(All, READS), STRINGS, "K K K")
+    row("mget", -2, FIRST, &[STRING, FAST], keys(All, READS), By(price_of_mget), "K K K")
         .reads(mget),
     row("mset", -3, FIRST, &[STRING], keys(Pairs, REPLACES), Free, "K N K N")
         .grows(mset),
@@ -67,14 +67,17 @@ fn strlen(view: View, call: &mut Call) -> Result {
     view.string(call.shift()).map(|string| reply::count(call.reply, string.map_or(0, <[u8]>::len)))
 }
 
+/// From level 10 on the reply is paid for, which saves looking up each key twice.
+fn price_of_mget(bill: Bill) -> usize {
+    if bill.view.store.is_metered() { 0 } else { bill.lengths().sum::<usize>() / 8 }
+}
+
 fn mget(view: View, call: &mut Call) -> Result {
     let begin = call.reply.len();
     reply::array(call.reply, call.arguments.len());
     for key in &mut call.arguments {
         reply::optional_bulk(call.reply, view.get(key));
-        if call.reply.len() - begin > MAX_REPLY {
-            return Err("ERR reply exceeds 64 MiB: ask for fewer keys at a time".into());
-        }
+        view.check_reply(call.reply.len() - begin, "ask for fewer keys at a time")?;
     }
     Ok(())
 }
@@ -131,10 +134,18 @@ impl SetOptions<'_> {
     }
 }
 
-/// Refuses a string of this length if it is too long for the store's level.
+/// Refuses a string of this length if it is too long for the store's level, or for a reply.
 fn check_length(store: &Store, length: usize) -> Result {
     let most = if store.level >= Level::NINTH { MAX_VALUE } else { FIRST_MAX_VALUE };
-    if length > most { Err(TOO_LONG.into()) } else { Ok(()) }
+    if length > most.min(store.limits.reply) { Err(Error::limit(TOO_LONG)) } else { Ok(()) }
+}
+
+/// Refuses to make the string of a key this long if there is no room for that.
+pub fn check_growth(store: &Store, key: &[u8], length: usize) -> Result {
+    match length.saturating_sub(store.get(key).map_or(0, <[u8]>::len)) {
+        0 => Ok(()),
+        added => store.check_room(added).and_then(|()| check_length(store, length)),
+    }
 }
 
 fn use_in(request: Arguments) -> Use {
@@ -231,7 +242,7 @@ fn append(store: &mut Store, call: &mut Call) -> Result {
     let (key, more) = (call.shift(), call.shift());
     let length = store.string(key)?.map_or(0, <[u8]>::len) + more.len();
     check_length(store, length)?;
-    store.change(key, |pair| pair.write_at(length - more.len(), more));
+    store.write_at(key, length - more.len(), more);
     reply::count(call.reply, length);
     Ok(())
 }

@@ -6,8 +6,9 @@ use std::sync::Arc;
 use crate::commands::row::Price::Forbidden;
 use crate::commands::row::{Call, NINTH, Row, container, row};
 use crate::keyspace::store::Store;
+use crate::keyspace::work::OF_UNIT;
 use crate::protocol::categories::ADMIN;
-use crate::protocol::error::Result;
+use crate::protocol::error::{Error, Result};
 use crate::protocol::key_uses::NO_KEYS;
 use crate::protocol::reply;
 use crate::protocol::user_id::UserId;
@@ -44,8 +45,10 @@ fn setuser(store: &mut Store, call: &mut Call) -> Result {
         changed.map_err(|reason| rule::refusal(word, reason))?;
     }
     users.all.insert(id, Arc::new(user));
-    if users.encode().is_some_and(|bytes| bytes.len() > MOST_BYTES) {
-        return Err("ERR the rules of all users would exceed 1 MiB".into());
+    let size = users.encode().map_or(0, |bytes| bytes.len());
+    store.view().charge(size);
+    if size > MOST_BYTES {
+        return Err(Error::limit("ERR the rules of all users would exceed 1 MiB"));
     }
     store.set_users(users);
     reply::ok(call.reply);
@@ -68,5 +71,6 @@ fn deluser(store: &mut Store, call: &mut Call) -> Result {
 }
 
 fn next_version(store: &Store) -> Users {
+    store.view().charge(store.users.all.len() * OF_UNIT);
     Users { version: store.users.version.saturating_add(1), ..Users::clone(&store.users) }
 }

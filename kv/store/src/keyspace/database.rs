@@ -1,9 +1,30 @@
 //! One of the numbered databases.
 
+use machine::disposal::dispose;
+
 use crate::keyspace::pair::Pair;
 use crate::memory::deadline::Deadlines;
 use crate::memory::hasher::{self, Hasher};
 use crate::memory::table::Table;
+
+/// The reads of a key that the log has recorded.
+#[derive(Clone, Copy, Debug)]
+pub struct Touch {
+    /// The hash of the key.
+    pub hash: u64,
+    /// Revision of the last one.
+    pub revision: u64,
+    /// The minute of the log time in which that was.
+    pub minute: u32,
+    /// About the logarithm of their number.
+    pub count: u32,
+}
+
+/// Number of keys that a flush visits, and frees in place.
+pub const FEW: usize = 1024;
+
+/// Bytes that a touch counts for.
+const OF_TOUCH: usize = 32;
 
 /// The keys of a database.
 #[derive(Debug, Default)]
@@ -11,11 +32,65 @@ pub struct Database {
     pub pairs: Table<Pair>,
     /// The deadlines of all pairs that have one.
     pub deadlines: Deadlines,
-    /// Revision of the last `SWAPDB`, which counts as a change of every key; 0 if there was none.
+    /// Revision of the last `SWAPDB` or large flush, which counts as a change of every key; 0 if
+    /// there was none.
     pub swapped: u64,
+    /// The sum of the pairs' [`memory`](Pair::memory).
+    pub of_pairs: usize,
+    /// When pairs were read, as far as a policy of eviction has asked for that.
+    pub touches: Table<Touch>,
 }
 
 impl Database {
+    /// The bytes that count towards the memory limit.
+    pub fn memory(&self) -> usize {
+        self.of_pairs + self.touches.len() * OF_TOUCH
+    }
+
+    /// Removes a pair with all that refers to it.
+    pub fn take(&mut self, hasher: Hasher, key: &[u8]) -> Option<Pair> {
+        let (hash, is_it) = (hasher.hash(key), |pair: &Pair| pair.key() == key);
+        let pair = self.pairs.remove(hash, is_it, |pair| hasher.hash(pair.key()))?;
+        self.deadlines.change(key, pair.deadline(), None);
+        self.of_pairs -= pair.memory();
+        if !self.touches.is_empty() {
+            self.touches.remove(hash, |touch| touch.hash == hash, |touch| touch.hash);
+        }
+        Some(pair)
+    }
+
+    /// Changes the pair of `key`, and keeps deadlines and memory up to date. If there is none,
+    /// `new` makes it. `change` is told whether it was there.
+    #[inline]
+    pub fn change(
+        &mut self,
+        hasher: Hasher,
+        key: &[u8],
+        new: impl FnOnce() -> Pair,
+        change: impl FnOnce(&mut Pair, bool),
+    ) {
+        let hash = hasher.hash(key);
+        let (pair, before) = match self.pairs.find_mut(hash, |pair| pair.key() == key) {
+            Some(pair) => {
+                let before = (pair.deadline(), pair.memory());
+                (pair, Some(before))
+            }
+            None => (self.pairs.insert(hash, new(), |pair| hasher.hash(pair.key())), None),
+        };
+        change(pair, before.is_some());
+        let (deadline, memory) = before.unwrap_or_default();
+        self.deadlines.change(key, deadline, pair.deadline());
+        self.of_pairs = self.of_pairs - memory + pair.memory();
+    }
+
+    /// Frees the database, on another thread if it is large.
+    pub fn discard(self) {
+        if self.pairs.len() > FEW {
+            let bytes = self.memory();
+            dispose(self, bytes);
+        }
+    }
+
     /// Places all keys anew, by another hash.
     pub fn rehash(&mut self, hasher: Hasher) {
         let hash = |pair: &Pair| hasher.hash(pair.key());
@@ -29,6 +104,11 @@ impl Database {
     /// are added, so their order does not matter.
     pub fn digest(&self, number: usize) -> u64 {
         let sum = self.pairs.iter().map(Pair::digest).fold(self.swapped, u64::wrapping_add);
+        let of_touch = |touch: &Touch| {
+            let numbers = [touch.revision, touch.minute.into(), touch.count.into()];
+            numbers.into_iter().fold(touch.hash, hasher::fold)
+        };
+        let sum = self.touches.iter().map(of_touch).fold(sum, u64::wrapping_add);
         if number == 0 || sum == 0 { sum } else { hasher::fold(sum, number as u64) }
     }
 }

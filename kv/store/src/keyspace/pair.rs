@@ -18,6 +18,11 @@ pub struct Pair {
 
 const _: () = assert!(size_of::<Option<Pair>>() <= 24, "every key takes this in the table");
 
+/// Bytes that a key takes besides its value's [`memory`](Type::memory).
+pub const OF_KEY: usize = 56;
+/// Bytes that a deadline takes besides the copy of the key by which it is found.
+const OF_DEADLINE: usize = 56;
+
 /// The forms of a key and its value in memory.
 ///
 /// All values are shared with snapshots. Else a change of a neighbour in the table would copy them,
@@ -86,6 +91,37 @@ impl Pair {
             Form::Value(value) => return Pair::holding(value.renamed(key), self.deadline()),
         };
         Pair { body, version: 0 }
+    }
+
+    /// Like [`renamed`](Pair::renamed), but shares no memory.
+    pub fn copied(&self, key: &[u8]) -> Pair {
+        let copied = |value: &Value| Pair::holding(value.copied(key), self.deadline());
+        self.held().map_or_else(|| self.renamed(key), copied)
+    }
+
+    /// The bytes that count towards the memory limit. They depend on the content alone.
+    #[inline]
+    pub fn memory(&self) -> usize {
+        let value = match self.body.form() {
+            Form::Short(short) => short.memory(),
+            Form::Value(value) => value.as_type().memory(),
+        };
+        OF_KEY + value + self.deadline().map_or(0, |_| OF_DEADLINE + self.key().len())
+    }
+
+    /// The string, if a copy of it would be dear.
+    pub fn long_string(&self) -> Option<&[u8]> {
+        if let Value::String(long) = self.held()? { Some(long.string()) } else { None }
+    }
+
+    /// Makes a [long string](Pair::long_string) as short as it was before.
+    pub fn truncate(&mut self, length: usize) {
+        if let Some(Value::String(long)) = self.held_mut()
+            && length < long.string().len()
+        {
+            long.string_mut().truncate(length);
+            long.string_mut().shrink_to(length + length / 8);
+        }
     }
 
     /// The value, for what all types have.
@@ -180,7 +216,7 @@ impl Pair {
     }
 
     /// Changes the string, after filling it with zeros to at least `length` bytes.
-    pub fn change_padded<T>(&mut self, length: usize, change: impl FnOnce(&mut [u8]) -> T) -> T {
+    fn change_padded<T>(&mut self, length: usize, change: impl FnOnce(&mut [u8]) -> T) -> T {
         if let Body::Short(short) = &self.body
             && length > short.string().len()
         {
@@ -192,6 +228,10 @@ impl Pair {
             Form::Short(short) => short.change(change),
             Form::Value(Value::String(long)) => {
                 let string = long.string_mut();
+                if length > string.capacity() {
+                    // Not twice the room, since the memory limit goes by the content.
+                    string.reserve_exact((length - string.len()).max(string.len() / 8));
+                }
                 string.resize(length.max(string.len()), 0);
                 change(string)
             }

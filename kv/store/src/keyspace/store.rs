@@ -6,10 +6,14 @@ use std::sync::atomic::{AtomicU64, AtomicUsize};
 use machine::Applied;
 use messages::Level;
 
-use crate::keyspace::database::Database;
+use crate::capacity::{Capacity, Limits};
+use crate::keyspace::database::{Database, FEW};
+use crate::keyspace::journal::{Before, Journal};
+use crate::keyspace::meter::Meter;
 use crate::keyspace::pair::Pair;
+use crate::keyspace::reads::Reads;
 use crate::keyspace::removals::Removals;
-use crate::memory::deadline::{Clock, Deadline, Deadlines};
+use crate::memory::deadline::{Clock, Deadline};
 use crate::memory::hasher::{self, Hasher};
 use crate::protocol::glob;
 use crate::protocol::scope::Scope;
@@ -17,8 +21,11 @@ use crate::scripts::Scripts;
 use crate::users::all::Users;
 use crate::users::mirror::Mirror;
 
-/// Maximum number of expired keys that one log entry removes.
+/// Maximum number of expired keys that one log entry removes below level 10.
 pub const EXPIRED_AN_ENTRY: usize = 64;
+
+/// Number of bytes that are written or moved for one step.
+pub const WRITTEN: usize = 8;
 
 /// Keys and their values. A key whose deadline has passed by the log's time counts as absent, even
 /// if it is not removed yet; only [`len`](Store::len) still counts it.
@@ -47,8 +54,21 @@ pub struct Store {
     /// version.
     pub(crate) revision: u64,
     pub(crate) draws: Draws,
-    /// The [work](super::work) of commands, until a script pays for it.
+    /// The [work](super::work) of commands at level 9, until a script pays for it.
     pub(crate) work: AtomicUsize,
+    pub(crate) capacity: Capacity,
+    /// What follows from `capacity`.
+    pub(crate) limits: Limits,
+    pub(crate) of_entry: Meter,
+    pub(crate) of_queries: Meter,
+    /// Whether a request of an entry runs, and not a query.
+    pub(crate) is_applying: bool,
+    /// The bytes that were in use when that request began, if keys can be evicted; else 0.
+    pub(crate) used_before: usize,
+    /// Number of deadlines that it has set.
+    pub(crate) deadlines_set: usize,
+    pub(crate) journal: Journal,
+    pub(crate) reads: Reads,
 }
 
 impl Store {
@@ -63,8 +83,16 @@ impl Store {
     }
 
     pub(crate) fn set_users(&mut self, users: Users) {
-        self.users = Arc::new(users);
-        self.mirror.publish(Arc::clone(&self.users));
+        let old = std::mem::replace(&mut self.users, Arc::new(users));
+        if self.record(Before::Users(old)).is_some() {
+            self.mirror.publish(Arc::clone(&self.users));
+        }
+    }
+
+    pub(crate) fn change_capacity(&mut self, change: impl FnOnce(&mut Capacity)) {
+        change(&mut self.capacity);
+        self.limits = Limits::of(self.capacity.limit());
+        self.review_reads();
     }
 
     /// Number of keys in all databases, including expired ones that no entry has removed yet.
@@ -115,34 +143,54 @@ impl Store {
         self.write(key, None, change);
     }
 
-    /// Gives `key` a new string, if there is one, and then changes its pair. All changes of pairs
-    /// go through here or [`edit`](Store::edit), since these update deadlines and versions.
+    /// Gives `key` a new string, if there is one, and then changes its pair.
     pub(crate) fn write(
         &mut self,
         key: &[u8],
         string: Option<&[u8]>,
         change: impl FnOnce(&mut Pair),
     ) {
+        self.record_key(key);
+        self.write_recorded(key, string, change);
+    }
+
+    /// Overwrites the string of `key` from `offset` on, and makes it longer if that is needed.
+    pub(crate) fn write_at(&mut self, key: &[u8], offset: usize, bytes: &[u8]) {
+        self.record_part(key, offset..offset + bytes.len());
+        let mut added = 0;
+        self.write_recorded(key, None, |pair| {
+            added = (offset + bytes.len()).saturating_sub(pair.value().size());
+            pair.write_at(offset, bytes);
+        });
+        self.view().charge(added / WRITTEN);
+    }
+
+    pub(crate) fn set_deadline(&mut self, key: &[u8], deadline: Option<Deadline>) {
+        self.record_part(key, 0..0);
+        self.write_recorded(key, None, |pair| pair.set_deadline(deadline));
+    }
+
+    /// All changes of pairs go through here or [`edit`](Store::edit), since these set versions.
+    #[inline]
+    fn write_recorded(
+        &mut self,
+        key: &[u8],
+        string: Option<&[u8]>,
+        change: impl FnOnce(&mut Pair),
+    ) {
         let Store { hasher, now, revision, .. } = *self;
-        let Database { pairs, deadlines, .. } = self.database();
-        let new = || Pair::new(key, string.unwrap_or_default());
-        let hash = hasher.hash(key);
-        let mut before = None;
-        let pair = match pairs.find_mut(hash, |pair| pair.key() == key) {
-            Some(pair) => {
-                before = pair.deadline();
-                if pair.is_due(now) {
-                    *pair = new();
-                } else if let Some(string) = string {
-                    pair.set(string);
-                }
-                pair
+        let (new, mut expires) = (|| Pair::new(key, string.unwrap_or_default()), false);
+        self.database().change(hasher, key, new, |pair, was_there| {
+            if was_there && pair.is_due(now) {
+                *pair = new();
+            } else if let Some(string) = string.filter(|_| was_there) {
+                pair.set(string);
             }
-            None => pairs.insert(hash, new(), |pair| hasher.hash(pair.key())),
-        };
-        change(pair);
-        pair.version = revision;
-        deadlines.change(key, before, pair.deadline());
+            change(pair);
+            pair.version = revision;
+            expires = pair.deadline().is_some();
+        });
+        self.deadlines_set += usize::from(expires);
     }
 
     /// Sets the string of `key`. If the deadline has already passed, the key is removed at once,
@@ -165,11 +213,13 @@ impl Store {
 
     /// Removes a key. Returns its pair, unless that had expired.
     pub(crate) fn remove(&mut self, key: &[u8]) -> Option<Pair> {
-        let hasher = self.hasher;
-        let Database { pairs, deadlines, .. } = self.database();
-        let is_it = |pair: &Pair| pair.key() == key;
-        let pair = pairs.remove(hasher.hash(key), is_it, |pair| hasher.hash(pair.key()))?;
-        deadlines.change(key, pair.deadline(), None);
+        let (hasher, is_recorded) = (self.hasher, self.record_key(key));
+        let Some(pair) = self.database().take(hasher, key) else {
+            if is_recorded {
+                self.forget_record();
+            }
+            return None;
+        };
         self.removals.note(&pair);
         (!pair.is_due(self.now)).then_some(pair)
     }
@@ -185,9 +235,9 @@ impl Store {
         firsts.min_by_key(|(deadline, ..)| deadline.over_at(self.now))
     }
 
-    /// Removes up to [`EXPIRED_AN_ENTRY`] expired keys, the same ones on every node.
-    pub(crate) fn remove_due(&mut self) {
-        for _ in 0..EXPIRED_AN_ENTRY {
+    /// Removes up to `most` expired keys, the same ones on every node.
+    pub(crate) fn remove_due(&mut self, most: usize) {
+        for _ in 0..most {
             let Some((deadline, database, key)) = self.first_deadline() else { return };
             if !deadline.is_over(self.now) {
                 return;
@@ -218,9 +268,27 @@ impl Store {
 
     /// Removes all keys of the selected database.
     pub(crate) fn clear(&mut self) {
-        self.database().deadlines = Deadlines::default();
-        let pairs = std::mem::take(&mut self.database().pairs);
-        pairs.iter().for_each(|pair| self.removals.note(pair));
+        let old = std::mem::take(self.database());
+        let is_large = self.is_metered() && old.pairs.len() > FEW;
+        self.database().swapped = if is_large { self.revision } else { old.swapped };
+        if !is_large {
+            old.pairs.iter().for_each(|pair| self.removals.note(pair));
+        }
+        if let Some(Before::Database(old)) = self.record(Before::Database(Box::new(old))) {
+            old.discard();
+        }
+    }
+
+    /// Exchanges the keys of two databases.
+    pub(crate) fn swap(&mut self, one: u8, other: u8) {
+        let swapped = [one, other].map(|number| {
+            let revision = self.revision;
+            self.in_database(number, |store| {
+                std::mem::replace(&mut store.database().swapped, revision)
+            })
+        });
+        self.in_database(one, |store| store.record(Before::Swap(other, swapped)));
+        self.databases.swap(one.into(), other.into());
     }
 }
 

@@ -3,15 +3,24 @@
 
 use std::sync::OnceLock;
 
+use crate::keyspace::database::Database;
 use crate::keyspace::pair::Pair;
-use crate::keyspace::store::Store;
+use crate::keyspace::store::{Store, WRITTEN};
 use crate::keyspace::view::View;
+use crate::keyspace::work::OF_UNIT;
 use crate::memory::collection::Collection;
 use crate::memory::element::Kind;
 use crate::protocol::error::Result;
+use crate::types::forms::Type;
 use crate::types::value::Value;
 
 pub const WRONG_TYPE: &str = "WRONGTYPE Operation against a key holding the wrong kind of value";
+
+/// Bytes that an element takes besides its own, at most.
+pub const OF_ELEMENT: usize = 40;
+
+/// Each change of a small collection copies its key, and pays a step for this many bytes of that.
+pub const OF_LONG_KEY: usize = 32;
 
 fn empty(kind: Kind) -> &'static Collection {
     static HASH: OnceLock<Collection> = OnceLock::new();
@@ -59,32 +68,59 @@ impl Store {
         kind: Kind,
         change: impl FnOnce(&mut Collection) -> usize,
     ) -> Result<usize> {
+        let is_recorded = self.record_key(key);
+        let edited = self.edit_recorded(key, kind, change);
+        if is_recorded && !matches!(edited, Ok((_, true))) {
+            self.forget_record();
+        }
+        edited.map(|(count, _)| count)
+    }
+
+    /// Returns the count, and whether the store has changed.
+    #[inline]
+    fn edit_recorded(
+        &mut self,
+        key: &[u8],
+        kind: Kind,
+        change: impl FnOnce(&mut Collection) -> usize,
+    ) -> Result<(usize, bool)> {
         let Store { hasher, now, revision, .. } = *self;
-        let found = self.database().pairs.find_mut(hasher.hash(key), |pair| pair.key() == key);
+        let Database { pairs, of_pairs, .. } = self.database();
+        let found = pairs.find_mut(hasher.hash(key), |pair| pair.key() == key);
         let Some(pair) = found.filter(|pair| !pair.is_due(now)) else {
             let mut new = Collection::new(kind, key);
             let count = change(&mut new);
-            if !new.is_empty() {
-                self.set_collection(key, new);
-            }
-            return Ok(count);
+            return Ok((count, !new.is_empty() && self.set_collection(key, new) > 0));
         };
         let collection = match pair.held_mut() {
             Some(Value::Collection(found)) if found.kind() == kind => found,
             _ => return Err(WRONG_TYPE.into()),
         };
+        let (len, memory) = (collection.len(), collection.memory());
         let count = change(collection);
-        if collection.is_empty() {
+        let (is_empty, removed) = (collection.is_empty(), len.saturating_sub(collection.len()));
+        *of_pairs = *of_pairs - memory + collection.memory();
+        if is_empty {
             self.remove(key);
         } else if count > 0 {
             pair.version = revision;
         }
-        Ok(count)
+        self.view().charge(removed * OF_UNIT);
+        Ok((count, is_empty || count > 0))
+    }
+
+    /// Refuses to build a collection of these elements if there is no room or no time for it.
+    pub(crate) fn check_building(&self, kind: Kind, sizes: impl Iterator<Item = usize>) -> Result {
+        let (count, bytes) = sizes.fold((0, 0), |(count, bytes), size| (count + 1, bytes + size));
+        let trees = if kind == Kind::SortedSet { 2 } else { 1 };
+        self.check_room(trees * (bytes + count * OF_ELEMENT))?;
+        self.view().pay(trees * (bytes / WRITTEN + count * 3 * OF_UNIT))
     }
 
     /// Replaces whatever a key holds by a collection that was made for it. Returns its length.
     pub(crate) fn set_collection(&mut self, key: &[u8], collection: Collection) -> usize {
         let len = collection.len();
+        self.view().charge(len.min(128) * key.len() / OF_LONG_KEY);
         if len == 0 {
             self.remove(key);
         } else {

@@ -35,8 +35,25 @@ impl<'a> View<'a> {
         self
     }
 
+    /// Iterates over the pairs from a rank on, expired ones too, each with its rank. That is its
+    /// hash with the bits reversed, so the order is the same on all nodes.
+    pub fn pairs_from(self, rank: u64) -> impl Iterator<Item = (u64, &'a Pair)> {
+        self.database().pairs.buckets_from(rank).flat_map(move |bucket| {
+            let ranked =
+                bucket.map(|pair| (self.store.hasher.hash(pair.key()).reverse_bits(), pair));
+            let mut ranked: Vec<_> = ranked.filter(|(own, _)| *own >= rank).collect();
+            ranked.sort_unstable_by_key(|(rank, pair)| (*rank, pair.key()));
+            ranked
+        })
+    }
+
+    /// Like [`pairs_from`](View::pairs_from), and then over those before the rank.
+    pub fn pairs_around(self, rank: u64) -> impl Iterator<Item = (u64, &'a Pair)> {
+        self.pairs_from(rank).chain(self.pairs_from(0).take_while(move |(own, _)| *own < rank))
+    }
+
     /// Returns all keys that `wanted` accepts, sorted.
-    pub fn sorted_keys(self, wanted: impl Fn(&[u8]) -> bool) -> Vec<&'a [u8]> {
+    pub fn sorted_keys(self, mut wanted: impl FnMut(&[u8]) -> bool) -> Vec<&'a [u8]> {
         let there = self.database().pairs.iter().filter(|pair| !pair.is_due(self.now));
         let mut keys: Vec<&[u8]> = there.map(Pair::key).filter(|key| wanted(key)).collect();
         keys.sort_unstable();
@@ -47,6 +64,9 @@ impl<'a> View<'a> {
     pub fn pair(self, key: &[u8]) -> Option<&'a Pair> {
         let hash = self.store.hasher.hash(key);
         let pair = self.database().pairs.find(hash, |pair| pair.key() == key)?;
+        if self.store.reads.are_noted {
+            self.note_read(hash, pair);
+        }
         (!pair.is_due(self.now)).then_some(pair)
     }
 

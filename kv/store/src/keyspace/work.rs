@@ -1,15 +1,18 @@
 //! The work of commands on collections, where it exceeds their arguments and replies. The unit is
-//! about one lookup of an element. Scripts pay for it, and it is limited, since every node does it,
-//! and again at each start. So it must depend only on replicated state.
+//! about one lookup of an element. It goes to the [meter](super::meter); at level 9 scripts pay for
+//! it, and one command's is limited. So it must depend only on replicated state.
 
 use std::sync::atomic::Ordering::Relaxed;
 
 use crate::keyspace::view::View;
-use crate::protocol::error::Result;
+use crate::protocol::error::{Error, Result};
 use crate::types::forms::Type;
 
 /// Maximum work of a command whose arguments multiply it.
 const MOST: usize = 1 << 25;
+
+/// The price of a unit, in steps.
+pub const OF_UNIT: usize = 16;
 
 /// Number of bytes whose copy is one unit.
 pub const BYTES: usize = 64;
@@ -22,7 +25,7 @@ pub fn of(value: &dyn Type) -> usize {
 /// Refuses too much work for one command.
 pub fn check(work: usize) -> Result {
     if work > MOST {
-        Err("ERR the command would visit more than 33554432 elements or 2 GiB".into())
+        Err(Error::limit("ERR the command would visit more than 33554432 elements or 2 GiB"))
     } else {
         Ok(())
     }
@@ -30,15 +33,24 @@ pub fn check(work: usize) -> Result {
 
 impl View<'_> {
     pub fn spend(self, work: usize) {
-        self.store.work.fetch_add(work, Relaxed);
+        if self.store.is_metered() {
+            self.charge(work.saturating_mul(OF_UNIT));
+        } else {
+            self.store.work.fetch_add(work, Relaxed);
+        }
     }
 
     /// Like [`spend`](Self::spend), for work that is not done yet and may be refused.
     pub fn afford(self, work: usize) -> Result {
-        check(work).map(|()| self.spend(work))
+        check(work)?;
+        if work * OF_UNIT > self.steps_left() {
+            return Err(self.out_of_steps());
+        }
+        self.spend(work);
+        Ok(())
     }
 
-    /// Returns the work since the last call.
+    /// Returns the work since the last call, at level 9.
     pub fn take_spent(self) -> usize {
         self.store.work.swap(0, Relaxed)
     }

@@ -50,6 +50,14 @@ impl Collection {
         })
     }
 
+    /// Like [`renamed`](Self::renamed), but shares no memory.
+    pub fn copied(&self, key: &[u8]) -> Collection {
+        match &self.0 {
+            Form::Packed(_) => self.renamed(key),
+            Form::Large(large) => Collection(Form::Large(Arc::new(large.copied(key)))),
+        }
+    }
+
     pub fn kind(&self) -> Kind {
         match &self.0 {
             Form::Packed(packed) => packed.kind(),

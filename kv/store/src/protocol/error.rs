@@ -5,11 +5,24 @@ use std::borrow::Cow;
 /// The text of an error reply, which begins with a code such as `ERR`. It may quote a client's
 /// bytes.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Error(Cow<'static, [u8]>);
+pub struct Error {
+    text: Cow<'static, [u8]>,
+    is_limit: bool,
+}
 
 pub type Result<T = ()> = std::result::Result<T, Error>;
 
 impl Error {
+    /// An error for a limit that Redis does not have. Applications count on their transactions and
+    /// scripts running to the end, so from level 10 on it takes back the whole request.
+    pub fn limit(text: impl Into<Error>) -> Error {
+        Error { is_limit: true, ..text.into() }
+    }
+
+    pub fn is_limit(&self) -> bool {
+        self.is_limit
+    }
+
     pub fn wrong_arity(name: &str) -> Error {
         format!("ERR wrong number of arguments for '{name}' command").into()
     }
@@ -21,13 +34,13 @@ impl Error {
     }
 
     pub fn text(&self) -> &[u8] {
-        &self.0
+        &self.text
     }
 }
 
 impl From<&'static str> for Error {
     fn from(text: &'static str) -> Error {
-        Error(text.as_bytes().into())
+        Error { text: text.as_bytes().into(), is_limit: false }
     }
 }
 
@@ -39,7 +52,7 @@ impl From<String> for Error {
 
 impl From<Vec<u8>> for Error {
     fn from(text: Vec<u8>) -> Error {
-        Error(text.into())
+        Error { text: text.into(), is_limit: false }
     }
 }
 

@@ -5,49 +5,53 @@
 /// Returns whether `text` matches `pattern` as in Redis, oddities included: the pattern's end
 /// closes an open `[`, and only the empty pattern matches an empty text.
 pub fn matches(pattern: &[u8], text: &[u8]) -> bool {
+    let mut unlimited = usize::MAX;
+    matches_within(pattern, text, &mut unlimited) == Some(true)
+}
+
+/// Like [`matches()`], but takes each byte of the pattern that it looks at from `left`, and returns
+/// `None` when that is used up.
+pub(crate) fn matches_within(pattern: &[u8], text: &[u8], left: &mut usize) -> Option<bool> {
     if text.is_empty() {
-        return pattern.is_empty();
+        return Some(pattern.is_empty());
     }
     let (mut at, mut pattern_at) = (0, 0);
     // Positions from which to retry after a mismatch: the last star takes one byte more. Earlier
     // stars need no retry, since they would only leave less text for the last one.
     let mut retry: Option<(usize, usize)> = None;
     while at < text.len() {
+        let (fits, next) = element(pattern, pattern_at, text[at]);
+        *left = left.checked_sub(next - pattern_at)?;
         if pattern.get(pattern_at) == Some(&b'*') {
-            pattern_at += 1;
+            pattern_at = next;
             retry = Some((at, pattern_at));
-            continue;
-        }
-        match element(pattern, pattern_at, text[at]) {
-            Some(next) => {
-                at += 1;
-                pattern_at = next;
-            }
-            None => {
-                let Some((star_at, after)) = retry else { return false };
-                retry = Some((star_at + 1, after));
-                at = star_at + 1;
-                pattern_at = after;
-            }
+        } else if fits {
+            (at, pattern_at) = (at + 1, next);
+        } else {
+            let Some((star_at, after)) = retry else { return Some(false) };
+            retry = Some((star_at + 1, after));
+            (at, pattern_at) = (star_at + 1, after);
         }
     }
-    pattern[pattern_at..].iter().all(|&byte| byte == b'*')
+    let stars = pattern[pattern_at..].iter().take_while(|&&byte| byte == b'*').count();
+    *left = left.checked_sub(stars)?;
+    Some(pattern_at + stars == pattern.len())
 }
 
-/// Matches one byte with the pattern's element at `at`. Returns the position of the next element,
-/// or `None`.
-fn element(pattern: &[u8], at: usize, byte: u8) -> Option<usize> {
-    match *pattern.get(at)? {
-        b'?' => Some(at + 1),
-        b'[' => class(pattern, at + 1, byte),
-        b'\\' if at + 1 < pattern.len() => (pattern[at + 1] == byte).then_some(at + 2),
-        own => (own == byte).then_some(at + 1),
+/// Returns whether one byte matches the pattern's element at `at`, and the position of the next
+/// element.
+fn element(pattern: &[u8], at: usize, byte: u8) -> (bool, usize) {
+    match pattern[at..] {
+        [] => (false, at + 1),
+        [b'?', ..] => (true, at + 1),
+        [b'[', ..] => class(pattern, at + 1, byte),
+        [b'\\', own, ..] => (own == byte, at + 2),
+        [own, ..] => (own == byte, at + 1),
     }
 }
 
-/// Matches one byte with the class whose first member is at `at`. Returns the position after the
-/// class, or `None`.
-fn class(pattern: &[u8], mut at: usize, byte: u8) -> Option<usize> {
+/// Likewise for the class whose first member is at `at`.
+fn class(pattern: &[u8], mut at: usize, byte: u8) -> (bool, usize) {
     let negated = pattern.get(at) == Some(&b'^');
     at += usize::from(negated);
     let mut found = false;
@@ -72,7 +76,7 @@ fn class(pattern: &[u8], mut at: usize, byte: u8) -> Option<usize> {
             }
         }
     }
-    (found != negated).then_some(at)
+    (found != negated, at)
 }
 
 /// Returns whether `byte` lies between two bounds, given in any order. Bytes are compared as signed

@@ -1,5 +1,6 @@
-//! The steps that the scripts of one log entry have spent. Without this count, a pipeline or a
-//! transaction of endless scripts would hold up every node for their number times the limit.
+//! The steps that the scripts of one log entry have spent at level 9. Without this count, a
+//! pipeline or a transaction of endless scripts would hold up every node for their number times the
+//! limit.
 
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;

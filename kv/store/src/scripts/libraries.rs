@@ -7,7 +7,7 @@ use std::sync::Arc;
 use scripting::{Definition, Definitions, Flags};
 
 use crate::protocol::arguments::{self, Arguments};
-use crate::protocol::error::Result;
+use crate::protocol::error::{Error, Result};
 use crate::scripts::source::Source;
 
 /// Marks a chunk of a snapshot with one library.
@@ -24,7 +24,8 @@ pub struct Library {
     pub name: String,
     pub source: Source,
     pub functions: Definitions,
-    size: usize,
+    /// The size that it counts for, in bytes.
+    pub size: usize,
 }
 
 impl Library {
@@ -76,7 +77,7 @@ impl Libraries {
             return Err(format!("ERR Function {} already exists", taken.name).into());
         }
         if self.all().map(|other| other.size).sum::<usize>() + library.size > MAX_SIZE {
-            return Err("ERR too many or too large libraries: delete one first".into());
+            return Err(Error::limit("ERR too many or too large libraries: delete one first"));
         }
         self.0.insert(library.name.clone(), Arc::new(library));
         Ok(())

@@ -9,6 +9,7 @@ use crate::keyspace::view::View;
 use crate::protocol::arguments::Arguments;
 use crate::protocol::reply;
 use crate::protocol::scope::Scope;
+use crate::state_machine::upkeep;
 
 impl Store {
     /// Returns the scope and the arguments of a request. Appends an error and returns `None` if the
@@ -31,8 +32,14 @@ impl Store {
 
     /// Executes one command in the present scope.
     pub(super) fn execute(&mut self, request: Arguments, reply: &mut Vec<u8>) {
-        if let Some(mut call) = call(request, self.level, reply) {
-            call.apply(self);
+        let begin = reply.len();
+        match call(request.clone(), self.level, reply) {
+            Some(mut call) => call.apply(self),
+            None if upkeep::apply(self, request).is_some() => {
+                reply.truncate(begin);
+                reply::ok(reply);
+            }
+            None => {}
         }
     }
 }

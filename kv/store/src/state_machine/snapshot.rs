@@ -8,6 +8,8 @@ use std::iter::Peekable;
 use machine::Chunks;
 use messages::LogTime;
 
+use crate::capacity::{self, Capacity};
+use crate::keyspace::database::Touch;
 use crate::keyspace::pair::Pair;
 use crate::keyspace::store::Store;
 use crate::memory::deadline::{Deadline, Scale};
@@ -38,6 +40,10 @@ const FIRST: &[u8] = b"first";
 /// revision of its last swap.
 const LAYOUT: &[u8] = b"layout";
 
+/// Marks a chunk of touches, from level 10 on. After the mark and the database come, for each, its
+/// hash, its revision, and its minute and count in one number.
+const TOUCHES: &[u8] = b"touches";
+
 /// The chunks of a store's snapshot.
 pub struct StoreChunks {
     /// The chunks before those of keys.
@@ -49,6 +55,8 @@ pub struct StoreChunks {
     tagged: Vec<Pair>,
     /// Where the next record of that one begins.
     from: usize,
+    /// The touches that are left, by database. The last one is written first.
+    touches: Vec<Frozen<Touch>>,
 }
 
 impl StoreChunks {
@@ -63,8 +71,24 @@ impl StoreChunks {
         first.extend(layout(store));
         first.extend(store.users.encode());
         first.extend(store.scripts.chunks());
+        first.extend(store.capacity_chunk());
+        let touches = store.databases.iter_mut().map(|each| each.touches.freeze()).collect();
         let databases = store.databases.iter_mut().map(|each| each.pairs.freeze().peekable());
-        StoreChunks { first, databases: databases.collect(), tagged: Vec::new(), from: 0 }
+        StoreChunks { first, databases: databases.collect(), tagged: Vec::new(), from: 0, touches }
+    }
+
+    fn next_touches(&mut self) -> Option<Vec<u8>> {
+        while let Some((left, lower)) = self.touches.split_last_mut() {
+            let numbers = left.take(CHUNK / size_of::<Touch>()).flat_map(|touch| {
+                [touch.hash, touch.revision, u64::from(touch.minute) << 32 | u64::from(touch.count)]
+            });
+            let bytes = Vec::from_iter(numbers.flat_map(u64::to_le_bytes));
+            if !bytes.is_empty() {
+                return Some(arguments::encode([TOUCHES, &[lower.len() as u8], &bytes]));
+            }
+            self.touches.pop();
+        }
+        None
     }
 
     fn next_tagged(&mut self) -> Option<Vec<u8>> {
@@ -105,7 +129,8 @@ fn read_layout(store: &mut Store, numbers: &[u8]) -> Option<()> {
 
 impl Chunks for StoreChunks {
     fn next(&mut self) -> Option<Vec<u8>> {
-        if let Some(chunk) = self.first.pop_front().or_else(|| self.next_tagged()) {
+        let early = self.first.pop_front().or_else(|| self.next_touches());
+        if let Some(chunk) = early.or_else(|| self.next_tagged()) {
             return Some(chunk);
         }
         while self.databases.pop_if(|left| left.peek().is_none()).is_some() {}
@@ -160,12 +185,27 @@ pub fn read(store: &mut Store, chunk: &[u8]) -> Option<()> {
         (cache::MARK, 3) => store.scripts.cache.read(parts),
         (libraries::MARK, _) => store.scripts.libraries.read(parts),
         (LAYOUT, 1) if store.is_empty() => read_layout(store, parts.shift()),
+        (capacity::MARK, _) => {
+            Capacity::take(&mut parts).map(|read| store.change_capacity(|it| *it = read))
+        }
+        (TOUCHES, 2) => read_touches(store, parts.shift(), parts.shift()),
         (all::MARK, _) => Users::decode(chunk).map(|users| store.set_users(users)),
         (PAIRS, count) if count % 4 == 0 => read_keys(store, &[0], parts, read_pair),
         (PAIRS, count) if count % 4 == 1 => read_keys(store, parts.shift(), parts, read_pair),
         (TAGGED, count) if count % 5 == 1 => read_keys(store, parts.shift(), parts, read_tagged),
         _ => None,
     }
+}
+
+fn read_touches(store: &mut Store, database: &[u8], bytes: &[u8]) -> Option<()> {
+    let &[database @ 0..DATABASES] = database else { return None };
+    let (numbers, []) = bytes.as_chunks() else { return None };
+    let (touches, []) = numbers.as_chunks() else { return None };
+    for [hash, revision, both] in touches.iter().map(|touch| touch.map(u64::from_le_bytes)) {
+        let touch = Touch { hash, revision, minute: (both >> 32) as u32, count: both as u32 };
+        store.in_database(database, |store| store.database().put_touch(touch));
+    }
+    Some(())
 }
 
 /// Restores keys, even those that have expired: they are removed by the same log entry as on other

@@ -4,11 +4,14 @@
 
 use messages::Level;
 
+use crate::commands::row::Row;
 use crate::commands::table;
+use crate::keyspace::meter::OUT_OF_MEMORY;
 use crate::keyspace::store::Store;
 use crate::keyspace::view::View;
 use crate::protocol::arguments::{self, Arguments};
 use crate::protocol::categories::{FAST, TRANSACTION};
+use crate::protocol::error::Error;
 use crate::protocol::keys::Keys;
 use crate::protocol::reply;
 use crate::protocol::scope::{DATABASES, Scope};
@@ -69,14 +72,24 @@ impl<'a> Transaction<'a> {
         self.commands.clone()
     }
 
-    /// Executes all commands, or none if a watched key has changed.
+    /// Executes all commands, or none if a watched key has changed. From level 10 on, also none if
+    /// one meets a limit.
     pub fn apply(self, store: &mut Store, reply: &mut Vec<u8>) {
+        let begin = reply.len();
+        if store.is_full() && self.calls(store.view()).any(|(_, row, _)| row.needs_memory()) {
+            return discard(&OUT_OF_MEMORY.into(), begin, reply);
+        }
         if self.begin(store.view(), reply) {
-            for command in self.commands {
-                let Some((scope, request)) = store.decode(command, reply) else { continue };
-                store.scope = scope;
-                store.execute(request, reply);
-            }
+            store.whole_or_not(|store| {
+                for command in self.commands {
+                    let Some((scope, request)) = store.decode(command, reply) else { continue };
+                    store.scope = scope;
+                    store.execute(request, reply);
+                    if has_ended(store.view(), begin, reply) {
+                        return;
+                    }
+                }
+            });
         }
     }
 
@@ -86,10 +99,14 @@ impl<'a> Transaction<'a> {
     }
 
     pub(crate) fn query_in(self, view: View, reply: &mut Vec<u8>) {
+        let begin = reply.len();
         if self.begin(view, reply) {
             for command in self.commands {
                 let Some((scope, request)) = view.store.decode(command, reply) else { continue };
                 View { scope, ..view }.execute(request, reply);
+                if has_ended(view, begin, reply) {
+                    return;
+                }
             }
         }
     }
@@ -104,13 +121,18 @@ impl<'a> Transaction<'a> {
         if let Some(key) = self.watched().find(|key| !user.may_access(key, false)) {
             return Err(Denial::Key(key));
         }
-        for mut request in self.commands().filter_map(Arguments::decode) {
+        self.calls(view).try_for_each(|(scope, row, arguments)| {
+            view.store.users.check(scope.user, row.attempt(arguments))
+        })
+    }
+
+    /// The valid commands, each with its scope and its arguments.
+    fn calls(&self, view: View) -> impl Iterator<Item = (Scope, &'static Row, Arguments<'a>)> {
+        let level = view.store.level;
+        self.commands().filter_map(Arguments::decode).filter_map(move |mut request| {
             let scope = Scope::take(&mut request).unwrap_or_default();
-            if let Ok((row, arguments)) = table::resolve(request, view.store.level) {
-                view.store.users.check(scope.user, row.attempt(arguments))?;
-            }
-        }
-        Ok(())
+            table::resolve(request, level).ok().map(|(row, arguments)| (scope, row, arguments))
+        })
     }
 
     /// Begins the reply. Returns false if no command is to be executed, and the reply is complete.
@@ -127,6 +149,21 @@ impl<'a> Transaction<'a> {
         }
         unchanged == Some(true)
     }
+}
+
+/// Returns whether a transaction whose reply starts at `begin` has met a limit. Then an error takes
+/// the place of that reply.
+fn has_ended(view: View, begin: usize, reply: &mut Vec<u8>) -> bool {
+    if let Err(error) = view.check_reply(reply.len() - begin, "send fewer commands at a time") {
+        view.note(&error);
+    }
+    view.store.meter().refusal().map(|error| discard(&error, begin, reply)).is_some()
+}
+
+fn discard(reason: &Error, begin: usize, reply: &mut Vec<u8>) {
+    reply.truncate(begin);
+    let text = [b"EXECABORT Transaction discarded because of: ", reason.text()].concat();
+    reply::error_bytes(reply, &text);
 }
 
 /// Returns the keys whose versions a query asks for; `None` for any other query.

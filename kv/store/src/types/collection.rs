@@ -111,8 +111,12 @@ impl Made for Collection {
         self.renamed(key)
     }
 
-    fn of_dump(key: &[u8], payload: &[u8]) -> Option<Collection> {
-        serialized::read(key, payload)
+    fn copied(&self, key: &[u8]) -> Collection {
+        self.copied(key)
+    }
+
+    fn of_dump(key: &[u8], payload: &[u8], room: usize) -> Option<Collection> {
+        serialized::read(key, payload, room)
     }
 
     fn of_record(key: &[u8], tag: Tag, encoded: &[u8], earlier: Option<Self>) -> Option<Self> {

@@ -42,11 +42,15 @@ pub trait Type {
 
 /// The ways in which a value of a type comes about, other than by its commands.
 pub trait Made: Sized {
-    /// Returns a copy for another key.
+    /// Returns the value for another key, which may share memory with this one.
     fn renamed(&self, key: &[u8]) -> Self;
 
+    /// Returns a copy for another key that shares no memory, since a restart would not share it.
+    fn copied(&self, key: &[u8]) -> Self;
+
     /// Decodes what [`Type::dump`] or Redis wrote; `None` if it is invalid or of another type.
-    fn of_dump(key: &[u8], payload: &[u8]) -> Option<Self>;
+    /// Stops soon after it has `room` bytes of [`memory`](Type::memory), and returns that part.
+    fn of_dump(key: &[u8], payload: &[u8], room: usize) -> Option<Self>;
 
     /// Decodes a [`Record`] that has a tag, and adds it to the `earlier` ones of its key; `None` if
     /// it is invalid or of another type.

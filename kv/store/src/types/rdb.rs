@@ -79,7 +79,8 @@ pub fn take_length(rest: &mut &[u8]) -> Option<usize> {
     }
 }
 
-pub fn take_string(rest: &mut &[u8]) -> Option<Vec<u8>> {
+/// Takes a string. Of a compressed one, makes hardly more than `room` bytes, or than a value has.
+pub fn take_string(rest: &mut &[u8], room: usize) -> Option<Vec<u8>> {
     if *rest.first()? < INTEGER_8 {
         let length = take_length(rest)?;
         return rest.split_off(..length).map(<[u8]>::to_vec);
@@ -90,8 +91,9 @@ pub fn take_string(rest: &mut &[u8]) -> Option<Vec<u8>> {
         INTEGER_32 => i32::from_le_bytes(take(rest)?),
         COMPRESSED => {
             let (compressed, length) = (take_length(rest)?, take_length(rest)?);
-            let string = decompress(rest.split_off(..compressed)?)?;
-            return (string.len() == length || string.len() > MAX_VALUE).then_some(string);
+            let room = room.min(MAX_VALUE);
+            let string = decompress(rest.split_off(..compressed)?, room)?;
+            return (string.len() == length || string.len() > room).then_some(string);
         }
         _ => return None,
     };
@@ -99,10 +101,10 @@ pub fn take_string(rest: &mut &[u8]) -> Option<Vec<u8>> {
 }
 
 /// Decodes LZF, whose items are bytes as they are, or repeat earlier ones. Stops once the string is
-/// too long for the store.
-fn decompress(mut items: &[u8]) -> Option<Vec<u8>> {
+/// longer than `room`.
+fn decompress(mut items: &[u8], room: usize) -> Option<Vec<u8>> {
     let mut string = Vec::new();
-    while let Some(first) = take_byte(&mut items).filter(|_| string.len() <= MAX_VALUE) {
+    while let Some(first) = take_byte(&mut items).filter(|_| string.len() <= room) {
         let (high, low) = (first / 32, first % 32);
         if high == 0 {
             string.extend(items.split_off(..low + 1)?);
@@ -130,7 +132,7 @@ mod tests {
             let compressed = [COMPRESSED, rest.len() as u8 % 64, form, 0, b'a'];
             for start in [&[form][..], &compressed] {
                 let value = [start, &rest].concat();
-                prop_assert!(take_string(&mut &value[..]).unwrap_or_default().len() <= 100 * value.len());
+                prop_assert!(take_string(&mut &value[..], usize::MAX).unwrap_or_default().len() <= 100 * value.len());
             }
         }
     }

@@ -130,8 +130,14 @@ impl Made for Long {
         Long::new(key, self.string().to_vec())
     }
 
-    fn of_dump(key: &[u8], payload: &[u8]) -> Option<Long> {
-        Some(Long::new(key, rdb::take_string(&mut payload.strip_prefix(&[STRING])?)?))
+    fn copied(&self, key: &[u8]) -> Long {
+        self.renamed(key)
+    }
+
+    fn of_dump(key: &[u8], payload: &[u8], room: usize) -> Option<Long> {
+        let mut string = rdb::take_string(&mut payload.strip_prefix(&[STRING])?, room)?;
+        string.shrink_to_fit();
+        Some(Long::new(key, string))
     }
 
     /// No tag means a string.

@@ -27,8 +27,14 @@ macro_rules! types {
                 }
             }
 
-            pub fn of_dump(key: &[u8], payload: &[u8]) -> Option<Value> {
-                None$(.or_else(|| <$held>::of_dump(key, payload).map(Value::$name)))*
+            pub fn copied(&self, key: &[u8]) -> Value {
+                match self {
+                    $(Value::$name(value) => Value::$name(value.copied(key)),)*
+                }
+            }
+
+            pub fn of_dump(key: &[u8], payload: &[u8], room: usize) -> Option<Value> {
+                None$(.or_else(|| <$held>::of_dump(key, payload, room).map(Value::$name)))*
             }
 
             pub fn of_record(

@@ -11,6 +11,7 @@ use std::time::Duration;
 use anyhow::Context;
 use client::history::history_json;
 use client::status::{self, Name, Names};
+use config::extended::Extended;
 use config::limits::{self, Files};
 use config::{Config, Transport};
 use messages::{Level, LogPosition, NodeId};
@@ -32,6 +33,7 @@ use servers::storage::{self, Expected, Identity, Options};
 use servers::transport;
 use states::Micros;
 use store::Store;
+use store::capacity::{Host, Policy, Setting};
 use store::users::mirror::Mirror;
 
 use super::listen;
@@ -70,13 +72,15 @@ pub fn log_options(config: &Config) -> Options {
 /// before. Listens for clients before other nodes can hear of this one. `machine` may wrap the
 /// store.
 pub fn start<M: StateMachine + 'static>(
-    config: &Config,
+    config: Extended,
     identity: &Identity,
     known: Known,
     tls: Option<&tls::Node>,
     machine: impl FnOnce(Store) -> M,
     on_leadership: OnLeadership,
 ) -> anyhow::Result<Node> {
+    let available = crate::allowance::memory(nodes_on_this_machine(&config));
+    let config = &config.fitted(available);
     let users = Mirror::default();
     let machine = machine(Store::mirrored(users.clone()));
     let server = server_settings(config, identity, users, tls)?;
@@ -93,9 +97,15 @@ pub fn start<M: StateMachine + 'static>(
     let http = listen::for_http(&config.http_listen)?;
     let names = names(config, identity);
     let (data, segment, rate) = (config.data.clone(), config.segment, config.snapshot_rate);
+    let host = host(config);
     let serve = move |mailbox| {
-        let clients = Clients { mailbox, names, data, segment, rate };
-        serve_clients(listener, sentinel, http, server, clients)
+        let server = Rc::new(RedisServer::new(server).on_host(host));
+        serve_clients(
+            listener,
+            sentinel,
+            http,
+            Clients { mailbox, server, names, data, segment, rate },
+        )
     };
     let mut settings = node_settings(config, tls, on_leadership);
     settings.network = settings.network.with_members(known.more);
@@ -103,8 +113,21 @@ pub fn start<M: StateMachine + 'static>(
     Ok(Node::start(settings, machine, serve)?)
 }
 
+fn nodes_on_this_machine(config: &Config) -> u64 {
+    let host = |member: &config::Member| Some(member.peer.rsplit_once(':')?.0.to_owned());
+    let own = config.me().and_then(host);
+    config.members.iter().filter(|member| host(member) == own).count() as u64
+}
+
+/// Returns what the node tells the cluster of its memory. A default states nothing.
+fn host(config: &Extended) -> Host {
+    let bytes = Some(config.maxmemory).filter(|bytes| *bytes > 0);
+    let policy = Policy::named(config.maxmemory_policy.as_bytes()).filter(|policy| policy.evicts());
+    Host { memory: config.memory, configured: Setting { bytes, policy } }
+}
+
 fn node_settings(
-    config: &Config,
+    config: &Extended,
     tls: Option<&tls::Node>,
     on_leadership: OnLeadership,
 ) -> NodeSettings {
@@ -127,7 +150,9 @@ fn node_settings(
         config: config.rules(),
         client_timeout: Micros::from(config.client_timeout),
         waiting_bytes: usize::try_from(config.max_waiting).unwrap_or(usize::MAX),
+        max_busy: Micros::from(config.max_busy),
         snapshot_bytes: config.snapshot,
+        log_bytes: config.memory / 8,
         snapshot_rate: config.snapshot_rate,
         on_leadership,
     }
@@ -208,7 +233,6 @@ async fn serve_clients(
     claimed: Claimed,
     sentinel: Option<(Claimed, String)>,
     http: Option<Claimed>,
-    settings: redis_server::Settings,
     clients: Clients,
 ) {
     let mailbox = clients.mailbox.clone();
@@ -219,7 +243,7 @@ async fn serve_clients(
             return mailbox.stop();
         }
     };
-    let server = Rc::new(RedisServer::new(settings));
+    let server = Rc::clone(&clients.server);
     let stopping = async {
         mailbox.stopping().await;
         server.stop();
@@ -232,6 +256,11 @@ async fn serve_clients(
         tokio::task::spawn_local(sentinel.serve(listeners, mailbox.leadership()));
     }
     tokio::task::spawn_local(crate::trimming::trim_when_calm(mailbox.clone()));
+    tokio::task::spawn_local(crate::trimming::collect_in_steps());
+    tokio::task::spawn_local(redis_server::keep_memory_limit(
+        Rc::clone(&server),
+        Rc::clone(&clients),
+    ));
     match http.map(Claimed::listen) {
         Some(Ok(listeners)) => {
             let http = Http::new(Rc::clone(&server), Rc::clone(&clients));
@@ -267,6 +296,7 @@ async fn tell_of_leaders(mailbox: &Mailbox, server: &RedisServer) {
 /// The server's access to its node.
 struct Clients {
     mailbox: Mailbox,
+    server: Rc<RedisServer>,
     names: Names,
     data: PathBuf,
     /// Maximum size of a file of the log, in bytes.
@@ -281,11 +311,15 @@ impl Backend for Clients {
     }
 
     fn status(&self) -> Status {
-        self.mailbox.status()
+        let mut status = self.mailbox.status();
+        if let Some(trouble) = self.server.memory_trouble() {
+            status.troubles = status.troubles.iter().cloned().chain([trouble]).collect();
+        }
+        status
     }
 
     fn describe(&self, server: &RedisServer, files: Option<Files>) -> Option<String> {
-        let status = self.mailbox.status();
+        let status = self.status();
         let settings = server.settings();
         let clients = limits::Clients {
             connected: Filled {
@@ -295,7 +329,8 @@ impl Backend for Clients {
             unsent: server.unsent() as u64,
             stall: settings.write_stall,
         };
-        let limits = limits::limits(&status, files, self.segment, clients);
+        let mut limits = limits::limits(&status, files, self.segment, clients);
+        limits.extend(server.memory_limits());
         Some(status::status_json(&status, &self.names, limits))
     }
 

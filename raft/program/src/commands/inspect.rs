@@ -8,7 +8,8 @@ use console::text;
 use console::{logging, print};
 use jiff::Timestamp;
 use messages::{Entry, Item, Membership, NodeId, Payload, Term, split_origin};
-use servers::storage::{self, FolderDisk, Inspection, OpenError, Superblock, Verdict};
+use servers::storage::{self, FolderDisk, Inspection, OpenError, Reach, Superblock, Verdict};
+use states::WallTime;
 use store::arguments::Arguments;
 use store::scope::Scope;
 use store::transactions::Transaction;
@@ -34,7 +35,7 @@ pub fn inspect(options: options::Inspect) -> anyhow::Result<()> {
             options.folder.display()
         ));
     }
-    let inspection = storage::inspect(&disk)?;
+    let inspection = storage::inspect_from(&disk, Reach::Oldest)?;
     if let Err(error @ OpenError::Empty { .. }) = &inspection.superblock
         && inspection.segments.is_empty()
     {
@@ -42,10 +43,15 @@ pub fn inspect(options: options::Inspect) -> anyhow::Result<()> {
     }
     print::text(heading(&inspection))?;
     let mut term = Term(0);
+    let mut moments = inspection.moments().skip(inspection.snapshot.iter().len());
     for entries in inspection.entries.chunks(LINES) {
-        let lines: String = entries.iter().map(|entry| line(entry, &mut term) + "\n").collect();
-        print::text(lines)?;
+        let timed = entries.iter().zip(&mut moments).map(|(entry, (_, at))| {
+            let time = if options.times { time(at) + "  " } else { String::new() };
+            time + &line(entry, &mut term) + "\n"
+        });
+        print::text(timed.collect::<String>())?;
     }
+    drop(moments);
     for segment in &inspection.segments {
         let (file, used, length) = (&segment.file, segment.used, segment.length);
         print::line(format_args!("file {file}: {used} of {length} bytes used"))?;
@@ -82,6 +88,11 @@ fn meant(path: &Path) -> Option<String> {
     let nodes: Vec<String> = nodes.iter().map(|path| path.display().to_string()).collect();
     let several = format!("{shown} is no data folder, but these in it are: {}", nodes.join(", "));
     (!nodes.is_empty()).then_some(several)
+}
+
+/// Formats a time as `raft recover --until` takes it.
+pub fn time(at: WallTime) -> String {
+    Timestamp::from_microsecond(at.0.cast_signed()).map_or("?".into(), |at| format!("{at:.6}"))
 }
 
 /// More starts than any node has had. Above that, boots begin with the time.

@@ -1,30 +1,39 @@
-//! `raft recover`: creates a cluster of what is left of one whose majority is lost for good. Must
-//! never change the folders that it reads, and never make a node that could join the old cluster.
+//! `raft recover`: creates a cluster of what is left of one whose majority is lost for good, or
+//! of its log up to some entry. Must never change the folders that it reads, and never make a node
+//! that could join the old cluster.
 
 use std::path::Path;
 
 use console::exit::{self, Failure};
 use console::print;
-use messages::{ClusterId, LogPosition};
+use messages::LogPosition;
 use servers::node::survivor;
-use servers::storage::{self, FolderDisk, Identity, OpenError};
+use servers::storage::{self, FolderDisk, Identity, OpenError, Reach};
+use states::WallTime;
 use store::Store;
 
 use super::backup::content::Content;
-use super::{init, restore};
-use crate::options;
+use super::{init, inspect, restore};
+use crate::options::{self, Until};
 
 /// A folder of the old cluster.
 struct Left<'a> {
     folder: &'a Path,
     identity: Identity,
     last: LogPosition,
+    /// The earliest and the latest entry up to which it can be recovered, with their times.
+    reach: Option<[(LogPosition, WallTime); 2]>,
+    /// The entry that `--until` names, if the folder has it.
+    until: Option<LogPosition>,
 }
 
 /// Runs the subcommand.
 pub fn recover(options: options::Recover) -> anyhow::Result<()> {
-    let mut left: Vec<Left> =
-        options.from.iter().map(|path| look(path).map_err(advise)).collect::<Result<_, _>>()?;
+    let mut left: Vec<Left> = options
+        .from
+        .iter()
+        .map(|path| look(path, options.until).map_err(advise))
+        .collect::<Result<_, _>>()?;
     // As voters compare logs: the later term first, then the longer log (paper, section 5.4.1).
     left.sort_by_key(|node| std::cmp::Reverse(node.last));
     let newest = &left[0];
@@ -34,23 +43,30 @@ pub fn recover(options: options::Recover) -> anyhow::Result<()> {
         let text = format!("{one} and {two} belong to different clusters; nothing was changed");
         return Err(Failure::new(exit::DATA, text).into());
     }
-    print::text(describe(&left))?;
+    print::text(left.iter().map(describe).collect::<String>())?;
+    let chosen = choose(&left, options.until)?;
     if options.plan {
         return Ok(print::line("nothing was changed")?);
     }
     let transport = options.transport.unwrap_or_default();
     let ([folder], members) =
         init::paths_and_members("recover", [options.folder], options.members)?;
-    let content = content(newest.folder, cluster)?;
-    let done = format!("recovered {}", newest.folder.display());
+    let disk = FolderDisk::open_read_only(chosen.folder)?;
+    let found = survivor::read(&disk, Store::new(), chosen.until.map(|until| until.index))?;
+    let content = Content { cluster, meta: found.meta, replicated: found.state };
+    let done = format!("recovered {}", chosen.folder.display());
     restore::begin(content, &done, &folder, &members, transport)
 }
 
-fn look(folder: &Path) -> Result<Left<'_>, OpenError> {
-    let found = storage::inspect(&FolderDisk::open_read_only(folder)?)?;
-    let covered = found.snapshot.map_or(LogPosition::ZERO, |meta| meta.position);
-    let last = found.entries.last().map_or(covered, |entry| entry.position);
-    Ok(Left { folder, identity: found.superblock?.identity, last })
+fn look(folder: &Path, until: Option<Until>) -> Result<Left<'_>, OpenError> {
+    let found = storage::inspect_from(&FolderDisk::open_read_only(folder)?, Reach::Oldest)?;
+    let reach = found.moments().next().zip(found.moments().last()).map(<[_; 2]>::from);
+    let until = until.and_then(|until| {
+        let (kept, _) = found.moments().take_while(|each| !until.is_before(*each)).last()?;
+        until.is_met_by(kept).then_some(kept)
+    });
+    let last = reach.map_or(LogPosition::ZERO, |[_, (last, _)]| last);
+    Ok(Left { folder, identity: found.superblock?.identity, last, reach, until })
 }
 
 /// Replaces the advice for a missing folder, which is meant for a node that starts.
@@ -63,22 +79,39 @@ fn advise(error: OpenError) -> Failure {
     Failure::new(exit::DATA, text)
 }
 
-fn content(folder: &Path, cluster: ClusterId) -> anyhow::Result<Content> {
-    let found = survivor::read(&FolderDisk::open_read_only(folder)?, Store::new())?;
-    Ok(Content { cluster, meta: found.meta, replicated: found.state })
+fn describe(node: &Left) -> String {
+    let (folder, name) = (node.folder.display(), node.identity.name());
+    let reach = node.reach.map_or_else(String::new, |[(first, begun), (_, ended)]| {
+        let (begun, ended) = (inspect::time(begun), inspect::time(ended));
+        format!("    it reaches back from {ended} to {first}, at {begun}\n")
+    });
+    format!("{folder}: node {name}, everything up to {}\n{reach}", node.last)
 }
 
-fn describe(left: &[Left]) -> String {
-    let line = |node: &Left| {
-        let (folder, name) = (node.folder.display(), node.identity.name());
-        format!("{folder}: node {name}, everything up to {}\n", node.last)
+/// Returns the folder to recover, and says what that loses. The first of `left` has most.
+fn choose<'a>(left: &'a [Left<'a>], until: Option<Until>) -> anyhow::Result<&'a Left<'a>> {
+    let (folder, last) = (left[0].folder.display(), left[0].last);
+    if until.is_none() {
+        print::line(format_args!(
+            "{folder} has most. Gone is what only lost nodes had after {last}; its own last writes \
+             may never have been answered"
+        ))?;
+        return Ok(&left[0]);
+    }
+    // A log that ends before the time may lack entries up to it, unless it has most.
+    let is_whole = |node: &Left, kept| {
+        kept < node.last || node.last == last || matches!(until, Some(Until::Position(..)))
     };
-    let mut text: String = left.iter().map(line).collect();
-    text.push_str(&format!(
-        "{} has most. Gone is what only lost nodes had after {}; its own last writes may never have \
-         been answered\n",
-        left[0].folder.display(),
-        left[0].last
-    ));
-    text
+    let usable =
+        left.iter().find_map(|node| Some((node, node.until.filter(|kept| is_whole(node, *kept))?)));
+    let Some((chosen, kept)) = usable else {
+        let text = "no folder has the entry that --until names; nothing was changed. For what they \
+                    no longer reach, restore a backup";
+        return Err(Failure::new(exit::DATA, text.to_owned()).into());
+    };
+    let (folder, gone) = (chosen.folder.display(), last.index.0.saturating_sub(kept.index.0));
+    print::line(format_args!(
+        "{folder} is kept up to {kept}. Entries after it that are left out: {gone}"
+    ))?;
+    Ok(chosen)
 }

@@ -59,7 +59,7 @@ pub fn run(options: options::Run) -> anyhow::Result<()> {
     let on_leadership =
         |now: servers::group::status::Leadership| logging::stands(now.term, now.role);
     let node = hosting::start(
-        &config,
+        config.clone().into(),
         &identity,
         Known::default(),
         None,

@@ -29,9 +29,8 @@ pub fn serve(options: options::Serve) -> anyhow::Result<()> {
     if let Some(parent) = options.guarded {
         guard::die_with_parent(parent)?;
     }
-    let loaded = config::load(&options.config, &flags(&options))
+    let config = config::load_extended(&options.config, &flags(&options))
         .map_err(|error| Failure::new(exit::CONFIGURATION, error.to_string()))?;
-    let config = loaded.config;
     #[cfg(feature = "grpc")]
     if let Some(address) = &options.grpc {
         listen::check_grpc(&config, address)?;
@@ -66,7 +65,7 @@ pub fn serve(options: options::Serve) -> anyhow::Result<()> {
     let known = Known { more, is_older };
     let on_leadership = |now: Leadership| logging::stands(now.term, now.role);
     let node = hosting::start(
-        &config,
+        config.clone(),
         &identity,
         known,
         tls.as_ref(),

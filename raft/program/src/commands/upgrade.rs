@@ -8,13 +8,17 @@ use client::status::{self, ClusterStatus};
 use client::{Client, Reply};
 use console::exit::{self, Failure};
 use console::print;
-use console::text;
+use console::{text, units};
 
 use crate::options;
 
 /// Maximum time to wait for the leader. Its `client.timeout` is shorter, except in unusual
 /// configurations.
 const TIMEOUT: Duration = Duration::from_secs(30);
+
+/// How often, and at which interval, the leader is asked whether all voters have told their memory.
+const ASKED: u32 = 40;
+const ASKED_EVERY: Duration = Duration::from_millis(50);
 
 const NO_WAY_BACK: &str = "There is no way back: older programs cannot take part any more";
 
@@ -32,7 +36,35 @@ pub fn upgrade(options: options::Upgrade) -> anyhow::Result<()> {
     };
     let mut client = Client::connect(&leader, TIMEOUT).map_err(|error| unreachable(&error))?;
     let reply = client.call(&["RAFT.UPGRADE"]).map_err(|error| unreachable(&error))?;
-    Ok(print::line(told(&reply, &status)?)?)
+    print::line(told(&reply, &status)?)?;
+    Ok(memory_limit(&mut client).map_or(Ok(()), print::line)?)
+}
+
+/// Describes the memory limit, which a cluster has from level 10 on, once the voters have told
+/// their memory. Returns `None` if the leader has none.
+fn memory_limit(leader: &mut Client) -> Option<String> {
+    let status = |leader: &mut Client| {
+        let Reply::Bulk(text) = leader.call(&["INFO", "memory"]).ok()? else { return None };
+        let text = String::from_utf8(text).ok()?;
+        let field =
+            |name| text.lines().find_map(|line| line.strip_prefix(name)?.parse::<u64>().ok());
+        field("raft_memory_untold:").zip(field("used_memory:").zip(field("maxmemory:")))
+    };
+    let mut asked = 1;
+    let (used, limit) = loop {
+        match status(leader)? {
+            (untold, figures) if untold == 0 || asked == ASKED => break figures,
+            _ => asked += 1,
+        }
+        std::thread::sleep(ASKED_EVERY);
+    };
+    let [used_text, limit_text] = [used, limit].map(units::rounded_size);
+    let state = if used > limit {
+        "ABOVE the limit: writes are refused, or keys evicted"
+    } else {
+        "below the limit"
+    };
+    (limit > 0).then(|| format!("it holds {used_text} of {limit_text}, and is {state}. CONFIG SET maxmemory changes that"))
 }
 
 /// Formats the leader's reply as a line.

@@ -65,7 +65,8 @@ impl<M: StateMachine> Applier<M> {
         queries: &[Operation],
         now: LogTime,
     ) -> Option<Vec<Bytes>> {
-        self.is_readable_at(index).then(|| self.read(log, queries, AsOf::Now, Some(now)))?
+        let may_run = self.is_readable_at(index) && !self.has_done_enough();
+        may_run.then(|| self.read(log, queries, AsOf::Now, Some(now)))?
     }
 
     /// Returns the replies to queries, or `None` if they must wait because they ask for something

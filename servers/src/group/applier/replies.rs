@@ -11,6 +11,8 @@ pub struct Replies {
     /// The replies so far. The present one may be appended to.
     pub buffer: Vec<u8>,
     ends: Vec<usize>,
+    /// Size of the replies that were taken in this turn, in bytes.
+    pub taken: usize,
 }
 
 impl Replies {
@@ -28,7 +30,14 @@ impl Replies {
 
     /// Takes the replies, as slices of one allocation.
     pub fn take(&mut self) -> Vec<Bytes> {
-        let (mut rest, mut start) = (Bytes::copy_from_slice(&self.buffer), 0);
+        self.taken += self.buffer.len();
+        let mut rest = if self.buffer.len() > KEPT_BUFFER {
+            self.buffer.shrink_to_fit();
+            Bytes::from(std::mem::take(&mut self.buffer))
+        } else {
+            Bytes::copy_from_slice(&self.buffer)
+        };
+        let mut start = 0;
         let split = |end: &usize| rest.split_to(end - std::mem::replace(&mut start, *end));
         let replies = self.ends.iter().map(split).collect();
         self.clear();

@@ -6,7 +6,7 @@ use messages::{
     Boot, Content, Envelope, Forward, ForwardOutcome, ForwardReply, LogIndex, NodeId, NotAppended,
     Operation, Origin, Term,
 };
-use states::{Answer, RequestId, Time};
+use states::{Answer, RequestId, Role, Time};
 
 use super::Server;
 use crate::group::api::{Batch, Outcome, Token};
@@ -88,8 +88,7 @@ impl<M: StateMachine> Server<M> {
             return; // its successor gets them, within milliseconds
         }
         for id in self.requests.take_new_of_peers() {
-            let input = ask(&mut self.requests, id, &self.raft.replica, self.settings.boot);
-            self.step(input);
+            self.pass_to_rules(id);
         }
         let led_by = self.state().leader(self.replica()).zip(Some(self.replica().term()));
         if std::mem::replace(&mut self.led_by, led_by) != led_by {
@@ -105,8 +104,7 @@ impl<M: StateMachine> Server<M> {
             if request.requester == Requester::Reads && (leads || replica.is_forgetful()) {
                 self.release(id);
             } else if leads {
-                let input = ask(&mut self.requests, id, replica, self.settings.boot);
-                self.step(input);
+                self.pass_to_rules(id);
             } else if may_run_here(request, replica, self.applier.level()) {
                 reads.push(id);
             } else {
@@ -117,6 +115,15 @@ impl<M: StateMachine> Server<M> {
         if let Some(question) = self.questions.ask(&mut self.requests, reads, self.now, expires) {
             self.forward(question, leader, term);
         }
+    }
+
+    fn pass_to_rules(&mut self, id: RequestId) {
+        let is_overdue = self.snapshots.is_overdue(self.replica().log());
+        if is_overdue && self.requests[id].writes && self.state().role() == Role::Leader {
+            return self.on_answer(id, Answer::Busy);
+        }
+        let input = ask(&mut self.requests, id, &self.raft.replica, self.settings.boot);
+        self.step(input);
     }
 
     fn forward(&mut self, id: RequestId, leader: NodeId, term: Term) {
@@ -219,6 +226,7 @@ impl<M: StateMachine> Server<M> {
     /// that.
     pub(super) fn wake_requests(&mut self) {
         for id in self.requests.due(self.now) {
+            self.be_patient(id);
             let expired = self.requests[id].expires <= self.now;
             match self.requests[id].stage {
                 Stage::Unplaced { .. } if expired => self.time_out(id),

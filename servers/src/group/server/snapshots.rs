@@ -19,6 +19,11 @@ impl<M: StateMachine> Server<M> {
         self.receiving.keep_restored(Some((meta, restored)));
     }
 
+    /// Returns the machine that a snapshot has replaced. It may take long to drop.
+    pub fn take_replaced(&mut self) -> Option<M> {
+        self.applier.replaced.take()
+    }
+
     /// Requests a snapshot of what is applied now, unless there is one. Returns the index that it
     /// will cover at least, or `None` if nothing was applied yet.
     pub fn want_snapshot(&mut self) -> Option<LogIndex> {

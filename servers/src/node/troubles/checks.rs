@@ -265,7 +265,7 @@ fn behind(view: &View<'_>) -> Vec<Finding> {
             let why = format!("it lacks {missing} entries: it catches up, or its disk is slow");
             (LATER, "has been behind", why)
         } else {
-            let why = "it answers, but its disk hangs or it refuses them: its own log says more";
+            let why = "it answers, but it is busy with a long request, its disk hangs, or it refuses them";
             (SOON, "has taken no entries", why.to_owned())
         };
         Finding {

@@ -196,6 +196,16 @@ impl<P: Protocol> Inbound<P> {
         self.named.iter_mut().for_each(Connection::beat);
     }
 
+    /// Returns whether the connection of this name was read from since the last beat.
+    pub fn hears(&self, name: &[u8]) -> bool {
+        self.named.iter().any(|each| each.name == name && each.silent == 0)
+    }
+
+    /// Counts the connection of this name as heard.
+    pub fn excuse(&mut self, name: &[u8]) {
+        self.named.iter_mut().filter(|each| each.name == name).for_each(|each| each.silent = 0);
+    }
+
     fn accept(&mut self, context: &mut Context<'_>) {
         if let Some(pause) = &mut self.pause {
             if pause.as_mut().poll(context).is_pending() {

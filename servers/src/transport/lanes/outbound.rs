@@ -182,6 +182,13 @@ impl<P: Protocol> Link<P> {
         }
     }
 
+    /// Counts the peer as having answered.
+    pub fn excuse(&mut self) {
+        if let State::Standing(connection) = &mut self.state {
+            connection.silent = 0;
+        }
+    }
+
     /// Returns whether frames wait.
     pub fn has_backlog(&self) -> bool {
         matches!(&self.state, State::Standing(connection) if !connection.backlog.is_empty())

@@ -9,7 +9,7 @@ use messages::NodeId;
 use super::preamble::Preamble;
 
 /// A protocol. Implemented by types without content.
-pub trait Protocol: 'static {
+pub trait Protocol: Send + 'static {
     /// Interval at which each end asks whether the other still responds, if the protocol can do
     /// that.
     const BEAT: Option<Duration>;

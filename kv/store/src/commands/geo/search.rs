@@ -169,10 +169,10 @@ impl<'a> Search<'a> {
     }
 
     /// Returns the places, each with its distance in metres.
-    fn run<'v>(&self, view: View, set: &'v Collection) -> Vec<(Element<'v>, f64)> {
+    fn run<'v>(&self, view: View, set: &'v Collection) -> Result<Vec<(Element<'v>, f64)>> {
         let Some((centre, area)) = self.point.or(self.member).zip(self.circle.or(self.rectangle))
         else {
-            return Vec::new();
+            return Ok(Vec::new());
         };
         let place = |score: u64| set.count_below(score as f64, false);
         let near = area
@@ -184,19 +184,22 @@ impl<'a> Search<'a> {
             area.contains(centre, point).then(|| (element, centre.distance(point)))
         });
         let count = self.count.unwrap_or(usize::MAX);
-        let mut found: Vec<_> =
-            within.take(if self.takes_any { count } else { usize::MAX }).collect();
+        let mut found = Vec::new();
+        for place in within.take(if self.takes_any { count } else { usize::MAX }) {
+            view.check_gathered(found.len())?;
+            found.push(place);
+        }
         match self.order {
             None if self.takes_any || self.count.is_none() => {}
             None | Some(End::Front) => found.sort_by(|one, other| one.1.total_cmp(&other.1)),
             Some(End::Back) => found.sort_by(|one, other| other.1.total_cmp(&one.1)),
         }
         found.truncate(count);
-        found
+        Ok(found)
     }
 
     fn put(&self, view: View, set: &Collection, reply: &mut Vec<u8>) -> Result {
-        let found = self.run(view, set);
+        let found = self.run(view, set)?;
         reply::array(reply, found.len());
         elements::put_each(view, reply, found, |reply, (element, distance)| {
             if self.details() > 0 {
@@ -225,7 +228,9 @@ fn list_or_store(store: &mut Store, call: &mut Call, syntax: Syntax) -> Result {
     let view = store.view();
     let (search, set) = Search::parse(view, &mut call.arguments, syntax, true)?;
     let Some(target) = search.target else { return search.put(view, set, call.reply) };
-    let found = search.run(view, set).into_iter().map(|(element, distance)| {
+    let found = search.run(view, set)?;
+    store.check_building(Kind::SortedSet, found.iter().map(|(element, _)| element.size()))?;
+    let found = found.into_iter().map(|(element, distance)| {
         (
             element.member,
             if search.stores_distance { distance / search.unit } else { element.score() },

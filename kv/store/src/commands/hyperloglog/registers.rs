@@ -40,11 +40,13 @@ pub fn get(dense: &[u8], index: usize) -> u8 {
     (bits >> shift & 63) as u8
 }
 
-pub fn raise(dense: &mut [u8], (index, value): Register) {
+/// Returns the parts of a dense string that change if a register is raised, each with its offset.
+pub fn raised(dense: &[u8], (index, value): Register) -> [(usize, [u8; 3]); 2] {
     let (at, bits, shift) = group(dense, index);
     let more = u32::from(value.saturating_sub(get(dense, index)));
-    dense[at..at + 3].copy_from_slice(&(bits + (more << shift)).to_le_bytes()[..3]);
-    dense[HEADER - 1] |= OUTDATED;
+    let [group @ .., _] = (bits + (more << shift)).to_le_bytes();
+    let end_of_header = [dense[HEADER - 3], dense[HEADER - 2], dense[HEADER - 1] | OUTDATED];
+    [(at, group), (HEADER - 3, end_of_header)]
 }
 
 /// Returns the registers in order.
@@ -79,7 +81,11 @@ pub fn encode(registers: &[Register]) -> Vec<u8> {
     sparse(registers).unwrap_or_else(|| {
         let mut dense = header(0);
         dense.resize(DENSE_SIZE, 0);
-        registers.iter().for_each(|register| raise(&mut dense, *register));
+        for register in registers {
+            for (offset, bytes) in raised(&dense, *register) {
+                dense[offset..offset + bytes.len()].copy_from_slice(&bytes);
+            }
+        }
         dense
     })
 }

@@ -3,14 +3,17 @@
 use crate::commands::keys::is_flush_mode;
 use crate::commands::row::Price::Forbidden;
 use crate::commands::row::{Call, FIRST, NINTH, Row, help, row};
+use crate::commands::scripts::budgets::Grant;
 use crate::commands::scripts::{ENGINE, NOT_BUSY};
+use crate::keyspace::journal::Before;
 use crate::keyspace::store::Store;
+use crate::keyspace::view::View;
+use crate::keyspace::work::OF_UNIT;
 use crate::protocol::arguments::Arguments;
 use crate::protocol::categories::{SCRIPTING, WRITE};
 use crate::protocol::error::{Error, Result};
 use crate::protocol::key_uses::NO_KEYS;
-use crate::protocol::{glob, reply};
-use crate::scripts::Scripts;
+use crate::protocol::reply;
 use crate::scripts::libraries::{Libraries, Library};
 use crate::scripts::source::Source;
 use crate::types::rdb;
@@ -59,12 +62,18 @@ const EXAMPLE: &str =
 /// The type of a library in an RDB file.
 const LIBRARY: u8 = 0xf5;
 
-fn define(scripts: &Scripts, name: String, text: &[u8]) -> Result<Library> {
-    let (source, budget) = (Source::new(text), scripts.allowance.grant(true)?);
-    let functions = ENGINE.with(|engine| engine.define(source.program(), &budget));
-    scripts.allowance.settle(true, &budget);
+fn define(view: View, name: String, text: &[u8]) -> Result<Library> {
+    let (source, grant) = (Source::new(text), Grant::new(view, true)?);
+    let functions = ENGINE.with(|engine| engine.define(source.program(), &grant.budget));
+    grant.settle(view);
     let functions = Some(functions?).filter(|functions| !functions.is_empty());
     Ok(Library::new(name, source, functions.ok_or("ERR No functions registered")?))
+}
+
+fn replace(store: &mut Store, libraries: Libraries) {
+    let old = std::mem::replace(&mut store.scripts.libraries, libraries);
+    store.view().charge(old.all().count() * OF_UNIT);
+    store.record(Before::Libraries(old));
 }
 
 fn load(store: &mut Store, call: &mut Call) -> Result {
@@ -82,16 +91,18 @@ fn load(store: &mut Store, call: &mut Call) -> Result {
     if libraries.remove(&name) && options == 0 {
         return Err(format!("ERR Library '{name}' already exists").into());
     }
-    libraries.insert(define(&store.scripts, name.clone(), text)?)?;
-    store.scripts.libraries = libraries;
+    libraries.insert(define(store.view(), name.clone(), text)?)?;
+    replace(store, libraries);
     reply::bulk(call.reply, name.as_bytes());
     Ok(())
 }
 
 fn delete(store: &mut Store, call: &mut Call) -> Result {
-    if !store.scripts.libraries.remove(&String::from_utf8_lossy(call.shift())) {
+    let mut libraries = store.scripts.libraries.clone();
+    if !libraries.remove(&String::from_utf8_lossy(call.shift())) {
         return Err("ERR Library not found".into());
     }
+    replace(store, libraries);
     reply::ok(call.reply);
     Ok(())
 }
@@ -107,8 +118,10 @@ fn at_most_one(arguments: &Arguments, subcommand: &str) -> Result {
 
 fn flush(store: &mut Store, call: &mut Call) -> Result {
     at_most_one(&call.arguments, "flush")?;
-    store.scripts.libraries =
-        is_flush_mode(&mut call.arguments).then(Libraries::default).ok_or(BAD_FUNCTION_FLUSH)?;
+    if !is_flush_mode(&mut call.arguments) {
+        return Err(BAD_FUNCTION_FLUSH.into());
+    }
+    replace(store, Libraries::default());
     reply::ok(call.reply);
     Ok(())
 }
@@ -140,15 +153,17 @@ fn restore(store: &mut Store, call: &mut Call) -> Result {
     let mut restored = Vec::new();
     while !rest.is_empty() {
         rest = rest.strip_prefix(&[LIBRARY]).ok_or("ERR given type is not a function")?;
-        let text = rdb::take_string(&mut rest).ok_or("ERR Failed loading library payload")?;
+        let text = rdb::take_string(&mut rest, store.limits.reply);
+        let text = text.ok_or("ERR Failed loading library payload")?;
         let name = scripting::library_name(&text)?;
         if libraries.remove(&name) && policy == b"APPEND" {
             return Err(format!("ERR Library {name} already exists").into());
         }
-        restored.push(define(&store.scripts, name, &text)?);
+        restored.push(define(store.view(), name, &text)?);
+        store.view().check_scratch(restored.iter().map(|library| library.size).sum())?;
     }
     restored.into_iter().try_for_each(|library| libraries.insert(library))?;
-    store.scripts.libraries = libraries;
+    replace(store, libraries);
     reply::ok(call.reply);
     Ok(())
 }
@@ -171,9 +186,11 @@ fn list(store: &mut Store, call: &mut Call) -> Result {
         }
     }
     let pattern = pattern.as_deref().unwrap_or(b"*");
-    let is_wanted =
-        |library: &&Library| glob::matches(pattern, library.name.to_ascii_lowercase().as_bytes());
-    let libraries: Vec<&Library> = store.scripts.libraries.all().filter(is_wanted).collect();
+    let mut libraries = Vec::new();
+    for library in store.scripts.libraries.all() {
+        let name = library.name.to_ascii_lowercase();
+        libraries.extend(store.view().matches(pattern, name.as_bytes())?.then_some(library));
+    }
     reply::array(call.reply, libraries.len());
     libraries.iter().for_each(|library| put_library(library, with_code, call.reply));
     Ok(())

@@ -4,8 +4,10 @@ use scripting::{Budget, Exhausted, Host, Words};
 
 use crate::commands::databases;
 use crate::commands::row::{self, Bill, Call, Find, Invalid, Price, Row};
+use crate::keyspace::meter::OUT_OF_MEMORY;
 use crate::keyspace::store::Store;
 use crate::keyspace::view::View;
+use crate::keyspace::work::OF_UNIT;
 use crate::protocol::arguments::{self, Arguments};
 use crate::protocol::categories::{CONNECTION, FAST};
 use crate::protocol::keys::Keys;
@@ -36,9 +38,6 @@ const OF_THE_SERVER: &[&str] = &[
 /// The commands that scripts may call although the store does not have them.
 pub const EMULATED: &[&str] = &["ping", "echo", "time", "select"];
 
-/// The price of a unit of [work](crate::keyspace::work).
-const OF_UNIT: usize = 16;
-
 const WRONG_ARITY: &str = "ERR Wrong number of args calling Redis command from script";
 
 /// The store, as a command or as a query has it.
@@ -62,6 +61,8 @@ pub struct Caller<'a> {
     /// The database that the script has selected.
     database: u8,
     may_write: bool,
+    /// Whether the store is at its memory limit, and the script has not written yet.
+    is_full: bool,
     find: Find,
     /// Memory for the next request.
     encoded: Vec<u8>,
@@ -77,9 +78,9 @@ fn listed(names: &[&'static str], request: &Arguments) -> Option<&'static str> {
 }
 
 impl<'s> Caller<'s> {
-    pub fn new(access: Access<'s>, may_write: bool, find: Find) -> Caller<'s> {
+    pub fn new(access: Access<'s>, may_write: bool, is_full: bool, find: Find) -> Caller<'s> {
         let database = access.view().scope.database;
-        Caller { access, database, may_write, find, encoded: Vec::new() }
+        Caller { access, database, may_write, is_full, find, encoded: Vec::new() }
     }
 
     fn view(&self) -> View<'_> {
@@ -99,6 +100,9 @@ impl<'s> Caller<'s> {
         request: Arguments<'a>,
     ) -> Result<(&'static Row, Arguments<'a>), &'static str> {
         match row::resolve(self.find, request.clone(), self.view().store.level) {
+            Ok((row, _)) if self.is_full && row.is_for_scripts() && row.needs_memory() => {
+                Err(OUT_OF_MEMORY)
+            }
             Ok((row, arguments)) if row.is_for_scripts() && (self.may_write || !row.is_write()) => {
                 Ok((row, arguments))
             }
@@ -180,25 +184,38 @@ impl<'s> Caller<'s> {
         }
         let admitted = self.admit(request).map_err(|text| reply::error(reply, text));
         let Ok((row, arguments)) = admitted else { return Ok(()) };
-        budget.spend(match row.price {
-            Price::Forbidden | Price::Free => 0,
-            Price::PerArgument => arguments.len() * OF_UNIT,
-            Price::By(price) => {
-                price(Bill { view: self.view(), row, arguments: arguments.clone() })
-            }
-            Price::Growth(of_byte) => arguments.length() * of_byte,
-        })?;
+        self.is_full &= !row.is_write();
+        let call = Call { row, arguments, reply, find: self.find };
+        if !self.view().store.is_metered() {
+            return self.run_at_level_9(call, budget);
+        }
+        // The meter does not know what Lua has taken so far.
+        let store = self.view().store;
+        let before = (store.limits.steps - budget.left()) as usize;
+        store.meter().set_steps(before);
+        self.run(call);
+        let meter = self.view().store.meter();
+        budget.spend(meter.steps() - before)?;
+        if meter.has_refused() { budget.end() } else { Ok(()) }
+    }
+
+    fn run_at_level_9(&mut self, call: Call, budget: &Budget) -> Result<(), Exhausted> {
+        let (row, arguments) = (call.row, call.arguments.clone());
         let grown = matches!(row.price, Price::Growth(_)).then(|| arguments.clone().shift());
+        budget.spend(Bill { view: self.view(), row, arguments }.price())?;
         let of_string = |view: View| grown.and_then(|key| view.get(key)).map_or(0, <[u8]>::len) / 8;
         let before = of_string(self.view());
         self.view().take_spent(); // by earlier commands, or by queries of this node alone
-        let mut call = Call { row, arguments, reply, find: self.find };
+        self.run(call);
+        budget.spend(self.view().take_spent().saturating_mul(OF_UNIT))?;
+        budget.spend(of_string(self.view()).saturating_sub(before))
+    }
+
+    fn run(&mut self, mut call: Call) {
         match &mut self.access {
             Access::Write(store) => store.in_database(self.database, |store| call.apply(store)),
             Access::Read(view) => call.query(view.of_database(self.database)),
         }
-        budget.spend(self.view().take_spent().saturating_mul(OF_UNIT))?;
-        budget.spend(of_string(self.view()).saturating_sub(before))
     }
 }
 

@@ -107,7 +107,9 @@ fn list(view: View, call: &mut Call, operator: Operator) -> Result {
 fn combine_into(store: &mut Store, call: &mut Call, operator: Operator) -> Result {
     let target = call.shift();
     let request = parse(store.view(), call, operator, Use::Stored)?;
-    let set = super::collect(target, request.operands.combine(operator)?);
+    let members = request.operands.combine(operator)?;
+    store.check_building(Kind::SortedSet, members.iter().map(|(member, _)| member.len()))?;
+    let set = super::collect(target, members);
     reply::count(call.reply, store.set_collection(target, set));
     Ok(())
 }

@@ -9,6 +9,7 @@ use crate::keyspace::store::Store;
 use crate::keyspace::view::View;
 use crate::keyspace::work;
 use crate::memory::collection::Collection;
+use crate::memory::element::Element;
 use crate::memory::element::End::{self, Back, Front};
 use crate::memory::element::Kind::SortedSet;
 use crate::protocol::arguments::Arguments;
@@ -176,6 +177,7 @@ fn list(view: View, call: &mut Call, named: Option<(By, End)>) -> Result {
 fn zrangestore(store: &mut Store, call: &mut Call) -> Result {
     let target = call.shift();
     let Selection { set, places, .. } = select(store.view(), &mut call.arguments, None, true)?;
+    store.check_building(SortedSet, set.elements(places.clone(), Front).map(Element::size))?;
     let mut copy = Collection::new(SortedSet, target);
     copy.extend(set.elements(places, Front));
     store.view().spend(work::of(&copy));

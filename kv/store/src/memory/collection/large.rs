@@ -2,6 +2,8 @@
 
 use std::ops::Range;
 
+use machine::disposal::dispose;
+
 use crate::memory::collection::tree::Tree;
 use crate::memory::element::{Element, Kind};
 use crate::memory::hasher;
@@ -30,10 +32,27 @@ pub fn score_tag(score: f64) -> u64 {
     if score < 0.0 { !bits } else { bits | 1 << 63 }
 }
 
+/// Number of elements above which another thread frees a collection.
+const FREED_IN_PLACE: usize = 2048;
+
+impl Drop for Large {
+    fn drop(&mut self) {
+        if self.shown().holds_alone(FREED_IN_PLACE) {
+            dispose([&mut self.by_cursor, &mut self.in_order].map(std::mem::take), self.size);
+        }
+    }
+}
+
 impl Large {
     pub fn new(kind: Kind, key: &[u8]) -> Large {
         let empty = Tree::default();
         Large { kind, key: key.into(), size: 0, by_cursor: empty.clone(), in_order: empty }
+    }
+
+    /// Returns a copy for another key that shares no memory.
+    pub fn copied(&self, key: &[u8]) -> Large {
+        let (by_cursor, in_order) = (self.by_cursor.copied(), self.in_order.copied());
+        Large { kind: self.kind, key: key.into(), size: self.size, by_cursor, in_order }
     }
 
     /// The elements in the order that replies show.

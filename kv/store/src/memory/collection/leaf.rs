@@ -123,6 +123,9 @@ impl Leaf {
     fn place(&mut self, at: usize, tag: u64, element: Element) {
         let (start, size) = (self.start(at), element.size());
         let end = self.bytes.len();
+        if end + size > self.bytes.capacity() {
+            self.bytes.reserve_exact(size.max(end.min(BYTES.saturating_sub(end))));
+        }
         self.bytes.resize(end + size, 0);
         self.bytes.copy_within(start..end, start + size);
         let (member, value) = self.bytes[start..start + size].split_at_mut(element.member.len());
@@ -155,6 +158,10 @@ impl Leaf {
             self.slots[from - places.len()] = Slot { start: slot.start - size as u32, ..slot };
         }
         self.len -= places.len();
+        // The memory limit goes by the content, so a leaf must not keep the room of a long element.
+        if self.bytes.capacity() > 2 * BYTES {
+            self.bytes.shrink_to(BYTES);
+        }
     }
 
     fn split_off(&mut self, at: usize) -> Leaf {

@@ -51,6 +51,28 @@ impl Tree {
         self.len
     }
 
+    /// Returns a copy that shares no node.
+    pub fn copied(&self) -> Tree {
+        match &self.node {
+            Node::Leaf(leaf) => Tree::of_leaf(Leaf::clone(leaf)),
+            Node::Branch(children) => {
+                Tree::of_children(children.iter().map(Tree::copied).collect())
+            }
+        }
+    }
+
+    /// Returns whether dropping the tree would free more than `least` elements. Looks at the top
+    /// two levels only.
+    pub fn holds_alone(&self, least: usize) -> bool {
+        let is_own = |tree: &&Tree| match &tree.node {
+            Node::Leaf(leaf) => Arc::strong_count(leaf) == 1,
+            Node::Branch(children) => Arc::strong_count(children) == 1,
+        };
+        let Node::Branch(children) = &self.node else { return false };
+        let own = || children.iter().filter(is_own).map(Tree::len).sum::<usize>();
+        self.len > least && is_own(&self) && own() > self.len / 2
+    }
+
     pub fn get(&self, at: usize) -> Element<'_> {
         let (leaf, within) = self.leaf(at);
         leaf.get(within)

@@ -5,6 +5,7 @@ use crate::memory::collection::Collection;
 use crate::memory::element::{Element, Kind};
 use crate::protocol::limits::MAX_VALUE;
 use crate::protocol::scores;
+use crate::types::forms::Type;
 use crate::types::rdb::{put_length, put_string, take, take_byte, take_length, take_string};
 
 const LIST: u8 = 1;
@@ -38,8 +39,16 @@ pub fn put(collection: &Collection, payload: &mut Vec<u8>) {
     }
 }
 
+/// A collection that is being decoded.
+struct Reading {
+    all: Collection,
+    /// The memory above which decoding stops, in bytes.
+    room: usize,
+}
+
 /// Decodes a type and its value; `None` if they are invalid, or larger than `DUMP` would write.
-pub fn read(key: &[u8], mut payload: &[u8]) -> Option<Collection> {
+/// Returns only a part if that takes more than `room` bytes.
+pub fn read(key: &[u8], mut payload: &[u8], room: usize) -> Option<Collection> {
     let rest = &mut payload;
     let [form] = take(rest)?;
     let kind = match form {
@@ -49,34 +58,48 @@ pub fn read(key: &[u8], mut payload: &[u8]) -> Option<Collection> {
         SORTED_SET | PACKED_SORTED_SET => Kind::SortedSet,
         _ => return None,
     };
-    let mut all = Collection::new(kind, key);
-    match form {
-        INTEGER_SET => read_integers(&mut all, &take_string(rest)?)?,
-        PACKED_HASH | PACKED_SORTED_SET => read_listpack(&mut all, &take_string(rest)?)?,
-        _ => (0..take_length(rest)?).try_for_each(|_| read_item(&mut all, form, rest))?,
-    }
-    (!all.is_empty()).then_some(all)
+    let mut all = Reading { all: Collection::new(kind, key), room };
+    let is_whole = read_all(&mut all, form, rest).is_some() && !all.all.is_empty();
+    (is_whole || all.all.memory() > room).then_some(all.all)
 }
 
-fn read_item(all: &mut Collection, form: u8, rest: &mut &[u8]) -> Option<()> {
+fn read_all(all: &mut Reading, form: u8, rest: &mut &[u8]) -> Option<()> {
+    match form {
+        INTEGER_SET => string(all, rest).and_then(|string| read_integers(all, &string)),
+        PACKED_HASH | PACKED_SORTED_SET => string(all, rest).and_then(|it| read_listpack(all, &it)),
+        _ => (0..take_length(rest)?).try_for_each(|_| read_item(all, form, rest)),
+    }
+}
+
+/// Takes a string. One for which there is no room becomes the last element, and ends the decoding.
+fn string(all: &mut Reading, rest: &mut &[u8]) -> Option<Vec<u8>> {
+    let string = take_string(rest, all.room)?;
+    if string.len() > all.room {
+        all.all.put(Element::bare(&string));
+        return None;
+    }
+    Some(string)
+}
+
+fn read_item(all: &mut Reading, form: u8, rest: &mut &[u8]) -> Option<()> {
     let content = if form == LIST_OF_NODES { take_length(rest)? } else { ONE_MEMBER };
-    let string = take_string(rest)?;
+    let first = string(all, rest)?;
     match (form, content) {
-        (HASH, _) => add(all, &string, &take_string(rest)?),
-        (SORTED_SET, _) => add(all, &string, &take::<8>(rest)?),
-        (_, ONE_MEMBER) => add(all, &string, &[]),
-        (_, LISTPACK) => read_listpack(all, &string),
+        (HASH, _) => string(all, rest).and_then(|value| add(all, &first, &value)),
+        (SORTED_SET, _) => add(all, &first, &take::<8>(rest)?),
+        (_, ONE_MEMBER) => add(all, &first, &[]),
+        (_, LISTPACK) => read_listpack(all, &first),
         _ => None,
     }
 }
 
-fn add(all: &mut Collection, member: &[u8], value: &[u8]) -> Option<()> {
+fn add(Reading { all, room }: &mut Reading, member: &[u8], value: &[u8]) -> Option<()> {
     let element = Element { member, value };
     let is_new = match all.kind() {
         Kind::SortedSet => !element.score().is_nan() && all.put_scored(member, element.score()),
         Kind::Hash | Kind::List | Kind::Set => all.put(element),
     };
-    (is_new && all.size() <= MAX_VALUE).then_some(())
+    (is_new && all.size() <= MAX_VALUE && all.memory() <= *room).then_some(())
 }
 
 /// Takes a signed little-endian integer of 1 to 8 bytes, as text.
@@ -86,7 +109,7 @@ fn take_integer(rest: &mut &[u8], width: usize) -> Option<Vec<u8>> {
     Some((i64::from_le_bytes(bytes) >> (64 - 8 * width)).to_string().into())
 }
 
-fn read_integers(all: &mut Collection, mut rest: &[u8]) -> Option<()> {
+fn read_integers(all: &mut Reading, mut rest: &[u8]) -> Option<()> {
     let [width @ (2 | 4 | 8), 0, 0, 0] = take(&mut rest)? else { return None };
     for _ in 0..u32::from_le_bytes(take(&mut rest)?) {
         add(all, &take_integer(&mut rest, width.into())?, &[])?;
@@ -95,14 +118,14 @@ fn read_integers(all: &mut Collection, mut rest: &[u8]) -> Option<()> {
 }
 
 /// A listpack has its size and its length, then entries, then a byte of ones.
-fn read_listpack(all: &mut Collection, listpack: &[u8]) -> Option<()> {
+fn read_listpack(all: &mut Reading, listpack: &[u8]) -> Option<()> {
     let rest = &mut listpack.get(6..)?.strip_suffix(&[0xff])?;
     if rest.is_empty() || listpack[..4] != (listpack.len() as u32).to_le_bytes() {
         return None;
     }
     while !rest.is_empty() {
         let member = take_entry(rest)?;
-        match all.kind() {
+        match all.all.kind() {
             Kind::Hash => add(all, &member, &take_entry(rest)?),
             Kind::SortedSet => {
                 add(all, &member, &scores::parse(&take_entry(rest)?).ok()?.to_le_bytes())
@@ -148,10 +171,10 @@ mod tests {
             let size = rest.len() as u8 + 7;
             let listpack = [&[size, size, 0, 0, 0, 0, 0][..], &rest, &[0xff]].concat();
             for value in [&rest, &listpack].map(|body| [&[][..], &[1], &[1, 2]].map(|start| [&[form], start, body].concat())).as_flattened() {
-                if let Some(all) = read(b"key", value) {
+                if let Some(all) = read(b"key", value, usize::MAX) {
                     let mut again = Vec::new();
                     put(&all, &mut again);
-                    prop_assert!(read(b"key", &again).unwrap().iter().eq(all.iter()));
+                    prop_assert!(read(b"key", &again, usize::MAX).unwrap().iter().eq(all.iter()));
                 }
             }
         }

@@ -1,0 +1,75 @@
+//! The whole configuration. [`Config`] is public and cannot get fields, so later keys are here.
+
+use std::ops::{Deref, DerefMut};
+use std::time::Duration;
+
+use crate::Config;
+
+/// The values of `storage.maxmemory_policy`; the first is the default.
+pub const POLICIES: [&str; 8] = [
+    "noeviction",
+    "allkeys-lru",
+    "allkeys-lfu",
+    "allkeys-random",
+    "volatile-lru",
+    "volatile-lfu",
+    "volatile-random",
+    "volatile-ttl",
+];
+
+/// A [`Config`], with the keys that it has no fields for.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Extended {
+    pub(crate) config: Config,
+    /// The memory that the node may take, in bytes; 0 if it is to find that out.
+    pub memory: u64,
+    /// Maximum time for which a busy node is waited for.
+    pub max_busy: Duration,
+    /// The cluster's limit for data, in bytes; 0 if the memory of the voters decides.
+    pub maxmemory: u64,
+    /// What happens at that limit: one of [`POLICIES`].
+    pub maxmemory_policy: &'static str,
+}
+
+impl From<Config> for Extended {
+    fn from(config: Config) -> Extended {
+        let (max_busy, maxmemory_policy) = (Duration::from_secs(10), POLICIES[0]);
+        Extended { config, memory: 0, max_busy, maxmemory: 0, maxmemory_policy }
+    }
+}
+
+impl Extended {
+    /// Returns the configuration for a node with `available` bytes of memory, unless it states
+    /// them. Buffers that have their default size shrink to fit.
+    #[must_use]
+    pub fn fitted(mut self, available: u64) -> Extended {
+        if self.memory == 0 {
+            self.memory = available;
+        }
+        let (config, default) = (&mut self.config, Config::default());
+        for (size, default, parts) in [
+            (&mut config.max_waiting, default.max_waiting, 16),
+            (&mut config.max_uncommitted, default.max_uncommitted, 16),
+            (&mut config.snapshot, default.snapshot, 32),
+        ] {
+            if *size == default {
+                *size = default.min(self.memory / parts);
+            }
+        }
+        self
+    }
+}
+
+impl Deref for Extended {
+    type Target = Config;
+
+    fn deref(&self) -> &Config {
+        &self.config
+    }
+}
+
+impl DerefMut for Extended {
+    fn deref_mut(&mut self) -> &mut Config {
+        &mut self.config
+    }
+}

@@ -1,0 +1,68 @@
+//! The changes of Lua's source. Without the meter of `meter.h`, none changes what a script does.
+
+/// A file, a text that it has once, and what takes its place, where `@` stands for that text.
+pub type Change = (&'static str, &'static str, &'static str);
+
+#[rustfmt::skip]
+pub const CHANGES: &[Change] = &[
+    // The definitions of the meter come last, and replace some of Lua's.
+    ("luaconf.h", "** without modifying the main part of the file.\n*/", "@\n#include \"meter.h\""),
+
+    // Lua hashes at most 32 bytes of a string, so that similar jobs collide.
+    ("lstate.h", "lu_byte gcstate;", "@ lu_byte hashes_all;"),
+    ("lstate.c", "g = &((LG *)L)->g;", "@ g->hashes_all = raft_meter.is_on;"),
+    ("lstring.c", "(l>>5)+1", "G(L)->hashes_all ? 1 : @"),
+
+    // Memory counts if a coroutine of the run asks for it.
+    ("lstate.h", "lu_byte allowhook;", "@ lu_byte is_metered;"),
+    ("lstate.c", "L->allowhook = 1;", "@ L->is_metered = 0;"),
+    ("lstate.c", "stack_init(L1, L);", "@ L1->is_metered = raft_meter.most_bytes > 0;"),
+    ("lmem.c", "return block;", "raft_count_bytes(L, nsize, osize); @"),
+    // What earlier runs have left must not count: equal strings, the table of all strings, the
+    // buffer for joining them, and the userdata that mlua reuses.
+    ("lobject.h", "unsigned int hash;", "@ size_t run;"),
+    ("lstring.c", "ts->tsv.reserved = 0;", "@ ts->tsv.run = 0;"),
+    ("lstring.c", "changewhite(o);", "@ raft_count_string(L, ts);"),
+    ("lstring.c", "return newlstr(L, str, l, h);", "{ TString *made; \
+        raft_uncounted(L, made = newlstr(L, str, l, h)); raft_count_string(L, made); return made; }"),
+    ("lstring.c", "u = cast(Udata *, luaM_malloc(L, s + sizeof(Udata)))", "raft_uncounted(L, @)"),
+    ("lzio.c", "luaZ_resizebuffer(L, buff, n)", "raft_uncounted(L, @)"),
+    // Lua makes room for a key before it asks `__newindex`, also in the sandbox's read-only tables.
+    ("lvm.c", "luaH_set(L, h, key); /* do a primitive set */", "raft_meter.is_on \
+        && fasttm(L, h->metatable, TM_NEWINDEX) ? (TValue *)luaH_get(h, key) : @"),
+    // Joining is the one instruction that can ask for a multiple of what a script has.
+    ("lvm.c", "buffer = luaZ_openspace(", "\
+        if (raft_refuses(L->is_metered, tl)) luaG_runerror(L, \"out of memory\"); @"),
+
+    // The work of an instruction, where it depends on the operands.
+    ("lvm.c", "if (ttisnumber(obj)) return obj;",
+        "@ if (ttisstring(obj)) raft_meter.steps += RAFT_NUMBER + tsvalue(obj)->len;"),
+    ("lvm.c", "lua_number2str(s, n);", "n = raft_printed(n); @ raft_meter.steps += 4 * RAFT_NUMBER;"),
+    ("lvm.c", "size_t lr = rs->tsv.len;", "@ raft_meter.steps += (ll < lr ? ll : lr) / 8;"),
+    ("lvm.c", "l += len;", "raft_meter.steps += 4; @"),
+    ("ldo.c", "/* move results to correct place */", "raft_meter.steps += (L->top - firstResult) / 8; @"),
+    ("ltable.c", "/* try first array part */", "@ raft_count_place(L);"),
+    ("ltable.c", "/* then hash part */", "@ raft_count_place(L);"),
+    ("ltable.c", "Node *n = hashnum(t, nk);\n    do {", "int met = 0; @ raft_count_key(n, met);"),
+    ("ltable.c", "Node *n = hashstr(t, key);\n  do {", "int met = 0; @ raft_count_key(n, met);"),
+    ("ltable.c", "Node *n = mainposition(t, key);\n      do {", "int met = 0; @ raft_count_key(n, met);"),
+    ("ltable.c", "Node *n = mainposition(t, key);\n    do {", "int met = 0; @ raft_count_key(n, met);"),
+    ("ltable.c", "Node *nold = t->node;", "@ if (L->is_metered) raft_meter.steps += oldasize + 4 * twoto(oldhsize);"),
+
+    // Results in which processors and C libraries differ.
+    ("lcode.c", "case OP_POW: r =", "case OP_POW: if (raft_meter.is_on) return 0; r ="),
+    ("lstrlib.c", "(int)luaL_checknumber(L, arg)", "raft_int(luaL_checknumber(L, arg))"),
+    ("lstrlib.c", "(LUA_INTFRM_T)luaL_checknumber(L, arg)", "raft_long(luaL_checknumber(L, arg))"),
+    ("lstrlib.c", "(unsigned LUA_INTFRM_T)luaL_checknumber(L, arg)", "raft_unsigned(luaL_checknumber(L, arg))"),
+    ("lstrlib.c", "(double)luaL_checknumber(L, arg)", "raft_printed(@)"),
+
+    // CVE-2025-49844: the collector could free the name of a chunk while it is compiled.
+    ("lparser.c", "luaX_setinput(L, &lexstate, z, luaS_new(L, name));",
+        "setsvalue2s(L, L->top, luaS_new(L, name)); incr_top(L); @"),
+    ("lparser.c", "return funcstate.f;\n}", "L->top--; @"),
+    // CVE-2025-46817: signed overflows in the bounds of `unpack`, and in the lowest index.
+    ("lbaselib.c", "n = e - i + 1;", "n = (long long)e - i < INT_MAX ? e - i + 1 : 0;"),
+    ("ltable.c", "cast(unsigned int, key-1) <", "cast(unsigned int, key) - 1 <"),
+    // CVE-2025-46819: the count of `=` in the bracket of a long string could overflow.
+    ("llex.c", "    count++;", "if (count > INT_MAX / 4) luaX_lexerror(ls, \"bracket too long\", 0); @"),
+];

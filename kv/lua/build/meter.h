@@ -1,0 +1,76 @@
+/* What the changes of changes.rs call. Whatever is counted here is replicated state: it must not
+   depend on addresses, on earlier runs or on the processor. */
+
+#include <math.h>
+#include <stddef.h>
+
+typedef struct {
+  /* Whether the rules of level 10 hold. */
+  int is_on;
+  /* Differs for each run, and is never 0 in one. */
+  size_t run;
+  /* The memory of the run, garbage included, and its limit, which is 0 between runs. */
+  ptrdiff_t bytes, most_bytes;
+  /* Work besides the instructions, until it is paid for. */
+  size_t steps;
+} raft_Meter;
+
+extern _Thread_local raft_Meter raft_meter;
+
+/* The price of reading a number from a string, without its bytes. */
+#define RAFT_NUMBER 16
+/* The bytes of a string besides its text. */
+#define RAFT_STRING 48
+
+#define raft_count_bytes(L, new, old) \
+  if ((L)->is_metered) { \
+    raft_meter.bytes += (ptrdiff_t)(new) - (ptrdiff_t)(old); \
+    if ((new) > 0) raft_meter.steps += 8 + (new) / 16; \
+  }
+
+#define raft_uncounted(L, statement) \
+  do { \
+    lu_byte was_metered = (L)->is_metered; \
+    (L)->is_metered = 0; \
+    statement; \
+    (L)->is_metered = was_metered; \
+  } while (0)
+
+/* A string takes memory once in a run, and is hashed each time. */
+#define raft_count_string(L, string) \
+  if ((L)->is_metered) { \
+    raft_meter.steps += (string)->tsv.len / 4; \
+    if ((string)->tsv.run != raft_meter.run) raft_meter.bytes += RAFT_STRING + (string)->tsv.len; \
+    (string)->tsv.run = raft_meter.run; \
+  }
+
+/* The tables of mlua and of the sandbox are never traversed in a run if addresses are their keys. */
+#define raft_count_place(L) raft_meter.steps += (L)->is_metered
+
+/* Keys that collide. The few numbers and strings in tables with addresses as keys stay free. */
+#define raft_count_key(node, met) \
+  if ((ttisnumber(gkey(node)) || ttisstring(gkey(node))) && ++(met) > 16) raft_meter.steps++
+
+/* Returns whether a string of this length, and the buffer in which it is made, exceed the limit.
+   Then the run is over. Short ones pass, since mlua makes some where it expects no error. */
+int raft_refuses(int is_metered, size_t length);
+
+/* Conversions to integers. C leaves open what becomes of a number that does not fit; with the meter
+   on, these do what x86-64 does. */
+int raft_int(double number);
+long raft_long(double number);
+unsigned long raft_unsigned(double number);
+
+/* Gives a NaN the sign that 0/0 has on x86-64. */
+double raft_printed(double number);
+
+/* `%`, without fusing the product and the difference into one rounding, as compilers do for ARM. */
+double raft_modulo(double dividend, double divisor);
+
+#undef lua_number2integer
+#define lua_number2integer(integer, number) ((integer) = raft_long(number))
+
+#if defined(LUA_CORE)
+#undef luai_nummod
+#define luai_nummod(dividend, divisor) raft_modulo(dividend, divisor)
+#endif

@@ -1,0 +1,31 @@
+//! Lua 5.1 for mlua, with the changes of `build/changes.rs`, and the meter that these add. Each
+//! thread has a meter of its own. While it is off, Lua does what it does without the changes.
+
+#[allow(unsafe_code, reason = "these are in build/meter.c, and only use the thread's own numbers")]
+unsafe extern "C" {
+    safe fn raft_meter_reset(is_on: bool, most_bytes: usize);
+    safe fn raft_meter_bytes() -> usize;
+    safe fn raft_meter_take_steps() -> usize;
+}
+
+/// Turns the meter on or off, and sets its counts to zero. A Lua state that is made while it is on
+/// hashes all bytes of its strings; while it is on, numbers are the same on all processors.
+pub fn switch(is_on: bool) {
+    raft_meter_reset(is_on, 0);
+}
+
+/// Turns the meter on, and counts from zero what the coroutines do that are made from now on.
+/// Joining strings fails if it would take them beyond `most_bytes`; nothing else does.
+pub fn begin_run(most_bytes: usize) {
+    raft_meter_reset(true, most_bytes.clamp(1, isize::MAX as usize));
+}
+
+/// Returns the memory of the run, garbage included, in bytes.
+pub fn bytes() -> usize {
+    raft_meter_bytes()
+}
+
+/// Returns the work besides instructions since the last call, in steps.
+pub fn take_steps() -> usize {
+    raft_meter_take_steps()
+}

@@ -1,0 +1,120 @@
+//! What a node knows of the cluster's memory limit, and what it tells people of it.
+
+use std::cell::RefCell;
+
+use config::limits::Limit;
+use console::units::rounded_size;
+use log::{info, warn};
+use servers::group::api::Trouble;
+use states::Time;
+use store::capacity::{Capacity, Host};
+use store::upkeep::Gauge;
+
+/// The percentage of the limit from which on a node warns, and that below which it stops.
+const WARNS_FROM: u64 = 80;
+const CALM_BELOW: u64 = 75;
+
+/// The buffers of all clients get this part of a node's memory, but at least so many bytes.
+const PART_FOR_CLIENTS: u64 = 8;
+const LEAST_FOR_CLIENTS: u64 = 32 << 20;
+
+/// A node's memory, and how full its store was at the last look.
+#[derive(Default)]
+pub struct Memory {
+    /// `None` if nobody has told the server.
+    pub host: Option<Host>,
+    seen: RefCell<Gauge>,
+    /// Since when the store is nearly full.
+    tight_since: RefCell<Option<Time>>,
+}
+
+impl Memory {
+    /// Returns how many bytes the requests and replies of all clients may take.
+    pub fn for_clients(&self) -> usize {
+        let bytes = self.host.map_or(u64::MAX, |host| host.memory) / PART_FOR_CLIENTS;
+        usize::try_from(bytes.max(LEAST_FOR_CLIENTS)).unwrap_or(usize::MAX)
+    }
+
+    pub fn gauge(&self) -> Gauge {
+        self.seen.borrow().clone()
+    }
+
+    /// Notes how full the store is, and logs what has changed.
+    pub fn note(&self, gauge: Gauge, now: Time) {
+        let terms = |capacity: &Capacity| (capacity.limit(), capacity.policy());
+        if terms(&gauge.capacity) != terms(&self.seen.borrow().capacity) {
+            announce(&gauge.capacity);
+        }
+        let was_tight = self.tight_since.borrow().is_some();
+        let percent = if was_tight { CALM_BELOW } else { WARNS_FROM };
+        // A cache is meant to be full, as long as eviction finds keys.
+        let percent = if gauge.capacity.policy().evicts() { percent + 25 } else { percent };
+        let is_tight =
+            gauge.capacity.limit().is_some_and(|limit| gauge.used > limit / 100 * percent);
+        self.seen.replace(gauge);
+        if is_tight != was_tight {
+            self.tight_since.replace(is_tight.then_some(now));
+            match self.trouble(now) {
+                Some(trouble) => warn!("{}", trouble.text),
+                None => info!("the data are within the memory limit again"),
+            }
+        }
+    }
+
+    /// Returns the warning of a store that is nearly full.
+    pub fn trouble(&self, now: Time) -> Option<Trouble> {
+        let (since, gauge) = ((*self.tight_since.borrow())?, self.seen.borrow());
+        let limit = gauge.capacity.limit()?;
+        let state = if gauge.used > limit {
+            "writes are refused"
+        } else {
+            "at the limit, writes are refused"
+        };
+        let text = format!(
+            "the data take {} of {}; {state}: delete keys, or raise maxmemory",
+            rounded_size(gauge.used),
+            rounded_size(limit)
+        );
+        Some(Trouble { kind: "memory", about: None, lasts: (now - since).0, text })
+    }
+
+    /// Returns the rows for `raft status`, if the clients' buffers hold so many bytes.
+    pub fn limits(&self, of_clients: usize) -> [Limit; 2] {
+        let Gauge { used, capacity } = &*self.seen.borrow();
+        let row = |name: &str, used, limit, key: &str, then: &str| Limit {
+            name: name.into(),
+            used: Some(used),
+            limit,
+            unit: "bytes".into(),
+            also: None,
+            key: Some(key.into()),
+            then: then.into(),
+        };
+        let then = if capacity.policy().evicts() { "keys are evicted" } else { "refused: OOM" };
+        let (most, dropped) = (self.for_clients() as u64, "the client with most is disconnected");
+        [
+            row("data", *used, capacity.limit(), "storage.maxmemory", then),
+            row("buffers_of_clients", of_clients as u64, Some(most), "node.memory", dropped),
+        ]
+    }
+}
+
+/// Logs the limit in force, and where it comes from.
+fn announce(capacity: &Capacity) {
+    let (Some(limit), Some((_, smallest))) = (capacity.limit(), capacity.smallest()) else {
+        return;
+    };
+    let [limit_text, memory, safe] =
+        [limit, smallest.memory, smallest.safe_limit()].map(rounded_size);
+    let policy = capacity.policy().name();
+    if limit > smallest.safe_limit() {
+        warn!(
+            "maxmemory is {limit_text} ({policy}), but the smallest voter has {memory}, which is sure \
+             to be enough for {safe} only"
+        );
+    } else if capacity.chosen().is_some() {
+        info!("maxmemory is {limit_text} ({policy})");
+    } else {
+        info!("maxmemory is {limit_text} ({policy}), since the smallest voter has {memory}");
+    }
+}

@@ -1,0 +1,20 @@
+-- What differs from level 10 on. This file comes last, and only then: the instructions of the others
+-- count in the steps of level 9.
+
+setmetatable(globals, {
+  __index = function(_, name)
+    return (name == "KEYS" or name == "ARGV") and rawget(of_scripts, name) or strict.__index(_, name)
+  end,
+})
+
+-- Else the first run of a Lua state would pay for their places.
+of_scripts.KEYS, of_scripts.ARGV = false, false
+
+local unmetered = run
+
+function run(...)
+  -- mlua keeps room for an error from one call of Rust to the next. If it has none, it makes it on
+  -- the stack, which must not grow sooner in a new Lua state than in an old one.
+  pay(0)
+  return unmetered(...)
+end

@@ -1,0 +1,130 @@
+//! The rules of level 10.
+
+use super::*;
+
+const MEMORY: usize = 4 << 20;
+
+fn small() -> Budget {
+    Budget::metered(1 << 26, MEMORY)
+}
+
+#[test]
+fn what_redis_allows_is_allowed() {
+    check_on(
+        "return _G.KEYS[1] .. #_G['ARGV'] => key0
+        return _G.OTHER => nonexistent
+        local t = {} for i = 1, 5000 do table.insert(t, 1, i) end return t[1] => :5000
+        local t, pad = {}, ('x'):rep(1000) for i = 1001, 2500 do t[#t + 1] = pad .. i .. pad end return #t => :1500
+        local sum = 0 for i = 1, 1e6 do sum = sum + i % 2 end return sum => :500000
+        return 'a' .. setmetatable({}, {__concat = type}) => string",
+        small,
+    );
+    check_on("return _G.KEYS => nonexistent\n'a' => Invalid", || Budget::new(MAX_STEPS));
+    let joins = "return 'a' .. setmetatable({}, {__concat = type}) => __concat";
+    check_on(joins, || Budget::new(MAX_STEPS));
+}
+
+/// The results are those of Redis on x86-64.
+#[test]
+fn numbers_are_the_same_on_all_processors() {
+    check_on(
+        "return (1766000000 * 1103515245 + 12345) % 2147483647 => :877503744
+        local a = 1766000000 return (a * 1103515245 + 12345) % 2147483647 => :877503744
+        local a = 1766000000123 return tostring(a % (1000 / 3)) .. '.' => 123.
+        return ('%x %u %d %d'):format(-1, 2^63, 2^63, 0 / 0) => ffffffffffffffff 9223372036854775808 -9223372036854775808 -9223372036854775808
+        return ('%x|%s|%g|'):format(2^64, 0 / 0, 0 / 0) => 0|-nan|-nan|
+        return {('%c.'):format(2^40 + 65), string.char(1e30):byte()} => $1 . :0",
+        small,
+    );
+}
+
+#[test]
+fn no_way_of_taking_memory_passes_the_limit() {
+    let ways = [
+        "t[#t + 1] = 1",
+        "t[-#t - i] = 1",
+        "t = {t}",
+        "local u = t t = function() return u end",
+        "t[#t + 1] = s .. i",
+        "s = s .. s .. s .. s .. s .. s .. s .. s",
+        "s = ('%s%s%s%s'):format(s, s, s, s)",
+        "s:rep(1e6)",
+        "pcall(s.rep, s, 1e6)",
+        "pcall(function() s = s .. s end)",
+        "s = s:gsub('.', s)",
+        "t[#t + 1] = {unpack({}, 1, 7000)}",
+        "t[#t + 1] = coroutine.create(function() end)",
+        "t[#t + 1] = loadstring('return ' .. i)",
+        "t[#t + 1] = cjson.decode('[1, 2, 3, 4, 5, 6, 7, 8]')",
+        "t[#t + 1] = redis.call('*2\\r\\n:1\\r\\n:2\\r\\n')",
+        "for i = 1, 30 do t = {t, t, s} end cjson.encode(t)",
+        "t = {} for i = 1, 15 do t = {t, t, t, t, 0.1} end cmsgpack.pack(t)",
+        "for i = 1, 30 do t = {t, t, s} end return t",
+        "for i = 1, 7000 do t[i] = s end redis.call(unpack(t))",
+        "local function f(...) f(...) end f(unpack({}, 1, 7000))",
+    ];
+    let start = "local s, t = ('x'):rep(4000), {} for i = 1, math.huge do";
+    check_on(&ways.map(|way| format!("{start} {way} end => Memory")).join("\n"), small);
+}
+
+/// Each takes time by the size of its operands in a single instruction.
+#[test]
+fn work_inside_lua_is_paid_for() {
+    for (setup, work) in [
+        ("local s = ('0'):rep(1e5)", "local x = s + 1"),
+        ("local s = ('0'):rep(1e5)", "local x = s < s"),
+        ("local s = ('0'):rep(1e5)", "local x = s .. 'x'"),
+        ("local t = {} for i = 1, 1e4 do t[i] = 1 end for i = 1, 1e4 do t[i] = nil end", "next(t)"),
+        // Lua adds the two halves of a number's bits, so these have one hash.
+        (
+            "local t = {} for i = 0, 4000 do t[(1 + (2^32 * i + 4000 - i) / 2^52)] = 1 end",
+            "local x = t[1 + (2^32 * 4001 - 1 + 2^32) / 2^52]",
+        ),
+    ] {
+        let script = format!("{setup} while true do redis.call(':1\\r\\n') {work} end");
+        let budget = Budget::metered(1 << 25, MEMORY);
+        let (ended, rounds, _) = run_on(&Engine::default(), &script, &[], &budget);
+        assert!(ended == "Steps" && (1..10_000).contains(&rounds), "{work}: {ended}, {rounds}");
+    }
+}
+
+/// Returns the least memory with which a script gets to its end.
+fn needed_memory(script: &str, engine: &dyn Fn() -> Engine) -> usize {
+    let ends = |bytes| run_on(&engine(), script, &[], &Budget::metered(MAX_STEPS, bytes)).0;
+    let (mut lacking, mut enough) = (0, 1 << 18);
+    while lacking + 1 < enough {
+        let middle = usize::midpoint(lacking, enough);
+        *if ends(middle) == "Memory" { &mut lacking } else { &mut enough } = middle;
+    }
+    enough
+}
+
+/// The numbers are replicated state: whatever changes one needs a higher level.
+#[test]
+fn memory_and_steps_do_not_depend_on_earlier_runs() {
+    let scripts = [
+        "return 1",
+        "local t = {} for i = 1, 200 do t['k' .. i] = tostring({}) end return cjson.decode(cjson.encode(t)).k1",
+        "for i = 1, 20 do pcall(cjson.decode, 'x') pcall(error) redis.pcall('-ERR no\\r\\n') end",
+        "local function f(n) return n == 0 and redis.call(':1\\r\\n') or f(n - 1) + 1 end return f(150)",
+        "return coroutine.wrap(loadstring('return (\"ab\"):rep(99):gsub(\"a\", string.upper)'))()",
+    ];
+    let used = || {
+        let engine = Engine::default();
+        for script in scripts.iter().chain(&["cmsgpack.unpack(('\\160'):rep(9000))"]) {
+            run_on(&engine, script, &[], &small());
+        }
+        engine
+    };
+    let costs = scripts.map(|script| {
+        let bytes = needed_memory(script, &Engine::default);
+        assert_eq!(bytes, needed_memory(script, &used), "{script}");
+        let outcome = run_on(&Engine::default(), script, &[], &small());
+        assert_eq!(outcome, run_on(&used(), script, &[], &small()), "{script}");
+        (bytes, small().left() - outcome.2)
+    });
+    assert_eq!(
+        costs,
+        [(816, 617), (83_360, 77_174), (14_567, 31_426), (15_728, 3_143), (19_352, 28_935)]
+    );
+}

@@ -1,0 +1,277 @@
+//! How much the store may hold, from level 10 on: what operators have set, the memory of the
+//! voters, and the limits that follow from these. All of it is replicated state.
+
+use std::collections::BTreeMap;
+
+use messages::NodeId;
+
+use crate::protocol::arguments::{self, Arguments};
+use crate::protocol::limits::MAX_REPLY;
+
+/// Marks the chunk of a snapshot with the [`Capacity`].
+pub(crate) const MARK: &[u8] = b"capacity";
+
+const MIB: u64 = 1 << 20;
+
+/// Memory of a node that is not for the data, whatever their size.
+const FOR_THE_PROGRAM: u64 = 64 * MIB;
+
+/// The data get this part of the rest. A snapshot and a transaction can each keep an old copy of
+/// them, and the log lies in memory, too.
+const PARTS: u64 = 4;
+
+/// Maximum number of nodes whose memory is recorded.
+const MAX_HOSTS: usize = 256;
+
+/// The keys that an eviction may take.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Among {
+    All,
+    Expiring,
+}
+
+/// The keys that an eviction takes first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum First {
+    LeastRecent,
+    LeastFrequent,
+    Any,
+    NextToExpire,
+}
+
+/// The policies under their names in Redis. Snapshots hold the names.
+const POLICIES: [(&str, Option<(Among, First)>); 8] = [
+    ("volatile-lru", Some((Among::Expiring, First::LeastRecent))),
+    ("volatile-lfu", Some((Among::Expiring, First::LeastFrequent))),
+    ("volatile-random", Some((Among::Expiring, First::Any))),
+    ("volatile-ttl", Some((Among::Expiring, First::NextToExpire))),
+    ("allkeys-lru", Some((Among::All, First::LeastRecent))),
+    ("allkeys-lfu", Some((Among::All, First::LeastFrequent))),
+    ("allkeys-random", Some((Among::All, First::Any))),
+    ("noeviction", None),
+];
+
+/// What happens at the memory limit.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Policy(usize);
+
+impl Default for Policy {
+    fn default() -> Policy {
+        Policy(POLICIES.len() - 1)
+    }
+}
+
+impl Policy {
+    /// The names of all policies.
+    pub fn names() -> impl Iterator<Item = &'static str> {
+        POLICIES.iter().map(|(name, _)| *name)
+    }
+
+    /// Finds a policy by its name, in any case.
+    pub fn named(name: &[u8]) -> Option<Policy> {
+        Policy::names().position(|known| name.eq_ignore_ascii_case(known.as_bytes())).map(Policy)
+    }
+
+    /// The name in Redis.
+    pub fn name(self) -> &'static str {
+        POLICIES[self.0].0
+    }
+
+    /// Returns whether keys make room for others.
+    pub fn evicts(self) -> bool {
+        self.victims().is_some()
+    }
+
+    /// Returns whether the choice of victims depends on what is read.
+    pub fn follows_reads(self) -> bool {
+        matches!(self.victims(), Some((_, First::LeastRecent | First::LeastFrequent)))
+    }
+
+    pub(crate) fn victims(self) -> Option<(Among, First)> {
+        POLICIES[self.0].1
+    }
+}
+
+/// `maxmemory` and `maxmemory-policy`, as far as somebody has stated them.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Setting {
+    /// The limit in bytes. With 0, the memory of the voters decides.
+    pub bytes: Option<u64>,
+    /// What happens at the limit.
+    pub policy: Option<Policy>,
+}
+
+impl Setting {
+    /// Takes from `other` what this does not state.
+    pub fn or(self, other: Setting) -> Setting {
+        Setting { bytes: self.bytes.or(other.bytes), policy: self.policy.or(other.policy) }
+    }
+
+    pub(crate) fn words(self) -> [Vec<u8>; 2] {
+        [self.bytes.map_or_else(Vec::new, word), self.policy.map_or("", Policy::name).into()]
+    }
+
+    pub(crate) fn take(words: &mut Arguments) -> Option<Setting> {
+        let (bytes, policy) = (words.next()?, words.next()?);
+        Some(Setting {
+            bytes: if bytes.is_empty() { None } else { Some(number(bytes)?) },
+            policy: if policy.is_empty() { None } else { Some(Policy::named(policy)?) },
+        })
+    }
+}
+
+/// What a voter has told of itself.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Host {
+    /// The memory that its process may take, in bytes.
+    pub memory: u64,
+    /// What its configuration states.
+    pub configured: Setting,
+}
+
+impl Host {
+    pub(crate) fn words(self) -> impl Iterator<Item = Vec<u8>> {
+        [word(self.memory)].into_iter().chain(self.configured.words())
+    }
+
+    pub(crate) fn take(words: &mut Arguments) -> Option<Host> {
+        Some(Host { memory: number(words.next()?)?, configured: Setting::take(words)? })
+    }
+
+    /// Returns how many bytes of data this node can hold whatever clients do.
+    pub fn safe_limit(self) -> u64 {
+        (self.memory.saturating_sub(FOR_THE_PROGRAM) / PARTS).max(8 * MIB)
+    }
+}
+
+/// All that decides the memory limit.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Capacity {
+    /// What was set last, by `CONFIG SET` or in a configuration.
+    pub setting: Setting,
+    /// The voters that have told their memory.
+    pub hosts: BTreeMap<NodeId, Host>,
+    /// The least limit that the voters' memory leads to: somewhat more than the store held when the
+    /// first one told it. So an upgrade stops no writes.
+    floor: u64,
+    /// Number of keys that were ever evicted.
+    pub evicted: u64,
+}
+
+impl Capacity {
+    /// Returns the voter with the least memory.
+    pub fn smallest(&self) -> Option<(NodeId, Host)> {
+        self.hosts.iter().map(|(node, host)| (*node, *host)).min_by_key(|(_, host)| host.memory)
+    }
+
+    /// Returns the limit that somebody has set, in bytes.
+    pub fn chosen(&self) -> Option<u64> {
+        self.setting.bytes.filter(|bytes| *bytes > 0)
+    }
+
+    /// Returns the limit in force, in bytes; `None` until one is set or a voter tells its memory.
+    pub fn limit(&self) -> Option<u64> {
+        self.chosen().or_else(|| Some(self.smallest()?.1.safe_limit().max(self.floor)))
+    }
+
+    /// Returns the policy in force.
+    pub fn policy(&self) -> Policy {
+        self.setting.policy.unwrap_or_default()
+    }
+
+    pub(crate) fn set(&mut self, setting: Setting) {
+        self.setting = setting.or(self.setting);
+        if self.chosen().is_some() {
+            self.floor = 0;
+        }
+    }
+
+    /// Records what a voter tells. Its configuration counts where that has changed, so that a mere
+    /// restart undoes no `CONFIG SET`. That of a new node counts where nothing is set.
+    pub(crate) fn learn(&mut self, node: NodeId, host: Host, used: usize) {
+        if self.hosts.is_empty() {
+            self.floor = (used + used / 4) as u64;
+        }
+        let new = host.configured;
+        match self.hosts.get(&node).map(|before| before.configured) {
+            None if self.hosts.len() >= MAX_HOSTS => return,
+            None => self.setting = self.setting.or(new),
+            Some(old) => {
+                if old.bytes != new.bytes {
+                    self.setting.bytes = new.bytes;
+                }
+                if old.policy != new.policy {
+                    self.setting.policy = new.policy;
+                }
+            }
+        }
+        self.hosts.insert(node, host);
+    }
+
+    pub(crate) fn encode(&self) -> Vec<u8> {
+        let mut words = vec![MARK.to_vec(), word(self.floor), word(self.evicted)];
+        words.extend(self.setting.words());
+        for (node, host) in &self.hosts {
+            words.push(word(node.0));
+            words.extend(host.words());
+        }
+        arguments::encode(words.iter().map(Vec::as_slice))
+    }
+
+    /// Decodes what follows the mark; `None` if it is invalid.
+    pub(crate) fn take(words: &mut Arguments) -> Option<Capacity> {
+        let (floor, evicted) = (number(words.next()?)?, number(words.next()?)?);
+        let (setting, mut hosts) = (Setting::take(words)?, BTreeMap::new());
+        while let Some(id) = words.next() {
+            hosts.insert(node(id)?, Host::take(words)?);
+        }
+        Some(Capacity { setting, hosts, floor, evicted })
+    }
+}
+
+pub(crate) fn word(number: u64) -> Vec<u8> {
+    number.to_string().into_bytes()
+}
+
+pub(crate) fn number(word: &[u8]) -> Option<u64> {
+    str::from_utf8(word).ok()?.parse().ok()
+}
+
+pub(crate) fn node(word: &[u8]) -> Option<NodeId> {
+    number(word).map(NodeId)
+}
+
+/// The limits that follow from a memory limit.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Limits {
+    /// Bytes of data above which writes are refused, or keys evicted.
+    pub data: usize,
+    /// Bytes by which one request may take the data above that.
+    pub overshoot: usize,
+    /// Maximum size of a string, and of the replies to one request or batch, in bytes.
+    pub reply: usize,
+    /// Maximum memory that a command or a script needs while it runs, in bytes.
+    pub scratch: usize,
+    /// Maximum work of one request, in steps.
+    pub steps: u32,
+}
+
+impl Default for Limits {
+    fn default() -> Limits {
+        Limits::of(None)
+    }
+}
+
+impl Limits {
+    /// Returns the limits for a memory limit of so many bytes, or for none.
+    pub fn of(limit: Option<u64>) -> Limits {
+        let data = limit.unwrap_or(u64::MAX).min(1 << 60);
+        Limits {
+            data: data as usize,
+            overshoot: (data / 8).max(17 * MIB) as usize,
+            reply: (data / 2).clamp(17 * MIB, MAX_REPLY as u64) as usize,
+            scratch: data.clamp(32 * MIB, 2048 * MIB) as usize,
+            steps: (data * 4).clamp(1 << 26, 1 << 29) as u32,
+        }
+    }
+}

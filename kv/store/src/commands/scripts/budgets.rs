@@ -1,0 +1,59 @@
+//! What a run of Lua may take, and how it ends if that is not enough.
+
+use scripting::{Budget, Ended, MAX_STEPS};
+
+use crate::keyspace::view::View;
+use crate::protocol::error::{Error, Result};
+
+/// The budget of one run, by the rules of the store's level.
+pub struct Grant {
+    pub budget: Budget,
+    /// The steps that the request will have taken if the budget is used up.
+    end: usize,
+    is_write: bool,
+}
+
+impl Grant {
+    pub fn new(view: View, is_write: bool) -> Result<Grant> {
+        let store = view.store;
+        let budget = match store.is_metered() {
+            true => Budget::metered(view.steps_left() as u32, store.limits.scratch),
+            false => store.scripts.allowance.grant(is_write)?,
+        };
+        Ok(Grant { end: store.meter().steps() + budget.left() as usize, budget, is_write })
+    }
+
+    /// Returns a number that differs for the runs of one request.
+    pub fn distinction(&self, view: View) -> u64 {
+        match view.store.is_metered() {
+            true => view.steps_left() as u64,
+            false => view.store.scripts.allowance.spent(self.is_write),
+        }
+    }
+
+    pub fn settle(&self, view: View) {
+        match view.store.is_metered() {
+            true => view.store.meter().set_steps(self.end - self.budget.left() as usize),
+            false => view.store.scripts.allowance.settle(self.is_write, &self.budget),
+        }
+    }
+}
+
+/// Returns the error for a run that did not get to its end.
+pub fn error(view: View, ended: Ended) -> Error {
+    if let Some(of_a_command) = view.store.meter().refusal() {
+        return of_a_command;
+    }
+    let stays = "what it wrote before stays";
+    match (ended, view.store.is_metered()) {
+        (Ended::Invalid(text), _) => text.into(),
+        (Ended::Nesting(text), false) => format!("{text}; {stays}").into(),
+        (Ended::Steps | Ended::Memory, false) => format!(
+            "ERR script exceeded its limit of {MAX_STEPS} steps of work and memory; {stays}"
+        )
+        .into(),
+        (Ended::Nesting(text), true) => Error::limit(text + " Not applied."),
+        (Ended::Memory, true) => view.out_of_scratch(),
+        (Ended::Steps, true) => view.out_of_steps(),
+    }
+}

@@ -1,0 +1,100 @@
+//! Removes keys at the memory limit, the same ones on every node. It runs between requests, never
+//! inside a transaction or a script.
+
+use crate::capacity::{Among, First};
+use crate::keyspace::database::Database;
+use crate::keyspace::store::Store;
+use crate::memory::hasher::fold;
+
+/// Number of neighbours at a random place among which a victim is chosen.
+const CANDIDATES: usize = 16;
+
+/// Maximum number of keys that are looked at to find these.
+const VISITED: usize = 8 * CANDIDATES;
+
+/// Number of keys that are evicted at a time while the store is above a limit that was lowered.
+const AT_A_TIME: usize = 512;
+
+/// The price of an eviction, in steps.
+const OF_EVICTION: usize = 200;
+
+fn count(database: &Database, among: Among) -> usize {
+    match among {
+        Among::All => database.pairs.len(),
+        Among::Expiring => database.deadlines.count(),
+    }
+}
+
+impl Store {
+    /// Returns whether the policy may take a key that is there.
+    pub(crate) fn can_evict(&self) -> bool {
+        let has_any = |(among, _)| self.databases.iter().any(|each| count(each, among) > 0);
+        self.capacity.policy().victims().is_some_and(has_any)
+    }
+
+    pub(crate) fn must_evict(&self) -> bool {
+        self.used() > self.limits.data && self.can_evict()
+    }
+
+    /// Makes up for what a request has added above the limit.
+    #[inline]
+    pub(crate) fn evict_added(&mut self) {
+        while self.used() > self.limits.data.max(self.used_before) && self.evict().is_some() {
+            self.view().charge(OF_EVICTION);
+        }
+    }
+
+    /// Evicts some keys, if the store is above its limit.
+    pub(crate) fn evict_some(&mut self) {
+        for _ in 0..AT_A_TIME {
+            if self.used() <= self.limits.data || self.evict().is_none() {
+                return;
+            }
+        }
+    }
+
+    /// Removes one key; `None` if the policy has none.
+    fn evict(&mut self) -> Option<()> {
+        let (among, first) = self.capacity.policy().victims()?;
+        let expiring = self.first_deadline();
+        let is_over = expiring.is_some_and(|(deadline, ..)| deadline.is_over(self.now));
+        let drawn = (!is_over && first != First::NextToExpire).then(|| self.victim(among, first));
+        let (database, key, last_use) =
+            drawn.flatten().or(expiring.map(|(_, database, key)| (database, key, None)))?;
+        let key = key.to_vec();
+        if let Some(last_use) = last_use {
+            self.reads.age_of_victim = self.revision.saturating_sub(last_use);
+        }
+        self.capacity.evicted += u64::from(!is_over);
+        self.in_database(database, |store| store.remove(&key));
+        Some(())
+    }
+
+    /// Draws some keys, and returns the one to go, with its database and its last use. Returns
+    /// `None` if the policy may take none of them.
+    fn victim(&self, among: Among, first: First) -> Option<(u8, &[u8], Option<u64>)> {
+        let seed = fold(fold(self.now.time.0, self.capacity.evicted), self.used() as u64);
+        let drawn = self.hasher.hash(&seed.to_le_bytes());
+        let counts = self.databases.iter().map(|database| count(database, among));
+        let mut place = (seed as usize).checked_rem(counts.clone().sum())?;
+        let number = counts
+            .take_while(|count| place.checked_sub(*count).map(|left| place = left).is_some())
+            .count() as u8;
+        let view = self.view().of_database(number);
+        let candidates = view
+            .pairs_around(drawn)
+            .take(VISITED)
+            .filter(|(_, pair)| among == Among::All || pair.deadline().is_some())
+            .take(CANDIDATES)
+            .map(|(rank, pair)| {
+                (view.database().usage(rank.reverse_bits(), pair, self.now), rank, pair)
+            });
+        let ((_, last_use), _, pair) =
+            candidates.min_by_key(|&((count, last_use), rank, _)| match first {
+                First::LeastFrequent => (count, last_use),
+                First::LeastRecent => (0, last_use),
+                First::Any | First::NextToExpire => (0, fold(rank, drawn)),
+            })?;
+        Some((number, pair.key(), Some(last_use)))
+    }
+}

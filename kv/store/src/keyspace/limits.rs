@@ -1,0 +1,160 @@
+//! Holds a request against the limits of work, replies and memory, by the store's meter.
+
+use messages::Level;
+
+use crate::keyspace::meter::{BATCH_IS_SPENT, Meter};
+use crate::keyspace::store::Store;
+use crate::keyspace::view::View;
+use crate::protocol::error::{Error, Result};
+use crate::protocol::glob;
+
+/// Bytes that an empty store counts for. So `maxmemory 1` refuses writes, as tests expect of Redis.
+const OF_STORE: usize = 64;
+
+const NO_ROOM: &str = "OOM command not allowed when it would take used memory far above \
+    'maxmemory'; not applied";
+
+/// Bytes that a command needs for each element or argument that it gathers.
+const OF_GATHERED: usize = 64;
+
+/// Number of a pattern's bytes that are compared in a step.
+const COMPARED: usize = 2;
+
+impl Store {
+    /// Returns whether the rules of level 10 hold.
+    #[inline]
+    pub(crate) fn is_metered(&self) -> bool {
+        self.level >= Level::TENTH
+    }
+
+    #[inline]
+    pub(crate) fn meter(&self) -> &Meter {
+        if self.is_applying { &self.of_entry } else { &self.of_queries }
+    }
+
+    /// The bytes that count towards the memory limit.
+    #[inline]
+    pub(crate) fn used(&self) -> usize {
+        self.databases.iter().map(|database| database.memory()).sum::<usize>() + OF_STORE
+    }
+
+    /// Returns whether commands that may add data are refused.
+    #[inline]
+    pub(crate) fn is_full(&self) -> bool {
+        self.used() > self.limits.data && !self.can_evict()
+    }
+
+    /// Returns how many bytes the present request may still add.
+    #[inline]
+    pub(crate) fn room(&self) -> usize {
+        if !self.is_metered() {
+            return usize::MAX;
+        }
+        // After the limit was lowered, eviction takes a while, and writes go on meanwhile.
+        let base = self.limits.data.max(self.used_before);
+        (base + self.limits.overshoot).saturating_sub(self.used() + self.journal.held)
+    }
+
+    /// Refuses to add so many bytes if there is no room for them.
+    #[inline]
+    pub(crate) fn check_room(&self, bytes: usize) -> Result {
+        if bytes > self.room() { Err(Error::limit(NO_ROOM)) } else { Ok(()) }
+    }
+}
+
+impl View<'_> {
+    /// Notes that the request has met a limit, if the error is for one.
+    pub fn note(self, error: &Error) {
+        if error.is_limit() && self.store.is_metered() {
+            self.store.meter().refuse(error);
+        }
+    }
+
+    /// Refuses a request if those before it in its batch have taken too much.
+    #[inline]
+    pub fn check_batch(self) -> Result {
+        let (meter, limits) = (self.store.meter(), &self.store.limits);
+        // A little more than one request may take, so that an endless script stops no other.
+        let took_long = meter.earlier_steps() > limits.steps as usize / 8 * 9;
+        let reason = match meter.replies() > limits.reply {
+            _ if !self.store.is_metered() => return Ok(()),
+            true => format!("have replies of more than {} MiB", limits.reply >> 20),
+            false if took_long => "took too long".to_owned(),
+            false => return Ok(()),
+        };
+        Err(format!("{BATCH_IS_SPENT} {reason}; not applied, safe to repeat").into())
+    }
+
+    /// Counts work that is done anyway.
+    #[inline]
+    pub fn charge(self, steps: usize) {
+        self.store.meter().charge(steps);
+    }
+
+    /// Returns the steps that the request has left.
+    #[inline]
+    pub fn steps_left(self) -> usize {
+        match self.store.is_metered() {
+            true => (self.store.limits.steps as usize).saturating_sub(self.store.meter().steps()),
+            false => usize::MAX,
+        }
+    }
+
+    /// Counts work that is not done yet, or refuses it.
+    #[inline]
+    pub fn pay(self, steps: usize) -> Result {
+        if steps > self.steps_left() {
+            return Err(self.out_of_steps());
+        }
+        self.charge(steps);
+        Ok(())
+    }
+
+    #[cold]
+    pub fn out_of_steps(self) -> Error {
+        let steps = self.store.limits.steps;
+        Error::limit(format!(
+            "ERR the request exceeds its limit of {steps} steps of work; not applied"
+        ))
+    }
+
+    /// Refuses a command that would need this many bytes while it runs.
+    #[inline]
+    pub fn check_scratch(self, bytes: usize) -> Result {
+        let is_too_much = self.store.is_metered() && bytes > self.store.limits.scratch;
+        if is_too_much { Err(self.out_of_scratch()) } else { Ok(()) }
+    }
+
+    /// Refuses a command that would gather this many elements while it runs.
+    #[inline]
+    pub fn check_gathered(self, count: usize) -> Result {
+        self.check_scratch(count.saturating_mul(OF_GATHERED))
+    }
+
+    #[cold]
+    pub fn out_of_scratch(self) -> Error {
+        let most = self.store.limits.scratch >> 20;
+        Error::limit(format!(
+            "ERR the request exceeds its limit of {most} MiB of memory; not applied"
+        ))
+    }
+
+    /// Refuses a reply of this many bytes. `advice` says how to get a shorter one.
+    #[inline]
+    pub fn check_reply(self, bytes: usize, advice: &str) -> Result {
+        let most = self.store.limits.reply;
+        if bytes > most {
+            return Err(Error::limit(format!("ERR reply exceeds {} MiB: {advice}", most >> 20)));
+        }
+        Ok(())
+    }
+
+    /// Returns whether a text matches a pattern, which can take their lengths' product of steps.
+    pub fn matches(self, pattern: &[u8], text: &[u8]) -> Result<bool> {
+        let granted = self.steps_left().saturating_mul(COMPARED);
+        let mut left = granted;
+        let matches = glob::matches_within(pattern, text, &mut left);
+        self.charge((granted - left).div_ceil(COMPARED));
+        matches.ok_or_else(|| self.out_of_steps())
+    }
+}

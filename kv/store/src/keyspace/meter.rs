@@ -1,0 +1,96 @@
+//! The meter of a log entry, from level 10 on: the work, the replies and the memory of its
+//! requests. All nodes count the same, so all refuse the same request. Queries have a meter of
+//! their own, since only one node runs them.
+//!
+//! Work is counted in steps of about an instruction of Lua; a step takes 5 to 30 ns.
+
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicBool, AtomicUsize};
+use std::sync::{Mutex, PoisonError};
+
+use crate::protocol::error::Error;
+
+/// The error for a write at the memory limit, in the words of Redis.
+pub const OUT_OF_MEMORY: &str = "OOM command not allowed when used memory > 'maxmemory'.";
+
+/// Begins the error for a request that was not executed because its batch has taken too much.
+pub const BATCH_IS_SPENT: &str = "ERR the requests before it in this pipeline";
+
+/// The counts of a batch, which is an entry or a row of queries. Only one thread counts; the
+/// numbers are atomic since queries share the store.
+#[derive(Debug, Default)]
+pub struct Meter {
+    /// Steps of the present request.
+    steps: AtomicUsize,
+    /// Steps of the requests before it.
+    earlier_steps: AtomicUsize,
+    /// Size of their replies, in bytes.
+    replies: AtomicUsize,
+    has_refused: AtomicBool,
+    /// The limit that the present request has met.
+    refusal: Mutex<Option<Error>>,
+}
+
+#[inline]
+fn add(count: &AtomicUsize, more: usize) {
+    count.store(count.load(Relaxed).saturating_add(more), Relaxed);
+}
+
+impl Meter {
+    pub fn begin_batch(&self) {
+        self.earlier_steps.store(0, Relaxed);
+        self.replies.store(0, Relaxed);
+    }
+
+    #[inline]
+    pub fn end_request(&self, reply_bytes: usize) {
+        add(&self.earlier_steps, self.steps());
+        add(&self.replies, reply_bytes);
+        self.set_steps(0);
+        self.has_refused.store(false, Relaxed);
+    }
+
+    /// Steps of the present request.
+    #[inline]
+    pub fn steps(&self) -> usize {
+        self.steps.load(Relaxed)
+    }
+
+    /// Steps of the batch's finished requests.
+    pub fn earlier_steps(&self) -> usize {
+        self.earlier_steps.load(Relaxed)
+    }
+
+    pub fn set_steps(&self, steps: usize) {
+        self.steps.store(steps, Relaxed);
+    }
+
+    #[inline]
+    pub fn has_refused(&self) -> bool {
+        self.has_refused.load(Relaxed)
+    }
+
+    #[inline]
+    pub fn charge(&self, steps: usize) {
+        add(&self.steps, steps);
+    }
+
+    /// Size of the replies to the batch's finished requests, in bytes.
+    pub fn replies(&self) -> usize {
+        self.replies.load(Relaxed)
+    }
+
+    /// Notes that the present request has met a limit, unless it has met one before.
+    pub fn refuse(&self, error: &Error) {
+        if !self.has_refused.swap(true, Relaxed) {
+            *self.refusal.lock().unwrap_or_else(PoisonError::into_inner) = Some(error.clone());
+        }
+    }
+
+    /// Returns the first limit that the present request has met.
+    #[inline]
+    pub fn refusal(&self) -> Option<Error> {
+        let stored = || self.refusal.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        self.has_refused().then(stored)?
+    }
+}

@@ -1,0 +1,104 @@
+//! The commands and queries by which the nodes' servers keep the memory limit up, from level 10 on.
+//! They have no rows, so no client can send them.
+
+use messages::NodeId;
+
+use crate::capacity::{self, Capacity, Host, Setting};
+use crate::keyspace::store::Store;
+use crate::protocol::arguments::{self, Arguments};
+
+const SET: &[u8] = b"raft.limit";
+const HOST: &[u8] = b"raft.host";
+const TOUCH: &[u8] = b"raft.touch";
+
+/// The query whose reply is a [`Gauge`].
+pub const GAUGE: &[u8] = b"\x01\x0araft.gauge";
+
+/// The query whose reply is the command that reports what this node has read since the last time;
+/// it is empty if there is nothing to report.
+pub const READS: &[u8] = b"\x01\x0araft.reads";
+
+fn encode(name: &[u8], words: impl IntoIterator<Item = Vec<u8>>) -> Vec<u8> {
+    let words = Vec::from_iter([name.to_vec()].into_iter().chain(words));
+    arguments::encode(words.iter().map(Vec::as_slice))
+}
+
+/// Returns the command that changes what `setting` states.
+pub fn set(setting: Setting) -> Vec<u8> {
+    encode(SET, setting.words())
+}
+
+/// Returns the command that records what a voter tells of itself, or that a node is no voter.
+pub fn tell(node: NodeId, host: Option<Host>) -> Vec<u8> {
+    let id = capacity::word(node.0);
+    encode(HOST, [id].into_iter().chain(host.into_iter().flat_map(Host::words)))
+}
+
+/// Executes one of these commands; `None` if the request is none.
+pub(super) fn apply(store: &mut Store, mut request: Arguments) -> Option<()> {
+    if !store.is_metered() || store.journal.is_open() {
+        return None;
+    }
+    match (request.next()?, request.len()) {
+        (SET, 2) => {
+            let setting = Setting::take(&mut request)?;
+            store.change_capacity(|capacity| capacity.set(setting));
+            store.evict_some();
+        }
+        (HOST, 1) => {
+            let node = capacity::node(request.shift())?;
+            store.change_capacity(|capacity| _ = capacity.hosts.remove(&node));
+        }
+        (HOST, 4) => {
+            let (node, used) = (capacity::node(request.shift())?, store.used());
+            let host = Host::take(&mut request)?;
+            store.change_capacity(|capacity| capacity.learn(node, host, used));
+        }
+        (TOUCH, 1) => store.touch(request.shift())?,
+        _ => return None,
+    }
+    Some(())
+}
+
+/// How full a store is.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Gauge {
+    /// The bytes that count towards the limit.
+    pub used: u64,
+    /// What decides the limit.
+    pub capacity: Capacity,
+}
+
+impl Gauge {
+    /// Decodes the reply to [`GAUGE`].
+    pub fn decode(reply: &[u8]) -> Option<Gauge> {
+        let (used, rest) = reply.split_first_chunk()?;
+        let capacity = Capacity::take(&mut Arguments::decode(rest)?.behind_name(capacity::MARK)?)?;
+        Some(Gauge { used: u64::from_le_bytes(*used), capacity })
+    }
+}
+
+pub(super) fn put_gauge(store: &Store, reply: &mut Vec<u8>) {
+    reply.extend((store.used() as u64).to_le_bytes());
+    reply.extend(store.capacity.encode());
+}
+
+pub(super) fn put_reads(store: &Store, reply: &mut Vec<u8>) {
+    let report = store.reads.take_report();
+    if !report.is_empty() {
+        reply.extend(encode(TOUCH, [report]));
+    }
+}
+
+impl Store {
+    /// Returns the steps that the requests of the present entry have taken.
+    #[doc(hidden)]
+    pub fn steps_of_entry(&self) -> usize {
+        self.of_entry.earlier_steps()
+    }
+
+    /// The chunk of a snapshot with the capacity; none while that is as in a new store.
+    pub(super) fn capacity_chunk(&self) -> Option<Vec<u8>> {
+        (self.capacity != Capacity::default()).then(|| self.capacity.encode())
+    }
+}

@@ -1,0 +1,178 @@
+//! The memory limit: who sets it, what is refused at it, and which keys are evicted.
+
+use messages::NodeId;
+use rand::RngExt;
+use servers::machine::StateMachine;
+use states::random::SplitMix64;
+use store::capacity::{Policy, Setting};
+use store::upkeep;
+
+use crate::limits::{MIB, Node, request};
+
+const FULL: &str = "-OOM command not allowed when used memory > 'maxmemory'.";
+
+fn set(key: impl std::fmt::Display, options: &str) -> String {
+    format!("set|{key}|{}{options}", "v".repeat(1000))
+}
+
+impl Node {
+    /// Logs what the node has read, as its server does.
+    fn report_reads(&mut self) -> Vec<u8> {
+        let report = self.query(upkeep::READS);
+        if !report.is_empty() {
+            assert_eq!(self.apply(&report), "+OK");
+        }
+        report
+    }
+
+    fn count(&self, pattern: &str) -> usize {
+        self.ask(&format!("keys|{pattern}"))[1..].split(' ').next().unwrap().parse().unwrap()
+    }
+}
+
+#[test]
+fn at_the_limit_reads_and_deletions_go_on() {
+    let mut node = Node::limited(100_000, "noeviction");
+    node.run("rpush|queue|a|b|c");
+    let taken = (0..200).take_while(|key| node.run(&set(key, "")) == "+OK").count();
+    assert!((85..100).contains(&taken), "{taken}");
+    assert_eq!(node.run("incr|n"), FULL);
+    assert!(node.exec(&["del|0", "incr|n"]).starts_with("-EXECABORT"));
+    assert!(node.run("eval|redis.call('incr', 'n')|0").starts_with("-OOM"));
+    assert_eq!(node.ask("strlen|0"), ":1000");
+    assert_eq!(node.run("lpop|queue"), "$1 a");
+    // A script that has begun to write goes on, so that no job is lost between two lists.
+    assert_eq!(
+        node.run("eval|return redis.call('rpush', 'busy', redis.call('lpop', 'queue'))|0"),
+        ":1"
+    );
+    assert_eq!(node.run("del|0|1|2"), ":3");
+    assert_eq!(node.run("incr|n"), ":1");
+}
+
+#[test]
+fn copies_count_and_stop_at_the_limit() {
+    let mut node = Node::limited(8 * MIB, "noeviction");
+    node.run("eval|for i = 1, 1000 do redis.call('hset', 'h', i, ('x'):rep(1000)) end|0");
+    let copies = (0..50).take_while(|copy| node.run(&format!("copy|h|{copy}")) == ":1").count();
+    assert!((6..=8).contains(&copies), "{copies}");
+    assert_eq!(node.restarted().gauge(), node.gauge());
+}
+
+#[test]
+fn without_a_setting_the_smallest_voter_decides() {
+    let mut node = Node::new();
+    assert_eq!(node.gauge().capacity.limit(), None);
+    node.tell(1, 1088 * MIB, Setting::default());
+    node.tell(2, 256 * MIB, Setting::default());
+    assert_eq!(node.restarted().gauge().capacity.limit(), Some(48 * MIB));
+    node.apply(&upkeep::tell(NodeId(2), None));
+    assert_eq!(node.gauge().capacity.limit(), Some(256 * MIB));
+}
+
+#[test]
+fn an_upgrade_leaves_room_above_what_is_there() {
+    let mut node = Node::new();
+    node.run("setrange|old|16000000|x");
+    node.tell(1, 96 * MIB, Setting::default());
+    assert_eq!(node.restarted().run("incr|n"), ":1");
+}
+
+#[test]
+fn a_configuration_counts_when_it_changes_and_undoes_no_later_setting() {
+    let of = |bytes| Setting { bytes: Some(bytes), policy: None };
+    let mut node = Node::new();
+    node.tell(1, 1 << 30, of(100));
+    node.apply(&upkeep::set(of(200)));
+    node.tell(1, 1 << 31, of(100));
+    node.tell(2, 1 << 30, of(100));
+    assert_eq!(node.gauge().capacity.limit(), Some(200));
+    node.tell(2, 1 << 30, of(300));
+    assert_eq!(node.gauge().capacity.limit(), Some(300));
+}
+
+#[test]
+fn the_configuration_knows_the_same_policies() {
+    let mut names = config::extended::POLICIES;
+    assert_eq!(names[0], Policy::default().name());
+    names.sort_unstable();
+    let mut known = Vec::from_iter(Policy::names());
+    known.sort_unstable();
+    assert_eq!(known, names);
+}
+
+#[test]
+fn each_policy_keeps_the_limit_and_a_restarted_node_evicts_the_same_keys() {
+    for policy in Policy::names().filter(|name| *name != "noeviction") {
+        let mut node = Node::limited(200_000, policy);
+        (0..50).for_each(|key| drop(node.run(&set(format!("lasting{key}"), ""))));
+        let mut other = node.restarted();
+        for key in 0..600 {
+            node.ask(&format!("strlen|{}", key / 2 + key / 3));
+            let report = node.report_reads();
+            if !report.is_empty() {
+                other.apply(&report);
+            }
+            for node in [&mut node, &mut other] {
+                assert_eq!(node.run(&set(key, "|ex|1000")), "+OK", "{policy}");
+                assert!(node.gauge().used <= 200_000, "{policy}");
+            }
+            if key % 50 == 0 {
+                other = other.restarted();
+            }
+        }
+        assert_eq!(node.store.digest(), other.store.digest(), "{policy}");
+        assert_eq!(node.gauge().capacity.evicted as usize, 650 - node.store.len(), "{policy}");
+        assert_eq!(node.count("lasting*") == 50, policy.starts_with("volatile"), "{policy}");
+    }
+}
+
+#[test]
+fn keys_that_are_read_stay() {
+    for policy in ["allkeys-lru", "allkeys-lfu"] {
+        let (mut node, mut random) = (Node::limited(500_000, policy), SplitMix64::new(1));
+        (0..50).for_each(|key| drop(node.run(&set(format!("hot{key}"), ""))));
+        for key in 0..3_000 {
+            (0..3)
+                .for_each(|_| drop(node.ask(&format!("strlen|hot{}", random.random_range(0..50)))));
+            node.report_reads();
+            node.run(&set(key, ""));
+        }
+        assert!(node.count("hot*") >= 48, "{policy}: {}", node.count("hot*"));
+    }
+}
+
+#[test]
+fn a_volatile_policy_refuses_when_no_key_expires() {
+    let mut node = Node::limited(10_000, "volatile-ttl");
+    node.run(&set("later", "|ex|2000"));
+    node.run(&set("sooner", "|ex|1000"));
+    let mut keys = 0..;
+    while node.gauge().capacity.evicted == 0 {
+        node.run(&set(keys.next().unwrap(), ""));
+    }
+    assert_eq!([node.ask("exists|later"), node.ask("exists|sooner")], [":1", ":0"]);
+    assert!(keys.take(4).any(|key| node.run(&set(key, "")) == FULL));
+}
+
+#[test]
+fn nothing_is_evicted_inside_a_transaction() {
+    let mut node = Node::limited(10_000, "allkeys-random");
+    let mut lines = Vec::from_iter((0..30).map(|key| set(key, "")));
+    lines.push("dbsize".into());
+    assert!(node.exec(&lines).ends_with(":30"));
+    assert!(node.gauge().used <= 10_000);
+}
+
+#[test]
+fn a_lowered_limit_is_reached_in_steps_while_writes_go_on() {
+    let mut node = Node::limited(8 * MIB, "allkeys-lru");
+    node.run("eval|for i = 1, 5000 do redis.call('set', i, i) end|0");
+    node.apply(&upkeep::set(Setting { bytes: Some(10_000), policy: None }));
+    assert!(node.store.len() > 4_000);
+    assert_eq!(node.batch(&[request("set|a|1")]), ["+OK"]);
+    while node.store.next_due().is_some() {
+        node.batch(&[]);
+    }
+    assert!((9_000..=10_000).contains(&node.gauge().used));
+}
