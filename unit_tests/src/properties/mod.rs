@@ -11,6 +11,7 @@
 //! - [`peer_sequence`]: a production server that receives frames, clients' batches, time and disk
 //!   events: [`sequence_node`], observed by [`sequence_checks`];
 //! - [`resp_parser`]: the parser of clients' requests, compared with a [`plain_parser`];
+//! - [`store_requests`]: the store's limits, with requests at the borders;
 //! - [`wal_open`]: opening damaged folders; [`written_log`] makes them, [`damage`] damages them;
 //! - [`superblock`]: a node's identity and its boot counter;
 //! - [`config_file`]: configuration files;
@@ -26,6 +27,7 @@ pub mod plain_parser;
 pub mod resp_parser;
 pub mod sequence_checks;
 pub mod sequence_node;
+pub mod store_requests;
 pub mod superblock;
 pub mod tree;
 pub mod wal_open;
@@ -56,10 +58,11 @@ pub struct Target {
 }
 
 /// Every property.
-pub const TARGETS: [Target; 7] = [
+pub const TARGETS: [Target; 8] = [
     peer_frame::TARGET,
     peer_sequence::TARGET,
     resp_parser::TARGET,
+    store_requests::TARGET,
     wal_open::TARGET,
     superblock::TARGET,
     config_file::TARGET,

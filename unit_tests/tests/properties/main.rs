@@ -178,6 +178,11 @@ fn resp_parser() {
 }
 
 #[test]
+fn store_requests() {
+    holds(&properties::store_requests::TARGET, 6);
+}
+
+#[test]
 fn wal_open() {
     holds(&properties::wal_open::TARGET, 1500);
 }
