@@ -24,8 +24,6 @@ const GREEDY: &str = "redis.call('set', KEYS[1], 'half') redis.pcall('hset', 'H'
 pub struct Pressure {
     /// Whether a limit was set, which shows that the log has the level for all this.
     is_limited: bool,
-    /// A node's report of what it has read, on its way to the log.
-    report: Option<Bytes>,
 }
 
 fn encode(words: &[&[u8]]) -> Vec<u8> {
@@ -38,10 +36,7 @@ fn in_database_1(words: &[&[u8]]) -> Vec<u8> {
 
 impl Pressure {
     /// Draws a command. `keys` are those of the clients that it may try to change.
-    pub fn command(&mut self, chance: &mut Chance, [one, other]: [&[u8]; 2]) -> Bytes {
-        if let Some(report) = self.report.take() {
-            return report;
-        }
+    pub fn command(&self, chance: &mut Chance, [one, other]: [&[u8]; 2]) -> Bytes {
         let case = if self.is_limited { chance.below(20) } else { 0 };
         Bytes::from(match case {
             0 => {
@@ -74,7 +69,6 @@ impl Pressure {
     pub fn query(chance: &mut Chance) -> Bytes {
         match chance.below(6) {
             0 => Bytes::from_static(upkeep::GAUGE),
-            1 => Bytes::from_static(upkeep::READS),
             _ => in_database_1(&[b"strlen", chance.below(BALLAST.0).to_string().as_bytes()]).into(),
         }
     }
@@ -83,9 +77,6 @@ impl Pressure {
     pub fn on_reply(&mut self, request: &[u8], reply: &Bytes) -> Result<(), Violation> {
         let is_named = |name| arguments::Arguments::are_named(request, name);
         self.is_limited |= is_named(b"raft.limit") && reply == "+OK\r\n";
-        if request == upkeep::READS && !reply.is_empty() {
-            self.report = Some(reply.clone());
-        }
         if let Some(gauge) = upkeep::Gauge::decode(reply).filter(|_| request == upkeep::GAUGE)
             && gauge.capacity.limit().is_some_and(|limit| gauge.used > limit + BALLAST.1)
         {
