@@ -70,6 +70,17 @@ fn a_request_waits_for_busy_nodes_no_longer_than_max_busy() {
 }
 
 #[test]
+fn a_write_of_level_1_is_not_forwarded_again_when_it_gets_more_time() {
+    let mut bench = Bench::elected(3);
+    let write = bench.submit(2, vec![command("a")]);
+    bench.busy_for(3_000, &[1]);
+    assert_eq!((bench.outcome(write), bench.forwards_sent()), (None, 1));
+    bench.run_for(500);
+    assert!(matches!(bench.outcome(write), Some(Outcome::Done { .. })));
+    assert_eq!(bench.history(3), ["a"]);
+}
+
+#[test]
 fn a_turn_that_is_over_its_time_runs_one_command() {
     let mut bench = Bench::newest(1);
     bench.submit(1, vec![command("a"), command("b"), command("c")]);

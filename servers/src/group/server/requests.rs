@@ -232,9 +232,10 @@ impl<M: StateMachine> Server<M> {
                 Stage::Unplaced { .. } if expired => self.time_out(id),
                 _ if expired => {} // may still be answered in this turn
                 Stage::Unplaced { .. } => self.requests.set(id, Stage::Unplaced { avoid: None }),
-                Stage::Forwarded(_) => self.recall(id),
-                Stage::ReadAt(..) => self.leave_to_leader(id),
-                Stage::Asked | Stage::Appended(_) => {}
+                Stage::Forwarded(_) if self.requests[id].may_repeat() => self.recall(id),
+                Stage::ReadAt(_, until) if until <= self.now => self.leave_to_leader(id),
+                // It was only woken to get more time.
+                Stage::Forwarded(_) | Stage::ReadAt(..) | Stage::Asked | Stage::Appended(_) => {}
             }
         }
     }
