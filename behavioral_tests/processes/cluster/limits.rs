@@ -38,14 +38,14 @@ fn capped() -> (Cluster, tempfile::TempDir) {
     let mut cluster =
         Cluster::create(&builder(3, &[("RAFT_CLIENT_TIMEOUT", "15s")]).program(&program));
     cluster.start_all();
-    await_limit(&cluster, 1, 48 * MIB);
+    await_limit(&cluster, 1, 24 * MIB);
     (cluster, folder)
 }
 
 #[test]
 fn a_forgotten_queue_is_refused_before_memory_ends() {
     let (mut cluster, _program) = capped();
-    cluster.log_where(1, |line| line.contains("since the smallest voter has 256"));
+    cluster.log_where(1, |line| line.contains("since the smallest voter has 160"));
     let job = "j".repeat(MIB as usize);
     let refusal =
         (0..60).map(|_| cluster.ask(2, &["rpush", "q", &job])).find(|reply| is_error(reply, ""));

@@ -5,12 +5,21 @@ use std::path::Path;
 
 use rustix::process::{Resource, getrlimit};
 
+/// Address space that a node has mapped and does not use: stacks, and the allocator's segments of
+/// 32 MiB for each thread. Only `ulimit` counts it.
+const UNUSED: u64 = 96 << 20;
+
 /// Returns it in bytes, if so many nodes share the machine's RAM.
 pub fn memory(nodes: u64) -> u64 {
     let read = |path: &Path| fs::read_to_string(path).unwrap_or_default();
-    let of_process = [Resource::Data, Resource::As].map(|resource| getrlimit(resource).current);
+    let of_process =
+        [Resource::Data, Resource::As].map(|resource| getrlimit(resource).current.map(usable));
     let of_machine = ram(&read).map(|bytes| bytes / nodes.max(1));
     of_process.into_iter().chain([of_machine, cgroups(&read)]).flatten().min().unwrap_or(u64::MAX)
+}
+
+fn usable(mapped: u64) -> u64 {
+    mapped - UNUSED.clamp(mapped / 8, mapped / 2)
 }
 
 fn ram(read: &impl Fn(&Path) -> String) -> Option<u64> {
