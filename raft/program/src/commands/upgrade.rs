@@ -9,6 +9,7 @@ use client::{Client, Reply};
 use console::exit::{self, Failure};
 use console::print;
 use console::{text, units};
+use messages::Level;
 
 use crate::options;
 
@@ -69,18 +70,20 @@ fn memory_limit(leader: &mut Client) -> Option<String> {
 
 /// Formats the leader's reply as a line.
 fn told(reply: &Reply, status: &ClusterStatus) -> Result<String, Failure> {
+    let older_leader = || {
+        let leader = text::plain(status.leader.as_deref().unwrap_or("that leads"));
+        let text = format!("node {leader} runs an older program: start the new one there first");
+        Err(Failure::new(exit::FAILED, text))
+    };
     match reply {
         Reply::Integer(level) if u64::try_from(*level).ok() == status.level => {
+            if status.level < Some(Level::NEWEST.0) {
+                return older_leader();
+            }
             Ok(format!("the cluster is at level {level} already: nothing to do"))
         }
         Reply::Integer(level) => Ok(format!("the cluster is at level {level} now. {NO_WAY_BACK}")),
-        Reply::Error(text) if text.starts_with("ERR unknown command") => {
-            let leader = status.leader.as_deref().unwrap_or("that leads");
-            let leader = text::plain(leader);
-            let text =
-                format!("node {leader} runs an older program: start the new one there first");
-            Err(Failure::new(exit::FAILED, text))
-        }
+        Reply::Error(text) if text.starts_with("ERR unknown command") => older_leader(),
         Reply::Error(text) => {
             let unavailable = text.starts_with("TRYAGAIN") || reply.is_unavailable();
             let code = if unavailable { exit::UNAVAILABLE } else { exit::FAILED };
