@@ -89,6 +89,8 @@ struct Connection<P> {
     /// up, if the other end has told one.
     silent: u32,
     patience: Option<u32>,
+    /// Whether a frame was taken since the last beat, or waited then.
+    has_spoken: bool,
     /// Nothing more will be read, and no whole frame is left: the other end has closed the
     /// connection, or has broken the protocol.
     ended: bool,
@@ -196,9 +198,10 @@ impl<P: Protocol> Inbound<P> {
         self.named.iter_mut().for_each(Connection::beat);
     }
 
-    /// Returns whether the connection of this name was read from since the last beat.
+    /// Returns whether the connection of this name has brought a frame since the last beat. A PING
+    /// does not count: ZeroMQ's library sends them even for a node that hangs.
     pub fn hears(&self, name: &[u8]) -> bool {
-        self.named.iter().any(|each| each.name == name && each.silent == 0)
+        self.named.iter().any(|each| each.name == name && each.has_spoken)
     }
 
     /// Counts the connection of this name as heard.
@@ -318,6 +321,7 @@ impl<P: Protocol> Connection<P> {
             within: false,
             silent: 0,
             patience: None,
+            has_spoken: false,
             ended: false,
         }
     }
@@ -341,6 +345,7 @@ impl<P: Protocol> Connection<P> {
             return None;
         }
         let Reading::Frame(head, length) = self.read(record) else { return None };
+        self.has_spoken = true;
         self.longest = self.longest.max(length);
         self.buffer.advance(head);
         Some(if length < COPIED_BELOW {
@@ -364,6 +369,7 @@ impl<P: Protocol> Connection<P> {
     /// Counts a beat without bytes from the other end, unless this node lets it wait.
     fn beat(&mut self) {
         let waits = matches!(P::next(&self.buffer, self.within), Next::Frame { .. });
+        self.has_spoken = waits;
         self.silent = if waits { 0 } else { self.silent + 1 };
         self.ended |= self.patience.is_some_and(|patience| self.silent > patience);
     }
