@@ -52,11 +52,14 @@ impl Cluster {
         Cluster { seen: vec![0; cluster.nodes.len()], cluster }
     }
 
-    /// Creates a cluster, starts all nodes, and waits for a leader.
+    /// Creates a cluster, starts all nodes, and waits for a leader and for the entries that the nodes
+    /// write by themselves.
     pub fn start_new(nodes: usize, settings: &[(&'static str, &'static str)]) -> Cluster {
         let mut cluster = Cluster::found(nodes, settings);
         cluster.start_all();
-        cluster.leader();
+        await_some("the memory of all nodes in the log", || {
+            (cluster.info(cluster.leader()).number("raft_memory_untold") == 0).then_some(())
+        });
         cluster
     }
 
