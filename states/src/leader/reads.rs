@@ -7,11 +7,15 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use messages::{LogIndex, NodeId, Round, Term};
 
 use super::Leader;
-use crate::{Answer, Replica, RequestId, quorum};
+use crate::{Answer, Micros, Replica, RequestId, Time, quorum};
 
 /// Maximum number of rounds for reads at the same time. With two, a read need not wait for the end
 /// of a round that was sent before it arrived. With more, there would be many rounds of few reads.
 const MOST: usize = 2;
+
+/// Time after a follower's question in which it is told of each commit at once. A node whose clients
+/// wait for an element or a message asks more often than that.
+const FOLLOWING: Micros = Micros(600_000);
 
 /// Reads that have no index yet, and followers that run reads themselves.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
@@ -28,6 +32,8 @@ pub(super) struct Reads {
 struct Reader {
     /// Whether its last question may still get a higher index than `awaited`.
     asks: bool,
+    /// Until when it is told of each commit.
+    follows_until: Time,
     awaited: LogIndex,
     /// The commit index in its last heartbeat.
     told: LogIndex,
@@ -90,7 +96,8 @@ impl Leader {
         follower: NodeId,
         term: Term,
     ) -> Option<LogIndex> {
-        self.reads.readers.entry(follower).or_default().asks = true;
+        let reader = self.reads.readers.entry(follower).or_default();
+        (reader.asks, reader.follows_until) = (true, replica.now + FOLLOWING);
         self.is_confirmed_by(replica, follower, term).then_some(replica.commit_index)
     }
 
@@ -105,9 +112,9 @@ impl Leader {
         let all_have_index = opens_round || !self.reads.wait_for_round();
         self.reads.readers.retain(|follower, reader| {
             let Some(progress) = self.progress.get(follower) else { return false };
-            if reader.asks {
+            if reader.asks || replica.now < reader.follows_until {
                 reader.awaited = replica.commit_index;
-                reader.asks = !all_have_index;
+                reader.asks &= !all_have_index;
             }
             let commit = replica.commit_index.min(progress.matched());
             if reader.told < reader.awaited.min(commit) || receivers.contains(follower) {
