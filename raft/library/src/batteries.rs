@@ -33,4 +33,4 @@ pub use map::Map;
 pub use queue::Queue;
 pub use set::Set;
 pub use value::{EncodesAs, Value};
-pub use wire::{Kind, MAX_NAME, MAX_VALUE};
+pub use wire::{Kind, MAX_NAME, MAX_VALUE, Receipt};

@@ -5,7 +5,8 @@
 use std::mem;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use messages::{Level, LogPosition, Operation};
+use messages::{Level, LogIndex, LogPosition, Operation};
+use states::Time;
 use tokio::sync::{Notify, oneshot, watch};
 
 use crate::group::api::{Batch, NoSnapshot, Outcome, Snapshot, Status};
@@ -13,6 +14,7 @@ use crate::group::levels::NotRaised;
 use crate::group::orders::{Done, NotDone, Order};
 use crate::group::status::Leadership;
 use crate::node::admin::AdminRequest;
+use crate::node::clock::now;
 use crate::node::held::{HeldSnapshot, PartRequest};
 use crate::node::history::History;
 
@@ -31,6 +33,8 @@ struct Shared {
     /// Wakes the server when there is something new.
     news: Notify,
     status: Mutex<Status>,
+    /// Wakes those who wait for the next status.
+    turns: Notify,
     history: Mutex<History>,
     leadership: watch::Sender<Leadership>,
     stopping: watch::Sender<bool>,
@@ -52,6 +56,7 @@ impl Mailbox {
             queue: Mutex::default(),
             news: Notify::new(),
             status: Mutex::new(status),
+            turns: Notify::new(),
             history: Mutex::default(),
             leadership: watch::Sender::new(leadership),
             stopping: watch::Sender::new(false),
@@ -74,6 +79,21 @@ impl Mailbox {
     /// Returns the node's status after its last turn.
     pub fn status(&self) -> Status {
         lock(&self.shared.status).clone()
+    }
+
+    /// Waits for the first turn after which the node has applied more than `index`, or which ends
+    /// at `until` or later, or for the server's end. Needs no timer of the caller's runtime.
+    pub async fn applied_beyond(&self, index: LogIndex, until: Time) {
+        loop {
+            let turn = self.shared.turns.notified();
+            if lock(&self.shared.status).applied_index > index
+                || now() >= until
+                || self.is_stopping()
+            {
+                return;
+            }
+            turn.await;
+        }
     }
 
     /// Returns what the node remembers of elections.
@@ -191,6 +211,7 @@ impl Mailbox {
     /// Publishes the server's status. Only for the server.
     pub fn publish(&self, status: Status, leadership: Leadership) {
         *lock(&self.shared.status) = status;
+        self.shared.turns.notify_waiters();
         self.shared
             .leadership
             .send_if_modified(|known| mem::replace(known, leadership) != leadership);
@@ -200,6 +221,7 @@ impl Mailbox {
     /// `Stopped`.
     pub fn close(&self) {
         self.shared.stopping.send_replace(true);
+        self.shared.turns.notify_waiters();
         let mut queue = lock(&self.shared.queue);
         queue.closed = true;
         let letters = mem::take(&mut queue.letters);

@@ -1,7 +1,8 @@
 //! Gets commands and queries through the cluster. A command is proposed again only when it is
 //! certain that the earlier attempt will never be applied.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
@@ -35,6 +36,8 @@ struct Shared {
     writes: Semaphore,
     /// Sessions and the times of their last use, oldest first.
     idle: Mutex<Vec<(Session, Instant)>>,
+    /// For each name, the line of the calls that wait. Only the first one asks the node.
+    lines: Mutex<BTreeMap<Bytes, Weak<Semaphore>>>,
 }
 
 impl Batteries {
@@ -44,6 +47,7 @@ impl Batteries {
             mailbox: node.mailbox().clone(),
             writes: Semaphore::new(MAX_WRITES),
             idle: Mutex::default(),
+            lines: Mutex::default(),
         };
         Batteries { shared: Arc::new(shared), patience: DEFAULT_PATIENCE }
     }
@@ -63,6 +67,20 @@ impl Batteries {
                 Err(cause) => self.pause_or_give_up(begun, cause).await?,
             }
         }
+    }
+
+    pub(super) fn mailbox(&self) -> &Mailbox {
+        &self.shared.mailbox
+    }
+
+    pub(super) fn line(&self, name: &Bytes) -> Arc<Semaphore> {
+        let mut lines = self.shared.lines.lock().unwrap_or_else(PoisonError::into_inner);
+        lines.get(name).and_then(Weak::upgrade).unwrap_or_else(|| {
+            let line = Arc::new(Semaphore::new(1));
+            lines.retain(|_, line| line.strong_count() > 0);
+            lines.insert(name.clone(), Arc::downgrade(&line));
+            line
+        })
     }
 
     pub(super) async fn propose(&self, command: Bytes) -> Result<Bytes, Error> {

@@ -1,10 +1,22 @@
 //! What all typed handles do: send requests about one object, and read the replies.
 
+use std::time::Duration;
+
 use bytes::Bytes;
+use messages::LogIndex;
 use serde::Serialize;
+use servers::node::clock::now;
+use states::{Micros, Time};
 
 use super::wire::{self, Place, Read, Refusal, Taken, Write};
 use super::{Batteries, Error, Kind, MAX_NAME, Value};
+
+/// A call that waits reads at least this often, so that the leader tells its node of each commit.
+const PULSE: Micros = Micros(250_000);
+
+pub fn micros(time: Duration) -> u64 {
+    time.as_nanos().div_ceil(1000).try_into().unwrap_or(u64::MAX)
+}
 
 #[derive(Clone, Debug)]
 pub struct Handle {
@@ -48,6 +60,33 @@ impl Handle {
             }
         }
         Ok(None)
+    }
+
+    /// Repeats an attempt, whenever the node has applied more, until it succeeds or the time is over.
+    /// The attempt should read before it writes, so that waiting adds nothing to the log.
+    pub async fn wait_for<T, F>(
+        &self,
+        timeout: Duration,
+        attempt: impl Fn() -> F,
+    ) -> Result<Option<T>, Error>
+    where
+        F: Future<Output = Result<Option<T>, Error>>,
+    {
+        let (mailbox, line) = (self.batteries.mailbox(), self.batteries.line(&self.name));
+        let end = Time(now().0.saturating_add(micros(timeout)));
+        let _first = tokio::select! {
+            biased;
+            permit = line.acquire() => permit.ok(),
+            () = mailbox.applied_beyond(LogIndex(u64::MAX), end) => None,
+        };
+        loop {
+            let applied = mailbox.status().applied_index;
+            let found = attempt().await?;
+            if found.is_some() || now() >= end {
+                return Ok(found);
+            }
+            mailbox.applied_beyond(applied, end.min(now() + PULSE)).await;
+        }
     }
 
     fn request(&self, action: impl Serialize) -> Result<Bytes, Error> {

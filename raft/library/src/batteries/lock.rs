@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use super::handle::Handle;
+use super::handle::{Handle, micros};
 use super::wire::{Read, Write};
 use super::{Batteries, Error, Kind};
 
@@ -33,6 +33,19 @@ impl Lock {
         self.0.write(Write::Acquire(micros(lease))).await
     }
 
+    /// Waits until the lock is free, and acquires it. The calls of one [`Batteries`] and its clones
+    /// are served in their order. If this is cancelled, the lock may stay held for the lease.
+    pub async fn acquire(&self, lease: Duration) -> Result<Token, Error> {
+        let attempt = || async {
+            if self.holder().await?.is_some() { Ok(None) } else { self.try_acquire(lease).await }
+        };
+        loop {
+            if let Some(token) = self.0.wait_for(Duration::MAX, attempt).await? {
+                return Ok(token);
+            }
+        }
+    }
+
     /// Lets the lease end `lease` from now. Returns `false` if the token no longer holds the lock.
     pub async fn renew(&self, token: Token, lease: Duration) -> Result<bool, Error> {
         self.0.write(Write::Renew(token.0, micros(lease))).await
@@ -47,8 +60,4 @@ impl Lock {
     pub async fn holder(&self) -> Result<Option<Token>, Error> {
         self.0.read(Read::Holder).await
     }
-}
-
-fn micros(lease: Duration) -> u64 {
-    lease.as_nanos().div_ceil(1000).try_into().unwrap_or(u64::MAX)
 }

@@ -15,9 +15,9 @@ use self::blocks::Blocks;
 use self::object::Object;
 use self::snapshot::Records;
 use super::wire::{self, MAX_NAME, MAX_VALUE, Read, Refusal, Request, Write};
-use crate::{At, Chunks, LogTime, StateMachine, Unreadable};
+use crate::{At, Chunks, Level, LogTime, StateMachine, Unreadable};
 
-/// Maximum number of locks with ended leases that one entry removes. The others count as absent.
+/// Maximum number of leases that one entry ends. Further locks count as absent meanwhile.
 const REMOVED_AT_ONCE: usize = 64;
 
 /// The state machine behind [`Batteries`](super::Batteries). Start every node with
@@ -26,8 +26,9 @@ const REMOVED_AT_ONCE: usize = 64;
 pub struct Objects {
     /// Log time of the last entry.
     now: u64,
+    level: Level,
     by_name: Blocks<(Bytes, Arc<Object>)>,
-    /// The end of the lease and the name of every lock in `by_name`.
+    /// The end of the first lease and the name of every object in `by_name` that has one.
     lease_ends: BTreeSet<(u64, Bytes)>,
 }
 
@@ -35,7 +36,9 @@ impl Objects {
     fn write(&mut self, at: At, command: &[u8]) -> Result<Vec<u8>, Refusal> {
         let (kind, name, write): Request<Write> =
             wire::decode(command).ok_or(Refusal::NotUnderstood)?;
-        if name.len() > MAX_NAME || write.largest_stored() > MAX_VALUE {
+        let is_early =
+            self.level < Level::TENTH && matches!(write, Write::Lend(_) | Write::Acknowledge(_));
+        if is_early || name.len() > MAX_NAME || write.largest_stored() > MAX_VALUE {
             return Err(Refusal::NotUnderstood);
         }
         let found = self.remove(&name).filter(|object| !object.is_blank(self.now));
@@ -57,16 +60,14 @@ impl Objects {
     }
 
     fn insert(&mut self, name: Bytes, object: Arc<Object>) {
-        if let Object::Lock(Some(lease)) = *object {
-            self.lease_ends.insert((lease.end, name.clone()));
-        }
+        self.lease_ends.extend(object.due().map(|end| (end, name.clone())));
         self.by_name.put(name, Some(object));
     }
 
     fn remove(&mut self, name: &Bytes) -> Option<Arc<Object>> {
         let object = self.by_name.put(name.clone(), None)?;
-        if let Object::Lock(Some(lease)) = *object {
-            self.lease_ends.remove(&(lease.end, name.clone()));
+        if let Some(end) = object.due() {
+            self.lease_ends.remove(&(end, name.clone()));
         }
         Some(object)
     }
@@ -80,11 +81,22 @@ impl StateMachine for Objects {
 
     fn advance(&mut self, at: At) {
         self.now = at.time.0;
-        let ended = self.lease_ends.iter().take_while(|(end, _)| *end <= self.now);
-        let names: Vec<Bytes> = ended.take(REMOVED_AT_ONCE).map(|(_, name)| name.clone()).collect();
-        for name in names {
-            self.remove(&name);
+        for _ in 0..REMOVED_AT_ONCE {
+            let Some((_, name)) =
+                self.lease_ends.first().filter(|(end, _)| *end <= self.now).cloned()
+            else {
+                return;
+            };
+            let Some(mut object) = self.remove(&name) else { return };
+            Arc::make_mut(&mut object).end_lease();
+            if !object.is_blank(self.now) {
+                self.insert(name, object);
+            }
         }
+    }
+
+    fn raise_level(&mut self, level: Level) {
+        self.level = level;
     }
 
     fn next_due(&self) -> Option<LogTime> {
@@ -95,7 +107,9 @@ impl StateMachine for Objects {
         self.next_due().is_some_and(|due| due <= now)
             && wire::decode::<Request<Read>>(query)
                 .and_then(|(_, name, _)| self.by_name.value(&name))
-                .is_some_and(|object| object.is_blank(now.0) && !object.is_blank(self.now))
+                .is_some_and(|object| {
+                    object.due().is_some_and(|due| due <= now.0) && !object.is_blank(self.now)
+                })
     }
 
     fn query(&self, query: &[u8], reply: &mut Vec<u8>) {

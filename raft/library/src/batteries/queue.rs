@@ -1,10 +1,13 @@
 //! The handle of a queue.
 
 use std::marker::PhantomData;
+use std::time::Duration;
 
-use super::handle::Handle;
+use bytes::Bytes;
+
+use super::handle::{Handle, micros};
 use super::value::{decode, encode};
-use super::wire::{Place, Read, Write};
+use super::wire::{Place, Read, Receipt, Write};
 use super::{Batteries, EncodesAs, Error, Kind, Value};
 
 /// A replicated queue: first in, first out. Each item goes to one caller of [`pop`](Queue::pop).
@@ -46,12 +49,47 @@ impl<T: Value> Queue<T> {
         self.0.take(Place::Index(0)).await?.map(decode).transpose()
     }
 
+    /// Like [`pop`](Queue::pop), and waits up to `timeout` for an item.
+    pub async fn pop_within(&self, timeout: Duration) -> Result<Option<T>, Error> {
+        let attempt = || async { if self.is_empty().await? { Ok(None) } else { self.pop().await } };
+        self.0.wait_for(timeout, attempt).await
+    }
+
+    /// Takes the oldest item for `lease`, and waits up to `timeout` for one. Unless it is
+    /// [acknowledged](Queue::acknowledge) in time, it returns to the front of the queue; so no item
+    /// is lost with its caller. Needs level 10.
+    pub async fn take(
+        &self,
+        lease: Duration,
+        timeout: Duration,
+    ) -> Result<Option<(T, Receipt)>, Error> {
+        let attempt = || async {
+            if self.is_empty().await? {
+                return Ok(None);
+            }
+            let lent: Option<(Receipt, Option<Bytes>)> =
+                self.0.write(Write::Lend(micros(lease))).await?;
+            let Some((receipt, mut item)) = lent else { return Ok(None) };
+            if item.is_none() {
+                item = self.0.read(Read::Lent(receipt)).await?; // too long for a session to remember
+            }
+            Ok(item.zip(Some(receipt)))
+        };
+        let taken = self.0.wait_for(timeout, attempt).await?;
+        taken.map(|(item, receipt)| Ok((decode(item)?, receipt))).transpose()
+    }
+
+    /// Removes a taken item for good. Returns `false` if its lease has ended before.
+    pub async fn acknowledge(&self, receipt: Receipt) -> Result<bool, Error> {
+        self.0.write(Write::Acknowledge(receipt)).await
+    }
+
     /// Returns the oldest item.
     pub async fn peek(&self) -> Result<Option<T>, Error> {
         self.0.item(Place::Index(0)).await?.map(decode).transpose()
     }
 
-    /// Returns the number of items.
+    /// Returns the number of items, without those that are taken.
     pub async fn len(&self) -> Result<u64, Error> {
         self.0.read(Read::Length).await
     }
@@ -61,7 +99,7 @@ impl<T: Value> Queue<T> {
         self.0.is_empty().await
     }
 
-    /// Removes all items.
+    /// Removes all items, also those that are taken.
     pub async fn clear(&self) -> Result<(), Error> {
         self.0.write(Write::Clear).await
     }

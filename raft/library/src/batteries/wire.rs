@@ -74,6 +74,10 @@ pub enum Write {
     /// The token, and the lease in microseconds.
     Renew(u64, u64),
     Release(u64),
+    /// Lends the first item of a queue for so many microseconds. From level 10 on, as is the next.
+    Lend(u64),
+    /// Removes a lent item for good.
+    Acknowledge(Receipt),
 }
 
 impl Write {
@@ -101,6 +105,22 @@ pub enum Read {
     Item(Place),
     ItemsFrom(u64),
     Holder,
+    Lent(Receipt),
+}
+
+/// Names an item that a queue has lent, and only for that one time.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct Receipt {
+    /// The log time at which the item returns to the queue.
+    pub(super) end: u64,
+    pub(super) revision: u64,
+}
+
+impl Receipt {
+    /// Returns bytes that are in the order of the ends.
+    pub(super) fn key(self) -> Bytes {
+        [self.end, self.revision].map(u64::to_be_bytes).concat().into()
+    }
 }
 
 /// What [`Write::Take`] found.

@@ -6,7 +6,9 @@ use bytes::Bytes;
 
 use super::blocks::Blocks;
 use crate::At;
-use crate::batteries::wire::{Kind, MAX_TAKEN, Pair, Place, Read, Refusal, Taken, Write, answer};
+use crate::batteries::wire::{
+    Kind, MAX_TAKEN, Pair, Place, Read, Receipt, Refusal, Taken, Write, answer,
+};
 
 const PAGE_ITEMS: usize = 1000;
 /// Size at which a page ends.
@@ -17,8 +19,8 @@ pub enum Object {
     Counter(i64),
     /// A map or a set.
     Table(Kind, Blocks<Pair>),
-    /// A list or a queue.
-    Sequence(Kind, Blocks<Bytes>),
+    /// A list or a queue, and the items that it has lent, by their receipts.
+    Sequence(Kind, Blocks<Bytes>, Blocks<Pair>),
     Lock(Option<Lease>),
 }
 
@@ -34,7 +36,9 @@ impl Object {
         match kind {
             Kind::Counter => Object::Counter(0),
             Kind::Map | Kind::Set => Object::Table(kind, Blocks::default()),
-            Kind::List | Kind::Queue => Object::Sequence(kind, Blocks::default()),
+            Kind::List | Kind::Queue => {
+                Object::Sequence(kind, Blocks::default(), Blocks::default())
+            }
             Kind::Lock => Object::Lock(None),
         }
     }
@@ -44,15 +48,35 @@ impl Object {
         match self {
             Object::Counter(number) => *number == 0,
             Object::Table(_, pairs) => pairs.len() == 0,
-            Object::Sequence(_, items) => items.len() == 0,
+            Object::Sequence(_, items, lent) => items.len() + lent.len() == 0,
             Object::Lock(lease) => lease.is_none_or(|lease| lease.end <= now),
+        }
+    }
+
+    /// Returns the log time at which its first lease ends.
+    pub fn due(&self) -> Option<u64> {
+        match self {
+            Object::Lock(lease) => lease.map(|lease| lease.end),
+            Object::Sequence(.., lent) => Some(u64::from_be_bytes(*lent.get(0)?.0.first_chunk()?)),
+            Object::Counter(_) | Object::Table(..) => None,
+        }
+    }
+
+    /// Ends its first lease. A lent item becomes the next of its queue.
+    pub fn end_lease(&mut self) {
+        match self {
+            Object::Lock(lease) => *lease = None,
+            Object::Sequence(_, items, lent) => {
+                lent.remove(0).into_iter().for_each(|(_, item)| items.insert(0, item))
+            }
+            Object::Counter(_) | Object::Table(..) => {}
         }
     }
 
     pub fn require(&self, expected: Kind) -> Result<(), Refusal> {
         let kind = match self {
             Object::Counter(_) => Kind::Counter,
-            Object::Table(kind, _) | Object::Sequence(kind, _) => *kind,
+            Object::Table(kind, _) | Object::Sequence(kind, ..) => *kind,
             Object::Lock(_) => Kind::Lock,
         };
         if kind == expected { Ok(()) } else { Err(Refusal::WrongKind(kind)) }
@@ -62,7 +86,7 @@ impl Object {
         match self {
             Object::Counter(number) => write_counter(number, write),
             Object::Table(_, pairs) => write_table(pairs, write),
-            Object::Sequence(_, items) => write_sequence(items, write),
+            Object::Sequence(_, items, lent) => write_lending(items, lent, at, write),
             Object::Lock(lease) => write_lock(lease, at, write),
         }
     }
@@ -76,13 +100,14 @@ impl Object {
             (Object::Table(_, pairs), Read::PairsAfter(key)) => {
                 answer(page(pairs.after(key), |(key, value)| key.len() + value.len()))
             }
-            (Object::Sequence(_, items), Read::Length) => answer(items.len()),
-            (Object::Sequence(_, items), Read::Item(place)) => {
+            (Object::Sequence(_, items, _), Read::Length) => answer(items.len()),
+            (Object::Sequence(_, items, _), Read::Item(place)) => {
                 answer(items.get(index_of(place, items)))
             }
-            (Object::Sequence(_, items), Read::ItemsFrom(index)) => {
+            (Object::Sequence(_, items, _), Read::ItemsFrom(index)) => {
                 answer(page(items.starting_at(index), Bytes::len))
             }
+            (Object::Sequence(.., lent), Read::Lent(receipt)) => answer(lent.value(&receipt.key())),
             (Object::Lock(lease), Read::Holder) => answer(lease.map(|lease| lease.token)),
             _ => return Err(Refusal::NotUnderstood),
         })
@@ -114,6 +139,28 @@ fn write_table(pairs: &mut Blocks<Pair>, write: Write) -> Result<Vec<u8>, Refusa
         }
         _ => return Err(Refusal::NotUnderstood),
     })
+}
+
+fn write_lending(
+    items: &mut Blocks<Bytes>,
+    lent: &mut Blocks<Pair>,
+    at: At,
+    write: Write,
+) -> Result<Vec<u8>, Refusal> {
+    match write {
+        Write::Lend(micros) => Ok(answer(items.remove(0).map(|item| {
+            let receipt =
+                Receipt { end: at.time.0.saturating_add(micros), revision: at.revision() };
+            lent.put(receipt.key(), Some(item.clone()));
+            (receipt, (item.len() <= MAX_TAKEN).then_some(item))
+        }))),
+        Write::Acknowledge(receipt) => Ok(answer(lent.put(receipt.key(), None).is_some())),
+        Write::Clear => {
+            lent.clear();
+            write_sequence(items, write)
+        }
+        _ => write_sequence(items, write),
+    }
 }
 
 fn write_sequence(items: &mut Blocks<Bytes>, write: Write) -> Result<Vec<u8>, Refusal> {

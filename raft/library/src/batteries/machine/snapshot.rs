@@ -27,6 +27,8 @@ enum Record {
     Collection(Bytes, Kind),
     Pair(Bytes, Bytes),
     Item(Bytes),
+    /// A receipt and its item, from level 10 on.
+    Lent(Bytes, Bytes),
 }
 
 impl Record {
@@ -36,7 +38,7 @@ impl Record {
             Record::Counter(name, _) | Record::Lock(name, ..) | Record::Collection(name, _) => {
                 name.len()
             }
-            Record::Pair(key, value) => key.len() + value.len(),
+            Record::Pair(key, value) | Record::Lent(key, value) => key.len() + value.len(),
             Record::Item(item) => item.len(),
         };
         RECORD_OVERHEAD + content
@@ -76,8 +78,13 @@ fn records(name: Bytes, object: &Object) -> Box<dyn Iterator<Item = Record> + Se
             let pairs = pairs.frozen().map(|(key, value)| Record::Pair(key, value));
             Box::new(once(Record::Collection(name, *kind)).chain(pairs))
         }
-        Object::Sequence(kind, items) => {
-            Box::new(once(Record::Collection(name, *kind)).chain(items.frozen().map(Record::Item)))
+        Object::Sequence(kind, items, lent) => {
+            let lent = lent.frozen().map(|(receipt, item)| Record::Lent(receipt, item));
+            Box::new(
+                once(Record::Collection(name, *kind))
+                    .chain(items.frozen().map(Record::Item))
+                    .chain(lent),
+            )
         }
     }
 }
@@ -97,8 +104,15 @@ pub fn restore(objects: &mut Objects, chunk: &[u8]) -> Option<()> {
                 pairs.put(key, Some(value));
             }
             Record::Item(item) => {
-                let Object::Sequence(_, items) = last(objects)? else { return None };
+                let Object::Sequence(_, items, _) = last(objects)? else { return None };
                 items.push(item);
+            }
+            Record::Lent(receipt, item) => {
+                let name = objects.by_name.last_mut()?.0.clone();
+                let mut object = objects.remove(&name)?;
+                let Object::Sequence(.., lent) = Arc::make_mut(&mut object) else { return None };
+                lent.put(receipt, Some(item));
+                objects.insert(name, object);
             }
         }
     }

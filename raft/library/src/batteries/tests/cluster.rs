@@ -176,6 +176,42 @@ async fn a_lease_ends_while_nobody_writes() -> Tested {
 }
 
 #[tokio::test]
+async fn calls_that_wait_write_nothing_and_outlast_the_leader() -> Tested {
+    let mut cluster = Cluster::of(3).await;
+    let leader = cluster.leader().await;
+    let [one, other] = [1, 2].map(|next| cluster.batteries((leader + next) % 3));
+    let (queue, lock) = (one.queue::<u8>("q"), one.lock("x"));
+    let token = other.lock("x").acquire(LONG).await?;
+    let last = cluster.node(leader).status().last;
+    assert_eq!(queue.pop_within(TIMEOUT).await?, None);
+    assert_eq!(cluster.node(leader).status().last, last);
+    let (first, second, next, released) =
+        tokio::join!(queue.pop_within(LONG), queue.pop_within(LONG), lock.acquire(LONG), async {
+            cluster.stop(leader).await;
+            other.queue::<u8>("q").push(&1).await?;
+            other.queue::<u8>("q").push(&2).await?;
+            other.lock("x").release(token).await
+        });
+    assert_eq!((first?, second?, released?), (Some(1), Some(2), true));
+    assert!(next? > token);
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_taken_item_returns_unless_it_is_acknowledged_in_time() -> Tested {
+    let cluster = Cluster::of(1).await;
+    let (queue, long) = (cluster.batteries(0).queue::<String>("q"), "x".repeat(5000));
+    queue.push(&long).await?;
+    assert_eq!(queue.take(LONG, LONG).await, Err(Error::NotUnderstood));
+    cluster.node(0).raise_level().await?;
+    let (_, late) = queue.take(TIMEOUT, LONG).await?.expect("an item");
+    let (item, receipt) = queue.take(LONG, LONG).await?.expect("it returns");
+    assert_eq!((item, queue.len().await?), (long, 0));
+    assert_eq!((queue.acknowledge(late).await?, queue.acknowledge(receipt).await?), (false, true));
+    Ok(())
+}
+
+#[tokio::test]
 async fn concurrent_updates_all_count() -> Tested {
     let cluster = Cluster::of(1).await;
     let map = cluster.batteries(0).map::<u8, u8>("map");

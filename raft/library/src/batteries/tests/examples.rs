@@ -1,5 +1,7 @@
 //! The examples of `docs/batteries.md`.
 
+use std::time::Duration;
+
 use super::Tested;
 use crate as raft;
 
@@ -43,9 +45,17 @@ async fn the_examples_run() -> Tested {
     assert_eq!(jobs.pop().await?.as_deref(), Some("resize"));
     assert_eq!(jobs.peek().await?.as_deref(), Some("upload"));
 
+    for node in &cluster.nodes {
+        node.raise_level().await.ok(); // only the leader can
+    }
+    let (lease, patience) = (Duration::from_secs(60), Duration::from_secs(5));
+    let (job, receipt) = jobs.take(lease, patience).await?.expect("one is left");
+    assert_eq!(job, "upload");
+    assert!(jobs.acknowledge(receipt).await?);
+    assert_eq!(jobs.pop_within(Duration::from_millis(10)).await?, None);
+
     let lock = batteries.lock("migration");
-    let lease = std::time::Duration::from_secs(60);
-    let token = lock.try_acquire(lease).await?.expect("the lock is free");
+    let token = lock.acquire(lease).await?; // waits until it is free
     assert_eq!(lock.try_acquire(lease).await?, None);
     assert!(lock.renew(token, lease).await?);
     assert!(lock.release(token).await?);
@@ -59,7 +69,7 @@ fn the_page_shows_these_examples_in_ten_lines_each() {
     let page = include_str!("../../../../../docs/batteries.md");
     let examples: Vec<_> =
         page.split("```").filter_map(|part| part.strip_prefix("rust\n")).collect();
-    assert_eq!(examples.len(), 6);
+    assert_eq!(examples.len(), 7);
     for example in examples {
         assert!(tested.contains(example) && example.lines().count() <= 10, "{example}");
     }

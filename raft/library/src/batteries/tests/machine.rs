@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 
 use super::encoding::{SNAPSHOT, log};
-use crate::batteries::wire::{self, Pair, Place, Read, Refusal, Taken, Write};
+use crate::batteries::wire::{self, Pair, Place, Read, Receipt, Refusal, Taken, Write};
 use crate::batteries::{Kind, MAX_NAME, MAX_VALUE, Objects, Value};
-use crate::{At, Chunks, LogIndex, LogTime, StateMachine};
+use crate::{At, Chunks, Level, LogIndex, LogTime, StateMachine};
 
 pub fn at(time: u64) -> At {
     At { index: LogIndex(time), place: 0, time: LogTime(time) }
@@ -142,6 +142,20 @@ fn a_lease_ends_on_time_however_many_end_with_it() {
     assert!(!write::<bool>(&mut objects, 22, LOCK, Write::Release(first)));
     (23..30).for_each(|time| objects.advance(at(time)));
     assert_eq!(objects.next_due(), None);
+}
+
+#[test]
+fn a_lent_item_keeps_its_lease_in_a_snapshot() {
+    let (mut objects, queue) = (Objects::default(), (Kind::Queue, "q"));
+    objects.raise_level(Level::TENTH);
+    write::<u64>(&mut objects, 1, queue, Write::Push("job".into(), None));
+    write::<Option<(Receipt, Option<Bytes>)>>(&mut objects, 2, queue, Write::Lend(10));
+    let mut objects = restored(&chunks(objects.snapshot()));
+    let lengths = [11, 12].map(|time| {
+        objects.advance(at(time));
+        read::<u64>(&objects, queue, Read::Length)
+    });
+    assert_eq!(lengths, [0, 1]);
 }
 
 #[test]
