@@ -48,7 +48,9 @@ const FILLING: [&str; 9] = [
     "for i = 1, 20000 do redis.call('hset', 'h', i, i) end",
     "for i = 1, 20000 do redis.call('sadd', 's', i) redis.call('sadd', 't', 2 * i) end",
     "for i = 1, 20000 do redis.call('zadd', 'z', i, i) end",
-    "for i = 1, 20000 do redis.call('rpush', 'l', i % 9) end",
+    "for i = 1, 20000 do redis.call('rpush', 'l', i % 9) redis.call('xadd', 'x', '*', 'f', i) end \
+        redis.pcall('xgroup', 'create', 'x', 'g', 0) \
+        redis.call('xreadgroup', 'group', 'g', 'a', 'count', 5000, 'streams', 'x', '>')",
     "redis.call('lpush', 'l', ('a'):rep(1e6)) redis.call('sadd', 's', ('a'):rep(1e6))",
     "for i = 1, 2000 do redis.call('set', ('a'):rep(200) .. i, i, 'ex', 9999) end",
     "for i = 1, 3 do redis.call('setrange', i, 3000000, 'x') end",
@@ -138,6 +140,8 @@ pub fn request(below: Below) -> Request {
             );
             script(&text, words)
         }
+        // Alone, it might wait for ever.
+        _ if rows::find(&words[0]).is_some_and(Row::may_wait) => Request::Transaction(vec![words]),
         _ => Request::One(words),
     }
 }

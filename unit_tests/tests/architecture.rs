@@ -148,6 +148,8 @@ fn the_store_has_floors_and_no_circle() {
         "users",
         "scripts",
         "capacity",
+        "subscriptions",
+        "events",
         "keyspace",
         "commands",
         "state_machine",

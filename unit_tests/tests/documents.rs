@@ -91,7 +91,8 @@ fn first_column(page: &str) -> BTreeSet<String> {
 fn every_command_is_described_and_every_one_described_exists() {
     let mut table =
         String::from("| commands | category | they | from level |\n|---|---|---|---:|\n");
-    for category in "string bitmap hash list set sortedset geo hyperloglog keyspace".split(' ') {
+    let categories = "string bitmap hash list set sortedset geo hyperloglog stream pubsub keyspace";
+    for category in categories.split(' ') {
         let mut rows = BTreeMap::<_, BTreeSet<_>>::new();
         for command in store::rows::all() {
             if command.categories().meets(Categories::named(category.as_bytes()).unwrap()) {

@@ -101,6 +101,29 @@ impl Cluster {
         result
     }
 
+    /// Like [`call`](Cluster::call), for a command that waits this long.
+    pub(crate) fn call_waiting<W: AsRef<[u8]>>(
+        &mut self,
+        words: &[W],
+        wait: Duration,
+    ) -> Result<Reply, ClusterError> {
+        let usual = self.timeout;
+        self.set_timeout(usual.saturating_add(wait));
+        let result = self.call(words);
+        self.set_timeout(usual);
+        result
+    }
+
+    pub(crate) fn next_message(&mut self) -> Result<Reply, ClusterError> {
+        let Some(mut client) = self.client.take() else {
+            return Err(ClusterError::Unreachable(Vec::new()));
+        };
+        match client.wait_for_ever().and_then(|_| client.receive()) {
+            Ok(message) => Ok(self.keep(client, message)),
+            Err(error) => Err(self.unknown(CallError::NotSent(error))),
+        }
+    }
+
     fn deliver<W: AsRef<[u8]>>(&mut self, words: &[W]) -> Result<Reply, ClusterError> {
         if let Some(refusal) = self.lost.refuse(words) {
             return Ok(refusal);

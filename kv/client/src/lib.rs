@@ -20,6 +20,9 @@ use std::time::Duration;
 
 use config::Unavailable;
 use servers::net::names;
+use store::arguments::{self, Arguments};
+use store::scope::Scope;
+use store::waits::Wait;
 use tls::Stream;
 
 /// Part of the error by which a node says that it is no member.
@@ -168,6 +171,13 @@ impl Client {
         set_timeout(self.stream.get_ref().socket(), timeout)
     }
 
+    /// Lets each later read take any time. Returns a handle by which another thread can end that.
+    #[doc(hidden)]
+    pub fn wait_for_ever(&self) -> io::Result<TcpStream> {
+        let socket = self.stream.get_ref().socket();
+        socket.set_read_timeout(None).and_then(|()| socket.try_clone())
+    }
+
     /// Sends one command and waits for its reply.
     pub fn call<W: AsRef<[u8]>>(&mut self, words: &[W]) -> Result<Reply, CallError> {
         self.check_open().map_err(CallError::NotSent)?;
@@ -298,6 +308,21 @@ impl Client {
 fn set_timeout(socket: &TcpStream, timeout: Duration) -> io::Result<()> {
     socket.set_read_timeout(Some(timeout))?;
     socket.set_write_timeout(Some(timeout))
+}
+
+/// Returns whether messages follow the reply to a command.
+#[doc(hidden)]
+pub fn subscribes<W: AsRef<[u8]>>(words: &[W]) -> bool {
+    let name = words.first().map(|name| name.as_ref().to_ascii_lowercase());
+    matches!(name.as_deref(), Some(b"subscribe" | b"psubscribe" | b"ssubscribe"))
+}
+
+/// Returns how long a command waits, if it does.
+#[doc(hidden)]
+pub fn wait_of<W: AsRef<[u8]>>(words: &[W]) -> Option<Duration> {
+    let request = arguments::encode(words.iter().map(AsRef::as_ref));
+    let wait = Wait::of(Scope::default(), Arguments::again(&request))?;
+    Some(wait.timeout.unwrap_or(Duration::MAX))
 }
 
 /// Encodes a command.

@@ -76,6 +76,10 @@ impl Numbered {
     /// is not a write.
     pub fn call<W: AsRef<[u8]>>(&mut self, words: &[W]) -> Result<Reply, ClusterError> {
         let request = arguments::encode(words.iter().map(AsRef::as_ref));
+        if let Some(wait) = crate::wait_of(words).filter(|_| self.cluster.holds() != Holds::Queue) {
+            // In a session it would not wait.
+            return self.cluster.call_waiting(words, wait);
+        }
         let resolved = rows::resolve(Arguments::again(&request), Level::NEWEST);
         let writes = resolved.is_ok_and(|(command, _)| command.is_write());
         if self.plain || !writes || self.cluster.holds() == Holds::Queue {
@@ -105,6 +109,15 @@ impl Numbered {
             }
         }
         written
+    }
+
+    /// Waits for the next message, after a subscription.
+    ///
+    /// # Errors
+    /// If the connection ends.
+    #[doc(hidden)]
+    pub fn next_message(&mut self) -> Result<Reply, ClusterError> {
+        self.cluster.next_message()
     }
 
     /// Ends the session, so that the cluster can forget it, unless the outcome of one of its

@@ -31,7 +31,7 @@ pub const HELP: &[&str] = &[
 const MOST_NAMES: usize = 1024;
 
 /// The groups of Redis's documentation, by category.
-const GROUPS: [(&str, &str); 12] = [
+const GROUPS: [(&str, &str); 14] = [
     ("keyspace", "generic"),
     ("string", "string"),
     ("bitmap", "bitmap"),
@@ -41,6 +41,8 @@ const GROUPS: [(&str, &str); 12] = [
     ("sortedset", "sorted-set"),
     ("geo", "geo"),
     ("hyperloglog", "hyperloglog"),
+    ("stream", "stream"),
+    ("pubsub", "pubsub"),
     ("scripting", "scripting"),
     ("transaction", "transactions"),
     ("connection", "connection"),
@@ -148,13 +150,13 @@ pub fn list(call: Call) {
 fn keys<'a>(call: &mut Call<'a>) -> Result<(&'static Row, Vec<&'a [u8]>), &'static str> {
     let count = call.arguments.len();
     let row = rows::take(&mut call.arguments).ok_or("ERR Invalid command specified")?;
-    if key_specs::of(row).is_empty() {
+    if key_specs::of(row).is_empty() || row.is_in("pubsub") {
         return Err("ERR The command has no key arguments");
     }
     if !takes(row.arity, count) {
         return Err("ERR Invalid number of arguments specified for command");
     }
-    let keys: Vec<&[u8]> = row.keys.places.named(call.arguments.clone()).collect();
+    let keys: Vec<&[u8]> = row.keys.named(call.arguments.clone()).collect();
     if keys.is_empty() && !row.categories.meets(SCRIPTING) {
         return Err("ERR Invalid arguments specified for command");
     }

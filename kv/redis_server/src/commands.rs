@@ -1,10 +1,13 @@
 //! The table of the commands that the server answers itself. `store::rows` has the others.
 
 use store::arguments::Arguments;
-use store::categories::{ADMIN, CONNECTION, Categories, DANGEROUS, FAST, NONE, TRANSACTION};
-use store::commands::takes;
+use store::categories::{
+    ADMIN, CONNECTION, Categories, DANGEROUS, FAST, NONE, PUBSUB, TRANSACTION,
+};
+use store::commands::{Keys, takes};
 use store::reply;
-use store::rows::{KeyUses, NO_KEYS, WATCHED};
+use store::rows::{KeyUses, NO_KEY, NO_KEYS, WATCHED, keys};
+use store::subscriptions::Audience::{self, Channel, Pattern, Shard};
 use store::users::Attempt;
 
 use crate::fetch::Fetch;
@@ -70,6 +73,8 @@ pub enum Kind {
     Container(&'static [Command]),
     /// The command belongs to a session, and the log determines its reply.
     Session(SessionCommand),
+    /// The command subscribes, or else unsubscribes. The hub replies.
+    Listen(Audience, bool),
     // `connection::routing` applies the effects of these on transactions as soon as it reads them.
     Select,
     Multi,
@@ -90,7 +95,7 @@ pub enum SessionCommand {
     Outcome,
 }
 
-use Kind::{Container, Mode, Others, Plain, Report, Session};
+use Kind::{Container, Listen, Mode, Others, Plain, Report, Session};
 
 /// The commands that the server answers itself.
 pub static COMMANDS: &[Command] = &[
@@ -119,6 +124,12 @@ pub static COMMANDS: &[Command] = &[
     command("unwatch", 1, TRANSACTION.and(FAST), Kind::Unwatch, ConnectionState::done),
     command("reset", 1, CONNECTION.and(FAST), Kind::Reset, ConnectionState::reset),
     command("quit", -1, CONNECTION.and(FAST), Kind::Quit, ConnectionState::quit),
+    command("subscribe", -2, PUBSUB, Listen(Channel, true), ConnectionState::done),
+    command("unsubscribe", -1, PUBSUB, Listen(Channel, false), ConnectionState::done),
+    command("psubscribe", -2, PUBSUB, Listen(Pattern, true), ConnectionState::done),
+    command("punsubscribe", -1, PUBSUB, Listen(Pattern, false), ConnectionState::done),
+    command("ssubscribe", -2, PUBSUB, Listen(Shard, true), ConnectionState::done),
+    command("sunsubscribe", -1, PUBSUB, Listen(Shard, false), ConnectionState::done),
     command("raft.status", 1, ADMIN, Kind::Fetch(Fetch::Files), own::status),
     command("raft.history", 1, ADMIN, Plain, own::history),
     command("raft.staleness", 2, CONNECTION.and(FAST), Mode, ConnectionState::staleness),
@@ -158,6 +169,7 @@ const CLIENT: &[Command] = &[
     command("client|info", 2, CONNECTION, Others, clients::info),
     command("client|list", -2, CONNECTION.and(ADMIN), Others, clients::list),
     command("client|kill", -3, CONNECTION.and(ADMIN), Others, clients::kill),
+    command("client|unblock", -3, CONNECTION.and(ADMIN), Others, clients::unblock),
     command("client|no-evict", 3, CONNECTION.and(ADMIN), Plain, clients::no_evict),
     command("client|reply", 3, CONNECTION, Plain, clients::set_replying),
     command("client|help", 2, CONNECTION, Plain, |_, call| reply::lines(call.out, clients::HELP)),
@@ -263,7 +275,11 @@ pub fn runnable() -> impl Iterator<Item = (&'static str, Categories)> {
 
 impl Command {
     pub fn keys(&self) -> KeyUses {
-        if matches!(self.kind, Kind::Watch) { WATCHED } else { NO_KEYS }
+        match self.kind {
+            Kind::Watch => WATCHED,
+            Listen(Shard, _) => keys(Keys::All, NO_KEY),
+            _ => NO_KEYS,
+        }
     }
 
     /// Returns whether everybody may send the command.
@@ -349,6 +365,11 @@ impl Command {
             Container(subcommands) => subcommands.iter().any(Command::is_order),
             _ => false,
         }
+    }
+
+    /// Returns whether a subscriber may send the command in RESP2.
+    pub fn is_for_subscribers(&self) -> bool {
+        self.name == "ping" || matches!(self.kind, Listen(..) | Kind::Reset | Kind::Quit)
     }
 
     /// Returns whether the command is executed even while a database that does not exist is

@@ -1,5 +1,6 @@
 //! One client's connection: collects a batch, has it executed, and sends all its replies together.
-//! Must never have two batches in flight, and never close because an outcome is unknown.
+//! Must never have two batches in flight, and never close because an outcome is unknown,
+//! unless the client waits or listens.
 
 mod admission;
 mod ahead;
@@ -10,6 +11,7 @@ mod rules;
 mod sharing;
 mod slow;
 mod transactions;
+mod waiting;
 
 use std::cell::Cell;
 use std::future::poll_fn;
@@ -138,6 +140,12 @@ impl<B: Backend> Connection<B> {
         loop {
             self.ahead.read(&mut self.requests);
             poll_fn(|cx| self.poll_collect(cx)).await?;
+            if self.state.client.inbox.bytes() > 0 {
+                Box::pin(self.send_messages()).await?;
+                if self.requests.is_empty() && !self.requests.is_full() && !self.ended {
+                    continue;
+                }
+            }
             if let Some((ask, arrived)) = self.requests.take_parked() {
                 let told = Box::pin(self.ask_for_users(ask, arrived)).await?;
                 self.requests.on_request(arrived, told);
@@ -147,8 +155,16 @@ impl<B: Backend> Connection<B> {
                 return Ok(());
             }
             self.show();
-            let outcome = match self.requests.batch(self.state.reads_stale) {
-                Some(batch) if self.surely_fits(&batch) => Some(self.submit(batch).await?),
+            let is_for_hub = self.requests.for_the_hub().is_some();
+            let batch = if is_for_hub { None } else { self.requests.batch(self.state.reads_stale) };
+            let outcome = match batch {
+                None if is_for_hub => Some(Box::pin(self.ask_hub()).await?),
+                Some(batch) if self.surely_fits(&batch) => {
+                    Some(match self.reads_beside_waiters(&batch) {
+                        true => Box::pin(self.read_behind_waiters(batch)).await?,
+                        false => self.submit(batch).await?,
+                    })
+                }
                 Some(batch) => match Box::pin(self.submit_if_it_fits(batch)).await? {
                     None => return self.close_with(NEEDS_LEVEL).await,
                     outcome => outcome,
@@ -167,6 +183,7 @@ impl<B: Backend> Connection<B> {
                 self.compose(outcome.as_ref(), &fetched);
             }
             self.requests.admission.reads_locally = self.state.reads_stale == Some(ANY_AGE);
+            self.requests.admission.only_listens = self.state.only_listens();
             self.requests.clear();
             let last = self.requests.is_empty() && self.requests.broken.is_some();
             if last {
@@ -273,8 +290,8 @@ impl<B: Backend> Connection<B> {
     }
 
     /// Reads until there is a request, then until the socket has no more bytes or the batch is
-    /// full. Leaves `requests` empty if the client closes the connection, or the server stops,
-    /// before a request arrives.
+    /// full. Leaves `requests` empty if the client closes the connection, the server stops or a
+    /// message comes before a request arrives.
     fn poll_collect(&mut self, cx: &mut Context) -> Poll<io::Result<()>> {
         self.prefetch();
         while !self.place.server.stopping.get() && !self.requests.is_full() && !self.ended {
@@ -283,7 +300,11 @@ impl<B: Backend> Connection<B> {
                     if self.requests.size() > LITTLE {
                         self.show();
                     }
-                    return Poll::Pending;
+                    let inbox = &self.state.client.inbox;
+                    if inbox.is_subscribed() {
+                        inbox.on_mail(cx.waker());
+                    }
+                    return if inbox.bytes() > 0 { Poll::Ready(Ok(())) } else { Poll::Pending };
                 }
                 Poll::Ready(count) if self.requests.is_empty() || count >= SHORT_READ => {}
                 Poll::Ready(_) | Poll::Pending => break,

@@ -1,6 +1,7 @@
 //! Information that some commands need and that the node must fetch first, which takes time.
 
 pub mod backup;
+pub mod errands;
 pub mod memory;
 pub mod orders;
 pub mod users;

@@ -7,7 +7,7 @@ use tokio::net::TcpStream;
 
 use crate::backend::Backend;
 use crate::connection::Connection;
-use crate::fetch::users;
+use crate::fetch::{errands, users};
 use crate::prefetch::Prefetching;
 use crate::server::roster::Client;
 use crate::server::{ACCEPT_PAUSE, RedisServer};
@@ -27,6 +27,7 @@ pub async fn serve<B: Backend>(
             () = asking.stopped() => {}
         }
     });
+    tokio::task::spawn_local(errands::drive_hub(Rc::clone(&server), Rc::clone(&backend)));
     loop {
         let accepted = tokio::select! {
             accepted = listeners.accept() => accepted,

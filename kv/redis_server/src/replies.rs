@@ -174,7 +174,9 @@ fn whole(bytes: &[u8]) -> Option<usize> {
             b'%' | b'&' => {
                 left = left.checked_add(usize::try_from(number()?).ok()?.checked_mul(2)?)?
             }
-            b'*' | b'~' => left = left.checked_add(usize::try_from(number()?).unwrap_or(0))?,
+            b'*' | b'~' | b'^' | b'>' => {
+                left = left.checked_add(usize::try_from(number()?).unwrap_or(0))?
+            }
             b'$' | b'=' => at += body_length(line),
             _ => {}
         }
@@ -204,7 +206,7 @@ fn translate(reply: &[u8], protocol: Protocol, out: &mut Vec<u8>) {
         paired = paired.saturating_sub(1);
         let (kind, text) = (rest[0], &rest[1..end - 2]);
         let body = if matches!(kind, b'$' | b'=') { body_length(&rest[..end]) } else { 0 };
-        let (item, after) = rest.split_at(rest.len().min(end + body));
+        let (item, mut after) = rest.split_at(rest.len().min(end + body));
         let count = || parse_decimal(text).unwrap_or(0).max(0) as usize;
         match (protocol, kind) {
             (Protocol::Resp3, b'$' | b'*') if text == b"-1" => protocol.put_null(out),
@@ -212,8 +214,19 @@ fn translate(reply: &[u8], protocol: Protocol, out: &mut Vec<u8>) {
                 reply::array(out, count());
                 paired = 2 * count();
             }
+            (Protocol::Resp3, b'^') => {
+                protocol.put_map(count(), out);
+                for _ in 0..count() {
+                    let pair = whole(after).and_then(|size| after.split_off(..size));
+                    translate(
+                        pair.and_then(|pair| pair.strip_prefix(b"*2\r\n")).unwrap_or_default(),
+                        protocol,
+                        out,
+                    );
+                }
+            }
             (Protocol::Resp2, b'%' | b'&') => protocol.put_map(count(), out),
-            (Protocol::Resp2, b'~') => reply::array(out, count()),
+            (Protocol::Resp2, b'~' | b'^' | b'>') => reply::array(out, count()),
             (Protocol::Resp2, b'#') => reply::boolean(out, text == b"t"),
             (Protocol::Resp2, b',' | b'(') => reply::bulk(out, text),
             (Protocol::Resp2, b'=') => {

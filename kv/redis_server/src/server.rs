@@ -4,6 +4,7 @@
 pub mod access;
 pub mod adjustable;
 mod denials;
+pub mod listeners;
 pub mod login;
 mod memory;
 pub mod process;
@@ -19,17 +20,20 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use config::limits::Limit;
+use hub::Hub;
 use messages::{Contact, NodeId};
 use servers::group::api::{Outcome, PeerStatus, Status, Trouble};
 use servers::net::socket::Socket;
 use states::{Micros, Time, WallTime};
 use store::capacity::Host;
+use store::events::Events;
 use tokio::net::TcpStream;
 use tokio::sync::Notify;
 use tokio::task::AbortHandle;
 
 use access::Guard;
 use adjustable::{Adjustable, LATENCY_THRESHOLD};
+use listeners::Listeners;
 use memory::Memory;
 use roster::Roster;
 use settings::{Member, Settings};
@@ -69,6 +73,8 @@ pub struct RedisServer {
     /// Size of the requests and replies that all connections hold, in bytes.
     held: Cell<usize>,
     pub(crate) memory: Memory,
+    /// `None` if the server does not get the events of its node's store.
+    pub(crate) listeners: Option<Listeners>,
     last_id: Cell<u64>,
     refused: Cell<u64>,
     pub(crate) strangers: Strangers,
@@ -101,6 +107,7 @@ impl RedisServer {
             unsent: Cell::new(0),
             held: Cell::new(0),
             memory: Memory::default(),
+            listeners: None,
             last_id: Cell::new(0),
             refused: Cell::new(0),
             strangers: Strangers::default(),
@@ -118,6 +125,27 @@ impl RedisServer {
     pub fn on_host(mut self, host: Host) -> RedisServer {
         self.memory.host = Some(host);
         self
+    }
+
+    /// Gives the server the events of its node's store, without which no client can wait or listen.
+    /// `patience` is the time-out of requests.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_events(mut self, events: Events, patience: Duration) -> RedisServer {
+        let (node, most) = (self.settings.node, self.memory.for_clients());
+        let hub = Hub::new(node, events.clone(), Micros::from(patience), most, rand::random());
+        self.listeners = Some(Listeners::new(hub, events));
+        self
+    }
+
+    /// Returns the number of clients that wait for an element.
+    pub(crate) fn blocked(&self) -> usize {
+        self.listeners.as_ref().map_or(0, |listeners| listeners.hub.borrow().sleeping())
+    }
+
+    /// Forgets a client's wait and its subscriptions.
+    pub(crate) fn leave_hub(&self, client: u64) {
+        self.listeners.iter().for_each(|listeners| listeners.tell(|hub| hub.leave(client)));
     }
 
     /// Returns the warning of a store that is nearly full.
@@ -312,6 +340,7 @@ impl Place {
 impl Drop for Place {
     fn drop(&mut self) {
         self.hold(0);
+        self.server.leave_hub(self.id);
         self.server.roster.remove(self.id);
         self.server.connected.set(self.server.connected.get() - 1);
     }

@@ -105,8 +105,19 @@ impl ConnectionState {
         }
     }
 
+    /// Returns whether the client could not tell a reply from a message.
+    pub fn only_listens(&self) -> bool {
+        self.protocol == Protocol::Resp2 && self.client.inbox.is_subscribed()
+    }
+
     pub fn ping(&mut self, mut call: Call) {
         match call.arguments.len() {
+            0 | 1 if self.only_listens() => {
+                reply::array(call.out, 2);
+                [b"pong", call.arguments.shift()]
+                    .into_iter()
+                    .for_each(|word| reply::bulk(call.out, word));
+            }
             0 => reply::status(call.out, "PONG"),
             1 => reply::bulk(call.out, call.arguments.shift()),
             _ => reply::wrong_arity(call.out, "ping"),
@@ -129,6 +140,7 @@ impl ConnectionState {
     /// write.
     pub fn reset(&mut self, call: Call) {
         self.login.log_out();
+        call.node.server.leave_hub(self.client.id);
         self.client.name.take();
         self.client.no_evict.set(false);
         let new = ConnectionState::new(Rc::clone(&self.client));

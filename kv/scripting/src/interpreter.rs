@@ -64,7 +64,7 @@ const HIDDEN: Library = &[
 const HOOK_PERIOD: u32 = 500;
 
 /// Bytes of garbage that are left alone, besides as many as are in use.
-const GARBAGE: usize = 128 << 10;
+const GARBAGE: usize = 512 << 10;
 
 /// Maximum size of the compiled programs, and of their sources, in bytes. Beyond it, all are
 /// compiled anew.

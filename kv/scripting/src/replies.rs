@@ -73,6 +73,14 @@ pub fn read(call: &Call, rest: &mut &[u8]) -> Outcome<Value> {
             }
             tag(if *kind == b'%' { "map" } else { "set" }, Value::Table(table))
         }
+        (b'^', true) => {
+            let table = call.new_table()?;
+            for _ in 0..number()? as usize {
+                *rest = rest.strip_prefix(b"*2\r\n").ok_or(UNREADABLE)?;
+                call.set(&table, read(call, rest)?, read(call, rest)?)?;
+            }
+            tag("map", Value::Table(table))
+        }
         (b'&', true) => {
             let table = call.new_table()?;
             for index in 1..=number()? as usize {
@@ -83,7 +91,7 @@ pub fn read(call: &Call, rest: &mut &[u8]) -> Outcome<Value> {
             }
             Ok(Value::Table(table))
         }
-        (b'*' | b'%' | b'~' | b'&', _) => {
+        (b'*' | b'%' | b'~' | b'&' | b'^', _) => {
             let table = call.new_table()?;
             for index in 1..=number()? as usize * if matches!(kind, b'%' | b'&') { 2 } else { 1 } {
                 table.raw_seti(index, read(call, rest)?)?;

@@ -5,6 +5,8 @@
 mod algebra;
 mod bitfield;
 mod bits;
+pub(crate) mod blocking;
+mod channels;
 pub(crate) mod databases;
 mod draws;
 mod elements;
@@ -25,6 +27,7 @@ mod serialized;
 mod sets;
 mod sort;
 mod sorted_sets;
+pub(crate) mod streams;
 mod strings;
 pub(crate) mod table;
 mod users;

@@ -7,7 +7,8 @@
 //! 1. `protocol`: requests, replies and errors as bytes;
 //! 2. `memory`: the hash table, the tree and the other structures that hold data;
 //! 3. `types`: what a key can hold, and the forms of each type in snapshots and in `DUMP`;
-//! 4. [`users`], `scripts` and `capacity`: the replicated state besides the keys;
+//! 4. [`users`], `scripts`, `capacity` and `subscriptions`: the replicated state besides the keys;
+//!    `events`: what the store tells its node;
 //! 5. `keyspace`: the [`Store`], and the ways to read and change its keys;
 //! 6. [`commands`]: a row and a handler for each command;
 //! 7. `state_machine`: entries, queries and snapshots.
@@ -15,11 +16,15 @@
 #[doc(hidden)]
 pub mod capacity;
 pub mod commands;
+#[doc(hidden)]
+pub mod events;
 mod keyspace;
 mod memory;
 mod protocol;
 mod scripts;
 mod state_machine;
+#[doc(hidden)]
+pub mod subscriptions;
 mod types;
 pub mod users;
 
@@ -29,9 +34,9 @@ pub use keyspace::store::{EXPIRED_AN_ENTRY, Store};
 pub use memory::table;
 pub use protocol::limits::{MAX_REPLY, MAX_VALUE};
 pub use protocol::{arguments, categories, glob, reply, scope};
-#[doc(hidden)]
-pub use state_machine::upkeep;
 pub use state_machine::{dump, transactions};
+#[doc(hidden)]
+pub use state_machine::{listening, upkeep, waits};
 
 /// The numbered databases.
 pub mod databases {
@@ -44,5 +49,7 @@ pub mod rows {
     pub use crate::commands::row::{Invalid, Row};
     pub use crate::commands::scripts::host::EMULATED;
     pub use crate::commands::table::{all, find, resolve, runnable};
-    pub use crate::protocol::key_uses::{KeyUses, NO_KEYS, READS, Use, WATCHED};
+    pub use crate::protocol::key_uses::{
+        Among, KeyUses, NO_KEY, NO_KEYS, READS, Use, WATCHED, keys,
+    };
 }

@@ -6,5 +6,7 @@ pub mod deadline;
 pub mod element;
 pub mod hasher;
 pub mod short;
+pub mod sorted;
+pub mod stream;
 pub mod table;
 pub mod thin;

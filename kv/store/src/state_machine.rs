@@ -1,11 +1,13 @@
 //! The store as a [`StateMachine`]: what it does with an entry, a query and a snapshot.
 
 pub mod dump;
+pub mod listening;
 mod prefetch;
 mod requests;
 mod snapshot;
 pub mod transactions;
 pub mod upkeep;
+pub mod waits;
 
 use machine::{Applied, Chunks, StateMachine, Unreadable};
 use messages::{Level, LogTime};
@@ -25,6 +27,7 @@ impl StateMachine for Store {
     fn apply(&mut self, at: Applied, command: &[u8], reply: &mut Vec<u8>) {
         self.now.time = at.time;
         self.revision = at.revision();
+        self.events.set_revision(self.revision);
         let Some((scope, request)) = self.decode(command, reply) else { return };
         self.scope = scope;
         self.draws = Draws::default();
@@ -72,6 +75,8 @@ impl StateMachine for Store {
 
     fn advance(&mut self, at: Applied) {
         self.now.time = at.time;
+        self.is_serving = true;
+        self.announce_gap();
         self.agree_on_hasher(at);
         self.remove_due(if self.is_metered() { 8 * EXPIRED_AN_ENTRY } else { EXPIRED_AN_ENTRY });
         self.evict_some();
@@ -100,7 +105,7 @@ impl StateMachine for Store {
     }
 
     fn fresh(&self) -> Store {
-        Store::mirrored(self.mirror.clone())
+        Store { events: self.events.clone(), ..Store::mirrored(self.mirror.clone()) }
     }
 
     fn snapshot(&mut self) -> Box<dyn Chunks> {
@@ -118,7 +123,10 @@ impl StateMachine for Store {
         let pairs = pairs.wrapping_add(self.users.digest());
         let all = hasher::fold(pairs.wrapping_add(self.removals.digest()), self.revision);
         let capacity = self.capacity_chunk().map_or(0, |chunk| hasher::hash_key(&chunk));
-        let all = all.wrapping_add(self.scripts.digest()).wrapping_add(capacity);
+        let all = all
+            .wrapping_add(self.scripts.digest())
+            .wrapping_add(capacity)
+            .wrapping_add(self.subscriptions.digest());
         match (self.now.ahead.unwrap_or(0), self.logged_ahead) {
             (0, 0) => all,
             (ahead, told) => hasher::fold(hasher::fold(all, ahead as u64), told as u64),
@@ -188,6 +196,8 @@ impl View<'_> {
             transactions::put_versions_in(view, keys, reply);
         } else if let Some(version) = mirror::known_version(&request) {
             mirror::answer(&self.store.users, version, reply);
+        } else if let Some(lines) = request.behind_name(waits::LOOK) {
+            waits::look(self, lines, reply);
         } else if query == databases::KEYSPACE {
             databases::put_keyspace(self.store, reply);
         } else if query == upkeep::GAUGE {

@@ -3,6 +3,8 @@
 
 pub mod collection;
 pub mod forms;
+pub mod listpack;
 pub mod rdb;
+pub mod stream;
 pub mod string;
 pub mod value;

@@ -14,6 +14,8 @@ pub mod rule;
 pub mod user;
 
 pub use all::{DEFAULT_NAME, Users};
+#[doc(hidden)]
+pub use checks::Refusal;
 pub use checks::{Attempt, Denial};
 
 pub use crate::protocol::user_id::UserId;

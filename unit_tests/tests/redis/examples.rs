@@ -19,6 +19,11 @@ const DATA: &str = "flushall
     zadd y 0 2 0 3
     geoadd g 1 1 a 2 2 b 3 3 c 4 4 counter 5 5 text
     pfadd p 1 2 3
+    xadd x 1 f 1
+    xadd x 2 f 2 g 3
+    xadd x 4 f 4
+    xgroup create x g 0
+    xreadgroup group g a count 2 streams x >
     script load return(redis.call('get',KEYS[1]))";
 
 /// Shows what a command has done to those keys.
@@ -31,12 +36,22 @@ const QUESTIONS: &str = "dbsize
     zrange z 0 -1 withscores
     zrange y 0 -1 withscores
     zcard near
+    xlen x
+    xpending x g
+    xinfo groups x
     pfcount p q";
 
 /// Commands that cannot be compared, besides `HELP`: random numbers in a script, facts about
 /// memory, and `SCRIPT DEBUG`, which Redis refuses in a pipeline.
-const DIFFERENT: [&str; 6] =
-    ["eval", "memory|usage", "object|freq", "object|idletime", "object|refcount", "script|debug"];
+const DIFFERENT: [&str; 7] = [
+    "eval",
+    "xinfo|stream",
+    "memory|usage",
+    "object|freq",
+    "object|idletime",
+    "object|refcount",
+    "script|debug",
+];
 
 #[test]
 #[ignore = "needs redis-server; .ci/run installs it and runs this"]

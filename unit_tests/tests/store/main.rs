@@ -3,6 +3,7 @@
 mod collections;
 mod commands;
 mod expiry;
+mod hubs;
 mod keyspace;
 mod limits;
 mod memory;
@@ -12,4 +13,5 @@ mod scripts;
 mod sessions;
 mod sessions_library;
 mod sessions_snapshot;
+mod streams;
 mod wall_clocks;

@@ -21,6 +21,7 @@ impl Redis {
         let folder = tempfile::tempdir().expect("a folder");
         let socket = folder.path().join("redis");
         let mut process = Command::new("redis-server")
+            .args(["--hz", "500"]) // or each time-out of a pop takes 100 ms
             .args(["--port", "0", "--save", "", "--appendonly", "no", "--unixsocket"])
             .arg(&socket)
             .current_dir(folder.path())

@@ -309,8 +309,8 @@ fn run(
     let local = tokio::task::LocalSet::new();
     local.block_on(&runtime, async {
         let listener = TcpListener::from_std(listener).expect("a listener");
-        let server = Rc::new(RedisServer::new(settings));
         let mut store = Store::new();
+        let server = Rc::new(RedisServer::new(settings).with_events(store.events(), PATIENCE));
         store.raise_level(level);
         let fake = Rc::new(Fake {
             store: RefCell::new(store),

@@ -1,6 +1,6 @@
 //! The flags of a command, which follow from its row.
 
-use store::categories::{ADMIN, FAST, READ, SCRIPTING, WRITE};
+use store::categories::{ADMIN, BLOCKING, FAST, PUBSUB, READ, SCRIPTING, WRITE};
 use store::commands::takes;
 
 use super::key_specs::KeySpec;
@@ -13,14 +13,17 @@ pub fn of(row: &Row, specs: &[KeySpec]) -> impl Iterator<Item = &'static str> {
     let runs_script = is(SCRIPTING) && !specs.is_empty();
     let keeps_script = is(SCRIPTING) && row.grows && !is(WRITE);
     // Clients send `PING` to learn whether the data is there.
-    let needs_no_data =
-        (!row.is_stored && row.name != "ping") || is(ADMIN) || row.name.ends_with("|help");
+    let needs_no_data = (!row.is_stored && row.name != "ping")
+        || is(ADMIN.and(PUBSUB))
+        || row.name.ends_with("|help");
     let flags = [
         ("write", is(WRITE)),
         ("readonly", is(READ) || (runs_script && !row.is_write)),
         ("denyoom", is(WRITE) && row.grows),
         ("admin", is(ADMIN) && row.name != "role"),
+        ("pubsub", is(PUBSUB)),
         ("noscript", !row.is_for_scripts),
+        ("blocking", is(BLOCKING)),
         ("loading", needs_no_data),
         ("stale", needs_no_data || runs_script || keeps_script),
         ("fast", is(FAST)),

@@ -2,7 +2,7 @@
 
 use store::commands::Keys;
 use store::reply;
-use store::rows::{KeyUses, READS, Use};
+use store::rows::{Among, KeyUses, READS, Use};
 
 use super::rows::Row;
 
@@ -15,17 +15,19 @@ pub struct KeySpec {
 /// Where keys are. The command's name is word 0.
 #[derive(Clone, Copy)]
 enum Place {
-    /// Every `step`th word from `first` to `last`, which may be [`END`].
+    /// Every `step`th word from `first` to `last`, which counts from the end if it is negative.
     Range { first: i64, last: i64, step: i64 },
     /// Behind this word, which is their number.
     Counted(i64),
     /// Behind an option, which is searched from this word on.
     Behind(&'static str, i64),
+    /// The first half of the words behind `STREAMS`, which is searched from this word on.
+    Streams(i64),
     /// Only the server can tell.
     Unknown,
 }
 
-use Place::{Behind, Counted, Range, Unknown};
+use Place::{Behind, Counted, Range, Streams, Unknown};
 
 const END: i64 = -1;
 
@@ -47,7 +49,11 @@ fn places(keys: Keys, at: i64) -> Vec<Place> {
 
 pub fn of(row: &Row) -> Vec<KeySpec> {
     let KeyUses { places: keys, first: of_first, others: of_others, .. } = row.keys;
-    let mut places = places(keys, row.name.split('|').count() as i64);
+    let mut places = match row.keys.among {
+        Among::All => places(keys, row.name.split('|').count() as i64),
+        Among::AllButLast => vec![Range { first: 1, last: END - 1, step: 1 }],
+        Among::Streams => vec![Streams(i64::from(-row.arity) - 3)],
+    };
     if let [Range { first, last, step }] = places[..]
         && first != last
         && of_first != of_others
@@ -87,19 +93,17 @@ impl KeySpec {
         reply::bulk(out, b"begin_search");
         match self.place {
             Range { first: at, .. } | Counted(at) => put_search("index", &[("index", at)], out),
-            Behind(option, from) => {
-                begin_search("keyword", 2, out);
-                for word in ["keyword", option, "startfrom"] {
-                    reply::bulk(out, word.as_bytes());
-                }
-                reply::integer(out, from);
-            }
+            Behind(option, from) => put_keyword(option, from, out),
+            Streams(from) => put_keyword("STREAMS", from, out),
             Unknown => put_search("unknown", &[], out),
         }
         reply::bulk(out, b"find_keys");
         let range = |last, step| [("lastkey", last), ("keystep", step), ("limit", 0)];
         match self.place {
-            Range { last: END, step, .. } => put_search("range", &range(END, step), out),
+            Range { last: last @ ..0, step, .. } => put_search("range", &range(last, step), out),
+            Streams(_) => {
+                put_search("range", &[("lastkey", END), ("keystep", 1), ("limit", 2)], out)
+            }
             Range { first, last, step } => put_search("range", &range(last - first, step), out),
             Behind(..) => put_search("range", &range(0, 1), out),
             Counted(_) => {
@@ -108,6 +112,12 @@ impl KeySpec {
             Unknown => put_search("unknown", &[], out),
         }
     }
+}
+
+fn put_keyword(option: &str, from: i64, out: &mut Vec<u8>) {
+    begin_search("keyword", 2, out);
+    ["keyword", option, "startfrom"].iter().for_each(|word| reply::bulk(out, word.as_bytes()));
+    reply::integer(out, from);
 }
 
 fn begin_search(kind: &str, fields: usize, out: &mut Vec<u8>) {

@@ -2,7 +2,7 @@
 
 use store::categories::{self, Categories};
 use store::reply;
-use store::users::Denial;
+use store::users::Refusal;
 
 use crate::commands;
 use crate::handlers::acl::{put_all, quoting, too_many_arguments};
@@ -33,11 +33,12 @@ pub fn dryrun(state: &ConnectionState, call: Call) {
     if store::rows::find(name).is_none() && commands::find(name).is_none() {
         return reply::error_bytes(out, &quoting("ERR Command", name, " not found"));
     }
-    let lacking = match slot.attempts(&request).try_for_each(|attempt| users.check(user, attempt)) {
+    let lacking = match slot.attempts(&request).try_for_each(|attempt| users.admit(user, attempt)) {
         Ok(()) if matches!(slot, Slot::Invalid) => return refuse(&request, out),
         Ok(()) => return reply::ok(out),
-        Err(Denial::Command(name)) => quoting("run the", name.as_bytes(), " command"),
-        Err(Denial::Key(key)) => quoting("access the", key, " key"),
+        Err(Refusal::Command(name)) => quoting("run the", name.as_bytes(), " command"),
+        Err(Refusal::Key(key)) => quoting("access the", key, " key"),
+        Err(Refusal::Channel(channel)) => quoting("access the", channel, " channel"),
         Err(denial) => return denial.put(out),
     };
     reply::bulk(out, &[b"This user has no permissions to ", &lacking[..]].concat());

@@ -7,7 +7,7 @@ use messages::Level;
 use states::Time;
 use store::arguments::Arguments;
 use store::rows as stored;
-use store::users::Denial;
+use store::users::Refusal;
 
 use super::transactions::Transactions;
 use super::{routing, rules};
@@ -36,6 +36,17 @@ pub struct Admission {
     pub login: Rc<Login>,
     /// Whether reads are answered from this node's state, however old it is.
     pub reads_locally: bool,
+    /// Whether the client has subscriptions in RESP2.
+    pub only_listens: bool,
+}
+
+fn refusal_for_subscribers(slot: Slot) -> Option<Vec<u8>> {
+    let name = slot
+        .name()
+        .filter(|_| !matches!(slot, Slot::Own(command) if command.is_for_subscribers()))?;
+    let allowed =
+        "only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are allowed in this context";
+    Some(format!("-ERR Can't execute '{name}': {allowed}\r\n").into())
 }
 
 impl Admission {
@@ -49,7 +60,7 @@ impl Admission {
     ) -> Option<&'static stored::Row> {
         let (command, _) = stored::resolve(Arguments::again(request), Level::NEWEST).ok()?;
         let is_usual = transactions.passes_on(command)
-            && !command.changes_users()
+            && !(command.changes_users() || command.may_wait() || self.only_listens)
             && self.login.is_unrestricted();
         is_usual.then_some(command)
     }
@@ -85,6 +96,11 @@ impl Admission {
                 denial.put(&mut error);
                 Err(error)
             }
+            _ if self.only_listens
+                && let Some(error) = refusal_for_subscribers(slot) =>
+            {
+                Err(error)
+            }
             _ if slot.changes_users() => rules::for_the_log(slot, request).map(Some),
             _ => Ok(None),
         };
@@ -96,7 +112,7 @@ impl Admission {
                 bytes.splice(begin.., hashed);
             }
             Err(mut error) => {
-                let is_stranger = checked == Err(Denial::Stranger);
+                let is_stranger = checked == Err(Refusal::Stranger);
                 routing::deny(transactions, slot, request, is_stranger, &mut error);
                 bytes.splice(begin.., error);
                 let ends = is_stranger && !login.is_anonymous();
@@ -122,7 +138,9 @@ impl Admission {
                 Kind::Fetch(Fetch::Order | Fetch::Level) => {
                     guard.is_mirrored.then_some(Ask::BeforeOrder)
                 }
-                Kind::Fetch(Fetch::Snapshot) | Kind::Others => in_doubt.then_some(Ask::UnlessAlone),
+                Kind::Fetch(Fetch::Snapshot) | Kind::Others | Kind::Listen(..) => {
+                    in_doubt.then_some(Ask::UnlessAlone)
+                }
                 _ => None,
             },
             _ if slot.changes_users() && login.is_anonymous() => Some(Ask::Always),

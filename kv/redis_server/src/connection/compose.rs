@@ -6,6 +6,7 @@ use store::{reply, scope};
 use super::transactions::NO_DATABASE;
 use super::{Connection, slow};
 use crate::backend::Backend;
+use crate::commands::Kind;
 use crate::execute;
 use crate::fetch::Fetched;
 use crate::replies::{self, Asked, Replies};
@@ -33,6 +34,12 @@ impl<B: Backend> Connection<B> {
                     if let Some(reply) = replies.next(asked, &mut self.out) {
                         replies::put(reply, self.state.protocol, &mut self.out);
                     }
+                }
+                Slot::Own(command) if matches!(command.kind, Kind::Listen(..)) => {
+                    let asked = Asked { name: command.name, writes: true };
+                    replies
+                        .next(asked, &mut self.out)
+                        .inspect(|it| replies::put(it, self.state.protocol, &mut self.out));
                 }
                 Slot::Own(command) => {
                     execute::run(command, &mut self.state, &node, request, &mut self.out);

@@ -10,6 +10,7 @@ use states::{Micros, Time};
 use store::BATCH_IS_SPENT;
 use store::arguments::{self, Arguments};
 use store::scope::Scope;
+use store::waits::Wait;
 
 use super::admission::{Admission, Told};
 use super::sharing::{Holds, Kind};
@@ -86,7 +87,7 @@ impl Pipeline {
             holds: Holds::Nothing,
             full: false,
             broken: None,
-            admission: Admission { login, reads_locally: false },
+            admission: Admission { login, reads_locally: false, only_listens: false },
             parked: None,
             transactions: Transactions::new(max_request, level),
         }
@@ -180,8 +181,17 @@ impl Pipeline {
         let end = self.bytes.len();
         let transaction = self.transactions.last().filter(|_| matches!(slot, Slot::Exec));
         let executed = executed + transaction.map_or(0, Transaction::size);
-        let kind = Kind::of(slot, transaction);
+        let scope = self.transactions.scope_of(slot);
+        let is_alone = match slot {
+            Slot::Own(command) => matches!(command.kind, commands::Kind::Listen(..)),
+            Slot::Store(command) if command.may_wait() => {
+                Wait::of(Scope::default(), Arguments::again(&self.bytes[begin..])).is_some()
+            }
+            _ => false,
+        };
+        let kind = if is_alone { Some(Kind::Alone) } else { Kind::of(slot, transaction) };
         let ends_batch = match slot {
+            _ if is_alone => true,
             Slot::Own(command) => command.ends_batch(),
             Slot::Exec => transaction.is_some_and(|transaction| transaction.ends_batch),
             Slot::Watch => true, // `EXEC` must name the versions, so they must arrive first
@@ -189,7 +199,6 @@ impl Pipeline {
             Slot::Store(_) | Slot::Once(_) => slot.changes_users(),
             Slot::Select | Slot::Invalid | Slot::Said(_) => false,
         };
-        let scope = self.transactions.scope_of(slot);
         let part = Part::of(slot, &self.bytes[begin..], scope);
         let part = part.map_or((0, false), |part| (part.size(), part.is_command));
         self.held.push(Held { slot, scope, part, end, executed, kind, at, ends_batch });
@@ -200,9 +209,10 @@ impl Pipeline {
     #[inline]
     fn take_in(&mut self) {
         let held = &self.held[self.batch];
-        let too_large = held.size() > MAX_BYTES && self.batch > 0;
+        let begins_next =
+            (held.size() > MAX_BYTES || held.kind == Some(Kind::Alone)) && self.batch > 0;
         let holds = held.kind.map_or(Some(self.holds), |kind| self.holds.with(kind));
-        match holds.filter(|_| !too_large) {
+        match holds.filter(|_| !begins_next) {
             Some(holds) => {
                 self.holds = holds;
                 self.batch += 1;
@@ -220,6 +230,12 @@ impl Pipeline {
             begin = held.end;
             (held.slot, request)
         })
+    }
+
+    /// Returns the batch's only request with its scope, if that is for the hub.
+    pub fn for_the_hub(&self) -> Option<(Slot, Scope, Arguments<'_>)> {
+        let held = self.held.first().filter(|held| held.kind == Some(Kind::Alone))?;
+        Some((held.slot, held.scope.unwrap_or_default(), Arguments::again(&self.bytes[..held.end])))
     }
 
     /// Returns whether the batch's outcome is all that its replies need.

@@ -13,6 +13,7 @@ const NESTED: &[u8] = b"-ERR MULTI calls can not be nested\r\n";
 const WATCH_INSIDE: &[u8] = b"-ERR WATCH inside MULTI is not allowed\r\n";
 const ONCE_INSIDE: &[u8] =
     b"-ERR RAFT.DO, RAFT.SESSION and RAFT.OUTCOME are not allowed inside MULTI\r\n";
+const LISTEN_INSIDE: &[u8] = b"-ERR Command not allowed inside a transaction\r\n";
 const DISCARD_ALONE: &[u8] = b"-ERR DISCARD without MULTI\r\n";
 const ABORTED_BY_ARITY: &[u8] = b"-EXECABORT Transaction discarded because of: \
     wrong number of arguments for 'exec' command\r\n";
@@ -40,6 +41,10 @@ pub fn route(transactions: &mut Transactions, slot: Slot, request: &[u8]) -> Slo
             transactions.queue(request, Slot::Invalid);
             return Slot::Said(ONCE_INSIDE);
         }
+        Kind::Listen(..) if is_open && !is_invalid => {
+            transactions.queue(request, Slot::Invalid);
+            return Slot::Said(LISTEN_INSIDE);
+        }
         Kind::Select => {
             let number = databases::number(arguments.shift()).ok().filter(|_| !is_invalid);
             return transactions.select(request, slot, number);
@@ -61,7 +66,7 @@ pub fn route(transactions: &mut Transactions, slot: Slot, request: &[u8]) -> Slo
             transactions.forget();
             (transactions.scope, transactions.elsewhere) = (Scope::default(), false);
         }
-        Kind::Quit => {}
+        Kind::Quit | Kind::Listen(..) => {}
         Kind::Plain
         | Kind::Fetch(_)
         | Kind::Mode

@@ -14,14 +14,11 @@ const MOST_WORDS: usize = 1024;
 
 /// Commands of Redis 7.0 that rules may name even without a row, as rules that were written for
 /// Redis do.
-const ABSENT: &str = "acl|load asking bgrewriteaof bgsave blmove blmpop blpop brpop brpoplpush bzmpop \
-    bzpopmax bzpopmin client|caching client|getredir client|pause client|tracking \
-    client|trackinginfo client|unblock client|unpause cluster config|rewrite debug failover \
-    lastsave lolwut memory|doctor memory|malloc-stats memory|purge memory|stats migrate module \
-    monitor pfdebug pfselftest psubscribe psync publish pubsub punsubscribe replconf replicaof \
-    restore-asking save shutdown slaveof spublish ssubscribe subscribe sunsubscribe sync \
-    unsubscribe wait xack xadd xautoclaim xclaim xdel xgroup xinfo xlen xpending xrange xread \
-    xreadgroup xrevrange xsetid xtrim";
+const ABSENT: &str = "acl|load asking bgrewriteaof bgsave client|caching client|getredir \
+    client|pause client|tracking client|trackinginfo client|unpause cluster config|rewrite debug \
+    failover lastsave lolwut memory|doctor memory|malloc-stats memory|purge memory|stats migrate \
+    module monitor pfdebug pfselftest psync replconf replicaof restore-asking save shutdown slaveof \
+    sync wait";
 
 /// Returns a request that changes users with its passwords hashed. The error is the reply.
 pub fn for_the_log(slot: Slot, request: &[u8]) -> Result<Vec<u8>, Vec<u8>> {

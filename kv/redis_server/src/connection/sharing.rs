@@ -17,6 +17,8 @@ pub enum Kind {
     Close,
     /// A request that only reads.
     Read,
+    /// A request for the hub. Earlier replies must leave before it, and later requests wait for it.
+    Alone,
 }
 
 impl Kind {
@@ -54,6 +56,7 @@ impl Holds {
     /// batch.
     pub fn with(self, next: Kind) -> Option<Holds> {
         match (self, next) {
+            (Holds::Nothing, Kind::Alone) => Some(Holds::Nothing),
             (Holds::Nothing | Holds::Reads, Kind::Read) => Some(Holds::Reads),
             (Holds::Nothing | Holds::Reads | Holds::Plain, Kind::Plain)
             | (Holds::Plain, Kind::Read) => Some(Holds::Plain),
@@ -63,7 +66,7 @@ impl Holds {
             (Holds::Once | Holds::OnceThenReads, Kind::Read) => Some(Holds::OnceThenReads),
             (Holds::Reads | Holds::Plain | Holds::OnceThenReads, Kind::Once)
             | (Holds::Once | Holds::OnceThenReads, Kind::Plain)
-            | (_, Kind::Close) => None,
+            | (_, Kind::Close | Kind::Alone) => None,
         }
     }
 }

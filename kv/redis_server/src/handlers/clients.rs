@@ -17,6 +17,7 @@ pub const HELP: &[&str] = &[
     "LIST [TYPE <type> | ID <id> ...]: the connections of this node.",
     "KILL <host:port>: closes one of them.",
     "KILL <filter> <value> ...: closes all that match ID, ADDR, LADDR, USER, TYPE and SKIPME.",
+    "UNBLOCK <id> [TIMEOUT | ERROR]: ends the wait of one of them.",
     "REPLY ON | OFF | SKIP: sends all replies, none, or all but the next.",
     "NO-EVICT ON | OFF: it is the last to be closed when the buffers of all clients are full.",
     "SETINFO LIB-NAME | LIB-VER <value>: does nothing.",
@@ -59,8 +60,8 @@ fn listed(server: &RedisServer, mut arguments: Arguments) -> Result<Vec<Rc<Clien
     let mut clients = server.roster.all();
     match (arguments.next().map(<[u8]>::to_ascii_lowercase).as_deref(), arguments.len()) {
         (None, _) => {}
-        (Some(b"type"), 1) if is_normal(arguments.shift())? => {}
-        (Some(b"type"), 1) => clients.clear(),
+        (Some(b"type"), 1) => clients
+            .retain(of_type(arguments.shift()).map(|is| move |client: &Rc<Client>| is(client))?),
         (Some(b"id"), 1..) => {
             let ids: Option<BTreeSet<i64>> = arguments.map(parse_decimal).collect();
             let ids = ids.ok_or("ERR Invalid client ID")?;
@@ -71,13 +72,32 @@ fn listed(server: &RedisServer, mut arguments: Arguments) -> Result<Vec<Rc<Clien
     Ok(clients)
 }
 
-/// Parses a type of client. Other nodes are no clients, so all are normal.
-fn is_normal(kind: &[u8]) -> Result<bool, String> {
+/// Parses a type of client. Other nodes are no clients.
+fn of_type(kind: &[u8]) -> Result<fn(&Client) -> bool, String> {
     match &kind.to_ascii_lowercase()[..] {
-        b"normal" => Ok(true),
-        b"master" | b"replica" | b"slave" | b"pubsub" => Ok(false),
+        b"normal" => Ok(|client| !client.inbox.is_subscribed()),
+        b"pubsub" => Ok(|client| client.inbox.is_subscribed()),
+        b"master" | b"replica" | b"slave" => Ok(|_| false),
         _ => Err(format!("ERR Unknown client type {}", quoted(kind))),
     }
+}
+
+pub fn unblock(_: &mut ConnectionState, mut call: Call) {
+    let id = parse_decimal(call.arguments.shift());
+    let with_error = match (
+        call.arguments.next().map(<[u8]>::to_ascii_lowercase).as_deref(),
+        call.arguments.len(),
+    ) {
+        (None | Some(b"timeout"), 0) => false,
+        (Some(b"error"), 0) => true,
+        _ => return reply::error(call.out, "ERR CLIENT UNBLOCK reason should be TIMEOUT or ERROR"),
+    };
+    let Some(id) = id else { return reply::error(call.out, reply::NOT_AN_INTEGER) };
+    let listeners = call.node.server.listeners.as_ref();
+    reply::boolean(
+        call.out,
+        listeners.is_some_and(|it| it.tell(|hub| hub.unblock(id as u64, with_error))),
+    );
 }
 
 /// The connections that `CLIENT KILL` closes.
@@ -87,7 +107,7 @@ struct Filter<'a> {
     address: Option<&'a [u8]>,
     local_address: Option<&'a [u8]>,
     user: Option<&'a [u8]>,
-    is_of_other_type: bool,
+    is_of_type: Option<fn(&Client) -> bool>,
     includes_caller: bool,
 }
 
@@ -110,7 +130,7 @@ impl<'a> Filter<'a> {
                     return Err(format!("ERR No such user {}", quoted(value)));
                 }
                 b"user" => filter.user = Some(value),
-                b"type" => filter.is_of_other_type = !is_normal(value)?,
+                b"type" => filter.is_of_type = Some(of_type(value)?),
                 b"skipme" if value.eq_ignore_ascii_case(b"yes") => filter.includes_caller = false,
                 b"skipme" if value.eq_ignore_ascii_case(b"no") => filter.includes_caller = true,
                 _ => return Err(SYNTAX_ERROR.into()),
@@ -120,7 +140,7 @@ impl<'a> Filter<'a> {
     }
 
     fn matches(&self, client: &Client, caller: &Client) -> bool {
-        !self.is_of_other_type
+        self.is_of_type.is_none_or(|is_of_type| is_of_type(client))
             && (self.includes_caller || client.id != caller.id)
             && self.id.is_none_or(|id| id == client.id)
             && self.address.is_none_or(|address| address == client.address.as_bytes())

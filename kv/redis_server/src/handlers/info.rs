@@ -74,7 +74,7 @@ fn server(node: &Node, _: &Status, text: &mut String) -> std::fmt::Result {
 
 fn clients(node: &Node, _: &Status, text: &mut String) -> std::fmt::Result {
     write!(text, "connected_clients:{}\r\n", node.server.connected())?;
-    write!(text, "blocked_clients:0\r\n")?;
+    write!(text, "blocked_clients:{}\r\n", node.server.blocked())?;
     write!(text, "maxclients:{}\r\n", node.server.settings.max_clients)
 }
 

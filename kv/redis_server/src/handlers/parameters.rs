@@ -24,7 +24,7 @@ pub(crate) const HELP: &[&str] = &[
 ];
 
 /// Parameters whose values never change.
-const FIXED: [(&str, &str); 11] = [
+const FIXED: [(&str, &str); 13] = [
     // Every write is on the disks of a majority before it is answered.
     ("appendfsync", "always"),
     ("appendonly", "yes"),
@@ -36,6 +36,8 @@ const FIXED: [(&str, &str); 11] = [
     ("replica-read-only", "no"),
     ("slave-read-only", "no"),
     ("save", ""),
+    ("stream-node-max-bytes", "4096"),
+    ("stream-node-max-entries", "100"),
     // `notice_vanished` of the program sets it.
     ("tcp-keepalive", "300"),
     ("timeout", "0"),

@@ -116,6 +116,7 @@ fn clients(page: &mut Page, server: &RedisServer) {
     page.gauge("raft_clients", "Open connections of clients.").is(server.connected());
     page.gauge("raft_clients_limit", "The limit of raft_clients.").is(server.settings.max_clients);
     page.gauge("raft_clients_waiting", "Clients that wait for the cluster.").is(server.waiting());
+    page.gauge("raft_clients_blocked", "Clients that wait for an element.").is(server.blocked());
     page.counter("raft_client_received_bytes_total", "Bytes from clients.")
         .is(statistics.received_bytes);
     page.counter("raft_client_sent_bytes_total", "Bytes to clients.").is(statistics.sent_bytes);

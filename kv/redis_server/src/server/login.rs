@@ -8,7 +8,7 @@ use std::rc::Rc;
 
 use states::Time;
 use store::users::rule::PasswordHash;
-use store::users::{Attempt, DEFAULT_NAME, Denial, UserId};
+use store::users::{Attempt, DEFAULT_NAME, Refusal, UserId};
 
 use super::access::{self, Ask, Guard};
 
@@ -111,7 +111,7 @@ impl Login {
     }
 
     /// Checks what a request attempts, by what this node knows.
-    pub fn check<'a, A>(&self, attempts: impl FnOnce() -> A) -> Result<(), Denial<'a>>
+    pub fn check<'a, A>(&self, attempts: impl FnOnce() -> A) -> Result<(), Refusal<'a>>
     where
         A: Iterator<Item = Attempt<'a>>,
     {
@@ -120,15 +120,16 @@ impl Login {
             return Ok(());
         }
         let users = self.guard.mirror.users();
-        attempts().try_for_each(|each| users.check(user.ok_or(Denial::Stranger)?, each))
+        attempts().try_for_each(|each| users.admit(user.ok_or(Refusal::Stranger)?, each))
     }
 
     /// Records a refusal for `ACL LOG`.
-    pub fn note(&self, denial: Denial, in_transaction: bool, now: Time) {
+    pub fn note(&self, denial: Refusal, in_transaction: bool, now: Time) {
         let (reason, object) = match denial {
-            Denial::Stranger => return,
-            Denial::Command(name) => ("command", name.as_bytes()),
-            Denial::Key(key) => ("key", key),
+            Refusal::Stranger => return,
+            Refusal::Command(name) => ("command", name.as_bytes()),
+            Refusal::Key(key) => ("key", key),
+            Refusal::Channel(channel) => ("channel", channel),
         };
         let context = if in_transaction { "multi" } else { "toplevel" };
         let fields =

@@ -6,6 +6,7 @@ use std::net::SocketAddr;
 use std::os::fd::{AsRawFd, RawFd};
 use std::rc::Rc;
 
+use hub::Inbox;
 use states::Time;
 use store::users::DEFAULT_NAME;
 use tokio::net::TcpStream;
@@ -38,6 +39,7 @@ impl Roster {
 pub struct Client {
     pub id: u64,
     pub login: Rc<Login>,
+    pub inbox: Rc<Inbox>,
     pub address: String,
     pub local_address: String,
     descriptor: RawFd,
@@ -80,6 +82,7 @@ impl Client {
         Client {
             id,
             login: Rc::new(Login::new(Rc::clone(guard), peer)),
+            inbox: Rc::new(Inbox::new(id)),
             address: text(peer),
             local_address: text(stream.local_addr().ok()),
             descriptor: stream.as_raw_fd(),
@@ -104,15 +107,22 @@ impl Client {
         let holding = self.holding.get();
         let Holding { database, queued, unparsed_bytes, request_bytes, reply_bytes, .. } = holding;
         let [age, idle] = [self.opened, self.active.get()].map(|then| (now - then).0 / 1_000_000);
-        let flags =
-            [('x', queued.is_some()), ('r', holding.reads_stale), ('e', self.no_evict.get())];
+        let flags = [
+            ('P', self.inbox.is_subscribed()),
+            ('x', queued.is_some()),
+            ('b', self.inbox.is_asleep()),
+            ('r', holding.reads_stale),
+            ('e', self.no_evict.get()),
+        ];
         let flags: String = flags.iter().filter_map(|(flag, on)| on.then_some(flag)).collect();
         let flags = if flags.is_empty() { "N" } else { &flags };
         let (queued, queued_bytes) = queued.map_or((-1, 0), |(count, size)| (count as i64, size));
+        let ([channels, patterns, shards], reply_bytes) =
+            (self.inbox.subscriptions(), reply_bytes + self.inbox.bytes());
         format!(
             "id={id} addr={address} laddr={local_address} fd={descriptor} name={name} age={age} \
-             idle={idle} flags={flags} db={database} sub=0 psub=0 ssub=0 multi={queued} \
-             qbuf={unparsed_bytes} qbuf-free=0 argv-mem={request_bytes} multi-mem={queued_bytes} \
+             idle={idle} flags={flags} db={database} sub={channels} psub={patterns} ssub={shards} \
+             multi={queued} qbuf={unparsed_bytes} qbuf-free=0 argv-mem={request_bytes} multi-mem={queued_bytes} \
              obl=0 oll={blocks} omem={reply_bytes} tot-mem={total} events={events} cmd={command} \
              user={user} redir=-1 resp={version}\n",
             name = self.name.borrow(),

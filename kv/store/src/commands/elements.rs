@@ -164,25 +164,32 @@ impl Pop {
     }
 }
 
-/// `LMPOP` and `ZMPOP`.
-pub fn pop_from_first(store: &mut Store, call: &mut Call, kind: Kind, shape: Shape) -> Result {
-    let keys = at_least(1, call.shift(), NO_NUMKEYS)?;
-    let keys: Vec<&[u8]> = call.arguments.by_ref().take(keys).collect();
-    let (end, mut count) = (end(call.shift(), kind)?, 1);
-    if let Some(mut rest) = call.arguments.behind_name(b"COUNT").filter(|rest| rest.len() > 0) {
+/// Parses the arguments of `LMPOP` and `ZMPOP`: keys, an end, and a count.
+pub fn keys_and_end(mut rest: Arguments, kind: Kind) -> Result<(Arguments, End, usize)> {
+    let count = at_least(1, rest.shift(), NO_NUMKEYS)?;
+    let keys = rest.first(count);
+    let (end, mut count) = (end(rest.nth(count).unwrap_or_default(), kind)?, 1);
+    if let Some(behind) = rest.behind_name(b"COUNT").filter(|behind| behind.len() > 0) {
+        rest = behind;
         count = at_least(1, rest.shift(), "ERR count should be greater than 0")?;
-        call.arguments = rest;
     }
-    if call.arguments.len() > 0 {
-        return Err(SYNTAX_ERROR.into());
-    }
-    match keys.into_iter().find(|key| store.contains(key)) {
-        Some(key) => {
-            reply::array(call.reply, 2);
-            reply::bulk(call.reply, key);
-            Pop { kind, end, count, shape }.apply(store, key, call.reply)?;
-        }
-        None => reply::null_array(call.reply),
-    }
-    Ok(())
+    if rest.len() > 0 { Err(SYNTAX_ERROR.into()) } else { Ok((keys, end, count)) }
+}
+
+/// Returns the first of some keys that a pop does not pass over.
+pub fn first_filled<'a>(store: &Store, mut keys: Arguments<'a>, kind: Kind) -> Option<&'a [u8]> {
+    keys.find(|key| store.collection(key, kind).map_or(!store.has_slept, |all| !all.is_empty()))
+}
+
+/// `LMPOP` and `ZMPOP`.
+pub fn pop_from_first(store: &mut Store, call: &mut Call, kind: Kind) -> Result {
+    let (keys, end, count) = keys_and_end(call.arguments.clone(), kind)?;
+    let Some(key) = first_filled(store, keys, kind) else {
+        reply::null_array(call.reply);
+        return Ok(());
+    };
+    reply::array(call.reply, 2);
+    reply::bulk(call.reply, key);
+    let shape = if kind == Kind::List { Shape::Members } else { Shape::NestedScores };
+    Pop { kind, end, count, shape }.apply(store, key, call.reply)
 }

@@ -33,7 +33,7 @@ pub const ROWS: &[Row] = &[
     row("rpop", -2, NINTH, &[LIST, FAST], key(TAKES), PerArgument, "l")
         .writes(|store, call| pop(store, call, Back)),
     row("lmpop", -4, NINTH, &[LIST], keys(Counted, TAKES), PerArgument, "2 m l left")
-        .writes(|store, call| elements::pop_from_first(store, call, List, Shape::Members)),
+        .writes(|store, call| elements::pop_from_first(store, call, List)),
     row("lmove", 5, NINTH, &[LIST], unlike(Two, TAKES, INSERTS), PerArgument, "l m left right")
         .grows(lmove),
     row("rpoplpush", 3, NINTH, &[LIST], unlike(Two, TAKES, INSERTS), PerArgument, "l l")
@@ -114,12 +114,20 @@ fn outermost(list: &Collection, end: End) -> Option<&[u8]> {
 fn lmove(store: &mut Store, call: &mut Call) -> Result {
     let (source, target) = (call.shift(), call.shift());
     let mut end = |usual| call.arguments.next().map_or(Ok(usual), |word| elements::end(word, List));
-    let (from, to) = (end(Back)?, end(Front)?);
+    move_one(store, (source, end(Back)?), (target, end(Front)?), call.reply)
+}
+
+pub fn move_one(
+    store: &mut Store,
+    (source, from): (&[u8], End),
+    (target, to): (&[u8], End),
+    reply: &mut Vec<u8>,
+) -> Result {
     // The push comes first: it may fail, and a list that is rotated must keep its time to live.
     if let Some(member) = outermost(store.collection(source, List)?, from).map(<[u8]>::to_vec) {
         push_all(store, target, to, [&member[..]])?;
     }
-    pop_one(store, source, from, call.reply)
+    pop_one(store, source, from, reply)
 }
 
 /// Iterates over the places of a member among the first `most` elements from an end.

@@ -9,17 +9,18 @@ use crate::keyspace::view::View;
 use crate::keyspace::work::OF_UNIT;
 use crate::protocol::arguments::Arguments;
 use crate::protocol::categories::{
-    ADMIN, Categories, GEO, NONE, READ, SCRIPTING, SORTED_SET, WRITE,
+    ADMIN, BLOCKING, Categories, GEO, NONE, PUBSUB, READ, SCRIPTING, SORTED_SET, WRITE,
 };
 use crate::protocol::error::Result;
 use crate::protocol::key_uses::{KeyUses, NO_KEYS};
 use crate::protocol::limits::MAX_REPLY;
 use crate::protocol::reply;
-use crate::users::checks::Attempt;
+use crate::users::checks::{Attempt, Refusal};
 
 /// The level of the commands that every version has.
 pub const FIRST: Level = Level::FIRST;
 pub const NINTH: Level = Level::NINTH;
+pub const TENTH: Level = Level::TENTH;
 
 /// A command, or a subcommand. The function `row` begins one.
 #[derive(Clone, Copy, Debug)]
@@ -98,7 +99,7 @@ impl Bill<'_> {
 
     /// Iterates over the lengths of the keys' strings.
     pub fn lengths(&self) -> impl Iterator<Item = usize> {
-        let keys = self.row.keys.places.named(self.arguments.clone());
+        let keys = self.row.keys.named(self.arguments.clone());
         keys.map(|key| self.view.get(key).map_or(0, <[u8]>::len))
     }
 }
@@ -164,7 +165,7 @@ pub fn takes(arity: i32, count: usize) -> bool {
 /// Adds the categories that follow from those that a row states.
 pub fn completed(stated: Categories, name: &str, is_write: bool) -> Categories {
     let access = match is_write {
-        _ if stated.meets(ADMIN.and(SCRIPTING)) || name.ends_with("|help") => NONE,
+        _ if stated.meets(ADMIN.and(SCRIPTING).and(PUBSUB)) || name.ends_with("|help") => NONE,
         true => WRITE,
         false => READ,
     };
@@ -179,6 +180,11 @@ impl Row {
     /// Returns whether the command enters the log.
     pub fn is_write(&self) -> bool {
         matches!(self.handler, Handler::Write(_))
+    }
+
+    /// Returns whether a client may wait with the command, for which its server sees.
+    pub fn may_wait(&self) -> bool {
+        self.stated.meets(BLOCKING)
     }
 
     /// Returns whether the command changes users.
@@ -204,7 +210,8 @@ impl Row {
     /// Returns what a request with these arguments after the name needs the right to.
     pub fn attempt<'a>(&self, arguments: Arguments<'a>) -> Attempt<'a> {
         let (categories, writes) = (self.categories(), self.is_write());
-        Attempt { name: self.name, categories, keys: self.keys.places, writes, arguments }
+        let (keys, arguments) = (self.keys.places, self.keys.within(arguments));
+        Attempt { name: self.name, categories, keys, writes, arguments }
     }
 
     /// Returns the words of an example. `below` draws a number below its argument.
@@ -375,7 +382,7 @@ impl<'a> Call<'a> {
             return Ok(());
         }
         let attempt = self.row.attempt(self.arguments.clone());
-        store.users.check(scope.user, attempt).map_err(|denial| denial.error())
+        store.users.admit(scope.user, attempt).map_err(Refusal::error)
     }
 }
 

@@ -39,7 +39,7 @@ fn dump(view: View, call: &mut Call) -> Result {
     view.check_reply(value.size(), FEWER_ELEMENTS)?;
     view.spend(work::of(value));
     let mut payload = Vec::new();
-    value.dump(&mut payload);
+    value.dump(view.now, &mut payload);
     reply::bulk(call.reply, &rdb::sealed(payload));
     Ok(())
 }
@@ -56,7 +56,8 @@ fn restore(store: &mut Store, call: &mut Call) -> Result {
         _ => RequestedTtl::For(form, time),
     };
     let room = store.room();
-    let value = Value::of_dump(key, rdb::checked(payload).ok_or(rdb::DAMAGED)?, room)
+    let value = Value::of_dump(key, rdb::checked(payload).ok_or(rdb::DAMAGED)?, room, store.now)
+        .filter(|value| store.is_metered() || !matches!(value, Value::Stream(_)))
         .ok_or("ERR Bad data format")?;
     store.view().spend(work::of(value.as_type()));
     store.check_room(value.as_type().memory())?;

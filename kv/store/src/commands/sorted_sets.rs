@@ -34,7 +34,7 @@ pub const ROWS: &[Row] = &[
     row("zpopmax", -2, NINTH, &[SORTED_SET, FAST], key(TAKES), PerArgument, "z")
         .writes(|store, call| pop(store, call, Back)),
     row("zmpop", -4, NINTH, &[SORTED_SET], keys(Counted, TAKES), PerArgument, "2 y z min")
-        .writes(|store, call| pop_from_first(store, call, SortedSet, Shape::NestedScores)),
+        .writes(|store, call| pop_from_first(store, call, SortedSet)),
     row("zcard", 2, NINTH, &[SORTED_SET, FAST], key(INSPECTS), PerArgument, "z")
         .reads(|view, call| elements::length(view, call, SortedSet)),
     row("zscore", 3, NINTH, &[SORTED_SET, FAST], key(READS), PerArgument, "z N")

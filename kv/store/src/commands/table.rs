@@ -5,8 +5,9 @@ use messages::Level;
 
 use crate::commands::row::{self, Invalid, Row};
 use crate::commands::{
-    bitfield, bits, databases, expiry, floats, geo, hashes, hyperloglog, keys, lcs, lists, ranges,
-    scan, scripts, serialized, sets, sort, sorted_sets, strings, users,
+    bitfield, bits, blocking, channels, databases, expiry, floats, geo, hashes, hyperloglog, keys,
+    lcs, lists, ranges, scan, scripts, serialized, sets, sort, sorted_sets, streams, strings,
+    users,
 };
 use crate::protocol::arguments::Arguments;
 use crate::protocol::scope::Scope;
@@ -36,6 +37,13 @@ const TABLES: &[&[Row]] = &[
     geo::ROWS,
     geo::search::ROWS,
     hyperloglog::ROWS,
+    streams::ROWS,
+    streams::groups::ROWS,
+    streams::info::ROWS,
+    streams::pending::ROWS,
+    streams::reading::ROWS,
+    blocking::ROWS,
+    channels::ROWS,
 ];
 
 /// Slots of the lookup: a power of two, well above the number of commands.
@@ -101,7 +109,7 @@ pub fn keys_of(query: &[u8]) -> Option<impl Iterator<Item = &[u8]>> {
     Scope::take(&mut request);
     let named = find(request.clone().shift())?;
     let (row, arguments) = resolve(request, Level::NEWEST).unwrap_or((named, Arguments::none()));
-    row.keys.places.of(arguments)
+    row.keys.places.of(row.keys.within(arguments))
 }
 
 /// All commands.

@@ -7,6 +7,7 @@ use machine::Applied;
 use messages::Level;
 
 use crate::capacity::{Capacity, Limits};
+use crate::events::{Event, Events};
 use crate::keyspace::database::{Database, FEW};
 use crate::keyspace::journal::{Before, Journal};
 use crate::keyspace::meter::Meter;
@@ -18,6 +19,7 @@ use crate::memory::hasher::{self, Hasher};
 use crate::protocol::glob;
 use crate::protocol::scope::Scope;
 use crate::scripts::Scripts;
+use crate::subscriptions::Subscriptions;
 use crate::users::all::Users;
 use crate::users::mirror::Mirror;
 
@@ -69,6 +71,12 @@ pub struct Store {
     pub(crate) deadlines_set: usize,
     pub(crate) journal: Journal,
     pub(crate) reads: Reads,
+    pub(crate) subscriptions: Subscriptions,
+    pub(crate) events: Events,
+    /// Whether an entry has come. A store that is only being restored tells no events.
+    pub(crate) is_serving: bool,
+    /// Whether the command that is being applied is for a client that has waited with it.
+    pub(crate) has_slept: bool,
 }
 
 impl Store {
@@ -82,8 +90,42 @@ impl Store {
         Store { mirror, ..Store::new() }
     }
 
+    /// Returns a handle to the events of this store and of those that replace it. From then on they
+    /// must be taken.
+    #[doc(hidden)]
+    pub fn events(&self) -> Events {
+        self.events.read()
+    }
+
+    /// Tells the node that a key is changed, if it has a waiter for that.
+    #[inline]
+    pub(crate) fn announce(&self, key: &[u8]) {
+        if self.events.has_waiters() && self.is_serving {
+            self.events.tell_changed(self.scope.database, key);
+        }
+    }
+
+    fn announce_all(&self) {
+        if self.events.has_waiters() {
+            self.events.tell(Event::AllChanged);
+        }
+    }
+
+    /// Tells the node of a gap if this store has replaced another.
+    #[inline]
+    pub(crate) fn announce_gap(&self) {
+        if self.events.revision() != self.revision {
+            self.events.set_revision(self.revision);
+            self.events.tell(Event::Gap);
+            self.events.tell(Event::Epochs(self.subscriptions.epochs()));
+        }
+    }
+
     pub(crate) fn set_users(&mut self, users: Users) {
         let old = std::mem::replace(&mut self.users, Arc::new(users));
+        if self.is_serving && self.events.has_subscribers() {
+            self.events.tell(Event::Users(Arc::clone(&self.users)));
+        }
         if self.record(Before::Users(old)).is_some() {
             self.mirror.publish(Arc::clone(&self.users));
         }
@@ -191,6 +233,7 @@ impl Store {
             expires = pair.deadline().is_some();
         });
         self.deadlines_set += usize::from(expires);
+        self.announce(key);
     }
 
     /// Sets the string of `key`. If the deadline has already passed, the key is removed at once,
@@ -221,6 +264,7 @@ impl Store {
             return None;
         };
         self.removals.note(&pair);
+        self.announce(key);
         (!pair.is_due(self.now)).then_some(pair)
     }
 
@@ -268,6 +312,7 @@ impl Store {
 
     /// Removes all keys of the selected database.
     pub(crate) fn clear(&mut self) {
+        self.announce_all();
         let old = std::mem::take(self.database());
         let is_large = self.is_metered() && old.pairs.len() > FEW;
         self.database().swapped = if is_large { self.revision } else { old.swapped };
@@ -289,6 +334,7 @@ impl Store {
         });
         self.in_database(one, |store| store.record(Before::Swap(other, swapped)));
         self.databases.swap(one.into(), other.into());
+        self.announce_all();
     }
 }
 

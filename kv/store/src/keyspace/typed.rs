@@ -1,7 +1,7 @@
 //! Access to a key's value as a certain type. An absent key is an empty collection, and a
 //! collection that becomes empty is removed.
 
-use std::sync::OnceLock;
+use std::sync::{Arc, OnceLock};
 
 use crate::keyspace::database::Database;
 use crate::keyspace::pair::Pair;
@@ -10,6 +10,7 @@ use crate::keyspace::view::View;
 use crate::keyspace::work::OF_UNIT;
 use crate::memory::collection::Collection;
 use crate::memory::element::Kind;
+use crate::memory::stream::Stream;
 use crate::protocol::error::Result;
 use crate::types::forms::Type;
 use crate::types::value::Value;
@@ -21,6 +22,9 @@ pub const OF_ELEMENT: usize = 40;
 
 /// Each change of a small collection copies its key, and pays a step for this many bytes of that.
 pub const OF_LONG_KEY: usize = 32;
+
+/// The work of finding a block of a stream, and reading or copying it.
+pub const OF_STREAM: usize = 8;
 
 fn empty(kind: Kind) -> &'static Collection {
     static HASH: OnceLock<Collection> = OnceLock::new();
@@ -43,6 +47,14 @@ impl<'a> View<'a> {
 
     pub fn collection(self, key: &[u8], kind: Kind) -> Result<&'a Collection> {
         self.any_of(key, &[kind])
+    }
+
+    pub fn stream(self, key: &[u8]) -> Result<Option<&'a Stream>> {
+        match self.pair(key).map(Pair::held) {
+            Some(Some(Value::Stream(stream))) => Ok(Some(stream)),
+            Some(_) => Err(WRONG_TYPE.into()),
+            None => Ok(None),
+        }
     }
 
     pub fn any_of(self, key: &[u8], kinds: &[Kind]) -> Result<&'a Collection> {
@@ -104,9 +116,31 @@ impl Store {
             self.remove(key);
         } else if count > 0 {
             pair.version = revision;
+            self.announce(key);
         }
         self.view().charge(removed * OF_UNIT);
         Ok((count, is_empty || count > 0))
+    }
+
+    /// Changes a stream, which is made if the key holds none.
+    pub(crate) fn edit_stream<T: Default>(
+        &mut self,
+        key: &[u8],
+        change: impl FnOnce(&mut Stream) -> T,
+    ) -> T {
+        let (mut result, mut removed) = (T::default(), 0);
+        self.change(key, |pair| {
+            if !matches!(pair.held(), Some(Value::Stream(_))) {
+                *pair = Pair::holding(Value::Stream(Arc::new(Stream::new(key))), None);
+            }
+            if let Some(Value::Stream(stream)) = pair.held_mut() {
+                let before = stream.map.len();
+                result = change(Arc::make_mut(stream));
+                removed = before.saturating_sub(stream.map.len());
+            }
+        });
+        self.view().spend(OF_STREAM + 4 * removed);
+        result
     }
 
     /// Refuses to build a collection of these elements if there is no room or no time for it.

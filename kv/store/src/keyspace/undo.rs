@@ -28,6 +28,9 @@ impl Store {
         self.journal.is_open = false;
         let mut records = std::mem::take(&mut self.journal.records);
         let is_refused = self.meter().has_refused();
+        if is_refused {
+            self.events.recall(self.revision);
+        }
         while let Some((database, before)) = records.pop() {
             match before {
                 _ if is_refused => self.in_database(database, |store| store.put_back(before)),

@@ -6,7 +6,7 @@ mod large;
 mod leaf;
 mod packed;
 pub mod prefetch;
-mod tree;
+pub mod tree;
 
 use std::ops::Range;
 use std::sync::Arc;

@@ -40,6 +40,11 @@ impl Clock {
         if self.ahead.is_some() { Scale::Wall } else { Scale::Log }
     }
 
+    /// Milliseconds by which the wall clocks are ahead of the log time.
+    pub fn lead(self) -> i64 {
+        self.ahead.unwrap_or(0).div_euclid(1000)
+    }
+
     /// The time on this scale, in whole milliseconds since the UNIX epoch.
     pub fn millis(self, scale: Scale) -> i64 {
         let time = i64::try_from(self.time.0).unwrap_or(i64::MAX);
@@ -73,7 +78,7 @@ impl Moment {
     /// The wall clocks' time at this moment, in milliseconds since the UNIX epoch.
     pub fn on_wall(self, clock: Clock) -> i64 {
         match self.scale {
-            Scale::Log => self.millis.saturating_add(clock.ahead.unwrap_or(0).div_euclid(1000)),
+            Scale::Log => self.millis.saturating_add(clock.lead()),
             Scale::Wall => self.millis,
         }
     }

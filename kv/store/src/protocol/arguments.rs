@@ -60,6 +60,13 @@ impl<'a> Arguments<'a> {
         Arguments { left: self.left.saturating_sub(skipped), rest }
     }
 
+    /// Returns the next arguments alone.
+    pub(crate) fn first(&self, count: usize) -> Arguments<'a> {
+        let mut after = self.clone();
+        let left = after.by_ref().take(count).count();
+        Arguments { left, rest: &self.rest[..self.rest.len() - after.rest.len()] }
+    }
+
     /// Size of the remaining arguments, in bytes.
     pub fn length(&self) -> usize {
         self.rest.len()

@@ -27,11 +27,28 @@ pub const REPLACES: Use = &["OW", "update"];
 /// Makes the key, but overwrites none.
 pub const CREATES: Use = &["OW", "insert"];
 
+/// Is the name of a shard's channel, which Redis places like a key.
+pub const NO_KEY: Use = &["not_key"];
+
+/// The arguments among which the [places](KeyUses::places) of keys count. [`Keys`] is released,
+/// and can get no further variant.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Among {
+    /// All after the name.
+    All,
+    /// All but the last, which is a time-out.
+    AllButLast,
+    /// The first half of those behind `STREAMS`.
+    Streams,
+}
+
 /// The keys of a command, and what it may do with them.
 #[derive(Clone, Copy, Debug)]
 pub struct KeyUses {
     /// The arguments that are keys.
     pub places: Keys,
+    /// The arguments among which they count.
+    pub among: Among,
     /// The use of the first key.
     pub first: Use,
     /// The use of all further keys.
@@ -59,10 +76,42 @@ pub const fn keys(places: Keys, used: Use) -> KeyUses {
 
 /// The first key is used in one way, and the others in another.
 pub const fn unlike(places: Keys, first: Use, others: Use) -> KeyUses {
-    KeyUses { places, first, others, by_options: None }
+    KeyUses { places, among: Among::All, first, others, by_options: None }
 }
 
 /// The first argument is the only key, and options decide its use.
 pub const fn key_by(options: fn(Arguments) -> Use) -> KeyUses {
     KeyUses { by_options: Some(options), ..key(&["RW", "access", "update", "variable_flags"]) }
+}
+
+/// All of some arguments are keys that are used alike.
+pub const fn all_of(among: Among, used: Use) -> KeyUses {
+    KeyUses { among, ..keys(Keys::All, used) }
+}
+
+impl KeyUses {
+    /// Returns those of the arguments after the name among which the places count.
+    #[inline]
+    pub fn within<'a>(&self, mut arguments: Arguments<'a>) -> Arguments<'a> {
+        match self.among {
+            Among::All => arguments,
+            Among::AllButLast => arguments.first(arguments.len().saturating_sub(1)),
+            Among::Streams => {
+                while let Some(option) = arguments.next() {
+                    match &option.to_ascii_uppercase()[..] {
+                        b"STREAMS" => break,
+                        b"BLOCK" | b"COUNT" => _ = arguments.next(),
+                        b"GROUP" => _ = arguments.nth(1),
+                        _ => {}
+                    }
+                }
+                arguments.first(arguments.len() / 2)
+            }
+        }
+    }
+
+    /// Returns the keys among the arguments after the name.
+    pub fn named<'a>(&self, arguments: Arguments<'a>) -> impl Iterator<Item = &'a [u8]> + use<'a> {
+        self.places.named(self.within(arguments))
+    }
 }

@@ -1,7 +1,7 @@
 //! Replies, with the error messages of Redis. Each function appends one reply or one part of it.
 //!
 //! Replies are replicated state, so they do not depend on a client's protocol. They are RESP3,
-//! except that nil has the two forms of RESP2, and for [`pairs`]. So a server can make both
+//! except that nil has the two forms of RESP2, and for [`pairs`] and `keyed`. So a server can make both
 //! protocols of them.
 
 use crate::protocol::arguments::Arguments;
@@ -98,6 +98,17 @@ pub(crate) fn whole_double(reply: &mut Vec<u8>, number: i64) {
 /// RESP2. The caller appends two strings or numbers for each.
 pub fn pairs(reply: &mut Vec<u8>, pairs: usize) {
     header(reply, b'&', pairs as i64);
+}
+
+/// Appends the header of an array of arrays of two, which is a map in RESP3.
+pub(crate) fn keyed(reply: &mut Vec<u8>, pairs: usize) {
+    header(reply, b'^', pairs as i64);
+}
+
+/// Appends the header of a message to a subscriber, which is an array in RESP2.
+#[doc(hidden)]
+pub fn push(reply: &mut Vec<u8>, length: usize) {
+    header(reply, b'>', length as i64);
 }
 
 /// Appends the header of an array; the caller appends its `length` elements.

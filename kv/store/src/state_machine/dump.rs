@@ -45,7 +45,7 @@ fn put_pair(store: &Store, pair: &Pair, out: &mut Vec<u8>) {
     let mut until = pair.deadline().map(on_wall);
     // A long key leaves less room for the value.
     let room = CHUNK.saturating_sub(pair.key().len()).max(1 << 10);
-    pair.value().requests(room, &mut until, &mut |words| put(words, out));
+    pair.value().requests(room, store.now, &mut until, &mut |words| put(words, out));
     // Last, since to append to a key that has expired meanwhile would make it anew, with a part.
     if let Some(until) = until {
         put(&[b"PEXPIREAT", pair.key(), until.as_bytes()], out);

@@ -9,7 +9,7 @@ use crate::keyspace::view::View;
 use crate::protocol::arguments::Arguments;
 use crate::protocol::reply;
 use crate::protocol::scope::Scope;
-use crate::state_machine::upkeep;
+use crate::state_machine::{listening, upkeep, waits};
 
 impl Store {
     /// Returns the scope and the arguments of a request. Appends an error and returns `None` if the
@@ -35,12 +35,30 @@ impl Store {
         let begin = reply.len();
         match call(request.clone(), self.level, reply) {
             Some(mut call) => call.apply(self),
-            None if upkeep::apply(self, request).is_some() => {
-                reply.truncate(begin);
-                reply::ok(reply);
+            None if self.is_metered() && !self.journal.is_open() => {
+                let unknown = reply.split_off(begin);
+                if self.execute_own(request, reply).is_none() {
+                    reply.extend(unknown);
+                }
             }
             None => {}
         }
+    }
+
+    /// Executes a command of the nodes themselves; `None` if the request is none. They have no rows,
+    /// so no client or script can send them.
+    fn execute_own(&mut self, request: Arguments, reply: &mut Vec<u8>) -> Option<()> {
+        if let Some(attempt) = request.behind_name(waits::TRY) {
+            return waits::attempt(self, attempt, reply);
+        }
+        match upkeep::apply(self, request.clone())
+            .map(Ok)
+            .or_else(|| listening::apply(self, request))?
+        {
+            Ok(()) => reply::ok(reply),
+            Err(error) => reply::error_bytes(reply, error.text()),
+        }
+        Some(())
     }
 }
 

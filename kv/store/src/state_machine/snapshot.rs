@@ -2,7 +2,6 @@
 //! keys, the others hold keys. Everything on which commands or expiry depend must be included:
 //! versions, deadlines, the log's time.
 
-use std::collections::VecDeque;
 use std::iter::Peekable;
 
 use machine::Chunks;
@@ -19,6 +18,7 @@ use crate::protocol::arguments::{self, Arguments};
 use crate::protocol::scope::DATABASES;
 use crate::scripts::{cache, libraries};
 use crate::state_machine::prefetch;
+use crate::subscriptions;
 use crate::types::forms::Record;
 use crate::types::value::Value;
 use crate::users::all::{self, Users};
@@ -47,7 +47,7 @@ const TOUCHES: &[u8] = b"touches";
 /// The chunks of a store's snapshot.
 pub struct StoreChunks {
     /// The chunks before those of keys.
-    first: VecDeque<Vec<u8>>,
+    first: Box<dyn Iterator<Item = Vec<u8>> + Send>,
     /// The pairs that are left, by database. The last one is written first.
     databases: Vec<Peekable<Frozen<Pair>>>,
     /// The pairs of the last database that were taken and hold no string. The last one is written
@@ -67,11 +67,12 @@ impl StoreChunks {
         let mut first = vec![FIRST, &time, &revision, &removals];
         let ahead = store.now.ahead.map(|ahead| [ahead, store.logged_ahead].map(i64::to_le_bytes));
         first.extend(ahead.iter().flatten().map(|bytes| &bytes[..]));
-        let mut first = VecDeque::from([arguments::encode(first)]);
+        let mut first = vec![arguments::encode(first)];
         first.extend(layout(store));
         first.extend(store.users.encode());
         first.extend(store.scripts.chunks());
         first.extend(store.capacity_chunk());
+        let first = Box::new(first.into_iter().chain(store.subscriptions.chunks(CHUNK)));
         let touches = store.databases.iter_mut().map(|each| each.touches.freeze()).collect();
         let databases = store.databases.iter_mut().map(|each| each.pairs.freeze().peekable());
         StoreChunks { first, databases: databases.collect(), tagged: Vec::new(), from: 0, touches }
@@ -129,7 +130,7 @@ fn read_layout(store: &mut Store, numbers: &[u8]) -> Option<()> {
 
 impl Chunks for StoreChunks {
     fn next(&mut self) -> Option<Vec<u8>> {
-        let early = self.first.pop_front().or_else(|| self.next_touches());
+        let early = self.first.next().or_else(|| self.next_touches());
         if let Some(chunk) = early.or_else(|| self.next_tagged()) {
             return Some(chunk);
         }
@@ -188,6 +189,7 @@ pub fn read(store: &mut Store, chunk: &[u8]) -> Option<()> {
         (capacity::MARK, _) => {
             Capacity::take(&mut parts).map(|read| store.change_capacity(|it| *it = read))
         }
+        (subscriptions::MARK, 1) => store.subscriptions.read(parts.shift()),
         (TOUCHES, 2) => read_touches(store, parts.shift(), parts.shift()),
         (all::MARK, _) => Users::decode(chunk).map(|users| store.set_users(users)),
         (PAIRS, count) if count % 4 == 0 => read_keys(store, &[0], parts, read_pair),

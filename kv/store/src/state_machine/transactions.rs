@@ -16,7 +16,7 @@ use crate::protocol::keys::Keys;
 use crate::protocol::reply;
 use crate::protocol::scope::{DATABASES, Scope};
 use crate::protocol::user_id::UserId;
-use crate::users::checks::{Attempt, Denial};
+use crate::users::checks::{Attempt, Refusal};
 
 /// Name of an encoded transaction.
 const EXEC: &[u8] = b"exec";
@@ -113,16 +113,16 @@ impl<'a> Transaction<'a> {
 
     /// Checks all rights beforehand, so that a user who has lost one gets no part of the
     /// transaction.
-    fn check(&self, view: View) -> Result<(), Denial<'a>> {
+    fn check(&self, view: View) -> Result<(), Refusal<'a>> {
         if view.store.users.are_initial() {
             return Ok(());
         }
-        let user = view.store.users.get(view.scope.user).ok_or(Denial::Stranger)?;
+        let user = view.store.users.get(view.scope.user).ok_or(Refusal::Stranger)?;
         if let Some(key) = self.watched().find(|key| !user.may_access(key, false)) {
-            return Err(Denial::Key(key));
+            return Err(Refusal::Key(key));
         }
         self.calls(view).try_for_each(|(scope, row, arguments)| {
-            view.store.users.check(scope.user, row.attempt(arguments))
+            view.store.users.admit(scope.user, row.attempt(arguments))
         })
     }
 
@@ -205,13 +205,13 @@ pub(crate) fn put_versions_in(view: View, keys: Arguments, reply: &mut Vec<u8>) 
 }
 
 /// Checks a query for the versions of keys. A backup begins with one, so operators may always ask.
-fn check_watch<'a>(view: View, arguments: Arguments<'a>) -> Result<(), Denial<'a>> {
+fn check_watch<'a>(view: View, arguments: Arguments<'a>) -> Result<(), Refusal<'a>> {
     if view.store.users.are_initial() || view.scope.user == UserId::OPERATOR {
         return Ok(());
     }
     let categories = TRANSACTION.and(FAST);
     let attempt = Attempt { name: "watch", categories, keys: Keys::All, writes: false, arguments };
-    view.store.users.check(view.scope.user, attempt)
+    view.store.users.admit(view.scope.user, attempt)
 }
 
 /// Returns whether each key still has its version; `None` if `watched` is not a list of keys and

@@ -36,9 +36,6 @@ pub fn tell(node: NodeId, host: Option<Host>) -> Vec<u8> {
 
 /// Executes one of these commands; `None` if the request is none.
 pub(super) fn apply(store: &mut Store, mut request: Arguments) -> Option<()> {
-    if !store.is_metered() || store.journal.is_open() {
-        return None;
-    }
     match (request.next()?, request.len()) {
         (SET, 2) => {
             let setting = Setting::take(&mut request)?;

@@ -4,6 +4,7 @@
 mod serialized;
 
 use crate::memory::collection::Collection;
+use crate::memory::deadline::Clock;
 use crate::memory::element::{Element, End, Kind};
 use crate::memory::hasher::{fold, hash};
 use crate::protocol::{reply, scores};
@@ -76,11 +77,17 @@ impl Type for Collection {
         Record { tag: Some(tag), bytes: encoded.into(), next: (end < self.len()).then_some(end) }
     }
 
-    fn dump(&self, payload: &mut Vec<u8>) {
+    fn dump(&self, _: Clock, payload: &mut Vec<u8>) {
         serialized::put(self, payload);
     }
 
-    fn requests(&self, room: usize, _: &mut Option<String>, put: &mut dyn FnMut(&[&[u8]])) {
+    fn requests(
+        &self,
+        room: usize,
+        _: Clock,
+        _: &mut Option<String>,
+        put: &mut dyn FnMut(&[&[u8]]),
+    ) {
         /// More than the lengths and the score of an element take in a request.
         const FRAMING: usize = 48;
         type WordsOf = fn(Element) -> Vec<Vec<u8>>;
@@ -115,7 +122,7 @@ impl Made for Collection {
         self.copied(key)
     }
 
-    fn of_dump(key: &[u8], payload: &[u8], room: usize) -> Option<Collection> {
+    fn of_dump(key: &[u8], payload: &[u8], room: usize, _: Clock) -> Option<Collection> {
         serialized::read(key, payload, room)
     }
 

@@ -3,6 +3,8 @@
 
 use std::borrow::Cow;
 
+use crate::memory::deadline::Clock;
+
 /// A value with its key.
 pub trait Type {
     fn key(&self) -> &[u8];
@@ -33,11 +35,17 @@ pub trait Type {
     fn record(&self, from: usize, room: usize) -> Record<'_>;
 
     /// Appends the payload of `DUMP`: the number of a type of RDB, and the value in that type.
-    fn dump(&self, payload: &mut Vec<u8>);
+    fn dump(&self, now: Clock, payload: &mut Vec<u8>);
 
     /// States the requests that make this value in any Redis, each with about `room` bytes of it.
     /// Takes `until`, the key's last millisecond since the UNIX epoch, if a request sets that, too.
-    fn requests(&self, room: usize, until: &mut Option<String>, put: &mut dyn FnMut(&[&[u8]]));
+    fn requests(
+        &self,
+        room: usize,
+        now: Clock,
+        until: &mut Option<String>,
+        put: &mut dyn FnMut(&[&[u8]]),
+    );
 }
 
 /// The ways in which a value of a type comes about, other than by its commands.
@@ -50,14 +58,14 @@ pub trait Made: Sized {
 
     /// Decodes what [`Type::dump`] or Redis wrote; `None` if it is invalid or of another type.
     /// Stops soon after it has `room` bytes of [`memory`](Type::memory), and returns that part.
-    fn of_dump(key: &[u8], payload: &[u8], room: usize) -> Option<Self>;
+    fn of_dump(key: &[u8], payload: &[u8], room: usize, now: Clock) -> Option<Self>;
 
     /// Decodes a [`Record`] that has a tag, and adds it to the `earlier` ones of its key; `None` if
     /// it is invalid or of another type.
     fn of_record(key: &[u8], tag: Tag, bytes: &[u8], earlier: Option<Self>) -> Option<Self>;
 }
 
-/// The number of a type in snapshots, and a byte for its own use. Collections have 0 to 3.
+/// The number of a type in snapshots, and a byte for its own use. Collections have 0 to 3, streams 4.
 pub type Tag = [u8; 2];
 
 /// A value in a snapshot, or a part of it.

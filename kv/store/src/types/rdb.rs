@@ -16,6 +16,7 @@ pub const DAMAGED: &str = "ERR DUMP payload version or checksum are wrong";
 // The first byte of a length or a string. A lower one is a length itself.
 const LENGTH_14: u8 = 0x40;
 const LENGTH_32: u8 = 0x80;
+const LENGTH_64: u8 = 0x81;
 const INTEGER_8: u8 = 0xc0;
 const INTEGER_16: u8 = 0xc1;
 const INTEGER_32: u8 = 0xc2;
@@ -43,6 +44,22 @@ pub fn put_length(length: usize, payload: &mut Vec<u8>) {
         [0, 0, high @ 0..LENGTH_14, low] => payload.extend([LENGTH_14 | high, low]),
         length => payload.extend([LENGTH_32].into_iter().chain(length)),
     }
+}
+
+/// Like [`put_length`], for a number of up to 64 bits.
+pub fn put_number(number: u64, payload: &mut Vec<u8>) {
+    match u32::try_from(number) {
+        Ok(short) => put_length(short as usize, payload),
+        Err(_) => payload.extend([LENGTH_64].into_iter().chain(number.to_be_bytes())),
+    }
+}
+
+pub fn take_number(rest: &mut &[u8]) -> Option<u64> {
+    let Some(long) = rest.strip_prefix(&[LENGTH_64]) else {
+        return take_length(rest).map(|length| length as u64);
+    };
+    *rest = long;
+    take(rest).map(u64::from_be_bytes)
 }
 
 /// Adds version and checksum.

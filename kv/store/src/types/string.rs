@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use crate::memory::deadline::Clock;
 use crate::memory::hasher;
 use crate::memory::short::Short;
 use crate::protocol::reply;
@@ -109,12 +110,18 @@ impl<T: Form> Type for T {
         Record { tag: None, bytes: self.text().into(), next: None }
     }
 
-    fn dump(&self, payload: &mut Vec<u8>) {
+    fn dump(&self, _: Clock, payload: &mut Vec<u8>) {
         payload.push(STRING);
         rdb::put_string(self.text(), payload);
     }
 
-    fn requests(&self, room: usize, until: &mut Option<String>, put: &mut dyn FnMut(&[&[u8]])) {
+    fn requests(
+        &self,
+        room: usize,
+        _: Clock,
+        until: &mut Option<String>,
+        put: &mut dyn FnMut(&[&[u8]]),
+    ) {
         let [key, string] = self.key_and_string();
         let (first, rest) = string.split_at(room.min(string.len()));
         match until.take_if(|_| rest.is_empty()) {
@@ -134,7 +141,7 @@ impl Made for Long {
         self.renamed(key)
     }
 
-    fn of_dump(key: &[u8], payload: &[u8], room: usize) -> Option<Long> {
+    fn of_dump(key: &[u8], payload: &[u8], room: usize, _: Clock) -> Option<Long> {
         let mut string = rdb::take_string(&mut payload.strip_prefix(&[STRING])?, room)?;
         string.shrink_to_fit();
         Some(Long::new(key, string))

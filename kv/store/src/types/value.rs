@@ -1,6 +1,10 @@
 //! The list of all types.
 
+use std::sync::Arc;
+
 use crate::memory::collection::Collection;
+use crate::memory::deadline::Clock;
+use crate::memory::stream::Stream;
 use crate::types::forms::{Made, Tag, Type};
 use crate::types::string::Long;
 
@@ -33,8 +37,8 @@ macro_rules! types {
                 }
             }
 
-            pub fn of_dump(key: &[u8], payload: &[u8], room: usize) -> Option<Value> {
-                None$(.or_else(|| <$held>::of_dump(key, payload, room).map(Value::$name)))*
+            pub fn of_dump(key: &[u8], payload: &[u8], room: usize, now: Clock) -> Option<Value> {
+                None$(.or_else(|| <$held>::of_dump(key, payload, room, now).map(Value::$name)))*
             }
 
             pub fn of_record(
@@ -59,4 +63,5 @@ macro_rules! types {
 types! {
     String(Long),
     Collection(Collection),
+    Stream(Arc<Stream>),
 }

@@ -136,6 +136,14 @@ impl User {
         patterns.any(|keys| keys.pattern == b"*" || glob::matches(&keys.pattern, key))
     }
 
+    /// Returns whether the user may use a channel. A pattern must be one of the user's own.
+    #[doc(hidden)]
+    pub fn may_use(&self, name: &[u8], is_pattern: bool) -> bool {
+        let allows =
+            |own: &Vec<u8>| if is_pattern { own == name } else { glob::matches(own, name) };
+        self.channels == [b"*"] || self.channels.iter().any(allows)
+    }
+
     /// Returns the rules that make this user of a new one.
     pub fn rules(&self) -> Vec<Vec<u8>> {
         let mut rules = self.flags();

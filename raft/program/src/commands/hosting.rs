@@ -82,7 +82,8 @@ pub fn start<M: StateMachine + 'static>(
     let available = crate::allowance::memory(nodes_on_this_machine(&config));
     let config = &config.fitted(available);
     let users = Mirror::default();
-    let machine = machine(Store::mirrored(users.clone()));
+    let store = Store::mirrored(users.clone());
+    let (events, machine) = (store.events(), machine(store));
     let server = server_settings(config, identity, users, tls)?;
     let listener = listen::for_clients(&config.client_listen, notice_vanished)?;
     if let Some(system) = storage::needs_room_to_overwrite(&config.data) {
@@ -97,9 +98,9 @@ pub fn start<M: StateMachine + 'static>(
     let http = listen::for_http(&config.http_listen)?;
     let names = names(config, identity);
     let (data, segment, rate) = (config.data.clone(), config.segment, config.snapshot_rate);
-    let host = host(config);
+    let (host, patience) = (host(config), config.client_timeout);
     let serve = move |mailbox| {
-        let server = Rc::new(RedisServer::new(server).on_host(host));
+        let server = Rc::new(RedisServer::new(server).on_host(host).with_events(events, patience));
         serve_clients(
             listener,
             sentinel,

@@ -4,15 +4,16 @@ use scripting::{Budget, Exhausted, Host, Words};
 
 use crate::commands::databases;
 use crate::commands::row::{self, Bill, Call, Find, Invalid, Price, Row};
+use crate::commands::streams::reading::Reading;
 use crate::keyspace::meter::OUT_OF_MEMORY;
 use crate::keyspace::store::Store;
 use crate::keyspace::view::View;
 use crate::keyspace::work::OF_UNIT;
 use crate::protocol::arguments::{self, Arguments};
-use crate::protocol::categories::{CONNECTION, FAST};
+use crate::protocol::categories::{CONNECTION, FAST, STREAM};
 use crate::protocol::keys::Keys;
 use crate::protocol::reply;
-use crate::users::checks::{Attempt, Denial};
+use crate::users::checks::{Attempt, Refusal};
 
 /// The commands of a connection or a node for which scripts get the error of a forbidden command,
 /// not that of an unknown one.
@@ -34,6 +35,10 @@ const OF_THE_SERVER: &[&str] = &[
     "unwatch",
     "watch",
 ];
+
+/// Likewise, from level 10 on.
+const OF_SUBSCRIBERS: &[&str] =
+    &["psubscribe", "punsubscribe", "ssubscribe", "subscribe", "sunsubscribe", "unsubscribe"];
 
 /// The commands that scripts may call although the store does not have them.
 pub const EMULATED: &[&str] = &["ping", "echo", "time", "select"];
@@ -77,6 +82,12 @@ fn listed(names: &[&'static str], request: &Arguments) -> Option<&'static str> {
     alike.find(|name| name.as_bytes().eq_ignore_ascii_case(given))
 }
 
+fn has_block(row: &Row, arguments: &Arguments) -> bool {
+    row.may_wait()
+        && Reading::parse(arguments.clone(), row.is_write())
+            .is_ok_and(|reading| reading.timeout.is_some())
+}
+
 impl<'s> Caller<'s> {
     pub fn new(access: Access<'s>, may_write: bool, is_full: bool, find: Find) -> Caller<'s> {
         let database = access.view().scope.database;
@@ -88,8 +99,10 @@ impl<'s> Caller<'s> {
     }
 
     fn is_forbidden(&self, request: &Arguments) -> bool {
-        match (self.find)(request.clone().shift()) {
+        let store = self.view().store;
+        match (self.find)(request.clone().shift()).filter(|row| row.level <= store.level) {
             Some(row) => !row.is_for_scripts(),
+            None if store.is_metered() && listed(OF_SUBSCRIBERS, request).is_some() => true,
             None => listed(OF_THE_SERVER, request).is_some(),
         }
     }
@@ -102,6 +115,12 @@ impl<'s> Caller<'s> {
         match row::resolve(self.find, request.clone(), self.view().store.level) {
             Ok((row, _)) if self.is_full && row.is_for_scripts() && row.needs_memory() => {
                 Err(OUT_OF_MEMORY)
+            }
+            Ok((row, arguments)) if row.stated.meets(STREAM) && has_block(row, &arguments) => {
+                Err(match row.is_write() {
+                    true => "ERR xreadgroup command is not allowed with BLOCK option from scripts",
+                    false => "ERR xread command is not allowed with BLOCK option from scripts",
+                })
             }
             Ok((row, arguments)) if row.is_for_scripts() && (self.may_write || !row.is_write()) => {
                 Ok((row, arguments))
@@ -116,7 +135,7 @@ impl<'s> Caller<'s> {
     }
 
     /// Checks the rights of the script's user; `None` if scripts have no such command.
-    fn check<'a>(&self, mut request: Arguments<'a>) -> Option<Result<(), Denial<'a>>> {
+    fn check<'a>(&self, mut request: Arguments<'a>) -> Option<Result<(), Refusal<'a>>> {
         let View { store, scope, .. } = self.view();
         let attempt = if let Some(name) = listed(EMULATED, &request) {
             let categories = if name == "time" { FAST } else { FAST.and(CONNECTION) };
@@ -132,7 +151,7 @@ impl<'s> Caller<'s> {
                 Err(Invalid::Unknown) => return None,
             }
         };
-        Some(store.users.check(scope.user, attempt))
+        Some(store.users.admit(scope.user, attempt))
     }
 
     fn emulate(&mut self, name: &str, arguments: &[&[u8]], reply: &mut Vec<u8>) {
@@ -170,10 +189,11 @@ impl<'s> Caller<'s> {
             && let Some(Err(denial)) = self.check(request.clone())
         {
             let what = match denial {
-                Denial::Key(_) => {
+                Refusal::Key(_) => {
                     "access at least one of the keys mentioned in the command arguments"
                 }
-                Denial::Command(_) | Denial::Stranger => "run this command or subcommand",
+                Refusal::Channel(_) => "publish to the channel mentioned in the command",
+                Refusal::Command(_) | Refusal::Stranger => "run this command or subcommand",
             };
             reply::error(reply, &format!("ERR The user executing the script can't {what}"));
             return Ok(());

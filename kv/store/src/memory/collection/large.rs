@@ -32,12 +32,9 @@ pub fn score_tag(score: f64) -> u64 {
     if score < 0.0 { !bits } else { bits | 1 << 63 }
 }
 
-/// Number of elements above which another thread frees a collection.
-const FREED_IN_PLACE: usize = 2048;
-
 impl Drop for Large {
     fn drop(&mut self) {
-        if self.shown().holds_alone(FREED_IN_PLACE) {
+        if self.shown().is_dear_to_free() {
             dispose([&mut self.by_cursor, &mut self.in_order].map(std::mem::take), self.size);
         }
     }

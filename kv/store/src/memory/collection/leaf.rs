@@ -91,6 +91,13 @@ impl Leaf {
     /// are there.
     pub fn search(&self, tag: u64, member: &[u8]) -> (usize, Option<&[u8]>) {
         let mut at = self.count_below(tag);
+        // The keys of a stream share their tags.
+        while at + ROUND < self.len
+            && self.tag(at + ROUND) == tag
+            && self.get(at + ROUND).member <= member
+        {
+            at += ROUND;
+        }
         while at < self.len && self.tag(at) == tag {
             let found = self.get(at);
             match found.member.cmp(member) {

@@ -61,16 +61,17 @@ impl Tree {
         }
     }
 
-    /// Returns whether dropping the tree would free more than `least` elements. Looks at the top
-    /// two levels only.
-    pub fn holds_alone(&self, least: usize) -> bool {
+    /// Returns whether dropping the tree would free so many elements that another thread should do
+    /// it. Looks at the top two levels only.
+    pub fn is_dear_to_free(&self) -> bool {
+        const FREED_IN_PLACE: usize = 2048;
         let is_own = |tree: &&Tree| match &tree.node {
             Node::Leaf(leaf) => Arc::strong_count(leaf) == 1,
             Node::Branch(children) => Arc::strong_count(children) == 1,
         };
         let Node::Branch(children) = &self.node else { return false };
         let own = || children.iter().filter(is_own).map(Tree::len).sum::<usize>();
-        self.len > least && is_own(&self) && own() > self.len / 2
+        self.len > FREED_IN_PLACE && is_own(&self) && own() > self.len / 2
     }
 
     pub fn get(&self, at: usize) -> Element<'_> {
@@ -163,7 +164,13 @@ impl Tree {
 
     /// In a tree ordered by tag and member, removes these.
     pub fn delete(&mut self, tag: u64, member: &[u8]) {
+        self.take(tag, member, |_| ());
+    }
+
+    /// Like [`delete`](Tree::delete), and shows the element first.
+    pub fn take(&mut self, tag: u64, member: &[u8], see_old: impl FnOnce(Element)) {
         self.edit(Way::Key(tag, member), |leaf, at, is_there| {
+            is_there.then(|| see_old(leaf.get(at)));
             leaf.remove(at..at + usize::from(is_there));
             Vec::new()
         });

@@ -6,7 +6,8 @@ use crate::memory::element::{Element, Kind};
 use crate::protocol::limits::MAX_VALUE;
 use crate::protocol::scores;
 use crate::types::forms::Type;
-use crate::types::rdb::{put_length, put_string, take, take_byte, take_length, take_string};
+use crate::types::listpack::{self, take_entry, take_integer};
+use crate::types::rdb::{put_length, put_string, take, take_length, take_string};
 
 const LIST: u8 = 1;
 const SET: u8 = 2;
@@ -102,13 +103,6 @@ fn add(Reading { all, room }: &mut Reading, member: &[u8], value: &[u8]) -> Opti
     (is_new && all.size() <= MAX_VALUE && all.memory() <= *room).then_some(())
 }
 
-/// Takes a signed little-endian integer of 1 to 8 bytes, as text.
-fn take_integer(rest: &mut &[u8], width: usize) -> Option<Vec<u8>> {
-    let mut bytes = [0; 8];
-    bytes[8 - width..].copy_from_slice(rest.split_off(..width)?);
-    Some((i64::from_le_bytes(bytes) >> (64 - 8 * width)).to_string().into())
-}
-
 fn read_integers(all: &mut Reading, mut rest: &[u8]) -> Option<()> {
     let [width @ (2 | 4 | 8), 0, 0, 0] = take(&mut rest)? else { return None };
     for _ in 0..u32::from_le_bytes(take(&mut rest)?) {
@@ -117,12 +111,8 @@ fn read_integers(all: &mut Reading, mut rest: &[u8]) -> Option<()> {
     rest.is_empty().then_some(())
 }
 
-/// A listpack has its size and its length, then entries, then a byte of ones.
 fn read_listpack(all: &mut Reading, listpack: &[u8]) -> Option<()> {
-    let rest = &mut listpack.get(6..)?.strip_suffix(&[0xff])?;
-    if rest.is_empty() || listpack[..4] != (listpack.len() as u32).to_le_bytes() {
-        return None;
-    }
+    let rest = &mut listpack::entries(listpack)?;
     while !rest.is_empty() {
         let member = take_entry(rest)?;
         match all.all.kind() {
@@ -134,25 +124,6 @@ fn read_listpack(all: &mut Reading, listpack: &[u8]) -> Option<()> {
         }?;
     }
     Some(())
-}
-
-fn take_entry(rest: &mut &[u8]) -> Option<Vec<u8>> {
-    let before = rest.len();
-    let bytes = |length: usize, rest: &mut &[u8]| rest.split_off(..length).map(<[u8]>::to_vec);
-    let entry = match take_byte(rest)? {
-        number @ 0..0x80 => number.to_string().into(),
-        length @ 0x80..0xc0 => bytes(length % 64, rest)?,
-        high @ 0xc0..0xe0 => (((high << 8 | take_byte(rest)?) << 3) as i16 >> 3).to_string().into(),
-        high @ 0xe0..0xf0 => bytes(high % 16 * 256 + take_byte(rest)?, rest)?,
-        0xf0 => bytes(u32::from_le_bytes(take(rest)?) as usize, rest)?,
-        form @ 0xf1..=0xf4 => take_integer(rest, [2, 3, 4, 8][form - 0xf1])?,
-        _ => return None,
-    };
-    // The entry's size follows, for reading backwards. From each of these sizes on it takes a byte
-    // more.
-    let steps = [0, 128, 16_383, 2_097_151, 268_435_455];
-    let trailer = steps.into_iter().filter(|step| before - rest.len() >= *step).count();
-    rest.split_off(..trailer).map(|_| entry)
 }
 
 #[cfg(test)]

@@ -1,0 +1,115 @@
+//! What the hub has for one client: messages, and the outcome of its request.
+
+use std::cell::{Cell, RefCell};
+use std::collections::VecDeque;
+use std::rc::Rc;
+use std::task::Waker;
+
+use servers::group::api::Outcome;
+
+/// The mail of one client.
+#[derive(Default)]
+pub struct Inbox {
+    pub(crate) client: u64,
+    outcome: Cell<Option<Box<Outcome>>>,
+    pushes: RefCell<VecDeque<Push>>,
+    bytes: Cell<usize>,
+    pub(crate) counts: Cell<[usize; 3]>,
+    pub(crate) is_asleep: Cell<bool>,
+    waker: Cell<Option<Waker>>,
+}
+
+/// A share of a message. It counts towards a sum of the node for as long as it lives.
+pub struct Push(Rc<(Vec<u8>, Rc<Cell<usize>>)>);
+
+impl Push {
+    pub fn new(bytes: Vec<u8>, sum: &Rc<Cell<usize>>) -> Push {
+        sum.update(|sum| sum + bytes.len() + size_of::<Push>());
+        Push(Rc::new((bytes, Rc::clone(sum))))
+    }
+}
+
+impl Clone for Push {
+    fn clone(&self) -> Push {
+        self.0.1.update(|sum| sum + size_of::<Push>());
+        Push(Rc::clone(&self.0))
+    }
+}
+
+impl Drop for Push {
+    fn drop(&mut self) {
+        let own = if Rc::strong_count(&self.0) == 1 { self.0.0.len() } else { 0 };
+        self.0.1.update(|sum| sum - own - size_of::<Push>());
+    }
+}
+
+impl Inbox {
+    /// Creates the inbox of the client with this number.
+    pub fn new(client: u64) -> Inbox {
+        Inbox { client, ..Inbox::default() }
+    }
+
+    /// Wakes this task at the next message or outcome.
+    pub fn on_mail(&self, waker: &Waker) {
+        self.waker.set(Some(waker.clone()));
+    }
+
+    /// Takes the outcome of the client's wait, or of its change of subscriptions.
+    pub fn take_outcome(&self) -> Option<Outcome> {
+        self.outcome.take().map(|outcome| *outcome)
+    }
+
+    /// Takes the oldest messages, about `most` bytes of them. They are encoded as the store's
+    /// replies are.
+    pub fn take_pushes(&self, most: usize, mut take: impl FnMut(&[u8])) {
+        let (mut pushes, left) = (self.pushes.borrow_mut(), self.bytes.get().saturating_sub(most));
+        while let Some(push) = pushes.pop_front_if(|_| self.bytes.get() > left) {
+            self.bytes.update(|bytes| bytes - push.0.0.len());
+            take(&push.0.0);
+        }
+        if pushes.is_empty() {
+            pushes.shrink_to(64);
+        }
+    }
+
+    /// Returns the size of the messages that wait, in bytes.
+    pub fn bytes(&self) -> usize {
+        self.bytes.get()
+    }
+
+    /// Returns the numbers of the client's channels, patterns and channels of shards.
+    pub fn subscriptions(&self) -> [usize; 3] {
+        self.counts.get()
+    }
+
+    /// Returns whether the client has subscriptions.
+    pub fn is_subscribed(&self) -> bool {
+        self.counts.get() != [0; 3]
+    }
+
+    /// Returns whether the client waits, and has found nothing so far.
+    pub fn is_asleep(&self) -> bool {
+        self.is_asleep.get()
+    }
+
+    pub(crate) fn answer(&self, outcome: Outcome) {
+        self.outcome.set(Some(Box::new(outcome)));
+        self.wake();
+    }
+
+    pub(crate) fn push(&self, push: Push) {
+        self.bytes.update(|bytes| bytes + push.0.0.len());
+        self.pushes.borrow_mut().push_back(push);
+        self.wake();
+    }
+
+    pub(crate) fn clear(&self) {
+        self.take_pushes(usize::MAX, |_| ());
+    }
+
+    fn wake(&self) {
+        if let Some(waker) = self.waker.take() {
+            waker.wake();
+        }
+    }
+}

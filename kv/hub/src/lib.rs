@@ -1,0 +1,250 @@
+//! A node's clients that wait for an element or listen to channels ("Waiting and listening" in
+//! `docs/design.md`). The hub learns from the store's events, and asks the cluster by *errands*. It
+//! has no clock, socket or task, so the Redis server and the simulator drive the same code.
+//!
+//! - `inbox`: what a client gets; `errands`: what the node is to submit;
+//! - `turns`: which node's waiters go first; `waiters`: the lines of this node;
+//! - `subscribers`: its subscriptions, and their epoch; `silent`: the epochs of nodes that are gone.
+
+mod errands;
+mod inbox;
+mod silent;
+mod subscribers;
+mod turns;
+mod waiters;
+
+use std::rc::Rc;
+
+use messages::{NodeId, Operation};
+use servers::group::api::Outcome;
+use states::{Micros, Time};
+use store::events::{Event, Events, Key};
+use store::listening;
+use store::subscriptions::Epoch;
+use store::waits::{self, Wait};
+
+pub use errands::{Errand, Purpose};
+pub use inbox::Inbox;
+pub use silent::Lead;
+pub use subscribers::Wish;
+
+use errands::{Look, Outbox, Reason};
+use silent::Silent;
+use subscribers::Subscribers;
+use waiters::Waiters;
+
+/// While the node has listeners, it asks the leader at least this often how far the log is. So it
+/// notices that it is cut off, and the leader tells it of each commit at once.
+const PULSE: Micros = Micros(250_000);
+
+/// Pause before the next errand of a kind, after one was refused.
+const PAUSE: Micros = Micros(50_000);
+
+/// The waiters and subscribers of one node.
+pub struct Hub {
+    events: Events,
+    patience: Micros,
+    waiters: Waiters,
+    subscribers: Subscribers,
+    silent: Silent,
+    outbox: Outbox,
+    is_looking: bool,
+    /// When the last look began, or was refused.
+    looked: Time,
+    /// The earliest time of the next one.
+    next_look: Time,
+    /// A revision that a look has seen and this node had not applied, and when.
+    behind: Option<(u64, Time)>,
+}
+
+impl Hub {
+    /// Creates a hub without clients. Subscribers are closed when the node has not followed the log
+    /// for `patience`, or when their messages take more than `most_bytes`. `seed` must differ at
+    /// each start.
+    pub fn new(
+        node: NodeId,
+        events: Events,
+        patience: Micros,
+        most_bytes: usize,
+        seed: u64,
+    ) -> Hub {
+        let epoch = Epoch { node, number: seed, patience: patience.0 };
+        Hub {
+            waiters: Waiters::new(node, events.clone()),
+            subscribers: Subscribers::new(epoch, most_bytes),
+            silent: Silent::default(),
+            events,
+            patience,
+            outbox: Outbox::default(),
+            is_looking: false,
+            looked: Time(0),
+            next_look: Time(0),
+            behind: None,
+        }
+    }
+
+    /// Lets a client wait, until its inbox gets an outcome.
+    pub fn wait(&mut self, inbox: Rc<Inbox>, wait: Wait, now: Time) {
+        self.waiters.add(inbox, wait, now);
+        self.tell_store(now);
+    }
+
+    /// Ends a client's wait as if its time were over, or with an error. Returns whether it waits.
+    pub fn unblock(&mut self, client: u64, with_error: bool) -> bool {
+        self.waiters.unblock(client, with_error)
+    }
+
+    /// Changes a client's subscriptions. Its inbox gets the confirmations, and then an outcome.
+    pub fn listen(&mut self, inbox: &Rc<Inbox>, wish: Wish, now: Time) {
+        self.subscribers.change(inbox, wish);
+        self.tell_store(now);
+    }
+
+    /// Forgets a client that has gone or was reset.
+    pub fn leave(&mut self, client: u64) {
+        self.waiters.leave(client);
+        self.subscribers.leave(client);
+    }
+
+    /// Ends all waits, since the node stops.
+    pub fn stop(&mut self) {
+        self.waiters.end_all(&Outcome::Stopped);
+    }
+
+    /// Returns whether any client waits.
+    pub fn has_waiters(&self) -> bool {
+        !self.waiters.is_empty()
+    }
+
+    /// Returns the number of clients that sleep.
+    pub fn sleeping(&self) -> usize {
+        self.waiters.sleeping()
+    }
+
+    /// Returns whether a waiter is about to be served, as far as the events are taken.
+    pub fn is_astir(&self) -> bool {
+        self.waiters.is_astir()
+    }
+
+    /// Returns whether such a waiter may change this key.
+    pub fn may_change(&self, key: &Key) -> bool {
+        self.waiters.may_change(key)
+    }
+
+    /// Handles what the store has applied.
+    pub fn take_events(&mut self, now: Time) {
+        for event in self.events.take() {
+            match event {
+                Event::Changed(key) => self.waiters.on_change(&key),
+                Event::AllChanged => self.waiters.doubt_all(),
+                Event::Tried { node, lines, is_served } => {
+                    self.waiters.on_tried(node, &lines, is_served, now)
+                }
+                Event::Published(message) => self.subscribers.deliver(&message, &mut self.outbox),
+                Event::Listened { epoch, ticket, users } => {
+                    self.subscribers.on_listened(epoch, ticket, &users, &mut self.outbox);
+                }
+                Event::Users(users) => self.subscribers.on_users(&users, &mut self.outbox),
+                Event::Epochs(epochs) => {
+                    self.subscribers.on_epochs(&epochs, &mut self.outbox);
+                    self.silent.epochs = epochs;
+                }
+                Event::Gap => {
+                    self.waiters.doubt_all();
+                    self.subscribers.repair(&mut self.outbox);
+                }
+            }
+        }
+    }
+
+    /// Does what is due. To be called after events, after any other call, and at the deadline.
+    pub fn step(&mut self, now: Time, lead: impl FnOnce() -> Option<Lead>) {
+        self.take_events(now);
+        self.waiters.step(now, &mut self.outbox);
+        self.subscribers.step(now, &mut self.outbox);
+        if self.look_at().is_some_and(|due| due <= now) {
+            let look = self.waiters.begin_look();
+            let query = Operation::Query(waits::question(&look.lines).into());
+            self.outbox.send(Reason::Look(look), vec![query], now);
+            (self.is_looking, self.looked) = (true, now);
+        }
+        for epoch in self.silent.find(self.subscribers.epoch(), now, lead) {
+            self.outbox.send(
+                Reason::Gone,
+                vec![Operation::Command(listening::gone(epoch).into())],
+                now,
+            );
+        }
+        self.tell_store(now);
+    }
+
+    /// Returns when [`step`](Hub::step) is due even if nothing happens.
+    pub fn deadline(&self) -> Option<Time> {
+        let others = self.silent.deadline(self.subscribers.epoch());
+        [self.look_at(), self.waiters.deadline(), self.subscribers.deadline(), others]
+            .into_iter()
+            .flatten()
+            .min()
+    }
+
+    /// Takes the batches to submit.
+    pub fn take_errands(&mut self) -> Vec<Errand> {
+        std::mem::take(&mut self.outbox.errands)
+    }
+
+    /// Takes the clients whose connections must be closed. The hub has forgotten them.
+    pub fn take_closed(&mut self) -> Vec<(u64, &'static str)> {
+        std::mem::take(&mut self.outbox.closed)
+    }
+
+    /// Handles the outcome of an errand.
+    pub fn on_outcome(&mut self, Purpose(reason): Purpose, outcome: &Outcome, now: Time) {
+        self.take_events(now);
+        match reason {
+            Reason::Look(look) => self.on_look(look, outcome, now),
+            Reason::Attempts(waiters) => {
+                self.waiters.on_attempts(&waiters, outcome, &mut self.outbox)
+            }
+            Reason::Changes(tickets) => {
+                self.subscribers.on_outcome(&tickets, outcome, now, &mut self.outbox)
+            }
+            Reason::Gone => self.silent.on_outcome(),
+        }
+    }
+
+    fn look_at(&self) -> Option<Time> {
+        let has_listeners = !self.waiters.is_empty() || !self.subscribers.is_empty();
+        let due = if self.waiters.wants_look() { self.next_look } else { self.looked + PULSE };
+        (has_listeners && !self.is_looking).then_some(due)
+    }
+
+    fn on_look(&mut self, look: Look, outcome: &Outcome, now: Time) {
+        self.is_looking = false;
+        let reply = errands::reply(outcome, 0);
+        let Some((revision, sights)) = reply.and_then(|reply| waits::sights(reply)) else {
+            self.next_look = now + PAUSE;
+            self.waiters.on_no_look(look, outcome);
+            if matches!(outcome, Outcome::NoLeader { .. } | Outcome::Stopped) {
+                self.waiters.end_all(outcome);
+                self.subscribers.on_stale(&mut self.outbox);
+            }
+            return;
+        };
+        self.waiters.on_look(look, sights, now);
+        // The leader runs the reads of a node that cannot apply its log. That node has no events.
+        let applied = self.events.revision();
+        let earlier = self.behind.filter(|(awaited, _)| *awaited > applied);
+        self.behind = earlier.or((revision > applied).then_some((revision, now)));
+        if let Some((_, since)) = self.behind {
+            self.waiters.doubt_all();
+            self.next_look = now + PAUSE;
+            if now - since > self.patience {
+                self.subscribers.on_stale(&mut self.outbox);
+            }
+        }
+    }
+
+    fn tell_store(&mut self, now: Time) {
+        self.events.set_listeners(self.waiters.follows_turns(now), !self.subscribers.is_empty());
+    }
+}

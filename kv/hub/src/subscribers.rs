@@ -1,0 +1,389 @@
+//! The subscribers of this node. A subscription begins and ends where this node applies its entry,
+//! so a subscriber gets exactly the messages that have counted it. Must never drop a single message:
+//! whoever may have missed one is closed.
+
+use std::cell::Cell;
+use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
+
+use bytes::Bytes;
+use messages::Operation;
+use servers::group::api::Outcome;
+use states::Time;
+use store::events::Message;
+use store::subscriptions::{Audience, Epoch};
+use store::users::{UserId, Users};
+use store::{listening, reply};
+
+use crate::PAUSE;
+use crate::errands::{self, Outbox, Reason, said};
+use crate::inbox::{Inbox, Push};
+
+/// Size of the messages that may wait for one subscriber, in bytes.
+const MOST_WAITING: usize = 32 << 20;
+
+/// Maximum size of one client's names, in bytes, so that one entry can remove them.
+const MOST_NAMED: usize = 8 << 20;
+
+type Name = Rc<[u8]>;
+
+/// A request to subscribe or unsubscribe.
+pub struct Wish<'a> {
+    /// The user who asks.
+    pub user: UserId,
+    /// The kind of the names.
+    pub audience: Audience,
+    /// Whether it subscribes.
+    pub adds: bool,
+    /// To unsubscribe from none means from all.
+    pub names: Vec<&'a [u8]>,
+}
+
+struct Subscriber {
+    inbox: Rc<Inbox>,
+    user: UserId,
+    names: [BTreeSet<Name>; 3],
+    /// Their size, in bytes.
+    named: usize,
+}
+
+/// A change of the counts that has not taken effect here.
+struct Change {
+    /// `None` if the client has gone.
+    client: Option<u64>,
+    audience: Audience,
+    adds: bool,
+    /// The names that get a confirmation, and those of them whose count changes.
+    asked: Vec<Name>,
+    changed: BTreeSet<Name>,
+    is_sent: bool,
+}
+
+pub struct Subscribers {
+    epoch: Epoch,
+    /// Whether this node has applied the beginning of the epoch.
+    is_established: bool,
+    all: BTreeMap<u64, Subscriber>,
+    by_name: [BTreeMap<Name, BTreeMap<u64, Rc<Inbox>>>; 3],
+    /// By a ticket that rises.
+    changes: BTreeMap<u64, Change>,
+    last_ticket: u64,
+    /// When the next changes may be sent; `None` while some are under way, since they keep their order.
+    next: Option<Time>,
+    /// Size of all messages that wait, and its limit, in bytes.
+    waiting: Rc<Cell<usize>>,
+    most_waiting: usize,
+}
+
+fn size_of<'a>(names: impl IntoIterator<Item = &'a Name>) -> usize {
+    names.into_iter().map(|name| name.len() + 8).sum()
+}
+
+fn may_use<'a>(
+    users: &Users,
+    user: UserId,
+    audience: Audience,
+    names: impl IntoIterator<Item = &'a Name>,
+) -> bool {
+    let is_pattern = audience == Audience::Pattern;
+    users.get(user).is_some_and(|user| names.into_iter().all(|name| user.may_use(name, is_pattern)))
+}
+
+impl Subscribers {
+    pub fn new(epoch: Epoch, most_waiting: usize) -> Subscribers {
+        Subscribers {
+            epoch,
+            is_established: false,
+            all: BTreeMap::new(),
+            by_name: Default::default(),
+            changes: BTreeMap::new(),
+            last_ticket: 0,
+            next: Some(Time(0)),
+            waiting: Rc::default(),
+            most_waiting,
+        }
+    }
+
+    pub fn epoch(&self) -> Epoch {
+        self.epoch
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.all.is_empty() && self.changes.is_empty()
+    }
+
+    pub fn deadline(&self) -> Option<Time> {
+        self.next.filter(|_| self.changes.values().any(|change| !change.is_sent))
+    }
+
+    pub fn change(&mut self, inbox: &Rc<Inbox>, Wish { user, audience, adds, names }: Wish) {
+        let new =
+            || Subscriber { inbox: Rc::clone(inbox), user, names: Default::default(), named: 0 };
+        let subscriber = self.all.entry(inbox.client).or_insert_with(new);
+        let own = &subscriber.names[audience as usize];
+        let asked = if names.is_empty() {
+            own.iter().cloned().collect()
+        } else {
+            Vec::from_iter(names.into_iter().map(Name::from))
+        };
+        let changed =
+            BTreeSet::from_iter(asked.iter().filter(|name| own.contains(*name) != adds).cloned());
+        subscriber.user = user;
+        let is_too_much = adds && subscriber.named + size_of(&changed) > MOST_NAMED;
+        let change =
+            Change { client: Some(inbox.client), audience, adds, asked, changed, is_sent: false };
+        if is_too_much {
+            self.conclude(
+                inbox.client,
+                said(&b"-ERR the subscriptions of one client would exceed 8 MiB\r\n"[..]),
+            );
+        } else if change.changed.is_empty() {
+            self.confirm(inbox.client, change);
+        } else {
+            self.add(change);
+        }
+    }
+
+    fn add(&mut self, change: Change) {
+        self.last_ticket += 1;
+        self.changes.insert(self.last_ticket, change);
+    }
+
+    fn uncount(&mut self, audience: Audience, changed: BTreeSet<Name>) {
+        if !changed.is_empty() {
+            self.add(Change {
+                client: None,
+                audience,
+                adds: false,
+                asked: Vec::new(),
+                changed,
+                is_sent: false,
+            });
+        }
+    }
+
+    pub fn leave(&mut self, client: u64) {
+        let Some(Subscriber { inbox, mut names, .. }) = self.all.remove(&client) else { return };
+        inbox.counts.set([0; 3]);
+        inbox.clear();
+        for (audience, names) in Audience::ALL.into_iter().zip(&names) {
+            names.iter().for_each(|name| self.detach(audience, name, client));
+        }
+        for change in self.changes.values_mut().filter(|change| change.client == Some(client)) {
+            change.client = None;
+            names[change.audience as usize].retain(|name| !change.changed.contains(name));
+        }
+        Audience::ALL
+            .into_iter()
+            .zip(names)
+            .for_each(|(audience, names)| self.uncount(audience, names));
+    }
+
+    fn detach(&mut self, audience: Audience, name: &[u8], client: u64) {
+        let by_name = &mut self.by_name[audience as usize];
+        if by_name
+            .get_mut(name)
+            .is_some_and(|clients| clients.remove(&client).is_some() && clients.is_empty())
+        {
+            by_name.remove(name);
+        }
+    }
+
+    fn close(&mut self, client: u64, reason: &'static str, outbox: &mut Outbox) {
+        self.leave(client);
+        outbox.closed.push((client, reason));
+    }
+
+    /// The one answer to every doubt: closes all subscribers, and begins an epoch without counts.
+    pub fn repair(&mut self, outbox: &mut Outbox) {
+        if self.is_established || !self.is_empty() {
+            for client in Vec::from_iter(self.all.keys().copied()) {
+                self.close(client, "it may have missed a message", outbox);
+            }
+            self.changes.clear();
+            (self.epoch.number, self.is_established) = (self.epoch.number.wrapping_add(1), false);
+        }
+    }
+
+    /// The node does not follow the log. Those who only ask to subscribe get their errand's error.
+    pub fn on_stale(&mut self, outbox: &mut Outbox) {
+        if self.is_established || self.next.is_some() {
+            self.repair(outbox);
+        }
+    }
+
+    pub fn on_epochs(&mut self, epochs: &[Epoch], outbox: &mut Outbox) {
+        let is_counted = epochs.contains(&self.epoch);
+        if self.is_established && !is_counted {
+            self.repair(outbox);
+        }
+        self.is_established = is_counted;
+    }
+
+    pub fn on_users(&mut self, users: &Users, outbox: &mut Outbox) {
+        let has_rights = |Subscriber { user, names, .. }: &Subscriber| {
+            Audience::ALL
+                .into_iter()
+                .zip(names)
+                .all(|(audience, names)| may_use(users, *user, audience, names))
+        };
+        let lacking = self.all.iter().filter(|(_, subscriber)| !has_rights(subscriber));
+        for client in Vec::from_iter(lacking.map(|(client, _)| *client)) {
+            self.close(client, "its user has lost the right to a channel", outbox);
+        }
+    }
+
+    pub fn step(&mut self, now: Time, outbox: &mut Outbox) {
+        if self.deadline().is_none_or(|due| now < due) {
+            return;
+        }
+        let sizes = self
+            .changes
+            .values()
+            .filter(|change| !change.is_sent)
+            .map(|change| size_of(&change.changed));
+        let count = errands::fitting(sizes);
+        let unsent = self.changes.iter_mut().filter(|(_, change)| !change.is_sent);
+        let (tickets, operations) = unsent
+            .take(count)
+            .map(|(ticket, change)| {
+                change.is_sent = true;
+                let names = Vec::from_iter(change.changed.iter().map(|name| &name[..]));
+                let command =
+                    listening::listen(self.epoch, *ticket, change.audience, change.adds, &names);
+                (*ticket, Operation::Command(command.into()))
+            })
+            .unzip();
+        self.next = None;
+        outbox.send(Reason::Changes(tickets), operations, now);
+    }
+
+    /// A change that was made counts only by its event, which may come before this or after.
+    pub fn on_outcome(
+        &mut self,
+        tickets: &[u64],
+        outcome: &Outcome,
+        now: Time,
+        outbox: &mut Outbox,
+    ) {
+        self.next = Some(now);
+        for (at, ticket) in tickets.iter().enumerate() {
+            let Some(change) = self.changes.get_mut(ticket) else { continue };
+            match (errands::part(outcome, at), change.client) {
+                (Outcome::Done { replies, .. }, _) if replies[0].starts_with(b"+") => {}
+                (Outcome::Uncertain { .. }, _) => return self.repair(outbox),
+                (_, None) if !change.adds => {
+                    (change.is_sent, self.next) = (false, Some(now + PAUSE))
+                }
+                (refusal, client) => {
+                    self.changes.remove(ticket);
+                    client.inspect(|client| self.conclude(*client, refusal));
+                }
+            }
+        }
+    }
+
+    pub fn on_listened(&mut self, epoch: Epoch, ticket: u64, users: &Users, outbox: &mut Outbox) {
+        let Some(change) = (epoch == self.epoch).then(|| self.changes.remove(&ticket)).flatten()
+        else {
+            return;
+        };
+        let Some((client, user)) =
+            change.client.and_then(|client| Some((client, self.all.get(&client)?.user)))
+        else {
+            return self.uncount(
+                change.audience,
+                if change.adds { change.changed } else { BTreeSet::new() },
+            );
+        };
+        let has_rights = !change.adds || may_use(users, user, change.audience, &change.changed);
+        self.confirm(client, change);
+        if !has_rights {
+            self.close(client, "its user has lost the right to a channel", outbox);
+        }
+    }
+
+    /// Lets a change take effect, and confirms each of its names.
+    fn confirm(&mut self, client: u64, Change { audience, adds, asked, .. }: Change) {
+        let Some(mut subscriber) = self.all.remove(&client) else { return };
+        let kind = [
+            ["unsubscribe", "subscribe"],
+            ["punsubscribe", "psubscribe"],
+            ["sunsubscribe", "ssubscribe"],
+        ];
+        for name in asked.iter().map(Some).chain(asked.is_empty().then_some(None)) {
+            let own = &mut subscriber.names[audience as usize];
+            match name {
+                Some(name) if adds && own.insert(Rc::clone(name)) => {
+                    subscriber.named += size_of([name]);
+                    let clients =
+                        self.by_name[audience as usize].entry(Rc::clone(name)).or_default();
+                    clients.insert(client, Rc::clone(&subscriber.inbox));
+                }
+                Some(name) if !adds && own.remove(name) => {
+                    subscriber.named -= size_of([name]);
+                    self.detach(audience, name, client);
+                }
+                _ => {}
+            }
+            let counts @ [channels, patterns, shards] =
+                subscriber.names.each_ref().map(BTreeSet::len);
+            let mut bytes = Vec::new();
+            reply::push(&mut bytes, 3);
+            reply::bulk(&mut bytes, kind[audience as usize][usize::from(adds)].as_bytes());
+            reply::optional_bulk(&mut bytes, name.map(|name| &name[..]));
+            reply::count(
+                &mut bytes,
+                if audience == Audience::Shard { shards } else { channels + patterns },
+            );
+            subscriber.inbox.counts.set(counts);
+            subscriber.inbox.push(Push::new(bytes, &self.waiting));
+        }
+        self.all.insert(client, subscriber);
+        self.conclude(client, said(Bytes::new()));
+    }
+
+    fn conclude(&mut self, client: u64, outcome: Outcome) {
+        let Some(Subscriber { inbox, .. }) = self.all.get(&client) else { return };
+        inbox.answer(outcome);
+        if !inbox.is_subscribed() {
+            self.all.remove(&client);
+        }
+    }
+
+    pub fn deliver(&mut self, message: &Message, outbox: &mut Outbox) {
+        let kind: &[u8] =
+            if message.audience == Audience::Shard { b"smessage" } else { b"message" };
+        let by_patterns = message
+            .patterns
+            .iter()
+            .map(|pattern| (Audience::Pattern, pattern, vec![&b"pmessage"[..], pattern]));
+        let mut slow = Vec::new();
+        for (audience, name, mut words) in
+            [(message.audience, &message.channel, vec![kind])].into_iter().chain(by_patterns)
+        {
+            let Some(clients) = self.by_name[audience as usize].get(&name[..]) else { continue };
+            let mut bytes = Vec::new();
+            words.extend([&message.channel[..], &message.text]);
+            reply::push(&mut bytes, words.len());
+            words.into_iter().for_each(|word| reply::bulk(&mut bytes, word));
+            let push = Push::new(bytes, &self.waiting);
+            clients.values().for_each(|inbox| inbox.push(push.clone()));
+            slow.extend(
+                clients
+                    .values()
+                    .filter(|inbox| inbox.bytes() > MOST_WAITING)
+                    .map(|inbox| inbox.client),
+            );
+            drop(push);
+            loop {
+                let longest =
+                    || self.all.values().map(|each| &each.inbox).max_by_key(|inbox| inbox.bytes());
+                let is_full = self.waiting.get() > self.most_waiting;
+                let longest = is_full.then(longest).flatten().filter(|inbox| inbox.bytes() > 0);
+                let Some(client) = slow.pop().or(longest.map(|inbox| inbox.client)) else { break };
+                self.close(client, "it does not read its messages", outbox);
+            }
+        }
+    }
+}

@@ -1,0 +1,136 @@
+//! A connection's part in waiting and listening. Must send messages only between whole replies.
+
+use std::future::poll_fn;
+use std::io;
+use std::rc::Rc;
+use std::task::Poll;
+
+use hub::Wish;
+use messages::{Level, Operation};
+use servers::group::api::{Batch, Outcome};
+use store::arguments::Arguments;
+use store::events::Key;
+use store::scope::Scope;
+use store::waits::Wait;
+
+use super::{Connection, MAX_AHEAD_UNREAD};
+use crate::backend::Backend;
+use crate::commands::{Command, Kind};
+use crate::replies;
+use crate::slot::Slot;
+
+/// Size of the messages that are sent at a time, in bytes.
+const PUSHED: usize = 64 << 10;
+
+/// Number of the hub's errands for which a read waits at most.
+const MOST_AWAITED: usize = 8;
+
+const NO_HUB: &[u8] =
+    b"-ERR this server does not get the events of its store, so nobody can wait or listen\r\n";
+
+impl<B: Backend> Connection<B> {
+    /// Hands the batch's request to the hub, and waits for its outcome. Fails as soon as the client
+    /// has gone, so that nothing is popped for it.
+    pub(super) async fn ask_hub(&mut self) -> io::Result<Outcome> {
+        let (server, inbox) = (Rc::clone(&self.place.server), Rc::clone(&self.state.client.inbox));
+        let (Some(listeners), Some((slot, scope, request))) =
+            (&server.listeners, self.requests.for_the_hub())
+        else {
+            return Ok(Outcome::Done { replies: vec![NO_HUB.into()], position: None });
+        };
+        let now = (server.settings.clock)();
+        match (slot, Wait::of(scope, request.clone())) {
+            _ if server.stopping.get() => return Ok(Outcome::Stopped),
+            (Slot::Own(&Command { kind: Kind::Listen(audience, adds), .. }), _) => {
+                let wish = Wish {
+                    user: self.state.login.stated(),
+                    audience,
+                    adds,
+                    names: request.skip(1).collect(),
+                };
+                listeners.tell(|hub| hub.listen(&inbox, wish, now));
+            }
+            (_, Some(wait)) if !self.ended => {
+                listeners.tell(|hub| hub.wait(Rc::clone(&inbox), wait, now))
+            }
+            _ => return Err(io::ErrorKind::UnexpectedEof.into()),
+        }
+        loop {
+            let outcome = poll_fn(|cx| {
+                inbox.on_mail(cx.waker());
+                let outcome = inbox.take_outcome();
+                if outcome.is_some() || inbox.bytes() > 0 {
+                    return Poll::Ready(io::Result::Ok(outcome));
+                }
+                // A client that has sent more than this would hide its end behind it.
+                while !self.ended && self.ahead.bytes < MAX_AHEAD_UNREAD {
+                    std::task::ready!(self.poll_read(cx, true))?;
+                    self.show();
+                }
+                Poll::Ready(Err(io::ErrorKind::UnexpectedEof.into()))
+            });
+            let outcome = outcome.await?;
+            self.send_messages().await?;
+            if let Some(outcome) = outcome {
+                // The wait is no work of the node, so it is neither slow nor a spike.
+                self.held_back_until = (server.settings.clock)();
+                self.state.client.active.set(self.held_back_until);
+                return Ok(outcome);
+            }
+        }
+    }
+
+    /// Sends the messages that wait now.
+    pub(super) async fn send_messages(&mut self) -> io::Result<()> {
+        let inbox = Rc::clone(&self.state.client.inbox);
+        for _ in 0..inbox.bytes().div_ceil(PUSHED) {
+            inbox
+                .take_pushes(PUSHED, |push| replies::put(push, self.state.protocol, &mut self.out));
+            self.write().await?;
+        }
+        Ok(())
+    }
+
+    /// Returns whether a batch only reads, while a client of this node waits.
+    pub(super) fn reads_beside_waiters(&self, batch: &Batch) -> bool {
+        self.place.server.listeners.as_ref().is_some_and(|it| it.hub.borrow().has_waiters())
+            && batch.stale.is_none()
+            && !batch.operations.iter().any(Operation::is_command)
+    }
+
+    /// Has a batch of reads executed when no waiter is about to change its keys. In Redis they are
+    /// served right after the push, and no client sees the element between the two. A follower may
+    /// learn of the push only by the read, which then runs again.
+    pub(super) async fn read_behind_waiters(&mut self, mut batch: Batch) -> io::Result<Outcome> {
+        let server = Rc::clone(&self.place.server);
+        let Some(listeners) = &server.listeners else { return self.submit(batch).await };
+        let (operations, clock, mut left) =
+            (batch.operations.clone(), server.settings.clock, MOST_AWAITED);
+        let is_early = || {
+            let mut keys = operations.iter().flat_map(keys_of);
+            listeners.is_astir(clock) && keys.any(|key| listeners.hub.borrow().may_change(&key))
+        };
+        loop {
+            while left > 0 && is_early() {
+                listeners.progress.notified().await;
+                left -= 1;
+            }
+            let outcome = self.submit(batch).await?;
+            if left == 0 || !matches!(outcome, Outcome::Done { .. }) || !is_early() {
+                return Ok(outcome);
+            }
+            batch = Batch { arrived: clock(), operations: operations.clone(), stale: None };
+        }
+    }
+}
+
+fn keys_of(operation: &Operation) -> Vec<Key> {
+    let Operation::Query(query) = operation else { return Vec::new() };
+    let mut request = Arguments::again(query);
+    let database = Scope::take(&mut request).unwrap_or_default().database;
+    let found = store::rows::resolve(request, Level::NEWEST).into_iter();
+    found
+        .flat_map(|(row, arguments)| row.keys.named(arguments))
+        .map(|name| Key { database, name: name.into() })
+        .collect()
+}

@@ -1,0 +1,100 @@
+//! The pops with which a client waits. Here they never wait: that is what they mean in a
+//! transaction, and a client's node repeats them when there is something to take.
+
+use std::time::Duration;
+
+use crate::commands::elements::{self, first_filled};
+use crate::commands::lists;
+use crate::commands::row::Price::{Forbidden, PerArgument};
+use crate::commands::row::{Call, Row, TENTH, row};
+use crate::keyspace::store::Store;
+use crate::memory::element::End::{self, Back, Front};
+use crate::memory::element::Kind::{self, List, SortedSet};
+use crate::protocol::arguments::Arguments;
+use crate::protocol::categories::{BLOCKING, FAST, LIST, SORTED_SET};
+use crate::protocol::error::Result;
+use crate::protocol::key_uses::Among::AllButLast;
+use crate::protocol::key_uses::{INSERTS, TAKES, all_of, keys, unlike};
+use crate::protocol::keys::Keys::{Declared, Two};
+use crate::protocol::numbers::timeout_in_seconds;
+use crate::protocol::{reply, scores};
+
+#[rustfmt::skip]
+pub const ROWS: &[Row] = &[
+    row("blpop", -3, TENTH, &[LIST, BLOCKING], all_of(AllButLast, TAKES), Forbidden, "m l 0.001")
+        .writes(pop),
+    row("brpop", -3, TENTH, &[LIST, BLOCKING], all_of(AllButLast, TAKES), Forbidden, "l 0.001")
+        .writes(pop),
+    row("blmove", 6, TENTH, &[LIST, BLOCKING], unlike(Two, TAKES, INSERTS), Forbidden, "l m left right 0.001")
+        .grows(pop),
+    row("brpoplpush", 4, TENTH, &[LIST, BLOCKING], unlike(Two, TAKES, INSERTS), Forbidden, "m l 0.001")
+        .grows(pop),
+    row("blmpop", -5, TENTH, &[LIST, BLOCKING], keys(Declared, TAKES), PerArgument, "0.001 2 m l left count N")
+        .writes(pop_several),
+    row("bzpopmin", -3, TENTH, &[SORTED_SET, FAST, BLOCKING], all_of(AllButLast, TAKES), Forbidden, "y z 0.001")
+        .writes(pop),
+    row("bzpopmax", -3, TENTH, &[SORTED_SET, FAST, BLOCKING], all_of(AllButLast, TAKES), Forbidden, "z 0.001")
+        .writes(pop),
+    row("bzmpop", -5, TENTH, &[SORTED_SET, BLOCKING], keys(Declared, TAKES), PerArgument, "0.001 2 y z max")
+        .writes(pop_several),
+];
+
+/// The arguments of any of these commands.
+pub struct Pops<'a> {
+    pub kind: Kind,
+    pub keys: Arguments<'a>,
+    end: End,
+    pub count: usize,
+    pub target: Option<(&'a [u8], End)>,
+    pub timeout: Duration,
+}
+
+impl<'a> Pops<'a> {
+    pub fn parse(row: &Row, mut rest: Arguments<'a>) -> Result<Pops<'a>> {
+        let kind = if row.stated.meets(LIST) { List } else { SortedSet };
+        let (mut keys, mut count, mut target) = (row.keys.within(rest.clone()), 1, None);
+        let mut timeout = rest.clone().last().unwrap_or_default();
+        let mut end = if matches!(row.name, "blpop" | "bzpopmin") { Front } else { Back };
+        if row.keys.places == Declared {
+            timeout = rest.shift();
+            (keys, end, count) = elements::keys_and_end(rest, kind)?;
+        } else if row.keys.places == Two {
+            let (name, mut to) = (rest.nth(1).unwrap_or_default(), Front);
+            if rest.len() > 1 {
+                (end, to) =
+                    (elements::end(rest.shift(), List)?, elements::end(rest.shift(), List)?);
+            }
+            (keys, target) = (keys.first(1), Some((name, to)));
+        }
+        Ok(Pops { kind, keys, end, count, target, timeout: timeout_in_seconds(timeout)? })
+    }
+}
+
+fn pop_several(store: &mut Store, call: &mut Call) -> Result {
+    let Pops { kind, .. } = Pops::parse(call.row, call.arguments.clone())?;
+    call.shift();
+    elements::pop_from_first(store, call, kind)
+}
+
+fn pop(store: &mut Store, call: &mut Call) -> Result {
+    let Pops { kind, keys, end, target, .. } = Pops::parse(call.row, call.arguments.clone())?;
+    match (first_filled(store, keys, kind), target) {
+        (None, None) => reply::null_array(call.reply),
+        (None, Some(_)) => reply::null(call.reply),
+        (Some(key), Some(target)) => lists::move_one(store, (key, end), target, call.reply)?,
+        (Some(key), None) => {
+            reply::array(call.reply, if kind == List { 2 } else { 3 });
+            reply::bulk(call.reply, key);
+            store.edit(key, kind, |all| {
+                let places = end.part(0..all.len(), 0, 1);
+                let element = all.get(places.start);
+                reply::bulk(call.reply, element.member);
+                if kind == SortedSet {
+                    scores::put(call.reply, Some(element.score()));
+                }
+                all.remove(places)
+            })?;
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,225 @@
+//! Commands that add entries to a stream, remove them, and list them.
+
+pub mod groups;
+mod ids;
+pub mod info;
+pub mod pending;
+pub mod reading;
+mod replies;
+
+use crate::commands::row::Price::PerArgument;
+use crate::commands::row::{Call, Row, TENTH, row};
+use crate::keyspace::store::Store;
+use crate::keyspace::typed::OF_STREAM;
+use crate::keyspace::view::View;
+use crate::memory::deadline::Scale;
+use crate::memory::element::End::{self, Back, Front};
+use crate::memory::stream::{Excess, Id, Stream};
+use crate::protocol::arguments::Arguments;
+use crate::protocol::categories::{FAST, STREAM};
+use crate::protocol::error::{Error, Result};
+use crate::protocol::key_uses::{DELETES, INSPECTS, READS, UPDATES, key};
+use crate::protocol::numbers::integer;
+use crate::protocol::reply::{self, SYNTAX_ERROR};
+
+#[rustfmt::skip]
+pub const ROWS: &[Row] = &[
+    row("xadd", -5, TENTH, &[STREAM, FAST], key(UPDATES), PerArgument,
+        "x * f N | x maxlen N T-* f N g N | x nomkstream minid ~ N T f N")
+        .grows(xadd),
+    row("xtrim", -4, TENTH, &[STREAM], key(DELETES), PerArgument, "x maxlen N | x minid N")
+        .writes(xtrim),
+    row("xdel", -3, TENTH, &[STREAM, FAST], key(DELETES), PerArgument, "x N N")
+        .writes(xdel),
+    row("xsetid", -3, TENTH, &[STREAM, FAST], key(UPDATES), PerArgument, "x T entriesadded M")
+        .grows(xsetid),
+    row("xlen", 2, TENTH, &[STREAM, FAST], key(INSPECTS), PerArgument, "x")
+        .reads(xlen),
+    row("xrange", -4, TENTH, &[STREAM], key(READS), PerArgument, "x - + count N | x N N")
+        .reads(|view, call| range(view, call, Front)),
+    row("xrevrange", -4, TENTH, &[STREAM], key(READS), PerArgument, "x + N")
+        .reads(|view, call| range(view, call, Back)),
+];
+
+/// Number of entries that a trim with `~` removes at most, unless it says otherwise.
+const USUAL_LIMIT: u64 = 10_000;
+
+/// The options of `XADD` and `XTRIM`.
+#[derive(Default)]
+struct Trim {
+    excess: Option<Excess>,
+    is_rough: bool,
+    limit: Option<u64>,
+}
+
+impl Trim {
+    /// Takes an option, and returns whether `word` begins one.
+    fn take(&mut self, word: &[u8], rest: &mut Arguments) -> Result<bool> {
+        let name = word[..word.len().min(7)].to_ascii_uppercase();
+        if rest.len() == 0 || !matches!(&name[..], b"LIMIT" | b"MAXLEN" | b"MINID") {
+            return Ok(false);
+        }
+        let number = |word, error| u64::try_from(integer(word)?).or(Err(Error::from(error)));
+        if name == b"LIMIT" {
+            self.limit = Some(number(rest.shift(), "ERR The LIMIT argument must be >= 0.")?);
+            return Ok(true);
+        }
+        if self.excess.is_some() {
+            return Err(
+                "ERR syntax error, MAXLEN and MINID options at the same time are not compatible"
+                    .into(),
+            );
+        }
+        let mut value = rest.shift();
+        if rest.len() > 0 && matches!(value, b"~" | b"=") {
+            (self.is_rough, value) = (value == b"~", rest.shift());
+        }
+        self.excess = Some(match &name[..] {
+            b"MINID" => Excess::Before(ids::strict(value)?),
+            _ => Excess::Above(number(value, "ERR The MAXLEN argument must be >= 0.")?),
+        });
+        Ok(true)
+    }
+
+    fn check(&self, is_needed: bool) -> Result {
+        Err(Error::from(match (self.excess, self.limit) {
+            (None, Some(1..)) => {
+                "ERR syntax error, LIMIT cannot be used without specifying a trimming strategy"
+            }
+            (None, _) if is_needed => {
+                "ERR syntax error, XTRIM must be called with a trimming strategy"
+            }
+            (_, Some(_)) if !self.is_rough => {
+                "ERR syntax error, LIMIT cannot be used without the special ~ option"
+            }
+            _ => return Ok(()),
+        }))
+    }
+
+    fn apply(&self, stream: &mut Stream) -> u64 {
+        let limit =
+            self.limit.map_or(USUAL_LIMIT, |limit| if limit == 0 { u64::MAX } else { limit });
+        self.excess.map_or(0, |excess| stream.trim(excess, self.is_rough.then_some(limit)))
+    }
+}
+
+fn xadd(store: &mut Store, call: &mut Call) -> Result {
+    let (key, mut trim, mut makes) = (call.shift(), Trim::default(), true);
+    let mut wanted = None;
+    while wanted.is_none()
+        && let Some(word) = call.arguments.next()
+    {
+        if word.eq_ignore_ascii_case(b"NOMKSTREAM") {
+            makes = false;
+        } else if !trim.take(word, &mut call.arguments)? {
+            wanted = Some(ids::Wanted::parse(word)?);
+        }
+    }
+    trim.check(false)?;
+    let are_pairs = call.arguments.len() > 0 && call.arguments.len().is_multiple_of(2);
+    let wanted =
+        wanted.filter(|_| are_pairs).ok_or_else(|| Error::wrong_arity(call.row.name))?.checked()?;
+    let last = store.view().stream(key)?.map(|stream| stream.last);
+    if last.is_none() && !makes {
+        reply::null(call.reply);
+        return Ok(());
+    }
+    let id = wanted.after(last.unwrap_or_default(), store.now.millis(Scale::Wall).max(0) as u64)?;
+    store.edit_stream(key, |stream| {
+        stream.add(id, call.arguments.clone());
+        trim.apply(stream)
+    });
+    replies::put_id(call.reply, id);
+    Ok(())
+}
+
+fn xtrim(store: &mut Store, call: &mut Call) -> Result {
+    let (key, mut trim) = (call.shift(), Trim::default());
+    while let Some(word) = call.arguments.next() {
+        trim.take(word, &mut call.arguments)?.then_some(()).ok_or(SYNTAX_ERROR)?;
+    }
+    trim.check(true)?;
+    let is_there = store.view().stream(key)?.is_some();
+    let removed = if is_there { store.edit_stream(key, |stream| trim.apply(stream)) } else { 0 };
+    reply::count(call.reply, removed as usize);
+    Ok(())
+}
+
+fn xdel(store: &mut Store, call: &mut Call) -> Result {
+    let (key, mut found) = (call.shift(), Vec::new());
+    if let Some(stream) = store.view().stream(key)? {
+        store.view().afford(call.arguments.len() * 2 * OF_STREAM)?;
+        found = ids::all(call.arguments.clone())?;
+        found.retain(|id| stream.entry(*id).is_some());
+    }
+    let delete = |stream: &mut Stream| found.iter().filter(|id| stream.delete(**id)).count();
+    reply::count(call.reply, if found.is_empty() { 0 } else { store.edit_stream(key, delete) });
+    Ok(())
+}
+
+fn xsetid(store: &mut Store, call: &mut Call) -> Result {
+    let (key, last) = (call.shift(), ids::strict(call.shift())?);
+    let (mut added, mut last_deleted) = (None, Id::ZERO);
+    while let Some(option) = call.arguments.next() {
+        let value = call.arguments.next().ok_or(SYNTAX_ERROR)?;
+        match &option.to_ascii_uppercase()[..] {
+            b"ENTRIESADDED" => {
+                added = Some(
+                    u64::try_from(integer(value)?).or(Err("ERR entries_added must be positive"))?,
+                );
+            }
+            b"MAXDELETEDID" => last_deleted = ids::strict(value)?,
+            _ => return Err(SYNTAX_ERROR.into()),
+        }
+        if last < last_deleted {
+            return Err(
+                "ERR The ID specified in XSETID is smaller than the provided max_deleted_entry_id"
+                    .into(),
+            );
+        }
+    }
+    let stream = store.view().stream(key)?.ok_or("ERR no such key")?;
+    if last < stream.id_at(Back) {
+        return Err(
+            "ERR The ID specified in XSETID is smaller than the target stream top item".into()
+        );
+    }
+    if added.is_some_and(|added| added < stream.len) {
+        return Err(
+            "ERR The entries_added specified in XSETID is smaller than the target stream length"
+                .into(),
+        );
+    }
+    store.edit_stream(key, |stream| {
+        (stream.last, stream.added) = (last, added.unwrap_or(stream.added));
+        if last_deleted > Id::ZERO {
+            stream.last_deleted = last_deleted;
+        }
+    });
+    reply::ok(call.reply);
+    Ok(())
+}
+
+fn xlen(view: View, call: &mut Call) -> Result {
+    let stream = view.stream(call.shift())?;
+    reply::count(call.reply, stream.map_or(0, |stream| stream.len as usize));
+    Ok(())
+}
+
+fn range(view: View, call: &mut Call, from: End) -> Result {
+    let [key, one, other] = call.arguments.several();
+    let ids = if from == Front { ids::range(one, other) } else { ids::range(other, one) }?;
+    let mut count = usize::MAX;
+    while let Some(option) = call.arguments.next() {
+        let value = call.arguments.next().filter(|_| option.eq_ignore_ascii_case(b"COUNT"));
+        count = integer(value.ok_or(SYNTAX_ERROR)?)?.max(0) as usize;
+    }
+    match view.stream(key)? {
+        None => reply::array(call.reply, 0),
+        Some(_) if count == 0 => reply::null_array(call.reply),
+        Some(stream) => {
+            replies::put_entries(view, call.reply, stream.entries(ids, from).take(count))?
+        }
+    }
+    Ok(())
+}

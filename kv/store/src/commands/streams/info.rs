@@ -1,0 +1,167 @@
+//! `XINFO`: describes a stream, its groups and their consumers.
+
+use super::replies::{misused, no_group, put_array, put_entries, put_entry, put_id};
+use crate::commands::elements::FEWER_ELEMENTS;
+use crate::commands::row::Price::PerArgument;
+use crate::commands::row::{Call, Row, TENTH, container, help, row};
+use crate::keyspace::typed::OF_STREAM;
+use crate::keyspace::view::View;
+use crate::memory::deadline::Scale;
+use crate::memory::element::End::{Back, Front};
+use crate::memory::stream::groups::Group;
+use crate::memory::stream::{Id, Stream};
+use crate::protocol::categories::STREAM;
+use crate::protocol::error::Result;
+use crate::protocol::key_uses::{NO_KEYS, READS, key};
+use crate::protocol::numbers::integer;
+use crate::protocol::reply;
+
+pub const ROWS: &[Row] = &[container("xinfo", TENTH, &[STREAM], XINFO)];
+
+#[rustfmt::skip]
+const XINFO: &[Row] = &[
+    row("xinfo|stream", -3, TENTH, &[STREAM], key(READS), PerArgument, "x | x full count N")
+        .reads(stream),
+    row("xinfo|groups", 3, TENTH, &[STREAM], key(READS), PerArgument, "x")
+        .reads(groups),
+    row("xinfo|consumers", 4, TENTH, &[STREAM], key(READS), PerArgument, "x g")
+        .reads(consumers),
+    row("xinfo|help", 2, TENTH, &[STREAM], NO_KEYS, PerArgument, "")
+        .reads(|_, call| help(call, HELP)),
+];
+
+const HELP: &[&str] = &[
+    "XINFO <subcommand> <key> [<argument> ...]",
+    "STREAM [FULL [COUNT <count>]]: the stream; with FULL, also its entries and all about its groups.",
+    "GROUPS: its groups.",
+    "CONSUMERS <group>: the consumers of one.",
+];
+
+/// Appends the name of a field, and returns the reply for its value.
+fn field<'a>(reply: &'a mut Vec<u8>, name: &str) -> &'a mut Vec<u8> {
+    reply::bulk(reply, name.as_bytes());
+    reply
+}
+
+fn existing<'a>(view: View<'a>, key: &[u8]) -> Result<&'a Stream> {
+    Ok(view.stream(key)?.ok_or("ERR no such key")?)
+}
+
+fn put_position(view: View, reply: &mut Vec<u8>, stream: &Stream, group: Group) {
+    view.spend(OF_STREAM);
+    put_id(field(reply, "last-delivered-id"), group.last);
+    for (name, number) in
+        [("entries-read", group.read.map(|read| read as i64)), ("lag", stream.lag(group))]
+    {
+        match number {
+            Some(number) => reply::integer(field(reply, name), number),
+            None => reply::null(field(reply, name)),
+        }
+    }
+}
+
+fn groups(view: View, call: &mut Call) -> Result {
+    let stream = existing(view, call.shift())?;
+    put_array(view, call.reply, stream.groups(), |reply, (name, group)| {
+        reply::map(reply, 6);
+        reply::bulk(field(reply, "name"), name);
+        reply::count(field(reply, "consumers"), stream.count_consumers(group));
+        reply::count(field(reply, "pending"), stream.count_pending(group, None));
+        put_position(view, reply, stream, group);
+    })
+}
+
+fn consumers(view: View, call: &mut Call) -> Result {
+    let [key, name] = call.arguments.several();
+    let (stream, now) = (existing(view, key)?, view.now.millis(Scale::Log));
+    let group = stream.group(name).ok_or_else(|| no_group(key, name))?;
+    put_array(view, call.reply, stream.consumers(group), |reply, (name, consumer)| {
+        reply::map(reply, 3);
+        reply::bulk(field(reply, "name"), name);
+        reply::count(field(reply, "pending"), stream.count_pending(group, Some(consumer.number)));
+        reply::integer(field(reply, "idle"), now.saturating_sub(consumer.seen).max(0));
+    })
+}
+
+fn stream(view: View, call: &mut Call) -> Result {
+    const USUAL_COUNT: usize = 10;
+    let stream = existing(view, call.shift())?;
+    let words = Vec::from_iter(call.arguments.by_ref().take(4).map(<[u8]>::to_ascii_uppercase));
+    let full = match Vec::from_iter(words.iter().map(Vec::as_slice))[..] {
+        [] => None,
+        [b"FULL"] => Some(USUAL_COUNT),
+        [b"FULL", b"COUNT", b"0"] => Some(usize::MAX),
+        [b"FULL", b"COUNT", count] => Some(integer(count)?.try_into().unwrap_or(USUAL_COUNT)),
+        _ => return Err(misused(call.row.name)),
+    };
+    let (begin, reply) = (call.reply.len(), &mut *call.reply);
+    reply::map(reply, if full.is_some() { 9 } else { 10 });
+    reply::count(field(reply, "length"), stream.len as usize);
+    reply::count(field(reply, "radix-tree-keys"), stream.blocks().len());
+    reply::count(field(reply, "radix-tree-nodes"), stream.blocks().len() + 1);
+    put_id(field(reply, "last-generated-id"), stream.last);
+    put_id(field(reply, "max-deleted-entry-id"), stream.last_deleted);
+    reply::count(field(reply, "entries-added"), stream.added as usize);
+    put_id(field(reply, "recorded-first-entry-id"), stream.id_at(Front));
+    let Some(count) = full else {
+        reply::count(field(reply, "groups"), stream.count_groups());
+        for (name, end) in [("first-entry", Front), ("last-entry", Back)] {
+            match stream.outermost(end) {
+                Some(entry) => put_entry(field(reply, name), entry),
+                None => reply::null(field(reply, name)),
+            }
+        }
+        return view.check_reply(reply.len() - begin, FEWER_ELEMENTS);
+    };
+    put_entries(
+        view,
+        field(reply, "entries"),
+        stream.entries(Id::ZERO..=Id::MAX, Front).take(count),
+    )?;
+    reply::array(field(reply, "groups"), stream.count_groups());
+    let full = Full { view, stream, count, begin };
+    stream.groups().try_for_each(|(name, group)| full.put_group(reply, name, group))
+}
+
+/// The reply to `XINFO STREAM FULL`, which starts at `begin` and lists `count` of everything.
+struct Full<'a> {
+    view: View<'a>,
+    stream: &'a Stream,
+    count: usize,
+    begin: usize,
+}
+
+impl Full<'_> {
+    fn put_group(&self, reply: &mut Vec<u8>, name: &[u8], group: Group) -> Result {
+        reply::map(reply, 7);
+        reply::bulk(field(reply, "name"), name);
+        put_position(self.view, reply, self.stream, group);
+        self.put_pending(reply, group, None)?;
+        reply::array(field(reply, "consumers"), self.stream.count_consumers(group));
+        self.stream.consumers(group).try_for_each(|(name, consumer)| {
+            reply::map(reply, 4);
+            reply::bulk(field(reply, "name"), name);
+            reply::integer(
+                field(reply, "seen-time"),
+                consumer.seen.saturating_add(self.view.now.lead()),
+            );
+            self.put_pending(reply, group, Some(consumer.number))
+        })
+    }
+
+    fn put_pending(&self, reply: &mut Vec<u8>, group: Group, consumer: Option<u64>) -> Result {
+        let Full { view, stream, count, begin } = *self;
+        reply::count(field(reply, "pel-count"), stream.count_pending(group, consumer));
+        let listed = stream.pending_among(group, consumer, Id::ZERO..=Id::MAX).take(count);
+        put_array(view, field(reply, "pending"), listed, |reply, (id, pending)| {
+            reply::array(reply, if consumer.is_some() { 3 } else { 4 });
+            put_id(reply, id);
+            if consumer.is_none() {
+                reply::bulk(reply, stream.name_of(group, pending.consumer));
+            }
+            reply::integer(reply, pending.delivered.saturating_add(view.now.lead()));
+            reply::count(reply, pending.deliveries as usize);
+        })?;
+        view.check_reply(reply.len() - begin, FEWER_ELEMENTS)
+    }
+}

@@ -1,0 +1,244 @@
+//! Commands on the entries that a group has delivered, and that are not acknowledged.
+
+use super::ids;
+use super::replies::{no_key_or_group, put_array, put_entry, put_id};
+use crate::commands::row::Price::PerArgument;
+use crate::commands::row::{Call, Row, TENTH, row};
+use crate::keyspace::store::Store;
+use crate::keyspace::typed::OF_STREAM;
+use crate::keyspace::view::View;
+use crate::memory::deadline::Scale;
+use crate::memory::stream::groups::{Group, OF_PENDING, Pending};
+use crate::memory::stream::{Id, Stream};
+use crate::protocol::categories::{FAST, STREAM};
+use crate::protocol::error::Result;
+use crate::protocol::key_uses::{DELETES, READS, UPDATES, key};
+use crate::protocol::numbers::integer;
+use crate::protocol::reply::{self, SYNTAX_ERROR, quotable};
+
+#[rustfmt::skip]
+pub const ROWS: &[Row] = &[
+    row("xack", -4, TENTH, &[STREAM, FAST], key(UPDATES), PerArgument, "x g N N")
+        .writes(xack),
+    row("xpending", -3, TENTH, &[STREAM], key(READS), PerArgument, "x g | x g idle 0 - + N K")
+        .reads(xpending),
+    row("xclaim", -6, TENTH, &[STREAM, FAST], key(UPDATES), PerArgument, "x g K 0 N N | x g K 0 N force justid")
+        .writes(xclaim),
+    row("xautoclaim", -6, TENTH, &[STREAM, FAST], key(DELETES), PerArgument, "x g K 0 - count N")
+        .writes(xautoclaim),
+];
+
+fn existing<'a>(view: View<'a>, key: &[u8], name: &[u8]) -> Result<(&'a Stream, Group)> {
+    let found = view.stream(key)?.and_then(|stream| Some((stream, stream.group(name)?)));
+    found.ok_or_else(|| no_key_or_group(key, name, ""))
+}
+
+fn idle(view: View, pending: Pending) -> i64 {
+    view.now.millis(Scale::Log).saturating_sub(pending.delivered).max(0)
+}
+
+fn xack(store: &mut Store, call: &mut Call) -> Result {
+    let [key, name] = call.arguments.several();
+    let Some(group) = store.view().stream(key)?.and_then(|stream| stream.group(name)) else {
+        reply::count(call.reply, 0);
+        return Ok(());
+    };
+    let ids = ids::all(call.arguments.clone())?;
+    let count = store
+        .edit_stream(key, |stream| ids.iter().filter(|id| stream.acknowledge(group, **id)).count());
+    reply::count(call.reply, count);
+    Ok(())
+}
+
+fn xpending(view: View, call: &mut Call) -> Result {
+    let [key, name] = call.arguments.several();
+    if call.arguments.len() == 0 {
+        return summary(view, call.reply, existing(view, key, name)?);
+    }
+    let (mut least_idle, mut rest) = (0, call.arguments.clone());
+    if let Some(behind) = rest.behind_name(b"IDLE").filter(|_| (3..=6).contains(&rest.len())) {
+        rest = behind;
+        least_idle = integer(rest.shift())?;
+    }
+    if rest.len() < 3 || call.arguments.len() > 6 {
+        return Err(SYNTAX_ERROR.into());
+    }
+    let [start, end, count] = rest.several();
+    let (count, ids) = (integer(count)?.max(0) as usize, ids::range(start, end)?);
+    let (stream, group) = existing(view, key, name)?;
+    let consumer = rest.next().map(|name| stream.consumer(group, name).map(|known| known.number));
+    let all = stream.pending_among(group, consumer.flatten(), ids).inspect(|_| view.spend(1));
+    let listed = all.filter(|(_, pending)| idle(view, *pending) >= least_idle);
+    let listed = listed.take(if consumer == Some(None) { 0 } else { count });
+    put_array(view, call.reply, listed, |reply, (id, pending)| {
+        reply::array(reply, 4);
+        put_id(reply, id);
+        reply::bulk(reply, stream.name_of(group, pending.consumer));
+        reply::integer(reply, idle(view, pending));
+        reply::count(reply, pending.deliveries as usize);
+    })
+}
+
+fn summary(view: View, reply: &mut Vec<u8>, (stream, group): (&Stream, Group)) -> Result {
+    let all = || stream.pending_among(group, None, Id::ZERO..=Id::MAX).map(|(id, _)| id);
+    reply::array(reply, 4);
+    reply::count(reply, stream.count_pending(group, None));
+    let (Some(first), Some(last)) = (all().next(), all().next_back()) else {
+        [reply::null, reply::null, reply::null_array].into_iter().for_each(|put| put(reply));
+        return Ok(());
+    };
+    put_id(reply, first);
+    put_id(reply, last);
+    view.afford(stream.count_consumers(group) * OF_STREAM)?;
+    let counts = stream
+        .consumers(group)
+        .map(|(name, each)| (name, stream.count_pending(group, Some(each.number))));
+    put_array(view, reply, counts.filter(|(_, count)| *count > 0), |reply, (name, count)| {
+        reply::array(reply, 2);
+        reply::bulk(reply, name);
+        reply::bulk(reply, count.to_string().as_bytes());
+    })
+}
+
+/// What a claim is going to do. It is replied first, since a long reply must leave all as it is.
+#[derive(Default)]
+struct Claim {
+    /// The entries that the consumer gets.
+    taken: Vec<Id>,
+    /// The pending entries whose messages are gone. They are dropped.
+    gone: Vec<Id>,
+    wants_only_ids: bool,
+    /// The time of the delivery, if not now.
+    time: Option<i64>,
+    deliveries: Option<u64>,
+    /// An id that the group is moved to, if that is ahead.
+    last: Id,
+}
+
+impl Claim {
+    fn consider(
+        &mut self,
+        view: View,
+        stream: &Stream,
+        id: Id,
+        pending: Pending,
+        least_idle: i64,
+    ) -> Result {
+        view.afford(2 * OF_STREAM)?;
+        if stream.entry(id).is_none() {
+            self.gone.push(id);
+        } else if idle(view, pending) >= least_idle {
+            self.taken.push(id);
+        }
+        view.check_gathered(self.gone.len() + self.taken.len())
+    }
+
+    fn put_taken(&self, view: View, reply: &mut Vec<u8>, stream: &Stream) -> Result {
+        put_array(view, reply, &self.taken, |reply, id| {
+            match stream.entry(*id).filter(|_| !self.wants_only_ids) {
+                Some(entry) => put_entry(reply, entry),
+                None => put_id(reply, *id),
+            }
+        })
+    }
+
+    fn apply(self, store: &mut Store, [key, name, consumer]: [&[u8]; 3], group: Group) {
+        if self.taken.is_empty() && self.gone.is_empty() && self.last <= group.last {
+            return;
+        }
+        let now = store.now.millis(Scale::Log);
+        let delivered = self.time.map_or(now, |time| time.min(now));
+        store.edit_stream(key, |stream| {
+            stream.set_group(name, group.last.max(self.last), group.read);
+            self.gone.iter().for_each(|id| _ = stream.acknowledge(group, *id));
+            let consumer = (!self.taken.is_empty()).then(|| stream.see(group, consumer, now));
+            for (id, consumer) in self.taken.iter().zip(consumer.into_iter().cycle()) {
+                let before = stream.pending(group, *id).map_or(1, |pending| pending.deliveries);
+                let deliveries =
+                    self.deliveries.unwrap_or(before.saturating_add((!self.wants_only_ids).into()));
+                stream.deliver(group, *id, Pending { consumer, delivered, deliveries });
+            }
+        });
+    }
+}
+
+fn xclaim(store: &mut Store, call: &mut Call) -> Result {
+    let (names @ [key, name, consumer], view) = (call.arguments.several(), store.view());
+    let (stream, group) = existing(view, key, name)?;
+    let least_idle =
+        integer(call.shift()).or(Err("ERR Invalid min-idle-time argument for XCLAIM"))?;
+    let ids = Vec::from_iter(call.arguments.clone().map_while(|word| ids::strict(word).ok()));
+    let mut options = call.arguments.clone().skip(ids.len());
+    let (mut claim, mut forces) = (Claim::default(), false);
+    while let Some(option) = options.next() {
+        let (name, has_value) = (option.to_ascii_uppercase(), options.len() > 0);
+        let mut number = || {
+            let invalid =
+                |_| format!("ERR Invalid {} option argument for XCLAIM", name.escape_ascii());
+            integer(options.next().unwrap_or_default()).map_err(invalid)
+        };
+        let of_day = |time: i64| (time >= 0).then(|| time.saturating_sub(view.now.lead()));
+        match &name[..] {
+            b"FORCE" => forces = true,
+            b"JUSTID" => claim.wants_only_ids = true,
+            b"IDLE" if has_value => {
+                claim.time = Some(view.now.millis(Scale::Log).saturating_sub(number()?))
+                    .filter(|time| *time >= 0);
+            }
+            b"TIME" if has_value => claim.time = of_day(number()?),
+            b"RETRYCOUNT" if has_value => claim.deliveries = number()?.try_into().ok(),
+            b"LASTID" if has_value => claim.last = ids::strict(options.next().unwrap_or_default())?,
+            _ => {
+                return Err([b"ERR Unrecognized XCLAIM option '", quotable(option, 128), b"'"]
+                    .concat()
+                    .into());
+            }
+        }
+    }
+    let forced = forces.then_some(Pending { consumer: 0, delivered: i64::MIN, deliveries: 1 });
+    for id in ids {
+        if let Some(pending) = stream.pending(group, id).or(forced) {
+            claim.consider(view, stream, id, pending, least_idle)?;
+        }
+    }
+    store
+        .check_room(3 * consumer.len() + if forces { claim.taken.len() * OF_PENDING } else { 0 })?;
+    claim.put_taken(view, call.reply, stream)?;
+    claim.apply(store, names, group);
+    Ok(())
+}
+
+fn xautoclaim(store: &mut Store, call: &mut Call) -> Result {
+    /// For each entry that may be claimed, this many are looked at.
+    const LOOKS: usize = 10;
+    let (names @ [key, name, consumer], view) = (call.arguments.several(), store.view());
+    let least_idle =
+        integer(call.shift()).or(Err("ERR Invalid min-idle-time argument for XAUTOCLAIM"))?;
+    let (ids, mut count, mut claim) = (ids::range(call.shift(), b"+")?, 100, Claim::default());
+    while let Some(option) = call.arguments.next() {
+        match &option.to_ascii_uppercase()[..] {
+            b"JUSTID" => claim.wants_only_ids = true,
+            b"COUNT" if call.arguments.len() > 0 => {
+                let number =
+                    integer(call.shift()).ok().filter(|count| (1..=i64::MAX / 16).contains(count));
+                count = number.ok_or("ERR COUNT must be > 0")? as usize;
+            }
+            _ => return Err(SYNTAX_ERROR.into()),
+        }
+    }
+    let (stream, group) = existing(view, key, name)?;
+    let mut left = stream.pending_among(group, None, ids);
+    for (id, pending) in left.by_ref().take(count * LOOKS) {
+        claim.consider(view, stream, id, pending, least_idle)?;
+        if claim.taken.len() + claim.gone.len() == count {
+            break;
+        }
+    }
+    store.check_room(3 * consumer.len())?;
+    reply::array(call.reply, 3);
+    put_id(call.reply, { left }.next().map_or(Id::ZERO, |(id, _)| id));
+    claim.put_taken(view, call.reply, stream)?;
+    put_array(view, call.reply, claim.gone.iter().copied(), put_id)?;
+    claim.apply(store, names, group);
+    Ok(())
+}

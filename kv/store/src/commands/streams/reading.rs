@@ -1,0 +1,249 @@
+//! `XREAD` and `XREADGROUP`. Here they never wait, and finding nothing changes nothing.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use super::ids;
+use super::replies::{no_key_or_group, put_array, put_entries, put_entry, put_id};
+use crate::commands::elements::FEWER_ELEMENTS;
+use crate::commands::row::Price::PerArgument;
+use crate::commands::row::{Call, Row, TENTH, row};
+use crate::keyspace::store::Store;
+use crate::keyspace::typed::OF_STREAM;
+use crate::keyspace::view::View;
+use crate::memory::deadline::Scale;
+use crate::memory::element::End::Front;
+use crate::memory::stream::groups::{Group, OF_PENDING, Pending};
+use crate::memory::stream::{Id, Stream};
+use crate::protocol::arguments::Arguments;
+use crate::protocol::categories::{BLOCKING, STREAM};
+use crate::protocol::error::Result;
+use crate::protocol::key_uses::{Among, READS, all_of};
+use crate::protocol::numbers::{integer, timeout_in_millis};
+use crate::protocol::reply::{self, SYNTAX_ERROR};
+
+#[rustfmt::skip]
+pub const ROWS: &[Row] = &[
+    row("xread", -4, TENTH, &[STREAM, BLOCKING], all_of(Among::Streams, READS), PerArgument,
+        "count N streams x N | block 1 streams x w $ 0")
+        .reads(xread),
+    row("xreadgroup", -7, TENTH, &[STREAM, BLOCKING], all_of(Among::Streams, READS), PerArgument,
+        "group g K count N streams x > | group g K streams x 0 | group g K block 1 noack streams x >")
+        .writes(xreadgroup),
+];
+
+/// The arguments of both commands.
+pub struct Reading<'a> {
+    /// The argument of `BLOCK`.
+    pub timeout: Option<Duration>,
+    pub count: usize,
+    /// The names of the group and of the consumer.
+    pub group: Option<[&'a [u8]; 2]>,
+    is_acknowledged: bool,
+    keys: Arguments<'a>,
+    ids: Arguments<'a>,
+}
+
+impl<'a> Reading<'a> {
+    pub fn parse(mut rest: Arguments<'a>, has_group: bool) -> Result<Reading<'a>> {
+        let (mut timeout, mut count, mut group, mut is_acknowledged) = (None, 0, None, true);
+        let only_in_group = |option| {
+            format!(
+                "ERR The {option} option is only supported by XREADGROUP. You called XREAD instead."
+            )
+        };
+        loop {
+            match (&rest.shift().to_ascii_uppercase()[..], rest.len()) {
+                (b"BLOCK", 1..) => timeout = Some(timeout_in_millis(rest.shift())?),
+                (b"COUNT", 1..) => count = integer(rest.shift())?,
+                (b"STREAMS", 1..) => break,
+                (b"GROUP", 2..) if has_group => group = Some(rest.several()),
+                (b"GROUP", 2..) => return Err(only_in_group("GROUP").into()),
+                (b"NOACK", _) if has_group => is_acknowledged = false,
+                (b"NOACK", _) => return Err(only_in_group("NOACK").into()),
+                _ => return Err(SYNTAX_ERROR.into()),
+            }
+        }
+        if rest.len() % 2 == 1 {
+            return Err("ERR Unbalanced XREAD list of streams: for each stream key an ID or '$' must be specified.".into());
+        }
+        if has_group && group.is_none() {
+            return Err("ERR Missing GROUP option for XREADGROUP".into());
+        }
+        let keys = rest.first(rest.len() / 2);
+        rest.nth(keys.len() - 1);
+        let count = if count > 0 { count as usize } else { usize::MAX };
+        Ok(Reading { timeout, count, group, is_acknowledged, keys, ids: rest })
+    }
+
+    /// Iterates over the keys, each with the id after which it is read; `None` for `$` and `>`.
+    pub fn sources(&self) -> impl Iterator<Item = (&'a [u8], Result<Option<Id>>)> + use<'a> {
+        let has_group = self.group.is_some();
+        self.keys.clone().zip(self.ids.clone().map(move |id| match (id, has_group) {
+            (b"$", false) | (b">", true) => Ok(None),
+            (b"$", true) => Err("ERR The $ ID is meaningless in the context of XREADGROUP: you want to read the \
+                history of this consumer by specifying a proper ID, or use the > ID to get new messages. The $ \
+                ID would just return an empty result set.".into()),
+            (b">", false) => Err("ERR The > ID can be specified only when calling XREADGROUP using the GROUP \
+                <group> <consumer> option.".into()),
+            _ => ids::strict(id).map(Some),
+        }))
+    }
+}
+
+/// Appends the reply for the streams that have something. `put` appends the entries of one.
+fn put_streams<T>(
+    view: View,
+    reply: &mut Vec<u8>,
+    streams: &[(&[u8], &Stream, T)],
+    mut put: impl FnMut(&mut Vec<u8>, &Stream, &T) -> Result,
+) -> Result {
+    let begin = reply.len();
+    if streams.is_empty() {
+        reply::null_array(reply)
+    } else {
+        reply::keyed(reply, streams.len())
+    }
+    streams.iter().try_for_each(|(key, stream, which)| {
+        reply::array(reply, 2);
+        reply::bulk(reply, key);
+        put(reply, stream, which)?;
+        view.check_reply(reply.len() - begin, FEWER_ELEMENTS)
+    })
+}
+
+fn xread(view: View, call: &mut Call) -> Result {
+    let (reading, mut filled) = (Reading::parse(call.arguments.clone(), false)?, Vec::new());
+    for (key, id) in reading.sources() {
+        view.afford(OF_STREAM)?;
+        if let (Some(stream), Some(id)) = (view.stream(key)?, id?)
+            && stream.entries(id.after(), Front).next().is_some()
+        {
+            filled.push((key, stream, id));
+        }
+    }
+    put_streams(view, call.reply, &filled, |reply, stream, id| {
+        put_entries(view, reply, stream.entries(id.after(), Front).take(reading.count))
+    })
+}
+
+/// The entries that a consumer gets from one stream.
+struct Delivery {
+    /// The group as it is afterwards.
+    group: Group,
+    ids: Vec<Id>,
+    /// Whether the consumer has had them before.
+    is_history: bool,
+}
+
+fn group_of<'a>(view: View<'a>, key: &[u8], name: &[u8]) -> Result<(&'a Stream, Group)> {
+    let (stream, has_slept) = (view.stream(key), view.store.has_slept);
+    if has_slept && !matches!(stream, Ok(Some(_))) {
+        return Err("UNBLOCKED the stream key no longer exists".into());
+    }
+    match stream?.and_then(|stream| Some((stream, stream.group(name)?))) {
+        Some(found) => Ok(found),
+        None if has_slept => {
+            Err("NOGROUP the consumer group this client was blocked on no longer exists".into())
+        }
+        None => Err(no_key_or_group(key, name, " in XREADGROUP with GROUP option")),
+    }
+}
+
+fn xreadgroup(store: &mut Store, call: &mut Call) -> Result {
+    let (reading, view) = (Reading::parse(call.arguments.clone(), true)?, store.view());
+    let [name, consumer] = reading.group.unwrap_or_default();
+    let (mut deliveries, mut gathered) = (Vec::new(), 0);
+    // A key may be named twice: its group as it will be, and the entries that will be pending.
+    let mut earlier = BTreeMap::new();
+    for (key, id) in reading.sources() {
+        let ((stream, group), id) = (group_of(view, key, name)?, id?);
+        let (group, fresh) = earlier.entry(key).or_insert((group, Vec::new()));
+        let most = reading.count.min(store.limits.scratch / size_of::<Id>());
+        let ids = match id {
+            None => Vec::from_iter(
+                stream.entries(group.last.after(), Front).take(most).map(|entry| entry.id),
+            ),
+            Some(id) => {
+                view.afford(fresh.len())?;
+                let known = stream.consumer(*group, consumer).into_iter();
+                let own = known
+                    .flat_map(|known| stream.pending_among(*group, Some(known.number), id.after()));
+                let all = own
+                    .take(most)
+                    .map(|(id, _)| id)
+                    .chain(fresh.iter().copied().filter(|new| *new > id));
+                BTreeSet::from_iter(all).into_iter().take(most).collect()
+            }
+        };
+        gathered += ids.len();
+        view.check_gathered(gathered)?;
+        view.afford((2 + ids.len()) * OF_STREAM + (name.len() + consumer.len()) / 16)?;
+        if id.is_none() {
+            *group = stream.advanced(*group, &ids);
+            fresh.extend(ids.iter().filter(|_| reading.is_acknowledged));
+        }
+        if id.is_some() || !ids.is_empty() {
+            deliveries.push((
+                key,
+                stream,
+                Delivery { group: *group, ids, is_history: id.is_some() },
+            ));
+        }
+    }
+    let new = deliveries.iter().filter(|(.., each)| reading.is_acknowledged && !each.is_history);
+    let new: usize = new.map(|(.., each)| each.ids.len()).sum();
+    store.check_room(new * OF_PENDING + deliveries.len() * 3 * consumer.len())?;
+    put_streams(view, call.reply, &deliveries, |reply, stream, delivery| {
+        delivery.put(view, reply, stream)
+    })?;
+    let now = store.now.millis(Scale::Log);
+    for (key, delivery) in
+        Vec::from_iter(deliveries.into_iter().map(|(key, _, delivery)| (key, delivery)))
+    {
+        store.edit_stream(key, |stream| delivery.record(stream, &reading, now));
+    }
+    Ok(())
+}
+
+impl Delivery {
+    fn put(&self, view: View, reply: &mut Vec<u8>, stream: &Stream) -> Result {
+        if let (false, Some(first)) = (self.is_history, self.ids.first()) {
+            return put_entries(
+                view,
+                reply,
+                stream.entries(*first..=Id::MAX, Front).take(self.ids.len()),
+            );
+        }
+        put_array(view, reply, &self.ids, |reply, id| match stream.entry(*id) {
+            Some(entry) => put_entry(reply, entry),
+            None => {
+                reply::array(reply, 2);
+                put_id(reply, *id);
+                reply::null_array(reply);
+            }
+        })
+    }
+
+    fn record(self, stream: &mut Stream, reading: &Reading, now: i64) {
+        let ([name, consumer], group) = (reading.group.unwrap_or_default(), self.group);
+        let consumer = stream.see(group, consumer, now);
+        stream.set_group(name, group.last, group.read);
+        for id in self.ids {
+            let before = match self.is_history {
+                true => stream
+                    .entry(id)
+                    .and(stream.pending(group, id))
+                    .map(|pending| pending.deliveries),
+                false => reading.is_acknowledged.then_some(0),
+            };
+            if let Some(before) = before {
+                stream.deliver(
+                    group,
+                    id,
+                    Pending { consumer, delivered: now, deliveries: before.saturating_add(1) },
+                );
+            }
+        }
+    }
+}

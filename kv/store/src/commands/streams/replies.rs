@@ -1,0 +1,72 @@
+//! The parts of replies about streams.
+
+use crate::commands::elements::put_each;
+use crate::keyspace::typed::OF_STREAM;
+use crate::keyspace::view::View;
+use crate::memory::stream::{Entry, Id};
+use crate::protocol::error::{Error, Result};
+use crate::protocol::reply::{self, quotable};
+
+pub fn put_id(reply: &mut Vec<u8>, id: Id) {
+    let (mut text, mut at) = ([b'-'; 2 * reply::DECIMAL + 1], 2 * reply::DECIMAL + 2);
+    for mut half in id.halves().into_iter().rev() {
+        at -= 1;
+        for _ in 0..=half.checked_ilog10().unwrap_or(0) {
+            at -= 1;
+            (text[at], half) = (b'0' + (half % 10) as u8, half / 10);
+        }
+    }
+    reply::bulk(reply, &text[at..]);
+}
+
+pub fn put_entry(reply: &mut Vec<u8>, entry: Entry) {
+    reply::array(reply, 2);
+    put_id(reply, entry.id);
+    reply::array(reply, entry.words().count());
+    entry.words().for_each(|word| reply::bulk(reply, word));
+}
+
+/// Appends an array whose length shows only at its end.
+pub fn put_array<T>(
+    view: View,
+    reply: &mut Vec<u8>,
+    parts: impl IntoIterator<Item = T>,
+    put: impl FnMut(&mut Vec<u8>, T),
+) -> Result {
+    let (begin, mut count, mut header) = (reply.len(), 0, Vec::new());
+    put_each(view, reply, parts.into_iter().inspect(|_| count += 1), put)?;
+    view.spend(OF_STREAM + count);
+    reply::array(&mut header, count);
+    reply.splice(begin..begin, header);
+    Ok(())
+}
+
+pub fn put_entries<'a>(
+    view: View,
+    reply: &mut Vec<u8>,
+    entries: impl Iterator<Item = Entry<'a>>,
+) -> Result {
+    put_array(view, reply, entries, put_entry)
+}
+
+/// Returns an error that quotes two names.
+fn quoting([before, between, after]: [&str; 3], one: &[u8], other: &[u8]) -> Error {
+    let [one, other] = [one, other].map(|name| quotable(name, 1024));
+    [before.as_bytes(), one, between.as_bytes(), other, after.as_bytes()].concat().into()
+}
+
+/// The error of a command that does not tell a missing key from a missing group.
+pub fn no_key_or_group(key: &[u8], group: &[u8], end: &str) -> Error {
+    quoting(["NOGROUP No such key '", "' or consumer group '", &format!("'{end}")], key, group)
+}
+
+pub fn no_group(key: &[u8], group: &[u8]) -> Error {
+    quoting(["NOGROUP No such consumer group '", "' for key name '", "'"], group, key)
+}
+
+/// The error for a subcommand whose arguments make no sense.
+pub fn misused(name: &str) -> Error {
+    let (container, subcommand) = name.split_once('|').unwrap_or_default();
+    let container = container.to_uppercase();
+    format!("ERR unknown subcommand or wrong number of arguments for '{subcommand}'. Try {container} HELP.").into()
+}

@@ -1,0 +1,239 @@
+//! How a store tells its node's connections what it applies. Nothing that is replicated may depend
+//! on this, and while nobody listens, a command pays for no more than a flag.
+
+use std::collections::HashMap;
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicBool, AtomicU64};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::task::{Context, Poll, Waker};
+
+use messages::NodeId;
+
+use crate::protocol::scope::DATABASES;
+use crate::subscriptions::{Audience, Epoch};
+use crate::users::all::Users;
+
+/// Size of the messages that may wait here, in bytes. More are a [gap](Event::Gap).
+const MOST_BYTES: usize = 64 << 20;
+
+/// A key with its database.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Key {
+    /// The number of the database.
+    pub database: u8,
+    /// The key.
+    pub name: Arc<[u8]>,
+}
+
+/// What somebody waits for in a key.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Want {
+    /// An element of a list.
+    Element,
+    /// A member of a sorted set.
+    Member,
+    /// An entry of a stream, which stays there.
+    Entry,
+    /// An entry of a stream that this group has not delivered.
+    Delivery(Arc<[u8]>),
+}
+
+/// Names the waiters that compete for the same things.
+pub type Line = (Key, Want);
+
+/// Something that a store has applied.
+#[derive(Clone, Debug)]
+pub enum Event {
+    /// A key that is watched has changed. It is told once until the events are taken.
+    Changed(Key),
+    /// Any key may have changed.
+    AllChanged,
+    /// A node has made an attempt for a waiter in these lines.
+    Tried {
+        /// The node.
+        node: NodeId,
+        /// The lines.
+        lines: Vec<Line>,
+        /// Whether the waiter is done.
+        is_served: bool,
+    },
+    /// A message that has subscribers.
+    Published(Box<Message>),
+    /// A change of subscriptions has taken effect.
+    Listened {
+        /// The epoch that it belongs to.
+        epoch: Epoch,
+        /// The number that its node gave it.
+        ticket: u64,
+        /// The users at that moment.
+        users: Arc<Users>,
+    },
+    /// These are the epochs now.
+    Epochs(Vec<Epoch>),
+    /// These are the users now.
+    Users(Arc<Users>),
+    /// Events are missing, since a snapshot has replaced the store or there were too many.
+    Gap,
+}
+
+/// A published message.
+#[derive(Clone, Debug)]
+pub struct Message {
+    /// The kind of its channel.
+    pub audience: Audience,
+    /// Its channel.
+    pub channel: Box<[u8]>,
+    /// Its content.
+    pub text: Box<[u8]>,
+    /// The patterns that match the channel.
+    pub patterns: Vec<Box<[u8]>>,
+    pub(crate) revision: u64,
+}
+
+/// A handle to the events of a store, and of those that replace it.
+#[derive(Clone, Debug, Default)]
+pub struct Events(Arc<Shared>);
+
+#[derive(Debug, Default)]
+struct Shared {
+    is_read: AtomicBool,
+    has_waiters: AtomicBool,
+    has_subscribers: AtomicBool,
+    /// The revision of the store that was last seen to serve.
+    revision: AtomicU64,
+    queue: Mutex<Queue>,
+}
+
+#[derive(Debug, Default)]
+struct Queue {
+    events: Vec<Event>,
+    /// Size of the messages among them, in bytes.
+    bytes: usize,
+    /// The keys that are watched, by database, each with whether the events have it.
+    watched: [HashMap<Arc<[u8]>, bool>; DATABASES as usize],
+    reader: Option<Waker>,
+}
+
+impl Queue {
+    fn push(&mut self, event: Event) {
+        if !matches!((self.events.last(), &event), (Some(Event::AllChanged), Event::AllChanged)) {
+            self.events.push(event);
+        }
+        if let Some(reader) = self.reader.take() {
+            reader.wake();
+        }
+    }
+
+    fn watched(&mut self, database: u8) -> &mut HashMap<Arc<[u8]>, bool> {
+        &mut self.watched[usize::from(database % DATABASES)]
+    }
+}
+
+impl Events {
+    fn queue(&self) -> MutexGuard<'_, Queue> {
+        self.0.queue.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Is ready while there are events.
+    pub fn poll(&self, cx: &mut Context) -> Poll<()> {
+        let mut queue = self.queue();
+        queue.reader = Some(cx.waker().clone());
+        if queue.events.is_empty() { Poll::Pending } else { Poll::Ready(()) }
+    }
+
+    /// Returns whether there are no events.
+    pub fn is_empty(&self) -> bool {
+        self.queue().events.is_empty()
+    }
+
+    /// Takes all events, oldest first.
+    pub fn take(&self) -> Vec<Event> {
+        let mut queue = self.queue();
+        let events = std::mem::take(&mut queue.events);
+        queue.bytes = 0;
+        for event in &events {
+            if let Event::Changed(key) = event
+                && let Some(is_told) = queue.watched(key.database).get_mut(&key.name)
+            {
+                *is_told = false;
+            }
+        }
+        events
+    }
+
+    /// Begins or ends to tell the changes of a key, while the node has waiters.
+    pub fn watch(&self, key: &Key, is_wanted: bool) {
+        let mut queue = self.queue();
+        let watched = queue.watched(key.database);
+        if is_wanted {
+            watched.entry(Arc::clone(&key.name)).or_default();
+        } else {
+            watched.remove(&key.name);
+        }
+    }
+
+    /// Says whether the node needs the events about keys, and those about messages.
+    pub fn set_listeners(&self, has_waiters: bool, has_subscribers: bool) {
+        self.0.has_waiters.store(has_waiters, Relaxed);
+        self.0.has_subscribers.store(has_subscribers, Relaxed);
+    }
+
+    /// Returns the revision of the last command that this node has applied.
+    pub fn revision(&self) -> u64 {
+        self.0.revision.load(Relaxed)
+    }
+
+    pub(crate) fn read(&self) -> Events {
+        self.0.is_read.store(true, Relaxed);
+        self.clone()
+    }
+
+    #[inline]
+    pub(crate) fn set_revision(&self, revision: u64) {
+        self.0.revision.store(revision, Relaxed);
+    }
+
+    #[inline]
+    pub(crate) fn has_waiters(&self) -> bool {
+        self.0.has_waiters.load(Relaxed)
+    }
+
+    pub(crate) fn has_subscribers(&self) -> bool {
+        self.0.has_subscribers.load(Relaxed)
+    }
+
+    pub(crate) fn tell(&self, event: Event) {
+        if self.0.is_read.load(Relaxed) {
+            self.queue().push(event);
+        }
+    }
+
+    pub(crate) fn tell_changed(&self, database: u8, key: &[u8]) {
+        let mut queue = self.queue();
+        if let Some(is_told @ false) = queue.watched(database).get_mut(key) {
+            *is_told = true;
+            queue.push(Event::Changed(Key { database, name: key.into() }));
+        }
+    }
+
+    pub(crate) fn tell_published(&self, message: Message) {
+        let mut queue = self.queue();
+        let parts = message.patterns.iter().chain([&message.channel, &message.text]);
+        let before = queue.bytes;
+        queue.bytes += parts.map(|part| part.len() + 64).sum::<usize>();
+        if queue.bytes <= MOST_BYTES {
+            queue.push(Event::Published(Box::new(message)));
+        } else if before <= MOST_BYTES {
+            queue.push(Event::Gap);
+        }
+    }
+
+    /// Drops the messages of a command that was taken back.
+    pub(crate) fn recall(&self, revision: u64) {
+        if self.has_subscribers() {
+            let is_its =
+                |event: &Event| matches!(event, Event::Published(it) if it.revision == revision);
+            self.queue().events.retain(|event| !is_its(event));
+        }
+    }
+}

@@ -1,0 +1,203 @@
+//! What a node needs of the store for its clients that wait. A *look* is a query that tells what
+//! there is for some lines of waiters. An *attempt* is a waiter's own command, with a mark by which
+//! all nodes see whose turn it is.
+
+use std::time::Duration;
+
+use messages::{Level, NodeId};
+
+use crate::commands::blocking::Pops;
+use crate::commands::row::Call;
+use crate::commands::streams::reading::Reading;
+use crate::commands::table;
+use crate::events::{Event, Key, Line, Want};
+use crate::keyspace::store::Store;
+use crate::keyspace::view::View;
+use crate::memory::element::{End, Kind};
+use crate::memory::sorted::{numbers, of_numbers};
+pub use crate::memory::stream::Id;
+use crate::protocol::arguments::{self, Arguments};
+use crate::protocol::categories::STREAM;
+use crate::protocol::reply;
+use crate::protocol::scope::Scope;
+use crate::state_machine::listening::encode;
+
+pub(super) const LOOK: &[u8] = b"raft.look";
+pub(super) const TRY: &[u8] = b"raft.try";
+
+/// Number of a group's new entries up to which a look counts.
+const MOST_COUNTED: usize = 1024;
+
+/// A request with which a client waits.
+#[derive(Clone, Debug)]
+pub struct Wait {
+    scope: Scope,
+    request: Box<[u8]>,
+    /// `None` for ever.
+    pub timeout: Option<Duration>,
+    /// The lines in which the client waits.
+    pub lines: Vec<Line>,
+    /// For `XREAD`, the id after which each is read; `None` for `$`. Else empty.
+    pub after: Vec<Option<Id>>,
+    /// How many things of a line the request takes at most.
+    pub share: u64,
+    /// The key to which it moves them.
+    pub target: Option<Key>,
+}
+
+impl Wait {
+    /// Returns the wait; `None` if the request is answered at once, perhaps with an error.
+    pub fn of(scope: Scope, request: Arguments) -> Option<Wait> {
+        let (row, arguments) = table::resolve(request.clone(), Level::NEWEST)
+            .ok()
+            .filter(|(row, _)| row.may_wait())?;
+        let key = |name: &[u8]| Key { database: scope.database, name: name.into() };
+        let (timeout, lines, after, share, target);
+        if row.stated.meets(STREAM) {
+            let reading = Reading::parse(arguments, row.is_write()).ok()?;
+            let want = reading.group.map_or(Want::Entry, |[group, _]| Want::Delivery(group.into()));
+            let mut ids = reading.sources().map(|(_, id)| id.ok()).collect::<Option<Vec<_>>>()?;
+            if row.is_write() && ids.drain(..).any(|id| id.is_some()) {
+                return None;
+            }
+            lines = Vec::from_iter(reading.sources().map(|(name, _)| (key(name), want.clone())));
+            (timeout, after, share, target) = (reading.timeout?, ids, reading.count, None);
+        } else {
+            let pops = Pops::parse(row, arguments).ok()?;
+            let want = if pops.kind == Kind::List { Want::Element } else { Want::Member };
+            lines = Vec::from_iter(pops.keys.map(|name| (key(name), want.clone())));
+            (timeout, after, share) = (pops.timeout, Vec::new(), pops.count);
+            target = pops.target.map(|(name, _)| key(name));
+        }
+        let (mut encoded, timeout) = (Vec::new(), Some(timeout).filter(|time| !time.is_zero()));
+        request.encode(&mut encoded);
+        let scope = Scope { level: Level::TENTH, ..scope };
+        Some(Wait {
+            scope,
+            request: encoded.into(),
+            timeout,
+            lines,
+            after,
+            share: share as u64,
+            target,
+        })
+    }
+
+    /// Returns whether an attempt enters the log.
+    pub fn writes(&self) -> bool {
+        self.after.is_empty()
+    }
+
+    /// Returns the command or the query of an attempt. After a sleep, a key of another type counts
+    /// as empty.
+    pub fn attempt(&self, node: NodeId, has_slept: bool) -> Vec<u8> {
+        let request = Arguments::again(&self.request);
+        let ids =
+            Vec::from_iter(self.after.iter().map(|id| id.map_or("$".into(), |id| id.to_string())));
+        let mark = of_numbers(&[node.0, has_slept.into()]);
+        let mut words = if self.writes() { vec![TRY, &mark] } else { Vec::new() };
+        words.extend(request.clone().take(request.len() - ids.len()).map(|word| word as &[u8]));
+        words.extend(ids.iter().map(String::as_bytes));
+        self.scope.around(&arguments::encode(words))
+    }
+}
+
+/// Returns whether the reply to an attempt says that there was nothing.
+pub fn is_nil(reply: &[u8]) -> bool {
+    reply == reply::NULL || reply == b"*-1\r\n"
+}
+
+pub(super) fn attempt(
+    store: &mut Store,
+    mut request: Arguments,
+    reply: &mut Vec<u8>,
+) -> Option<()> {
+    let ([node, has_slept], begin) = (numbers(request.next()?), reply.len());
+    let (row, arguments) = table::resolve(request.clone(), store.level).ok()?;
+    store.has_slept = has_slept > 0;
+    Call { row, arguments, reply, find: table::find }.apply(store);
+    store.has_slept = false;
+    if store.events.has_waiters()
+        && let Some(Wait { lines, .. }) = Wait::of(store.scope, request)
+    {
+        store.events.tell(Event::Tried {
+            node: NodeId(node),
+            lines,
+            is_served: !is_nil(&reply[begin..]),
+        });
+    }
+    Some(())
+}
+
+/// What a look has found for a line.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Sight {
+    /// How many things there are to take.
+    pub count: u64,
+    /// Whether the key holds another type, or lacks the group.
+    pub is_wrong: bool,
+    /// The id that `$` stands for.
+    pub last: Id,
+    /// The id of the newest entry, or zero.
+    pub newest: Id,
+}
+
+/// Returns the query of a look.
+pub fn question(lines: &[Line]) -> Vec<u8> {
+    let heads = Vec::from_iter(lines.iter().map(|(key, want)| match want {
+        Want::Element => vec![key.database, 0],
+        Want::Member => vec![key.database, 1],
+        Want::Entry => vec![key.database, 2],
+        Want::Delivery(group) => [&[key.database, 3], &group[..]].concat(),
+    }));
+    let words = heads.iter().zip(lines).flat_map(|(head, (key, _))| [&head[..], &key.name]);
+    encode([LOOK].into_iter().chain(words))
+}
+
+/// Decodes the reply to a look: the store's revision, and what there is for each line.
+pub fn sights(reply: &[u8]) -> Option<(u64, impl Iterator<Item = Sight>)> {
+    let (revision, sights) = reply.strip_prefix(LOOK)?.split_first_chunk()?;
+    let sights = sights.chunks(6 * 8).map(numbers).map(|[count, is_wrong, a, b, c, d]| Sight {
+        count,
+        is_wrong: is_wrong > 0,
+        last: Id::new(a, b),
+        newest: Id::new(c, d),
+    });
+    Some((u64::from_le_bytes(*revision), sights))
+}
+
+pub(super) fn look(view: View, mut lines: Arguments, reply: &mut Vec<u8>) {
+    view.store.announce_gap();
+    reply.extend(LOOK);
+    reply.extend(view.store.revision.to_le_bytes());
+    while let (Some([database, want, group @ ..]), Some(key)) = (lines.next(), lines.next()) {
+        let wrong = Sight { is_wrong: true, ..Sight::default() };
+        let Sight { count, is_wrong, last, newest } =
+            see(view.of_database(*database), key, *want, group).unwrap_or(wrong);
+        reply.extend(of_numbers(
+            [[count, is_wrong.into()], last.halves(), newest.halves()].as_flattened(),
+        ));
+    }
+}
+
+fn see(view: View, key: &[u8], want: u8, group: &[u8]) -> Option<Sight> {
+    let counted = |count: usize| Sight { count: count as u64, ..Sight::default() };
+    Some(match want {
+        0 => counted(view.collection(key, Kind::List).ok()?.len()),
+        1 => counted(view.collection(key, Kind::SortedSet).ok()?.len()),
+        2 => view.stream(key).ok()?.map_or(counted(0), |stream| Sight {
+            last: stream.last,
+            newest: stream.id_at(End::Back),
+            ..counted(0)
+        }),
+        _ => {
+            let stream = view.stream(key).ok()??;
+            counted(
+                stream
+                    .entries(stream.group(group)?.last.after(), End::Front)
+                    .take(MOST_COUNTED)
+                    .count(),
+            )
+        }
+    })
+}

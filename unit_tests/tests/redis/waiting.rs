@@ -1,0 +1,201 @@
+//! Commands that wait, on one node.
+
+use std::io::Write;
+use std::net::TcpStream;
+
+use messages::Level;
+use servers::group::api::Outcome;
+
+use crate::resp_server::{Client, Open, open, open_at, pipeline};
+
+fn await_sleepers(server: &Open, count: usize) {
+    let (mut client, line) = (server.connect(), format!("blocked_clients:{count}\r"));
+    let is_reached = (0..20_000).any(|_| client.text("info clients").contains(&line));
+    assert!(is_reached, "no {line}");
+}
+
+/// Returns clients that sleep in these requests, oldest first.
+fn sleepers<const N: usize>(server: &Open, requests: [&str; N]) -> [Client<TcpStream>; N] {
+    let mut count = 0;
+    requests.map(|request| {
+        let mut client = server.connect();
+        client.send(&pipeline(request));
+        count += 1;
+        await_sleepers(server, count);
+        client
+    })
+}
+
+pub fn next(client: &mut Client<impl std::io::Read + Write>) -> String {
+    String::from_utf8_lossy(&client.reply()).trim_end().replace("\r\n", " ")
+}
+
+fn entries(server: &Open) -> usize {
+    server.batches().iter().filter(|batch| batch.commands > 0).count()
+}
+
+#[test]
+fn the_oldest_waiters_are_served_and_the_others_sleep_on_without_an_entry() {
+    let server = open(|_| {});
+    let [mut one, mut two, _three] =
+        sleepers(&server, ["blpop q 0", "brpop other q 0", "blpop q 0"]);
+    assert_eq!(entries(&server), 0);
+    server.connect().call("rpush q a b");
+    assert_eq!([next(&mut one), next(&mut two)], ["*2 $1 q $1 a", "*2 $1 q $1 b"]);
+    await_sleepers(&server, 1);
+    assert_eq!(entries(&server), 2);
+}
+
+#[test]
+fn a_time_out_gives_nil_after_the_earlier_replies_and_before_the_later() {
+    let server = open(|_| {});
+    let mut client = server.connect();
+    client.send(&pipeline(
+        "ping \n blmove a b left left 0.001 \n hello 3 \n bzpopmin z 0.01 \n ping",
+    ));
+    let replies = [(); 5].map(|()| next(&mut client));
+    assert_eq!(
+        [&replies[0], &replies[1], &replies[3], &replies[4]],
+        ["+PONG", "*-1", "_", "+PONG"]
+    );
+    assert_eq!(entries(&server), 0);
+    client.send(&pipeline("set a 1 \n blpop q 0"));
+    assert_eq!(next(&mut client), "+OK");
+}
+
+#[test]
+fn bad_time_outs_and_other_types_get_the_words_of_redis() {
+    let server = open(|_| {});
+    let mut client = server.connect();
+    client.call("set s 1");
+    for (request, error) in [
+        ("blpop q -1", "-ERR timeout is negative"),
+        ("blpop q soon", "-ERR timeout is not a float"),
+        ("blpop q 1e300", "-ERR timeout is out of range"),
+        ("xread block 1.5 streams x $", "-ERR timeout is not an integer"),
+        ("blpop q s 0", "-WRONGTYPE"),
+        ("xread block 0 streams s $", "-WRONGTYPE"),
+        ("xreadgroup group g c block 0 streams x >", "-NOGROUP No such key"),
+    ] {
+        assert!(client.text(request).starts_with(error), "{request}");
+    }
+    assert!(open_at(Level::NINTH, |_| {}).connect().text("blpop q 0").contains("raft upgrade"));
+}
+
+#[test]
+fn below_level_10_a_transaction_with_a_stream_has_no_effect() {
+    let server = open_at(Level::NINTH, |_| {});
+    let mut client = server.connect();
+    client.send(&pipeline("multi \n select 1 \n rpush l 1 \n xadd x * f v \n exec"));
+    assert!([(); 5].map(|()| next(&mut client))[4].contains("raft upgrade"));
+    client.call("select 1");
+    assert_eq!(client.text("llen l"), ":0\r\n");
+}
+
+#[test]
+fn whatever_gives_a_key_elements_wakes_its_waiter() {
+    for commands in [
+        "rpush a 1 \n rename a q",
+        "rpush a 1 \n set q text \n sort a store q",
+        "select 1 \n rpush q 1 \n swapdb 0 1",
+        "select 1 \n rpush q 1 \n move q 0",
+        "eval redis.call('rpush','q',1) 0",
+        "multi \n rpush q 2 \n del q \n exec \n set other text \n rpush q 1",
+    ] {
+        let server = open(|_| {});
+        let ([mut waiter], mut client) = (sleepers(&server, ["blpop other q 0"]), server.connect());
+        commands.lines().for_each(|command| drop(client.call(command.trim())));
+        assert_eq!(next(&mut waiter), "*2 $1 q $1 1", "{commands}");
+    }
+}
+
+#[test]
+fn a_client_that_has_gone_pops_nothing() {
+    let server = open(|_| {});
+    let [gone, mut staying] = sleepers(&server, ["blpop q 0 \n ping", "blpop q 0"]);
+    drop(gone);
+    await_sleepers(&server, 1);
+    server.connect().call("rpush q a");
+    assert_eq!(next(&mut staying), "*2 $1 q $1 a");
+}
+
+#[test]
+fn a_waiter_whose_target_is_wrong_lets_the_next_one_in() {
+    let server = open(|_| {});
+    let [mut one, mut two] = sleepers(&server, ["brpoplpush q text 0", "brpoplpush q list 0"]);
+    ["set text 1", "rpush q a"].iter().for_each(|command| drop(server.connect().call(command)));
+    assert!(next(&mut one).starts_with("-WRONGTYPE"));
+    assert_eq!(next(&mut two), "$1 a");
+}
+
+#[test]
+fn a_read_right_after_a_push_sees_the_waiters_served() {
+    let server = open(|_| {});
+    let _waiters = sleepers(&server, ["brpoplpush a b 0", "brpoplpush b c 0"]);
+    let mut client = server.connect();
+    client.call("rpush a 1");
+    assert_eq!(
+        ["llen a", "llen b", "llen c"].map(|read| client.text(read)),
+        [":0\r\n", ":0\r\n", ":1\r\n"]
+    );
+}
+
+#[test]
+fn client_unblock_ends_a_wait() {
+    let server = open(|_| {});
+    let [mut one, mut two] = sleepers(&server, ["blpop q 0", "xread block 0 streams x $"]);
+    let mut client = server.connect();
+    let listed = client.text("client list");
+    let ids = Vec::from_iter(
+        listed
+            .lines()
+            .filter(|line| line.contains("flags=b"))
+            .map(|line| line.split(['=', ' ']).nth(1).unwrap()),
+    );
+    assert_eq!(client.text(&format!("client unblock {}", ids[0])), ":1\r\n");
+    assert_eq!(client.text(&format!("client unblock {} error", ids[1])), ":1\r\n");
+    assert_eq!(next(&mut one), "*-1");
+    assert!(next(&mut two).starts_with("-UNBLOCKED"));
+    assert_eq!(client.text(&format!("client unblock {}", ids[0])), ":0\r\n");
+}
+
+#[test]
+fn readers_of_a_stream_get_what_is_new_and_each_group_gets_it_once() {
+    let server = open(|_| {});
+    let mut client = server.connect();
+    ["xadd x 1 f old", "xgroup create x g $", "xgroup create x h $"]
+        .iter()
+        .for_each(|command| drop(client.call(command)));
+    let [mut plain, mut later, mut first, mut second, mut other] = sleepers(
+        &server,
+        [
+            "xread block 0 streams x $",
+            "xread block 0 streams x 2",
+            "xreadgroup group g a block 0 streams x >",
+            "xreadgroup group g b block 0 streams x >",
+            "xreadgroup group h a block 0 streams x >",
+        ],
+    );
+    client.call("xadd x 2 f new");
+    for reader in [&mut plain, &mut first, &mut other] {
+        assert_eq!(next(reader), "*1 *2 $1 x *1 *2 $3 2-0 *2 $1 f $3 new");
+    }
+    client.call("xgroup destroy x g");
+    assert!(
+        next(&mut second).starts_with("-NOGROUP the consumer group this client was blocked on")
+    );
+    client.call("xadd x 3 f last");
+    assert!(next(&mut later).ends_with("$3 3-0 *2 $1 f $4 last"));
+}
+
+#[test]
+fn a_node_without_a_leader_ends_its_waits() {
+    let server = open(|_| {});
+    let [mut waiter] = sleepers(&server, ["blpop q 0"]);
+    server.script.outcomes.lock().unwrap().push_back(Outcome::NoLeader {
+        waited: 1,
+        heard: 1,
+        members: 3,
+    });
+    assert!(next(&mut waiter).starts_with("-CLUSTERDOWN no leader"));
+}

@@ -1,0 +1,316 @@
+//! Two hubs, each with a store, and one log. A leads, and never hears B. Each test plays a schedule that is rare in a cluster.
+
+use std::rc::Rc;
+
+use hub::{Errand, Hub, Inbox, Lead, Wish};
+use messages::{Level, LogIndex, LogTime, NodeId, Operation, Term};
+use servers::group::api::Outcome;
+use servers::machine::{Applied, StateMachine};
+use states::{Micros, Time};
+use store::arguments::Arguments;
+use store::scope::Scope;
+use store::subscriptions::{Audience, Epoch};
+use store::users::UserId;
+use store::waits::Wait;
+use store::{Store, listening};
+
+use crate::limits::request;
+
+const PATIENCE: Micros = Micros(1_000_000);
+const A: usize = 0;
+const B: usize = 1;
+
+struct Node {
+    store: Store,
+    hub: Hub,
+    applied: usize,
+}
+
+struct Pair {
+    nodes: [Node; 2],
+    log: Vec<Vec<u8>>,
+    now: Time,
+    clients: u64,
+}
+
+fn text(reply: &[u8]) -> String {
+    String::from_utf8_lossy(reply).trim_end().replace("\r\n", " ")
+}
+
+/// Takes the messages and the reply that a client has got.
+fn mail(inbox: &Inbox) -> Vec<String> {
+    let mut all = Vec::new();
+    inbox.take_pushes(usize::MAX, |push| all.push(text(push)));
+    if let Some(Outcome::Done { replies, .. }) = inbox.take_outcome() {
+        all.extend(replies.iter().filter(|reply| !reply.is_empty()).map(|reply| text(reply)));
+    }
+    all
+}
+
+impl Pair {
+    fn new() -> Pair {
+        let nodes = [A, B].map(|node| {
+            let mut store = Store::new();
+            store.raise_level(Level::TENTH);
+            let hub = Hub::new(NodeId(node as u64), store.events(), PATIENCE, 1 << 20, 0);
+            Node { store, hub, applied: 0 }
+        });
+        Pair { nodes, log: Vec::new(), now: Time(0), clients: 0 }
+    }
+
+    /// Lets a node apply the whole log. Returns the last reply.
+    fn catch_up(&mut self, node: usize) -> Vec<u8> {
+        let (Node { store, applied, .. }, mut reply) = (&mut self.nodes[node], Vec::new());
+        for command in &self.log[*applied..] {
+            *applied += 1;
+            let at = Applied { index: LogIndex(*applied as u64), place: 0, time: LogTime(0) };
+            reply.clear();
+            store.advance(at);
+            store.apply(at, command, &mut reply);
+        }
+        reply
+    }
+
+    fn write(&mut self, node: usize, line: &str) -> String {
+        self.log.push(request(line));
+        text(&self.catch_up(node))
+    }
+
+    fn errands(&mut self, node: usize) -> Vec<Errand> {
+        self.nodes[node]
+            .hub
+            .step(self.now, || (node == A).then(|| Lead { term: Term(1), peers: Vec::new() }));
+        self.nodes[node].hub.take_errands()
+    }
+
+    fn errand(&mut self, node: usize) -> Errand {
+        let [errand] = self.errands(node).try_into().expect("one errand");
+        errand
+    }
+
+    /// Executes a node's errand at the node `at`.
+    fn run(&mut self, node: usize, at: usize, errand: Errand) {
+        let execute = |operation: &Operation| {
+            self.log.extend(operation.command().map(|command| command.to_vec()));
+            let mut reply = self.catch_up(at);
+            if let Operation::Query(query) = operation {
+                reply.clear();
+                self.nodes[at].store.query(query, &mut reply);
+            }
+            reply.into()
+        };
+        let replies = errand.batch.operations.iter().map(execute).collect();
+        self.nodes[node].hub.on_outcome(
+            errand.purpose,
+            &Outcome::Done { replies, position: None },
+            self.now,
+        );
+    }
+
+    /// Lets a node do all that it wants to.
+    fn settle(&mut self, node: usize) {
+        self.catch_up(node);
+        while let errands = self.errands(node)
+            && !errands.is_empty()
+        {
+            errands.into_iter().for_each(|errand| self.run(node, node, errand));
+        }
+    }
+
+    /// Lets a node look. Returns the attempt that it then makes.
+    fn attempt(&mut self, node: usize) -> Errand {
+        self.catch_up(node);
+        let look = self.errand(node);
+        self.run(node, node, look);
+        self.errand(node)
+    }
+
+    fn inbox(&mut self) -> Rc<Inbox> {
+        self.clients += 1;
+        Rc::new(Inbox::new(self.clients))
+    }
+
+    fn wait(&mut self, node: usize, line: &str) -> Rc<Inbox> {
+        let (inbox, wait) =
+            (self.inbox(), Wait::of(Scope::default(), Arguments::again(&request(line))));
+        self.nodes[node].hub.wait(Rc::clone(&inbox), wait.expect("it waits"), self.now);
+        inbox
+    }
+
+    fn sleeper(&mut self, node: usize, line: &str) -> Rc<Inbox> {
+        let inbox = self.wait(node, line);
+        self.settle(node);
+        inbox
+    }
+
+    fn subscribe(&mut self, node: usize) -> Rc<Inbox> {
+        let wish = Wish {
+            user: UserId::ANONYMOUS,
+            audience: Audience::Channel,
+            adds: true,
+            names: vec![b"c"],
+        };
+        let inbox = self.inbox();
+        self.nodes[node].hub.listen(&inbox, wish, self.now);
+        inbox
+    }
+
+    fn subscriber(&mut self, node: usize) -> Rc<Inbox> {
+        let inbox = self.subscribe(node);
+        self.settle(node);
+        assert_eq!(mail(&inbox), [">3 $9 subscribe $1 c :1"]);
+        inbox
+    }
+
+    fn closed(&mut self, node: usize) -> usize {
+        self.nodes[node].hub.take_closed().len()
+    }
+}
+
+#[test]
+fn a_node_that_lags_answers_no_nil_beside_an_element() {
+    let mut pair = Pair::new();
+    pair.write(A, "rpush|q|job");
+    let waiter = pair.wait(B, "blpop|q|0.001");
+    pair.now = Time(5_000);
+    let look = pair.errand(B);
+    assert!(mail(&waiter).is_empty());
+    pair.run(B, B, look);
+    pair.settle(B);
+    assert_eq!(mail(&waiter), ["*2 $1 q $3 job"]);
+}
+
+#[test]
+fn a_time_out_waits_for_the_pop_that_is_under_way() {
+    let mut pair = Pair::new();
+    let waiter = pair.sleeper(B, "blpop|q|0.001");
+    pair.write(A, "rpush|q|job");
+    let attempt = pair.attempt(B);
+    pair.now = Time(5_000);
+    assert!(pair.errands(B).is_empty() && mail(&waiter).is_empty());
+    pair.run(B, B, attempt);
+    assert_eq!(mail(&waiter), ["*2 $1 q $3 job"]);
+}
+
+#[test]
+fn a_pop_whose_outcome_is_unknown_closes_its_client() {
+    let mut pair = Pair::new();
+    let waiter = pair.sleeper(B, "blpop|q|0");
+    pair.write(A, "rpush|q|one|two");
+    let attempt = pair.attempt(B);
+    pair.nodes[B].hub.on_outcome(attempt.purpose, &Outcome::Uncertain { position: None }, pair.now);
+    pair.settle(B);
+    assert_eq!((pair.closed(B), waiter.take_outcome(), pair.log.len()), (1, None, 1));
+}
+
+#[test]
+fn one_element_makes_one_attempt_however_many_wait() {
+    let mut pair = Pair::new();
+    let waiters = [(); 20].map(|()| pair.sleeper(B, "blpop|q|0"));
+    pair.write(A, "rpush|q|job");
+    pair.settle(B);
+    assert_eq!((mail(&waiters[0]).len(), pair.log.len()), (1, 2));
+}
+
+#[test]
+fn a_node_that_was_overtaken_goes_first_unless_it_is_dead() {
+    for is_dead in [false, true] {
+        let mut pair = Pair::new();
+        let [_served, near, far] = [A, A, B].map(|node| pair.sleeper(node, "blpop|q|0"));
+        pair.write(A, "rpush|q|1");
+        [A, B].into_iter().for_each(|node| pair.settle(node));
+        pair.write(A, "rpush|q|2");
+        pair.settle(A);
+        assert!(mail(&near).is_empty());
+        pair.now = Time(20_000);
+        pair.settle(if is_dead { A } else { B });
+        assert_eq!(mail(if is_dead { &near } else { &far }), ["*2 $1 q $1 2"]);
+    }
+}
+
+#[test]
+fn a_user_that_loses_the_key_while_it_waits_pops_nothing() {
+    let mut pair = Pair::new();
+    let waiter = pair.sleeper(B, "blpop|q|0");
+    pair.write(A, "rpush|q|job");
+    let attempt = pair.attempt(B);
+    pair.write(A, "acl|setuser|default|resetkeys");
+    pair.run(B, B, attempt);
+    assert!(mail(&waiter)[0].starts_with("-NOPERM"));
+}
+
+#[test]
+fn a_subscriber_at_a_node_that_lags_gets_exactly_the_messages_that_count_it() {
+    let mut pair = Pair::new();
+    let _other = pair.subscriber(B);
+    assert_eq!(pair.write(A, "publish|c|before"), ":1");
+    let (inbox, change) = (pair.subscribe(B), pair.errand(B));
+    pair.run(B, A, change);
+    assert_eq!(pair.write(A, "publish|c|after"), ":2");
+    pair.settle(B);
+    assert_eq!(mail(&inbox), [">3 $9 subscribe $1 c :1", ">3 $7 message $1 c $5 after"]);
+}
+
+#[test]
+fn a_client_that_goes_while_it_subscribes_is_not_counted() {
+    let mut pair = Pair::new();
+    let (_inbox, change) = (pair.subscribe(B), pair.errand(B));
+    pair.nodes[B].hub.leave(pair.clients);
+    pair.run(B, B, change);
+    pair.settle(B);
+    assert_eq!(pair.write(A, "publish|c|1"), ":0");
+}
+
+#[test]
+fn a_snapshot_closes_the_subscribers_and_wakes_the_waiters() {
+    let mut pair = Pair::new();
+    let (subscriber, waiter) = (pair.subscriber(B), pair.sleeper(B, "blpop|q|0"));
+    ["publish|c|missed", "rpush|q|job"].into_iter().for_each(|line| drop(pair.write(A, line)));
+    let (mut chunks, mut store) = (pair.nodes[A].store.snapshot(), pair.nodes[B].store.fresh());
+    store.raise_level(Level::TENTH);
+    std::iter::from_fn(|| chunks.next()).for_each(|chunk| store.restore(&chunk).unwrap());
+    (pair.nodes[B].store, pair.nodes[B].applied) = (store, pair.log.len());
+    pair.write(A, "publish|c|later");
+    pair.settle(B);
+    assert_eq!((pair.closed(B), mail(&subscriber).len()), (1, 0));
+    assert_eq!(mail(&waiter), ["*2 $1 q $3 job"]);
+    assert_eq!(pair.write(A, "publish|c|1"), ":0");
+}
+
+#[test]
+fn a_node_that_was_taken_for_dead_begins_anew_and_a_late_copy_of_that_does_nothing() {
+    let mut pair = Pair::new();
+    let gone = listening::gone(Epoch { node: NodeId(B as u64), number: 0, patience: PATIENCE.0 });
+    for (closed, count) in [(1, ":0"), (0, ":1")] {
+        let _subscriber = pair.subscriber(B);
+        pair.log.push(gone.clone());
+        pair.settle(B);
+        assert_eq!((pair.closed(B), &*pair.write(A, "publish|c|1")), (closed, count));
+    }
+}
+
+#[test]
+fn a_node_that_cannot_apply_its_log_closes_its_subscribers() {
+    let mut pair = Pair::new();
+    let _subscriber = pair.subscriber(B);
+    pair.write(A, "publish|c|1");
+    let closed = [1, 2, 3].map(|seconds| {
+        pair.now = Time(seconds * 700_000);
+        let look = pair.errand(B);
+        pair.run(B, A, look);
+        pair.closed(B)
+    });
+    assert_eq!(closed, [0, 0, 1]);
+}
+
+#[test]
+fn the_subscribers_of_a_silent_node_count_for_twice_its_patience() {
+    let mut pair = Pair::new();
+    let _subscriber = pair.subscriber(B);
+    let counts = [0, 1_900_000, 2_200_000].map(|micros| {
+        pair.now = Time(micros);
+        pair.settle(A);
+        pair.write(A, "publish|c|1")
+    });
+    assert_eq!(counts, [":1", ":1", ":0"]);
+}

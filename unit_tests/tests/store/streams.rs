@@ -1,0 +1,101 @@
+//! Streams in snapshots, in `DUMP` and under the limits. `redis/random_streams.rs` compares their
+//! commands with a running Redis.
+
+use servers::machine::StateMachine;
+use store::arguments::{self, Arguments};
+
+use crate::limits::{MIB, Node, request};
+
+const FULL: &str = "xinfo|stream|x|full|count|0";
+
+/// A stream of several records, with holes, two groups, and pending entries that are gone.
+fn filled() -> Node {
+    let mut node = Node::new();
+    for line in [
+        "eval|for i = 1, 9000 do redis.call('xadd', 'x', i, 'f' .. i % 7 / 5, ('v'):rep(i % 90)) end|0",
+        "xgroup|create|x|g|0",
+        "xgroup|create|x|h|$",
+        "xgroup|createconsumer|x|h|idle",
+        "xreadgroup|group|g|a|count|300|streams|x|>",
+        "xclaim|x|g|b|0|7|250",
+        "xdel|x|250|9000",
+        "xtrim|x|minid|120",
+    ] {
+        assert!(!node.run(line).starts_with('-'), "{line}");
+    }
+    node
+}
+
+/// Returns all that a client can see of the stream, but for how it lies in memory.
+fn seen(node: &Node) -> Vec<u8> {
+    let reply = node.query(&request(FULL));
+    let begin =
+        reply.windows(17).position(|word| word == b"last-generated-id").expect("a description");
+    reply[begin..].to_vec()
+}
+
+#[test]
+fn a_restored_node_has_the_same_stream_and_trims_it_alike() {
+    let mut node = filled();
+    let mut again = node.restarted();
+    assert!(seen(&again) == seen(&node));
+    assert_eq!(again.run("xtrim|x|maxlen|~|4321"), node.run("xtrim|x|maxlen|~|4321"));
+    assert_eq!(again.store.digest(), node.store.digest());
+}
+
+#[test]
+fn dump_and_restore_keep_groups_and_pending_entries() {
+    let mut node = filled();
+    let (before, reply) = (seen(&node), node.query(&request("dump|x")));
+    let payload =
+        &reply[reply.iter().position(|byte| *byte == b'\n').unwrap() + 1..reply.len() - 2];
+    assert_eq!(
+        node.apply(&arguments::encode([&b"restore"[..], b"x", b"0", payload, b"replace"])),
+        "+OK"
+    );
+    assert!(seen(&node) == before);
+}
+
+#[test]
+fn a_dump_as_commands_makes_the_same_entries_and_groups() {
+    let (node, mut again, mut text) = (filled(), Node::new(), Vec::new());
+    store::dump::write(&node.store, &mut text).unwrap();
+    let (mut parser, mut rest) = (redis_server::parser::Parser::new(1 << 20), &text[..]);
+    while !rest.is_empty() {
+        let mut command = Vec::new();
+        parser.read(&mut rest, &mut command).unwrap();
+        assert!(!again.apply(&command).starts_with('-'), "{:?}", Arguments::again(&command).next());
+    }
+    for line in ["xrange|x|-|+", "xinfo|groups|x", "xpending|x|g"] {
+        assert!(again.query(&request(line)) == node.query(&request(line)), "{line}");
+    }
+}
+
+#[test]
+fn an_empty_stream_keeps_its_last_id_and_its_groups() {
+    let mut node = filled();
+    node.run("xtrim|x|maxlen|0");
+    let mut node = node.restarted();
+    assert!(node.run("xadd|x|9000|f|v").contains("equal or smaller"));
+    assert!(
+        node.run("xreadgroup|group|g|b|streams|x|0").ends_with("*2 $3 7-0 *-1 *2 $5 250-0 *-1")
+    );
+}
+
+#[test]
+fn a_delivery_whose_reply_is_too_long_leaves_the_group_where_it_was() {
+    let mut node = Node::limited(32 * MIB, "noeviction");
+    node.run("eval|for i = 1, 20 do redis.call('xadd', 'x', i, 'f', ('v'):rep(1e6)) end|0");
+    node.run("xgroup|create|x|g|0");
+    assert!(node.run("xreadgroup|group|g|a|streams|x|>").starts_with("-ERR reply exceeds"));
+    assert_eq!(node.run("xpending|x|g"), "*4 :0 $-1 $-1 *-1");
+}
+
+#[test]
+fn ids_at_their_borders_never_wrap() {
+    let (mut node, most) = (Node::new(), u64::MAX);
+    node.run(&format!("xadd|x|{most}-{}|f|v", most - 1));
+    assert!(node.run("xadd|x|*|f|v").ends_with(&format!("{most}-{most}")));
+    assert!(node.run("xadd|x|*|f|v").contains("exhausted"));
+    assert_eq!(node.run(&format!("xread|streams|x|{most}-{most}")), "*-1");
+}
