@@ -7,6 +7,7 @@ mod forwarding;
 mod limits;
 mod long_values;
 mod monitoring;
+mod queues;
 mod restarts;
 mod sentinel;
 mod snapshots;

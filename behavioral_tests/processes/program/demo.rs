@@ -121,6 +121,24 @@ fn a_failed_line_makes_the_exit_code_1_and_the_rest_runs() {
 }
 
 #[test]
+fn a_subscriber_and_a_waiter_outlive_the_leader_while_the_prompt_goes_on() {
+    let mut process = start_and_wait(&[]);
+    for (lines, shown) in [
+        (
+            "subscribe news\nblpop jobs 0\nkill leader\npublish news hello\n",
+            r#": "message" "news" "hello""#,
+        ),
+        ("rpush jobs one\n", r#": "jobs" "one""#),
+        ("unsubscribe\n", ": the connection has ended"),
+    ] {
+        process.input().write_all(lines.as_bytes()).expect("the demonstration reads");
+        process.line_where(|line| line.contains(" at node ") && line.ends_with(shown));
+    }
+    process.end_input();
+    assert_eq!(process.exit_code(), Some(0));
+}
+
+#[test]
 fn why_tells_of_the_election() {
     let played = play("why\n", &[]);
     assert_eq!(played.code, Some(0), "{played:?}");

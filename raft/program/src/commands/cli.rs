@@ -60,10 +60,26 @@ impl Form {
 fn one_command(cluster: &mut Numbered, words: &[String], form: Form) -> anyhow::Result<()> {
     let reply = cluster.call(words).map_err(|error| error.failure())?;
     form.print(&reply)?;
+    follow(cluster, words, &reply, form)?;
     match reply {
         _ if reply.is_unavailable() => Err(Failure::quiet(exit::UNAVAILABLE).into()),
         Reply::Error(_) => Err(Failure::quiet(exit::FAILED).into()),
         _ => Ok(()),
+    }
+}
+
+/// After a subscription, prints messages until the connection or the program ends.
+fn follow(
+    cluster: &mut Numbered,
+    words: &[impl AsRef<[u8]>],
+    reply: &Reply,
+    form: Form,
+) -> Result<(), Failure> {
+    if !client::subscribes(words) || !matches!(reply, Reply::Array(_)) {
+        return Ok(());
+    }
+    loop {
+        form.print(&cluster.next_message().map_err(|error| error.failure())?)?;
     }
 }
 
@@ -103,6 +119,7 @@ fn answer(cluster: &mut Numbered, line: &str, form: Form) -> anyhow::Result<Ende
     match cluster.call(&words) {
         Ok(reply) => {
             form.print(&reply)?;
+            follow(cluster, &words, &reply, form)?;
             Ok(if matches!(reply, Reply::Error(_)) { Ended::Badly } else { Ended::Well })
         }
         Err(error @ ClusterError::Unreachable(_)) => Err(error.failure().into()),

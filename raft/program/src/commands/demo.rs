@@ -2,6 +2,7 @@
 //! prompt or a script. No process or temporary file may outlive the command; `testbed::guard`
 //! ensures that.
 
+mod background;
 mod cuts;
 mod line;
 mod prompt;

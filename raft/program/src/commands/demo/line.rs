@@ -15,6 +15,8 @@ pub enum Line {
     Client(Vec<Vec<u8>>),
     /// A command for the node with this number.
     At(usize, Vec<Vec<u8>>),
+    /// Closes the clients that wait or listen.
+    Unsubscribe,
     /// Shows the table of nodes.
     Status,
     /// Tells why the leader was elected, or why there is none.
@@ -91,6 +93,8 @@ const LOG_ENTRIES: usize = 10;
 pub const HELP: &str = "\
 any command      incr hits · set a 1 · get a: to the cluster, as with redis-cli
 at N COMMAND     asks node N
+subscribe news   listens in the background; likewise, blpop jobs 0 waits there
+unsubscribe      closes all that listen or wait
 status           every node: role, term, commit, applied, last, process id
 why              why the leader was elected, or why there is none
 log [N]          every node's last N entries (10), committed ones marked with *
@@ -120,6 +124,7 @@ impl Line {
         match first.as_str() {
             "at" => at(rest, nodes),
             "status" => alone(rest, Line::Status),
+            "unsubscribe" | "punsubscribe" | "sunsubscribe" => alone(rest, Line::Unsubscribe),
             "why" => alone(rest, Line::Why),
             "log" => log(rest),
             "kill" => Ok(Line::Kill(target(rest, nodes)?)),

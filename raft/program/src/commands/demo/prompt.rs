@@ -1,5 +1,5 @@
-//! The prompt of `raft demo` on a terminal, with history and completion. Role changes of nodes are
-//! printed above it as they happen.
+//! The prompt of `raft demo` on a terminal, with history and completion. Role changes of nodes, and
+//! what waiters and subscribers get, are printed above it as they happen.
 
 use std::thread;
 use std::time::Duration;
@@ -24,7 +24,7 @@ pub struct Prompt {
 
 impl Prompt {
     /// Prepares the terminal, and starts a thread for each node that announces its role changes.
-    pub fn new(session: &Session) -> anyhow::Result<Prompt> {
+    pub fn new(session: &mut Session) -> anyhow::Result<Prompt> {
         let mut editor = Editor::with_history(typing::settings(), MemHistory::new())
             .context("cannot use the terminal")?;
         editor.set_helper(Some(Typing::new(candidates)));
@@ -34,6 +34,9 @@ impl Prompt {
                 let (number, address) = (node.number, node.address.clone());
                 thread::spawn(move || announce(number, &address, printer));
             }
+        }
+        if let Ok(mut printer) = editor.create_external_printer() {
+            session.background.print_by(move |text| drop(printer.print(text + "\n")));
         }
         Ok(Prompt { editor })
     }

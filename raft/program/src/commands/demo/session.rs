@@ -14,9 +14,12 @@ use testbed::cluster::Cluster;
 use testbed::history::{Connection, History};
 use testbed::load::Load;
 
+use super::background::Background;
 use super::line::{HELP, Line, Target};
 use super::show;
 use crate::commands::{screen, why};
+
+const NO_NODE: &str = "no node runs; 'restart 1' starts one";
 
 /// Result of a line.
 #[derive(Debug)]
@@ -50,6 +53,7 @@ pub struct Session {
     pub(super) load: Option<Load>,
     /// Number of loads so far. The names of their keys contain it, so that each load has its own.
     pub(super) loads: usize,
+    pub(super) background: Background,
 }
 
 impl Session {
@@ -66,6 +70,7 @@ impl Session {
             history: History::new(),
             load: None,
             loads: 0,
+            background: Background::new(),
         }
     }
 
@@ -77,6 +82,13 @@ impl Session {
         let text = match line {
             Line::Empty => String::new(),
             Line::Quit => return Ok(Answer::Quit),
+            Line::Client(words) if self.stays(&words) => return self.in_background(None, &words),
+            Line::At(number, words) if self.stays(&words) => {
+                return self.in_background(Some(number), &words);
+            }
+            Line::Unsubscribe => {
+                format!("waiters and subscribers closed: {}", self.background.end())
+            }
             Line::Client(words) => return self.client(&words),
             Line::At(number, words) => return self.at(number, &words).map(Answer::Text),
             Line::Verify => return Ok(self.verify()),
@@ -134,6 +146,38 @@ impl Session {
         Ok(Answer::Text(text))
     }
 
+    /// Returns whether a command would keep its connection busy.
+    fn stays(&self, words: &[Vec<u8>]) -> bool {
+        let is_queued =
+            self.connection.as_ref().is_some_and(|(_, open)| open.holds() == Holds::Queue);
+        !is_queued && (client::subscribes(words) || client::wait_of(words).is_some())
+    }
+
+    /// Waits or listens at a node: unless the line names one, at one that outlives `kill leader`.
+    fn in_background(
+        &mut self,
+        number: Option<usize>,
+        words: &[Vec<u8>],
+    ) -> anyhow::Result<Answer> {
+        let (order, leader) = (self.order(), self.cluster.leader().map(|(number, _)| number));
+        let follower = order.iter().find(|each| Some(**each) != leader).or(order.first());
+        let number = number.or(follower.copied()).ok_or_else(|| anyhow!(NO_NODE))?;
+        self.must_be_awake(number)?;
+        let patience = self.cluster.pace.client_patience();
+        let mut client = Client::connect(&self.cluster.node(number).address, patience)?;
+        self.choices
+            .repeat(words, |choice| client.call(choice))
+            .map_err(|error| anyhow!("{error}"))?;
+        Ok(match self.background.start(client, number, words, patience)? {
+            Some(error @ Reply::Error(_)) => Answer::Refused(render::reply(&error)),
+            Some(reply) if !client::subscribes(words) => Answer::Text(render::reply(&reply)),
+            Some(_) => Answer::Text(format!("listens at node {number} until 'unsubscribe'")),
+            None => {
+                Answer::Text(format!("waits at node {number}; the reply is shown when it comes"))
+            }
+        })
+    }
+
     /// Tries the nodes in turn until one accepts the command. Returns its reply and the time that
     /// it took.
     fn call(&mut self, words: &[Vec<u8>]) -> anyhow::Result<(Reply, Duration)> {
@@ -163,7 +207,7 @@ impl Session {
             }
         }
         match &refusals[..] {
-            [] => bail!("no node runs; 'restart 1' starts one"),
+            [] => bail!(NO_NODE),
             _ => bail!("{}; not sent, safe to repeat", refusals.join(", ")),
         }
     }
@@ -257,7 +301,7 @@ impl Session {
 
     fn why(&mut self) -> anyhow::Result<String> {
         let Some(&number) = self.order().first() else {
-            bail!("no node runs; 'restart 1' starts one");
+            bail!(NO_NODE);
         };
         why::explain(&self.cluster.node(number).address)
     }
