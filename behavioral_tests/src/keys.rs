@@ -3,16 +3,21 @@
 //! knows only the answers, and the order in which commands were committed.
 
 mod pressure;
+mod queues;
 
 use std::collections::{HashMap, HashSet};
 
 use bytes::Bytes;
-use library::simulation::{Answer, Chance, Checked, Exchange, Request, Violation, Workload};
+use library::simulation::{
+    Answer, Chance, Checked, Exchange, Inside, Request, Violation, Workload,
+};
 use linearizability::kv::{self, Command, Keyspace, Operation, Reply};
 use linearizability::{Event, Verdict};
+use servers::group::api::{Batch, Outcome};
 use store::{Store, arguments};
 
 use self::pressure::Pressure;
+use self::queues::Queues;
 
 /// Pairs of keys; only a few, so that clients use the same ones. Each batch uses a single pair, and
 /// so does a command on two keys: thus the history falls into parts that can be checked separately.
@@ -68,6 +73,8 @@ pub struct Keys {
     /// Whether this run has a memory limit; the first batch decides.
     has_limit: Option<bool>,
     pressure: Pressure,
+    /// The waiters and subscribers of the runs without a limit.
+    queues: Queues,
     /// The requests that `pressure` has drawn.
     pressing: HashSet<Bytes>,
 }
@@ -274,7 +281,18 @@ impl Workload for Keys {
     }
 
     fn on_commit(&mut self, command: Bytes) {
+        if !self.drawn.contains_key(&command) {
+            self.queues.on_commit(&command);
+        }
         self.committed.push(command);
+    }
+
+    fn inside(&mut self, inside: Inside<'_, Store>) -> Result<Vec<(u64, Batch)>, Violation> {
+        if self.has_limit == Some(false) { self.queues.on_turn(inside) } else { Ok(Vec::new()) }
+    }
+
+    fn on_own_outcome(&mut self, tag: u64, outcome: Outcome) -> Result<(), Violation> {
+        self.queues.on_outcome(tag, outcome)
     }
 
     fn finish(&mut self) -> Result<Checked, Violation> {
@@ -315,9 +333,9 @@ impl Keys {
         let mut told = self.told.iter().peekable();
         let mut keys = Keyspace::default();
         for place in 0..=self.committed.len() {
-            let replied = place.checked_sub(1).map(|before| {
-                let command = &self.drawn[&self.committed[before]];
-                (command, keys.execute(command))
+            let replied = place.checked_sub(1).and_then(|before| {
+                let command = self.drawn.get(&self.committed[before])?; // else it is of `queues`
+                Some((command, keys.execute(command)))
             });
             while let Some((_, command, reply)) = told.next_if(|told| told.0 == place as u64) {
                 let expected = match &replied {

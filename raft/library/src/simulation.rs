@@ -58,6 +58,8 @@ pub use simulation::settings::Kind;
 pub use simulation::shrink::shrink;
 pub use simulation::tally::{Named, Tally};
 pub use simulation::trace::take as take_trace;
+#[doc(hidden)]
+pub use simulation::workload::Inside;
 #[allow(deprecated, reason = "old names go on working")]
 pub use simulation::workload::Judged;
 pub use simulation::workload::{Answer, Checked, Exchange, Request, Workload};

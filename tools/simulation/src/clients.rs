@@ -148,9 +148,14 @@ impl<W: Workload> Clients<W> {
         if query {
             return Operation::Query(self.workload.query(&mut Chance(random)));
         }
-        self.next_number += 1;
         let command = self.workload.command(&mut Chance(random));
-        Operation::Command(numbered(self.next_number, self.padding, &command))
+        Operation::Command(self.numbered(&command))
+    }
+
+    /// Gives a command the next number.
+    pub fn numbered(&mut self, command: &[u8]) -> Bytes {
+        self.next_number += 1;
+        numbered(self.next_number, self.padding, command)
     }
 
     fn tick(&mut self) -> u64 {

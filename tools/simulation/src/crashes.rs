@@ -35,6 +35,9 @@ impl<W: Workload> World<W> {
         self.close_connections(node);
         self.network.forget_queues(node);
         for client in self.nodes[node].kill() {
+            if self.own_batches.remove(&client).is_some() {
+                continue;
+            }
             self.clients.lose(client)?;
             let at = self.now + self.random.random_range(0..50_000);
             self.schedule(at, Event::Ask { client });

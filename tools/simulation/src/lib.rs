@@ -13,7 +13,7 @@
 //! - what a seed draws: [`settings`]
 //! - what happens: [`world`], `turns`, `crashes`, `connections`, `faults`, `lost_disks`,
 //!   `operator`, `recovery`, `figure8`
-//! - who takes part: `node`, `network`, `clients`, `numbered`, [`disk`], [`witness`]
+//! - who takes part: `node`, `network`, `clients`, `inside`, `numbered`, [`disk`], [`witness`]
 //! - what is checked: [`checks`], [`stated`], [`durable_state`], [`node_checks`],
 //!   [`message_checks`], [`stickiness`], `once`, `ledger`, [`damage`]; `observe` feeds these
 //! - situations that a batch of seeds must reach: [`coverage`]
@@ -32,6 +32,7 @@ pub mod disk;
 pub mod durable_state;
 mod faults;
 mod figure8;
+mod inside;
 mod ledger;
 mod lost_disks;
 pub mod message_checks;

@@ -310,7 +310,7 @@ impl<W: Workload> World<W> {
             }
         }
         let limit = self.trouble.waiting_bytes;
-        let waiting = (self.nodes[node].waiting(), self.trouble.clients);
+        let waiting = (self.nodes[node].waiting(), self.trouble.clients + self.own_batches.len());
         let load = server.load();
         check_load(view.id, &load, limit, waiting)?;
         if load.held > 0 {
@@ -464,7 +464,7 @@ impl<W: Workload> World<W> {
         }
         let seen = &self.observed.nodes[node];
         for (client, outcome) in &turn.replies {
-            let (asked, reads) = self.observed.asked[*client];
+            let Some(&(asked, reads)) = self.observed.asked.get(*client) else { continue };
             // Reads that another node has answered were checked there.
             if reads && matches!(outcome, Outcome::Done { .. }) && seen.lines.taken.copies_done == 0
             {

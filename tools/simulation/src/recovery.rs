@@ -9,7 +9,6 @@ use servers::group::status::Load;
 use servers::machine::StateMachine;
 
 use crate::checks::Violation;
-use crate::clients::Outcomes;
 use crate::coverage::Mark;
 use crate::network::LinkId;
 use crate::node::Node;
@@ -46,7 +45,7 @@ impl<W: Workload> World<W> {
         }
         self.await_leader()?;
         let begun = self.now;
-        let before = (self.clients.outcomes, self.report.frames);
+        let before = (self.requests_ended(), self.report.frames);
         let behind = self.entries_behind();
         let wanted = self.clients.outcomes.done + 4 * self.trouble.clients as u64;
         // Long enough for the longest wait of a request, and some traffic after it.
@@ -59,6 +58,10 @@ impl<W: Workload> World<W> {
         self.check_frames(begun, before, behind)?;
         self.settle()?;
         self.check_disks()
+    }
+
+    fn requests_ended(&self) -> u64 {
+        self.clients.outcomes.total() + self.own_outcomes
     }
 
     fn end_trouble(&mut self) -> Result<(), Violation> {
@@ -210,6 +213,7 @@ impl<W: Workload> World<W> {
         let first = self.nodes[0].summary();
         first.is_some()
             && self.nodes.iter().all(|node| node.summary() == first)
+            && self.own_batches.is_empty()
             && !(0..self.trouble.clients).any(|client| self.clients.is_waiting(client))
     }
 
@@ -246,15 +250,10 @@ impl<W: Workload> World<W> {
 
     /// Checks that the cluster sends only a few frames for each request and heartbeat, and for each
     /// entry that a node must catch up with.
-    fn check_frames(
-        &self,
-        begun: u64,
-        before: (Outcomes, u64),
-        behind: u64,
-    ) -> Result<(), Violation> {
+    fn check_frames(&self, begun: u64, before: (u64, u64), behind: u64) -> Result<(), Violation> {
         let peers = self.nodes.len() as u64 - 1;
         let heartbeats = (self.now - begun) / (self.trouble.election / 6) + 1;
-        let asked = self.clients.outcomes.total() - before.0.total();
+        let asked = self.requests_ended() - before.0;
         let frames = self.report.frames - before.1;
         let usual = FRAMES_PER_HEARTBEAT * heartbeats + FRAMES_PER_REQUEST * asked;
         if frames > peers * usual + FRAMES_PER_ENTRY * behind {

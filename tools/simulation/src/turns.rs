@@ -64,6 +64,7 @@ impl<W: Workload> World<W> {
         let interruption = if pauses { Kind::PauseInTurn } else { Kind::CrashInTurn };
         let interrupted = pauses || self.happens(self.trouble.crash_in_turn);
         self.perform(node, turn.effects(), interrupted.then_some(interruption))?;
+        self.run_inside(node)?;
         if let Some(at) = self.nodes[node].deadline() {
             // A turn takes time, even if the next one is due at once.
             let at = at.max(self.now + self.random.random_range(5..200));
@@ -118,6 +119,10 @@ impl<W: Workload> World<W> {
 
     fn reply(&mut self, node: usize, client: usize, outcome: Outcome) -> Result<(), Violation> {
         self.note(|| format!("client {client}: {}", trace::kind_of(&outcome)));
+        if let Some(asked) = self.own_batches.remove(&client) {
+            self.wake(node);
+            return self.on_own_outcome(client, &asked, outcome);
+        }
         self.note_outcome(node, client, &outcome);
         self.clients.on_outcome(client, outcome, &mut self.checks)?;
         let at = self.now + self.random.random_range(0..self.trouble.think);

@@ -3,10 +3,14 @@
 //! cannot be repeated.
 
 use bytes::Bytes;
+use servers::group::api::{Batch, Outcome};
+use servers::group::server::Server;
 use servers::machine::StateMachine;
+use states::Time;
 
 use crate::chance::Chance;
 use crate::checks::Violation;
+use crate::witness::Witness;
 
 /// A state machine, the requests of its clients, and further checks of their answers. For every
 /// workload it is checked that replicas agree, that answers are linearizable, and that no command
@@ -45,6 +49,24 @@ pub trait Workload {
         drop(command);
     }
 
+    /// A node has had a turn. Returns batches that the node itself submits, each with a tag.
+    ///
+    /// # Errors
+    /// The property that did not hold.
+    #[doc(hidden)]
+    fn inside(&mut self, _: Inside<'_, Self::Machine>) -> Result<Vec<(u64, Batch)>, Violation> {
+        Ok(Vec::new())
+    }
+
+    /// Such a batch has its outcome. Its node has a turn soon.
+    ///
+    /// # Errors
+    /// The property that did not hold.
+    #[doc(hidden)]
+    fn on_own_outcome(&mut self, _tag: u64, _: Outcome) -> Result<(), Violation> {
+        Ok(())
+    }
+
     /// The run is over: checks what needs the whole history.
     ///
     /// # Errors
@@ -52,6 +74,18 @@ pub trait Workload {
     fn finish(&mut self) -> Result<Checked, Violation> {
         Ok(Checked::default())
     }
+}
+
+/// A node at the end of a turn.
+#[doc(hidden)]
+pub struct Inside<'a, M> {
+    /// Its place in the cluster, and the number of its present start.
+    pub node: (usize, u32),
+    pub server: &'a Server<Witness<M>>,
+    pub now: Time,
+    /// Whether clients still send requests.
+    pub is_asked: bool,
+    pub chance: Chance<'a>,
 }
 
 /// Result of a workload's own checks, in operations.

@@ -13,7 +13,7 @@ use states::random::SplitMix64;
 
 use crate::Plan;
 use crate::checks::{Checks, Violation};
-use crate::clients::{AGE, Clients, Floor, Outcomes};
+use crate::clients::{AGE, Asked, Clients, Floor, Outcomes};
 use crate::coverage::{Coverage, least_commits};
 use crate::damage::Verdict;
 use crate::network::{self, Handed, LinkId, Network};
@@ -111,6 +111,9 @@ pub struct World<W: Workload> {
     pub(crate) nodes: Vec<Node<W::Machine>>,
     pub(crate) network: Network,
     pub(crate) clients: Clients<W>,
+    /// The batches under way that nodes have submitted themselves, and how many have ended.
+    pub(crate) own_batches: BTreeMap<usize, Asked>,
+    pub(crate) own_outcomes: u64,
     pub(crate) checks: Checks<W::Machine>,
     pub(crate) stated: Stated,
     pub(crate) observed: Observed,
@@ -162,6 +165,8 @@ impl<W: Workload> World<W> {
             nodes,
             network,
             clients,
+            own_batches: BTreeMap::new(),
+            own_outcomes: 0,
             checks,
             stated,
             observed,
