@@ -2,10 +2,11 @@
 
 import itertools
 import random
-import socket
 import sys
 import threading
 import time
+
+from connection import Connection
 
 KEYS = 200_000
 ROOM = 20_000
@@ -14,43 +15,23 @@ IN_FLIGHT = 50
 VALUE = "v" * 200
 
 
-class Connection:
-    def __init__(self, port: int) -> None:
-        self.stream = socket.create_connection(("127.0.0.1", port))
-        self.replies = self.stream.makefile("rb")
-
-    def reply(self) -> bytes | None:
-        line = self.replies.readline()
-        if line[:1] not in (b"+", b":", b"$"):
-            sys.exit(f"unexpected reply: {line!r}")
-        if line[:1] != b"$":
-            return line[1:-2]
-        return None if line == b"$-1\r\n" else self.replies.read(int(line[1:]) + 2)
-
-    def send(self, lines: list[str]) -> list[bytes | None]:
-        self.stream.sendall("".join(line + "\r\n" for line in lines).encode())
-        return [self.reply() for _ in lines]
-
-    def fill(self, count: int, value: str) -> None:
-        for first in range(0, count, 1000):
-            self.send([f"SET old:{key:07} {value}" for key in range(first, first + 1000)])
-
-    def used(self) -> int:
-        return int((self.send(["INFO memory"])[0] or b"").split(b"used_memory:")[1].split()[0])
+def fill(server: Connection, count: int, value: str) -> None:
+    for first in range(0, count, 1000):
+        server.send([f"SET old:{key:07} {value}" for key in range(first, first + 1000)])
 
 
 def hit_rate(port: int, keys: list[int]) -> tuple[float, int]:
     """Reads each key, and writes it if it is missing. Returns the hits of the second half, and the keys held."""
     server = Connection(port)
-    server.fill(ROOM, VALUE)
-    server.send([f"CONFIG SET maxmemory {server.used()} maxmemory-policy allkeys-lru", "FLUSHALL"])
+    fill(server, ROOM, VALUE)
+    server.send([f"CONFIG SET maxmemory {server.info('used_memory')} maxmemory-policy allkeys-lru", "FLUSHALL"])
     misses = []
     for first in range(0, len(keys), IN_FLIGHT):
         names = [f"key:{key:07}" for key in keys[first : first + IN_FLIGHT]]
         missing = [name for name, value in zip(names, server.send([f"GET {name}" for name in names])) if value is None]
         server.send([f"SET {name} {VALUE}" for name in missing])
         misses.append(len(missing))
-    return 1 - sum(misses[len(misses) // 2 :]) / (len(keys) / 2), int(server.send(["DBSIZE"])[0] or 0)
+    return 1 - sum(misses[len(misses) // 2 :]) / (len(keys) / 2), int(server.text("DBSIZE"))
 
 
 def hits(ports: list[int]) -> None:
@@ -62,7 +43,7 @@ def hits(ports: list[int]) -> None:
 
 def flush(port: int) -> None:
     server, other = Connection(port), Connection(port)
-    server.fill(1_000_000, "v")
+    fill(server, 1_000_000, "v")
     time.sleep(8)  # for the snapshots that are due
     flushing = threading.Timer(0.2, server.send, [["FLUSHALL ASYNC"]])
     flushing.start()
