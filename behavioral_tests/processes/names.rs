@@ -158,9 +158,11 @@ fn names_that_are_known_only_later_are_waited_for() {
         assert_eq!(cluster.exit_code(3), Some(0), "{transport}: it can be stopped meanwhile");
         cluster.start(3);
         names.tell("127.0.0.1 localhost store.test\n");
-        await_some("clients are let in", || {
-            Client::connect(&cluster.address(1), PATIENCE).ok().map(|_| ())
-        });
+        for node in cluster.all() {
+            await_some("clients are let in", || {
+                Client::connect(&cluster.address(node), PATIENCE).ok().map(|_| ())
+            });
+        }
         assert_eq!(cluster.ask(1, &["SET", "key", "value"]), ok(), "{transport}");
         cluster.caught_up();
     }
