@@ -62,6 +62,8 @@ pub enum Operation {
 pub enum Room {
     /// Bytes by which files can still grow. Existing content can always be overwritten.
     Bytes(u64),
+    /// Likewise, but nothing tells of it before a file cannot grow, as with a user's quota.
+    Quota(u64),
     /// Number of writes, creations and renames that still succeed, whatever their size. Syncs are
     /// not limited.
     Operations(usize),
@@ -280,7 +282,7 @@ impl Platter {
 
     /// Takes space for files that grow by `bytes`.
     fn claim(&mut self, bytes: u64) -> io::Result<()> {
-        if let Some(Room::Bytes(left)) = &mut self.room {
+        if let Some(Room::Bytes(left) | Room::Quota(left)) = &mut self.room {
             *left = left.checked_sub(bytes).ok_or(io::ErrorKind::StorageFull)?;
         }
         Ok(())
@@ -392,7 +394,7 @@ impl Disk for SimulatedDisk {
 
     fn prepare(&mut self, length: u64) -> bool {
         match self.lock().room {
-            None => true,
+            None | Some(Room::Quota(_)) => true,
             Some(Room::Bytes(left)) => left >= length,
             Some(Room::Operations(left)) => left > 0,
         }

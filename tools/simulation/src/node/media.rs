@@ -60,7 +60,10 @@ impl<M: StateMachine> Node<M> {
     pub fn fill_disk(&mut self, random: &mut SplitMix64) {
         let most = [66_000, 200_000][random.random_range(0..2)];
         self.disk.fill(match random.random_bool(0.7) {
-            true => Room::Bytes(random.random_range(0..most)),
+            true => match random.random_range(0..most) {
+                bytes if bytes % 3 == 0 => Room::Quota(bytes / 4),
+                bytes => Room::Bytes(bytes),
+            },
             false => Room::Operations(random.random_range(0..20)),
         });
     }
