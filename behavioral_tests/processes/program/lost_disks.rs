@@ -242,6 +242,19 @@ fn an_empty_folder_does_not_take_the_name_of_a_living_voter() {
 }
 
 #[test]
+fn late_frames_of_its_last_run_do_not_make_a_node_a_copy() {
+    let mut cluster = Cluster::create(&builder(3, &[]).links());
+    cluster.start_all();
+    let leader = cluster.leader();
+    let slow = leader % 3 + 1;
+    cluster.caught_up();
+    cluster.links.throttle(slow, leader, Some(2_000));
+    fill(&cluster, 0..100);
+    cluster.kill(slow);
+    cluster.start(slow);
+}
+
+#[test]
 fn a_copy_of_a_node_refuses_to_run_beside_it() {
     let cluster = Cluster::start_new(3, &[]);
     fill(&cluster, 0..10);

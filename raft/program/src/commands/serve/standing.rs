@@ -18,6 +18,9 @@ const LIMIT: Duration = Duration::from_millis(300);
 const HEARTBEATS: u32 = 3;
 /// Number of times in a row that another process must have been heard.
 const LOOKS: usize = 2;
+/// Time for which it must be heard if nobody answers at this node's address. On a slow network, the
+/// frames of a process that has ended arrive for seconds.
+const BACKLOG: Duration = Duration::from_secs(20);
 
 /// What the other members answer.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -97,9 +100,11 @@ pub fn start(member: &MemberStatus) -> Option<Boot> {
 /// Fails if another process runs as this node: the folder is a copy. The other one would be shut
 /// out.
 pub fn refuse_twin(config: &Config, node: NodeId, leader: &ClusterStatus) -> Result<(), Failure> {
-    let mut seen = leader.clone();
+    let (mut seen, begun) = (leader.clone(), Instant::now());
+    let at = row(leader, node).map(|member| member.address.clone()).unwrap_or_default();
+    let is_certain = || begun.elapsed() >= BACKLOG || client::Client::connect(&at, LIMIT).is_ok();
     // Frames of a process that ended just now may still arrive, so they must go on.
-    for _ in 0..LOOKS {
+    for _ in (0..).take_while(|looks| *looks < LOOKS || !is_certain()) {
         let pause = HEARTBEATS * config.heartbeat;
         match row(&seen, node) {
             Some(member) if leads(&seen, member) => break,
@@ -118,7 +123,6 @@ pub fn refuse_twin(config: &Config, node: NodeId, leader: &ClusterStatus) -> Res
             Some(_) | None => return Ok(()),
         }
     }
-    let at = row(&seen, node).map(|member| member.address.clone()).unwrap_or_default();
     let text = format!(
         "node {} of this cluster runs already, and clients reach it at {at}: {} is a copy of its folder. \
          It runs on; make a new node for this host with `raft init --join`",
