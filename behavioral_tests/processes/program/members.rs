@@ -14,26 +14,30 @@ use crate::common::cluster::{CALM, ask, await_some, ok};
 use crate::common::{PATIENCE, Ports, Process, init, raft};
 use crate::program::output::{done, failed, run};
 
-/// A cluster of three, and room for more nodes beside it.
-struct Club {
-    nodes: Vec<Option<Process>>,
-    ports: Ports,
+/// A cluster, and room for more nodes beside it.
+pub struct Club {
+    pub nodes: Vec<Option<Process>>,
+    pub ports: Ports,
     folder: TempDir,
 }
 
 impl Club {
-    fn start() -> Club {
+    pub fn start() -> Club {
+        Club::of(3)
+    }
+
+    pub fn of(founders: usize) -> Club {
         let (folder, ports) = (tempfile::tempdir().expect("a folder"), Ports::claim(6));
         let ports = ports.expect("free ports");
-        init(folder.path(), &ports, 3);
+        init(folder.path(), &ports, founders as u16);
         let mut club = Club { nodes: (0..6).map(|_| None).collect(), ports, folder };
-        (1..=3).for_each(|number| club.serve(number));
+        (1..=founders).for_each(|number| club.serve(number));
         club.leader();
         club
     }
 
     /// Starts a node, and waits until it listens.
-    fn serve(&mut self, number: usize) {
+    pub fn serve(&mut self, number: usize) {
         let mut serve = raft();
         serve.arg("serve").arg("--config").arg(self.file(number)).envs(CALM);
         let mut node = Process::start(&mut serve);
@@ -41,20 +45,20 @@ impl Club {
         self.nodes[number - 1] = Some(node);
     }
 
-    fn file(&self, number: usize) -> PathBuf {
+    pub fn file(&self, number: usize) -> PathBuf {
         self.folder.path().join(format!("n{number}.toml"))
     }
 
-    fn address(&self, number: usize) -> String {
+    pub fn address(&self, number: usize) -> String {
         self.ports.address(number as u16 - 1).to_string()
     }
 
-    fn all(&self) -> String {
+    pub fn all(&self) -> String {
         (1..=6).map(|number| self.address(number)).collect::<Vec<_>>().join(",")
     }
 
     /// Creates and starts the next node.
-    fn create(&mut self, number: usize) {
+    pub fn create(&mut self, number: usize) {
         let (folder, address) = (self.folder.path().to_str().expect("text"), self.address(number));
         let told = done(&run(&["init", folder, "--join", &self.all(), "--member", &address]));
         assert!(told.starts_with(&format!("created node {number} of cluster ")), "{told}");
@@ -62,7 +66,7 @@ impl Club {
     }
 
     /// Changes the members, and returns what the command says.
-    fn change(&self, words: &[&str]) -> String {
+    pub fn change(&self, words: &[&str]) -> String {
         let all = self.all();
         let order = [&["member"], words, &["--yes", "--at", &all]].concat();
         await_some("the change", || {
@@ -73,12 +77,12 @@ impl Club {
         })
     }
 
-    fn client(&self, number: usize) -> Client {
+    pub fn client(&self, number: usize) -> Client {
         Client::connect(&self.address(number), PATIENCE).expect("it listens")
     }
 
     /// The number of the leader.
-    fn leader(&self) -> usize {
+    pub fn leader(&self) -> usize {
         await_some("a leader", || {
             (1..=6).find(|number| {
                 let role = self.nodes[number - 1].as_ref().map(|_| ask(&mut self.client(*number), &["ROLE"]));

@@ -1,5 +1,6 @@
 //! The program `raft` as a user runs it: its subcommands, prompts, files, signals and exit codes.
 
+mod addresses;
 mod backup;
 mod bad_input;
 mod bench;

@@ -116,7 +116,7 @@ fn create(
     fs::create_dir_all(folder).map_err(|error| cannot_create(folder, &error))?;
     let _alone = unfinished::lock(folder)?;
     unfinished::clear(folder)?;
-    refuse_to_overwrite(&nodes)?;
+    refuse_to_overwrite(&nodes, &beginning)?;
     if matches!(beginning, Beginning::State(_))
         && folder.read_dir().is_ok_and(|mut files| files.next().is_some())
     {
@@ -180,15 +180,18 @@ fn node(folder: &Path, member: &Member) -> CreatedNode {
     }
 }
 
-fn refuse_to_overwrite(nodes: &[CreatedNode]) -> Result<(), Failure> {
+fn refuse_to_overwrite(nodes: &[CreatedNode], beginning: &Beginning) -> Result<(), Failure> {
+    let advice = match beginning {
+        Beginning::Cluster(_) => {
+            "that node is no member: if it is new, add it first with `raft member add`; if it was \
+             removed, delete its file and its data folder"
+        }
+        _ => "start what is there with raft serve, or choose another folder",
+    };
     let mut paths = nodes.iter().flat_map(|node| [&node.file, &node.data]);
     match paths.find(|path| path.symlink_metadata().is_ok()) {
         Some(path) => {
-            let text = format!(
-                "{} already exists; nothing was changed; start what is there with raft serve, or \
-                 choose another folder",
-                path.display()
-            );
+            let text = format!("{} already exists; nothing was changed; {advice}", path.display());
             Err(Failure::new(exit::CANNOT_CREATE, text))
         }
         None => Ok(()),

@@ -7,7 +7,7 @@ use std::ops::Range;
 use toml::Spanned;
 use toml::de::{DeTable, DeValue};
 
-use super::{ConfigError, KEYS};
+use super::{Config, ConfigError, KEYS, Key};
 
 /// The keys of a member.
 pub(super) const MEMBER_KEYS: [&str; 3] = ["name", "client", "peer"];
@@ -67,9 +67,15 @@ pub(super) fn quoted(text: &str) -> String {
 /// unknown key.
 pub(super) fn parse(file: &str, text: &str) -> Result<Document, ConfigError> {
     let table = DeTable::parse(text).map_err(|error| {
-        let line = error.span().map_or(1, |span| line_of(text, span.start));
-        let odd = text.lines().nth(line - 1).and_then(lookalike).unwrap_or_default();
-        ConfigError::new(format!("{file}:{line}"), format!("not TOML: {}{odd}", error.message()))
+        let span = error.span().unwrap_or_default();
+        let line = line_of(text, span.start);
+        let written = text.lines().nth(line - 1).unwrap_or_default();
+        let why = match (lookalike(written), text.get(span)) {
+            (Some(odd), _) => format!("{}{odd}", error.message()),
+            (None, Some(key)) if error.message() == "duplicate key" => duplicate(key, written),
+            (None, _) => unquoted(written).unwrap_or_else(|| error.message().to_owned()),
+        };
+        ConfigError::new(format!("{file}:{line}"), format!("not TOML: {why}"))
     })?;
     let mut walk = Walk {
         text,
@@ -188,6 +194,36 @@ pub(super) fn distance(name: &str, known: &str) -> (usize, usize) {
     let last = |name: &str| name.rsplit('.').next().unwrap_or_default().to_owned();
     let whole = strsim::damerau_levenshtein(name, known);
     (whole.min(strsim::damerau_levenshtein(&last(name), &last(known)) + 1), whole)
+}
+
+/// Describes a key or a section that this line states for the second time.
+fn duplicate(key: &str, line: &str) -> String {
+    let key = first_line(key);
+    if line.trim_start().starts_with('[') {
+        format!("duplicate key: there is a [{key}] above; move these lines into it")
+    } else {
+        format!("duplicate key: {key} is set above; keep one of the two")
+    }
+}
+
+/// Describes a line of a known key whose value lacks quotes, or is a truth value as Redis and other
+/// languages write it. The value is not repeated: it may be a password.
+fn unquoted(line: &str) -> Option<String> {
+    let (key, value) = line.split_once('=')?;
+    let (key, value) = (key.trim(), value.split('#').next()?.trim());
+    let is_known = |known: &&Key| known.field() == key || known.name == key;
+    let known = KEYS.iter().find(is_known);
+    let is_bare = !value.is_empty() && !value.starts_with(['"', '\'', '[', '{']);
+    if !is_bare || DeValue::parse(value).is_ok() || (known.is_none() && !MEMBER_KEYS.contains(&key))
+    {
+        return None;
+    }
+    let default = known.map(|known| (known.show)(&Config::default().into()));
+    Some(match default.as_deref() {
+        Some("true" | "false") => format!("{key} is either true or false, in lower case"),
+        Some(number) if number.parse::<u64>().is_ok() => format!("{key} is a whole number"),
+        _ => format!("the value of {key} needs quotes, as in {key} = \"...\""),
+    })
 }
 
 /// Finds a character that only looks like a blank or a quote of TOML, as word processors and web

@@ -39,8 +39,8 @@ fn line(key: &Key, config: &Extended, defaults: &Extended) -> String {
 
 fn members(config: &Config) -> String {
     let mut text = String::from(
-        "\n# All nodes of the cluster, identical in every file: name, address for clients, address for\n\
-         # other nodes.\n",
+        "\n# The first or the present members: name, address for clients, address for other nodes.\n\
+         # raft member changes them.\n",
     );
     for member in &config.members {
         text.push_str(&format!(

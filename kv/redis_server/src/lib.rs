@@ -20,6 +20,7 @@ mod backend;
 mod catalog;
 mod commands;
 mod connection;
+mod counterparts;
 mod execute;
 mod fetch;
 mod handlers;

@@ -7,6 +7,7 @@ use store::scope::Scope;
 use store::users::Attempt;
 
 use crate::commands::{Command, find};
+use crate::counterparts;
 use crate::once::Once;
 
 /// Part that answers a request of a batch.
@@ -115,6 +116,9 @@ pub fn classify(request: &[u8]) -> Slot {
 pub fn refuse(request: &[u8], out: &mut Vec<u8>) {
     let Some(all) = Arguments::decode(request) else { return };
     let name = all.clone().shift();
+    if counterparts::refuse(name, out) {
+        return;
+    }
     let invalid = match stored::resolve(all.clone(), Level::NEWEST) {
         Ok((command, _)) => Invalid::For(command),
         Err(invalid) => invalid,

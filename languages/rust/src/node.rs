@@ -72,6 +72,7 @@ pub fn start(
     let node = NodeSettings {
         folder: data.clone(),
         is_older: false,
+        configured: Default::default(),
         expected: identity.expected(),
         log: Options::default(),
         network: peers.network(),

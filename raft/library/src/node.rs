@@ -295,6 +295,7 @@ where
     let settings = NodeSettings {
         folder: config.data,
         is_older: false,
+        configured: Default::default(),
         expected: identity.expected(),
         log,
         network,

@@ -289,6 +289,7 @@ impl<M: StateMachine + 'static> Driver<M> {
         let shapeless = counts.malformed + counts.unnamed; // dropped before the gate saw them
         status.refused_frames = shapeless + self.parts.gate.refused().total();
         self.look(&mut status);
+        self.parts.gate.directory.addresses.correct(&mut status.membership, status.id);
         self.parts.snapshot_thread.note_logged(status.usage.since_snapshot.used);
         let leadership = self.parts.server.leadership();
         self.parts.mailbox.publish(status, leadership);
@@ -306,6 +307,11 @@ impl<M: StateMachine + 'static> Driver<M> {
             return self.troubles.complete(status);
         }
         let facts = Facts::gather(server, stand_in.lock().transport.as_ref(), gate, writer);
+        for (peer, _) in facts.peers.iter().filter(|(_, peer)| peer.unreachable.is_some()) {
+            if let Some(other) = gate.directory.addresses.note_failure(*peer) {
+                stand_in.lock().transport.connect(*peer, other);
+            }
+        }
         for notice in self.troubles.look(server.now(), status, &facts, &gate.directory) {
             match notice {
                 Notice::Wrong(text) => warn!("{text}"),
@@ -383,6 +389,7 @@ impl Edges for RealEdges<'_> {
         let transport = &mut self.stand_in.lock().transport;
         let change = if self.drained { transport.change() } else { None };
         if let Some(Change::Found(peer)) = change {
+            self.gate.directory.addresses.note_reached(peer);
             let frame = self.gate.seal(self.boot, peer, Lane::Control, &[]);
             // Lost if the connection is again.
             let _ = transport.send(peer, Lane::Control, frame);

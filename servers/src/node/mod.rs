@@ -11,6 +11,7 @@
 //! - `notices` and [`troubles`]: log lines for people; [`history`]: what the node remembers of
 //!   elections.
 
+pub mod addresses;
 mod admin;
 mod alarm;
 pub mod clock;

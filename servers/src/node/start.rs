@@ -2,6 +2,7 @@
 //! together with the clients' connections that the caller provides. Must never create a data
 //! folder: one that is not this node's is an error.
 
+use std::collections::BTreeMap;
 use std::future::Future;
 use std::path::PathBuf;
 use std::sync::mpsc;
@@ -18,6 +19,7 @@ use tokio::sync::oneshot;
 use crate::group::api::Status;
 use crate::group::server::Settings;
 use crate::machine::StateMachine;
+use crate::node::addresses::{Addresses, Configured};
 use crate::node::clock::{now, wall};
 use crate::node::driver::{Driver, OnLeadership, Parts};
 use crate::node::ending::LAST_REPLIES_LIMIT;
@@ -41,6 +43,9 @@ pub struct NodeSettings {
     pub log: storage::Options,
     /// The connections to other nodes.
     pub network: Network,
+    /// The members that the configuration lists, by name, if they may be others than the folder was
+    /// created with, or have other addresses than the log states. Otherwise empty.
+    pub configured: BTreeMap<String, Configured>,
     /// Configuration of the rules.
     pub config: Config,
     /// Maximum time from the arrival of a batch to its reply.
@@ -254,7 +259,9 @@ where
     D: FnOnce(Mailbox) -> F,
     F: Future<Output = ()> + 'static,
 {
-    let transport = settings.network.open(opened.identity.node, &opened.identity.members)?;
+    let (configured, mut called) = (settings.configured, opened.identity.members.clone());
+    called.retain(|_, name| configured.is_empty() || configured.contains_key(name));
+    let transport = settings.network.open(opened.identity.node, &called)?;
     if let Some(cut) = &opened.recovered.cut {
         warn!("{cut}");
     }
@@ -273,8 +280,9 @@ where
     let lost = opened.recovered.lost.clone();
     let snapshot = opened.recovered.snapshot.clone();
     let started_node = turn::start(opened, server_settings, settings.config, seed, machine, moment);
-    let turn::Started { server, gate, boot, wal, identity } =
+    let turn::Started { server, mut gate, boot, wal, identity } =
         started_node.map_err(StartError::Storage)?;
+    gate.directory.addresses = Addresses::of(configured);
     let mut on_leadership = settings.on_leadership;
     on_leadership(server.leadership()); // before the first line is logged
     for what in lost {

@@ -94,6 +94,8 @@ pub struct Troubles {
     disk: Disk,
     /// Peers that were heard at the last look.
     heard: BTreeSet<NodeId>,
+    /// Peers that are not reached, with the number of their frames when that began.
+    unreached: BTreeMap<NodeId, u64>,
     /// Last position of the log at the last look.
     end: LogPosition,
     signs: Signs,
@@ -154,6 +156,7 @@ impl Troubles {
             pace: Pace::default(),
             disk: Disk::default(),
             heard: BTreeSet::new(),
+            unreached: BTreeMap::new(),
             end: LogPosition::ZERO,
             signs: Signs::default(),
             changes: VecDeque::from([0]),
@@ -195,9 +198,16 @@ impl Troubles {
         directory: &Directory,
     ) -> Vec<Notice> {
         self.next_look = now + LOOK;
+        self.note_unreached(status, facts);
+        // A node may send and yet get nothing, which an idle log does not show.
+        let is_deaf = |id: &NodeId| {
+            let frames = status.peers.iter().find(|peer| peer.id == *id).map(|peer| peer.frames);
+            self.unreached.get(id).is_some_and(|before| frames > Some(*before))
+        };
         let cannot = |id: &NodeId| {
             self.signs.forgetful.contains_key(id)
                 || facts.peers.get(id).is_some_and(|peer| peer.is_full)
+                || is_deaf(id)
         };
         self.pace.look(now, status, cannot);
         self.complete(status);
@@ -236,6 +246,15 @@ impl Troubles {
         }
         status.survives = survives(status, Micros(self.election.0 * 3 / 2));
         status.troubles = Arc::clone(&self.present);
+    }
+
+    fn note_unreached(&mut self, status: &Status, facts: &Facts) {
+        let is_unreached = |id| facts.peers.get(&id).is_some_and(|peer| peer.unreachable.is_some());
+        let unreached = status.peers.iter().filter(|peer| is_unreached(peer.id));
+        let before = std::mem::take(&mut self.unreached);
+        self.unreached = unreached
+            .map(|peer| (peer.id, before.get(&peer.id).copied().unwrap_or(peer.frames)))
+            .collect();
     }
 
     fn is_restless(&self) -> bool {

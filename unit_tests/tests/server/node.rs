@@ -61,6 +61,7 @@ impl Cluster {
         NodeSettings {
             folder: self.folder.path().join(number.to_string()),
             is_older: false,
+            configured: Default::default(),
             expected: Expected { cluster, name: number.to_string() },
             log: storage::Options::default(),
             network,

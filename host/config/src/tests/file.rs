@@ -365,7 +365,19 @@ fn what_must_be_given_is_missed() {
 fn odd_forms_are_mistakes_with_a_line_and_never_a_panic() {
     let cases = [
         ("client = 5\n", "conf/n1.toml:19: not TOML: duplicate key"),
-        ("[client]\nlisten = \"a:1\"\nlisten = \"a:2\"\n", "conf/n1.toml:21: not TOML: "),
+        (
+            "[client]\nlisten = \"a:1\"\nlisten = \"a:2\"\n",
+            "conf/n1.toml:21: not TOML: duplicate key: listen is set above",
+        ),
+        ("[node]\n", "conf/n1.toml:19: not TOML: duplicate key: there is a [node] above"),
+        ("[client]\nprotected = no\n", "conf/n1.toml:20: not TOML: protected is either true or"),
+        ("[client]\nprotected = True\r\n", "conf/n1.toml:20: not TOML: protected is either true"),
+        (
+            "[client]\ntimeout = 5s\n",
+            "conf/n1.toml:20: not TOML: the value of timeout needs quotes",
+        ),
+        ("[client]\nlisten = a:1\n", "conf/n1.toml:20: not TOML: the value of listen needs quotes"),
+        ("[client]\nmax_clients = 1k\n", "conf/n1.toml:20: not TOML: max_clients is a whole"),
         ("[client\n", "conf/n1.toml:19: not TOML: "),
         ("[cluster.members.x]\n", "conf/n1.toml:19: unknown key x of a member"),
         (

@@ -147,7 +147,11 @@ impl Roll<'_> {
         for known in members.contacts.iter().filter(stays) {
             let taken = [&known.peer, &known.client];
             if known.name == new.name {
-                return Err(format!("ERR the name {} is taken", new.name));
+                return Err(format!(
+                    "ERR the name {} is taken, by the node at {}; delete this one, and create it \
+                     again with `raft init --join`",
+                    new.name, known.client
+                ));
             }
             if let Some(address) =
                 [&new.peer, &new.client].into_iter().find(|one| taken.contains(one))

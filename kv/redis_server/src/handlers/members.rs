@@ -39,6 +39,9 @@ pub fn carried_out(_: &mut ConnectionState, call: Call) {
         NotDone::Outdated(_, level) => format!(
             "ERR the cluster is at level {level}: start this version on all nodes, then `raft upgrade`"
         ),
+        NotDone::NoSuccessor if (call.node.status)().membership.voters.len() == 1 => {
+            "ERR only this node votes, so no other can lead; see `raft member add`".into()
+        }
         NotDone::NoSuccessor => "TRYAGAIN no such voter is heard and has room on its disk".into(),
         NotDone::LeadsOn(node) => format!("TRYAGAIN node {} did not take over in time", name(node)),
         NotDone::Changing => "TRYAGAIN another change is under way, or the leader is new".into(),

@@ -24,6 +24,7 @@ use servers::group::levels::NotRaised;
 use servers::group::orders::{Done, NotDone, Order};
 use servers::machine::StateMachine;
 use servers::net::listen::Claimed;
+use servers::node::addresses::Configured;
 use servers::node::clock;
 use servers::node::driver::OnLeadership;
 use servers::node::held::HeldSnapshot;
@@ -37,6 +38,7 @@ use store::capacity::{Host, Policy, Setting};
 use store::users::mirror::Mirror;
 
 use super::listen;
+use super::removal::Removal;
 
 /// Maximum time to determine the size of the node's files.
 const FILES_LIMIT: Duration = Duration::from_millis(100);
@@ -55,10 +57,12 @@ const LAST_CLIENTS: Duration = Duration::from_millis(2);
 /// What the other members say of a node before it starts.
 #[derive(Debug, Default)]
 pub struct Known {
-    /// Addresses of members that the configuration does not name.
+    /// Addresses of members that the data folder and the configuration do not both name.
     pub more: Vec<(NodeId, String)>,
     /// They know a later start of the node than its folder.
     pub is_older: bool,
+    /// They have removed the node, now or later.
+    pub removal: Removal,
 }
 
 /// Returns the sizes of the log's files.
@@ -99,13 +103,14 @@ pub fn start<M: StateMachine + 'static>(
     let names = names(config, identity);
     let (data, segment, rate) = (config.data.clone(), config.segment, config.snapshot_rate);
     let (host, patience) = (host(config), config.client_timeout);
+    let removal = known.removal;
     let serve = move |mailbox| {
         let server = Rc::new(RedisServer::new(server).on_host(host).with_events(events, patience));
         serve_clients(
             listener,
             sentinel,
             http,
-            Clients { mailbox, server, names, data, segment, rate },
+            Clients { mailbox, server, names, data, segment, rate, removal },
         )
     };
     let mut settings = node_settings(config, tls, on_leadership);
@@ -142,12 +147,17 @@ fn node_settings(
         Transport::LibZmq => transport::libzmq::network(listen, peers),
         Transport::Tcp => transport::tcp::Tcp::network(listen, peers, encryption),
     };
+    let configured = |member: &config::Member| {
+        let config::Member { name, client, peer } = member.clone();
+        (name, Configured { peer, client })
+    };
     NodeSettings {
         folder: config.data.clone(),
         expected: Expected { cluster: config.cluster, name: config.name.clone() },
         is_older: false,
         log: log_options(config),
         network,
+        configured: config.members.iter().map(configured).collect(),
         config: config.rules(),
         client_timeout: Micros::from(config.client_timeout),
         waiting_bytes: usize::try_from(config.max_waiting).unwrap_or(usize::MAX),
@@ -304,15 +314,22 @@ struct Clients {
     segment: u64,
     /// Maximum number of bytes a second that a client reads of a snapshot.
     rate: u64,
+    removal: Removal,
 }
 
 impl Backend for Clients {
     async fn submit(&self, batch: Batch) -> Outcome {
+        if self.removal.holds(&self.mailbox) {
+            return Outcome::NoLeader { waited: 0, heard: 1, members: 0 };
+        }
         self.mailbox.submit(batch).await
     }
 
     fn status(&self) -> Status {
         let mut status = self.mailbox.status();
+        if self.removal.holds(&self.mailbox) {
+            status.troubles = [Removal::trouble(&status)].into();
+        }
         if let Some(trouble) = self.server.memory_trouble() {
             status.troubles = status.troubles.iter().cloned().chain([trouble]).collect();
         }

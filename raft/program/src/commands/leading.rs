@@ -12,22 +12,43 @@ use console::text;
 /// Maximum time to wait for the leader. Its `client.timeout` is shorter, except in unusual
 /// configurations.
 const TIMEOUT: Duration = Duration::from_secs(30);
+/// Maximum time to find out whether the leader is at the address that it states.
+const CONNECTING: Duration = Duration::from_secs(2);
 
-/// Returns the status of the cluster as its leader sees it.
+/// Returns the status of the cluster as its leader sees it, with an address at which the leader
+/// answers.
 pub fn status(cluster: &mut Cluster) -> Result<ClusterStatus, Failure> {
-    let mut status = status::ask(cluster)?;
-    if status.leader.is_none() {
-        // That node may be cut off, or be a member no more.
-        let others = cluster.addresses().iter();
-        let asked =
-            others.filter_map(|other| status::ask(&mut Cluster::new(Some(other)).ok()?).ok());
-        status = asked.into_iter().find(|other| other.leader.is_some()).unwrap_or(status);
+    let first = status::ask(cluster)?;
+    let first = (cluster.address().to_owned(), first);
+    let ask = |address: &str| status::ask(&mut Cluster::new(Some(address))?);
+    // That node may be cut off, or be a member no more; and the leader may have moved.
+    let others = cluster.addresses().iter();
+    let others = others.filter_map(|other| Some((other.clone(), ask(other).ok()?)));
+    let mut failure = None;
+    for (address, status) in std::iter::once(first).chain(others) {
+        let Some(leader) = &status.leader_address else { continue };
+        if status.role == "leader" {
+            return Ok(reached_at(status, address));
+        }
+        match ask(leader) {
+            Ok(its) if its.cluster == status.cluster => return Ok(its),
+            Ok(_) => {}
+            Err(error) => failure = Some(error),
+        }
     }
-    let Some(leader) = status.leader_address.clone() else {
-        let text = "no leader, so that nothing can be changed; see `raft status`";
-        return Err(Failure::new(exit::UNAVAILABLE, text));
-    };
-    status::ask(&mut Cluster::new(Some(&leader))?)
+    let text = "no leader, so that nothing can be changed; see `raft status`";
+    Err(failure.unwrap_or_else(|| Failure::new(exit::UNAVAILABLE, text)))
+}
+
+/// Returns a leader's status with the address at which it was asked, if it is not found at the one
+/// that it states. That one is preferred, since a proxy may lead to another node next time.
+fn reached_at(status: ClusterStatus, address: String) -> ClusterStatus {
+    let is_found =
+        |stated: &String| *stated == address || Client::connect(stated, CONNECTING).is_ok();
+    match status.leader_address.as_ref().is_some_and(is_found) {
+        true => status,
+        false => ClusterStatus { leader_address: Some(address), ..status },
+    }
 }
 
 /// Sends a request to the leader that this status names, and returns its reply if that is no error.

@@ -1,6 +1,7 @@
 //! `raft member`: shows the members of a cluster, and changes them. Each change is planned, shown,
 //! ordered, and watched until it has ended. Must never order anything that was not shown.
 
+mod moving;
 mod plan;
 mod watch;
 
@@ -10,15 +11,14 @@ use std::time::Duration;
 use client::cluster::Cluster;
 use client::status::{self, ClusterStatus, MemberStatus};
 use comfy_table::{Table, presets};
-use config::Address;
-use config::create::PEER_PORT_OFFSET;
 use console::exit::{self, Failure};
 use console::{print, text};
 use messages::Level;
 
+use self::moving::Move;
 use self::plan::Plan;
 use super::leading;
-use crate::options::{self, Change, Member, MemberList, MemberMove};
+use crate::options::{Change, Member, MemberList};
 
 /// Interval at which a node asks to be added.
 const ASK_AGAIN: Duration = Duration::from_millis(500);
@@ -32,12 +32,15 @@ pub fn member(options: Member) -> anyhow::Result<()> {
         Member::Promote(options) => {
             let node = options.node;
             let (status, plan) = begin(&options.change, |voters| voters.push(node.clone()))?;
+            named(&status, &node)?;
             let order = ["RAFT.MEMBER", "PROMOTE", &version(&status), &node];
             carry_out(&options.change, &status, &plan, &order)
         }
         Member::Move(options) => {
-            let (client, peer) = addresses(&options)?;
+            let to = Move::read(&options)?;
             let (status, plan) = begin(&options.change, |_| {})?;
+            print::line(to.check(&status)?)?;
+            let (client, peer) = (to.client.to_string(), to.peer.to_string());
             let order = ["RAFT.MEMBER", "MOVE", &version(&status), &options.node, &peer, &client];
             carry_out(&options.change, &status, &plan, &order)
         }
@@ -45,6 +48,7 @@ pub fn member(options: Member) -> anyhow::Result<()> {
             let nodes = options.nodes;
             let stays = |voter: &String| !nodes.contains(voter);
             let (status, plan) = begin(&options.change, |voters| voters.retain(stays))?;
+            nodes.iter().try_for_each(|node| named(&status, node).map(drop))?;
             let version = version(&status);
             let mut order = vec!["RAFT.MEMBER", "REMOVE", &version];
             order.extend(nodes.iter().map(String::as_str));
@@ -84,18 +88,11 @@ fn part(member: &MemberStatus) -> &'static str {
     }
 }
 
-/// Returns the new addresses of a member, for clients and for the other nodes.
-fn addresses(options: &MemberMove) -> Result<(String, String), Failure> {
-    let wrong = |why: String| Failure::new(exit::USAGE, why);
-    let client = Address::read(&options.client).map_err(wrong)?;
-    let peer = match &options.peer {
-        Some(peer) => Address::read(peer).map_err(wrong)?,
-        None => {
-            let port = options::client_port(&client.port().to_string()).map_err(wrong)?;
-            client.with_port(port + PEER_PORT_OFFSET)
-        }
-    };
-    Ok((client.to_string(), peer.to_string()))
+/// Returns the member with this name, so that no plan is shown for one that does not exist.
+fn named<'a>(status: &'a ClusterStatus, name: &str) -> Result<&'a MemberStatus, Failure> {
+    status.members.iter().find(|member| member.name == name).ok_or_else(|| {
+        Failure::new(exit::FAILED, format!("there is no member called {}", text::plain(name)))
+    })
 }
 
 /// Has the node at this address added to a cluster, as soon as the leader does that, unless it is a
@@ -131,16 +128,21 @@ impl Newcomer {
     fn ask(address: &str) -> Result<Newcomer, Failure> {
         let status = status::ask(&mut Cluster::new(Some(address))?)?;
         let (address, cluster) = (address.to_owned(), status.cluster);
-        let own = status.members.into_iter().find(|member| member.name == status.node);
-        match own.filter(|member| member.peer.is_some()) {
-            Some(member) => Ok(Newcomer { address, cluster, member }),
-            None => {
-                let text = format!(
-                    "the node at {address} does not know who it is: is it of this version?"
-                );
-                Err(Failure::new(exit::FAILED, text))
+        let text = match status.members.into_iter().find(|member| member.name == status.node) {
+            Some(member) if member.peer.is_some() => {
+                return Ok(Newcomer { address, cluster, member });
             }
-        }
+            Some(_) => format!("the node at {address} runs an older version; start this one there"),
+            // On its way through the log, a new member passes the members before it.
+            None if status.leader.is_some() => {
+                format!("the node at {address} is being added or removed; see `raft member list`")
+            }
+            None => format!(
+                "the node at {address} runs on the folder of a node that was removed: stop it, delete \
+                 its file and its data folder, and create a new one with `raft init --join`"
+            ),
+        };
+        Err(Failure::new(exit::FAILED, text))
     }
 
     /// Returns the words of the order to add the node, perhaps in the place of another.
@@ -174,6 +176,7 @@ fn add(change: &Change, address: &str, old: Option<&str>, votes: bool) -> anyhow
         voters.retain(|voter| Some(voter.as_str()) != old);
         voters.extend(votes.then(|| new.member.name.clone()));
     })?;
+    old.map(|old| named(&status, old)).transpose()?;
     carry_out(change, &status, &plan, &new.order(&status, votes, old)?)
 }
 

@@ -13,6 +13,7 @@ mod leading;
 mod listen;
 pub mod member;
 pub mod recover;
+mod removal;
 pub mod restore;
 pub mod run;
 mod screen;

@@ -3,17 +3,18 @@
 //! own ([`emptied`]).
 
 mod emptied;
+mod listed;
 mod standing;
 
-use std::collections::BTreeSet;
 use std::pin::pin;
 use std::thread;
 
 use anyhow::Context;
-use config::{Address, Config, Member, PASSWORD_VARIABLE};
+use config::{Address, Config, PASSWORD_VARIABLE};
 use console::exit::{self, Failure};
 use console::logging;
 use console::signals::{self, Hangup, Stop};
+use messages::NodeId;
 use servers::group::status::Leadership;
 use servers::node::start::Node;
 use servers::storage::{Expected, FolderDisk, Superblock};
@@ -21,6 +22,7 @@ use testbed::guard;
 use tokio::runtime;
 
 use super::hosting::Known;
+use super::removal::Removal;
 use super::{hosting, init, listen, member};
 use crate::options;
 
@@ -29,7 +31,7 @@ pub fn serve(options: options::Serve) -> anyhow::Result<()> {
     if let Some(parent) = options.guarded {
         guard::die_with_parent(parent)?;
     }
-    let config = config::load_extended(&options.config, &flags(&options))
+    let mut config = config::load_extended(&options.config, &flags(&options))
         .map_err(|error| Failure::new(exit::CONFIGURATION, error.to_string()))?;
     #[cfg(feature = "grpc")]
     if let Some(address) = &options.grpc {
@@ -42,11 +44,16 @@ pub fn serve(options: options::Serve) -> anyhow::Result<()> {
     config::strangers(std::env::vars_os()).iter().for_each(|line| log::warn!("{line}"));
     warn_of_members(&config);
     let mut stop = signals::take_over(Hangup::GoOn).context("cannot take signals over")?;
+    if let Some(cluster) = options.join.as_ref().filter(|_| emptied::is_empty(&config.data)) {
+        let more = listed::lacking(&config, cluster);
+        config.members.extend(more);
+    }
     if config.readmit && emptied::is_empty(&config.data) && !make_anew(&config, &mut stop)? {
         return Ok(());
     }
     let Superblock { identity, boot, .. } = superblock(&config)?;
     let others = standing::ask(&config);
+    listed::check(&config, &identity, &others.heard)?;
     if let Some(leader) = &others.leader {
         standing::refuse_twin(&config, identity.node, leader)?;
     }
@@ -59,10 +66,14 @@ pub fn serve(options: options::Serve) -> anyhow::Result<()> {
         );
     }
     let members = others.leader.as_ref().and_then(init::members).unwrap_or_default();
-    let is_new = |member: &Member| !config.members.iter().any(|known| known.name == member.name);
-    let more = members.into_iter().filter(|(_, member)| is_new(member));
+    let is_called = |node: &NodeId| {
+        let name = identity.members.get(node);
+        config.members.iter().any(|listed| Some(&listed.name) == name)
+    };
+    let more = members.into_iter().filter(|(node, _)| !is_called(node));
     let more = more.map(|(node, member)| (node, member.peer)).collect();
-    let known = Known { more, is_older };
+    let removal = Removal::default();
+    let known = Known { more, is_older, removal: removal.clone() };
     let on_leadership = |now: Leadership| logging::stands(now.term, now.role);
     let node = hosting::start(
         config.clone(),
@@ -76,6 +87,8 @@ pub fn serve(options: options::Serve) -> anyhow::Result<()> {
     if let Some(address) = &options.grpc {
         grpc::store_clients::start(address, node.mailbox().clone())?;
     }
+    let asked = config.clone();
+    removal.watch(node.mailbox().clone(), others.leader, move || standing::ask(&asked).leader);
     announce(&config);
     if let (Some(cluster), Some(own)) = (options.join, config.me().map(|own| own.client.clone())) {
         thread::spawn(move || member::join(&cluster, &own)); // until it is one, or the process ends
@@ -124,19 +137,6 @@ fn superblock(config: &Config) -> anyhow::Result<Superblock> {
     let disk = FolderDisk::open(&config.data)?;
     let superblock = Superblock::read(&disk)?;
     superblock.check(&disk, &expected)?;
-    let identity = &superblock.identity;
-    let configured: BTreeSet<&str> = config.members.iter().map(|member| &*member.name).collect();
-    let created: BTreeSet<&str> = identity.members.values().map(String::as_str).collect();
-    if configured != created && !identity.joined {
-        let list = |names: BTreeSet<&str>| names.into_iter().collect::<Vec<_>>().join(", ");
-        let text = format!(
-            "{} was created with the members {}, but the configuration names {}; expected the same",
-            config.data.display(),
-            list(created),
-            list(configured)
-        );
-        return Err(Failure::new(exit::DATA, text).into());
-    }
     Ok(superblock)
 }
 

@@ -1,6 +1,7 @@
 //! `raft transfer`: lets another node lead. Must never report it before that node leads.
 
 use client::cluster::Cluster;
+use console::exit::{self, Failure};
 use console::print;
 
 use super::leading;
@@ -14,7 +15,11 @@ pub fn transfer(options: options::Transfer) -> anyhow::Result<()> {
         return Ok(print::line(format!("node {before} leads already"))?);
     }
     let mut words = vec!["RAFT.TRANSFER".to_owned()];
-    words.extend(options.node);
+    words.extend(options.node.clone());
     let leader = leading::call(&status, &words)?;
+    if let Some(wanted) = options.node.filter(|wanted| *wanted != leader) {
+        let text = format!("node {wanted} did not take over; node {leader} leads now");
+        return Err(Failure::new(exit::UNAVAILABLE, text).into());
+    }
     Ok(print::line(format!("node {leader} leads, in place of node {before}"))?)
 }

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use client::cluster::Cluster;
 use client::history::Account;
-use client::status::{self, ClusterStatus};
+use client::status::{self, ClusterStatus, TroubleStatus};
 use client::{Client, Reply};
 use console::exit::{self, Failure};
 use console::print;
@@ -46,8 +46,8 @@ pub fn explain(address: &str) -> anyhow::Result<String> {
     Ok(lines.join("\n"))
 }
 
-/// Asks all members. Returns the status of one that knows the leader, if any does, and what each
-/// that answers remembers.
+/// Asks all members. Returns the status of one that knows the leader, if any does, with the
+/// troubles of all, and what each that answers remembers.
 fn ask(at: Option<&str>) -> anyhow::Result<(ClusterStatus, Vec<Account>)> {
     let first = status::ask(&mut Cluster::new(at)?)?;
     let answers: Vec<Option<(ClusterStatus, Account)>> = thread::scope(|scope| {
@@ -57,10 +57,14 @@ fn ask(at: Option<&str>) -> anyhow::Result<(ClusterStatus, Vec<Account>)> {
     });
     let ours = answers.into_iter().flatten().filter(|(status, _)| status.cluster == first.cluster);
     let (mut statuses, accounts): (Vec<ClusterStatus>, Vec<Account>) = ours.unzip();
-    statuses.push(first);
+    if !statuses.iter().any(|status| status.node == first.node) {
+        statuses.push(first);
+    }
+    let troubles: Vec<TroubleStatus> =
+        statuses.iter().flat_map(|status| status.troubles.clone()).collect();
     // What an old leader says is over when another one has been elected.
     let newest = statuses.into_iter().max_by_key(|status| (status.term, status.leader.is_some()));
-    Ok((newest.expect("at least the first"), accounts))
+    Ok((ClusterStatus { troubles, ..newest.expect("at least the first") }, accounts))
 }
 
 fn ask_one(address: &str) -> Option<(ClusterStatus, Account)> {

@@ -85,7 +85,7 @@ pub struct MemberReplace {
     pub change: Change,
 }
 
-/// Tells all nodes that a member is reached at other addresses
+/// Tells all nodes that a member is reached at other addresses, where it must run already
 #[derive(Debug, StructOpt)]
 pub struct MemberMove {
     /// The node's name

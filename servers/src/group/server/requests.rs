@@ -29,9 +29,10 @@ impl<M: StateMachine> Server<M> {
             return self.outbox.replies.push((token, Outcome::Done { replies, position: None }));
         }
         // A node that joins has a leader, and passes older statements of the members on its way.
+        // One that was removed gets no more writes, so its own state is no answer.
         let replica = self.replica();
         let is_led = self.state().leader(replica).is_some();
-        if stale.is_none() && !is_led && !replica.membership().is_member(replica.id) {
+        if (stale.is_some() || !is_led) && !replica.membership().is_member(replica.id) {
             let outcome = Outcome::NoLeader { waited: 0, heard: 1, members: 0 };
             return self.outbox.replies.push((token, outcome));
         }

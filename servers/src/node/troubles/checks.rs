@@ -50,8 +50,9 @@ pub(super) struct View<'a> {
 
 type Check = fn(&View<'_>) -> Vec<Finding>;
 
-const CHECKS: [Check; 11] = [
+const CHECKS: [Check; 12] = [
     outsider,
+    moved,
     no_leader,
     restless,
     own_disk,
@@ -136,6 +137,32 @@ fn outsider(view: &View<'_>) -> Vec<Finding> {
     let why = "add it with `raft member add`, or stop it if it was removed".to_owned();
     let over = "this node is a member of the cluster".to_owned();
     vec![Finding { what, why, over, ..Finding::new("no-member", None, SOON) }]
+}
+
+/// A node whose configuration gives it other addresses than the log. Nodes may call each other by
+/// different names, so the address for nodes counts only if it seems to matter.
+fn moved(view: &View<'_>) -> Vec<Finding> {
+    let addresses = &view.directory.addresses;
+    let Some((stated, configured)) = addresses.difference(view.status.id) else {
+        return Vec::new();
+    };
+    let matters = stated.client != configured.client
+        || view.status.leader.is_none()
+        || addresses.overrule(&view.status.membership);
+    if !matters || !view.is_member() {
+        return Vec::new();
+    }
+    let (name, client, peer) = (&stated.name, &configured.client, &configured.peer);
+    vec![Finding {
+        what: "this node has had other addresses in cluster.members than in the log".to_owned(),
+        why: format!(
+            "the log has {} and {}. If the file is right, run `raft member move {name} {client} --peer \
+             {peer}`; otherwise correct the file",
+            stated.client, stated.peer
+        ),
+        over: "this node is found at its addresses".to_owned(),
+        ..Finding::new("moved", None, SOON)
+    }]
 }
 
 fn no_leader(view: &View<'_>) -> Vec<Finding> {
@@ -230,7 +257,7 @@ fn unreached(view: &View<'_>) -> Vec<Finding> {
             let node = view.node(peer.id);
             findings.push(Finding {
                 what: format!("{node} has not been reached"),
-                why,
+                why: why + &view.survives(),
                 over: format!("{node} is reached again"),
                 ..Finding::new("unreached", Some(peer.id), SOON)
             });
@@ -242,7 +269,9 @@ fn unreached(view: &View<'_>) -> Vec<Finding> {
 /// Finds followers that are heard, but do not have on their disks what they should.
 fn behind(view: &View<'_>) -> Vec<Finding> {
     let is_behind = |peer: &&PeerStatus| {
-        view.pace.keeps_up(peer.id) == Some(false) && !view.signs.forgetful.contains_key(&peer.id)
+        view.pace.keeps_up(peer.id) == Some(false)
+            && !view.signs.forgetful.contains_key(&peer.id)
+            && view.unreachable(peer.id).is_none()
     };
     let finding = |peer: &PeerStatus| {
         let node = view.node(peer.id);

@@ -11,7 +11,7 @@ use console::exit::{self, Failure};
 pub struct Plan {
     before: Vec<String>,
     after: Vec<String>,
-    /// Voters that the leader does not hear.
+    /// Voters that the leader does not hear, or that do not take its entries.
     silent: Vec<String>,
     version: u64,
 }
@@ -20,8 +20,10 @@ impl Plan {
     /// Plans a change. `edit` changes the names of the voters.
     pub fn new(status: &ClusterStatus, edit: impl FnOnce(&mut Vec<String>)) -> Plan {
         let before = names(status, |member| member.voter);
-        let silent =
-            names(status, |member| member.voter && member.role.as_deref() == Some("silent"));
+        let is_silent = |member: &MemberStatus| {
+            member.role.as_deref() == Some("silent") || member.replicates == Some(false)
+        };
+        let silent = names(status, |member| member.voter && is_silent(member));
         let mut after = before.clone();
         edit(&mut after);
         after.sort();
@@ -45,7 +47,7 @@ impl Plan {
         text.push_str("during: a majority of those before and of those after is needed\n");
         text.push_str(&format!("after:  {}\n", self.half(&self.after)));
         for node in &self.silent {
-            text.push_str(&format!("node {node} is silent\n"));
+            text.push_str(&format!("node {node} is silent or behind\n"));
         }
         text
     }
@@ -63,12 +65,12 @@ impl Plan {
         format!("{} {verb}; {survives}", voters.join(", "))
     }
 
-    /// Returns the addresses of the members, those that stay first.
+    /// Returns the addresses of the members, those that stay first, and where the leader answered.
     pub fn addresses(&self, status: &ClusterStatus) -> String {
         let stays = |member: &&MemberStatus| self.after.contains(&member.name);
         let (stay, leave): (Vec<_>, Vec<_>) = status.members.iter().partition(stays);
         let addresses = stay.iter().chain(&leave).map(|member| member.address.as_str());
-        addresses.collect::<Vec<_>>().join(",")
+        addresses.chain(status.leader_address.as_deref()).collect::<Vec<_>>().join(",")
     }
 
     /// Whether the members are as planned.

@@ -57,8 +57,9 @@ pub async fn make_anew(config: &Config) -> anyhow::Result<()> {
                     .to_owned()
             }
             None if config.members.len() == 1 => {
-                let file = config.data.display().to_string();
-                return Err(OpenError::Empty { file }.into());
+                let empty = OpenError::Empty { file: config.data.display().to_string() };
+                let text = format!("{empty}. If others have joined it, name one with --join");
+                return Err(Failure::new(exit::DATA, text).into());
             }
             None if begun.elapsed() >= SILENCE => {
                 return Err(Failure::new(exit::DATA, nobody(config)).into());

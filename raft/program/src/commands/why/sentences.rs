@@ -3,7 +3,8 @@
 use std::collections::BTreeSet;
 
 use client::history::{Account, Past, What};
-use client::status::ClusterStatus;
+use client::status::{ClusterStatus, TroubleStatus};
+use console::text;
 use jiff::Timestamp;
 
 /// Tells why the present leader leads. Returns `None` if there is none.
@@ -101,6 +102,21 @@ pub fn why_no_leader(accounts: &[Account], status: &ClusterStatus) -> Vec<String
              or is an older copy"
         )
     }));
+    let says =
+        |each: &TroubleStatus| format!("node {} says: {}", each.node, text::plain(&each.text));
+    lines.extend(status.troubles.iter().map(says));
+    let cut_off = missed(&answering, status);
+    if !cut_off.is_empty() {
+        lines.push(format!(
+            "clients reach {}, but not all nodes do: look at firewalls, at peer.listen and at the \
+             addresses for nodes in cluster.members",
+            nodes(&cut_off)
+        ));
+        return lines; // votes were refused before that
+    }
+    if status.troubles.is_empty() && answers >= majority + forgetful.len() {
+        lines.push("no node has missed a leader for long: ask again in some seconds".to_owned());
+    }
     let mut told = BTreeSet::new();
     for (node, past) in late() {
         let Some(other) = &past.about else { continue };
@@ -113,6 +129,16 @@ pub fn why_no_leader(accounts: &[Account], status: &ClusterStatus) -> Vec<String
     }
     lines.extend(told);
     lines
+}
+
+/// Returns those of the nodes that another one does not reach or hear. Each version names them in
+/// the same way when it has no leader.
+fn missed<'a>(nodes: &BTreeSet<&'a str>, status: &ClusterStatus) -> BTreeSet<&'a str> {
+    let leaderless = || status.troubles.iter().filter(|trouble| trouble.kind == "no-leader");
+    let is_missed = |node: &&str| {
+        leaderless().any(|trouble| trouble.text.contains(&format!("; node {node}: ")))
+    };
+    nodes.iter().copied().filter(is_missed).collect()
 }
 
 /// Returns a line about the members that do not answer, if there are any.

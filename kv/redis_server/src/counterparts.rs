@@ -1,0 +1,35 @@
+//! Commands of Redis that this server lacks because the same is done in another way here. Their
+//! errors name that way. Must never accept one.
+
+use store::reply;
+
+/// The commands in lower case, and what to do instead.
+const COUNTERPARTS: [(&[&str], &str); 9] = [
+    (
+        &["save", "bgsave", "lastsave"],
+        "every answered write is on disk already; `raft backup FILE` makes a copy",
+    ),
+    (&["bgrewriteaof"], "the log is shortened by itself; `raft snapshot` does it now"),
+    (&["sync", "psync", "replconf"], "`raft backup FILE --format redis` copies the data for Redis"),
+    (&["migrate"], "`raft backup FILE --keys PATTERN --format redis` copies keys"),
+    (&["shutdown"], "SIGTERM stops a node cleanly, as `systemctl stop` sends it"),
+    (
+        &["replicaof", "slaveof"],
+        "`raft member add` adds a node, and `raft transfer` lets another one lead",
+    ),
+    (&["failover"], "`raft transfer` lets another node lead"),
+    (&["wait", "waitaof"], "a write is answered only when a majority has it on disk"),
+    (&["monitor"], "`SLOWLOG GET` shows slow commands, and `raft inspect` a stopped node's writes"),
+];
+
+/// Appends the error for a command that has a counterpart. Returns whether it has one.
+pub fn refuse(name: &[u8], out: &mut Vec<u8>) -> bool {
+    let is_it = |known: &&str| name.eq_ignore_ascii_case(known.as_bytes());
+    let Some((_, instead)) = COUNTERPARTS.iter().find(|(names, _)| names.iter().any(is_it)) else {
+        return false;
+    };
+    // Clients recognize the error by its first words.
+    let name = String::from_utf8_lossy(name);
+    reply::error(out, &format!("ERR unknown command '{name}': {instead}"));
+    true
+}

@@ -1,0 +1,106 @@
+//! `raft member move`: checks that a member runs at its new addresses before all nodes are sent
+//! there.
+
+use std::io::ErrorKind;
+use std::net::{TcpStream, ToSocketAddrs};
+use std::time::Duration;
+
+use client::cluster::Cluster;
+use client::status::{self, ClusterStatus};
+use config::Address;
+use config::create::PEER_PORT_OFFSET;
+use console::exit::{self, Failure};
+use console::text;
+
+use crate::options::{self, MemberMove};
+
+/// Maximum time to wait for the port for nodes.
+const PATIENCE: Duration = Duration::from_secs(2);
+
+/// The new addresses of a member.
+pub struct Move<'a> {
+    node: &'a str,
+    pub client: Address,
+    pub peer: Address,
+}
+
+impl<'a> Move<'a> {
+    /// Reads the addresses of the command line.
+    pub fn read(options: &'a MemberMove) -> Result<Move<'a>, Failure> {
+        let wrong = |why: String| Failure::new(exit::USAGE, why);
+        let read = |text: &str| {
+            let address = Address::read(text).and_then(Address::callable);
+            address.map_err(|what| wrong(format!("'{}': expected {what}", text::plain(text))))
+        };
+        let client = read(&options.client)?;
+        let peer = match &options.peer {
+            Some(peer) => read(peer)?,
+            None => {
+                let port = options::client_port(&client.port().to_string()).map_err(wrong)?;
+                client.with_port(port + PEER_PORT_OFFSET)
+            }
+        };
+        if peer.is_same(&client) {
+            return Err(wrong("--peer: expected another address than that for clients".to_owned()));
+        }
+        Ok(Move { node: &options.node, client, peer })
+    }
+
+    /// Checks the new addresses. Returns a line that shows them beside the present ones.
+    pub fn check(&self, status: &ClusterStatus) -> Result<String, Failure> {
+        let Move { node, client, peer } = self;
+        let old = super::named(status, node)?;
+        for other in status.members.iter().filter(|other| other.name != *node) {
+            let is_new = |taken: &Address| taken.is_same(client) || taken.is_same(peer);
+            let taken = other.peer.iter().chain([&other.address]);
+            if let Some(taken) = taken.filter_map(|each| Address::read(each).ok()).find(is_new) {
+                let text = format!("node {} has the address {taken}", other.name);
+                return Err(Failure::new(exit::FAILED, text));
+            }
+        }
+        self.check_answer(status)?;
+        if refuses(peer) {
+            return Err(self.not_there(&format!("nothing listens for nodes at {peer}")));
+        }
+        let (old_client, old_peer) = (&old.address, old.peer.as_deref().unwrap_or_default());
+        Ok(format!(
+            "node {node} moves: for clients from {old_client} to {client}, for nodes from {old_peer} \
+             to {peer}"
+        ))
+    }
+
+    fn check_answer(&self, status: &ClusterStatus) -> Result<(), Failure> {
+        let there = status::ask(&mut Cluster::new(Some(&self.client.to_string()))?);
+        let there = there.map_err(|failure| match failure.code() {
+            exit::UNAVAILABLE => self.not_there(&failure.to_string()),
+            _ => failure,
+        })?;
+        if (&there.cluster, &*there.node) == (&status.cluster, self.node) {
+            return Ok(());
+        }
+        let text = format!(
+            "at {} answers node {} of cluster {}, not node {} of {}",
+            self.client, there.node, there.cluster, self.node, status.cluster
+        );
+        Err(Failure::new(exit::FAILED, text::plain(&text)))
+    }
+
+    fn not_there(&self, why: &str) -> Failure {
+        let text = format!(
+            "{why}; nothing was changed. First start node {} there, with the new addresses in \
+             cluster.members, client.listen, client.sentinel and peer.listen of its file",
+            self.node
+        );
+        Failure::new(exit::UNAVAILABLE, text)
+    }
+}
+
+/// Returns whether it is certain that nothing listens at an address. Silence proves nothing: a
+/// firewall should let only the nodes reach their ports.
+fn refuses(address: &Address) -> bool {
+    let Ok(mut places) = address.to_string().to_socket_addrs() else { return true };
+    places.all(|place| {
+        let connected = TcpStream::connect_timeout(&place, PATIENCE);
+        connected.is_err_and(|error| error.kind() == ErrorKind::ConnectionRefused)
+    })
+}
