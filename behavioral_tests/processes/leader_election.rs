@@ -59,6 +59,20 @@ fn start_two(cluster: &mut Cluster, eager: usize, patient: usize) {
 }
 
 #[test]
+fn the_preferred_node_leads_and_does_so_again_after_its_death() {
+    let mut cluster = Cluster::found(3, &[]);
+    cluster.set(3, "RAFT_PRIORITY", "1");
+    cluster.start(1);
+    cluster.start(2);
+    for count in 1..=2 {
+        assert_eq!(cluster.ask(cluster.leader(), &["incr", "n"]), Reply::Integer(count));
+        cluster.start(3);
+        await_some("node 3 as the leader", || (cluster.leader() == 3).then_some(()));
+        cluster.kill(3);
+    }
+}
+
+#[test]
 fn a_node_whose_log_is_shorter_does_not_lead_before_it_has_the_rest() {
     let mut cluster = Cluster::start_new(3, &[]);
     let behind = cluster.others(cluster.leader())[0];

@@ -20,6 +20,7 @@ __all__ = ["OPTIONS", "address", "grpc", "messages", "say", "services"]
 say = logging.getLogger("raft").info
 OPTIONS = [
     ("grpc.max_receive_message_length", 64 << 20),
+    ("grpc.enable_http_proxy", 0),  # Otherwise $https_proxy gets even the calls to 127.0.0.1.
     ("grpc.so_reuseport", 0),  # Otherwise two servers could share a port.
     ("grpc.use_local_subchannel_pool", 1),  # Otherwise a new client fails as an old one just did.
     ("grpc.initial_reconnect_backoff_ms", 100),

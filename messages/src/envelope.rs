@@ -49,6 +49,9 @@ pub enum Content {
     /// The sender's log is committed, and durable on its disk, up to here. Exists from
     /// [`Level::NINTH`](crate::Level::NINTH) on.
     Kept(LogPosition),
+    /// A follower is fit to lead, and tells its leader this priority. Exists from
+    /// [`Level::TENTH`](crate::Level::TENTH) on.
+    Offer(u64),
 }
 
 /// The newest starts of a node that its data folder knows, in order; the present one is the last.
@@ -195,6 +198,7 @@ impl Content {
             | Content::SnapshotPartReply(_)
             | Content::Introduction(_)
             | Content::Recognition(_)
+            | Content::Offer(_)
             | Content::Kept(_) => 0,
         }
     }
@@ -209,6 +213,7 @@ impl Content {
             | Content::ForwardReplyAck(_)
             | Content::SnapshotPartReply(_)
             | Content::Recognition(_)
+            | Content::Offer(_)
             | Content::Kept(_) => 0,
             Content::Introduction(introduction) => 8 * introduction.starts.len(),
             Content::SnapshotPart(part) => part.meta.membership.size() + part.bytes.len(),

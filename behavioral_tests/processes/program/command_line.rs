@@ -346,6 +346,7 @@ fn check_config_says_where_each_value_comes_from() {
         ("node.name = \"1\"", format!("{shown}:2")),
         ("node.data = \"/data\"", format!("{shown}:3")),
         ("node.memory = \"0B\"", "default".into()),
+        ("node.priority = 0", "default".into()),
         ("cluster.id = \"00000000000000c1\"", format!("{shown}:5")),
         ("cluster.readmit = true", "default".into()),
         ("peer.listen = \"127.0.0.1:21001\"", member.clone()),

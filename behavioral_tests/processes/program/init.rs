@@ -59,7 +59,7 @@ fn what_no_node_could_use_is_refused_with_its_cause_before_anything_is_written()
     for (members, cause) in [
         ("::1:11001", "in brackets: \"[::1]:11001\""),
         ("http://127.0.0.1:11001", "without \"http://\""),
-        ("n1=127.0.0.1:11001", "'='"),
+        ("n/1=127.0.0.1:11001", "'='"),
         ("0.0.0.0:11001", "an address that other hosts can reach"),
         ("[::]:11001,a:11001", "an address that other hosts can reach"),
         ("a:0", "a port from 1"),

@@ -18,6 +18,7 @@ mod recover_until;
 mod released;
 mod released_names;
 mod serve;
+mod shell;
 mod snapshot_command;
 mod three_terminals;
 mod versions;

@@ -11,8 +11,7 @@ use std::process::{Command, Output};
 use client::{Client, Reply};
 use messages::Level;
 
-use crate::common::cluster::Info;
-use crate::common::cluster::ask;
+use crate::common::cluster::{Info, ask, await_some, bulk};
 use crate::common::{PATIENCE, Ports, Process, raft};
 
 fn versions() -> Vec<PathBuf> {
@@ -113,7 +112,7 @@ fn folders_of_released_versions_answer_as_they_did() {
 }
 
 #[test]
-fn a_cluster_is_upgraded_once_every_member_is_heard() {
+fn a_new_cluster_of_raft_run_rises_once_every_member_is_heard() {
     let (ports, folder) =
         (Ports::claim(10).expect("free ports"), tempfile::tempdir().expect("a folder"));
     let run = |own: u16| -> Command {
@@ -135,13 +134,14 @@ fn a_cluster_is_upgraded_once_every_member_is_heard() {
     assert_eq!(level(ports.address(0)), 1);
 
     nodes.push(Process::start(&mut run(2)));
-    let begun = std::time::Instant::now();
-    while let Some(refused) = Some(upgrade(ports.address(0))).filter(|run| !run.status.success()) {
-        assert!(begun.elapsed() < PATIENCE, "{}", said(&refused));
-    }
-    assert_eq!(client.call(&["SET", "a", "2"]).expect("an answer"), Reply::Status("OK".into()));
+    await_some("the newest level", || (level(ports.address(0)) == Level::NEWEST.0).then_some(()));
+    assert_eq!(ask(&mut client, &["HSET", "h", "a", "2"]), Reply::Integer(1));
+    assert_eq!(ask(&mut self::client(ports.address(2), &mut nodes[2]), &["GET", "a"]), bulk("1"));
     let again = upgrade(ports.address(2));
     assert!(again.status.success() && said(&again).contains("already"), "{}", said(&again));
+    for node in &mut nodes {
+        assert!(!node.log_so_far().concat().contains("may have forgotten"));
+    }
 }
 
 #[test]

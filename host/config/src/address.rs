@@ -5,6 +5,9 @@
 use std::fmt;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
+use crate::document::Value;
+use crate::values;
+
 /// Description of a valid address, for errors.
 const FORM: &str = "HOST:PORT, such as \"127.0.0.1:7001\"";
 
@@ -18,6 +21,8 @@ pub struct Address {
     /// A name or an IP address; an IPv6 address is in brackets.
     host: String,
     port: u16,
+    /// The name of the node that is to be created there.
+    name: Option<String>,
 }
 
 /// A part of a list that is not an address, and a description of what was expected.
@@ -41,7 +46,7 @@ impl Address {
         let number = port.parse().ok().filter(|_| port.bytes().all(|byte| byte.is_ascii_digit()));
         let port = number.filter(|port| *port > 0).ok_or("a port from 1 to 65535")?;
         check_host(host, port)?;
-        Ok(Address { host: host.to_owned(), port })
+        Ok(Address { host: host.to_owned(), port, name: None })
     }
 
     /// Parses addresses that are separated by commas, semicolons or blanks.
@@ -49,20 +54,42 @@ impl Address {
     /// # Errors
     /// The first part that is not an address.
     pub fn list(text: &str) -> Result<Vec<Address>, NoAddress> {
+        Address::list_by(text, Address::read)
+    }
+
+    /// Like [`list`](Address::list), for new nodes: `NAME=` may stand before each address.
+    #[doc(hidden)]
+    pub fn named_list(text: &str) -> Result<Vec<Address>, NoAddress> {
+        Address::list_by(text, |part| {
+            let Some((name, address)) = part.split_once('=') else { return Address::read(part) };
+            let name = values::name(&Value::Given(name.to_owned()));
+            let name = name.map_err(|_| format!("a name of {} before '='", values::NAME))?;
+            Ok(Address { name: Some(name), ..Address::read(address)? })
+        })
+    }
+
+    pub(crate) fn name(&self) -> Option<&str> {
+        self.name.as_deref()
+    }
+
+    fn list_by(
+        text: &str,
+        read: impl Fn(&str) -> Result<Address, String>,
+    ) -> Result<Vec<Address>, NoAddress> {
         let parts = text.split(|c: char| c == ',' || c == ';' || c.is_whitespace());
         let parts: Vec<&str> = parts.filter(|part| !part.is_empty()).collect();
         if parts.is_empty() {
             return Err(NoAddress { text: text.to_owned(), expected: FORM.to_owned() });
         }
         let read = |part: &&str| {
-            Address::read(part).map_err(|expected| NoAddress { text: part.to_string(), expected })
+            read(part).map_err(|expected| NoAddress { text: part.to_string(), expected })
         };
         parts.iter().map(read).collect()
     }
 
     /// Returns an address that only programs on this host can reach.
     pub fn of_this_machine(port: u16) -> Address {
-        Address { host: Ipv4Addr::LOCALHOST.to_string(), port }
+        Address { host: Ipv4Addr::LOCALHOST.to_string(), port, name: None }
     }
 
     /// The port.
@@ -72,7 +99,7 @@ impl Address {
 
     /// Returns this address with another port.
     pub fn with_port(&self, port: u16) -> Address {
-        Address { host: self.host.clone(), port }
+        Address { host: self.host.clone(), port, name: None }
     }
 
     /// Refuses an address at which a node can listen, but which other hosts cannot connect to.

@@ -26,7 +26,7 @@ pub const SENTINEL_PORT_OFFSET: u16 = 20_000;
 pub struct Created {
     /// The cluster's id, drawn at random.
     pub cluster: ClusterId,
-    /// The nodes, named 1, 2, 3, ... in the order of their addresses.
+    /// The nodes in the order of their addresses. Those without a name are called 1, 2, 3, ...
     pub nodes: Vec<CreatedNode>,
 }
 
@@ -66,8 +66,8 @@ pub fn restore_cluster(
     create(Beginning::State(origin), folder, &members, &members, transport)
 }
 
-/// Creates a node that is to join a cluster, at this address for clients. Its name is the lowest
-/// number that is free.
+/// Creates a node that is to join a cluster, at this address for clients. Unless that comes
+/// with a name, it gets the lowest number that is free.
 pub fn create_joining(
     folder: &Path,
     cluster: &Existing,
@@ -117,9 +117,7 @@ fn create(
     let _alone = unfinished::lock(folder)?;
     unfinished::clear(folder)?;
     refuse_to_overwrite(&nodes, &beginning)?;
-    if matches!(beginning, Beginning::State(_))
-        && folder.read_dir().is_ok_and(|mut files| files.next().is_some())
-    {
+    if matches!(beginning, Beginning::State(_)) && has_files(folder) {
         let text = format!("{} is not empty; nothing was changed", folder.display());
         return Err(Failure::new(exit::CANNOT_CREATE, text));
     }
@@ -143,9 +141,16 @@ fn create(
     }
 }
 
+/// Returns whether a folder holds more than a new volume does.
+fn has_files(folder: &Path) -> bool {
+    let mut files = folder.read_dir().into_iter().flatten();
+    files.any(|file| !file.is_ok_and(|file| file.file_name() == "lost+found"))
+}
+
 fn member((address, number): (&Address, usize)) -> Member {
     let peer = address.with_port(address.port() + PEER_PORT_OFFSET);
-    Member { name: number.to_string(), client: address.to_string(), peer: peer.to_string() }
+    let name = address.name().map_or_else(|| number.to_string(), str::to_owned);
+    Member { name, client: address.to_string(), peer: peer.to_string() }
 }
 
 /// Checks the configuration before anything is written. The first node's is enough, since a mistake
@@ -171,13 +176,19 @@ fn check(
 }
 
 fn node(folder: &Path, member: &Member) -> CreatedNode {
-    let stem = format!("n{}", member.name);
+    let stem = stem(&member.name);
     CreatedNode {
         name: member.name.clone(),
         client: member.client.clone(),
         file: folder.join(format!("{stem}.toml")),
         data: folder.join(&stem),
     }
+}
+
+/// Returns the name of a node's data folder, and of its file without the extension.
+fn stem(name: &str) -> String {
+    let is_word = name.starts_with(|first: char| first.is_ascii_alphabetic());
+    if is_word { name.to_owned() } else { format!("n{name}") }
 }
 
 fn refuse_to_overwrite(nodes: &[CreatedNode], beginning: &Beginning) -> Result<(), Failure> {
@@ -256,7 +267,7 @@ fn configuration(
 ) -> Config {
     Config {
         name: node.name.clone(),
-        data: PathBuf::from(format!("n{}", node.name)),
+        data: PathBuf::from(stem(&node.name)),
         cluster,
         members: members.to_vec(),
         client_listen: member.client.clone(),

@@ -23,6 +23,10 @@ pub struct Extended {
     pub(crate) config: Config,
     /// The memory that the node may take, in bytes; 0 if it is to find that out.
     pub memory: u64,
+    /// Of the voters that keep up, the one with the highest priority leads.
+    pub priority: u64,
+    /// A cluster that this node founds reaches the newest level by itself. No key sets this.
+    pub rises: bool,
     /// Maximum time for which a busy node is waited for.
     pub max_busy: Duration,
     /// The cluster's limit for data, in bytes; 0 if the memory of the voters decides.
@@ -34,7 +38,15 @@ pub struct Extended {
 impl From<Config> for Extended {
     fn from(config: Config) -> Extended {
         let (max_busy, maxmemory_policy) = (Duration::from_secs(10), POLICIES[0]);
-        Extended { config, memory: 0, max_busy, maxmemory: 0, maxmemory_policy }
+        Extended {
+            config,
+            memory: 0,
+            priority: 0,
+            rises: false,
+            max_busy,
+            maxmemory: 0,
+            maxmemory_policy,
+        }
     }
 }
 

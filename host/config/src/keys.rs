@@ -105,6 +105,17 @@ pub static KEYS: &[Key] = &[
         show: |config| quoted(&units::size_text(config.memory)),
     },
     Key {
+        name: "node.priority",
+        short: "priority",
+        required: false,
+        comment: "of the voters that keep up, the one with the highest priority leads",
+        read: |config, value| {
+            config.priority = whole_number(value, 0..=1_000_000)?;
+            Ok(())
+        },
+        show: |config| config.priority.to_string(),
+    },
+    Key {
         name: "cluster.id",
         short: "cluster-id",
         required: true,

@@ -17,6 +17,9 @@ pub(super) fn text(value: &Value) -> Option<&str> {
     }
 }
 
+/// Description of a valid name, for errors.
+pub(super) const NAME: &str = "1 to 32 letters, digits, '-', '_' or '.'";
+
 /// Parses the name of a node: short and without spaces, so that it fits in a log line.
 pub(super) fn name(value: &Value) -> Result<String, String> {
     let fits = |name: &&str| {
@@ -24,7 +27,7 @@ pub(super) fn name(value: &Value) -> Result<String, String> {
         (1..=32).contains(&name.len()) && name.chars().all(allowed)
     };
     let name = text(value).filter(fits);
-    Ok(name.ok_or("1 to 32 letters, digits, '-', '_' or '.', in quotes")?.to_owned())
+    Ok(name.ok_or_else(|| format!("{NAME}, in quotes"))?.to_owned())
 }
 
 /// Parses the id of a cluster, as `raft init` writes it.

@@ -5,10 +5,10 @@
 use std::fmt;
 use std::time::Duration;
 
-use config::Address;
 use console::exit::{self, Failure};
 
 use crate::choices::Choices;
+use crate::url::Place;
 use crate::{CallError, Client, Holds, Lost, Reply, login};
 
 /// Address of the cluster if none is given.
@@ -43,7 +43,8 @@ pub enum ClusterError {
 
 impl Cluster {
     /// Takes the addresses from `at`, the value of the flag `--at`, else from `$RAFT_AT`, else the
-    /// default.
+    /// default. What a `redis://` URL among them says of user, password and TLS holds for all later
+    /// connections of this process.
     pub fn new(at: Option<&str>) -> Result<Cluster, Failure> {
         let variable = std::env::var("RAFT_AT").ok().filter(|at| !at.trim().is_empty());
         let (source, text) = match (at, &variable) {
@@ -51,11 +52,26 @@ impl Cluster {
             (None, Some(text)) => ("environment RAFT_AT", text.as_str()),
             (None, None) => ("default", DEFAULT_ADDRESS),
         };
-        let addresses = Address::list(text)
+        let Place { addresses, user, password, database, needs_tls } = Place::read(text)
             .map_err(|wrong| Failure::new(exit::USAGE, format!("{source}: {wrong}")))?;
-        let addresses = addresses.iter().map(Address::to_string).collect();
+        login::prefer(user, password);
+        if needs_tls {
+            login::insist_on_tls();
+        }
         let (client, lost, timeout) = (None, Lost::default(), CALL_TIMEOUT);
-        Ok(Cluster { addresses, next: 0, client, lost, choices: Choices::default(), timeout })
+        let choices = Choices::default();
+        Ok(Cluster { addresses, next: 0, client, lost, choices, timeout }.in_database(database))
+    }
+
+    /// Lets each connection begin in this database, if one is given.
+    #[doc(hidden)]
+    pub fn in_database(mut self, database: Option<u8>) -> Cluster {
+        match database {
+            None => {}
+            Some(0) => self.choices = Choices::default(), // a user may be denied `SELECT`
+            Some(number) => self.choices.note(&["SELECT", &number.to_string()], None),
+        }
+        self
     }
 
     /// Sets the maximum time to wait for a reply.

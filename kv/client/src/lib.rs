@@ -12,6 +12,8 @@ pub mod login;
 pub mod numbered;
 pub mod render;
 pub mod status;
+#[doc(hidden)]
+pub mod url;
 
 use std::fmt;
 use std::io::{self, BufRead, BufReader, Read, Write};

@@ -15,6 +15,13 @@ use crate::{CallError, Client, Reply};
 /// Requests `AUTH`, to be tried in this order.
 static LOGINS: OnceLock<Vec<Vec<Vec<u8>>>> = OnceLock::new();
 
+/// The user and the password that a command line or a URL names. They go before all others.
+static USER: OnceLock<Vec<u8>> = OnceLock::new();
+static PASSWORD: OnceLock<Vec<u8>> = OnceLock::new();
+
+/// Set if connections must be encrypted.
+static NEEDS_TLS: OnceLock<()> = OnceLock::new();
+
 /// Set if connections are encrypted.
 static CONNECTOR: OnceLock<Connector> = OnceLock::new();
 
@@ -47,9 +54,45 @@ pub fn enable(own: Option<&Password>, connector: Option<Connector>) {
     LOGINS.get_or_init(|| logins);
 }
 
+/// Lets all later connections log in with these, unless others were preferred before. What is not
+/// given stays as [`enable`] has it.
+#[doc(hidden)]
+pub fn prefer(user: Option<Vec<u8>>, password: Option<Vec<u8>>) {
+    for (preferred, given) in [(&USER, user), (&PASSWORD, password)] {
+        if let Some(given) = given {
+            preferred.get_or_init(|| given);
+        }
+    }
+}
+
+pub(crate) fn insist_on_tls() {
+    NEEDS_TLS.get_or_init(|| ());
+}
+
+/// Returns the requests `AUTH` that a new connection tries.
+fn logins() -> Vec<Vec<Vec<u8>>> {
+    let mut logins = LOGINS.get().cloned().unwrap_or_default();
+    if logins.is_empty() && USER.get().or(PASSWORD.get()).is_some() {
+        logins.push(auth(None, b""));
+    }
+    for words in &mut logins {
+        let password = words.pop();
+        if let Some(user) = USER.get() {
+            words.splice(1.., [user.clone()]);
+        }
+        words.extend(PASSWORD.get().cloned().or(password));
+    }
+    logins.dedup();
+    logins
+}
+
 pub(crate) fn encrypt(socket: TcpStream) -> io::Result<Stream> {
     match CONNECTOR.get() {
         Some(connector) => connector.connect(socket),
+        None if NEEDS_TLS.get().is_some() => {
+            let text = format!("TLS: rediss:// needs ${}", config::tls::VARIABLES[0]);
+            Err(io::Error::new(io::ErrorKind::PermissionDenied, text))
+        }
         None => Ok(socket.into()),
     }
 }
@@ -68,6 +111,7 @@ pub fn is_denial(text: &str) -> bool {
 pub fn explained(error: &str) -> String {
     let (advice, variable) = match error.split(' ').next() {
         Some("NOAUTH") => ("Set", PASSWORD_VARIABLE),
+        Some("WRONGPASS") if PASSWORD.get().is_some() => return text::plain(error),
         Some("WRONGPASS") => ("Check", PASSWORD_VARIABLE),
         Some("DENIED") if error.ends_with("only TLS.") => ("Set", config::tls::VARIABLES[0]),
         _ => return text::plain(error),
@@ -92,8 +136,8 @@ impl Client {
             }
         }
         let mut result = Ok(());
-        for words in LOGINS.get().into_iter().flatten() {
-            match self.call(words) {
+        for words in logins() {
+            match self.call(&words) {
                 Ok(Reply::Error(text)) if is_denial(&text) => result = Err(denied(&text)),
                 Ok(_) => return Ok(()),
                 Err(CallError::NotSent(error) | CallError::Unknown(error)) => {

@@ -83,6 +83,8 @@ pub fn start(
         waiting_bytes: 64 << 20,
         snapshot_bytes: 16 << 20,
         snapshot_rate: 64 << 20,
+        rises: false, // the protocol has no levels
+        priority: 0,
         on_leadership: Box::new(move |now| {
             on_leadership(now, now.leader.and_then(&address).as_deref());
         }),

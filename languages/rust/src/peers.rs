@@ -268,6 +268,7 @@ impl Peers {
             Content::Forward(_)
             | Content::Introduction(_)
             | Content::Recognition(_)
+            | Content::Offer(_)
             | Content::Kept(_)
             | Content::ForwardReply(_)
             | Content::ForwardReplyPart(_)

@@ -255,7 +255,8 @@ impl Node {
 
     /// Raises the log's level to the newest that this version supports. From then on, commands are
     /// applied by the rules of that level ([`StateMachine::raise_level`]). This cannot be undone.
-    /// Only the leader can do it, and only when all nodes run this version.
+    /// Only the leader can do it, and only when all nodes run this version. A cluster that this
+    /// version has founded gets there by itself, once all its nodes have met.
     ///
     /// # Errors
     /// If this node does not lead, or another one does not respond or runs an older version; see
@@ -310,6 +311,8 @@ where
         snapshot_bytes: usual.snapshot_bytes,
         log_bytes: usual.log_bytes,
         snapshot_rate: usual.snapshot_rate,
+        rises: true,
+        priority: usual.priority,
         on_leadership: Box::new(|_| {}),
     };
     servers::node::start::Node::start(settings, machine, |mailbox: Mailbox| async move {

@@ -30,8 +30,8 @@ pub struct Cluster {
 }
 
 /// Starts a cluster of `nodes` nodes, each with a copy of `machine`, in the system's folder for
-/// temporary files. Returns when every node counts for the majority, so that a test may stop any
-/// minority at once.
+/// temporary files. Returns when every node counts for the majority and has the newest level, so
+/// that a test may stop any minority at once.
 ///
 /// # Errors
 /// If a folder or a thread cannot be created, or the nodes do not meet within a minute.
@@ -67,12 +67,12 @@ where
     Ok(Cluster { nodes: started, _data: data })
 }
 
-/// Waits until all nodes count for the majority. A node with a new folder does so only once the
-/// others know that it has forgotten nothing.
+/// Waits until all nodes have the newest level and count for the majority. A node with a new folder
+/// does so only once the others know that it has forgotten nothing.
 async fn until_trusted(nodes: &[Node]) -> io::Result<()> {
     let end = Instant::now() + PATIENCE;
     for node in nodes {
-        while node.status().forgetful {
+        while node.status().forgetful || node.status().level < messages::Level::NEWEST {
             if Instant::now() > end {
                 return Err(io::Error::new(io::ErrorKind::TimedOut, "the nodes do not meet"));
             }

@@ -6,7 +6,9 @@ mod commands;
 mod options;
 mod trimming;
 
+use std::ffi::OsString;
 use std::io::{self, Write};
+use std::os::unix::ffi::OsStrExt;
 use std::process::{self, ExitCode};
 
 use console::{exit, logging, print};
@@ -69,8 +71,11 @@ fn parse() -> anyhow::Result<Options> {
         print::line(format_args!("raft {version}"))?;
         return Err(exit::Failure::quiet(0).into());
     }
-    let matches =
-        Options::clap().version(version.as_str()).get_matches_from_safe(std::env::args_os());
+    let read = |words| Options::clap().version(version.as_str()).get_matches_from_safe(words);
+    let matches = match read(with_long_help(std::env::args_os().collect())) {
+        Err(help) if help.kind == ErrorKind::HelpDisplayed => Err(help),
+        _ => read(std::env::args_os().collect()),
+    };
     let error = match matches {
         Ok(matches) => return Ok(Options::from_clap(&matches)),
         Err(error) => error,
@@ -86,6 +91,17 @@ fn parse() -> anyhow::Result<Options> {
         }
         _ => Err(exit::Failure::new(exit::USAGE, usage_text(&error.message)).into()),
     }
+}
+
+/// Replaces each `-h` of `raft cli` that no host follows by `--help`.
+fn with_long_help(mut words: Vec<OsString>) -> Vec<OsString> {
+    for at in 2..words.len() {
+        let has_host = words.get(at + 1).is_some_and(|next| !next.as_bytes().starts_with(b"-"));
+        if words[1] == "cli" && words[at] == "-h" && !has_host {
+            words[at] = "--help".into();
+        }
+    }
+    words
 }
 
 /// Returns what is wrong with the command line, and how to get help, in one line.

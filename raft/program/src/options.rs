@@ -5,6 +5,7 @@ mod member;
 mod until;
 
 use std::ffi::OsString;
+use std::num::NonZeroU16;
 use std::path::PathBuf;
 use std::str::FromStr;
 use std::time::Duration;
@@ -149,7 +150,8 @@ pub struct Init {
     /// Folder in which the files are created; existing files are never overwritten
     #[structopt(value_name = "DIR", parse(from_os_str))]
     pub folder: Option<PathBuf>,
-    /// Addresses for clients, one for each node; peers use each port + 10000
+    /// Addresses for clients, one for each node, with NAME= before it if the node is to have a name;
+    /// peers use each port + 10000
     #[structopt(long, value_name = "HOST:PORT,...", required_unless = "join")]
     pub members: Vec<String>,
     /// Creates one more node for the cluster at these addresses
@@ -160,7 +162,7 @@ pub struct Init {
         conflicts_with = "members"
     )]
     pub join: Option<String>,
-    /// Address for clients of the node that is to join; peers use the port + 10000
+    /// Address for clients of the node that is to join, perhaps after NAME=; peers use the port + 10000
     #[structopt(long, value_name = "HOST:PORT", requires = "join")]
     pub member: Option<String>,
     /// Transport between the nodes: zeromq or tcp [default: zeromq]
@@ -212,11 +214,29 @@ pub struct Serve {
 
 /// Opens a prompt to a running cluster, or runs one command
 #[derive(Debug, StructOpt)]
-#[structopt(setting = AppSettings::TrailingVarArg, setting = AppSettings::AllowLeadingHyphen, after_help = "EXAMPLES:\n    raft cli --at 127.0.0.1:7001,127.0.0.1:7002\n    raft cli incr hits\n    HITS=$(raft cli get hits)")]
+#[structopt(setting = AppSettings::TrailingVarArg, setting = AppSettings::AllowLeadingHyphen, after_help = "EXAMPLES:\n    raft cli --at 127.0.0.1:7001,127.0.0.1:7002\n    raft cli -h a.example -p 7002 incr hits\n    raft cli -u redis://shop:s3cret@a.example:7001/2 get hits\n    HITS=$(raft cli get hits)\n    raft cli -- rpush words --at noon")]
 pub struct Cli {
     /// Addresses of the cluster, tried in this order [default: $RAFT_AT, else 127.0.0.1:7001]
     #[structopt(long, value_name = "HOST:PORT,...")]
     pub at: Option<String>,
+    /// Host of one node [default: 127.0.0.1]; without HOST, prints this help
+    #[structopt(short = "h", value_name = "HOST", conflicts_with_all = &["at", "url"])]
+    pub host: Option<String>,
+    /// Port of one node [default: 7001]
+    #[structopt(short = "p", value_name = "PORT", conflicts_with_all = &["at", "url"])]
+    pub port: Option<NonZeroU16>,
+    /// redis://[[USER]:PASSWORD@]HOST[:PORT][/DATABASE], as --at takes it, too
+    #[structopt(short = "u", value_name = "URL", conflicts_with = "at")]
+    pub url: Option<String>,
+    /// Password, which other users of this host can see here [default: $RAFT_PASSWORD]
+    #[structopt(short = "a", long = "pass", value_name = "PASSWORD", parse(from_os_str))]
+    pub password: Option<OsString>,
+    /// User to log in as [default: $RAFT_USER]
+    #[structopt(long, value_name = "USER", parse(from_os_str))]
+    pub user: Option<OsString>,
+    /// Database, 0 to 15
+    #[structopt(short = "n", value_name = "DATABASE", parse(try_from_str = client::url::database))]
+    pub database: Option<u8>,
     /// Prints plain values, even on a terminal
     #[structopt(long, overrides_with = "no-raw")]
     pub raw: bool,
@@ -260,10 +280,10 @@ pub struct Status {
 /// Writes all data of a running cluster to a file
 #[derive(Debug, StructOpt)]
 #[structopt(
-    after_help = "The file has every write that was answered before the command began, as all data\nwas at one moment. Before it gets its name, it is on disk, all checksums are\nright, and a store has read it as a whole.\n\nEXAMPLES:\n    raft backup monday.raft --at 127.0.0.1:7002\n    raft backup users.txt --keys 'user:*' --format redis\n    redis-cli --pipe < users.txt"
+    after_help = "The file has every write that was answered before the command began, as all data\nwas at one moment. Before it gets its name, it is on disk, all checksums are\nright, and a store has read it as a whole.\n\nEXAMPLES:\n    raft backup monday.raft --at 127.0.0.1:7002\n    raft backup - | gzip > monday.raft.gz\n    raft backup users.txt --keys 'user:*' --format redis\n    redis-cli --pipe < users.txt"
 )]
 pub struct Backup {
-    /// New file; an existing one is never overwritten
+    /// New file, or - for standard output; an existing file is never overwritten
     #[structopt(value_name = "FILE", parse(from_os_str))]
     pub file: PathBuf,
     /// Address of the node, or several to try [default: $RAFT_AT, else 127.0.0.1:7001]
@@ -304,13 +324,14 @@ impl FromStr for Format {
     after_help = "The cluster is a new one, as `raft init` creates it: the old one's nodes refuse\nits nodes. All of FILE is checked before anything is written.\n\nEXAMPLE:\n    raft restore monday.raft ./new --members a.example:7001,b.example:7001"
 )]
 pub struct Restore {
-    /// Backup that `raft backup` has written
+    /// Backup that `raft backup` has written, or - for standard input
     #[structopt(value_name = "FILE", parse(from_os_str))]
     pub file: Option<PathBuf>,
     /// Empty or new folder in which the files are created
     #[structopt(value_name = "DIR", parse(from_os_str))]
     pub folder: Option<PathBuf>,
-    /// Addresses for clients, one for each node; peers use each port + 10000
+    /// Addresses for clients, one for each node, with NAME= before it if the node is to have a name;
+    /// peers use each port + 10000
     #[structopt(long, value_name = "HOST:PORT,...", required = true)]
     pub members: Vec<String>,
     /// Takes only the keys that match, as `KEYS` does
@@ -339,7 +360,8 @@ pub struct Recover {
         parse(from_os_str)
     )]
     pub from: Vec<PathBuf>,
-    /// Addresses for clients, one for each node; peers use each port + 10000
+    /// Addresses for clients, one for each node, with NAME= before it if the node is to have a name;
+    /// peers use each port + 10000
     #[structopt(long, value_name = "HOST:PORT,...", required_unless = "plan")]
     pub members: Vec<String>,
     /// Keeps the log only up to this entry (41@3, 41) or time (2027-01-31T14:05:00Z)
@@ -440,12 +462,12 @@ pub struct Guard {
     pub within: Option<PathBuf>,
 }
 
-/// Prints the log of a stopped node, or what is damaged in it
+/// Prints the log of a stopped node, or checks a backup
 #[derive(Debug, StructOpt)]
-#[structopt(after_help = "EXAMPLE:\n    raft inspect ./cluster/n1")]
+#[structopt(after_help = "EXAMPLES:\n    raft inspect ./cluster/n1\n    raft inspect monday.raft")]
 pub struct Inspect {
-    /// Data folder of the node
-    #[structopt(value_name = "DIR", parse(from_os_str))]
+    /// Data folder of the node; or a backup, - for standard input
+    #[structopt(value_name = "DIR|FILE", parse(from_os_str))]
     pub folder: PathBuf,
     /// Shows the time of each entry
     #[structopt(long)]

@@ -1,10 +1,38 @@
-//! Why the log's level was not raised, as users of the library are told.
+//! How a cluster that was founded at the first level leaves it by itself, and why a level was not
+//! raised, as users of the library are told. Must never raise the level of a cluster that an older
+//! program has founded: its owner may want to go back to that.
 
 use std::fmt;
 
-use messages::{Level, NodeId};
+use messages::{Level, LogIndex, NodeId, Payload, SnapshotMeta};
+use states::{Input, Log, Raft, Role};
 
+use crate::group::due::NO_OP;
 use crate::group::orders::NotDone;
+
+/// Where the first leader records that the level is to rise, by a batch without commands. Older
+/// programs read such an entry, and never write one.
+const RECORD: LogIndex = LogIndex(2);
+
+/// Returns the proposal of that record, if this node has just become the cluster's first leader.
+pub(crate) fn founding(raft: &Raft) -> Option<Input> {
+    let (last, term) = (raft.replica.log().last(), raft.replica.term());
+    let founds = last.index.next() == RECORD && last.term == term;
+    (founds && raft.state().role() == Role::Leader).then(|| Input::Propose {
+        id: NO_OP,
+        leader_term: None,
+        items: Vec::new(),
+    })
+}
+
+/// Returns whether a log that has reached `level` is to rise by itself.
+pub(crate) fn is_to_rise(level: Level, log: &Log, snapshot: Option<&SnapshotMeta>) -> bool {
+    let is_record =
+        |payload: &Payload| matches!(payload, Payload::Batch(items) if items.is_empty());
+    level == Level::FIRST
+        && (snapshot.is_some_and(|meta| meta.rises)
+            || log.entry(RECORD).is_some_and(|entry| is_record(&entry.payload)))
+}
 
 /// Reason why the level was not raised.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -29,6 +29,7 @@ pub mod orders;
 pub mod outbox;
 pub mod overtime;
 mod peers;
+mod preference;
 mod proposals;
 mod read_index;
 pub mod requests;

@@ -99,6 +99,7 @@ fn lane_of(content: &Content) -> Lane {
         | Content::SnapshotPartReply(_)
         | Content::Introduction(_)
         | Content::Recognition(_)
+        | Content::Offer(_)
         | Content::Kept(_) => Lane::Control,
     }
 }

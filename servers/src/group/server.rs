@@ -19,9 +19,11 @@ use crate::group::applier::Applier;
 use crate::group::due::{NO_OP, NoOps};
 use crate::group::forward::Copies;
 use crate::group::introductions::Introductions;
+use crate::group::levels;
 use crate::group::orders::{Done, NotDone, ORDER, Order, Orders};
 use crate::group::outbox::{Job, Outbox, Parcels};
 use crate::group::peers::Peers;
+use crate::group::preference::Preference;
 use crate::group::proposals::refused;
 use crate::group::read_index::Questions;
 use crate::group::requests::{Requests, Stage};
@@ -77,6 +79,7 @@ pub struct Server<M> {
     no_ops: NoOps,
     orders: Orders,
     slow_disk: SlowDisk,
+    preference: Preference,
     outbox: Outbox,
     /// Leader and term when requests were last placed.
     led_by: Option<(NodeId, Term)>,
@@ -131,6 +134,7 @@ impl<M: StateMachine> Server<M> {
             patient_until: Time(0),
             orders: Orders::default(),
             slow_disk: SlowDisk::default(),
+            preference: Preference::new(settings.priority),
             settings,
             retiring: false,
             stopping: false,
@@ -153,6 +157,7 @@ impl<M: StateMachine> Server<M> {
         if self.state().deadline().is_some_and(|deadline| deadline <= self.now) {
             self.step(Input::Timeout);
         }
+        self.rise();
         self.wake_requests();
         self.place_requests();
         self.advance_transfer();
@@ -164,14 +169,35 @@ impl<M: StateMachine> Server<M> {
         if self.state().role() == Role::Leader && self.slow_disk.hands_over(self.now) {
             self.order(Order::HandOver(None));
         }
-        while let Some(order) = self.orders.next_input(self.applier.level()) {
-            self.step(order);
+        self.step_orders();
+        let is_fit = !self.retiring && !self.slow_disk.is_in_doubt();
+        if let Some(leader) = self.preference.offer(self.now, &self.raft, is_fit) {
+            self.send(leader, Content::Offer(self.settings.priority));
         }
         self.introductions.repeat(self.now, &self.raft.replica, &self.peers);
         self.introductions.exchange_kept_if_due(self.now, &self.raft);
         let effects = self.raft.finish();
         self.perform(effects);
         self.send_answers();
+    }
+
+    /// Raises the level of a new cluster as soon as the rules allow it. Requests that have waited
+    /// for the first leader come after that.
+    fn rise(&mut self) {
+        let replica = self.replica();
+        if self.settings.rises
+            && self.state().role() == Role::Leader
+            && levels::is_to_rise(replica.log().level(), replica.log(), replica.snapshot())
+        {
+            self.order(Order::RaiseLevel);
+            self.step_orders();
+        }
+    }
+
+    fn step_orders(&mut self) {
+        while let Some(order) = self.orders.next_input(self.applier.level()) {
+            self.step(order);
+        }
     }
 
     /// Ends a turn: applies committed entries within the budget, and replies to the requests that
@@ -323,6 +349,11 @@ impl<M: StateMachine> Server<M> {
                 }
                 self.step(Input::Message { from, term, message });
             }
+            Content::Offer(priority) => {
+                if self.preference.accepts(from, priority, self.now, &self.raft) {
+                    self.order(Order::HandOver(Some(from)));
+                }
+            }
             Content::Forward(forward) => self.on_forward(from, boot, forward),
             Content::ForwardReply(reply) => self.on_forward_reply(from, boot, reply),
             Content::ForwardReplyPart(part) => {
@@ -346,6 +377,11 @@ impl<M: StateMachine> Server<M> {
         let Some(input) = input.into() else { return };
         trace::received(&self.raft.replica, self.state(), &input);
         self.raft.step(input);
+        if self.settings.rises
+            && let Some(record) = levels::founding(&self.raft)
+        {
+            self.raft.step(record);
+        }
     }
 
     /// Performs the effects of a turn, except `commit`: `apply` applies the log.

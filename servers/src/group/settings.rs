@@ -39,6 +39,10 @@ pub struct Settings {
     pub reply_part: usize,
     /// Limits that decide when sessions end. They must be the same on all nodes, for ever.
     pub sessions: Limits,
+    /// A cluster that such a node founds reaches the newest level by itself.
+    pub rises: bool,
+    /// Of the voters that keep up, the one with the highest priority is to lead.
+    pub priority: u64,
 }
 
 impl Default for Settings {
@@ -57,6 +61,8 @@ impl Default for Settings {
             snapshot_part: 256 << 10,
             reply_part: 256 << 10,
             sessions: Limits::default(),
+            rises: false,
+            priority: 0,
         }
     }
 }

@@ -17,6 +17,8 @@ const HEALTHY: Micros = Micros(500_000);
 const PATIENCE: Micros = Micros(1_000_000);
 /// Time after a hand-over in which there is no other.
 const REST: Micros = Micros(60_000_000);
+/// Number of entries that a disk which has lagged must store in time. An idle disk shows nothing.
+const PROOF: u64 = 20;
 
 /// What is known of this node's disk.
 #[derive(Debug, Default)]
@@ -26,6 +28,8 @@ pub struct SlowDisk {
     /// Since when the disk has been slow, and when that was last seen.
     slow: Option<(Time, Time)>,
     rests_until: Time,
+    /// When a disk that has lagged was last slow, and how far the log was committed then.
+    doubt: Option<(Time, LogIndex)>,
 }
 
 impl SlowDisk {
@@ -47,6 +51,16 @@ impl SlowDisk {
             _ => self.awaited = (commit > durable).then_some((commit, now)),
         }
         self.slow.take_if(|(_, seen)| now - *seen > HEALTHY);
+        if self.lags() || (self.is_in_doubt() && self.slow.is_some()) {
+            self.doubt = Some((now, commit));
+        }
+        self.doubt.take_if(|(at, then)| now >= *at + REST && durable.0 >= then.0 + PROOF);
+    }
+
+    /// Returns whether the disk has lagged, and has not shown since that it keeps up. That takes so
+    /// long that this node could hand over again.
+    pub fn is_in_doubt(&self) -> bool {
+        self.doubt.is_some()
     }
 
     fn lags(&self) -> bool {

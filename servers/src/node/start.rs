@@ -61,6 +61,10 @@ pub struct NodeSettings {
     pub log_bytes: u64,
     /// Maximum rate at which a snapshot is sent, in bytes per second.
     pub snapshot_rate: u64,
+    /// See [`Settings::rises`].
+    pub rises: bool,
+    /// See [`Settings::priority`].
+    pub priority: u64,
     /// Called on the node's thread when the node starts, and then with each change of role, term or
     /// leader before it is logged.
     pub on_leadership: OnLeadership,
@@ -273,6 +277,8 @@ where
         waiting_bytes: settings.waiting_bytes,
         snapshot_bytes: settings.snapshot_bytes,
         snapshot_rate: settings.snapshot_rate,
+        rises: settings.rises,
+        priority: settings.priority,
         ..Settings::default()
     };
     let seed = rand::rng().next_u64();

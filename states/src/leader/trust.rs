@@ -43,8 +43,10 @@ impl Leader {
         let next = replica.log.last().index.next();
         // In a new cluster nobody has acknowledged anything yet.
         let is_new = self.no_op == LogIndex(1) && replica.commit_index == LogIndex(0);
+        // The first leader knows of all that was ever acknowledged: this may be a late first start.
+        let is_late = self.no_op == LogIndex(1) && progress.matched() == LogIndex(0);
         progress.distrust(run, if is_new { LogIndex(0) } else { next }, next, replica.now);
-        if !is_new {
+        if !is_new && !is_late {
             replica.decide(Decision::Distrusts(follower));
         }
     }

@@ -197,6 +197,7 @@ impl Promises {
                 (&kept.term, self.covers(kept.index) || self.term_at(kept.index) == Some(kept.term))
             }
             Content::SnapshotPartReply(_)
+            | Content::Offer(_)
             | Content::Introduction(_)
             | Content::Recognition(_)
             | Content::Forward(_)

@@ -183,6 +183,7 @@ impl<W: Workload> World<W> {
                             Content::SnapshotPartReply(_)
                             | Content::ForwardReplyAck(_)
                             | Content::Introduction(_)
+                            | Content::Offer(_)
                             | Content::Kept(_) => {}
                             Content::ForwardReply(reply) => {
                                 let done = matches!(reply.outcome, ForwardOutcome::Done(_));
@@ -422,6 +423,7 @@ impl<W: Workload> World<W> {
                     | Content::SnapshotPartReply(_)
                     | Content::Introduction(_)
                     | Content::Recognition(_)
+                    | Content::Offer(_)
                     | Content::Kept(_) => {}
                 }
             }

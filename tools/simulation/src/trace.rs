@@ -82,6 +82,7 @@ fn sent(to: NodeId, envelope: &Envelope) -> String {
         | Content::SnapshotPartReply(_)
         | Content::Introduction(_)
         | Content::Recognition(_)
+        | Content::Offer(_)
         | Content::Kept(_) => format!(" → n{to}{}", content(envelope)),
     }
 }
@@ -135,6 +136,7 @@ fn content(envelope: &Envelope) -> String {
             format!(" SnapshotPartReply {} wanted={}", reply.position, reply.wanted)
         }
         Content::Introduction(introduction) => format!(" {introduction:?}"),
+        Content::Offer(priority) => format!(" Offer {priority}"),
         Content::Kept(position) => format!(" Kept {position}"),
         Content::Recognition(answer) => format!(" {answer:?}"),
     }

@@ -313,6 +313,7 @@ impl<W: Workload> World<W> {
                     | Content::ForwardReplyAck(_)
                     | Content::Introduction(_)
                     | Content::Recognition(_)
+                    | Content::Offer(_)
                     | Content::Kept(_)
             )
         };

@@ -54,6 +54,7 @@ impl Turned {
                         | Content::SnapshotPartReply(_)
                         | Content::Introduction(_)
                         | Content::Recognition(_)
+                        | Content::Offer(_)
                         | Content::Kept(_) => false,
                     };
                     let requests = envelopes.iter().filter(is_request).count();
@@ -82,6 +83,7 @@ impl Turned {
             | Content::SnapshotPartReply(_)
             | Content::Introduction(_)
             | Content::Recognition(_)
+            | Content::Offer(_)
             | Content::Kept(_) => false,
         };
         self.sends.iter().chain(&self.promises).any(asks)
@@ -107,6 +109,7 @@ fn told(content: &Content) -> u64 {
         | Content::SnapshotPartReply(_)
         | Content::Introduction(_)
         | Content::Recognition(_)
+        | Content::Offer(_)
         | Content::Kept(_) => 0,
     }
 }

@@ -232,6 +232,7 @@ impl Node {
             | Said::SnapshotPartReply(_)
             | Said::Introduction(_)
             | Said::Recognition(_)
+            | Said::Offer(_)
             | Said::Kept(_) => false,
         };
         if !envelopes.is_empty() && envelopes.iter().all(is_reply) {
@@ -416,6 +417,7 @@ impl Node {
                 | Said::SnapshotPart(_)
                 | Said::Introduction(_)
                 | Said::Recognition(_)
+                | Said::Offer(_)
                 | Said::Kept(_) => {}
             }
         }
@@ -454,6 +456,7 @@ fn answer(envelope: &Envelope, wall: u64, choices: &mut Choices) -> Option<Envel
         | Said::SnapshotPartReply(_)
         | Said::Introduction(_)
         | Said::Recognition(_)
+        | Said::Offer(_)
         | Said::Kept(_) => return None,
     };
     let granted = true;

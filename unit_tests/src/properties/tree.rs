@@ -133,7 +133,11 @@ fn position(position: LogPosition) -> Tree {
 fn snapshot_meta(meta: &SnapshotMeta) -> Tree {
     let (time, level) = (Number(meta.time.0), Number(meta.level.0));
     let members = membership(&meta.membership);
-    Fields(vec![position(meta.position), time, members, level, Number(meta.wall)])
+    let fields = [position(meta.position), time, members, level, Number(meta.wall)];
+    match meta.rises {
+        true => Fields(fields.into_iter().chain([Bool(true)]).collect()),
+        false => List(fields.into()), // later versions append to the long form
+    }
 }
 
 fn membership(members: &Membership) -> Tree {
@@ -238,6 +242,7 @@ fn envelope(envelope: &Envelope) -> Tree {
             kind(8, [List(starts), Number(forgotten.0)])
         }
         Content::Kept(kept) => kind(10, [position(*kept)]),
+        Content::Offer(priority) => kind(11, [Number(*priority)]),
         Content::Recognition(Recognition { boot, missing, kept }) => {
             kind(9, [Number(boot.0), Number(missing.0), position(*kept)])
         }

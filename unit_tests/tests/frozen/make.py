@@ -74,6 +74,7 @@ VALUES = {
     "membership/changing": MEMBERSHIP_CHANGING,
     "membership/leased": MEMBERSHIP_LEASED,
     "snapshot_meta": SNAPSHOT_META,
+    "snapshot_meta/rises": SNAPSHOT_META_WITHOUT_LEVEL + (1, 0, True),
     "payload/blank": BLANK,
     "payload/level": (3, 2),
     "payload/clock": (4, 1_700_000_000_000_000),
@@ -134,6 +135,7 @@ VALUES = {
     "content/introduction": (8, [300, 70_000], 9),
     "content/recognition": (9, 70_000, 300, position(70_000, 300)),
     "content/kept": (10, position(70_000, 300)),
+    "content/offer": (11, 300),
     "envelope/raft": envelope(raft(PRE_VOTE)),
     "envelope/forward": envelope(FORWARD),
     "envelope/forward_reply": envelope((3, 12, (2, (2,))), group=3),
@@ -165,6 +167,8 @@ def grown(value):
         value += (0, [], [], [], 0)
     if value == MEMBERSHIP_CHANGING:
         value += (0,)
+    if value == SNAPSHOT_META:
+        value += (False,)
     if isinstance(value, tuple):
         return tuple(grown(field) for field in value) + TOMORROW
     return value

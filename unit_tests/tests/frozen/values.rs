@@ -133,6 +133,7 @@ fn snapshot_meta(level: Level, wall: u64) -> SnapshotMeta {
         membership: membership([1, 2, u64::MAX]).into(),
         level,
         wall,
+        rises: false,
     }
 }
 
@@ -197,6 +198,7 @@ fn entry_cases() -> Vec<Case> {
         case("membership/changing", changing()),
         case("membership/leased", Membership { lease: 25_000, ..changing() }),
         case("snapshot_meta", snapshot_meta(Level(2), WALL)),
+        case("snapshot_meta/rises", SnapshotMeta { rises: true, ..snapshot_meta(Level::FIRST, 0) }),
         case("payload/blank", Payload::NoOp),
         case("payload/level", Payload::Level(Level(2))),
         case("payload/clock", Payload::Clock(1_700_000_000_000_000)),
@@ -314,6 +316,7 @@ fn server_cases() -> Vec<Case> {
             "content/kept",
             Content::Kept(LogPosition { term: Term(300), index: LogIndex(70_000) }),
         ),
+        case("content/offer", Content::Offer(300)),
         case("envelope/raft", envelope(0, raft(pre_vote(99)))),
         case("envelope/forward", envelope(0, forward(11, true))),
         case("envelope/snapshot_part", envelope(0, snapshot_part(65_536, blob()))),

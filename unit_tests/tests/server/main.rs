@@ -21,6 +21,7 @@ mod long_replies;
 mod node;
 mod orders;
 mod own_snapshots;
+mod priorities;
 mod requests;
 mod sessions;
 mod slow_disks;

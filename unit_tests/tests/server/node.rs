@@ -69,6 +69,8 @@ impl Cluster {
             client_timeout: Micros(10_000_000),
             snapshot_bytes: 16 << 20,
             snapshot_rate: 12 << 20,
+            rises: false,
+            priority: 0,
             max_busy: Micros(10_000_000),
             log_bytes: u64::MAX,
             waiting_bytes: 64 << 20,

@@ -443,6 +443,13 @@ impl Bench {
         (node.server, node.boot, node.running) = (server, boot, true);
     }
 
+    /// Restarts a node with this priority.
+    pub fn restart_with_priority(&mut self, id: u64, priority: u64) {
+        self.settings.priority = priority;
+        self.restart(id);
+        self.settings.priority = 0;
+    }
+
     /// Lets nodes introduce themselves from their next start on.
     pub fn remember_starts(&mut self) {
         self.settings.lineage.add(Boot(1 << 32));
@@ -489,6 +496,7 @@ impl Bench {
                 | Content::SnapshotPartReply(_)
                 | Content::Introduction(_)
                 | Content::Recognition(_)
+                | Content::Offer(_)
                 | Content::Kept(_) => {}
             }
         }

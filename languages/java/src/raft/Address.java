@@ -28,6 +28,7 @@ final class Address {
 
     static ManagedChannel open(String address) {
         return NettyChannelBuilder.forTarget("dns:///" + address)
+                .proxyDetector(target -> null) // Otherwise a proxy for the web gets the calls.
                 .usePlaintext().directExecutor().maxInboundMessageSize(LONGEST_MESSAGE).build();
     }
 }

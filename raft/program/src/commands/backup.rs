@@ -33,11 +33,13 @@ const ATTEMPTS: usize = 3;
 /// Runs the subcommand.
 pub fn backup(options: options::Backup) -> anyhow::Result<()> {
     let mut cluster = Cluster::new(options.at.as_deref())?;
-    let target = Target::create(&options.file)?;
+    let is_piped = ["-", "/dev/stdout"].iter().any(|name| options.file.as_os_str() == *name);
+    let target = if is_piped { Target::piped()? } else { Target::create(&options.file)? };
     let as_it_is = options.keys.is_none() && options.format == Format::Raft;
     let fetched = if as_it_is { target.another_handle()? } else { target.scratch()? };
     fetch(&mut cluster, &fetched, &target)?;
-    let shown = options.file.display().to_string();
+    let shown =
+        if is_piped { "standard output".into() } else { options.file.display().to_string() };
     let mut content = Content::read(fetched, shown.clone())?;
     if let Some(pattern) = &options.keys {
         content.keep_only(pattern.as_bytes());
@@ -47,7 +49,12 @@ pub fn backup(options: options::Backup) -> anyhow::Result<()> {
     }
     let size = target.finish()?;
     let size = units::rounded_size(size);
-    Ok(print::line(format_args!("{shown}: {}, {size}", content.describe()))?)
+    let summary = format!("{shown}: {}, {size}", content.describe());
+    match is_piped {
+        true => logging::say(&summary),
+        false => print::line(summary)?,
+    }
+    Ok(())
 }
 
 /// Writes the content, or what is left of it, in the form that was asked for.

@@ -1,10 +1,12 @@
 //! `raft cli`: runs one command, the lines of stdin, or a prompt against a running cluster.
 
+mod target;
+
 use std::io::{self, BufRead, IsTerminal, Write};
 use std::path::PathBuf;
 
 use client::Reply;
-use client::cluster::{Cluster, ClusterError};
+use client::cluster::ClusterError;
 use client::numbered::Numbered;
 use client::render;
 use console::exit::{self, Failure};
@@ -19,8 +21,8 @@ const HELP: &str = "Any Redis command, such as: set a 1 · get a · incr hits ·
                     quit or Ctrl-D ends, Ctrl-C drops a line; the arrow keys go through older lines, Tab completes.";
 
 /// Runs the subcommand.
-pub fn cli(options: options::Cli) -> anyhow::Result<()> {
-    let mut cluster = Numbered::new(Cluster::new(options.at.as_deref())?);
+pub fn cli(mut options: options::Cli) -> anyhow::Result<()> {
+    let mut cluster = Numbered::new(target::cluster(&mut options)?);
     let form = Form::of(&options);
     let ended = if !options.command.is_empty() {
         one_command(&mut cluster, &options.command, form)

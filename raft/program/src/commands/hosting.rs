@@ -165,6 +165,8 @@ fn node_settings(
         snapshot_bytes: config.snapshot,
         log_bytes: config.memory / 8,
         snapshot_rate: config.snapshot_rate,
+        rises: config.rises,
+        priority: config.priority,
         on_leadership,
     }
 }

@@ -99,7 +99,7 @@ pub fn paths_and_members<const N: usize>(
     }
     let paths = paths.map(Option::unwrap_or_default);
     let members =
-        Address::list(&words.join(",")).map_err(|why| wrong(format!("--members: {why}")))?;
+        Address::named_list(&words.join(",")).map_err(|why| wrong(format!("--members: {why}")))?;
     for member in &members {
         let callable = member.clone().callable().map_err(|what| format!("expected {what}"));
         callable

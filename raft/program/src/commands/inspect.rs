@@ -1,5 +1,5 @@
 //! `raft inspect`: prints a stopped node's vote and its log, entry by entry, and what is damaged
-//! and where. Must never change the folder.
+//! and where; or checks a backup. Must never change either.
 
 use std::path::{Path, PathBuf};
 
@@ -14,6 +14,7 @@ use store::arguments::Arguments;
 use store::scope::Scope;
 use store::transactions::Transaction;
 
+use super::backup::content::{self, Content};
 use crate::options;
 
 /// Number of lines that are printed at once. An old log has millions.
@@ -22,10 +23,18 @@ const LINES: usize = 1_000;
 /// Maximum number of bytes that are shown of an argument.
 const SHOWN: usize = 64;
 
+const WHOLE: &str = "whole: nothing is damaged";
+
 /// Runs the subcommand.
 pub fn inspect(options: options::Inspect) -> anyhow::Result<()> {
     if let Some(meant) = meant(&options.folder) {
         return Err(Failure::new(exit::DATA, meant).into());
+    }
+    if options.folder.is_file() || content::is_piped(&options.folder) {
+        let (content, name) = Content::open(&options.folder)?;
+        let (cluster, described) = (content.cluster.0, content.describe());
+        print::line(format_args!("{name}: backup of cluster {cluster:016x}, {described}"))?;
+        return Ok(print::line(WHOLE)?);
     }
     let disk = FolderDisk::open_read_only(&options.folder)?;
     if let Some(error) = disk.unlockable() {
@@ -59,19 +68,16 @@ pub fn inspect(options: options::Inspect) -> anyhow::Result<()> {
     conclude(inspection)
 }
 
-/// Returns an error text if `path` is not a data folder but a file, such as a node's configuration,
-/// or the folder of a whole cluster. The text names the data folders.
+/// Returns an error text if `path` is not a data folder but a node's configuration, or the folder
+/// of a whole cluster. The text names the data folders.
 fn meant(path: &Path) -> Option<String> {
     let shown = path.display();
     if path.is_file() {
-        let data = config::load(path, &[]).ok().map(|loaded| loaded.config.data);
-        return Some(match data {
-            Some(data) => format!(
-                "{shown} is a configuration; its data folder is {0}: raft inspect {0}",
-                data.display()
-            ),
-            None => format!("{shown} is a file; expected a node's data folder"),
-        });
+        let data = config::load(path, &[]).ok()?.config.data;
+        let data = data.display();
+        return Some(format!(
+            "{shown} is a configuration; its data folder is {data}: raft inspect {data}"
+        ));
     }
     let is_data = |path: &Path| {
         let files = path.read_dir().into_iter().flatten().flatten();
@@ -208,7 +214,7 @@ fn argument(bytes: &[u8]) -> String {
 
 fn conclude(inspection: Inspection) -> anyhow::Result<()> {
     match inspection.verdict {
-        Verdict::Whole => print::line("whole: nothing is damaged")?,
+        Verdict::Whole => print::line(WHOLE)?,
         Verdict::Cut(cut) => print::line(format_args!(
             "whole up to {} at byte {}; {} bytes after it were promised to nobody, and the next start \
              cuts them off",

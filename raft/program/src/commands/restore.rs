@@ -1,14 +1,11 @@
 //! `raft restore`: creates a cluster that begins with a backup. Must never write anything before
 //! the whole backup was read, and never make a node that could join the cluster it was made of.
 
-use std::fs::{self, File};
-use std::io;
 use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
 
 use config::create::restore_cluster;
 use config::{Address, Transport};
-use console::exit::{self, Failure};
 use console::print;
 use servers::group::snapshots::all_chunks;
 use servers::node::creation::Origin;
@@ -24,16 +21,7 @@ pub fn restore(options: options::Restore) -> anyhow::Result<()> {
     let (paths, members) =
         init::paths_and_members("restore", [options.file, options.folder], options.members)?;
     let [file, folder] = paths;
-    let shown = file.display().to_string();
-    // To open a pipe would wait for its writer.
-    let open = fs::metadata(&file).and_then(|found| match found.is_file() {
-        true => File::open(&file),
-        false => Err(io::Error::other("it is no regular file")),
-    });
-    let open = open.map_err(|error| {
-        Failure::new(exit::FAILED, format!("cannot read {shown}: {error}. Nothing was changed"))
-    })?;
-    let mut content = Content::read(open, shown.clone())?;
+    let (mut content, shown) = Content::open(&file)?;
     if let Some(pattern) = &options.keys {
         content.keep_only(pattern.as_bytes());
     }

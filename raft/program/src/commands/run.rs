@@ -17,6 +17,7 @@ use std::time::Duration;
 
 use anyhow::Context;
 use config::create::PEER_PORT_OFFSET;
+use config::extended::Extended;
 use config::{Config, LevelFilter, Member, Transport};
 use console::exit::{self, Failure};
 use console::logging::LogFormat;
@@ -58,8 +59,10 @@ pub fn run(options: options::Run) -> anyhow::Result<()> {
     let machine = |store| Watched::new(store, counter::question(), sender);
     let on_leadership =
         |now: servers::group::status::Leadership| logging::stands(now.term, now.role);
+    let mut extended = Extended::from(config.clone());
+    extended.rises = true;
     let node = hosting::start(
-        config.clone().into(),
+        extended,
         &identity,
         Known::default(),
         None,

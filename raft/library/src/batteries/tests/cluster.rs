@@ -202,12 +202,38 @@ async fn a_taken_item_returns_unless_it_is_acknowledged_in_time() -> Tested {
     let cluster = Cluster::of(1).await;
     let (queue, long) = (cluster.batteries(0).queue::<String>("q"), "x".repeat(5000));
     queue.push(&long).await?;
-    assert_eq!(queue.take(LONG, LONG).await, Err(Error::NotUnderstood));
-    cluster.node(0).raise_level().await?;
     let (_, late) = queue.take(TIMEOUT, LONG).await?.expect("an item");
     let (item, receipt) = queue.take(LONG, LONG).await?.expect("it returns");
     assert_eq!((item, queue.len().await?), (long, 0));
     assert_eq!((queue.acknowledge(late).await?, queue.acknowledge(receipt).await?), (false, true));
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_new_cluster_rises_when_all_have_met_also_after_snapshots_and_restarts() -> Tested {
+    let (nodes, data) = (vec![None, None, None], TempDir::new().expect("a folder"));
+    let mut cluster = Cluster { nodes, hub: Hub::new(), data };
+    for _ in 0..2 {
+        cluster.start(0).await;
+        cluster.start(1).await;
+        for number in [0, 1] {
+            let queue = cluster.batteries(number).queue::<u8>("q");
+            queue.push(&1).await?;
+            assert_eq!(queue.take(LONG, LONG).await, Err(Error::NotUnderstood));
+            cluster.node(number).snapshot().await.expect("room");
+        }
+        cluster.stop(0).await;
+        cluster.stop(1).await;
+    }
+    for number in 0..3 {
+        cluster.start(number).await;
+    }
+    let end = std::time::Instant::now() + LONG;
+    while cluster.node(2).status().level < messages::Level::NEWEST {
+        assert!(std::time::Instant::now() < end, "the level never rises");
+        sleep(MOMENT).await;
+    }
+    assert!(cluster.batteries(2).queue::<u8>("q").take(LONG, LONG).await?.is_some());
     Ok(())
 }
 

@@ -45,9 +45,6 @@ async fn the_examples_run() -> Tested {
     assert_eq!(jobs.pop().await?.as_deref(), Some("resize"));
     assert_eq!(jobs.peek().await?.as_deref(), Some("upload"));
 
-    for node in &cluster.nodes {
-        node.raise_level().await.ok(); // only the leader can
-    }
     let (lease, patience) = (Duration::from_secs(60), Duration::from_secs(5));
     let (job, receipt) = jobs.take(lease, patience).await?.expect("one is left");
     assert_eq!(job, "upload");

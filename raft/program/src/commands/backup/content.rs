@@ -1,7 +1,9 @@
 //! The content of a backup, read as a whole into a store, so that nothing is made of a file that a
 //! node could not read. Must never change the file.
 
-use std::fs::File;
+use std::fs::{self, File};
+use std::io::{self, IsTerminal, Read};
+use std::path::Path;
 
 use console::exit::{self, Failure};
 use messages::{ClusterId, SnapshotMeta};
@@ -13,6 +15,7 @@ use servers::storage::backup::{self, LooseFile};
 use store::Store;
 
 use super::progress::Progress;
+use super::target;
 
 /// The state that a backup holds.
 pub struct Content {
@@ -24,7 +27,34 @@ pub struct Content {
     pub replicated: Replicated<Store>,
 }
 
+/// Returns whether a path means standard input, or a pipe that the shell has opened for `<(...)`.
+pub fn is_piped(path: &Path) -> bool {
+    path.as_os_str() == "-" || path == "/dev/stdin" || path.starts_with("/dev/fd")
+}
+
 impl Content {
+    /// Reads the backup that a command line names. Also returns its name for people.
+    pub fn open(path: &Path) -> Result<(Content, String), Failure> {
+        let is_stdin = path.as_os_str() == "-";
+        let name = if is_stdin { "standard input".to_owned() } else { path.display().to_string() };
+        let unreadable = |error: io::Error| {
+            Failure::new(exit::FAILED, format!("cannot read {name}: {error}. Nothing was changed"))
+        };
+        let file = if is_stdin && io::stdin().is_terminal() {
+            return Err(unreadable(io::Error::other("it is a terminal")));
+        } else if is_stdin {
+            spool(io::stdin(), &name)?
+        } else if fs::metadata(path).map_err(unreadable)?.is_file() {
+            File::open(path).map_err(unreadable)?
+        } else if is_piped(path) {
+            spool(File::open(path).map_err(unreadable)?, &name)?
+        } else {
+            // To open a named pipe would wait for its writer.
+            return Err(unreadable(io::Error::other("it is no regular file")));
+        };
+        Ok((Content::read(file, name.clone())?, name))
+    }
+
     /// Reads a backup and checks every byte of it. `name` is the file's name for people.
     pub fn read(file: File, name: String) -> Result<Content, Failure> {
         let mut progress = Progress::default();
@@ -65,6 +95,16 @@ impl Content {
     }
 }
 
+/// Copies a pipe to a temporary file, which can be read at any offset.
+fn spool(mut pipe: impl Read, name: &str) -> Result<File, Failure> {
+    let mut file = target::temporary()?;
+    io::copy(&mut pipe, &mut file).map_err(|error| {
+        let text = format!("cannot copy {name} to a file in $TMPDIR: {error}. Nothing was changed");
+        Failure::new(exit::FAILED, text)
+    })?;
+    Ok(file)
+}
+
 /// Describes a file of another kind by its first bytes; `None` if it begins like a backup.
 fn other_kind(beginning: &[u8]) -> Option<&'static str> {
     match beginning {
@@ -75,6 +115,9 @@ fn other_kind(beginning: &[u8]) -> Option<&'static str> {
         }
         [b'*', b'0'..=b'9', ..] => {
             Some("it holds Redis commands; send them to a running cluster with redis-cli --pipe")
+        }
+        [0x1f, 0x8b, ..] | [0x28, 0xb5, 0x2f, 0xfd, ..] | [0xfd, b'7', b'z', b'X', b'Z', ..] => {
+            Some("it is compressed; unpack it into a pipe, and give - as the file")
         }
         _ => Some("it begins otherwise"),
     }

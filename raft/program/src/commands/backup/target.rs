@@ -1,9 +1,10 @@
 //! The file that a backup becomes. It gets its name when it is complete and on disk; until then it
-//! has none, so that a killed command leaves nothing behind. Must never replace a file.
+//! has none, so that a killed command leaves nothing behind. Standard output likewise gets only a
+//! complete one. Must never replace a file.
 
 use std::fs::{self, File, OpenOptions};
-use std::io::{self, Seek};
-use std::os::fd::AsRawFd;
+use std::io::{self, IsTerminal, Seek};
+use std::os::fd::{AsFd, AsRawFd};
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 
@@ -21,6 +22,8 @@ pub struct Target {
     file: File,
     /// The file's temporary name, on file systems that have no files without a name.
     unfinished: Option<PathBuf>,
+    /// The file never gets a name, and is copied to standard output.
+    is_piped: bool,
 }
 
 impl Target {
@@ -37,7 +40,17 @@ impl Target {
             let text = format!("{} cannot be created: {error}", path.display());
             Failure::new(exit::CANNOT_CREATE, text)
         })?;
-        Ok(Target { path: path.to_owned(), file, unfinished })
+        Ok(Target { path: path.to_owned(), file, unfinished, is_piped: false })
+    }
+
+    /// Creates a temporary file, for standard output.
+    pub fn piped() -> Result<Target, Failure> {
+        if io::stdout().is_terminal() {
+            let text = "a backup is not for a terminal: name a file, or add a pipe";
+            return Err(Failure::new(exit::USAGE, text));
+        }
+        let path = std::env::temp_dir().join("raft-backup");
+        Ok(Target { path, file: temporary()?, unfinished: None, is_piped: true })
     }
 
     /// Creates a file in the same folder that vanishes when it is closed.
@@ -74,6 +87,13 @@ impl Target {
 
     /// Makes the file durable and gives it its name. Returns its size in bytes.
     pub fn finish(mut self) -> Result<u64, Failure> {
+        if self.is_piped {
+            // Unlike other output, a backup that nobody has read to its end is a failure.
+            return self.copy_out().map_err(|error| {
+                let text = format!("cannot write to standard output: {error}; there is no backup");
+                Failure::new(exit::STORAGE, text)
+            });
+        }
         self.file.sync_all().map_err(|error| self.failed(&error))?;
         let named = match &self.unfinished {
             None => {
@@ -95,6 +115,25 @@ impl Target {
         let synced = storage::sync_folder(folder(&self.path)).and_then(|()| self.file.metadata());
         synced.map(|file| file.len()).map_err(|error| self.failed(&error))
     }
+
+    fn copy_out(&mut self) -> io::Result<u64> {
+        let mut out = File::from(io::stdout().as_fd().try_clone_to_owned()?);
+        self.file.rewind()?;
+        let size = io::copy(&mut self.file, &mut out)?;
+        if out.metadata()?.is_file() {
+            out.sync_all()?;
+        }
+        Ok(size)
+    }
+}
+
+/// Creates a file without a name, through which a backup passes on its way to or from a pipe.
+pub fn temporary() -> Result<File, Failure> {
+    tempfile::tempfile().map_err(|error| {
+        let folder = std::env::temp_dir();
+        let text = format!("no file can be created in {}: {error}; set $TMPDIR", folder.display());
+        Failure::new(exit::CANNOT_CREATE, text)
+    })
 }
 
 impl Drop for Target {

@@ -92,6 +92,7 @@ const LOG_ENTRIES: usize = 10;
 /// Text that `help` prints.
 pub const HELP: &str = "\
 any command      incr hits · set a 1 · get a: to the cluster, as with redis-cli
+                 2@1, 14 ms below a write: log entry 2 of term 1, and its time
 at N COMMAND     asks node N
 subscribe news   listens in the background; likewise, blpop jobs 0 waits there
 unsubscribe      closes all that listen or wait
@@ -140,6 +141,8 @@ impl Line {
             "verify" => alone(rest, Line::Verify),
             "help" => alone(rest, Line::Help),
             "quit" | "exit" => alone(rest, Line::Quit),
+            "stop" | "crash" => Err(format!("expected kill or pause, not '{first}'")),
+            "start" => Err("expected restart or resume, not 'start'".to_owned()),
             _ => Ok(Line::Client(words(line)?)),
         }
     }
@@ -293,6 +296,8 @@ mod tests {
         for (text, part) in [
             ("kill", "not ''"),
             ("kill 4", "1 to 3"),
+            ("stop 1", "kill or pause"),
+            ("START 1", "restart or resume"),
             ("kill 0", "1 to 3"),
             ("restart leader", "expected a node, 1 to 3, not 'leader'"),
             ("at 2", "expected a node and a command"),

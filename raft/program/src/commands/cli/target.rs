@@ -1,0 +1,95 @@
+//! Which cluster the command line of `raft cli` means. Must never send a command to one cluster
+//! while its words seem to name another, unless `--` says that they are data.
+
+use std::num::NonZeroU16;
+use std::os::unix::ffi::OsStringExt;
+
+use client::cluster::{Cluster, DEFAULT_ADDRESS};
+use client::login;
+use config::Address;
+use console::exit::{self, Failure};
+use console::text;
+
+use crate::options::Cli;
+
+/// Returns the cluster, and takes an `--at` off the end of the command.
+pub fn cluster(options: &mut Cli) -> Result<Cluster, Failure> {
+    let [user, password] = [options.user.take(), options.password.take()]
+        .map(|given| given.filter(|given| !given.is_empty()).map(OsStringExt::into_vec));
+    login::prefer(user, password);
+    let mut at = options.at.take().or(options.url.take()).or(host_and_port(options)?);
+    let before = std::env::args_os().rev().nth(options.command.len());
+    if before.is_none_or(|word| word != "--") {
+        if at.is_none() {
+            at = take_last_at(&mut options.command);
+        }
+        refuse_options(&options.command, at.is_some())?;
+    }
+    Ok(Cluster::new(at.as_deref())?.in_database(options.database))
+}
+
+fn host_and_port(options: &Cli) -> Result<Option<String>, Failure> {
+    let usual = Address::read(DEFAULT_ADDRESS).expect("an address");
+    let port = options.port.map_or(usual.port(), NonZeroU16::get);
+    let text = match options.host.as_deref().map(str::trim) {
+        None => return Ok(options.port.map(|_| usual.with_port(port).to_string())),
+        Some(host) if host.parse::<std::net::Ipv6Addr>().is_ok() => format!("[{host}]:{port}"),
+        Some(host) => format!("{host}:{port}"),
+    };
+    let wrong = |_| usage("-h: expected a host alone; -p takes the port, and -u a URL");
+    Address::read(&text).map(|address| Some(address.to_string())).map_err(wrong)
+}
+
+/// Removes `--at ADDRESSES` from the end of a command, where other subcommands take it, too.
+fn take_last_at(command: &mut Vec<String>) -> Option<String> {
+    let (left, at) = match &command[..] {
+        all if all.iter().any(|word| word == "--") => return None,
+        [left @ .., flag, at] if flag == "--at" => (left.len(), at.as_str()),
+        [left @ .., last] => (left.len(), last.strip_prefix("--at=")?),
+        [] => return None,
+    };
+    let at = names_nodes(at).then(|| at.to_owned())?;
+    command.truncate(left);
+    Some(at)
+}
+
+fn names_nodes(text: &str) -> bool {
+    is_url(text) || Address::list(text).is_ok()
+}
+
+fn is_url(text: &str) -> bool {
+    ["redis://", "rediss://"].iter().any(|scheme| text.to_ascii_lowercase().starts_with(scheme))
+}
+
+/// Refuses a command in which an option seems to stand. `is_placed` says that an option has named
+/// the cluster: then only a second `--at` with addresses leaves a doubt.
+fn refuse_options(command: &[String], is_placed: bool) -> Result<(), Failure> {
+    if let Some(first) = command.first().filter(|first| first.starts_with('-')) {
+        let name = first.split('=').next().unwrap_or_default();
+        return Err(usage(&format!("there is no option {}", text::plain(name))));
+    }
+    for (place, word) in command.iter().enumerate() {
+        let next = command.get(place + 1).map_or("", String::as_str);
+        let (option, value) = word.strip_prefix("--at=").map_or((&**word, next), |at| ("--at", at));
+        let is_option = match option {
+            "--" => break,
+            "--at" => !is_placed || names_nodes(value),
+            _ if is_placed => false,
+            "-h" => value.contains(['.', ':']) || value.eq_ignore_ascii_case("localhost"),
+            "-p" => value.parse::<NonZeroU16>().is_ok(),
+            "-u" => is_url(value),
+            _ => false,
+        };
+        if is_option {
+            return Err(usage(&format!(
+                "nothing was sent: {option} within the command may mean another cluster. Name the \
+                 cluster once, before the command; or put -- before the command if this is data"
+            )));
+        }
+    }
+    Ok(())
+}
+
+fn usage(what: &str) -> Failure {
+    Failure::new(exit::USAGE, format!("{what}; see raft cli --help"))
+}

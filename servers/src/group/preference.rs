@@ -1,0 +1,104 @@
+//! Lets the voter with the highest priority lead. A follower that is fit to lead offers that to its
+//! leader, which hands over when the offers have come steadily and their sender keeps up.
+//!
+//! Must never make the leadership go to and fro: a node whose disk is in doubt offers nothing, and
+//! one that has lost the lead, for whatever reason, waits longer each time.
+
+use std::collections::BTreeMap;
+
+use log::info;
+use messages::{Level, LogIndex, NodeId, Term};
+use states::{Micros, Raft, Role, Time};
+
+/// Interval of a follower's offers. Heartbeats bring enough turns for that.
+const OFFER_EVERY: Micros = Micros(250_000);
+/// Time for which a follower must offer and keep up. A slow disk shows sooner.
+const STEADY: Micros = Micros(2_000_000);
+/// Time without offers after a node has led or tried to. It doubles each time, up to the longest.
+const FIRST_REST: Micros = Micros(10_000_000);
+/// The longest such time. After as long again without a rest, the next one is a first one.
+const LONGEST_REST: Micros = Micros(640_000_000);
+/// Time before a leader tries again. Writes wait during an attempt that fails.
+const RETRY: Micros = Micros(60_000_000);
+
+/// This node's own offers, and those that it gets as a leader.
+#[derive(Debug, Default)]
+pub(crate) struct Preference {
+    priority: u64,
+    next_offer: Time,
+    /// The node was a candidate or the leader in the last turn.
+    stood: bool,
+    /// The length of the last rest, and its end.
+    rest: Option<(Micros, Time)>,
+    offers: BTreeMap<NodeId, Offer>,
+    /// The term in which this node last began to hand over, and when.
+    tried: Option<(Term, Time)>,
+}
+
+/// The last offer of a follower.
+#[derive(Clone, Copy, Debug)]
+struct Offer {
+    priority: u64,
+    came: Time,
+    /// What was committed then. The follower must have that by its next offer.
+    commit: LogIndex,
+    /// Since when the follower has offered and kept up.
+    since: Time,
+}
+
+impl Preference {
+    pub fn new(priority: u64) -> Preference {
+        Preference { priority, ..Preference::default() }
+    }
+
+    /// Returns the leader if an offer is to be sent to it in this turn.
+    pub fn offer(&mut self, now: Time, raft: &Raft, is_fit: bool) -> Option<NodeId> {
+        if self.priority == 0 {
+            return None;
+        }
+        let (state, replica) = (raft.state(), &raft.replica);
+        let stands = matches!(state.role(), Role::Candidate | Role::Leader);
+        if std::mem::replace(&mut self.stood, stands) && !stands {
+            self.begin_rest(now);
+        }
+        let is_able = is_fit && !replica.is_forgetful() && replica.log().level() >= Level::TENTH;
+        if stands || !is_able || now < self.next_offer {
+            return None;
+        }
+        self.next_offer = now + OFFER_EVERY;
+        state.leader(replica)
+    }
+
+    fn begin_rest(&mut self, now: Time) {
+        let length = match self.rest {
+            Some((last, end)) if now < end + LONGEST_REST => Micros(2 * last.0).min(LONGEST_REST),
+            _ => FIRST_REST,
+        };
+        self.next_offer = now + length;
+        self.rest = Some((length, self.next_offer));
+    }
+
+    /// Notes an offer. Returns whether this node is to hand over to its sender now.
+    pub fn accepts(&mut self, from: NodeId, priority: u64, now: Time, raft: &Raft) -> bool {
+        let (state, replica) = (raft.state(), &raft.replica);
+        let Some(matched) = state.matched(from) else { return false };
+        let members = replica.membership();
+        if priority <= self.priority || !members.is_voter(from) || state.is_full(from) {
+            return false;
+        }
+        self.offers.retain(|_, offer| now < offer.came + OFFER_EVERY + replica.config.election);
+        let kept_up = self.offers.get(&from).filter(|last| matched >= last.commit);
+        let since = kept_up.map_or(now, |last| last.since);
+        let commit = replica.commit_index();
+        self.offers.insert(from, Offer { priority, came: now, commit, since });
+        let is_better = |other: &Offer| other.priority > priority && other.since < other.came;
+        let waits = self.tried.is_some_and(|(term, at)| term == replica.term() && now < at + RETRY);
+        let is_busy = members.is_joint() || state.successor().is_some();
+        if now < since + STEADY || self.offers.values().any(is_better) || waits || is_busy {
+            return false;
+        }
+        info!("another node is to lead: its priority is {priority}, this one's {}", self.priority);
+        self.tried = Some((replica.term(), now));
+        true
+    }
+}
