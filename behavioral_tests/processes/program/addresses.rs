@@ -221,6 +221,7 @@ fn blocked_ports_for_nodes_are_why_there_is_no_leader() {
         cluster.set(node, "RAFT_PEER_LISTEN", elsewhere.address(node as u16 - 1).to_string());
     }
     cluster.start_all();
+    cluster.log_where(1, |line| line.contains(" WARN ") && line.contains("peer.listen is "));
     let unreached = format!("node 2: nothing listens at {}", cluster.peer_address(2));
     await_some("the cause", || {
         let said = done(&run(&["why-no-leader", "--at", &cluster.address(1)]));

@@ -149,6 +149,7 @@ fn announce(config: &Config) {
         config.data.display()
     );
     listen::warn_if_exposed(config);
+    listed::warn_if_elsewhere(config);
     if config.password.is_none() && std::env::var_os(PASSWORD_VARIABLE).is_some() {
         log::warn!(
             "${PASSWORD_VARIABLE} only logs in to other nodes; client.password protects this one"

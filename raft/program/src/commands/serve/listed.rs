@@ -2,6 +2,7 @@
 //! says who is a member. Must never refuse a list that may be right.
 
 use std::collections::BTreeSet;
+use std::net::SocketAddr;
 
 use client::cluster::Cluster;
 use client::status::{self, ClusterStatus};
@@ -39,6 +40,20 @@ pub fn check(config: &Config, identity: &Identity, heard: &[ClusterStatus]) -> a
         list(listed)
     );
     Err(Failure::new(exit::DATA, text).into())
+}
+
+/// Warns if the node listens for others elsewhere than its entry says, as after half an edit. Names
+/// are not looked up, so they count as right.
+pub fn warn_if_elsewhere(config: &Config) {
+    let Some(Member { peer, .. }) = config.me() else { return };
+    let both = [&config.peer_listen, peer].map(|address| address.parse::<SocketAddr>());
+    let [Ok(listens), Ok(listed)] = both else { return };
+    if listens != listed && !(listens.ip().is_unspecified() && listens.port() == listed.port()) {
+        log::warn!(
+            "peer.listen is {listens}, but cluster.members has this node at {listed}: unless that is \
+             forwarded, no node reaches this one. Look at client.listen, too"
+        );
+    }
 }
 
 /// Returns whether the folder holds a change of the members, or is too damaged to tell.
