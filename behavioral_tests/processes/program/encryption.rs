@@ -1,14 +1,16 @@
 //! TLS as `docs/tls.md` promises it.
 
 use std::fs;
+use std::io::Write;
 use std::path::{Path, PathBuf};
-use std::process::Command;
+use std::process::{Command, Stdio};
 
 use client::{Client, Reply};
 use tls::testing::Authority;
 
 use crate::common::cluster::{Cluster, await_some};
-use crate::common::{PATIENCE, Ports, raft};
+use crate::common::http::metric;
+use crate::common::{PATIENCE, Ports, Process, raft};
 
 /// Returns a node's file with its certificate and key.
 fn own(cluster: &Cluster, node: usize) -> PathBuf {
@@ -16,7 +18,7 @@ fn own(cluster: &Cluster, node: usize) -> PathBuf {
 }
 
 /// Creates a cluster whose files require TLS everywhere.
-fn found(nodes: usize, authority: &Authority) -> Cluster {
+pub fn found(nodes: usize, authority: &Authority) -> Cluster {
     let cluster = Cluster::found(nodes, &[]);
     for node in cluster.all() {
         fs::copy(authority.member(&node.to_string()), own(&cluster, node)).unwrap();
@@ -34,13 +36,13 @@ fn found(nodes: usize, authority: &Authority) -> Cluster {
 }
 
 /// Returns the exit code of a command, and all that it has printed.
-fn outcome(command: &mut Command) -> (Option<i32>, String) {
+pub fn outcome(command: &mut Command) -> (Option<i32>, String) {
     let output = command.output().expect("it runs");
     (output.status.code(), String::from_utf8([output.stdout, output.stderr].concat()).unwrap())
 }
 
 /// Returns a subcommand for a node, which trusts this authority.
-fn tool(cluster: &Cluster, node: usize, authority: &Path, line: &str) -> Command {
+pub fn tool(cluster: &Cluster, node: usize, authority: &Path, line: &str) -> Command {
     let mut command = raft();
     command
         .env("RAFT_AT", cluster.address(node))
@@ -49,12 +51,12 @@ fn tool(cluster: &Cluster, node: usize, authority: &Path, line: &str) -> Command
     command
 }
 
-fn succeeds(command: &mut Command) -> String {
+pub fn succeeds(command: &mut Command) -> String {
     await_some("success", || Some(outcome(command)).filter(|(code, _)| *code == Some(0))).1
 }
 
 #[track_caller]
-fn fails(command: &mut Command, why: &str) -> Option<i32> {
+pub fn fails(command: &mut Command, why: &str) -> Option<i32> {
     let (code, text) = outcome(command);
     assert!(code != Some(0) && text.contains(why), "{why}: {code:?} {text}");
     code
@@ -180,5 +182,108 @@ fn redis_cli_gets_in_with_and_without_tls_where_it_is_allowed() {
         let mut command = Command::new("redis-cli");
         command.args(["-u", &format!("{scheme}://{}", cluster.address(1)), "--cacert"]);
         assert_eq!(succeeds(command.arg(authority.file()).args(["incr", "hits"])), count);
+    }
+}
+
+#[test]
+fn the_end_of_an_authority_is_a_trouble_until_it_is_renewed() {
+    let (old, new, spare) =
+        (Authority::until(2001), Authority::default(), Ports::claim(1).unwrap());
+    let mut cluster = found(1, &old);
+    // An authority that does not vouch for the node hides nothing.
+    let both = [&old, &new].map(|authority| fs::read(authority.file()).unwrap());
+    fs::write(old.file(), both.concat()).unwrap();
+    let ended = "(tls.authority) has expired, at 2001-01-01T00:00:00Z";
+    assert!(succeeds(raft().arg("check-config").arg(&cluster.node(1).config)).contains(ended));
+    cluster.set(1, "RAFT_HTTP_LISTEN", spare.address(0).to_string());
+    cluster.start_all();
+    cluster.log_where(1, |line| line.contains(ended));
+    assert!(succeeds(&mut tool(&cluster, 1, &old.file(), "status")).contains(ended));
+    let end = "raft_certificate_expiry_seconds{of=\"tls.authority\"}";
+    assert_eq!(metric(spare.address(0), end), 978_307_200.0);
+
+    fs::copy(new.member("1"), own(&cluster, 1)).unwrap();
+    cluster.log_where(1, |line| line.contains("use the changed files"));
+    assert!(!succeeds(&mut tool(&cluster, 1, &new.file(), "status")).contains("expire"));
+}
+
+#[test]
+fn a_certificate_that_only_names_the_host_serves_clients() {
+    let public = Authority::default();
+    let mut cluster = found(1, &public);
+    cluster.set(1, "RAFT_TLS_PEERS", "off");
+    fs::copy(public.issue(&["shop.example"], 4000), own(&cluster, 1)).unwrap();
+    fails(&mut cluster.node(1).command(), "does not name");
+    fs::copy(public.issue(&["127.0.0.1"], 4000), own(&cluster, 1)).unwrap();
+    cluster.start_all();
+    succeeds(&mut tool(&cluster, 1, &public.file(), "cli set a 1"));
+}
+
+/// Runs the recipe of `docs/tls.md` with one change, and returns a node that uses its files.
+fn by_the_recipe(change: (&str, &str)) -> Cluster {
+    let page = include_str!("../../../docs/tls.md");
+    let recipe = page.split("```").find_map(|block| block.strip_prefix("sh\n")).unwrap();
+    assert!(recipe.contains(change.0));
+    let mut cluster = Cluster::found(1, &[("RAFT_TLS_CLIENTS", "required")]);
+    let (folder, recipe) = (cluster.folder().to_owned(), recipe.replace(change.0, change.1));
+    succeeds(Command::new("sh").current_dir(&folder).args(["-ec", &recipe]));
+    cluster.set(1, "RAFT_TLS_CERTIFICATE", folder.join("n1.crt"));
+    cluster.set(1, "RAFT_TLS_KEY", folder.join("n1.key"));
+    cluster.set(1, "RAFT_TLS_AUTHORITY", folder.join("ca.crt"));
+    cluster
+}
+
+/// Connects a strict client, and waits until it is served.
+fn strict_client(cluster: &Cluster, authority: &Path) -> Process {
+    let mut command = Command::new("openssl");
+    command.args(["s_client", "-quiet", "-verify_return_error", "-verify_ip", "127.0.0.1"]);
+    command.args(["-connect", &cluster.address(1), "-CAfile"]).arg(authority);
+    command.args(authority.ends_with("ca.crt").then_some("-x509_strict"));
+    let mut client =
+        Process::start(command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()));
+    client.input().write_all(b"PING\r\n").unwrap();
+    client.line_where(|line| line.contains("PONG"));
+    client
+}
+
+#[test]
+#[ignore = "needs openssl"]
+fn a_strict_client_takes_the_recipe_and_sees_each_end_of_its_connection() {
+    let mut cluster = by_the_recipe(("-days 365 ", "-days 20 "));
+    let trusted = cluster.folder().join("ca.crt");
+    cluster.start_all();
+    cluster.log_where(1, |line| line.contains("n1.crt (tls.certificate) expires within 20 days"));
+    let mut killed = strict_client(&cluster, &trusted);
+    succeeds(&mut tool(&cluster, 1, &trusted, "cli client kill type normal"));
+    assert_eq!(killed.exit_code(), Some(0), "{:?}", killed.errors());
+    let mut left = strict_client(&cluster, &trusted);
+    cluster.signal(1, rustix::process::Signal::TERM);
+    assert_eq!(left.exit_code(), Some(0), "{:?}", left.errors());
+}
+
+#[test]
+#[ignore = "needs openssl"]
+fn applications_get_the_public_certificate_and_subcommands_the_nodes_own() {
+    let (ours, public) = (Authority::default(), Authority::default());
+    let (mut cluster, file) = (found(1, &ours), public.issue(&["127.0.0.1"], 4000));
+    cluster.set(1, "RAFT_TLS_PUBLIC_CERTIFICATE", &file);
+    fails(&mut cluster.node(1).command(), "tls.public_key");
+    cluster.set(1, "RAFT_TLS_PUBLIC_KEY", &file);
+    cluster.start_all();
+    strict_client(&cluster, &public.file());
+    succeeds(&mut tool(&cluster, 1, &ours.file(), "cli ping"));
+}
+
+#[test]
+#[ignore = "needs openssl"]
+fn usual_mistakes_in_the_recipe_are_refused_with_their_cure() {
+    for (change, cure) in [
+        (("CA:FALSE", "CA:TRUE"), "make it with -addext basicConstraints=CA:FALSE"),
+        (("P-256", "P-521"), "take a key of P-256"),
+        (("-noenc", "-noenc -sha512"), "sign with -sha256"),
+        (("CA:FALSE", "CA:FALSE -addext extendedKeyUsage=clientAuth"), "needs serverAuth"),
+        (("CA:FALSE", "CA:FALSE -addext 1.2.3=critical,DER:05:00"), "without that mark"),
+    ] {
+        assert_eq!(fails(&mut by_the_recipe(change).node(1).command(), cure), Some(64));
     }
 }

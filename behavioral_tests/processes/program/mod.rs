@@ -17,6 +17,7 @@ mod prompts;
 mod recover_until;
 mod released;
 mod released_names;
+mod secret;
 mod serve;
 mod shell;
 mod snapshot_command;

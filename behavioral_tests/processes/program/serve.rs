@@ -280,8 +280,8 @@ fn listening_beyond_this_machine_is_warned_of_once() {
     let mut node = Process::start(serve.env("RAFT_CLIENT_PROTECTED", "false"));
     let line = node.log_where(|line| line.contains(" WARN "));
     let expected = format!(
-        "listening beyond this machine: clients at {everywhere} need no password; keep others out by \
-         other means"
+        "listening beyond this machine: clients at {everywhere} need no password; set client.password \
+         and cluster.secret, as `raft init --secure` does, or keep others out by other means"
     );
     assert!(line.ends_with(&expected), "{line}");
     let loopback = Cluster::found(1);

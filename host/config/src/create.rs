@@ -1,10 +1,11 @@
 //! Creates a cluster: a configuration file and a data folder for each node. Never overwrites
 //! anything, and writes no configuration that `raft serve` would refuse.
 
+mod protection;
 mod unfinished;
 
 use std::collections::BTreeMap;
-use std::fs::{self, OpenOptions};
+use std::fs;
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
@@ -13,6 +14,9 @@ use messages::{ClusterId, NodeId};
 use servers::node::creation::{self, NewNode, Origin};
 use servers::storage;
 
+#[doc(hidden)]
+pub use self::protection::Protection;
+use crate::extended::Extended;
 use crate::{Address, Config, Member, Transport, Unavailable};
 
 /// Difference between a node's port for peers and its port for clients.
@@ -50,8 +54,7 @@ pub fn create_cluster(
     addresses: &[Address],
     transport: Transport,
 ) -> Result<Created, Failure> {
-    let members: Vec<Member> = addresses.iter().zip(1..).map(member).collect();
-    create(Beginning::Nothing, folder, &members, &members, transport)
+    create_protected(None, folder, addresses, transport, &Protection::default())
 }
 
 /// Creates a cluster like [`create_cluster`], whose nodes begin with this state. The folder must be
@@ -62,8 +65,21 @@ pub fn restore_cluster(
     addresses: &[Address],
     transport: Transport,
 ) -> Result<Created, Failure> {
+    create_protected(Some(origin), folder, addresses, transport, &Protection::default())
+}
+
+/// Like [`create_cluster`], or with an origin like [`restore_cluster`], with this protection.
+#[doc(hidden)]
+pub fn create_protected(
+    origin: Option<Origin>,
+    folder: &Path,
+    addresses: &[Address],
+    transport: Transport,
+    protection: &Protection,
+) -> Result<Created, Failure> {
     let members: Vec<Member> = addresses.iter().zip(1..).map(member).collect();
-    create(Beginning::State(origin), folder, &members, &members, transport)
+    let beginning = origin.map_or(Beginning::Nothing, Beginning::State);
+    create(beginning, folder, &members, &members, transport, protection)
 }
 
 /// Creates a node that is to join a cluster, at this address for clients. Unless that comes
@@ -73,6 +89,17 @@ pub fn create_joining(
     cluster: &Existing,
     address: &Address,
 ) -> Result<Created, Failure> {
+    create_joining_protected(folder, cluster, address, &Protection::default())
+}
+
+/// Like [`create_joining`], with this protection.
+#[doc(hidden)]
+pub fn create_joining_protected(
+    folder: &Path,
+    cluster: &Existing,
+    address: &Address,
+    protection: &Protection,
+) -> Result<Created, Failure> {
     let is_free = |number: &usize| {
         !cluster.members.iter().any(|(_, member)| member.name == number.to_string())
     };
@@ -81,7 +108,14 @@ pub fn create_joining(
     let mut members: Vec<Member> =
         cluster.members.iter().map(|(_, member)| member.clone()).collect();
     members.push(newcomer.clone());
-    create(Beginning::Cluster(cluster), folder, &[newcomer], &members, cluster.transport)
+    create(
+        Beginning::Cluster(cluster),
+        folder,
+        &[newcomer],
+        &members,
+        cluster.transport,
+        protection,
+    )
 }
 
 /// A cluster that a new node is to join.
@@ -109,7 +143,13 @@ fn create(
     newcomers: &[Member],
     members: &[Member],
     transport: Transport,
+    protection: &Protection,
 ) -> Result<Created, Failure> {
+    #[cfg(feature = "libzmq")]
+    if transport == Transport::LibZmq && protection.secret.is_some() {
+        let text = "the transport libzmq cannot have a secret; zeromq and tcp can";
+        return Err(Failure::new(exit::USAGE, text));
+    }
     let nodes: Vec<CreatedNode> = newcomers.iter().map(|member| node(folder, member)).collect();
     check(&nodes, newcomers, members, transport)?;
     let is_new = folder.symlink_metadata().is_err();
@@ -125,7 +165,8 @@ fn create(
     let own = nodes.iter().zip(newcomers);
     let configure = |cluster| {
         let configured = |(node, member)| {
-            (node, Config { transport, ..configuration(cluster, node, member, members) })
+            let config = Config { transport, ..configuration(cluster, node, member, members) };
+            (node, protection.around(config))
         };
         own.map(configured).collect()
     };
@@ -214,18 +255,18 @@ fn write_all<'a>(
     beginning: Beginning,
     folder: &Path,
     nodes: &'a [CreatedNode],
-    configure: impl FnOnce(ClusterId) -> Vec<(&'a CreatedNode, Config)>,
+    configure: impl FnOnce(ClusterId) -> Vec<(&'a CreatedNode, Extended)>,
     made: &mut Vec<PathBuf>,
 ) -> Result<ClusterId, Failure> {
     let paths: Vec<&Path> = nodes.iter().flat_map(|node| [&*node.file, &*node.data]).collect();
     let note = unfinished::note(folder, &paths, made)?;
     for node in nodes {
-        fs::create_dir(&node.data).map_err(|error| cannot_create(&node.data, &error))?;
+        storage::private_folder(&node.data).map_err(|error| cannot_create(&node.data, &error))?;
         made.push(node.data.clone());
     }
     let cluster = initialize_folders(beginning, nodes)?;
     for (node, config) in configure(cluster) {
-        let text = crate::template(&config);
+        let text = crate::template::with_secrets(&config);
         write_new(&node.file, &text, made).map_err(|error| cannot_create(&node.file, &error))?;
     }
     storage::sync_folder(folder)
@@ -280,7 +321,7 @@ fn configuration(
 }
 
 fn write_new(path: &Path, text: &str, made: &mut Vec<PathBuf>) -> io::Result<()> {
-    let mut file = OpenOptions::new().write(true).create_new(true).open(path)?;
+    let mut file = storage::private_file().create_new(true).open(path)?;
     made.push(path.to_owned());
     file.write_all(text.as_bytes())?;
     file.sync_all()

@@ -1,9 +1,11 @@
 //! The whole configuration. [`Config`] is public and cannot get fields, so later keys are here.
 
 use std::ops::{Deref, DerefMut};
+use std::path::PathBuf;
 use std::time::Duration;
 
 use crate::Config;
+use crate::secret::Secret;
 
 /// The values of `storage.maxmemory_policy`; the first is the default.
 pub const POLICIES: [&str; 8] = [
@@ -33,6 +35,14 @@ pub struct Extended {
     pub maxmemory: u64,
     /// What happens at that limit: one of [`POLICIES`].
     pub maxmemory_policy: &'static str,
+    /// What nodes prove to each other.
+    pub secret: Secret,
+    /// What this node accepts, too.
+    pub second_secret: Secret,
+    /// The file with the certificate that applications get instead of the node's own.
+    pub public_certificate: Option<PathBuf>,
+    /// The file with its private key.
+    pub public_key: Option<PathBuf>,
 }
 
 impl From<Config> for Extended {
@@ -46,11 +56,20 @@ impl From<Config> for Extended {
             max_busy,
             maxmemory: 0,
             maxmemory_policy,
+            secret: Secret::default(),
+            second_secret: Secret::default(),
+            public_certificate: None,
+            public_key: None,
         }
     }
 }
 
 impl Extended {
+    /// Returns whether nodes without a secret are kept out.
+    pub fn needs_secret(&self) -> bool {
+        self.secret.get().is_some() && !self.second_secret.says_none()
+    }
+
     /// Returns the configuration for a node with `available` bytes of memory, unless it states
     /// them. Buffers that have their default size shrink to fit.
     #[must_use]

@@ -2,7 +2,7 @@
 //! are not guessed; the error tells the user how to save the file.
 
 use std::fs::File;
-use std::io::Read;
+use std::io::{ErrorKind, Read};
 use std::path::Path;
 
 /// Maximum size of a configuration file, in bytes.
@@ -24,7 +24,12 @@ const FORMATS: [(&[u8], &str); 5] = [
 pub fn read(file: &Path) -> Result<String, String> {
     let mut bytes = Vec::new();
     let read = File::open(file).and_then(|file| file.take(MAX_FILE + 1).read_to_end(&mut bytes));
-    read.map_err(|error| format!("cannot be read: {error}"))?;
+    read.map_err(|error| match error.kind() {
+        ErrorKind::PermissionDenied => {
+            format!("cannot be read: {error}; give it to this user (chown)")
+        }
+        _ => format!("cannot be read: {error}"),
+    })?;
     if bytes.len() as u64 > MAX_FILE {
         return Err("cannot be read: longer than 1 MiB".to_owned());
     }

@@ -15,7 +15,7 @@ use super::values::{
     address, choice, cluster_id, duration, name, optional_file, path, show_duration, show_file,
     size, text, whole_number, yes_or_no,
 };
-use super::{LogFormat, Transport, Unavailable, password};
+use super::{LogFormat, Transport, Unavailable, password, secret};
 
 /// A key of the configuration.
 #[derive(Debug)]
@@ -136,6 +136,44 @@ pub static KEYS: &[Key] = &[
             Ok(())
         },
         show: |config| config.readmit.to_string(),
+    },
+    Key {
+        name: secret::FIRST[0],
+        short: "cluster-secret",
+        required: false,
+        comment: "lets only nodes in that know it, and encrypts between them; empty for none",
+        read: |config, value| config.secret.read(value),
+        show: |config| config.secret.show(),
+    },
+    Key {
+        name: secret::FIRST[1],
+        short: "cluster-secret-file",
+        required: false,
+        comment: "a file that holds the secret instead",
+        read: |config, value| {
+            config.secret.file = optional_file(value)?;
+            Ok(())
+        },
+        show: |config| show_file(config.secret.file.as_ref()),
+    },
+    Key {
+        name: secret::SECOND[0],
+        short: "cluster-second-secret",
+        required: false,
+        comment: "is accepted, too, while the secret is changed; \"none\" lets nodes without a secret in",
+        read: |config, value| config.second_secret.read(value),
+        show: |config| config.second_secret.show(),
+    },
+    Key {
+        name: secret::SECOND[1],
+        short: "cluster-second-secret-file",
+        required: false,
+        comment: "a file that holds the second secret instead",
+        read: |config, value| {
+            config.second_secret.file = optional_file(value)?;
+            Ok(())
+        },
+        show: |config| show_file(config.second_secret.file.as_ref()),
     },
     Key {
         name: "peer.listen",
@@ -360,6 +398,28 @@ pub static KEYS: &[Key] = &[
             Ok(())
         },
         show: |config| config.tls.client_certificates.to_string(),
+    },
+    Key {
+        name: "tls.public_certificate",
+        short: "tls-public-certificate",
+        required: false,
+        comment: "a PEM file with a certificate of any authority, which applications get instead of the node's",
+        read: |config, value| {
+            config.public_certificate = optional_file(value)?;
+            Ok(())
+        },
+        show: |config| show_file(config.public_certificate.as_ref()),
+    },
+    Key {
+        name: "tls.public_key",
+        short: "tls-public-key",
+        required: false,
+        comment: "a PEM file with the private key of that certificate",
+        read: |config, value| {
+            config.public_key = optional_file(value)?;
+            Ok(())
+        },
+        show: |config| show_file(config.public_key.as_ref()),
     },
     Key {
         name: "raft.heartbeat",

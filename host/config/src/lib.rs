@@ -14,6 +14,8 @@ pub mod limits;
 mod members;
 mod password;
 mod reading;
+#[doc(hidden)]
+pub mod secret;
 mod template;
 #[cfg(test)]
 mod tests;
@@ -274,6 +276,14 @@ pub fn read(
     Ok(Reading::of(file, &document, environment, flags)?.finish(&document))
 }
 
+impl Setting {
+    /// Returns whether the value is a password or a secret, and so is not shown.
+    #[doc(hidden)]
+    pub fn is_hidden(&self) -> bool {
+        self.value == document::quoted(password::HIDDEN)
+    }
+}
+
 impl Origin {
     /// Describes the source, for messages.
     pub fn place(&self, file: &str) -> String {
@@ -293,7 +303,8 @@ impl ConfigError {
     }
 
     fn value(place: String, key: &str, value: &Value, expected: &str) -> ConfigError {
-        let value = if key == password::KEY { String::new() } else { format!(" = {value}") };
+        let is_hidden = [password::KEY, secret::FIRST[0], secret::SECOND[0]].contains(&key);
+        let value = if is_hidden { String::new() } else { format!(" = {value}") };
         ConfigError::new(place, format!("{key}{value}: expected {expected}"))
     }
 

@@ -7,7 +7,7 @@ use super::document::{Value, quoted};
 /// The key of a node's password.
 pub(super) const KEY: &str = "client.password";
 /// What is shown in the place of a password.
-const HIDDEN: &str = "(hidden)";
+pub(super) const HIDDEN: &str = "(hidden)";
 /// Maximum size of a password, in bytes.
 const LONGEST: usize = 512;
 

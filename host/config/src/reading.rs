@@ -8,7 +8,7 @@ use crate::extended::Extended;
 use crate::{Address, Config, ConfigError, KEYS, Key, Loaded, OFF, Origin, Setting};
 #[cfg(feature = "libzmq")]
 use crate::{Transport, tls};
-use crate::{address, environment, members};
+use crate::{address, environment, members, secret};
 
 /// Returns the address at which a node with this address for clients answers as a sentinel.
 pub(crate) fn sentinel_beside(client_listen: &str) -> String {
@@ -46,6 +46,7 @@ impl Reading {
         members::read(&mut reading.config, document)?;
         reading.listen_at_own_addresses();
         reading.check_required()?;
+        reading.complete_secrets()?;
         reading.check_relations()?;
         Ok(reading)
     }
@@ -79,6 +80,10 @@ impl Reading {
             "tls.certificate" => self.config.tls.certificate.as_mut(),
             "tls.key" => self.config.tls.key.as_mut(),
             "tls.authority" => self.config.tls.authority.as_mut(),
+            "tls.public_certificate" => self.config.public_certificate.as_mut(),
+            "tls.public_key" => self.config.public_key.as_mut(),
+            "cluster.secret_file" => self.config.secret.file.as_mut(),
+            "cluster.second_secret_file" => self.config.second_secret.file.as_mut(),
             _ => None,
         };
         if let (Some(path), Origin::File(_)) = (path, origin) {
@@ -121,6 +126,12 @@ impl Reading {
         Ok(())
     }
 
+    fn complete_secrets(&mut self) -> Result<(), ConfigError> {
+        let Extended { secret, second_secret, .. } = &mut self.config;
+        let completed = secret.complete(secret::FIRST).and(second_secret.complete(secret::SECOND));
+        completed.map_err(|(key, expected)| self.wrong(key, &expected))
+    }
+
     fn check_relations(&self) -> Result<(), ConfigError> {
         let config = &self.config;
         if config.me().is_none() {
@@ -144,7 +155,17 @@ impl Reading {
         if config.transport == Transport::LibZmq && config.tls.peers != tls::Mode::Off {
             return Err(self.wrong("tls.peers", "\"off\", since libzmq has no TLS"));
         }
-        config.tls.contradiction().map_or(Ok(()), |(key, expected)| Err(self.wrong(key, expected)))
+        #[cfg(feature = "libzmq")]
+        for (keys, secret) in
+            [(secret::FIRST, &config.secret), (secret::SECOND, &config.second_secret)]
+        {
+            if config.transport == Transport::LibZmq && secret.get().is_some() {
+                let key = keys[usize::from(secret.file.is_some())];
+                return Err(self.wrong(key, "\"\", since libzmq has no TLS; \"zeromq\" has"));
+            }
+        }
+        let contradiction = config.tls.contradiction().or(config.public_contradiction());
+        contradiction.map_or(Ok(()), |(key, expected)| Err(self.wrong(key, expected)))
     }
 
     /// Blames the key that was set, rather than one that has its default.

@@ -1,12 +1,26 @@
 //! The file that `raft init` writes: every key with its default and a comment.
 
-use super::{Config, KEYS, Key};
+use super::{Config, KEYS, Key, Password, password, secret};
 use crate::document::quoted;
 use crate::extended::Extended;
 
 /// Returns a configuration as the text of a file, with a comment for each key.
 pub fn template(config: &Config) -> String {
-    let [config, defaults] = &[config.clone(), Config::default()].map(Extended::from);
+    text(&config.clone().into(), &[])
+}
+
+/// Like [`template`], with the password and the secrets themselves.
+pub(crate) fn with_secrets(config: &Extended) -> String {
+    let exposed = [
+        (password::KEY, &config.password),
+        (secret::FIRST[0], &config.secret.value),
+        (secret::SECOND[0], &config.second_secret.value),
+    ];
+    text(config, &exposed)
+}
+
+fn text(config: &Extended, exposed: &[(&str, &Option<Password>)]) -> String {
+    let defaults = &Config::default().into();
     let mut text = String::from(
         "# A node of a Raft cluster. Start it with: raft serve --config THIS-FILE\n\
          # Precedence: flag of raft serve, environment variable (in brackets), this file, default.\n\
@@ -22,19 +36,23 @@ pub fn template(config: &Config) -> String {
             section = key.section();
             text.push_str(&format!("\n[{section}]\n"));
         }
-        text.push_str(&line(key, config, defaults));
+        let value = match exposed.iter().find(|(name, _)| *name == key.name) {
+            Some((_, Some(value))) => quoted(&String::from_utf8_lossy(value.expose())),
+            _ => (key.show)(config),
+        };
+        text.push_str(&line(key, &value, defaults));
     }
     text
 }
 
-fn line(key: &Key, config: &Extended, defaults: &Extended) -> String {
+fn line(key: &Key, value: &str, defaults: &Extended) -> String {
     let default = (key.show)(defaults);
     let default = match default.as_str() {
         "\"\"" | "\"0000000000000000\"" => String::new(),
         default => format!("; default: {default}"),
     };
     let (comment, variable, field) = (key.comment, key.variable(), key.field());
-    format!("# {comment}{default} ({variable})\n{field} = {}\n", (key.show)(config))
+    format!("# {comment}{default} ({variable})\n{field} = {value}\n")
 }
 
 fn members(config: &Config) -> String {

@@ -2,6 +2,8 @@
 
 use std::path::PathBuf;
 
+use crate::extended::Extended;
+
 /// Variables with the files by which subcommands connect over TLS: authority, certificate and key.
 pub const VARIABLES: [&str; 3] = ["RAFT_CACERT", "RAFT_CERT", "RAFT_KEY"];
 
@@ -73,6 +75,22 @@ impl Tls {
                 Some(("tls.client_certificates", "false, unless tls.clients is \"required\""))
             }
             None => None,
+        }
+    }
+}
+
+impl Extended {
+    /// Like [`Tls::contradiction`], for the certificate that applications get.
+    pub(super) fn public_contradiction(&self) -> Option<(&'static str, &'static str)> {
+        match (&self.public_certificate, &self.public_key) {
+            (Some(_), None) => Some(("tls.public_key", "the file with its certificate's key")),
+            (None, Some(_)) => {
+                Some(("tls.public_certificate", "the file with its key's certificate"))
+            }
+            (Some(_), Some(_)) if self.tls.clients == Mode::Off => {
+                Some(("tls.public_certificate", "\"\", since tls.clients is \"off\""))
+            }
+            _ => None,
         }
     }
 }

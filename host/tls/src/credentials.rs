@@ -5,114 +5,245 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use config::tls::{Mode, Tls};
-use rustls::client::danger::ServerCertVerifier;
+use config::extended::Extended;
+use config::tls::Mode;
+use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::{Resumption, WebPkiServerVerifier};
 use rustls::crypto::CryptoProvider;
-use rustls::pki_types::UnixTime;
+use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::danger::ClientCertVerifier;
 use rustls::server::{NoServerSessionStorage, WebPkiClientVerifier};
-use rustls::{ClientConfig, ServerConfig};
+use rustls::{
+    ClientConfig, DigitallySignedStruct, Error, RootCertStore, ServerConfig, SignatureScheme,
+};
 
+use crate::expiry::{self, End};
 use crate::pem::Pem;
 use crate::{describe, name_of};
 
-/// Checks the files of the node of this name, if it uses TLS. The error names the file and the
-/// cause.
-pub fn check(settings: &Tls, name: &str) -> Result<(), String> {
-    if settings.is_on() {
-        Files::read(settings)?.credentials(settings, name)?;
+/// Checks the files of a node, if it uses TLS. Returns a warning if a certificate ends soon. The
+/// error names the file and the cause.
+pub fn check(config: &Extended) -> Result<Option<String>, String> {
+    if !config.tls.is_on() {
+        return Ok(None);
     }
-    Ok(())
+    let credentials = Files::read(config)?.credentials(config)?;
+    Ok(expiry::trouble(&credentials.ends).map(|trouble| trouble.text))
 }
 
 /// The content of a node's files.
 #[derive(PartialEq, Eq)]
 pub struct Files {
+    own: Pair,
+    public: Option<Pair>,
+    authority: Pem,
+}
+
+#[derive(PartialEq, Eq)]
+struct Pair {
     certificate: Pem,
     key: Pem,
-    authority: Pem,
 }
 
 /// The settings for each kind of connection.
 pub struct Credentials {
     pub for_clients: Arc<ServerConfig>,
+    /// For clients that are neither nodes nor subcommands, if they get another certificate.
+    pub for_public: Option<Arc<ServerConfig>>,
     pub for_peers: Arc<ServerConfig>,
-    pub outgoing: Arc<ClientConfig>,
+    pub outgoing: Outgoing,
+    pub ends: Vec<End>,
 }
 
+/// The settings for connections to nodes.
+#[derive(Clone, Debug)]
+pub struct Outgoing {
+    pub settings: Arc<ClientConfig>,
+    verifier: Arc<WebPkiServerVerifier>,
+}
+
+/// Takes a certificate for the name that is asked for, or else for the host that was called: no
+/// public authority vouches for the names of nodes.
+#[derive(Debug)]
+struct OrHost(Arc<WebPkiServerVerifier>, Option<ServerName<'static>>);
+
 impl Files {
-    pub fn read(settings: &Tls) -> Result<Files, String> {
+    pub fn read(config: &Extended) -> Result<Files, String> {
         let read = |path: &Option<PathBuf>| Pem::read(&path.clone().unwrap_or_default());
+        let pair = |certificate, key| {
+            Ok::<_, String>(Pair { certificate: read(certificate)?, key: read(key)? })
+        };
+        let Extended { public_certificate, public_key, .. } = config;
         Ok(Files {
-            certificate: read(&settings.certificate)?,
-            key: read(&settings.key)?,
-            authority: read(&settings.authority)?,
+            own: pair(&config.tls.certificate, &config.tls.key)?,
+            public: public_key
+                .is_some()
+                .then(|| pair(public_certificate, public_key))
+                .transpose()?,
+            authority: read(&config.tls.authority)?,
         })
     }
 
-    pub fn credentials(&self, settings: &Tls, name: &str) -> Result<Credentials, String> {
-        let authorities = self.authority.authorities()?;
-        let unusable = |error| self.authority.blame(error);
-        let of_clients =
-            WebPkiClientVerifier::builder_with_provider(Arc::clone(&authorities), ring())
+    pub fn credentials(&self, config: &Extended) -> Result<Credentials, String> {
+        let Pair { certificate, key } = &self.own;
+        let of_nodes =
+            WebPkiClientVerifier::builder_with_provider(self.authority.authorities()?, ring())
                 .build()
-                .map_err(unusable)?;
-        let of_servers = WebPkiServerVerifier::builder_with_provider(authorities, ring())
-            .build()
-            .map_err(unusable)?;
+                .map_err(|error| self.authority.blame(error))?;
+        let of_servers = verifier(&self.authority)?;
 
-        let chain = self.certificate.certificates()?;
+        let chain = certificate.certificates()?;
         let (own, between, now) = (&chain[0], &chain[1..], UnixTime::now());
-        let invalid = |error| self.certificate.blame(describe(&error));
-        for member in [None, Some(name)] {
+        let invalid = |error| certificate.blame(describe(&error));
+        let is_for_peers = config.tls.peers != Mode::Off;
+        let address = config.me().filter(|_| !is_for_peers).map(|me| &*me.client);
+        let of_servers = OrHost(of_servers, address.and_then(host));
+        for member in [None].into_iter().chain(is_for_peers.then_some(Some(&*config.name))) {
             of_servers
                 .verify_server_cert(own, between, &name_of(member)?, &[], now)
                 .map_err(invalid)?;
         }
-        if settings.peers != Mode::Off || settings.client_certificates {
-            of_clients.verify_client_cert(own, between, now).map_err(invalid)?;
+        if is_for_peers || config.tls.client_certificates {
+            of_nodes.verify_client_cert(own, between, now).map_err(invalid)?;
         }
 
-        let for_peers = self.incoming(of_clients)?;
-        let for_clients = match settings.client_certificates {
-            true => Arc::clone(&for_peers),
-            false => self.incoming(WebPkiClientVerifier::no_client_auth())?,
+        let of_clients = match config.tls.client_certificates {
+            true => Arc::clone(&of_nodes),
+            false => WebPkiClientVerifier::no_client_auth(),
         };
-        let outgoing = outgoing(&self.authority, Some((&self.certificate, &self.key)))?;
-        Ok(Credentials { for_clients, for_peers, outgoing })
+        let public = self.public.as_ref();
+        Ok(Credentials {
+            for_public: public.map(|pair| pair.incoming(Arc::clone(&of_clients))).transpose()?,
+            for_clients: self.own.incoming(of_clients)?,
+            for_peers: self.own.incoming(of_nodes)?,
+            outgoing: Outgoing::new(&self.authority, Some((certificate, key)))?,
+            ends: self.ends(&chain)?,
+        })
     }
 
+    /// A chain ends with the first of its certificates. Of the authorities, only those count that
+    /// vouch for this node, and the last of them: the file may hold all that a system trusts.
+    fn ends(&self, chain: &[CertificateDer]) -> Result<Vec<End>, String> {
+        let first = |chain: &[CertificateDer]| chain.iter().filter_map(expiry::last_second).min();
+        let authorities = self.authority.certificates()?;
+        let vouching = authorities.iter().filter(|authority| vouches(authority, chain));
+        let mut ends = vec![
+            ("tls.certificate", &self.own.certificate, first(chain)),
+            ("tls.authority", &self.authority, vouching.filter_map(expiry::last_second).max()),
+        ];
+        if let Some(Pair { certificate, .. }) = &self.public {
+            ends.push(("tls.public_certificate", certificate, first(&certificate.certificates()?)));
+        }
+        let end = |(key, file, at): (_, &Pem, Option<u64>)| {
+            Some(End { key, file: file.path.clone(), at: at? })
+        };
+        Ok(ends.into_iter().filter_map(end).collect())
+    }
+}
+
+fn vouches(authority: &CertificateDer, chain: &[CertificateDer]) -> bool {
+    let mut alone = RootCertStore::empty();
+    alone.add_parsable_certificates([authority.clone()]);
+    let algorithms = ring().signature_verification_algorithms.all;
+    let verify = rustls::client::verify_server_cert_signed_by_trust_anchor;
+    let own = (&chain[0]).try_into();
+    own.and_then(|own| verify(&own, &alone, &chain[1..], UnixTime::now(), algorithms)).is_ok()
+}
+
+impl Pair {
     fn incoming(&self, verifier: Arc<dyn ClientCertVerifier>) -> Result<Arc<ServerConfig>, String> {
         let mut config = ServerConfig::builder_with_provider(ring())
             .with_safe_default_protocol_versions()
             .expect("ring has them")
             .with_client_cert_verifier(verifier)
             .with_single_cert(self.certificate.certificates()?, self.key.key()?)
-            .map_err(|error| self.key.blame(describe(&error)))?;
+            .map_err(|error| blame(&self.certificate, &self.key, &error))?;
         config.session_storage = Arc::new(NoServerSessionStorage {});
         config.send_tls13_tickets = 0;
         Ok(Arc::new(config))
     }
 }
 
-/// Returns the settings for connections to nodes. `own` is a certificate and its key.
-pub fn outgoing(authority: &Pem, own: Option<(&Pem, &Pem)>) -> Result<Arc<ClientConfig>, String> {
-    let builder = ClientConfig::builder_with_provider(ring())
-        .with_safe_default_protocol_versions()
-        .expect("ring has them")
-        .with_root_certificates(authority.authorities()?);
-    let mut config = match own {
-        Some((certificate, key)) => builder
-            .with_client_auth_cert(certificate.certificates()?, key.key()?)
-            .map_err(|error| key.blame(describe(&error)))?,
-        None => builder.with_no_client_auth(),
-    };
-    config.resumption = Resumption::disabled();
-    Ok(Arc::new(config))
+fn blame(certificate: &Pem, key: &Pem, error: &Error) -> String {
+    let file = if matches!(error, Error::InvalidCertificate(_)) { certificate } else { key };
+    file.blame(describe(error))
+}
+
+fn verifier(authority: &Pem) -> Result<Arc<WebPkiServerVerifier>, String> {
+    let builder = WebPkiServerVerifier::builder_with_provider(authority.authorities()?, ring());
+    builder.build().map_err(|error| authority.blame(error))
+}
+
+/// Returns the host of a `HOST:PORT`.
+fn host(address: &str) -> Option<ServerName<'static>> {
+    address.rsplit_once(':')?.0.trim_matches(['[', ']']).to_owned().try_into().ok()
+}
+
+impl Outgoing {
+    /// `own` is a certificate and its key.
+    pub fn new(authority: &Pem, own: Option<(&Pem, &Pem)>) -> Result<Outgoing, String> {
+        let verifier = verifier(authority)?;
+        let builder = ClientConfig::builder_with_provider(ring())
+            .with_safe_default_protocol_versions()
+            .expect("ring has them")
+            .with_webpki_verifier(Arc::clone(&verifier));
+        let mut config = match own {
+            Some((certificate, key)) => builder
+                .with_client_auth_cert(certificate.certificates()?, key.key()?)
+                .map_err(|error| blame(certificate, key, &error))?,
+            None => builder.with_no_client_auth(),
+        };
+        config.resumption = Resumption::disabled();
+        Ok(Outgoing { settings: Arc::new(config), verifier })
+    }
+
+    /// Returns the settings for the port for clients at this `HOST:PORT`.
+    pub fn to(&self, address: &str) -> Arc<ClientConfig> {
+        let mut settings = ClientConfig::clone(&self.settings);
+        let verifier = OrHost(Arc::clone(&self.verifier), host(address));
+        settings.dangerous().set_certificate_verifier(Arc::new(verifier));
+        Arc::new(settings)
+    }
+}
+
+impl ServerCertVerifier for OrHost {
+    fn verify_server_cert(
+        &self,
+        shown: &CertificateDer,
+        between: &[CertificateDer],
+        name: &ServerName,
+        ocsp: &[u8],
+        now: UnixTime,
+    ) -> Result<ServerCertVerified, Error> {
+        let verify = |name: &ServerName| self.0.verify_server_cert(shown, between, name, ocsp, now);
+        verify(name)
+            .or_else(|error| self.1.as_ref().and_then(|host| verify(host).ok()).ok_or(error))
+    }
+
+    fn verify_tls12_signature(
+        &self,
+        message: &[u8],
+        shown: &CertificateDer,
+        signature: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        self.0.verify_tls12_signature(message, shown, signature)
+    }
+
+    fn verify_tls13_signature(
+        &self,
+        message: &[u8],
+        shown: &CertificateDer,
+        signature: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        self.0.verify_tls13_signature(message, shown, signature)
+    }
+
+    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+        self.0.supported_verify_schemes()
+    }
 }
 
 #[allow(deprecated, reason = "the post-quantum provider needs all of AWS-LC built")]
-fn ring() -> Arc<CryptoProvider> {
+pub fn ring() -> Arc<CryptoProvider> {
     Arc::new(rustls::crypto::ring::default_provider())
 }

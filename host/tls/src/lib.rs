@@ -2,24 +2,31 @@
 //! never fall back to a plain connection when a handshake fails.
 //!
 //! - `pem`: reads the files; `credentials`: checks them, and makes the settings of rustls;
-//! - [`Node`]: the ports of a node, and the renewal of its files;
-//! - [`Connector`], [`Stream`]: connections of subcommands, without a runtime.
+//! - `secret`: the same for the secret of a cluster; [`expiry`]: when certificates end;
+//! - [`Node`]: the TLS of a node, and the renewal of its files; `port`: its connections;
+//! - [`Connector`], [`Stream`]: connections of subcommands, without a runtime;
+//! - `words`: errors for people.
 
 mod credentials;
+pub mod expiry;
 mod node;
 mod pem;
+mod port;
+mod secret;
 mod stream;
 #[cfg(feature = "testing")]
 pub mod testing;
+mod words;
 
 use std::io;
 
 use rustls::pki_types::ServerName;
-use rustls::{AlertDescription, CertificateError};
 
 pub use credentials::check;
 pub use node::Node;
-pub use stream::{Connector, Stream};
+pub use secret::draw;
+pub use stream::{Connector, NO_TLS, Stream};
+use words::describe;
 
 /// The name in the certificate of every node, and of no client. It is never looked up.
 const ANY_NODE: &str = "raft.internal";
@@ -28,37 +35,6 @@ const ANY_NODE: &str = "raft.internal";
 fn name_of(member: Option<&str>) -> Result<ServerName<'static>, String> {
     let name = member.map_or(ANY_NODE.to_owned(), |member| format!("{member}.{ANY_NODE}"));
     ServerName::try_from(name.clone()).map_err(|_| format!("no certificate can name {name}"))
-}
-
-/// Describes an error of rustls for people.
-fn describe(error: &rustls::Error) -> String {
-    use {AlertDescription as Alert, CertificateError as Invalid};
-    let text = match error {
-        rustls::Error::InvalidCertificate(invalid) => match invalid {
-            Invalid::ExpiredContext { .. } => "the certificate has expired",
-            Invalid::NotValidYetContext { .. } => "the certificate is not valid yet",
-            Invalid::UnknownIssuer | Invalid::BadSignature => {
-                "the certificate is of another authority"
-            }
-            Invalid::NotValidForNameContext { expected, .. } => {
-                &format!("the certificate does not name {}", expected.to_str())
-            }
-            other => &format!("the certificate is invalid: {other}"),
-        },
-        rustls::Error::NoCertificatesPresented => "it has no certificate",
-        rustls::Error::InconsistentKeys(_) => "the key belongs to another certificate",
-        rustls::Error::AlertReceived(Alert::CertificateRequired) => {
-            "the other end asks for a certificate"
-        }
-        rustls::Error::AlertReceived(Alert::CertificateExpired) => {
-            "the other end says that this one's certificate has expired"
-        }
-        rustls::Error::AlertReceived(Alert::UnknownCA | Alert::DecryptError) => {
-            "the other end does not trust the authority of this one's certificate"
-        }
-        other => &other.to_string(),
-    };
-    console::text::plain(text)
 }
 
 /// Turns an error of TLS into a refusal in plain words. Those of the network stay as they are.

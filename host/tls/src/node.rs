@@ -2,207 +2,130 @@
 //! thousand clients that connect at once must not delay a heartbeat.
 
 use std::sync::Arc;
+use std::thread;
 use std::time::Duration;
-use std::{fmt, io, thread};
 
-use config::tls::{Mode, Tls};
-use rustls::ServerConfig;
-use rustls::client::verify_server_name;
-use rustls::server::ParsedCertificate;
-use servers::net::socket::{Duplex, Encrypted, Encryption, Handshake, Socket};
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpStream;
-use tokio::runtime::{self, Handle};
+use config::extended::Extended;
+use config::tls::Mode;
+use servers::net::socket::Encryption;
+use tokio::runtime;
 use tokio::sync::watch;
-use tokio::task::JoinSet;
 use tokio::time::timeout;
-use tokio_rustls::{TlsAcceptor, TlsConnector, TlsStream};
 
 use crate::credentials::{Credentials, Files};
-use crate::{Connector, explain, name_of, refusal};
+use crate::expiry::{self, End};
+use crate::port::Port;
+use crate::secret::Key;
+use crate::{ANY_NODE, Connector};
 
 /// Interval at which the files are read again.
 const RENEWAL: Duration = Duration::from_secs(1);
-/// Maximum time of a handshake.
-const HANDSHAKE_LIMIT: Duration = Duration::from_secs(10);
-/// The first byte of TLS (RFC 8446, 5.1), and of none of the plain protocols.
-const HANDSHAKE: u8 = 22;
-/// Maximum time, and number of bytes, for which a refused connection is still read.
-const LINGER: (Duration, u64) = (Duration::from_secs(1), 1 << 20);
 
 /// The TLS of a running node. Its thread ends when it and its ports are dropped.
 #[derive(Clone)]
 pub struct Node {
-    credentials: watch::Receiver<Credentials>,
-    thread: Handle,
-    clients: Mode,
-    peers: Mode,
-}
-
-#[derive(Clone)]
-struct Port {
-    node: Node,
-    mode: Mode,
-    settings: fn(&Credentials) -> &Arc<ServerConfig>,
-    /// The answer to a connection that lacks the required TLS.
-    refusal: &'static [u8],
+    clients: Port,
+    peers: Port,
 }
 
 impl Node {
-    /// Reads the files of the node of this name, now and whenever they change. Returns `None` if
-    /// the node uses no TLS. The error names the file and the cause.
-    pub fn start(settings: &Tls, name: &str) -> Result<Option<Node>, String> {
-        if !settings.is_on() {
+    /// Reads the files of a node, now and whenever they change. Returns `None` if the node has
+    /// neither a certificate nor a secret. The error names the file and the cause.
+    pub fn start(config: &Extended) -> Result<Option<Node>, String> {
+        let keys = [&config.secret, &config.second_secret].map(|secret| secret.get().map(Key::of));
+        let files = config.tls.is_on().then(|| Files::read(config)).transpose()?;
+        if files.is_none() && keys.iter().all(Option::is_none) {
             return Ok(None);
         }
-        let files = Files::read(settings)?;
-        let (renewed, credentials) = watch::channel(files.credentials(settings, name)?);
+        let first = files.as_ref().map(|files| files.credentials(config)).transpose()?;
+        let (renewed, credentials) = watch::channel(first);
         let failed = |error| format!("cannot start a thread for TLS: {error}");
         let runtime =
             runtime::Builder::new_current_thread().enable_time().build().map_err(failed)?;
         let thread = runtime.handle().clone();
-        let renewal = renew(settings.clone(), name.to_owned(), files, renewed);
+        let renewal = renew(config.clone(), files, renewed);
         let named = thread::Builder::new().name("tls".to_owned());
         named.spawn(move || runtime.block_on(renewal)).map_err(failed)?;
-        Ok(Some(Node { credentials, thread, clients: settings.clients, peers: settings.peers }))
+
+        let proofs = |port| keys.each_ref().map(|key| key.as_ref().map(|key| key.proof(port)));
+        let [secret, second_secret] = proofs(Connector::PORT);
+        let clients = Port {
+            credentials,
+            thread,
+            mode: config.tls.clients,
+            settings: |all, name| match &all.for_public {
+                Some(public) if name != Some(ANY_NODE) => public,
+                _ => &all.for_clients,
+            },
+            refusal: b"-DENIED this node accepts only TLS.\r\n",
+            secret,
+            second_secret,
+            needs_secret: false,
+        };
+        let [secret, second_secret] = proofs("peers");
+        let peers = Port {
+            mode: config.tls.peers,
+            settings: |all, _| &all.for_peers,
+            refusal: b"",
+            secret,
+            second_secret,
+            needs_secret: config.needs_secret(),
+            ..clients.clone()
+        };
+        Ok(Some(Node { clients, peers }))
     }
 
     /// Returns the encryption of the ports for clients, if they have any.
     pub fn for_clients(&self) -> Option<Arc<dyn Encryption>> {
-        self.port(self.clients, |all| &all.for_clients, b"-DENIED this node accepts only TLS.\r\n")
+        encryption(&self.clients)
     }
 
     /// Returns the encryption between nodes, if there is any.
     pub fn for_peers(&self) -> Option<Arc<dyn Encryption>> {
-        self.port(self.peers, |all| &all.for_peers, b"")
+        encryption(&self.peers)
     }
 
-    /// Returns how the node connects to the others' ports for clients, if that is with TLS.
-    pub fn connector(&self) -> Option<Connector> {
-        let outgoing = Arc::clone(&self.credentials.borrow().outgoing);
-        (self.clients >= Mode::Preferred).then_some(Connector(outgoing))
+    /// Returns how the node connects to the others' ports for clients.
+    pub fn connector(&self) -> Connector {
+        let Port { credentials, mode, secret, .. } = &self.clients;
+        let certified = credentials.borrow().as_ref().map(|all| all.outgoing.clone());
+        Connector {
+            certified: certified.filter(|_| *mode >= Mode::Preferred),
+            secret: secret.as_ref().map(|proof| Arc::clone(&proof.outgoing)),
+        }
     }
 
-    fn port(
-        &self,
-        mode: Mode,
-        settings: fn(&Credentials) -> &Arc<ServerConfig>,
-        refusal: &'static [u8],
-    ) -> Option<Arc<dyn Encryption>> {
-        let port = Port { node: self.clone(), mode, settings, refusal };
-        (mode != Mode::Off).then_some(Arc::new(port))
+    /// Returns when the certificates end that are in use.
+    pub fn ends(&self) -> Vec<End> {
+        self.peers.credentials.borrow().as_ref().map(|all| all.ends.clone()).unwrap_or_default()
     }
 }
 
-/// Takes changed files as soon as they are valid, and warns while those in place are not.
-async fn renew(settings: Tls, name: String, mut used: Files, renewed: watch::Sender<Credentials>) {
-    let mut complaint = None;
+fn encryption(port: &Port) -> Option<Arc<dyn Encryption>> {
+    (!port.is_plain()).then(|| Arc::new(port.clone()) as _)
+}
+
+/// Takes changed files as soon as they are valid. Warns while those in place are not, and once a
+/// day while a certificate is about to end.
+async fn renew(config: Extended, used: Option<Files>, renewed: watch::Sender<Option<Credentials>>) {
+    let Some(mut used) = used else { return renewed.closed().await };
+    let mut told = [None, None];
     while timeout(RENEWAL, renewed.closed()).await.is_err() {
-        let checked = Files::read(&settings).and_then(|files| {
-            let credentials = files.credentials(&settings, &name)?;
+        let checked = Files::read(&config).and_then(|files| {
+            let credentials = files.credentials(&config)?;
             if files != used {
                 used = files;
-                renewed.send_replace(credentials);
+                renewed.send_replace(Some(credentials));
                 log::info!("new connections use the changed files for TLS");
             }
             Ok(())
         });
-        let before = std::mem::replace(&mut complaint, checked.err());
-        if let Some(why) = complaint.as_ref().filter(|_| complaint != before) {
-            log::warn!("{why}; TLS goes on with the files as they were last valid");
+        let goes_on = |why| format!("{why}; TLS goes on with the files as they were last valid");
+        let ending = renewed.borrow().as_ref().and_then(|all| expiry::trouble(&all.ends));
+        let warnings = [checked.err().map(goes_on), ending.map(|trouble| trouble.text)];
+        for warning in warnings.iter().filter(|warning| !told.contains(*warning)).flatten() {
+            log::warn!("{warning}");
         }
-    }
-}
-
-impl Port {
-    async fn set_up(self, stream: TcpStream) -> io::Result<Socket> {
-        let mut first = [0];
-        let is_required = self.mode == Mode::Required;
-        // Pools open plain connections long before they use them.
-        let patience = if is_required { HANDSHAKE_LIMIT } else { Duration::MAX };
-        if timeout(patience, stream.peek(&mut first)).await?? == 0 {
-            return Err(io::ErrorKind::UnexpectedEof.into());
-        }
-        match first {
-            [HANDSHAKE] => self.shake_hands(stream).await,
-            _ if is_required => {
-                close(stream, self.refusal).await;
-                Err(refusal("the connection is not encrypted"))
-            }
-            _ => Ok(stream.into()),
-        }
-    }
-
-    async fn shake_hands(&self, stream: TcpStream) -> io::Result<Socket> {
-        stream.set_nodelay(true)?;
-        let settings = Arc::clone((self.settings)(&self.node.credentials.borrow()));
-        let mut task = JoinSet::new(); // ends its task when it is dropped
-        task.spawn_on(
-            TlsAcceptor::from(settings).accept(stream).into_fallible(),
-            &self.node.thread,
-        );
-        match timeout(HANDSHAKE_LIMIT, task.join_next()).await?.expect("one task")? {
-            Ok(stream) => Ok(Socket::encrypted(Session(stream.into()))),
-            Err((error, stream)) => {
-                close(stream, b"").await;
-                Err(explain(error))
-            }
-        }
-    }
-}
-
-/// Closes a connection so that the other end gets the reason, which unread bytes here would
-/// discard.
-async fn close(mut stream: TcpStream, last_words: &[u8]) {
-    let closing = async {
-        stream.write_all(last_words).await?;
-        stream.shutdown().await?;
-        tokio::io::copy(&mut stream.take(LINGER.1), &mut tokio::io::sink()).await
-    };
-    let _ = timeout(LINGER.0, closing).await;
-}
-
-impl Encryption for Port {
-    fn accept(&self, stream: TcpStream) -> Handshake {
-        Box::pin(self.clone().set_up(stream))
-    }
-
-    fn connect(&self, stream: TcpStream, member: Option<&str>) -> Handshake {
-        let (mode, name) = (self.mode, name_of(member));
-        let connector = TlsConnector::from(Arc::clone(&self.node.credentials.borrow().outgoing));
-        Box::pin(async move {
-            if mode < Mode::Preferred {
-                return Ok(stream.into());
-            }
-            let connected = connector.connect(name.map_err(|why| refusal(&why))?, stream).await;
-            Ok(Socket::encrypted(Session(connected.map_err(explain)?.into())))
-        })
-    }
-}
-
-impl fmt::Debug for Port {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "TLS: {:?}", self.mode)
-    }
-}
-
-/// A connection after its handshake.
-struct Session(TlsStream<TcpStream>);
-
-impl Encrypted for Session {
-    fn stream(&mut self) -> &mut dyn Duplex {
-        &mut self.0
-    }
-
-    fn tcp(&self) -> &TcpStream {
-        self.0.get_ref().0
-    }
-
-    fn is_member(&self, member: Option<&str>) -> bool {
-        let shown = self.0.get_ref().1.peer_certificates().and_then(<[_]>::first);
-        match (shown.map(ParsedCertificate::try_from), name_of(member)) {
-            (Some(Ok(certificate)), Ok(name)) => verify_server_name(&certificate, &name).is_ok(),
-            _ => false,
-        }
+        told = warnings;
     }
 }

@@ -11,7 +11,7 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 /// The text of a file.
 #[derive(PartialEq, Eq)]
 pub struct Pem {
-    path: PathBuf,
+    pub path: PathBuf,
     text: String,
 }
 

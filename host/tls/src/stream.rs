@@ -1,29 +1,51 @@
 //! Connections to a node's port for clients, over a socket of the standard library.
 
-use std::io::{self, Read, Write};
+use std::io::{self, IoSlice, Read, Write};
 use std::net::TcpStream;
 use std::path::Path;
 use std::sync::Arc;
 
+use config::Password;
 use config::tls::VARIABLES;
 use rustls::{ClientConfig, ClientConnection};
 
+use crate::credentials::Outgoing;
 use crate::pem::Pem;
-use crate::{credentials, describe, explain, name_of, refusal};
+use crate::secret::{self, Key};
+use crate::{describe, explain, name_of, refusal};
 
-/// Connects to nodes over TLS.
-#[derive(Clone, Debug)]
-pub struct Connector(pub(crate) Arc<ClientConfig>);
+/// The error if a node does not answer the beginning of TLS.
+pub const NO_TLS: &str = "the server closed the connection; is its tls.clients \"off\"?";
+
+/// Connects to nodes over TLS: by certificates, by the cluster's secret, or by the one within the
+/// other.
+#[derive(Clone, Debug, Default)]
+pub struct Connector {
+    pub(crate) certified: Option<Outgoing>,
+    pub(crate) secret: Option<Arc<ClientConfig>>,
+}
 
 /// A connection that may be encrypted. What was written must be flushed. Its socket may block or
 /// not.
 #[derive(Debug)]
-pub struct Stream {
-    socket: TcpStream,
-    session: Option<Box<ClientConnection>>,
+pub struct Stream(Kind);
+
+#[derive(Debug)]
+enum Kind {
+    Plain(TcpStream),
+    Encrypted(Box<Session>),
+}
+
+#[derive(Debug)]
+struct Session {
+    below: Stream,
+    tls: ClientConnection,
 }
 
 impl Connector {
+    /// The kind of port that it connects to.
+    pub(crate) const PORT: &str = "clients";
+
     /// Returns the connector that the environment asks for, if any. The error names the cause.
     pub fn of_environment() -> Result<Option<Connector>, String> {
         let [authority, certificate, key] = VARIABLES.map(|name| {
@@ -38,81 +60,140 @@ impl Connector {
             (_, None, Some(_)) => return Err(format!("a key needs ${}, too", VARIABLES[1])),
             (Some(authority), certificate, key) => {
                 let key = key.as_ref().or(certificate.as_ref()); // one file may hold both
-                credentials::outgoing(authority, certificate.as_ref().zip(key))?
+                Outgoing::new(authority, certificate.as_ref().zip(key))?
             }
         };
-        Ok(Some(Connector(settings)))
+        Ok(Some(Connector { certified: Some(settings), secret: None }))
+    }
+
+    /// Returns a connector that also proves this secret.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_secret(self, secret: &Password) -> Connector {
+        Connector { secret: Some(Key::of(secret).proof(Connector::PORT).outgoing), ..self }
+    }
+
+    /// Returns whether it proves a secret, by which its connections are logged in.
+    #[doc(hidden)]
+    pub fn has_secret(&self) -> bool {
+        self.secret.is_some()
     }
 
     /// Does the handshake over a socket that blocks. Whether the node takes this end's certificate
     /// only shows with the first read.
-    pub fn connect(&self, mut socket: TcpStream) -> io::Result<Stream> {
-        let name = name_of(None).map_err(io::Error::other)?;
-        let mut session =
-            ClientConnection::new(Arc::clone(&self.0), name).map_err(io::Error::other)?;
-        while session.is_handshaking() {
-            session.complete_io(&mut socket).map_err(|error| match error.kind() {
-                io::ErrorKind::UnexpectedEof => io::Error::other(
-                    "the server closed the connection; is its tls.clients \"off\"?",
-                ),
+    pub fn connect(&self, socket: TcpStream) -> io::Result<Stream> {
+        self.connect_to("", socket)
+    }
+
+    /// Like [`connect`](Connector::connect). Also takes a certificate that only names the host of
+    /// this `HOST:PORT`.
+    #[doc(hidden)]
+    pub fn connect_to(&self, address: &str, socket: TcpStream) -> io::Result<Stream> {
+        let mut stream = Stream::from(socket);
+        if let Some(certified) = &self.certified {
+            stream = stream.encrypt(certified.to(address)).map_err(|error| match error.kind() {
+                io::ErrorKind::UnexpectedEof => io::Error::other(NO_TLS),
                 _ => explain(error),
             })?;
         }
-        Ok(Stream { socket, session: Some(Box::new(session)) })
+        if let Some(settings) = &self.secret {
+            stream = stream.encrypt(Arc::clone(settings)).map_err(secret::explain)?;
+        }
+        Ok(stream)
     }
 }
 
 impl From<TcpStream> for Stream {
     fn from(socket: TcpStream) -> Stream {
-        Stream { socket, session: None }
+        Stream(Kind::Plain(socket))
     }
 }
 
 impl Stream {
+    fn encrypt(mut self, settings: Arc<ClientConfig>) -> io::Result<Stream> {
+        let name = name_of(None).map_err(io::Error::other)?;
+        let mut tls = ClientConnection::new(settings, name).map_err(io::Error::other)?;
+        while tls.is_handshaking() {
+            tls.complete_io(&mut self)?;
+        }
+        Ok(Stream(Kind::Encrypted(Box::new(Session { below: self, tls }))))
+    }
+
     /// Returns the socket, for its options and events.
     pub fn socket(&self) -> &TcpStream {
-        &self.socket
+        match &self.0 {
+            Kind::Plain(socket) => socket,
+            Kind::Encrypted(session) => session.below.socket(),
+        }
     }
 
     /// Returns whether the connection is encrypted. Then a short read does not mean that nothing is
     /// left.
     pub fn is_encrypted(&self) -> bool {
-        self.session.is_some()
+        matches!(self.0, Kind::Encrypted(_))
     }
 }
 
 impl Read for Stream {
     // Unlike the stream of rustls, this reads even while there is no room to write.
     fn read(&mut self, bytes: &mut [u8]) -> io::Result<usize> {
-        let Some(session) = &mut self.session else { return self.socket.read(bytes) };
+        let Session { below, tls } = match &mut self.0 {
+            Kind::Plain(socket) => return socket.read(bytes),
+            Kind::Encrypted(session) => &mut **session,
+        };
         loop {
-            match session.reader().read(bytes) {
+            match tls.reader().read(bytes) {
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
                 Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => return Ok(0),
                 read => return read,
             }
-            session.read_tls(&mut self.socket)?;
-            session.process_new_packets().map_err(|error| refusal(&describe(&error)))?;
+            tls.read_tls(below)?;
+            tls.process_new_packets().map_err(|error| refusal(&describe(&error)))?;
         }
     }
 }
 
 impl Write for Stream {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.write_vectored(&[IoSlice::new(bytes)])
+    }
+
+    fn write_vectored(&mut self, slices: &[IoSlice]) -> io::Result<usize> {
         self.flush()?;
-        match &mut self.session {
-            Some(session) => session.writer().write(bytes),
-            None => self.socket.write(bytes),
+        match (&mut self.0, slices) {
+            (Kind::Plain(socket), [bytes]) => socket.write(bytes),
+            (Kind::Plain(socket), _) => socket.write_vectored(slices),
+            (Kind::Encrypted(session), _) => session.tls.writer().write_vectored(slices),
         }
     }
 
     fn flush(&mut self) -> io::Result<()> {
-        while let Some(session) = self.session.as_mut().filter(|session| session.wants_write()) {
-            match session.write_tls(&mut self.socket) {
+        match &mut self.0 {
+            Kind::Plain(_) => Ok(()),
+            Kind::Encrypted(session) => session.flush(),
+        }
+    }
+}
+
+impl Session {
+    fn flush(&mut self) -> io::Result<()> {
+        while self.tls.wants_write() {
+            match self.tls.write_tls(&mut self.below) {
                 Err(error) if error.kind() != io::ErrorKind::Interrupted => return Err(error),
                 _ => {}
             }
         }
-        Ok(())
+        self.below.flush()
+    }
+}
+
+impl Drop for Session {
+    /// Ends with `close_notify`, unless that would have to wait, or would send the rest of a request
+    /// that was given up.
+    fn drop(&mut self) {
+        if !self.tls.wants_write() && self.below.socket().set_nonblocking(true).is_ok() {
+            self.tls.send_close_notify();
+            let _ = self.flush();
+        }
     }
 }

@@ -17,8 +17,16 @@ pub struct Authority {
 
 impl Default for Authority {
     fn default() -> Authority {
+        Authority::until(4000)
+    }
+}
+
+impl Authority {
+    /// Creates an authority whose own certificate expires in this year.
+    pub fn until(year: i32) -> Authority {
         let folder = tempfile::tempdir().expect("a folder");
         let mut own = CertificateParams::default();
+        own.not_after = rcgen::date_time_ymd(year, 1, 1);
         own.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         own.distinguished_name.push(DnType::CommonName, folder.path().to_string_lossy());
         let key = KeyPair::generate().expect("a key");
@@ -27,9 +35,7 @@ impl Default for Authority {
         fs::write(authority.file(), certificate.pem()).expect("written");
         authority
     }
-}
 
-impl Authority {
     /// Returns the file with the authority's certificate.
     pub fn file(&self) -> PathBuf {
         self.folder.path().join("authority.pem")

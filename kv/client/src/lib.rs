@@ -159,7 +159,7 @@ impl Client {
     fn over(stream: TcpStream, address: &str, timeout: Duration) -> io::Result<Client> {
         stream.set_nodelay(true)?;
         set_timeout(&stream, timeout)?;
-        let stream = BufReader::new(login::encrypt(stream)?);
+        let stream = BufReader::new(login::encrypt(address, stream)?);
         Ok(Client { address: address.to_owned(), stream, holds: Holds::default() })
     }
 

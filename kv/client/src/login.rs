@@ -28,16 +28,28 @@ static CONNECTOR: OnceLock<Connector> = OnceLock::new();
 /// Lets all later connections use TLS and log in as the environment says. Fails if it names a file
 /// that cannot be used.
 pub fn enable_by_environment() -> Result<(), Failure> {
+    enable_as_node(None, None)
+}
+
+/// Like [`enable_by_environment`], for a process that has the password or the secret of a node.
+#[doc(hidden)]
+pub fn enable_as_node(own: Option<&Password>, secret: Option<&Password>) -> Result<(), Failure> {
     let connector = Connector::of_environment();
-    enable(None, connector.map_err(|why| Failure::new(exit::CONFIGURATION, why))?);
+    let mut connector = connector.map_err(|why| Failure::new(exit::CONFIGURATION, why))?;
+    if let Some(secret) = secret {
+        connector = Some(connector.unwrap_or_default().with_secret(secret));
+    }
+    enable(own, connector);
     Ok(())
 }
 
-/// Lets all later connections use this TLS, and log in: with the password of this process's node,
-/// or else as the environment says.
+/// Lets all later connections use this TLS, and log in: by the connector's secret, else with the
+/// password of this process's node, or else as the environment says.
 pub fn enable(own: Option<&Password>, connector: Option<Connector>) {
-    if let Some(connector) = connector {
-        CONNECTOR.get_or_init(|| connector);
+    if let Some(connector) = connector
+        && CONNECTOR.get_or_init(|| connector).has_secret()
+    {
+        return;
     }
     let variable = |name| std::env::var_os(name).map(|text| text.to_string_lossy().into_owned());
     let user = variable(USER_VARIABLE).and_then(|text| config::unquoted(text.trim()));
@@ -86,9 +98,9 @@ fn logins() -> Vec<Vec<Vec<u8>>> {
     logins
 }
 
-pub(crate) fn encrypt(socket: TcpStream) -> io::Result<Stream> {
+pub(crate) fn encrypt(address: &str, socket: TcpStream) -> io::Result<Stream> {
     match CONNECTOR.get() {
-        Some(connector) => connector.connect(socket),
+        Some(connector) => connector.connect_to(address, socket),
         None if NEEDS_TLS.get().is_some() => {
             let text = format!("TLS: rediss:// needs ${}", config::tls::VARIABLES[0]);
             Err(io::Error::new(io::ErrorKind::PermissionDenied, text))
@@ -104,7 +116,14 @@ fn auth(user: Option<&str>, password: &[u8]) -> Vec<Vec<u8>> {
 
 /// Returns whether a text holds an error by which a node keeps a client out.
 pub fn is_denial(text: &str) -> bool {
-    ["NOAUTH ", "WRONGPASS ", "NOPERM ", "DENIED ", "TLS: "].iter().any(|word| text.contains(word))
+    is_about_password(text)
+        || ["NOPERM ", "DENIED ", "TLS: "].iter().any(|word| text.contains(word))
+}
+
+/// Returns whether a text holds the error for a missing or a wrong password.
+#[doc(hidden)]
+pub fn is_about_password(text: &str) -> bool {
+    ["NOAUTH ", "WRONGPASS "].iter().any(|word| text.contains(word))
 }
 
 /// Returns a node's error, with what to do if it is about the password or TLS.

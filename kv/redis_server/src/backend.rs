@@ -30,6 +30,12 @@ pub trait Backend: 'static {
         None
     }
 
+    /// Returns the key of each file with certificates, and when they end, in seconds since 1970.
+    #[doc(hidden)]
+    fn certificate_ends(&self) -> Vec<(&'static str, u64)> {
+        Vec::new()
+    }
+
     /// Returns the size and number of the node's files, or `None` if they cannot be determined
     /// soon.
     fn files(&self) -> impl Future<Output = Option<Files>> {

@@ -129,7 +129,9 @@ impl<B: Backend> Connection<B> {
 
     /// Serves the client until either side closes the connection.
     pub async fn serve(&mut self) -> io::Result<()> {
-        if self.place.server.guard.shuts_out(self.state.login.client) {
+        if self.stream.knows_secret() {
+            self.state.login.log_in_as_node();
+        } else if self.place.server.guard.shuts_out(self.state.login.client) {
             return self.close_with(PROTECTED).await;
         }
         // Polled once, so that the task is woken when the server stops, and no request pays for

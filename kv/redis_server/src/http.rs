@@ -113,7 +113,8 @@ impl<B: Backend> Http<B> {
                 let needs = [Fetch::Keyspace, Fetch::Files];
                 let fetched = Fetched::new(&needs, &*self.backend, &self.server, None).await;
                 let status = self.backend.status();
-                (OK, metrics::page(&self.server, &status, &fetched, self.leaders_seen.get()))
+                let (seen, ends) = (self.leaders_seen.get(), self.backend.certificate_ends());
+                (OK, metrics::page(&self.server, &status, &fetched, seen, ends))
             }
             "/livez" => (OK, "ok\n".into()),
             "/readyz" => match self.why_not_ready().await {

@@ -148,6 +148,12 @@ impl RedisServer {
         self.listeners.iter().for_each(|listeners| listeners.tell(|hub| hub.leave(client)));
     }
 
+    /// Returns whether the user `default` has a password, or is off.
+    #[doc(hidden)]
+    pub fn is_locked_by_users(&self) -> bool {
+        self.guard.is_locked_by_users()
+    }
+
     /// Returns the warning of a store that is nearly full.
     #[doc(hidden)]
     pub fn memory_trouble(&self) -> Option<Trouble> {

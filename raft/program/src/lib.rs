@@ -33,7 +33,10 @@ pub fn run() -> ExitCode {
 
 fn dispatch(options: Options) -> anyhow::Result<()> {
     // These start servers of their own, or decide themselves how they log in.
-    if !matches!(options, Options::Demo(_) | Options::Bench(_) | Options::Serve(_)) {
+    if !matches!(
+        options,
+        Options::Demo(_) | Options::Bench(_) | Options::Init(_) | Options::Serve(_)
+    ) {
         client::login::enable_by_environment()?;
     }
     match options {

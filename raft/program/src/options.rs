@@ -144,7 +144,7 @@ impl FromStr for Protocol {
 /// Creates a cluster's configuration files and data folders
 #[derive(Debug, StructOpt)]
 #[structopt(
-    after_help = "EXAMPLES:\n    raft init ./cluster --members 127.0.0.1:7001,127.0.0.1:7002,127.0.0.1:7003\n    raft init ./cluster --join 127.0.0.1:7001 --member 127.0.0.1:7004"
+    after_help = "EXAMPLES:\n    raft init ./cluster --members 127.0.0.1:7001,127.0.0.1:7002,127.0.0.1:7003\n    raft init ./cluster --secure --members a.example:7001,b.example:7001\n    raft init ./cluster --join 127.0.0.1:7001 --member 127.0.0.1:7004"
 )]
 pub struct Init {
     /// Folder in which the files are created; existing files are never overwritten
@@ -168,6 +168,19 @@ pub struct Init {
     /// Transport between the nodes: zeromq or tcp [default: zeromq]
     #[structopt(long, value_name = "TRANSPORT")]
     pub transport: Option<Transport>,
+    #[structopt(flatten)]
+    pub protection: Protection,
+}
+
+// What keeps strangers out of new nodes. A doc comment would replace the help of the subcommand.
+#[derive(Debug, StructOpt)]
+pub struct Protection {
+    /// Draws a secret for the nodes and a password for clients
+    #[structopt(long)]
+    pub secure: bool,
+    /// Takes secret and password from this file of another node
+    #[structopt(long, value_name = "FILE", parse(from_os_str))]
+    pub like: Option<PathBuf>,
 }
 
 /// Runs a node in the foreground, as a service does
@@ -321,7 +334,7 @@ impl FromStr for Format {
 /// Creates a cluster that begins with a backup
 #[derive(Debug, StructOpt)]
 #[structopt(
-    after_help = "The cluster is a new one, as `raft init` creates it: the old one's nodes refuse\nits nodes. All of FILE is checked before anything is written.\n\nEXAMPLE:\n    raft restore monday.raft ./new --members a.example:7001,b.example:7001"
+    after_help = "The cluster is a new one, as `raft init` creates it: the old one's nodes refuse\nits nodes. All of FILE is checked before anything is written.\n\nEXAMPLE:\n    raft restore monday.raft ./new --secure --members a.example:7001,b.example:7001"
 )]
 pub struct Restore {
     /// Backup that `raft backup` has written, or - for standard input
@@ -340,12 +353,14 @@ pub struct Restore {
     /// Transport between the nodes: zeromq or tcp [default: zeromq]
     #[structopt(long, value_name = "TRANSPORT")]
     pub transport: Option<Transport>,
+    #[structopt(flatten)]
+    pub protection: Protection,
 }
 
 /// Creates a cluster of what is left after a majority is lost
 #[derive(Debug, StructOpt)]
 #[structopt(
-    after_help = "Stop all nodes that are left, and copy their data folders to one host. The new\ncluster begins with the node that has most of the log. What only lost nodes had\nis gone. The old cluster's nodes and the new one's refuse each other.\n\nEXAMPLE:\n    raft recover ./new --from n1 --from n3 --members a.example:7001,b.example:7001"
+    after_help = "Stop all nodes that are left, and copy their data folders to one host. The new\ncluster begins with the node that has most of the log. What only lost nodes had\nis gone. The old cluster's nodes and the new one's refuse each other.\n\nEXAMPLE:\n    raft recover ./new --secure --from n1 --from n3 --members a.example:7001"
 )]
 pub struct Recover {
     /// Empty or new folder in which the files are created
@@ -373,6 +388,8 @@ pub struct Recover {
     /// Transport between the nodes: zeromq or tcp [default: zeromq]
     #[structopt(long, value_name = "TRANSPORT")]
     pub transport: Option<Transport>,
+    #[structopt(flatten)]
+    pub protection: Protection,
 }
 
 /// Makes one node take a snapshot now, and waits for it

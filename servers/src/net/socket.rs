@@ -2,6 +2,7 @@
 //! it builds no cryptography.
 
 use std::fmt;
+use std::future::poll_fn;
 use std::io::{self, IoSlice};
 use std::pin::{Pin, pin};
 use std::task::{Context, Poll, Waker, ready};
@@ -42,6 +43,18 @@ pub trait Encrypted: Send + Sync {
     /// Returns whether the other end has proved to be the member of this name; for `None`, to be a
     /// node.
     fn is_member(&self, member: Option<&str>) -> bool;
+
+    /// Returns whether the other end has proved the cluster's secret.
+    #[doc(hidden)]
+    fn knows_secret(&self) -> bool {
+        false
+    }
+
+    /// Puts an error of the stream into words for people.
+    #[doc(hidden)]
+    fn explain(&self, error: io::Error) -> io::Error {
+        error
+    }
 }
 
 /// A connection. It is used either as a stream, which must be flushed, or by readiness and `try_…`,
@@ -75,11 +88,34 @@ impl Socket {
     }
 
     /// Like [`Encrypted::is_member`]. A peer that was let in without encryption may be any node.
-    pub(crate) fn may_be_member(&self, member: Option<&str>) -> bool {
+    #[doc(hidden)]
+    pub fn may_be_member(&self, member: Option<&str>) -> bool {
         match &self.0 {
             Kind::Plain(_) => true,
             Kind::Encrypted(session, _) => session.is_member(member),
         }
+    }
+
+    /// Like [`Encrypted::knows_secret`].
+    #[doc(hidden)]
+    pub fn knows_secret(&self) -> bool {
+        matches!(&self.0, Kind::Encrypted(session, _) if session.knows_secret())
+    }
+
+    /// Waits for the next byte, and leaves it to be read.
+    #[doc(hidden)]
+    pub async fn first_byte(&mut self) -> io::Result<u8> {
+        let first = poll_fn(|context| match &mut self.0 {
+            Kind::Plain(stream) => {
+                let mut byte = [0];
+                let peeked = stream.poll_peek(context, &mut ReadBuf::new(&mut byte));
+                peeked.map_ok(|count| (count > 0).then_some(byte[0]))
+            }
+            Kind::Encrypted(session, _) => {
+                Pin::new(session.stream()).poll_fill_buf(context).map_ok(|all| all.first().copied())
+            }
+        });
+        first.await?.ok_or(io::ErrorKind::UnexpectedEof.into())
     }
 
     /// Returns ready if there may be something to read.
@@ -150,6 +186,16 @@ impl Socket {
     }
 }
 
+impl Drop for Socket {
+    /// Ends TLS with `close_notify` if there is room for it, whoever drops the connection. Without
+    /// it, OpenSSL reports an error of the protocol instead of an end.
+    fn drop(&mut self) {
+        if let Kind::Encrypted(session, _) = &mut self.0 {
+            let _ = at_once(Waker::noop(), session.stream().shutdown());
+        }
+    }
+}
+
 /// Clears a socket's readiness after a read that has emptied it. The next bytes then set it again,
 /// so no read is needed to find out that there are none.
 fn note_read(stream: &TcpStream, count: usize, room: usize) {
@@ -160,7 +206,7 @@ fn note_read(stream: &TcpStream, count: usize, room: usize) {
 }
 
 /// Does an operation if it need not wait, however much the task has done since it last yielded.
-fn at_once(waker: &Waker, operation: impl Future<Output = io::Result<usize>>) -> io::Result<usize> {
+fn at_once<T>(waker: &Waker, operation: impl Future<Output = io::Result<T>>) -> io::Result<T> {
     match pin!(unconstrained(operation)).poll(&mut Context::from_waker(waker)) {
         Poll::Ready(result) => result,
         Poll::Pending => Err(io::ErrorKind::WouldBlock.into()),
@@ -185,9 +231,13 @@ impl AsyncRead for Socket {
         context: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        match ready!(of_stream!(self.poll_read(context, buffer))) {
+        let session = match &mut self.get_mut().0 {
+            Kind::Plain(stream) => return Pin::new(stream).poll_read(context, buffer),
+            Kind::Encrypted(session, _) => session,
+        };
+        match ready!(Pin::new(session.stream()).poll_read(context, buffer)) {
             Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => Poll::Ready(Ok(())),
-            result => Poll::Ready(result),
+            result => Poll::Ready(result.map_err(|error| session.explain(error))),
         }
     }
 }
@@ -199,6 +249,14 @@ impl AsyncWrite for Socket {
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
         of_stream!(self.poll_write(context, bytes))
+    }
+
+    fn poll_write_vectored(
+        self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        slices: &[IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        of_stream!(self.poll_write_vectored(context, slices))
     }
 
     fn poll_flush(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {

@@ -188,7 +188,11 @@ impl fmt::Display for OpenError {
             }
             OpenError::CannotCreate { file, error } => {
                 let advice = match error.kind() {
-                    io::ErrorKind::PermissionDenied | io::ErrorKind::ReadOnlyFilesystem => {
+                    io::ErrorKind::PermissionDenied => {
+                        "Give the folder to this user (chown -R), or choose one that this user may \
+                         write to"
+                    }
+                    io::ErrorKind::ReadOnlyFilesystem => {
                         "Choose a folder that this user may write to"
                     }
                     _ if is_no_space(error) => "Make room there, or choose another folder",

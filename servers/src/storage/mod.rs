@@ -29,6 +29,8 @@ pub mod writer;
 pub use error::{Cut, Damage, OpenError, WalError};
 pub use files::disk::Disk;
 pub use files::folder::sync as sync_folder;
+#[doc(hidden)]
+pub use files::folder::{private_file, private_folder};
 pub use files::folder_disk::FolderDisk;
 pub use files::in_place::needs_room_to_overwrite;
 pub use identity::{Expected, Identity, Owner};

@@ -19,6 +19,9 @@ use crate::machine::Processes;
 /// Maximum time to wait for a server.
 pub const PATIENCE: Duration = Duration::from_secs(120);
 
+/// The variable of `cluster.secret`.
+const SECRET: &str = "RAFT_CLUSTER_SECRET";
+
 /// A server or cluster that can be measured beside others.
 pub trait Server {
     /// Returns a short name, for messages and plots.
@@ -43,10 +46,13 @@ pub struct Hosted {
     description: String,
 }
 
-/// Describes a cluster with this number of nodes and the default configuration.
+/// Describes a cluster with this number of nodes and the default configuration, but for the
+/// secret in the environment, whose cost can so be measured.
 pub fn usual(nodes: u16, transport: Option<Transport>) -> Setup {
     let transport = transport.unwrap_or_default();
-    Setup { nodes, absent: 0, pace: Pace::Usual, transport, has_links: false, settings: &[] }
+    let secret = std::env::var(SECRET).ok().map(|secret| (SECRET, &*secret.leak()));
+    let settings = Vec::from_iter(secret).leak();
+    Setup { nodes, absent: 0, pace: Pace::Usual, transport, has_links: false, settings }
 }
 
 impl Hosted {
@@ -55,7 +61,9 @@ impl Hosted {
         let cluster = Cluster::start(setup, Some(&place.folder))?;
         let Setup { nodes, transport, .. } = setup;
         let plural = if nodes == 1 { "node" } else { "nodes" };
-        let description = format!("{nodes} {plural} over {transport}, logs on {place}");
+        let has_secret = setup.settings.iter().any(|(name, _)| *name == SECRET);
+        let secret = if has_secret { " with a secret" } else { "" };
+        let description = format!("{nodes} {plural} over {transport}{secret}, logs on {place}");
         Ok(Hosted { cluster, spread, transport, description })
     }
 

@@ -15,8 +15,9 @@ pub fn name(id: NodeId) -> &'static str {
 /// Opens the transport of a node that believes to have the name `own`.
 pub fn open(place: &Place, id: NodeId, own: &str, settings: &Tls) -> Box<dyn Transport> {
     let other = if id == A { B } else { A };
+    let config = config::Config { name: own.into(), tls: settings.clone(), ..Default::default() };
     let encryption =
-        tls::Node::start(settings, own).expect("valid").and_then(|tls| tls.for_peers());
+        tls::Node::start(&config.into()).expect("valid").and_then(|tls| tls.for_peers());
     let (listen, peers) =
         (place.address(id).to_string(), [(other, place.address(other).to_string())]);
     let mut transport = ZeroMq::open_with(id, &listen, peers, encryption).expect("opened");

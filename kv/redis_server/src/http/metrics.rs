@@ -11,7 +11,13 @@ use crate::server::statistics::Statistics;
 use crate::server::{RedisServer, process};
 
 /// Returns the text of `/metrics`.
-pub fn page(server: &RedisServer, status: &Status, fetched: &Fetched, leaders_seen: u64) -> String {
+pub fn page(
+    server: &RedisServer,
+    status: &Status,
+    fetched: &Fetched,
+    leaders_seen: u64,
+    certificate_ends: Vec<(&str, u64)>,
+) -> String {
     let mut page = Page::default();
     consensus(&mut page, status, leaders_seen);
     members(&mut page, server, status);
@@ -20,6 +26,8 @@ pub fn page(server: &RedisServer, status: &Status, fetched: &Fetched, leaders_se
     clients(&mut page, server);
     requests(&mut page, &server.statistics.borrow());
     resources(&mut page, server);
+    page.gauge("raft_certificate_expiry_seconds", "When a file's certificates end, since 1970.")
+        .by("of", certificate_ends);
     page.text
 }
 

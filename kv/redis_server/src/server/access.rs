@@ -98,8 +98,11 @@ impl Guard {
 
     /// Returns whether clients have to log in.
     pub fn is_locked(&self) -> bool {
-        self.has_password()
-            || (self.mirror.has_users() && self.mirror.users().get(UserId::ANONYMOUS).is_none())
+        self.has_password() || self.is_locked_by_users()
+    }
+
+    pub fn is_locked_by_users(&self) -> bool {
+        self.mirror.has_users() && self.mirror.users().get(UserId::ANONYMOUS).is_none()
     }
 
     /// Returns whether protected mode refuses a client at this address.

@@ -48,6 +48,11 @@ impl Login {
         true
     }
 
+    /// Logs another node in, which has proved the cluster's secret.
+    pub fn log_in_as_node(&self) {
+        self.who.replace(Who::User(UserId::OPERATOR));
+    }
+
     pub fn log_out(&self) {
         self.who.replace(Who::Anonymous);
     }

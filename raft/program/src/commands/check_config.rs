@@ -12,9 +12,11 @@ use crate::options;
 pub fn check_config(options: options::CheckConfig) -> anyhow::Result<()> {
     let loaded = config::load(&options.file, &[])
         .map_err(|error| Failure::new(exit::CONFIGURATION, error.to_string()))?;
-    tls::check(&loaded.config.tls, &loaded.config.name)
-        .map_err(|why| Failure::new(exit::CONFIGURATION, why))?;
-    for line in config::strangers(std::env::vars_os()) {
+    let config = config::load_extended(&options.file, &[]).map_err(|error| error.to_string());
+    let ending = config.and_then(|config| tls::check(&config));
+    let ending = ending.map_err(|why| Failure::new(exit::CONFIGURATION, why))?;
+    let warnings = ending.into_iter().chain(super::listen::readable_secrets(&options.file));
+    for line in warnings.chain(config::strangers(std::env::vars_os())) {
         let _ = writeln!(io::stderr(), "raft: {line}");
     }
     print::text(effective(&loaded))?;

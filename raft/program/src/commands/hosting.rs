@@ -38,6 +38,7 @@ use store::capacity::{Host, Policy, Setting};
 use store::users::mirror::Mirror;
 
 use super::listen;
+use super::protection::{self, Locks};
 use super::removal::Removal;
 
 /// Maximum time to determine the size of the node's files.
@@ -104,13 +105,14 @@ pub fn start<M: StateMachine + 'static>(
     let (data, segment, rate) = (config.data.clone(), config.segment, config.snapshot_rate);
     let (host, patience) = (host(config), config.client_timeout);
     let removal = known.removal;
+    let (locks, own_tls) = (protection::locks(config), tls.cloned());
     let serve = move |mailbox| {
         let server = Rc::new(RedisServer::new(server).on_host(host).with_events(events, patience));
         serve_clients(
             listener,
             sentinel,
             http,
-            Clients { mailbox, server, names, data, segment, rate, removal },
+            Clients { mailbox, server, names, data, segment, rate, removal, locks, tls: own_tls },
         )
     };
     let mut settings = node_settings(config, tls, on_leadership);
@@ -317,6 +319,14 @@ struct Clients {
     /// Maximum number of bytes a second that a client reads of a snapshot.
     rate: u64,
     removal: Removal,
+    locks: Locks,
+    tls: Option<tls::Node>,
+}
+
+impl Clients {
+    fn ends(&self) -> Vec<tls::expiry::End> {
+        self.tls.as_ref().map(tls::Node::ends).unwrap_or_default()
+    }
 }
 
 impl Backend for Clients {
@@ -332,7 +342,8 @@ impl Backend for Clients {
         if self.removal.holds(&self.mailbox) {
             status.troubles = [Removal::trouble(&status)].into();
         }
-        if let Some(trouble) = self.server.memory_trouble() {
+        let own = [self.server.memory_trouble(), tls::expiry::trouble(&self.ends())];
+        for trouble in own.into_iter().flatten() {
             status.troubles = status.troubles.iter().cloned().chain([trouble]).collect();
         }
         status
@@ -351,7 +362,12 @@ impl Backend for Clients {
         };
         let mut limits = limits::limits(&status, files, self.segment, clients);
         limits.extend(server.memory_limits());
-        Some(status::status_json(&status, &self.names, limits))
+        let json = status::status_json(&status, &self.names, limits);
+        Some(protection::add_locks(&json, &self.locks, server.is_locked_by_users()))
+    }
+
+    fn certificate_ends(&self) -> Vec<(&'static str, u64)> {
+        self.ends().iter().map(|end| (end.key, end.at)).collect()
     }
 
     fn history(&self) -> Option<String> {

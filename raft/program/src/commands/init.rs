@@ -5,14 +5,15 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use client::cluster::Cluster;
+use client::login;
 use client::status::{self, ClusterStatus, MemberStatus};
-use config::create::{Created, Existing, create_cluster, create_joining};
+use config::create::{Created, Existing, Protection, create_joining_protected, create_protected};
 use config::{Address, Member};
 use console::exit::{self, Failure};
 use console::print;
 use messages::{ClusterId, NodeId};
 
-use super::listen;
+use super::{listen, protection};
 use crate::options;
 
 /// Runs the subcommand.
@@ -22,47 +23,69 @@ pub fn init(options: options::Init) -> anyhow::Result<()> {
     }
     let transport = options.transport.unwrap_or_default();
     let ([folder], members) = paths_and_members("init", [options.folder], options.members)?;
-    let cluster = create_cluster(&folder, &members, transport)?;
-    print::text(report(&folder, &cluster))?;
+    let protection = match &options.protection {
+        options::Protection { secure: false, like: None } => Protection::default(),
+        asked => protection::of_new_cluster(asked, None)?,
+    };
+    let cluster = create_protected(None, &folder, &members, transport, &protection)?;
+    print::text(report(&folder, &cluster, &protection, |_| false))?;
     listen::warn_of_outgoing_ports(&cluster.nodes);
     Ok(())
 }
 
 /// Creates one more node for a cluster that runs.
 fn join(options: &options::Init, cluster: &str, member: &str) -> anyhow::Result<()> {
-    let folder = options.folder.clone();
-    let (([folder], address), cluster) =
-        (paths_and_members("init", [folder], vec![member.to_owned()])?, existing(cluster)?);
-    let Created { nodes, .. } = create_joining(&folder, &cluster, &address[0])?;
+    let ([folder], address) =
+        paths_and_members("init", [options.folder.clone()], vec![member.to_owned()])?;
+    let given = protection::given(&options.protection)?;
+    login::enable_as_node(given.password.as_ref(), given.secret.as_ref())?;
+    let (cluster, locks) = existing(cluster)?;
+    let has = |key: &str| locks.get(key) == Some(&true);
+    let beside = || protection::found_in(protection::files_in(&folder), cluster.cluster);
+    let protection = options.protection.like.is_none().then(beside).flatten().unwrap_or(given);
+    if protection.secret.is_none() && (has(protection::SECRET) || options.protection.secure) {
+        let text = "a new node needs the secret of its cluster: name a member's file with --like, or \
+                    set $RAFT_CLUSTER_SECRET or $RAFT_CLUSTER_SECRET_FILE. Nothing was changed";
+        return Err(Failure::new(exit::CONFIGURATION, text).into());
+    }
+    let Created { nodes, .. } =
+        create_joining_protected(&folder, &cluster, &address[0], &protection)?;
+    // Released versions tell no locks, and a new node knows no users yet.
+    let has_used = |variable| std::env::var_os(variable).is_some();
+    let was_on = |key: &str| match key {
+        protection::PASSWORD => has(key) || has_used(config::PASSWORD_VARIABLE),
+        protection::TLS_CLIENTS => has(key) || has_used(config::tls::VARIABLES[0]),
+        _ => has(key),
+    };
     let (node, at) = (&nodes[0], &cluster.members[0].1.client);
     print::text(format!(
-        "created node {} of cluster {:016x}\nstart it:\n  raft serve --config {}\nthen add it:\n  \
+        "created node {} of cluster {:016x}\n{}start it:\n  raft serve --config {}\nthen add it:\n  \
          raft member add {} --at {at}\n",
         node.name,
         cluster.cluster.0,
+        protection::report(&protection, &nodes, was_on),
         node.file.display(),
         node.client,
     ))?;
-    if std::env::var_os(config::PASSWORD_VARIABLE).is_some() {
-        print::line("its file has no password: set client.password before you start it")?;
-    }
     Ok(())
 }
 
-/// Asks a cluster who its members are.
-fn existing(addresses: &str) -> Result<Existing, Failure> {
-    let status = status::ask(&mut Cluster::new(Some(addresses))?)?;
+/// Asks a cluster who its members are, and for the locks of the one that answers.
+fn existing(addresses: &str) -> Result<(Existing, protection::Locks), Failure> {
+    let mut cluster = Cluster::new(Some(addresses))?;
+    let status = status::ask(&mut cluster)?;
     let wrong = || {
         let text =
             format!("{addresses} runs a version that no node can join; start this one there");
         Failure::new(exit::FAILED, text)
     };
     let transport = status.transport.as_ref().and_then(|name| name.parse().ok());
-    Ok(Existing {
+    let existing = Existing {
         cluster: ClusterId(id(&status.cluster).ok_or_else(wrong)?),
         members: members(&status).filter(|members| !members.is_empty()).ok_or_else(wrong)?,
         transport: transport.ok_or_else(wrong)?,
-    })
+    };
+    Ok((existing, protection::ask(cluster.address(), &status.cluster)))
 }
 
 /// Returns the members that a node states, with their ids; `None` if its version does not state
@@ -109,8 +132,14 @@ pub fn paths_and_members<const N: usize>(
     Ok((paths, members))
 }
 
-/// Describes a new cluster, and how to start it.
-pub fn report(folder: &Path, Created { cluster, nodes }: &Created) -> String {
+/// Describes a new cluster, and how to start it. `was_on` tells which protection its data may have
+/// had before.
+pub fn report(
+    folder: &Path,
+    Created { cluster, nodes }: &Created,
+    protection: &Protection,
+    was_on: impl Fn(&str) -> bool,
+) -> String {
     let plural = if nodes.len() == 1 { "node" } else { "nodes" };
     let (number, shown) = (nodes.len(), folder.display());
     let mut text = format!("created cluster {:016x} of {number} {plural} in {shown}\n", cluster.0);
@@ -126,8 +155,16 @@ pub fn report(folder: &Path, Created { cluster, nodes }: &Created) -> String {
     }
     let is_local = |host: &&str| host.starts_with("127.") || ["localhost", "[::1]"].contains(host);
     if !hosts.iter().all(is_local) {
-        text.push_str("set client.password in each file, or clients of other hosts are refused\n");
+        if protection.password.is_none() {
+            text.push_str(
+                "set client.password in each file, or clients of other hosts are refused\n",
+            );
+        }
+        if protection.secret.is_none() {
+            text.push_str("whoever reaches a port for nodes owns the data: --secure closes them\n");
+        }
     }
+    text.push_str(&protection::report(protection, nodes, was_on));
     text.push_str("start each:\n");
     for node in nodes {
         text.push_str(&format!("  raft serve --config {}\n", node.file.display()));

@@ -2,11 +2,14 @@
 //! its operator.
 
 use std::io::{self, Write};
+use std::os::unix::fs::PermissionsExt;
+use std::path::Path;
 use std::time::Duration;
 
 use config::create::{CreatedNode, PEER_PORT_OFFSET};
+use config::extended::Extended;
 use config::tls::Mode;
-use config::{Config, OFF};
+use config::{Config, OFF, Origin, Setting};
 use console::exit::{self, Failure};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use servers::net::listen::{Claimed, Prepare};
@@ -62,7 +65,7 @@ pub fn for_sentinel(config: &Config) -> Option<Claimed> {
 }
 
 /// Logs a warning if other hosts can connect to this node.
-pub fn warn_if_exposed(config: &Config) {
+pub fn warn_if_exposed(config: &Extended) {
     let mut exposed = Vec::new();
     if config.password.is_none()
         && !config.tls.client_certificates
@@ -77,13 +80,37 @@ pub fn warn_if_exposed(config: &Config) {
             exposed.push(format!("clients at {} need no password", config.client_listen));
         }
     }
-    if config.tls.peers != Mode::Required && !is_loopback(&config.peer_listen) {
+    if config.tls.peers != Mode::Required
+        && !config.needs_secret()
+        && !is_loopback(&config.peer_listen)
+    {
         exposed.push(format!("peers at {} are neither encrypted nor checked", config.peer_listen));
     }
     if !exposed.is_empty() {
         let exposed = exposed.join(", and ");
-        log::warn!("listening beyond this machine: {exposed}; keep others out by other means");
+        log::warn!(
+            "listening beyond this machine: {exposed}; set client.password and cluster.secret, \
+             as `raft init --secure` does, or keep others out by other means"
+        );
     }
+}
+
+/// Returns a warning for each file with a secret, a password or a key that all users can read.
+pub fn readable_secrets(file: &Path) -> Vec<String> {
+    let Ok(config) = config::load_extended(file, &[]) else { return Vec::new() };
+    let Ok(loaded) = config::load(file, &[]) else { return Vec::new() };
+    let in_file =
+        |setting: &Setting| setting.is_hidden() && matches!(setting.origin, Origin::File(_));
+    let Extended { secret, second_secret, public_key, .. } = &config;
+    let named = [&secret.file, &second_secret.file, &config.tls.key, public_key];
+    let files = named.into_iter().filter_map(Option::as_deref);
+    let files = files.chain(loaded.settings.iter().any(in_file).then_some(file));
+    let is_open =
+        |file: &&Path| file.metadata().is_ok_and(|found| found.permissions().mode() & 0o004 != 0);
+    let warning = |file: &Path| {
+        format!("{} holds a secret, and all users may read it; chmod 600 it", file.display())
+    };
+    files.filter(is_open).map(warning).collect()
 }
 
 /// Refuses an address for gRPC at which clients would get around the password, TLS or protected

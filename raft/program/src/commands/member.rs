@@ -17,7 +17,7 @@ use messages::Level;
 
 use self::moving::Move;
 use self::plan::Plan;
-use super::leading;
+use super::{leading, protection};
 use crate::options::{Change, Member, MemberList};
 
 /// Interval at which a node asks to be added.
@@ -177,6 +177,9 @@ fn add(change: &Change, address: &str, old: Option<&str>, votes: bool) -> anyhow
         voters.extend(votes.then(|| new.member.name.clone()));
     })?;
     old.map(|old| named(&status, old)).transpose()?;
+    for open in protection::open_members(&status, Some((&new.member.name, address))) {
+        print::line(text::plain(&format!("node {} says: {}", open.node, open.text)))?;
+    }
     carry_out(change, &status, &plan, &new.order(&status, votes, old)?)
 }
 

@@ -12,6 +12,7 @@ pub mod inspect;
 mod leading;
 mod listen;
 pub mod member;
+mod protection;
 pub mod recover;
 mod removal;
 pub mod restore;

@@ -13,7 +13,7 @@ use states::WallTime;
 use store::Store;
 
 use super::backup::content::Content;
-use super::{init, inspect, restore};
+use super::{init, inspect, protection, restore};
 use crate::options::{self, Until};
 
 /// A folder of the old cluster.
@@ -51,11 +51,15 @@ pub fn recover(options: options::Recover) -> anyhow::Result<()> {
     let transport = options.transport.unwrap_or_default();
     let ([folder], members) =
         init::paths_and_members("recover", [options.folder], options.members)?;
+    let beside = left.iter().filter_map(|node| std::path::absolute(node.folder).ok());
+    let files = beside.flat_map(|folder| protection::files_in(folder.parent().unwrap_or(&folder)));
+    let former = protection::found_in(files, cluster);
+    let protection = protection::of_new_cluster(&options.protection, former)?;
     let disk = FolderDisk::open_read_only(chosen.folder)?;
     let found = survivor::read(&disk, Store::new(), chosen.until.map(|until| until.index))?;
     let content = Content { cluster, meta: found.meta, replicated: found.state };
     let done = format!("recovered {}", chosen.folder.display());
-    restore::begin(content, &done, &folder, &members, transport)
+    restore::begin(content, &done, &folder, &members, transport, &protection)
 }
 
 fn look(folder: &Path, until: Option<Until>) -> Result<Left<'_>, OpenError> {

@@ -4,7 +4,7 @@
 use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
 
-use config::create::restore_cluster;
+use config::create::{Protection, create_protected};
 use config::{Address, Transport};
 use console::print;
 use servers::group::snapshots::all_chunks;
@@ -12,7 +12,7 @@ use servers::node::creation::Origin;
 
 use super::backup::content::Content;
 use super::backup::progress::Progress;
-use super::{init, listen};
+use super::{init, listen, protection};
 use crate::options;
 
 /// Runs the subcommand.
@@ -21,11 +21,12 @@ pub fn restore(options: options::Restore) -> anyhow::Result<()> {
     let (paths, members) =
         init::paths_and_members("restore", [options.file, options.folder], options.members)?;
     let [file, folder] = paths;
+    let protection = protection::of_new_cluster(&options.protection, None)?;
     let (mut content, shown) = Content::open(&file)?;
     if let Some(pattern) = &options.keys {
         content.keep_only(pattern.as_bytes());
     }
-    begin(content, &format!("restored {shown}"), &folder, &members, transport)
+    begin(content, &format!("restored {shown}"), &folder, &members, transport, &protection)
 }
 
 /// Creates a cluster that begins with this content, and reports it. `done` says what was done.
@@ -35,6 +36,7 @@ pub fn begin(
     folder: &Path,
     members: &[Address],
     transport: Transport,
+    protection: &Protection,
 ) -> anyhow::Result<()> {
     let described = content.describe();
     let meta = content.meta.clone();
@@ -45,9 +47,10 @@ pub fn begin(
         all_chunks(&mut content.replicated)
     };
     let origin = Origin { meta, chunks: &mut chunks };
-    let cluster = restore_cluster(origin, folder, members, transport)?;
+    let cluster = create_protected(Some(origin), folder, members, transport, protection)?;
     drop(progress);
-    print::text(format_args!("{done}: {described}\n{}", init::report(folder, &cluster)))?;
+    let report = init::report(folder, &cluster, protection, |_| !protection.is_of_a_node);
+    print::text(format_args!("{done}: {described}\n{report}"))?;
     listen::warn_of_outgoing_ports(&cluster.nodes);
     Ok(())
 }

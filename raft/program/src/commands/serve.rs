@@ -37,12 +37,12 @@ pub fn serve(options: options::Serve) -> anyhow::Result<()> {
     if let Some(address) = &options.grpc {
         listen::check_grpc(&config, address)?;
     }
-    let tls = tls::Node::start(&config.tls, &config.name)
-        .map_err(|why| Failure::new(exit::CONFIGURATION, why))?;
-    client::login::enable(config.password.as_ref(), tls.as_ref().and_then(tls::Node::connector));
+    let tls = tls::Node::start(&config).map_err(|why| Failure::new(exit::CONFIGURATION, why))?;
+    client::login::enable(config.password.as_ref(), tls.as_ref().map(tls::Node::connector));
     logging::start(&config.name, config.log_level, config.log_format);
     config::strangers(std::env::vars_os()).iter().for_each(|line| log::warn!("{line}"));
     warn_of_members(&config);
+    listen::readable_secrets(&options.config).iter().for_each(|line| log::warn!("{line}"));
     let mut stop = signals::take_over(Hangup::GoOn).context("cannot take signals over")?;
     if let Some(cluster) = options.join.as_ref().filter(|_| emptied::is_empty(&config.data)) {
         let more = listed::lacking(&config, cluster);
@@ -140,7 +140,7 @@ fn superblock(config: &Config) -> anyhow::Result<Superblock> {
     Ok(superblock)
 }
 
-fn announce(config: &Config) {
+fn announce(config: &config::extended::Extended) {
     log::info!(
         "ready: raft {}, clients at {}, peers at {}, data in {}",
         super::version(),

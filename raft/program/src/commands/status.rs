@@ -18,7 +18,7 @@ use jiff::Timestamp;
 use messages::Level;
 use testbed::view::Info;
 
-use super::screen;
+use super::{protection, screen};
 use crate::options;
 
 /// Maximum time to wait for a member's reply. A slower member counts as silent.
@@ -60,7 +60,12 @@ pub fn status(options: options::Status) -> anyhow::Result<()> {
 }
 
 fn show(cluster: &mut Cluster, options: &options::Status) -> anyhow::Result<()> {
-    let (status, versions) = whole_view(status::ask(cluster)?);
+    let asked = status::ask(cluster)?;
+    let ((mut status, versions), open) = thread::scope(|scope| {
+        let open = scope.spawn(|| protection::open_members(&asked, None));
+        (whole_view(asked.clone()), open.join().unwrap_or_default())
+    });
+    status.troubles.extend(open);
     if options.output == "json" {
         print::line(json(&status, &versions)?)?;
     } else {

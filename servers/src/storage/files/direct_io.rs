@@ -43,7 +43,7 @@ struct Direct {
 impl Output {
     /// Creates an empty file that will grow to `length` bytes and is written from its beginning.
     pub fn create(path: &Path, length: u64) -> io::Result<Output> {
-        let file = File::create(path)?;
+        let file = super::folder::private_file().create(true).truncate(true).open(path)?;
         if length > 0 {
             in_place::ask(&file); // other files are written only once
         }

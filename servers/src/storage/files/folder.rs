@@ -1,19 +1,44 @@
 //! The data folder itself: creating it, locking it, and making its file names durable. Must never
 //! let two processes write to one folder.
 
-use std::fs::{self, File, OpenOptions};
+use std::fs::{self, DirBuilder, File, OpenOptions, Permissions};
 use std::io;
+use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt, PermissionsExt};
 use std::path::Path;
 use std::sync::Arc;
 
 use rustix::fs::{FlockOperation, flock};
 use rustix::io::Errno;
 
-use crate::storage::OpenError;
 use crate::storage::files::disk::is_refusal;
+use crate::storage::{OpenError, is_ours};
 
 /// Name of the file whose lock says that a process has the folder open.
 const LOCK: &str = "lock";
+
+/// Returns options that write, and create a file that only its owner can read.
+pub fn private_file() -> OpenOptions {
+    let mut options = OpenOptions::new();
+    options.write(true).mode(0o600);
+    options
+}
+
+/// Creates a folder that only its owner can enter.
+pub fn private_folder(folder: &Path) -> io::Result<()> {
+    DirBuilder::new().mode(0o700).create(folder)
+}
+
+/// Closes the files to other users that an earlier version, or a copy, has left open. Not every
+/// file system can do that, and a node runs there all the same.
+pub(in crate::storage) fn close_files(folder: &Path) {
+    let files = folder.read_dir().into_iter().flatten().flatten();
+    for file in files.filter(|file| is_ours(&file.file_name().to_string_lossy())) {
+        let mode = fs::metadata(file.path()).map_or(0, |found| found.permissions().mode());
+        if mode & 0o077 != 0 {
+            let _ = fs::set_permissions(file.path(), Permissions::from_mode(mode & 0o700));
+        }
+    }
+}
 
 /// Creates a folder and its missing parents, and makes their names durable.
 pub(in crate::storage) fn make(folder: &Path) -> Result<(), OpenError> {
@@ -23,7 +48,8 @@ pub(in crate::storage) fn make(folder: &Path) -> Result<(), OpenError> {
 fn make_durable(folder: &Path) -> io::Result<()> {
     let is_named = |folder: &&Path| **folder != *"";
     let missing = folder.ancestors().filter(is_named).take_while(|folder| !folder.exists()).count();
-    fs::create_dir_all(folder)?;
+    folder.parent().map_or(Ok(()), fs::create_dir_all)?;
+    private_folder(folder).or_else(|error| if folder.is_dir() { Ok(()) } else { Err(error) })?;
     // Always syncs the folder's own name: a process that created it may have died before it did so.
     for made in folder.ancestors().filter(is_named).take(missing.max(1)) {
         match made.parent().filter(is_named).map(sync) {
@@ -53,8 +79,7 @@ pub fn sync(folder: &Path) -> io::Result<()> {
 /// open.
 pub(in crate::storage) fn lock(folder: &Path) -> Result<File, OpenError> {
     let path = folder.join(LOCK);
-    let mut options = OpenOptions::new();
-    let file = options.create(true).truncate(false).write(true).open(&path);
+    let file = private_file().create(true).truncate(false).open(&path);
     let file = file.map_err(|error| cannot_create(&path, error))?;
     match try_lock(folder, &file, FlockOperation::NonBlockingLockExclusive)? {
         Ok(()) => Ok(file),

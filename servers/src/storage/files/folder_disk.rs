@@ -47,6 +47,7 @@ impl FolderDisk {
             return Err(OpenError::Empty { file: folder.display().to_string() });
         }
         let lock = folder::lock(folder)?;
+        folder::close_files(folder);
         let disk = FolderDisk::unlocked(folder, Arc::default(), Some(lock));
         let failed = |doing| move |error| WalError::new(folder.display().to_string(), doing, error);
         disk.remove_unfinished().map_err(failed("remove unfinished files in"))?;

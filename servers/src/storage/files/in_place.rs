@@ -91,7 +91,7 @@ pub(in crate::storage) fn renew(folder: &Path, unfinished: &str) -> io::Result<(
 /// original.
 fn copy_to(path: &Path, copy: &Path) -> io::Result<()> {
     let mut from = File::open(path)?;
-    let mut to = File::create(copy)?;
+    let mut to = folder::private_file().create(true).truncate(true).open(copy)?;
     ask(&to);
     to.set_permissions(from.metadata()?.permissions())?;
     let mut bytes = vec![0; CHUNK];

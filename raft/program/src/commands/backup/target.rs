@@ -2,7 +2,7 @@
 //! has none, so that a killed command leaves nothing behind. Standard output likewise gets only a
 //! complete one. Must never replace a file.
 
-use std::fs::{self, File, OpenOptions};
+use std::fs::{self, File};
 use std::io::{self, IsTerminal, Seek};
 use std::os::fd::{AsFd, AsRawFd};
 use std::os::unix::ffi::OsStrExt;
@@ -158,7 +158,7 @@ fn folder(path: &Path) -> &Path {
 fn create(path: &Path, ending: &str) -> io::Result<(File, Option<PathBuf>)> {
     let flags = OFlags::TMPFILE | OFlags::RDWR | OFlags::CLOEXEC;
     let opened = match Path::new(DESCRIPTORS).exists() {
-        true => open(folder(path), flags, Mode::from_raw_mode(0o666)),
+        true => open(folder(path), flags, Mode::from_raw_mode(0o600)),
         false => Err(Errno::OPNOTSUPP),
     };
     match opened {
@@ -168,7 +168,7 @@ fn create(path: &Path, ending: &str) -> io::Result<(File, Option<PathBuf>)> {
             let mut name = path.as_os_str().to_owned();
             name.push(format!(".{}.{ending}", std::process::id()));
             let name = PathBuf::from(name);
-            let file = OpenOptions::new().read(true).write(true).create_new(true).open(&name)?;
+            let file = storage::private_file().read(true).create_new(true).open(&name)?;
             Ok((file, Some(name)))
         }
         Err(error) => Err(error.into()),

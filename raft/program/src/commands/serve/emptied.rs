@@ -52,6 +52,16 @@ pub async fn make_anew(config: &Config) -> anyhow::Result<()> {
                 Verdict::Later(why) => why,
                 Verdict::Never(why) => return Err(Failure::new(exit::DATA, why).into()),
             },
+            None if let Some(denial) = &others.denial => {
+                if others.heard.is_empty() && begun.elapsed() >= SILENCE {
+                    let text = format!(
+                        "{} is empty, and the others keep this node out: {denial}",
+                        config.data.display()
+                    );
+                    return Err(Failure::new(exit::DATA, text).into());
+                }
+                "a member does not let it in; see the warning above".to_owned()
+            }
             None if !others.heard.is_empty() => {
                 "the others have no leader. If most disks are lost, see `raft recover --help`"
                     .to_owned()

@@ -7,6 +7,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use client::cluster::Cluster;
+use client::login;
 use client::status::{self, ClusterStatus, MemberStatus};
 use config::Config;
 use console::exit::{self, Failure};
@@ -29,6 +30,8 @@ pub struct Others {
     pub heard: Vec<ClusterStatus>,
     /// The leader, if one is among them.
     pub leader: Option<ClusterStatus>,
+    /// Why one of them has kept this node out, and what to do.
+    pub denial: Option<String>,
 }
 
 impl Others {
@@ -43,7 +46,9 @@ impl Others {
 /// Asks the other members of the configuration, all at once.
 pub fn ask(config: &Config) -> Others {
     let others = config.members.iter().filter(|member| member.name != config.name);
-    let mut heard = statuses(config, others.map(|member| member.client.clone()).collect());
+    let mut denial = None;
+    let mut heard =
+        statuses(config, others.map(|member| member.client.clone()).collect(), &mut denial);
     let newest = heard.iter().max_by_key(|status| (status.leader.is_some(), status.term)).cloned();
     let is_leader = |status: &ClusterStatus| status.role == "leader";
     let leader = newest.and_then(|newest| {
@@ -51,15 +56,23 @@ pub fn ask(config: &Config) -> Others {
             return Some(newest);
         }
         // It may have joined since the configuration was written.
-        let found = statuses(config, newest.leader_address.into_iter().collect());
+        let found = statuses(config, newest.leader_address.into_iter().collect(), &mut denial);
         heard.extend(found.clone());
         found.into_iter().find(is_leader)
     });
-    Others { heard, leader }
+    if let Some(denial) = &denial {
+        static WARNED: Once = Once::new();
+        WARNED.call_once(|| log::warn!("cannot ask another member about this node: {denial}"));
+    }
+    Others { heard, leader, denial }
 }
 
-/// Returns what the nodes of this cluster at these addresses answer in time.
-fn statuses(config: &Config, addresses: Vec<String>) -> Vec<ClusterStatus> {
+/// Returns what the nodes of this cluster at these addresses answer in time, and notes a denial.
+fn statuses(
+    config: &Config,
+    addresses: Vec<String>,
+    denial: &mut Option<String>,
+) -> Vec<ClusterStatus> {
     let (answers, answer) = mpsc::channel();
     for address in addresses {
         let answers = answers.clone();
@@ -67,23 +80,25 @@ fn statuses(config: &Config, addresses: Vec<String>) -> Vec<ClusterStatus> {
         thread::spawn(move || {
             let cluster = Cluster::new(Some(&address));
             let status = cluster.and_then(|cluster| status::ask(&mut cluster.with_timeout(LIMIT)));
-            let _ = answers.send(status.inspect_err(warn_if_denied).ok());
+            let _ = answers.send(status.map_err(|failure| failure.to_string()));
         });
     }
     drop(answers);
     let (until, id) = (Instant::now() + LIMIT, format!("{:016x}", config.cluster.0));
     let mut heard = Vec::new();
     while let Ok(status) = answer.recv_timeout(until.saturating_duration_since(Instant::now())) {
-        heard.extend(status.filter(|status| status.cluster == id));
+        match status {
+            Ok(status) => heard.extend((status.cluster == id).then_some(status)),
+            Err(why) if login::is_about_password(&why) => {
+                let cure =
+                    "for this node, or give all nodes a cluster.secret: they need no password then";
+                *denial = Some(format!("{why} {cure}"));
+            }
+            Err(why) if login::is_denial(&why) => *denial = Some(why),
+            Err(_) => {}
+        }
     }
     heard
-}
-
-fn warn_if_denied(failure: &Failure) {
-    static WARNED: Once = Once::new();
-    if client::login::is_denial(&failure.to_string()) {
-        WARNED.call_once(|| log::warn!("cannot ask another member about this node: {failure}"));
-    }
 }
 
 /// Returns what a node says of the one with this id.

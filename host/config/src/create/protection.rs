@@ -1,0 +1,68 @@
+//! What keeps strangers out of new nodes, and where it is taken from.
+
+use std::path::Path;
+
+use crate::document::Value;
+use crate::extended::Extended;
+use crate::secret::{self, Secret};
+use crate::{Config, ConfigError, KEYS, Origin, Password, environment, password};
+
+/// The password and the secrets that are written into the files of new nodes.
+#[derive(Clone, Debug, Default)]
+pub struct Protection {
+    /// `client.password`.
+    pub password: Option<Password>,
+    /// `cluster.secret`.
+    pub secret: Option<Password>,
+    second_secret: Option<Password>,
+    /// It is all that a node's file states, so nothing is missing unknown.
+    pub is_of_a_node: bool,
+    /// That node uses TLS, for which each node needs files of its own.
+    pub had_tls: bool,
+}
+
+impl Protection {
+    /// Takes the protection of the node with this file, as it would be in this environment.
+    pub fn like(file: &Path) -> Result<Protection, ConfigError> {
+        crate::load_extended(file, &[]).map(Protection::from)
+    }
+
+    /// Takes what the variables of the keys state.
+    pub fn of_environment() -> Result<Protection, ConfigError> {
+        let mut config = Extended::from(Config::default());
+        let names = [password::KEY, secret::FIRST[0], secret::FIRST[1]];
+        let keys = || KEYS.iter().filter(|key| names.contains(&key.name));
+        let wrong = |key, expected| {
+            ConfigError::new(Origin::Environment(key).place(""), format!("expected {expected}"))
+        };
+        for key in keys() {
+            if let Some(value) = environment::value(key, &environment::variable) {
+                (key.read)(&mut config, &Value::Given(value)).map_err(|why| wrong(key, why))?;
+            }
+        }
+        config.secret.complete(secret::FIRST).map_err(|(name, why)| {
+            wrong(keys().find(|key| key.name == name).expect("one of them"), why)
+        })?;
+        Ok(Protection { is_of_a_node: false, ..config.into() })
+    }
+
+    /// Returns a configuration with this protection.
+    pub(super) fn around(&self, config: Config) -> Extended {
+        let [secret, second_secret] = [&self.secret, &self.second_secret]
+            .map(|value| Secret { value: value.clone(), file: None });
+        let config = Config { password: self.password.clone(), ..config };
+        Extended { secret, second_secret, ..config.into() }
+    }
+}
+
+impl From<Extended> for Protection {
+    fn from(config: Extended) -> Protection {
+        Protection {
+            is_of_a_node: true,
+            had_tls: config.tls.is_on(),
+            password: config.config.password,
+            secret: config.secret.value,
+            second_secret: config.second_secret.value,
+        }
+    }
+}

@@ -1,0 +1,174 @@
+//! What keeps strangers out of a cluster: finds members that lack what others have, and chooses the
+//! protection of new nodes. Must never show a password or a secret, and never leave one out
+//! without saying so.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::thread;
+use std::time::Duration;
+
+use client::status::{ClusterStatus, TroubleStatus};
+use client::{Client, Reply, login};
+use config::create::{CreatedNode, Protection};
+use config::extended::Extended;
+use config::tls::Mode;
+use console::exit::{self, Failure};
+use messages::ClusterId;
+
+use crate::options;
+
+/// Maximum time to wait for a member's reply.
+const TIMEOUT: Duration = Duration::from_secs(1);
+/// The field of `RAFT.STATUS` that has a node's [`Locks`].
+const FIELD: &str = "protection";
+/// The lock that all members share by their log: the user `default` has a password, or is off.
+const USERS: &str = "users";
+pub const PASSWORD: &str = "client.password";
+pub const SECRET: &str = "cluster.secret";
+pub const TLS_CLIENTS: &str = "tls.clients";
+const TLS_PEERS: &str = "tls.peers";
+const CERTIFICATES: &str = "tls.client_certificates";
+
+/// Whether a node insists on each kind of protection, as far as that is known.
+pub type Locks = BTreeMap<String, bool>;
+
+/// Returns what a node with this configuration insists on.
+pub fn locks(config: &Extended) -> Locks {
+    let locks = [
+        (PASSWORD, config.password.is_some()),
+        (SECRET, config.needs_secret()),
+        (TLS_CLIENTS, config.tls.clients == Mode::Required),
+        (TLS_PEERS, config.tls.peers == Mode::Required),
+        (CERTIFICATES, config.tls.client_certificates),
+    ];
+    locks.into_iter().map(|(key, is_on)| (key.to_owned(), is_on)).collect()
+}
+
+/// Adds a node's locks to its status in JSON, whose public type can get no field.
+pub fn add_locks(status: &str, locks: &Locks, by_users: bool) -> String {
+    let mut locks = serde_json::json!(locks);
+    locks[USERS] = by_users.into();
+    format!("{},\"{FIELD}\":{locks}}}", status.strip_suffix('}').expect("an object"))
+}
+
+/// Asks a node of this cluster for its locks. A refusal tells of one, too.
+pub fn ask(address: &str, cluster: &str) -> Locks {
+    let reply = Client::connect(address, TIMEOUT)
+        .map_err(|error| error.to_string())
+        .and_then(|mut client| client.call(&["RAFT.STATUS"]).map_err(|error| error.to_string()));
+    let (key, is_on) = match reply {
+        Ok(Reply::Bulk(json)) => {
+            let status: serde_json::Value = serde_json::from_slice(&json).unwrap_or_default();
+            let locks = serde_json::from_value(status[FIELD].clone()).ok();
+            return locks.filter(|_| status["cluster"] == cluster).unwrap_or_default();
+        }
+        Ok(Reply::Error(text)) | Err(text) if login::is_about_password(&text) => (PASSWORD, true),
+        Ok(Reply::Error(text)) | Err(text) if text.contains("only TLS") => (TLS_CLIENTS, true),
+        Err(text) if text.contains(tls::NO_TLS) => (TLS_CLIENTS, false),
+        _ => return Locks::new(),
+    };
+    Locks::from([(key.to_owned(), is_on)])
+}
+
+/// Returns a trouble for each member that is open where another is not. `newcomer` has the name
+/// and the address of a node that is to become one.
+pub fn open_members(status: &ClusterStatus, newcomer: Option<(&str, &str)>) -> Vec<TroubleStatus> {
+    let members = status.members.iter().map(|member| (&*member.name, &*member.address));
+    let nodes: Vec<(&str, Locks)> = thread::scope(|scope| {
+        let ask = |(name, address)| scope.spawn(move || (name, ask(address, &status.cluster)));
+        let asked: Vec<_> = members.chain(newcomer).map(ask).collect();
+        asked.into_iter().filter_map(|thread| thread.join().ok()).collect()
+    });
+    let with = |key: &str| nodes.iter().find(|(_, locks)| locks.get(key) == Some(&true));
+    let lack = |key: &str| {
+        let (other, _) = with(key).filter(|_| key != PASSWORD || with(USERS).is_none())?;
+        Some(format!("{key}, as node {other} does"))
+    };
+    let trouble = |(name, locks): &(&str, Locks)| {
+        let off = locks.iter().filter(|(key, is_on)| !**is_on && *key != USERS);
+        let lacks: Vec<String> = off.filter_map(|(key, _)| lack(key)).collect();
+        (!lacks.is_empty()).then(|| TroubleStatus {
+            node: (*name).to_owned(),
+            kind: "open".to_owned(),
+            about: None,
+            lasts_ms: 0,
+            text: format!(
+                "this node does not require {}; one open member opens the whole cluster",
+                lacks.join(", nor ")
+            ),
+        })
+    };
+    nodes.iter().filter_map(trouble).collect()
+}
+
+/// Returns the protection that the command line and the environment state.
+pub fn given(options: &options::Protection) -> Result<Protection, Failure> {
+    let found = options.like.as_deref().map_or_else(Protection::of_environment, Protection::like);
+    found.map_err(|error| Failure::new(exit::CONFIGURATION, error.to_string()))
+}
+
+/// Returns the protection of a new cluster: what is given, else that of `former`, and with
+/// `--secure` a new password and a new secret where there is none.
+pub fn of_new_cluster(
+    options: &options::Protection,
+    former: Option<Protection>,
+) -> Result<Protection, Failure> {
+    let mut protection =
+        former.filter(|_| options.like.is_none()).map_or_else(|| given(options), Ok)?;
+    if options.secure {
+        protection.password.get_or_insert_with(tls::draw);
+        protection.secret.get_or_insert_with(tls::draw);
+    }
+    Ok(protection)
+}
+
+/// Returns the protection in the first of these files that configures a node of this cluster.
+pub fn found_in(
+    files: impl IntoIterator<Item = PathBuf>,
+    cluster: ClusterId,
+) -> Option<Protection> {
+    let mut configs = files.into_iter().filter_map(|file| config::load_extended(&file, &[]).ok());
+    configs.find(|config| config.cluster == cluster).map(Protection::from)
+}
+
+/// Returns the configuration files in a folder.
+pub fn files_in(folder: &Path) -> Vec<PathBuf> {
+    let paths = folder.read_dir().into_iter().flatten().flatten().map(|file| file.path());
+    let mut files = Vec::from_iter(paths.filter(|path| path.extension() == Some("toml".as_ref())));
+    files.sort();
+    files
+}
+
+/// Says what the files of new nodes have, and what they lack of that which `was_on`.
+pub fn report(
+    protection: &Protection,
+    nodes: &[CreatedNode],
+    was_on: impl Fn(&str) -> bool,
+) -> String {
+    let mut text = String::new();
+    let [password, secret] = [&protection.password, &protection.secret].map(Option::is_some);
+    let left_out = [
+        (PASSWORD, !password && was_on(PASSWORD)),
+        (SECRET, !secret && was_on(SECRET)),
+        ("TLS", protection.had_tls || was_on(TLS_CLIENTS) || was_on(TLS_PEERS)),
+    ];
+    let left_out = Vec::from_iter(left_out.iter().filter(|(_, is)| *is).map(|(name, _)| *name));
+    if !left_out.is_empty() {
+        text += &format!(
+            "left out of the new files: {}; set there what the cluster had, before you start a node\n",
+            left_out.join(", ")
+        );
+    }
+    if secret {
+        text += "only nodes with the cluster.secret of the new files get in\n";
+    }
+    if let Some(node) = nodes.first().filter(|_| password) {
+        let file = node.file.display().to_string().replace('\'', r"'\''");
+        text += &format!(
+            "clients need their client.password; for the commands of raft:\n  export {}=\"$(sed -n \
+             's/^password = //p' '{file}')\"\n",
+            config::PASSWORD_VARIABLE
+        );
+    }
+    text
+}
