@@ -22,9 +22,6 @@ pub struct SnapshotMeta {
     /// The wall clocks' time at the log time `time`, in microseconds since the UNIX epoch, as the
     /// log recorded it; zero if the log has no record of it.
     pub wall: u64,
-    /// The log is at the first level, and its first leader has recorded that it is to leave that by
-    /// itself.
-    pub rises: bool,
 }
 
 impl SnapshotMeta {

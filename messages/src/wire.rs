@@ -175,12 +175,12 @@ macro_rules! field {
 /// Defines the encoding of a struct: `Name [field, field = default]`. Fields after a semicolon are
 /// left out if all fields from there on have their default values.
 macro_rules! record {
-    ($name:ident [$($field:ident $(= $default:expr)?),+ $(; $($later:ident),+)+]) => {
+    ($name:ident [$($field:ident),+ $(; $($later:ident),+)+]) => {
         impl Record for $name {
             const NAME: &'static str = stringify!($name);
 
             fn take<'de, A: SeqAccess<'de>>(fields: &mut A, source: Source<'_>) -> Result<Self, A::Error> {
-                $(let $field = field!($name, fields, source, $field $(, $default)?);)+
+                $(let $field = field!($name, fields, source, $field);)+
                 $($(let $later = field!($name, fields, source, $later, Default::default());)+)+
                 Ok($name { $($field,)+ $($($later,)+)+ })
             }
@@ -423,7 +423,7 @@ record! { Learner [node, joins, replaces] }
 
 record! { Contact [node, name, peer, client] }
 
-record! { SnapshotMeta [position, time, membership, level = Level::FIRST, wall = 0; rises] }
+record! { SnapshotMeta [position, time, membership, level = Level::FIRST, wall = 0] }
 
 record! { Envelope [group, content] }
 

@@ -116,14 +116,7 @@ pub fn mismatched(from: u64, term: u64, rejected: u64, try_at: LogPosition) -> I
 /// n`voters`.
 pub fn snapshot(position: LogPosition, time: u64, voters: u64) -> SnapshotMeta {
     let membership = Membership::of((1..=voters).map(NodeId)).into();
-    SnapshotMeta {
-        position,
-        time: LogTime(time),
-        membership,
-        level: Level::FIRST,
-        wall: 0,
-        rises: false,
-    }
+    SnapshotMeta { position, time: LogTime(time), membership, level: Level::FIRST, wall: 0 }
 }
 
 /// A part of a leader's snapshot arrived; `complete` if all of it is there.

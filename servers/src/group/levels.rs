@@ -4,7 +4,7 @@
 
 use std::fmt;
 
-use messages::{Level, LogIndex, NodeId, Payload, SnapshotMeta};
+use messages::{Level, LogIndex, NodeId, Payload};
 use states::{Input, Log, Raft, Role};
 
 use crate::group::due::NO_OP;
@@ -25,13 +25,11 @@ pub(crate) fn founding(raft: &Raft) -> Option<Input> {
     })
 }
 
-/// Returns whether a log that has reached `level` is to rise by itself.
-pub(crate) fn is_to_rise(level: Level, log: &Log, snapshot: Option<&SnapshotMeta>) -> bool {
-    let is_record =
-        |payload: &Payload| matches!(payload, Payload::Batch(items) if items.is_empty());
-    level == Level::FIRST
-        && (snapshot.is_some_and(|meta| meta.rises)
-            || log.entry(RECORD).is_some_and(|entry| is_record(&entry.payload)))
+/// Returns whether a log is to leave the first level by itself.
+pub(crate) fn is_to_rise(log: &Log) -> bool {
+    let payload = log.entry(RECORD).map(|entry| &entry.payload);
+    log.level() == Level::FIRST
+        && matches!(payload, Some(Payload::Batch(items)) if items.is_empty())
 }
 
 /// Reason why the level was not raised.

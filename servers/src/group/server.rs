@@ -184,10 +184,9 @@ impl<M: StateMachine> Server<M> {
     /// Raises the level of a new cluster as soon as the rules allow it. Requests that have waited
     /// for the first leader come after that.
     fn rise(&mut self) {
-        let replica = self.replica();
         if self.settings.rises
             && self.state().role() == Role::Leader
-            && levels::is_to_rise(replica.log().level(), replica.log(), replica.snapshot())
+            && levels::is_to_rise(self.replica().log())
         {
             self.order(Order::RaiseLevel);
             self.step_orders();

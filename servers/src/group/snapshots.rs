@@ -14,7 +14,6 @@ use messages::{LogIndex, LogPosition, NodeId, SnapshotMeta, SnapshotPart, Term};
 use states::{Log, Micros, Time};
 
 use crate::group::applier::Applier;
-use crate::group::levels;
 use crate::group::settings::Settings;
 use crate::machine::{Chunks, StateMachine};
 use crate::storage::Job;
@@ -212,8 +211,7 @@ impl Snapshots {
         let chunks = applier.snapshot()?;
         let membership = Arc::clone(log.membership_at(index));
         let (level, wall) = (applier.level(), log.wall_at(index));
-        let rises = levels::is_to_rise(level, log, self.newest().map(|(meta, _)| meta));
-        let meta = SnapshotMeta { position, time, membership, level, wall, rises };
+        let meta = SnapshotMeta { position, time, membership, level, wall };
         self.taking = Some(Taking::Begun);
         Some(Task::Take { meta, chunks })
     }

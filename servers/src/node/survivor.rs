@@ -64,7 +64,6 @@ pub fn read<M: StateMachine>(
         membership: Arc::clone(log.membership()),
         level: log.level(),
         wall: log.wall_at(last.index),
-        rises: false,
     };
     Ok(Survivor { superblock, meta, state: applier.into_state() })
 }

@@ -164,7 +164,7 @@ fn snapshot_part(choices: &mut Choices, near: &Near) -> SnapshotPart {
     let membership = Membership::of((1..=choices.below(4) as u64).map(NodeId)).into();
     let position = position(choices, covers);
     let (time, level) = (LogTime(number(choices, near.time)), Level::FIRST);
-    let meta = SnapshotMeta { position, time, membership, level, wall: time.0, rises: false };
+    let meta = SnapshotMeta { position, time, membership, level, wall: time.0 };
     let (term, size) = (Term(number(choices, near.term)), number(choices, 20));
     let offset = number(choices, near.wanted);
     SnapshotPart { term, meta, size, offset, bytes: Bytes::copy_from_slice(choices.bytes(20)) }

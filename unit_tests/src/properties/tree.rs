@@ -133,11 +133,7 @@ fn position(position: LogPosition) -> Tree {
 fn snapshot_meta(meta: &SnapshotMeta) -> Tree {
     let (time, level) = (Number(meta.time.0), Number(meta.level.0));
     let members = membership(&meta.membership);
-    let fields = [position(meta.position), time, members, level, Number(meta.wall)];
-    match meta.rises {
-        true => Fields(fields.into_iter().chain([Bool(true)]).collect()),
-        false => List(fields.into()), // later versions append to the long form
-    }
+    Fields(vec![position(meta.position), time, members, level, Number(meta.wall)])
 }
 
 fn membership(members: &Membership) -> Tree {

@@ -74,7 +74,6 @@ VALUES = {
     "membership/changing": MEMBERSHIP_CHANGING,
     "membership/leased": MEMBERSHIP_LEASED,
     "snapshot_meta": SNAPSHOT_META,
-    "snapshot_meta/rises": SNAPSHOT_META_WITHOUT_LEVEL + (1, 0, True),
     "payload/blank": BLANK,
     "payload/level": (3, 2),
     "payload/clock": (4, 1_700_000_000_000_000),
@@ -167,8 +166,6 @@ def grown(value):
         value += (0, [], [], [], 0)
     if value == MEMBERSHIP_CHANGING:
         value += (0,)
-    if value == SNAPSHOT_META:
-        value += (False,)
     if isinstance(value, tuple):
         return tuple(grown(field) for field in value) + TOMORROW
     return value

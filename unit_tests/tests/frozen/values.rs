@@ -133,7 +133,6 @@ fn snapshot_meta(level: Level, wall: u64) -> SnapshotMeta {
         membership: membership([1, 2, u64::MAX]).into(),
         level,
         wall,
-        rises: false,
     }
 }
 
@@ -198,7 +197,6 @@ fn entry_cases() -> Vec<Case> {
         case("membership/changing", changing()),
         case("membership/leased", Membership { lease: 25_000, ..changing() }),
         case("snapshot_meta", snapshot_meta(Level(2), WALL)),
-        case("snapshot_meta/rises", SnapshotMeta { rises: true, ..snapshot_meta(Level::FIRST, 0) }),
         case("payload/blank", Payload::NoOp),
         case("payload/level", Payload::Level(Level(2))),
         case("payload/clock", Payload::Clock(1_700_000_000_000_000)),

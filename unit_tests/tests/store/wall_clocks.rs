@@ -345,7 +345,6 @@ fn a_log_remembers_what_it_said_of_clocks() {
         membership: Membership::default().into(),
         level: Level::NINTH,
         wall,
-        rises: false,
     };
     let entry = |index, payload| Entry {
         position: messages::LogPosition::new(index, 1),

@@ -52,7 +52,6 @@ fn a_snapshot_has_the_members_at_its_position() {
             membership: Arc::new(members.clone()),
             level: Level::FIRST,
             wall: 0,
-            rises: false,
         };
         stated.on_snapshot(&meta, |_| Some(Term(2)))
     };
