@@ -3,6 +3,7 @@
 use bytes::Bytes;
 
 use crate::entry::SESSION_BYTES;
+use crate::health::Health;
 use crate::{
     Boot, CommandNumber, Entry, GroupId, LogIndex, LogPosition, LogTime, Message, SessionId,
     SnapshotPart, SnapshotPartReply, Term,
@@ -52,6 +53,8 @@ pub enum Content {
     /// A follower is fit to lead, and tells its leader this priority. Exists from
     /// [`Level::TENTH`](crate::Level::TENTH) on.
     Offer(u64),
+    /// The sender's digests. Exists from [`Level::TENTH`](crate::Level::TENTH) on.
+    Health(Health),
 }
 
 /// The newest starts of a node that its data folder knows, in order; the present one is the last.
@@ -199,7 +202,8 @@ impl Content {
             | Content::Introduction(_)
             | Content::Recognition(_)
             | Content::Offer(_)
-            | Content::Kept(_) => 0,
+            | Content::Kept(_)
+            | Content::Health(_) => 0,
         }
     }
 
@@ -215,6 +219,9 @@ impl Content {
             | Content::Recognition(_)
             | Content::Offer(_)
             | Content::Kept(_) => 0,
+            Content::Health(health) => {
+                32 * (health.checks.len() + health.digests.len()) + 9 * health.agreed.len()
+            }
             Content::Introduction(introduction) => 8 * introduction.starts.len(),
             Content::SnapshotPart(part) => part.meta.membership.size() + part.bytes.len(),
             Content::Forward(forward) => {

@@ -17,6 +17,7 @@ pub mod entry;
 pub mod envelope;
 pub mod error;
 pub mod frame;
+pub mod health;
 pub mod ids;
 pub mod level;
 pub mod membership;

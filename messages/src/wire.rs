@@ -3,8 +3,8 @@
 //!
 //! A struct is the array of its fields; an enum is the array of its kind's number and that kind's
 //! fields. Fields are only ever appended, and a reader skips those that it does not know. The
-//! tables of all types are at the end of this file. The encoder writes only a few forms
-//! (`encoder`); the decoder accepts all of MessagePack through rmp-serde.
+//! tables of all types are in `tables`. The encoder writes only a few forms (`encoder`);
+//! the decoder accepts all of MessagePack through rmp-serde.
 
 mod encoder;
 mod lists;
@@ -17,18 +17,7 @@ use bytes::Bytes;
 use rmp_serde::decode::Error as ReadError;
 use serde::de::{DeserializeSeed, Deserializer, Error as _, IgnoredAny, SeqAccess, Visitor};
 
-use crate::message::{
-    AppendEntries, AppendEntriesReply, AppendOutcome, Forgetful, Heartbeat, HeartbeatReply,
-    LentEntries, Message, PreVote, PreVoteReply, RequestVote, RequestVoteReply, SnapshotReply,
-    Trust, WrongClock,
-};
-use crate::{
-    Boot, ClusterId, CommandNumber, Contact, Content, DecodeError, Entry, Envelope, Forward,
-    ForwardOutcome, ForwardReply, ForwardReplyAck, ForwardReplyPart, GroupId, Introduction, Item,
-    Learner, Level, LogIndex, LogPosition, LogTime, Membership, NodeId, NotAppended, Operation,
-    Origin, Payload, Recognition, Round, SessionId, SnapshotMeta, SnapshotPart, SnapshotPartReply,
-    Term,
-};
+use crate::{DecodeError, Entry};
 
 /// Maximum nesting of arrays. No type reaches it, so that fields can still be added.
 const MAX_DEPTH: usize = 32;
@@ -394,106 +383,4 @@ impl<T: Decode> Decode for Arc<T> {
     }
 }
 
-numbers! { Boot ClusterId CommandNumber GroupId Level LogIndex LogTime NodeId Round SessionId Term }
-
-record! { LogPosition [term, index] }
-
-record! { Entry [position, time, payload] }
-
-kinds! { Payload {
-    1 [] (NoOp)
-    2 [items] (Batch(items))
-    3 [level] (Level(level))
-    4 [wall] (Clock(wall))
-    5 [members] (Members(members))
-} }
-
-kinds! { Item {
-    1 [command] (Command(command))
-    2 [session, number, command] (Session { session, number, command })
-    3 [] (OpenSession)
-    4 [session, number] (Outcome { session, number })
-    5 [session] (CloseSession(session))
-    6 [node, boot, number, floor] (Origin(Origin { node, boot, number, floor }))
-} }
-
-record! { Membership [voters; version, next_voters, learners, contacts; lease] }
-
-record! { Learner [node, joins, replaces] }
-
-record! { Contact [node, name, peer, client] }
-
-record! { SnapshotMeta [position, time, membership, level = Level::FIRST, wall = 0] }
-
-record! { Envelope [group, content] }
-
-kinds! { Content {
-    1 [term, message] (Raft { term, message })
-    2 [number, leader_term, operations, first = 0, takes_parts = false, batch = 0, floor = 0]
-        (Forward(Forward { number, leader_term, operations, first, takes_parts, batch, floor }))
-    3 [number, outcome] (ForwardReply(ForwardReply { number, outcome }))
-    4 [term, meta, size, offset, bytes]
-        (SnapshotPart(SnapshotPart { term, meta, size, offset, bytes }))
-    5 [position, wanted] (SnapshotPartReply(SnapshotPartReply { position, wanted }))
-    6 [number, size, offset, bytes]
-        (ForwardReplyPart(ForwardReplyPart { number, size, offset, bytes }))
-    7 [number, taken] (ForwardReplyAck(ForwardReplyAck { number, taken }))
-    8 [starts, forgotten] (Introduction(Introduction { starts, forgotten }))
-    9 [boot, missing, kept] (Recognition(Recognition { boot, missing, kept }))
-    10 [position] (Kept(position))
-    11 [priority] (Offer(priority))
-} }
-
-kinds! { Operation {
-    1 [command] (Command(command))
-    2 [query] (Query(query))
-    3 [session, number, command] (Session { session, number, command })
-    4 [] (OpenSession)
-    5 [session, number] (Outcome { session, number })
-    6 [session] (CloseSession(session))
-} }
-
-kinds! { ForwardOutcome {
-    1 [replies] (Done(replies))
-    2 [why] (NotAppended(why))
-    3 [index, time] (ReadAt(index, time))
-} }
-
-kinds! { NotAppended {
-    1 [] (NotLeader)
-    2 [] (Busy)
-    3 [] (Full)
-} }
-
-// The defaults have no effect: a commit index of zero commits nothing, and a reply with round zero
-// answers no pre-vote that was asked on a hint.
-kinds! { Message {
-    1 [proposed, last, round = Round(0)] (PreVote(PreVote { proposed, last, round }))
-    2 [proposed, granted, round = Round(0)]
-        (PreVoteReply(PreVoteReply { proposed, granted, round }))
-    3 [last] (RequestVote(RequestVote { last, handed_over: false }))
-    4 [request_term, granted, wall, level = Level::FIRST]
-        (RequestVoteReply(RequestVoteReply { request_term, granted, wall, level }))
-    5 [previous, entries, commit = LogIndex(0)]
-        (AppendEntries(AppendEntries { previous, entries, commit }))
-    6 [outcome] (AppendEntriesReply(AppendEntriesReply { outcome }))
-    7 [round, commit = LogIndex(0), time = LogTime(0), wrong_clocks = Vec::new()]
-        (Heartbeat(Heartbeat { round, commit, time, wrong_clocks }))
-    8 [round, full = false, level = Level::FIRST, wall = 0]
-        (HeartbeatReply(HeartbeatReply { round, full, level, wall }))
-    9 [position] (SnapshotReply(SnapshotReply { position }))
-    10 [] (TimeoutNow)
-    11 [last] (RequestVote(RequestVote { last, handed_over: true }))
-    12 [run, reply] (Forgetful(Forgetful { run, reply }))
-    13 [position] (Remind(position))
-    14 [run] (Trust(Trust { run }))
-    15 [after] (AskForEntries(after))
-    16 [last, previous, entries] (LentEntries(LentEntries { last, previous, entries }))
-} }
-
-record! { WrongClock [node, ahead, by] }
-
-kinds! { AppendOutcome {
-    1 [matched] (Matched(matched))
-    2 [rejected, try_at] (Mismatched { rejected, try_at })
-} }
+mod tables; // after the macros that it uses

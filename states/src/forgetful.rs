@@ -30,7 +30,7 @@ impl Replica {
     /// Returns whether this node may stand for election. A forgetful one may if it never had an
     /// entry, as it can only win among others like it.
     pub(crate) fn may_stand(&self) -> bool {
-        self.is_voter() && (!self.is_forgetful() || self.is_blank())
+        self.is_voter() && !self.stands_back && (!self.is_forgetful() || self.is_blank())
     }
 
     /// Returns whether a vote for a candidate with this last entry might contradict what this node

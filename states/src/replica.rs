@@ -52,6 +52,8 @@ pub struct Replica {
     pub(crate) space: Space,
     /// The disk lags behind those of a majority.
     pub(crate) slow_disk: bool,
+    /// The node stands for no election.
+    pub(crate) stands_back: bool,
     /// Index up to which a snapshot covers the entries, which stay in memory only for other nodes.
     covered: LogIndex,
     /// Position after which the log begins, if the next write has to record it.
@@ -90,6 +92,7 @@ impl Replica {
             snapshot,
             space: Space::Enough,
             slow_disk: false,
+            stands_back: false,
             covered: log.base().index,
             reset: None,
             log,
@@ -193,6 +196,11 @@ impl Replica {
     /// Returns whether the disk lags behind those of a majority.
     pub fn has_slow_disk(&self) -> bool {
         self.slow_disk
+    }
+
+    /// Keeps this node from standing for election from now on. It still votes and stores entries.
+    pub fn stand_back(&mut self) {
+        self.stands_back = true;
     }
 
     /// Returns whether the disk has space for an entry with this payload.

@@ -4,6 +4,7 @@ mod applications;
 mod chaos;
 mod counts;
 mod forwarding;
+mod healing;
 mod limits;
 mod long_values;
 mod monitoring;

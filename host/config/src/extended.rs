@@ -4,6 +4,8 @@ use std::ops::{Deref, DerefMut};
 use std::path::PathBuf;
 use std::time::Duration;
 
+use servers::node::start::VERIFY_EVERY;
+
 use crate::Config;
 use crate::secret::Secret;
 
@@ -43,6 +45,8 @@ pub struct Extended {
     pub public_certificate: Option<PathBuf>,
     /// The file with its private key.
     pub public_key: Option<PathBuf>,
+    /// Interval at which all data is compared and all files are read again; zero for never.
+    pub verify: Duration,
 }
 
 impl From<Config> for Extended {
@@ -60,6 +64,7 @@ impl From<Config> for Extended {
             second_secret: Secret::default(),
             public_certificate: None,
             public_key: None,
+            verify: VERIFY_EVERY,
         }
     }
 }

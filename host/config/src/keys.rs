@@ -534,6 +534,17 @@ pub static KEYS: &[Key] = &[
         show: |config| quoted(&units::size_text(config.snapshot_rate)),
     },
     Key {
+        name: "storage.verify",
+        short: "storage-verify",
+        required: false,
+        comment: "all data is compared with the other nodes', and all files are checked, this often; 0: never",
+        read: |config, value| {
+            config.verify = duration(value, Duration::ZERO..=Duration::from_secs(7 * 86_400))?;
+            Ok(())
+        },
+        show: |config| show_duration(config.verify),
+    },
+    Key {
         name: "log.level",
         short: "log-level",
         required: false,

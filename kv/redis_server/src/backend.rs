@@ -3,6 +3,7 @@
 use config::limits::Files;
 use messages::{Level, LogPosition};
 use servers::group::api::{Batch, NoSnapshot, Outcome, Snapshot, Status};
+use servers::group::health::{NotVerified, Verified};
 use servers::group::levels::NotRaised;
 use servers::group::orders::{Done, NotDone, Order};
 use servers::node::held::HeldSnapshot;
@@ -63,6 +64,12 @@ pub trait Backend: 'static {
     ) -> impl Future<Output = Option<Vec<u8>>> {
         let _ = (held, offset);
         std::future::ready(None)
+    }
+
+    /// Has all nodes compare their data and read their files, for `RAFT.VERIFY`.
+    #[doc(hidden)]
+    fn verify(&self) -> impl Future<Output = Result<Verified, NotVerified>> {
+        std::future::ready(Err(NotVerified::Unsupported))
     }
 
     /// Raises the log's level to the newest that this program knows, for `RAFT.UPGRADE`.

@@ -12,7 +12,7 @@ use store::users::Attempt;
 
 use crate::fetch::Fetch;
 use crate::handlers::{
-    acl, backup, clients, info, latency, members, own, parameters, role, slowlog,
+    acl, backup, clients, info, latency, members, own, parameters, role, slowlog, verify,
 };
 use crate::state::{Call, ConnectionState};
 
@@ -136,6 +136,7 @@ pub static COMMANDS: &[Command] = &[
     command("raft.position", 1, CONNECTION.and(FAST), Plain, own::position),
     command("raft.log", 2, ADMIN, Kind::Fetch(Fetch::Log), own::log),
     command("raft.snapshot", 1, ADMIN, Kind::Fetch(Fetch::Snapshot), own::snapshot),
+    command("raft.verify", 1, ADMIN, Kind::Fetch(Fetch::Verified), verify::verify),
     command("raft.backup", -2, NONE, Container(BACKUP), ConnectionState::done),
     command("raft.upgrade", 1, ADMIN, Kind::Fetch(Fetch::Level), own::upgrade),
     command("raft.transfer", -1, ADMIN, Kind::Fetch(Fetch::Order), members::carried_out),

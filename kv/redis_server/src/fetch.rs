@@ -11,6 +11,7 @@ use std::sync::LazyLock;
 use config::limits::Files;
 use messages::{Level, LogPosition};
 use servers::group::api::{ANY_AGE, NoSnapshot, Outcome, Snapshot};
+use servers::group::health::{NotVerified, Verified};
 use servers::group::levels::NotRaised;
 use store::arguments::Arguments;
 
@@ -44,6 +45,8 @@ pub enum Fetch {
     Part,
     /// The log's level, after it was raised to the newest.
     Level,
+    /// What all nodes find in their data and their files.
+    Verified,
     /// The result of an order to the leader.
     Order,
 }
@@ -56,6 +59,7 @@ pub struct Fetched {
     pub files: Option<Files>,
     pub keyspace: Option<String>,
     pub level: Option<Result<Level, NotRaised>>,
+    pub verified: Option<Result<Verified, NotVerified>>,
     pub order: Option<orders::Result>,
     pub new_limit: Option<Outcome>,
     pub backup: Option<Begun>,
@@ -92,6 +96,9 @@ impl Fetched {
         }
         if needs.contains(&Fetch::Level) {
             fetched.level = Some(backend.raise_level().await);
+        }
+        if needs.contains(&Fetch::Verified) {
+            fetched.verified = Some(backend.verify().await);
         }
         if needs.contains(&Fetch::Backup) {
             fetched.backup = Some(backup::begin(backend, server).await);

@@ -11,3 +11,4 @@ pub mod own;
 pub mod parameters;
 pub mod role;
 pub mod slowlog;
+pub mod verify;

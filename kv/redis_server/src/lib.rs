@@ -45,6 +45,7 @@ use commands::{Kind, SessionCommand};
 #[doc(hidden)]
 pub use fetch::memory::keep_memory_limit;
 pub use handlers::parameters;
+pub use handlers::verify::ALL_WELL;
 pub use listener::serve;
 pub use server::RedisServer;
 pub use server::access::Access;

@@ -69,6 +69,14 @@ impl<'a> Replies<'a> {
                 None => return Next::Unknown(position),
             },
             Outcome::Uncertain { position } => return Next::Unknown(position),
+            Outcome::NoLeader { heard: 0, .. } => {
+                let word = self.unavailable.word();
+                let text = format!(
+                    "{word} this node's data differs from a majority's; not applied, safe to repeat \
+                     at another"
+                );
+                reply::error(out, &text);
+            }
             Outcome::NoLeader { members: 0, .. } => {
                 let word = self.unavailable.word();
                 let text = format!(

@@ -1,5 +1,6 @@
 //! The store as a [`StateMachine`]: what it does with an entry, a query and a snapshot.
 
+mod digests;
 pub mod dump;
 pub mod listening;
 mod prefetch;
@@ -9,13 +10,12 @@ pub mod transactions;
 pub mod upkeep;
 pub mod waits;
 
-use machine::{Applied, Chunks, StateMachine, Unreadable};
+use machine::{Applied, Chunks, DigestSteps, StateMachine, Unreadable};
 use messages::{Level, LogTime};
 
 use crate::commands::{databases, table};
 use crate::keyspace::store::{Draws, EXPIRED_AN_ENTRY, Store};
 use crate::keyspace::view::View;
-use crate::memory::hasher;
 use crate::protocol::arguments::Arguments;
 use crate::protocol::reply;
 use crate::protocol::scope::Scope;
@@ -119,18 +119,15 @@ impl StateMachine for Store {
     /// Visits every pair.
     fn digest(&self) -> u64 {
         let databases = self.databases.iter().enumerate().map(|(number, each)| each.digest(number));
-        let pairs = databases.chain(self.hasher.replicated_seed()).fold(0, u64::wrapping_add);
-        let pairs = pairs.wrapping_add(self.users.digest());
-        let all = hasher::fold(pairs.wrapping_add(self.removals.digest()), self.revision);
-        let capacity = self.capacity_chunk().map_or(0, |chunk| hasher::hash_key(&chunk));
-        let all = all
-            .wrapping_add(self.scripts.digest())
-            .wrapping_add(capacity)
-            .wrapping_add(self.subscriptions.digest());
-        match (self.now.ahead.unwrap_or(0), self.logged_ahead) {
-            (0, 0) => all,
-            (ahead, told) => hasher::fold(hasher::fold(all, ahead as u64), told as u64),
-        }
+        digests::with_the_rest(self, databases.fold(0, u64::wrapping_add))
+    }
+
+    fn quick_digest(&self) -> Option<u64> {
+        Some(digests::quick(self))
+    }
+
+    fn deep_digest(&mut self) -> DigestSteps {
+        digests::deep(self)
     }
 }
 

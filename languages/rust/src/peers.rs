@@ -270,6 +270,7 @@ impl Peers {
             | Content::Recognition(_)
             | Content::Offer(_)
             | Content::Kept(_)
+            | Content::Health(_)
             | Content::ForwardReply(_)
             | Content::ForwardReplyPart(_)
             | Content::ForwardReplyAck(_) => Sent::Dropped,

@@ -15,7 +15,7 @@ use servers::machine::StateMachine;
 use servers::node::clock::now;
 use servers::node::creation;
 use servers::node::mailbox::Mailbox;
-use servers::node::start::NodeSettings;
+use servers::node::start::{NodeSettings, VERIFY_EVERY};
 use servers::storage::{Identity, Options, WalError};
 #[cfg(feature = "zeromq")]
 use servers::transport::zeromq;
@@ -313,6 +313,7 @@ where
         snapshot_rate: usual.snapshot_rate,
         rises: true,
         priority: usual.priority,
+        verify_every: VERIFY_EVERY.into(),
         on_leadership: Box::new(|_| {}),
     };
     servers::node::start::Node::start(settings, machine, |mailbox: Mailbox| async move {

@@ -39,6 +39,7 @@ pub enum Options {
     Restore(Restore),
     Recover(Recover),
     Snapshot(Snapshot),
+    Verify(Verify),
     Upgrade(Upgrade),
     Transfer(Transfer),
     Set(Set),
@@ -397,6 +398,15 @@ pub struct Recover {
 #[structopt(after_help = "EXAMPLES:\n    raft snapshot\n    raft snapshot --at 127.0.0.1:7002")]
 pub struct Snapshot {
     /// Address of the node, or several to try [default: $RAFT_AT, else 127.0.0.1:7001]
+    #[structopt(long, value_name = "HOST:PORT,...")]
+    pub at: Option<String>,
+}
+
+/// Has all nodes compare their data and check their files now
+#[derive(Debug, StructOpt)]
+#[structopt(after_help = "EXAMPLES:\n    raft verify\n    raft verify --at 127.0.0.1:7002")]
+pub struct Verify {
+    /// Address of a node, or several to try [default: $RAFT_AT, else 127.0.0.1:7001]
     #[structopt(long, value_name = "HOST:PORT,...")]
     pub at: Option<String>,
 }

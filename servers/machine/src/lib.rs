@@ -144,7 +144,25 @@ pub trait StateMachine: Send {
     /// Returns a number that (very probably) differs when the states of two machines differ, so
     /// that diverged replicas are noticed.
     fn digest(&self) -> u64;
+
+    /// Returns at once a digest of a part of the state, if running nodes are to compare their
+    /// machines. What it returns for a state must never change at a level.
+    #[doc(hidden)]
+    fn quick_digest(&self) -> Option<u64> {
+        None
+    }
+
+    /// Returns a digest of the whole present state, to be computed while commands go on. It too
+    /// must never change at a level.
+    #[doc(hidden)]
+    fn deep_digest(&mut self) -> DigestSteps {
+        Box::new(std::iter::once(self.digest()))
+    }
 }
+
+/// The numbers whose wrapping sum is a digest. Each takes about a millisecond to compute.
+#[doc(hidden)]
+pub type DigestSteps = Box<dyn Iterator<Item = u64> + Send>;
 
 /// The state of a machine at one moment, to be written to a file on another thread.
 pub trait Chunks: Send {

@@ -33,6 +33,9 @@ pub struct Batch {
 /// The staleness of queries that this node answers from its own state, however old it is.
 pub const ANY_AGE: Micros = Micros(u64::MAX);
 
+/// The outcome of every batch at a node whose data a majority has shown to be wrong.
+pub const WRONG_DATA: Outcome = Outcome::NoLeader { waited: 0, heard: 0, members: 0 };
+
 /// Result of a batch.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Outcome {
@@ -47,7 +50,8 @@ pub enum Outcome {
     NoLeader {
         /// Time that the batch waited, in microseconds.
         waited: u64,
-        /// Number of nodes heard within the last election timeout, this one included.
+        /// Number of nodes heard within the last election timeout, this one included; zero if its
+        /// data is wrong, so that others must be asked.
         heard: usize,
         /// Number of voters in the cluster; zero if this node is no member, so that others must be
         /// asked.

@@ -23,7 +23,7 @@ use crate::group::overtime::Overtime;
 use crate::group::requests::{Request, Requests};
 use crate::group::sessions::Sessions;
 use crate::group::snapshots::{Marked, Replicated};
-use crate::machine::{Applied, Chunks, MAX_PREFETCH, StateMachine};
+use crate::machine::{Applied, Chunks, DigestSteps, MAX_PREFETCH, StateMachine};
 
 /// Size of the replies after which a turn ends, in bytes, so that they leave before more are made.
 const REPLIES_A_TURN: usize = 4 << 20;
@@ -216,6 +216,15 @@ impl<M: StateMachine> Applier<M> {
         }
         (self.logged, self.worked) = (0, Micros(0));
         Some(Box::new(Marked::new(self.sessions.snapshot(), self.machine.snapshot())))
+    }
+
+    /// Returns the steps of a digest of state machine and sessions as they are now.
+    pub fn deep_digest(&mut self) -> DigestSteps {
+        let mut sessions = self.sessions.snapshot();
+        let chunks = std::iter::from_fn(move || sessions.next());
+        Box::new(
+            chunks.map(|chunk| crc32c::crc32c(&chunk).into()).chain(self.machine.deep_digest()),
+        )
     }
 
     /// Replaces state machine and sessions by a restored snapshot. Returns the requests that wait

@@ -14,6 +14,8 @@
 //!   the members and raising the level; [`levels`]: why the level was not raised; `slow_disk`: when
 //!   another node is to lead;
 //! - [`snapshots`]: when to take one, receiving and sending;
+//! - [`health`]: whether this node holds the same data as the others; `rereading`: when its files
+//!   are read again;
 //! - [`outbox`]: the work that a turn leaves to the driver; `peers`: what frames told about the
 //!   other nodes; `introductions`: nodes remember each other's starts; [`status`]: the server's
 //!   view of itself and its peers; [`trace`]: a log line for each input and message.
@@ -23,6 +25,7 @@ pub mod api;
 pub mod applier;
 mod due;
 mod forward;
+pub mod health;
 mod introductions;
 pub mod levels;
 pub mod orders;
@@ -33,6 +36,7 @@ mod preference;
 mod proposals;
 mod read_index;
 pub mod requests;
+mod rereading;
 pub mod server;
 pub mod sessions;
 mod settings;

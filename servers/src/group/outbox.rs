@@ -100,6 +100,7 @@ fn lane_of(content: &Content) -> Lane {
         | Content::Introduction(_)
         | Content::Recognition(_)
         | Content::Offer(_)
-        | Content::Kept(_) => Lane::Control,
+        | Content::Kept(_)
+        | Content::Health(_) => Lane::Control,
     }
 }

@@ -6,10 +6,12 @@
 //! protocol: elections, votes and commitment are up to the state.
 
 mod busy;
+mod health;
 mod requests;
 mod snapshots;
 pub mod status;
 
+use messages::health::Condition;
 use messages::{Boot, Content, Envelope, LogTime, NodeId, Term};
 use states::{Effects, Input, Raft, Replica, Role, Space, Time, WallTime, WriteId};
 
@@ -18,6 +20,7 @@ use crate::group::api::{Batch, Outcome, Token};
 use crate::group::applier::Applier;
 use crate::group::due::{NO_OP, NoOps};
 use crate::group::forward::Copies;
+use crate::group::health::Digests;
 use crate::group::introductions::Introductions;
 use crate::group::levels;
 use crate::group::orders::{Done, NotDone, ORDER, Order, Orders};
@@ -27,6 +30,7 @@ use crate::group::preference::Preference;
 use crate::group::proposals::refused;
 use crate::group::read_index::Questions;
 use crate::group::requests::{Requests, Stage};
+use crate::group::rereading::Rereading;
 pub use crate::group::settings::Settings;
 use crate::group::slow_disk::SlowDisk;
 use crate::group::snapshots::{Receiving, Replicated, Sending, SnapshotEvent, Snapshots, Task};
@@ -80,7 +84,13 @@ pub struct Server<M> {
     orders: Orders,
     slow_disk: SlowDisk,
     preference: Preference,
+    digests: Digests,
+    rereading: Rereading,
     outbox: Outbox,
+    /// The nodes compare their data.
+    compares: bool,
+    /// When this node next tries to hand over if it leads with wrong data.
+    resigns_at: Time,
     /// Leader and term when requests were last placed.
     led_by: Option<(NodeId, Term)>,
     /// A request came back during the turn, and the next turn may be able to place it.
@@ -111,6 +121,9 @@ impl<M: StateMachine> Server<M> {
         let newest = replica.snapshot().map(|meta| (meta.clone(), snapshot_size));
         let snapshots = Snapshots::new(newest, &settings, replica.config.pinned_bytes);
         replica.config.pinned_bytes = snapshots.log_limit();
+        if settings.is_wrong {
+            replica.stand_back();
+        }
         let (heartbeat, timeout) = (replica.config.heartbeat, settings.client_timeout);
         Server {
             requests: Requests::new(settings.waiting_bytes),
@@ -124,6 +137,10 @@ impl<M: StateMachine> Server<M> {
             answers: Answers::new(&settings, heartbeat),
             peers: Peers::default(),
             introductions: Introductions::new(settings.boot, settings.lineage.clone(), &replica),
+            digests: Digests::new(settings.verify_every, settings.is_wrong),
+            rereading: Rereading::new(settings.verify_every, now),
+            compares: false,
+            resigns_at: now,
             outbox: Outbox::default(),
             raft: Raft::new(replica, now, wall),
             led_by: None,
@@ -170,7 +187,8 @@ impl<M: StateMachine> Server<M> {
             self.order(Order::HandOver(None));
         }
         self.step_orders();
-        let is_fit = !self.retiring && !self.slow_disk.is_in_doubt();
+        let is_fit =
+            !self.retiring && self.condition() == Condition::Well && !self.slow_disk.is_in_doubt();
         if let Some(leader) = self.preference.offer(self.now, &self.raft, is_fit) {
             self.send(leader, Content::Offer(self.settings.priority));
         }
@@ -202,7 +220,7 @@ impl<M: StateMachine> Server<M> {
     /// Ends a turn: applies committed entries within the budget, and replies to the requests that
     /// are finished or have timed out. May be called again if there is more to apply.
     pub fn apply(&mut self) {
-        let commit = self.raft.replica.commit_index();
+        let commit = self.digests.stop_before(self.raft.replica.commit_index());
         let budget = self.settings.apply_budget;
         let now = self.log_time.or_else(|| self.raft.replica.heard_log_time(self.now));
         let log = self.raft.replica.log();
@@ -216,6 +234,7 @@ impl<M: StateMachine> Server<M> {
         }
         self.orders.settle(self.now, self.applier.applied(), self.applier.level(), &self.raft);
         self.send_answers();
+        self.look_after_health();
         let log = self.raft.replica.log();
         self.outbox.tasks.extend(self.snapshots.take_if_due(self.now, log, &mut self.applier));
     }
@@ -252,6 +271,7 @@ impl<M: StateMachine> Server<M> {
         self.place_again
             || self.sending.has_more()
             || self.introductions.has_more()
+            || self.digests.has_more()
             || !self.no_ops.held().is_empty()
             || self.has_more_to_apply()
     }
@@ -341,6 +361,12 @@ impl<M: StateMachine> Server<M> {
                 self.step(input);
             }
             Content::Kept(kept) => self.introductions.on_kept(from, kept),
+            Content::Health(report)
+                if self.compares && self.replica().membership().is_member(from) =>
+            {
+                self.digests.on_report(from, report, self.raft.replica.term(), self.now);
+            }
+            Content::Health(_) => {} // it is repeated
             Content::Raft { .. } | Content::SnapshotPart(_) if !self.listens_to(from) => {}
             Content::Raft { term, message } => {
                 if message.is_sign_of_life() && term == self.replica().term() {
@@ -367,7 +393,12 @@ impl<M: StateMachine> Server<M> {
                 let input = self.receiving.on_part(from, part);
                 self.step(input);
             }
-            Content::SnapshotPartReply(reply) => self.sending.on_reply(from, reply, self.now),
+            Content::SnapshotPartReply(reply) => {
+                if self.sending.is_thrown_away(from, reply) {
+                    self.snapshots.doubt();
+                }
+                self.sending.on_reply(from, reply, self.now);
+            }
         }
     }
 

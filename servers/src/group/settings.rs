@@ -37,6 +37,11 @@ pub struct Settings {
     /// Size above which the reply to another node's batch is sent in parts, and the size of a part,
     /// in bytes; at least one.
     pub reply_part: usize,
+    /// Interval at which all data is compared with that of the others, and all files are read
+    /// again. With zero, neither happens.
+    pub verify_every: Micros,
+    /// The data folder says that a majority holds other data.
+    pub is_wrong: bool,
     /// Limits that decide when sessions end. They must be the same on all nodes, for ever.
     pub sessions: Limits,
     /// A cluster that such a node founds reaches the newest level by itself.
@@ -60,6 +65,8 @@ impl Default for Settings {
             snapshot_rate: 12 << 20,
             snapshot_part: 256 << 10,
             reply_part: 256 << 10,
+            verify_every: Micros(0),
+            is_wrong: false,
             sessions: Limits::default(),
             rises: false,
             priority: 0,

@@ -10,14 +10,17 @@ mod sending;
 use std::sync::Arc;
 
 use log::warn;
+use messages::health::{Check, Digest};
 use messages::{LogIndex, LogPosition, NodeId, SnapshotMeta, SnapshotPart, Term};
 use states::{Log, Micros, Time};
 
 use crate::group::applier::Applier;
 use crate::group::settings::Settings;
-use crate::machine::{Chunks, StateMachine};
-use crate::storage::Job;
+use crate::machine::{Chunks, DigestSteps, StateMachine};
+use crate::storage::format::snapshot;
+use crate::storage::reread::Found;
 use crate::storage::snapshot_files::{InPlace, Stored, Taken, Whole};
+use crate::storage::{Damage, Job};
 
 pub(crate) use self::chunks::Marked;
 pub use self::chunks::{Replicated, all_chunks, file, machine_chunks, restore};
@@ -72,6 +75,18 @@ pub enum Task {
     Discard(Whole),
     /// Remove files that are no longer needed, in this order.
     Remove(Vec<String>),
+    /// Compute a deep digest. `SnapshotEvent::Digested` follows.
+    Digest {
+        /// The check that it answers.
+        check: Check,
+        /// Its steps.
+        steps: DigestSteps,
+    },
+    /// Read the snapshot up to this position again, or else all files. `SnapshotEvent::Reread`
+    /// follows.
+    Reread(Option<LogPosition>),
+    /// Note in the folder that its data is wrong.
+    MarkAsWrong,
 }
 
 /// Result of a [`Task`], or of putting a snapshot in place.
@@ -105,6 +120,24 @@ pub enum SnapshotEvent {
     Restored,
     /// A snapshot is in place.
     InPlace(InPlace),
+    /// A deep digest is computed.
+    Digested(Digest),
+    /// The snapshot up to this position was read again, or else all files.
+    Reread(Option<LogPosition>, Found),
+}
+
+/// What is known of the file of the newest snapshot.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+enum File {
+    /// Nothing speaks against it.
+    #[default]
+    Sound,
+    /// It is to be read again.
+    Doubted,
+    /// It is being read.
+    BeingRead,
+    /// It is damaged, and is to be replaced from memory.
+    Damaged,
 }
 
 /// The snapshot that is in place, and the next one of this node's own state machine.
@@ -112,6 +145,7 @@ pub enum SnapshotEvent {
 pub(crate) struct Snapshots {
     /// The newest snapshot in place, and the size of its file in bytes.
     newest: Option<(SnapshotMeta, u64)>,
+    file: File,
     taking: Option<Taking>,
     /// Time before which no snapshot is taken, because the last one found no disk space.
     retry: Time,
@@ -178,7 +212,56 @@ impl Snapshots {
     /// cover.
     pub fn want(&mut self, index: LogIndex) -> Option<LogIndex> {
         self.wanted = index;
+        if self.newest_position().index >= index {
+            self.doubt();
+        }
         (index > LogIndex(0)).then_some(index)
+    }
+
+    fn newest_position(&self) -> LogPosition {
+        self.newest().map_or(LogPosition::ZERO, |(meta, _)| meta.position)
+    }
+
+    /// Returns whether nothing speaks against the file of the newest snapshot.
+    pub fn is_sound(&self) -> bool {
+        self.file == File::Sound
+    }
+
+    /// Has the file of the newest snapshot read again, if there is one.
+    pub fn doubt(&mut self) {
+        if self.is_sound() && self.newest.is_some() {
+            self.file = File::Doubted;
+        }
+    }
+
+    pub fn reread_if_doubted(&mut self) -> Option<Task> {
+        (self.file == File::Doubted).then(|| {
+            self.file = File::BeingRead;
+            Task::Reread(Some(self.newest_position()))
+        })
+    }
+
+    /// Has the newest snapshot replaced if it is damaged, and older ones removed.
+    pub fn on_reread(
+        &mut self,
+        only: Option<LogPosition>,
+        damaged: Vec<(LogPosition, Damage)>,
+    ) -> Option<Task> {
+        let newest = self.newest_position();
+        if only == Some(newest) && self.file == File::BeingRead {
+            self.file = File::Sound;
+        }
+        let mut older = Vec::new();
+        for (position, damage) in damaged {
+            if position.index < newest.index {
+                warn!("{damage}; it is removed, as there is a newer snapshot");
+                older.push(snapshot::name(position));
+            } else if position == newest && self.file != File::Damaged {
+                warn!("{damage}; a snapshot from memory replaces it");
+                self.file = File::Damaged;
+            }
+        }
+        (!older.is_empty()).then_some(Task::Remove(older))
     }
 
     pub fn take_found_no_room(&mut self) -> bool {
@@ -193,19 +276,19 @@ impl Snapshots {
         log: &Log,
         applier: &mut Applier<impl StateMachine>,
     ) -> Option<Task> {
-        let newest = self.newest().map_or(LogPosition::ZERO, |(meta, _)| meta.position);
+        let (newest, is_damaged) = (self.newest_position(), self.file == File::Damaged);
         let worked = if applier.worked() < LEAST_WORK { 0 } else { applier.worked().0 };
         let grown = applier.logged().max(worked * BYTES_A_MICROSECOND);
         let is_lull = self.lull.note(now, grown, self.growth);
         let due_after = if is_lull { self.due_in_a_lull_after() } else { self.due_after() };
-        let is_due = grown >= due_after || self.wanted > newest.index;
+        let is_due = grown >= due_after || self.wanted > newest.index || is_damaged;
         if self.taking.is_some() || now < self.retry || !is_due {
             return None;
         }
         let index = applier.applied();
         let (term, time) = (log.term_at(index)?, log.time_at(index)?);
         let position = LogPosition { term, index };
-        if newest >= position {
+        if newest > position || (newest == position && !is_damaged) {
             return None;
         }
         let chunks = applier.snapshot()?;
@@ -235,12 +318,16 @@ impl Snapshots {
         }
     }
 
-    /// Notes that a snapshot is in place, whether it was taken here or received.
-    pub fn on_in_place(&mut self, whole: &Whole) {
+    /// Notes that a snapshot is in place, whether it was taken here or received. Returns the
+    /// position of a damaged one that it replaces.
+    pub fn on_in_place(&mut self, whole: &Whole) -> Option<LogPosition> {
         self.taking.take_if(|taking| matches!(taking, Taking::Whole(own) if own == whole));
         // A received snapshot may have been put in place before, and be newer.
-        if self.newest().map(|(meta, _)| meta.position.index) < Some(whole.meta.position.index) {
-            self.newest = Some((whole.meta.clone(), whole.size));
+        if self.newest_position().index > whole.meta.position.index {
+            return None;
         }
+        let (before, _) = self.newest.replace((whole.meta.clone(), whole.size)).unzip();
+        let was_damaged = std::mem::take(&mut self.file) == File::Damaged;
+        before.filter(|_| was_damaged).map(|meta| meta.position)
     }
 }

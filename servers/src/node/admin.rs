@@ -1,11 +1,12 @@
-//! What others ask of a node besides batches: snapshots, the end of the log, and orders to the
-//! leader. The driver passes them to the server, and returns the results.
+//! What others ask of a node besides batches: snapshots, the end of the log, checks, and orders to
+//! the leader. The driver passes them to the server, and returns the results.
 
 use messages::{LogIndex, LogPosition};
-use states::Log;
+use states::{Log, Time};
 use tokio::sync::oneshot::Sender;
 
 use crate::group::api::{NoSnapshot, Snapshot};
+use crate::group::health::{NotVerified, Verified};
 use crate::group::orders::{Done, NotDone, Order};
 use crate::group::server::Server;
 use crate::machine::StateMachine;
@@ -23,6 +24,8 @@ pub enum AdminRequest {
     Part(PartRequest),
     /// An order to the leader.
     Order(Order, Sender<Result<Done, NotDone>>),
+    /// A deep check of all nodes.
+    Verify(Sender<Result<Verified, NotVerified>>),
 }
 
 /// The requests that wait for the server.
@@ -32,6 +35,8 @@ pub struct OpenAdminRequests {
     snapshots: Vec<(LogIndex, Sender<Result<Snapshot, NoSnapshot>>)>,
     /// Each with the number of its order, which several may share.
     orders: Vec<(u64, Sender<Result<Done, NotDone>>)>,
+    /// Each with the time at which it was asked for.
+    checks: Vec<(Time, Sender<Result<Verified, NotVerified>>)>,
 }
 
 impl OpenAdminRequests {
@@ -50,6 +55,10 @@ impl OpenAdminRequests {
             },
             AdminRequest::Part(part) => snapshot_thread.read(part),
             AdminRequest::Order(order, to) => self.orders.push((server.order(order), to)),
+            AdminRequest::Verify(to) => match server.verify() {
+                Ok(asked) => self.checks.push((asked, to)),
+                Err(why) => send(to, Err(why)),
+            },
         }
     }
 
@@ -58,10 +67,16 @@ impl OpenAdminRequests {
         if server.take_found_no_room() {
             self.snapshots.drain(..).for_each(|(_, to)| send(to, Err(NoSnapshot::NoSpace)));
         }
-        if let Some(snapshot) = server.snapshot() {
+        if let Some(snapshot) = server.sound_snapshot() {
             let done =
                 self.snapshots.extract_if(.., |(index, _)| *index <= snapshot.position.index);
             done.for_each(|(_, to)| send(to, Ok(snapshot)));
+        }
+        for (asked, to) in std::mem::take(&mut self.checks) {
+            match server.verified(asked) {
+                Some(verified) => send(to, Ok(verified)),
+                None => self.checks.push((asked, to)),
+            }
         }
         for (number, result) in server.finished_orders() {
             let done = self.orders.extract_if(.., |(awaited, _)| *awaited == number);

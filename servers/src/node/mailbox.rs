@@ -10,6 +10,7 @@ use states::Time;
 use tokio::sync::{Notify, oneshot, watch};
 
 use crate::group::api::{Batch, NoSnapshot, Outcome, Snapshot, Status};
+use crate::group::health::{NotVerified, Verified};
 use crate::group::levels::NotRaised;
 use crate::group::orders::{Done, NotDone, Order};
 use crate::group::status::Leadership;
@@ -150,6 +151,15 @@ impl Mailbox {
     /// If the order was not carried out, or it is not known whether it will be.
     pub async fn order(&self, order: Order) -> Result<Done, NotDone> {
         self.ask(|answer| AdminRequest::Order(order, answer)).await.unwrap_or(Err(NotDone::Stopped))
+    }
+
+    /// Has all nodes compare their data and read their files, and waits for what they find.
+    ///
+    /// # Errors
+    /// If this node does not lead, cannot compare, or stops.
+    #[doc(hidden)]
+    pub async fn verify(&self) -> Result<Verified, NotVerified> {
+        self.ask(AdminRequest::Verify).await.unwrap_or(Err(NotVerified::Stopped))
     }
 
     /// Returns a receiver that is notified when the leader, the term or the role changes, as this

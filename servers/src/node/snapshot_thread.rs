@@ -12,15 +12,18 @@ use std::{io, mem};
 
 use log::{info, warn};
 use messages::SnapshotMeta;
+use messages::health::{Check, Digest};
 
 use crate::group::snapshots::{Replicated, SnapshotEvent, Task, restore};
-use crate::machine::StateMachine;
+use crate::machine::{DigestSteps, StateMachine};
 use crate::node::held::PartRequest;
 use crate::storage::snapshot_files::{SnapshotFiles, Whole};
 use crate::storage::{Disk, OpenError, WalError};
 
-/// Pause after each chunk that is written.
+/// Pause after each chunk that is written, and after each step of a digest.
 const REST: Duration = Duration::from_millis(2);
+/// Pause after each 256 KiB that are read to find damage.
+const REST_OF_READS: Duration = Duration::from_millis(8);
 /// Ratio of the log's growth to what is written of a snapshot, above which there is no pause. The
 /// log stays in memory until the snapshot is complete.
 const LEAD: u64 = 2;
@@ -66,7 +69,7 @@ impl<M: StateMachine + 'static> SnapshotThread<M> {
     pub fn start<D, W>(snapshot_files: SnapshotFiles<D>, wake: W) -> io::Result<SnapshotThread<M>>
     where
         D: Disk + 'static,
-        W: Fn() + Send + 'static,
+        W: Fn() + Send + Sync + 'static,
     {
         let (orders, incoming) = mpsc::channel();
         let shared = Arc::new(Mutex::new(Shared { reports: VecDeque::new(), failed: None }));
@@ -76,7 +79,8 @@ impl<M: StateMachine + 'static> SnapshotThread<M> {
             incoming,
             shared: Arc::clone(&shared),
             logged: Arc::clone(&logged),
-            wake,
+            wake: Arc::new(wake),
+            checks: Arc::default(),
         };
         let thread =
             std::thread::Builder::new().name("snapshots".to_owned()).spawn(move || side.run())?;
@@ -137,10 +141,17 @@ struct Side<M, D, W> {
     incoming: mpsc::Receiver<Order<M>>,
     shared: Arc<Mutex<Shared<M>>>,
     logged: Arc<AtomicU64>,
-    wake: W,
+    wake: Arc<W>,
+    /// Number of digests that were begun. Checks on other threads give up when this is gone.
+    checks: Arc<AtomicU64>,
 }
 
-impl<M: StateMachine, D: Disk, W: Fn()> Side<M, D, W> {
+impl<M, D, W> Side<M, D, W>
+where
+    M: StateMachine + 'static,
+    D: Disk + 'static,
+    W: Fn() + Send + Sync + 'static,
+{
     fn run(mut self) {
         if let Err(error) = self.work() {
             lock(&self.shared).failed = Some(error);
@@ -177,10 +188,47 @@ impl<M: StateMachine, D: Disk, W: Fn()> Side<M, D, W> {
     }
 
     fn perform(&mut self, task: Task) -> Result<(), WalError> {
-        if let Some(told) = perform(&mut self.snapshot_files, task)? {
-            self.tell(Report::Event(told));
+        let checks = Arc::downgrade(&self.checks);
+        match task {
+            Task::Digest { check, steps } => {
+                let number = self.checks.fetch_add(1, Ordering::Relaxed) + 1;
+                self.beside(move || {
+                    let is_newest = |begun: Arc<AtomicU64>| begun.load(Ordering::Relaxed) == number;
+                    digest(check, steps, || {
+                        std::thread::sleep(REST);
+                        checks.upgrade().is_some_and(is_newest)
+                    })
+                });
+            }
+            Task::Reread(only) => {
+                // Somebody waits for a single snapshot.
+                let pause = if only.is_some() { Duration::ZERO } else { REST_OF_READS };
+                let reader = self.snapshot_files.rereader(move || {
+                    std::thread::sleep(pause);
+                    checks.strong_count() > 0
+                });
+                self.beside(move || Some(SnapshotEvent::Reread(only, reader.read(only))));
+            }
+            task => {
+                if let Some(told) = perform(&mut self.snapshot_files, task)? {
+                    self.tell(Report::Event(told));
+                }
+            }
         }
         Ok(())
+    }
+
+    /// Runs a check on a thread of its own, so that it holds up neither snapshots nor other checks.
+    fn beside(&self, check: impl FnOnce() -> Option<SnapshotEvent> + Send + 'static) {
+        let (shared, wake) = (Arc::clone(&self.shared), Arc::clone(&self.wake));
+        let begun = std::thread::Builder::new().name("check".to_owned()).spawn(move || {
+            let told = check();
+            lock(&shared).reports.extend(told.map(Report::Event));
+            wake();
+        });
+        if let Err(error) = begun {
+            warn!("cannot check this node's data until it starts again: {error}");
+        }
     }
 
     /// Reads a part of a snapshot for a client. If that fails, only the client is told: the node
@@ -210,6 +258,13 @@ impl<M: StateMachine, D: Disk, W: Fn()> Side<M, D, W> {
     }
 }
 
+/// Computes a digest, unless `goes_on` returns false between two steps.
+fn digest(check: Check, steps: DigestSteps, goes_on: impl Fn() -> bool) -> Option<SnapshotEvent> {
+    let mut steps = steps.map(|step| goes_on().then_some(step));
+    let value = steps.try_fold(0, |sum: u64, step| Some(sum.wrapping_add(step?)))?;
+    Some(SnapshotEvent::Digested(Digest { check, value }))
+}
+
 /// Does a task, except restoring. Returns its result, if there is one at once.
 ///
 /// # Errors
@@ -236,6 +291,11 @@ pub fn perform<D: Disk>(
         }
         Task::Discard(whole) => snapshot_files.discard(&whole).map(|()| None),
         Task::Remove(names) => snapshot_files.remove_obsolete(&names).map(|()| None),
+        Task::Digest { check, steps } => Ok(digest(check, steps, || true)),
+        Task::Reread(only) => {
+            Ok(Some(SnapshotEvent::Reread(only, snapshot_files.rereader(|| true).read(only))))
+        }
+        Task::MarkAsWrong => snapshot_files.mark_as_wrong().map(|()| None),
         Task::Restore(_) => Ok(None), // up to the driver, which has the state machine
     }
 }

@@ -7,6 +7,7 @@ use std::future::Future;
 use std::path::PathBuf;
 use std::sync::mpsc;
 use std::thread::JoinHandle;
+use std::time::Duration;
 use std::{fmt, io};
 
 use log::{info, warn};
@@ -29,6 +30,9 @@ use crate::node::stand_in::{Pulse, StandIn};
 use crate::node::{creation, turn};
 use crate::storage::{self, Expected, FolderDisk, Identity, Opened, WalError, Writer};
 use crate::transport::{self, Network};
+
+/// The usual [`NodeSettings::verify_every`].
+pub const VERIFY_EVERY: Duration = Duration::from_secs(600);
 
 /// Settings of a node.
 pub struct NodeSettings {
@@ -65,6 +69,8 @@ pub struct NodeSettings {
     pub rises: bool,
     /// See [`Settings::priority`].
     pub priority: u64,
+    /// Interval at which data and files are checked: see [`Settings::verify_every`].
+    pub verify_every: Micros,
     /// Called on the node's thread when the node starts, and then with each change of role, term or
     /// leader before it is logged.
     pub on_leadership: OnLeadership,
@@ -279,6 +285,7 @@ where
         snapshot_rate: settings.snapshot_rate,
         rises: settings.rises,
         priority: settings.priority,
+        verify_every: settings.verify_every,
         ..Settings::default()
     };
     let seed = rand::rng().next_u64();

@@ -8,6 +8,7 @@
 
 mod checks;
 mod episodes;
+pub mod health;
 mod pace;
 #[cfg(test)]
 mod tests;
@@ -15,6 +16,7 @@ mod tests;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
+use messages::health::Condition;
 use messages::{LogIndex, LogPosition, NodeId};
 use states::{Decision, Micros, Time};
 
@@ -71,6 +73,10 @@ pub struct Facts {
     pub refused: BTreeSet<Refusal>,
     /// Number of the writer thread's present round, or `None` while it waits for work.
     pub disk_round: Option<u64>,
+    /// What this node and those that it hears have found out about themselves.
+    pub conditions: BTreeMap<NodeId, Condition>,
+    /// The nodes whose data differed from this one's when last compared, and at which index.
+    pub differing: BTreeMap<NodeId, LogIndex>,
 }
 
 /// What a node knows about another one in addition to its status.
@@ -143,6 +149,8 @@ impl Facts {
             peers: replica.membership().followers(replica.id).map(|id| (id, peer(id))).collect(),
             refused: gate.take_refusals(),
             disk_round: writer.round(),
+            conditions: server.conditions(),
+            differing: server.differing().clone(),
         }
     }
 }

@@ -96,8 +96,17 @@ pub fn start<M: StateMachine, D: Disk>(
     machine: M,
     (now, wall): Moment,
 ) -> Result<Started<M, D>, OpenError> {
-    let Opened { identity, first_level, boot, lineage, is_remade, is_older, wal, recovered } =
-        opened;
+    let Opened {
+        identity,
+        first_level,
+        boot,
+        lineage,
+        is_remade,
+        is_older,
+        is_wrong,
+        wal,
+        recovered,
+    } = opened;
     let config = Config { first_level, ..config };
     let mut replicated = (machine, Sessions::new(settings.sessions));
     let (log, size) = match &recovered.snapshot {
@@ -129,7 +138,7 @@ pub fn start<M: StateMachine, D: Disk>(
         replica.begin_forgetful();
     }
     lineage.committed().for_each(|position| replica.begin_committed(position));
-    let settings = Settings { boot, lineage, ..settings };
+    let settings = Settings { boot, lineage, is_wrong, ..settings };
     let server = Server::new(settings, replica, replicated, size, now, wall);
     let mut gate = Gate::new(identity.cluster, identity.node);
     gate.directory = Directory::of(identity.members.clone());

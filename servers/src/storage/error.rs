@@ -163,8 +163,8 @@ impl fmt::Display for OpenError {
             ),
             OpenError::Damaged(damage) => write!(
                 f,
-                "{damage}. Nothing was changed. Look at it with `raft inspect`; this node must not \
-                 vote or acknowledge until its folder is put back or rebuilt from its peers"
+                "{damage}. Nothing was changed. Look at it with `raft inspect`. If a majority runs \
+                 without this node, move its files away and start it: it gets everything again"
             ),
             OpenError::Unsupported { file, version, known } if version < known => write!(
                 f,

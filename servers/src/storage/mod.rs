@@ -9,7 +9,7 @@
 //!   thread that owns it;
 //! - [`snapshot_files`]: snapshots that are being written, received or read;
 //! - [`superblock`]: the folder's owner (`identity`), and the starts that it knows ([`Lineage`]);
-//! - `inspect`: reads the folder of a stopped node;
+//! - `inspect`: reads the folder of a stopped node; [`reread`]: that of a running one;
 //! - [`backup`]: snapshots outside of any data folder.
 
 pub mod backup;
@@ -20,6 +20,7 @@ mod identity;
 mod inspect;
 mod lineage;
 mod recovery;
+pub mod reread;
 pub mod snapshot_files;
 mod staged;
 pub mod superblock;
@@ -27,6 +28,7 @@ pub mod wal;
 pub mod writer;
 
 pub use error::{Cut, Damage, OpenError, WalError};
+pub use files::aside::{is_half_aside, set_aside};
 pub use files::disk::Disk;
 pub use files::folder::sync as sync_folder;
 #[doc(hidden)]
@@ -45,6 +47,9 @@ use std::io;
 
 use messages::{Boot, Level};
 
+/// Name of the empty file which says that a majority holds other data than this folder.
+pub const WRONG_DATA: &str = "wrong-data";
+
 /// A node's data folder after opening. Its content may only change through `wal`.
 #[derive(Debug)]
 pub struct Opened<D: Disk> {
@@ -60,6 +65,8 @@ pub struct Opened<D: Disk> {
     pub is_remade: bool,
     /// The others know a later start of the node: the folder is an older copy. Not set here.
     pub is_older: bool,
+    /// The folder has the file [`WRONG_DATA`].
+    pub is_wrong: bool,
     /// The log, ready for the first write.
     pub wal: Wal<D>,
     /// The recovered content of the log.
@@ -89,12 +96,24 @@ pub fn open_at<D: Disk>(
 ) -> Result<Opened<D>, OpenError> {
     let superblock = Superblock::read(&disk)?;
     superblock.check(&disk, expected)?;
+    let names = disk.list().map_err(|error| WalError::new(disk.describe(""), "list", error))?;
+    let is_wrong = names.iter().any(|name| name == WRONG_DATA);
     let (mut wal, recovered) = Wal::open(disk, superblock.identity.owner(), options, seed)?;
     let random = format::record::mix(seed) as u32;
     let Superblock { identity, first_level, boot, began, lineage, .. } =
         superblock.next_boot(wal.disk(), present, random)?;
     let is_remade = began != Boot(0);
-    Ok(Opened { identity, first_level, boot, lineage, is_remade, is_older: false, wal, recovered })
+    Ok(Opened {
+        identity,
+        first_level,
+        boot,
+        lineage,
+        is_remade,
+        is_older: false,
+        is_wrong,
+        wal,
+        recovered,
+    })
 }
 
 /// Returns whether a file of this name holds the folder's identity.

@@ -240,7 +240,7 @@ fn examine_log(disk: &impl Disk) -> Result<Examined, OpenError> {
     Ok(reader.conclude(broken))
 }
 
-fn segment_ids(disk: &impl Disk) -> Result<Vec<SegmentId>, OpenError> {
+pub(super) fn segment_ids(disk: &impl Disk) -> Result<Vec<SegmentId>, OpenError> {
     let names = disk.list().map_err(|error| WalError::new(disk.describe(""), "list", error))?;
     let mut ids: Vec<SegmentId> = names.iter().filter_map(|name| SegmentId::parse(name)).collect();
     ids.sort_unstable();

@@ -10,7 +10,8 @@ use messages::{ClusterId, LogPosition, NodeId, SnapshotMeta, SnapshotPart};
 use crate::machine::Chunks;
 use crate::storage::files::disk::UNFINISHED;
 use crate::storage::format::snapshot::{self, Encoder, Reader};
-use crate::storage::{Disk, OpenError, WalError};
+use crate::storage::reread::{Rereader, Synced};
+use crate::storage::{Disk, OpenError, WRONG_DATA, WalError};
 
 /// Maximum number of bytes that are written before a sync, so that the log's own syncs never wait
 /// for more.
@@ -83,6 +84,8 @@ pub struct SnapshotFiles<D> {
     /// Number of files begun. It makes names unique, since a snapshot may arrive again while its
     /// first file waits to be put in place.
     begun: u64,
+    /// How far the log in the same folder is durable.
+    log: Synced,
 }
 
 struct Taking {
@@ -163,7 +166,31 @@ impl<D: Disk> SnapshotFiles<D> {
     /// Creates the access to the snapshots of an open folder. Unfinished files of earlier runs must
     /// have been removed.
     pub fn new(disk: D, cluster: ClusterId) -> SnapshotFiles<D> {
-        SnapshotFiles { disk, cluster, taking: None, receiving: None, held: Vec::new(), begun: 0 }
+        let (held, log) = Default::default();
+        SnapshotFiles { disk, cluster, taking: None, receiving: None, held, begun: 0, log }
+    }
+
+    pub(super) fn beside(self, log: Synced) -> SnapshotFiles<D> {
+        SnapshotFiles { log, ..self }
+    }
+
+    /// Returns a reader of the whole folder, for any thread. It calls `pause` between two reads,
+    /// and gives up if that returns false.
+    pub fn rereader<P>(&self, pause: P) -> Rereader<D, P> {
+        let (cluster, synced) = (self.cluster, self.log.clone());
+        Rereader { disk: self.disk.another(), cluster, synced, pause }
+    }
+
+    /// Notes in the folder that its data is wrong, unless the disk has no room even for that.
+    ///
+    /// # Errors
+    /// If the disk fails.
+    pub fn mark_as_wrong(&mut self) -> Result<(), WalError> {
+        let marked = self.disk.create(WRONG_DATA, 0).and_then(|_| self.disk.sync_dir());
+        match marked.map_err(|why| WalError::new(self.disk.describe(WRONG_DATA), "create", why)) {
+            Err(error) if error.is_full() => Ok(()),
+            marked => marked,
+        }
     }
 
     /// Begins to take a snapshot.

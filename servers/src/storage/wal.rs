@@ -18,6 +18,7 @@ use crate::storage::format::record::{self, HEADER, Header, mix};
 use crate::storage::format::segment::{HEAD, Head, SegmentId, segment_length};
 use crate::storage::format::snapshot;
 use crate::storage::recovery::{self, Examined, Reach, Segment};
+use crate::storage::reread::Synced;
 use crate::storage::snapshot_files::{InPlace, SnapshotFiles, Whole};
 use crate::storage::staged::{PAGE, Staged};
 use crate::storage::{Cut, Disk, OpenError, Owner, WalError};
@@ -73,6 +74,8 @@ pub struct Wal<D: Disk> {
     row: VecDeque<(SegmentId, LogIndex)>,
     /// Offset up to which a sync has returned.
     synced: u64,
+    /// That offset, for those who read the log while it grows.
+    shared: Synced,
     /// Whether a batch on disk may not be proven by a later one yet.
     unproven: bool,
     /// Earlier segments with bytes that are not synced. The next `sync` syncs them, too.
@@ -165,6 +168,7 @@ impl<D: Disk> Wal<D> {
             last: examined.last,
             row: std::mem::take(&mut examined.row),
             synced: examined.proven,
+            shared: Synced::default(),
             unproven: true,
             left: Vec::new(),
             staged: Staged::default(),
@@ -197,7 +201,7 @@ impl<D: Disk> Wal<D> {
             self.write_again(segment)?;
         }
         self.disk.sync_dir().map_err(|error| self.error("", "sync", error))?;
-        self.synced = examined.end;
+        self.note_synced(examined.end);
         Ok(examined.cut(&self.disk))
     }
 
@@ -257,7 +261,7 @@ impl<D: Disk> Wal<D> {
 
     /// Returns a [`SnapshotFiles`] for this folder's snapshots.
     pub fn snapshot_files(&self) -> SnapshotFiles<D> {
-        SnapshotFiles::new(self.disk.another(), self.owner.cluster)
+        SnapshotFiles::new(self.disk.another(), self.owner.cluster).beside(self.shared.clone())
     }
 
     /// Stages one batch. It is durable when a later `sync` has returned. Until then a crash leaves
@@ -330,8 +334,13 @@ impl<D: Disk> Wal<D> {
             // A batch is not durable while the name of its segment can still be lost.
             self.disk.sync_dir().map_err(|error| self.fail("", "sync", error))?;
         }
-        self.synced = self.end();
+        self.note_synced(self.end());
         Ok(())
+    }
+
+    fn note_synced(&mut self, offset: u64) {
+        self.synced = offset;
+        self.shared.set(self.segment.id.sequence, offset);
     }
 
     /// Syncs the log, then writes and syncs an empty batch that proves the last one, unless that is

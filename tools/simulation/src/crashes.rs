@@ -75,6 +75,10 @@ impl<W: Workload> World<W> {
         if self.nodes[node].is_up() {
             return Ok(());
         }
+        if self.nodes[node].is_rotten() {
+            self.schedule_restart(node);
+            return Ok(());
+        }
         self.try_damage(node)?;
         let dies = self.happens(self.trouble.crash_in_start);
         if dies {

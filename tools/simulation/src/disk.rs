@@ -247,6 +247,15 @@ impl SimulatedDisk {
         self.lock().writes.as_mut().map(std::mem::take).unwrap_or_default()
     }
 
+    /// Flips bits of a byte that is durable. Returns the byte.
+    pub(crate) fn flip(&self, name: &str, offset: u64, bits: u8) -> u8 {
+        let mut platter = self.lock();
+        let file = platter.file(name).expect("it was listed");
+        file.durable[offset as usize] ^= bits;
+        file.cached[offset as usize] ^= bits;
+        file.cached[offset as usize]
+    }
+
     /// The content of all files, as reads return it.
     pub fn contents(&self) -> BTreeMap<String, Vec<u8>> {
         let platter = self.lock();

@@ -198,6 +198,7 @@ impl Promises {
             }
             Content::SnapshotPartReply(_)
             | Content::Offer(_)
+            | Content::Health(_)
             | Content::Introduction(_)
             | Content::Recognition(_)
             | Content::Forward(_)

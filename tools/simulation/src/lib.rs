@@ -32,6 +32,7 @@ pub mod disk;
 pub mod durable_state;
 mod faults;
 mod figure8;
+mod flips;
 mod inside;
 mod ledger;
 mod lost_disks;

@@ -70,10 +70,14 @@ impl<W: Workload> World<W> {
         first.is_some() && members.all(|other| other == first)
     }
 
+    pub(crate) fn may_lose_disk(&self, node: usize) -> bool {
+        self.nodes[node].is_up() && self.others_suffice(node)
+    }
+
     /// Whether all others keep their promises, have some of the log, and are a majority by all
     /// logs. The node's own counts, too: it may have sent a change of the members that nobody has
     /// yet.
-    fn may_lose_disk(&self, node: usize) -> bool {
+    pub(crate) fn others_suffice(&self, node: usize) -> bool {
         let others = || self.nodes.iter().enumerate().filter(|(place, _)| *place != node);
         let keeps = |other: &Node<_>| !other.promises().forgets() && !other.promises().is_blank();
         let places = others().fold(0, |places, (place, _)| places | 1 << place);
@@ -86,8 +90,8 @@ impl<W: Workload> World<W> {
         // A paused leader may have an order for a change that no log shows yet.
         let has_order = |other: &Node<_>| other.leads() && !other.is_awake();
         let are_majority = || self.nodes.iter().all(|each| is_majority(each) && !has_order(each));
-        others().all(|(_, other)| keeps(other))
+        others().all(|(_, other)| keeps(other) && !other.is_rotten())
             && (!self.trouble.changes || are_majority())
-            && (self.nodes[node].is_up() && self.nodes.len() >= 3)
+            && self.nodes.len() >= 3
     }
 }

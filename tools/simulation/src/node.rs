@@ -3,6 +3,7 @@
 
 mod beginning;
 mod edges;
+mod health;
 mod media;
 
 use std::collections::{BTreeMap, VecDeque};
@@ -80,6 +81,7 @@ pub struct Node<M> {
     older: Option<OlderDisk>,
     /// The batches written to its log; kept only if its disk is to be damaged.
     ledger: Option<Ledger>,
+    flips: health::Flips,
     /// Its newest boot so far.
     boot: Boot,
     /// How much faster its clock runs than the world's, in ten-thousandths.
@@ -382,6 +384,7 @@ impl<M: StateMachine> Node<M> {
         let committed = up.server.replica().commit_index();
         let committed_before = std::mem::replace(&mut up.committed, committed);
         let role = up.server.state().role();
+        self.check_health()?;
         Ok(Some(TurnEnd {
             inputs,
             sends,

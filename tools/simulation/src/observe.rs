@@ -184,7 +184,8 @@ impl<W: Workload> World<W> {
                             | Content::ForwardReplyAck(_)
                             | Content::Introduction(_)
                             | Content::Offer(_)
-                            | Content::Kept(_) => {}
+                            | Content::Kept(_)
+                            | Content::Health(_) => {}
                             Content::ForwardReply(reply) => {
                                 let done = matches!(reply.outcome, ForwardOutcome::Done(_));
                                 seen.lines.taken.copies_done += u64::from(done);
@@ -424,7 +425,8 @@ impl<W: Workload> World<W> {
                     | Content::Introduction(_)
                     | Content::Recognition(_)
                     | Content::Offer(_)
-                    | Content::Kept(_) => {}
+                    | Content::Kept(_)
+                    | Content::Health(_) => {}
                 }
             }
         }

@@ -38,6 +38,7 @@ impl<W: Workload> World<W> {
         self.end_trouble()?;
         self.call_all_back()?;
         match (self.nodes.len(), self.random.random_range(0..10)) {
+            _ if self.has_flips() => self.heal_flips()?,
             (3.., 0..3) => self.serve_past_a_cut()?,
             (3..5, 3..5) => self.play_figure_8()?,
             (3.., 5..8) => self.play_flaps()?,

@@ -99,7 +99,7 @@ named! {
         SlowSync = "slow-sync",
         /// A disk's syncs take up to two seconds for a while.
         GrayDisk = "gray-disk",
-        /// Bits flip on a disk while its node is down.
+        /// Bits flip on a disk, or in the memory of a running node.
         BitFlip = "bit-flip",
         /// A sector becomes zeros while its node is down.
         ZeroedSector = "zeroed-sector",
@@ -229,6 +229,10 @@ pub struct Trouble {
     pub empty_every: u64,
     /// Whether an older copy may take the place of a lost disk.
     pub older_disks: bool,
+    /// Interval at which nodes compare all their data and read their files; zero: never.
+    pub verify_every: u64,
+    /// Average time between two moments when bits flip at a running node; zero: none.
+    pub flip_every: u64,
     /// Maximum duration of a fault.
     pub fault_length: u64,
     /// Maximum difference between the rates of node clocks, out of 10,000.
@@ -318,6 +322,8 @@ impl Trouble {
             leases: false,
             empty_every: 0,
             older_disks: false,
+            verify_every: 0,
+            flip_every: 0,
             fault_length: random.random_range(50_000..3_000_000),
             clock_drift: [0, 0, random.random_range(0..1_000), random.random_range(0..15_000)]
                 [random.random_range(0..4)],
@@ -351,6 +357,19 @@ impl Trouble {
         if self.damage == 0 && self.nodes >= 3 && random.random_bool(0.4) {
             self.empty_every = random.random_range(500_000..5_000_000);
             self.older_disks = random.random_bool(0.5);
+        }
+    }
+
+    /// Draws whether nodes check their data, and whether bits flip. A node that is unwell heals
+    /// only while the others are a majority, so then the members stay as they are.
+    pub fn draw_health(&mut self, random: &mut SplitMix64) {
+        if self.damage > 0 || !random.random_bool(0.3) {
+            return;
+        }
+        self.verify_every = random.random_range(1_000_000..5_000_000);
+        if self.nodes >= 3 && random.random_bool(0.7) {
+            self.flip_every = random.random_range(1_000_000..6_000_000);
+            (self.first_level, self.changes, self.older_disks) = (Level::NEWEST, false, false);
         }
     }
 
@@ -389,6 +408,7 @@ impl Trouble {
             Kind::HandOver => self.hand_overs = false,
             Kind::CutOff => self.leases = false,
             Kind::EmptiedDisk => self.empty_every = 0,
+            Kind::BitFlip => self.flip_every = 0,
             Kind::OlderDisk => self.older_disks = false,
             Kind::CrashInTurn => self.crash_in_turn = 0,
             Kind::CrashInSync => self.crash_in_sync = 0,

@@ -83,7 +83,8 @@ fn sent(to: NodeId, envelope: &Envelope) -> String {
         | Content::Introduction(_)
         | Content::Recognition(_)
         | Content::Offer(_)
-        | Content::Kept(_) => format!(" → n{to}{}", content(envelope)),
+        | Content::Kept(_)
+        | Content::Health(_) => format!(" → n{to}{}", content(envelope)),
     }
 }
 
@@ -137,6 +138,7 @@ fn content(envelope: &Envelope) -> String {
         }
         Content::Introduction(introduction) => format!(" {introduction:?}"),
         Content::Offer(priority) => format!(" Offer {priority}"),
+        Content::Health(report) => format!(" {report:?}"),
         Content::Kept(position) => format!(" Kept {position}"),
         Content::Recognition(answer) => format!(" {answer:?}"),
     }

@@ -2,9 +2,12 @@
 //! and a hash. Every reply carries these, so that one number orders everything that clients see,
 //! whatever the state machine does. Must never change the state machine's commands or replies.
 
+use std::iter;
+use std::sync::atomic::{AtomicU64, Ordering};
+
 use bytes::Bytes;
 use messages::{Level, LogTime};
-use servers::machine::{Applied, Chunks, StateMachine, Unreadable};
+use servers::machine::{Applied, Chunks, DigestSteps, StateMachine, Unreadable};
 
 /// Bytes at the beginning of a command: its number, then the length of the padding that follows.
 const NUMBER: usize = 8;
@@ -25,20 +28,20 @@ pub struct Witness<M> {
     /// Whether it has restored `seen`, the first chunk of a snapshot. The others are the state
     /// machine's.
     restored: bool,
+    /// Stands for bits that have flipped in its memory. It goes into snapshots and the digests of
+    /// running nodes, the quick one only if it is odd, but changes no reply.
+    flipped: AtomicU64,
 }
 
-/// The chunks of a snapshot: `seen`, then those of the state machine.
+/// The chunks of a snapshot: `seen` with what has flipped, then those of the state machine.
 struct WitnessChunks {
-    seen: Option<Seen>,
+    first: Option<Vec<u8>>,
     machine: Box<dyn Chunks>,
 }
 
 impl Chunks for WitnessChunks {
     fn next(&mut self) -> Option<Vec<u8>> {
-        match self.seen.take() {
-            Some(seen) => Some(seen.encode().to_vec()),
-            None => self.machine.next(),
-        }
+        self.first.take().or_else(|| self.machine.next())
     }
 }
 
@@ -127,7 +130,23 @@ pub fn own_part(command: &Bytes) -> Bytes {
 impl<M: StateMachine> Witness<M> {
     /// Wraps a state machine to which nothing was applied.
     pub fn new(machine: M) -> Witness<M> {
-        Witness { seen: Seen::EMPTY, machine, level: Level::FIRST, restored: false }
+        Witness {
+            seen: Seen::EMPTY,
+            machine,
+            level: Level::FIRST,
+            restored: false,
+            flipped: AtomicU64::new(0),
+        }
+    }
+
+    /// Makes this machine differ from all others, by a number that is new.
+    pub fn flip(&self, number: u64) {
+        self.flipped.store(number, Ordering::Relaxed);
+    }
+
+    /// The number by which it differs, or zero.
+    pub fn flipped(&self) -> u64 {
+        self.flipped.load(Ordering::Relaxed)
     }
 
     /// The list after the last command.
@@ -189,21 +208,35 @@ impl<M: StateMachine> StateMachine for Witness<M> {
     }
 
     fn snapshot(&mut self) -> Box<dyn Chunks> {
-        Box::new(WitnessChunks { seen: Some(self.seen), machine: self.machine.snapshot() })
+        let mut first = self.seen.encode().to_vec();
+        first.extend((self.flipped() > 0).then(|| self.flipped().to_le_bytes()).iter().flatten());
+        Box::new(WitnessChunks { first: Some(first), machine: self.machine.snapshot() })
     }
 
     fn restore(&mut self, chunk: &[u8]) -> Result<(), Unreadable> {
         if self.restored {
             return self.machine.restore(chunk);
         }
-        self.seen = Seen::decode(chunk).ok_or(Unreadable("what was seen"))?;
+        let (seen, flipped) = chunk.split_at(SEEN.min(chunk.len()));
+        self.seen = Seen::decode(seen).ok_or(Unreadable("what was seen"))?;
+        self.flip(flipped.try_into().map_or(0, u64::from_le_bytes));
         self.restored = true;
         Ok(())
     }
 
     fn digest(&self) -> u64 {
         let seen = chain(self.seen.hash, &self.level.0.to_le_bytes());
-        chain(seen, &self.machine.digest().to_le_bytes())
+        let quick = self.machine.quick_digest().filter(|_| self.level >= Level::TENTH);
+        chain(seen ^ quick.unwrap_or(0), &self.machine.digest().to_le_bytes())
+    }
+
+    fn quick_digest(&self) -> Option<u64> {
+        let shown = self.flipped() * (self.flipped() % 2);
+        Some(self.machine.quick_digest().unwrap_or(self.seen.hash) ^ shown)
+    }
+
+    fn deep_digest(&mut self) -> DigestSteps {
+        Box::new(iter::once(self.seen.hash ^ self.flipped()).chain(self.machine.deep_digest()))
     }
 }
 

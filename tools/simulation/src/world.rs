@@ -36,6 +36,8 @@ pub(crate) enum Event {
     Order,
     CutOff { is_deaf: bool },
     EmptyDisk,
+    Flip,
+    Cure,
     Heal { partition: u64 },
     Flap { partition: u64 },
     Unstick { link: LinkId },
@@ -119,6 +121,8 @@ pub struct World<W: Workload> {
     pub(crate) observed: Observed,
     /// Nodes that clients send requests to.
     pub(crate) asked: Vec<usize>,
+    /// Whether bits still flip.
+    pub(crate) flipping: bool,
     /// Whether clients send new requests.
     pub(crate) asking: bool,
     /// When clients asked lately, and how many commands were committed then.
@@ -138,6 +142,7 @@ impl<W: Workload> World<W> {
         let mut thief = SplitMix64::new(plan.seed.rotate_left(16));
         drawn.draw_lost_disks(&mut thief);
         drawn.draw_leases(&mut SplitMix64::new(plan.seed.rotate_left(48)));
+        drawn.draw_health(&mut SplitMix64::new(plan.seed.rotate_left(8)));
         let mut trouble = plan.without.iter().fold(drawn, |trouble, kind| trouble.without(*kind));
         trouble.nodes = plan.nodes.unwrap_or(trouble.nodes);
         trouble.draw_snapshots(&mut SplitMix64::new(!plan.seed));
@@ -171,6 +176,7 @@ impl<W: Workload> World<W> {
             stated,
             observed,
             asked: Vec::new(),
+            flipping: true,
             asking: true,
             lengths: VecDeque::new(),
             report: Report::default(),
@@ -187,6 +193,7 @@ impl<W: Workload> World<W> {
         world.schedule_fault();
         world.schedule_order();
         world.schedule_lost_disk();
+        world.schedule_flips();
         world.note_size();
         for kind in world.trouble.lasting() {
             world.report.faults.add(kind);
@@ -250,6 +257,8 @@ impl<W: Workload> World<W> {
             Event::Order => self.on_order(),
             Event::CutOff { is_deaf } => self.cut_leader_off(is_deaf),
             Event::EmptyDisk => self.on_lost_disk()?,
+            Event::Flip => self.on_flip(),
+            Event::Cure => self.on_cure()?,
             Event::Heal { partition } => self.network.heal(partition),
             Event::Flap { partition } => self.on_flap(partition),
             Event::Unstick { link } => self.on_unstick(link),
@@ -315,6 +324,7 @@ impl<W: Workload> World<W> {
                     | Content::Recognition(_)
                     | Content::Offer(_)
                     | Content::Kept(_)
+                    | Content::Health(_)
             )
         };
         self.report.frames += u64::from(!envelopes.iter().all(parts));

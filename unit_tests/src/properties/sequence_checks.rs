@@ -55,7 +55,8 @@ impl Turned {
                         | Content::Introduction(_)
                         | Content::Recognition(_)
                         | Content::Offer(_)
-                        | Content::Kept(_) => false,
+                        | Content::Kept(_)
+                        | Content::Health(_) => false,
                     };
                     let requests = envelopes.iter().filter(is_request).count();
                     *turned.requests.entry(*from).or_default() += requests;
@@ -84,7 +85,8 @@ impl Turned {
             | Content::Introduction(_)
             | Content::Recognition(_)
             | Content::Offer(_)
-            | Content::Kept(_) => false,
+            | Content::Kept(_)
+            | Content::Health(_) => false,
         };
         self.sends.iter().chain(&self.promises).any(asks)
     }
@@ -110,7 +112,8 @@ fn told(content: &Content) -> u64 {
         | Content::Introduction(_)
         | Content::Recognition(_)
         | Content::Offer(_)
-        | Content::Kept(_) => 0,
+        | Content::Kept(_)
+        | Content::Health(_) => 0,
     }
 }
 

@@ -233,7 +233,8 @@ impl Node {
             | Said::Introduction(_)
             | Said::Recognition(_)
             | Said::Offer(_)
-            | Said::Kept(_) => false,
+            | Said::Kept(_)
+            | Said::Health(_) => false,
         };
         if !envelopes.is_empty() && envelopes.iter().all(is_reply) {
             self.replies = Some(frame);
@@ -418,7 +419,8 @@ impl Node {
                 | Said::Introduction(_)
                 | Said::Recognition(_)
                 | Said::Offer(_)
-                | Said::Kept(_) => {}
+                | Said::Kept(_)
+                | Said::Health(_) => {}
             }
         }
         self.left.extend(sends);
@@ -457,7 +459,8 @@ fn answer(envelope: &Envelope, wall: u64, choices: &mut Choices) -> Option<Envel
         | Said::Introduction(_)
         | Said::Recognition(_)
         | Said::Offer(_)
-        | Said::Kept(_) => return None,
+        | Said::Kept(_)
+        | Said::Health(_) => return None,
     };
     let granted = true;
     let reply = match message {

@@ -71,6 +71,9 @@ fn check(bytes: &[u8]) -> Marks {
         );
     }
     assert_eq!((gauge(&restored), restored.digest()), (gauge(&store), store.digest()));
+    assert_eq!(restored.quick_digest(), store.quick_digest());
+    let deep = |store: &mut Store| store.deep_digest().fold(0, u64::wrapping_add);
+    assert_eq!(deep(&mut restored), deep(&mut store));
     marks.extend((gauge(&store).capacity.evicted > 0).then_some("keys are evicted"));
     marks
 }

@@ -3,6 +3,7 @@
 
 use std::collections::BTreeSet;
 
+use messages::health::{Check, Health};
 use messages::{
     AppendOutcome, Contact, Content, Entry, Envelope, ForwardOutcome, Introduction, Item, Learner,
     LogPosition, Membership, Message, NodeId, NotAppended, Operation, Origin, Payload, Recognition,
@@ -237,6 +238,7 @@ fn envelope(envelope: &Envelope) -> Tree {
             let starts = starts.iter().map(|boot| Number(boot.0)).collect();
             kind(8, [List(starts), Number(forgotten.0)])
         }
+        Content::Health(report) => health(report),
         Content::Kept(kept) => kind(10, [position(*kept)]),
         Content::Offer(priority) => kind(11, [Number(*priority)]),
         Content::Recognition(Recognition { boot, missing, kept }) => {
@@ -291,4 +293,20 @@ fn message(message: &Message) -> Tree {
             kind(16, [position(m.last), position(m.previous), entries])
         }
     }
+}
+
+fn health(report: &Health) -> Tree {
+    let check = |check: &Check| {
+        Fields(vec![Number(check.number), Number(check.index.0), kind(check.depth as u64 + 1, [])])
+    };
+    let digests = report.digests.iter().map(|it| Fields(vec![check(&it.check), Number(it.value)]));
+    let fields = [
+        List(report.checks.iter().map(check).collect()),
+        List(digests.collect()),
+        List(report.agreed.iter().map(|node| Number(node.0)).collect()),
+        kind(report.condition as u64 + 1, []),
+        Bool(report.wants_check),
+        Bool(report.is_checking),
+    ];
+    kind(12, fields)
 }

@@ -5,6 +5,7 @@ use std::fmt::Debug;
 
 use bytes::Bytes;
 use messages::frame::Header;
+use messages::health::{Check, Condition, Depth, Digest, Health};
 use messages::wire::{self, Decode, Encode};
 use messages::{
     AppendEntries, AppendEntriesReply, AppendOutcome, Boot, ClusterId, CommandNumber, Contact,
@@ -315,6 +316,9 @@ fn server_cases() -> Vec<Case> {
             Content::Kept(LogPosition { term: Term(300), index: LogIndex(70_000) }),
         ),
         case("content/offer", Content::Offer(300)),
+        case("content/health", health()),
+        case("content/health/well", checking(Condition::Well)),
+        case("content/health/damaged_log", checking(Condition::DamagedLog)),
         case("envelope/raft", envelope(0, raft(pre_vote(99)))),
         case("envelope/forward", envelope(0, forward(11, true))),
         case("envelope/snapshot_part", envelope(0, snapshot_part(65_536, blob()))),
@@ -353,6 +357,22 @@ fn introduction() -> Content {
         starts: vec![Boot(300), Boot(70_000)],
         forgotten: Boot(9),
     })
+}
+
+fn health() -> Content {
+    let check = |number, index, depth| Check { number, index: LogIndex(index), depth };
+    Content::Health(Health {
+        checks: vec![check(300, 70_000, Depth::Quick), check(9, 300, Depth::Files)],
+        digests: vec![Digest { check: check(9, 300, Depth::Deep), value: u64::MAX }],
+        agreed: [NodeId(2), NodeId(300)].into(),
+        condition: Condition::WrongData,
+        wants_check: true,
+        is_checking: false,
+    })
+}
+
+fn checking(condition: Condition) -> Content {
+    Content::Health(Health { condition, is_checking: true, ..Health::default() })
 }
 
 fn recognition() -> Content {

@@ -2,6 +2,7 @@
 
 mod collections;
 mod commands;
+mod digests;
 mod expiry;
 mod hubs;
 mod keyspace;

@@ -497,7 +497,8 @@ impl Bench {
                 | Content::Introduction(_)
                 | Content::Recognition(_)
                 | Content::Offer(_)
-                | Content::Kept(_) => {}
+                | Content::Kept(_)
+                | Content::Health(_) => {}
             }
         }
         if self.refusing.contains(&(from, to)) {

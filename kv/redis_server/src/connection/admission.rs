@@ -138,9 +138,9 @@ impl Admission {
                 Kind::Fetch(Fetch::Order | Fetch::Level) => {
                     guard.is_mirrored.then_some(Ask::BeforeOrder)
                 }
-                Kind::Fetch(Fetch::Snapshot) | Kind::Others | Kind::Listen(..) => {
-                    in_doubt.then_some(Ask::UnlessAlone)
-                }
+                Kind::Fetch(Fetch::Snapshot | Fetch::Verified)
+                | Kind::Others
+                | Kind::Listen(..) => in_doubt.then_some(Ask::UnlessAlone),
                 _ => None,
             },
             _ if slot.changes_users() && login.is_anonymous() => Some(Ask::Always),

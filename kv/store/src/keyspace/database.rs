@@ -20,6 +20,13 @@ pub struct Touch {
     pub count: u32,
 }
 
+impl Touch {
+    pub fn digest(&self) -> u64 {
+        let numbers = [self.revision, self.minute.into(), self.count.into()];
+        numbers.into_iter().fold(self.hash, hasher::fold)
+    }
+}
+
 /// Number of keys that a flush visits, and frees in place.
 pub const FEW: usize = 1024;
 
@@ -37,6 +44,8 @@ pub struct Database {
     pub swapped: u64,
     /// The sum of the pairs' [`memory`](Pair::memory).
     pub of_pairs: usize,
+    /// The wrapping sum of the pairs' [`outline`](Pair::outline).
+    pub outline: u64,
     /// When pairs were read, as far as a policy of eviction has asked for that.
     pub touches: Table<Touch>,
 }
@@ -53,13 +62,14 @@ impl Database {
         let pair = self.pairs.remove(hash, is_it, |pair| hasher.hash(pair.key()))?;
         self.deadlines.change(key, pair.deadline(), None);
         self.of_pairs -= pair.memory();
+        self.outline = self.outline.wrapping_sub(pair.outline(hash, pair.memory()));
         if !self.touches.is_empty() {
             self.touches.remove(hash, |touch| touch.hash == hash, |touch| touch.hash);
         }
         Some(pair)
     }
 
-    /// Changes the pair of `key`, and keeps deadlines and memory up to date. If there is none,
+    /// Changes the pair of `key`, and keeps deadlines and sums up to date. If there is none,
     /// `new` makes it. `change` is told whether it was there.
     #[inline]
     pub fn change(
@@ -72,15 +82,18 @@ impl Database {
         let hash = hasher.hash(key);
         let (pair, before) = match self.pairs.find_mut(hash, |pair| pair.key() == key) {
             Some(pair) => {
-                let before = (pair.deadline(), pair.memory());
+                let memory = pair.memory();
+                let before = (pair.deadline(), memory, pair.outline(hash, memory));
                 (pair, Some(before))
             }
             None => (self.pairs.insert(hash, new(), |pair| hasher.hash(pair.key())), None),
         };
         change(pair, before.is_some());
-        let (deadline, memory) = before.unwrap_or_default();
+        let (deadline, memory, outline) = before.unwrap_or_default();
         self.deadlines.change(key, deadline, pair.deadline());
-        self.of_pairs = self.of_pairs - memory + pair.memory();
+        let now = pair.memory();
+        self.of_pairs = self.of_pairs - memory + now;
+        self.outline = self.outline.wrapping_sub(outline).wrapping_add(pair.outline(hash, now));
     }
 
     /// Frees the database, on another thread if it is large.
@@ -95,7 +108,9 @@ impl Database {
     pub fn rehash(&mut self, hasher: Hasher) {
         let hash = |pair: &Pair| hasher.hash(pair.key());
         let pairs = std::mem::take(&mut self.pairs).freeze();
+        self.outline = 0;
         for pair in pairs {
+            self.outline = self.outline.wrapping_add(pair.outline(hash(&pair), pair.memory()));
             self.pairs.insert(hash(&pair), pair, hash);
         }
     }
@@ -104,11 +119,7 @@ impl Database {
     /// are added, so their order does not matter.
     pub fn digest(&self, number: usize) -> u64 {
         let sum = self.pairs.iter().map(Pair::digest).fold(self.swapped, u64::wrapping_add);
-        let of_touch = |touch: &Touch| {
-            let numbers = [touch.revision, touch.minute.into(), touch.count.into()];
-            numbers.into_iter().fold(touch.hash, hasher::fold)
-        };
-        let sum = self.touches.iter().map(of_touch).fold(sum, u64::wrapping_add);
+        let sum = self.touches.iter().map(Touch::digest).fold(sum, u64::wrapping_add);
         if number == 0 || sum == 0 { sum } else { hasher::fold(sum, number as u64) }
     }
 }

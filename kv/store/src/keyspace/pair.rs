@@ -245,6 +245,14 @@ impl Pair {
         self.change_padded(end, |string| string[offset..end].copy_from_slice(bytes));
     }
 
+    /// Returns a hash of key, version, deadline and size, given the key's hash and the pair's
+    /// [`memory`](Pair::memory).
+    #[inline]
+    pub fn outline(&self, hash: u64, memory: usize) -> u64 {
+        let deadline = self.deadline().map_or(0, Deadline::number);
+        fold(fold(hash ^ deadline, self.version), memory as u64)
+    }
+
     /// Returns a hash of key, value, deadline and version.
     pub fn digest(&self) -> u64 {
         let pair = fold(fold(hash_key(self.key()), self.value().digest()), self.version);

@@ -12,7 +12,6 @@ use crate::memory::collection::Collection;
 use crate::memory::element::Kind;
 use crate::memory::stream::Stream;
 use crate::protocol::error::Result;
-use crate::types::forms::Type;
 use crate::types::value::Value;
 
 pub const WRONG_TYPE: &str = "WRONGTYPE Operation against a key holding the wrong kind of value";
@@ -97,25 +96,32 @@ impl Store {
         change: impl FnOnce(&mut Collection) -> usize,
     ) -> Result<(usize, bool)> {
         let Store { hasher, now, revision, .. } = *self;
-        let Database { pairs, of_pairs, .. } = self.database();
-        let found = pairs.find_mut(hasher.hash(key), |pair| pair.key() == key);
+        let Database { pairs, of_pairs, outline, .. } = self.database();
+        let hash = hasher.hash(key);
+        let found = pairs.find_mut(hash, |pair| pair.key() == key);
         let Some(pair) = found.filter(|pair| !pair.is_due(now)) else {
             let mut new = Collection::new(kind, key);
             let count = change(&mut new);
             return Ok((count, !new.is_empty() && self.set_collection(key, new) > 0));
         };
+        let memory = pair.memory();
+        let before = pair.outline(hash, memory);
         let collection = match pair.held_mut() {
             Some(Value::Collection(found)) if found.kind() == kind => found,
             _ => return Err(WRONG_TYPE.into()),
         };
-        let (len, memory) = (collection.len(), collection.memory());
+        let len = collection.len();
         let count = change(collection);
         let (is_empty, removed) = (collection.is_empty(), len.saturating_sub(collection.len()));
-        *of_pairs = *of_pairs - memory + collection.memory();
+        if count > 0 && !is_empty {
+            pair.version = revision;
+        }
+        let after = pair.memory();
+        *of_pairs = *of_pairs - memory + after;
+        *outline = outline.wrapping_sub(before).wrapping_add(pair.outline(hash, after));
         if is_empty {
             self.remove(key);
         } else if count > 0 {
-            pair.version = revision;
             self.announce(key);
         }
         self.view().charge(removed * OF_UNIT);

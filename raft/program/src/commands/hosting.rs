@@ -20,6 +20,7 @@ use redis_server::sentinel::Sentinel;
 use redis_server::{Access, Backend, RedisServer};
 use rustix::net::sockopt;
 use servers::group::api::{Batch, Filled, NoSnapshot, Outcome, Snapshot, Status};
+use servers::group::health::{NotVerified, Verified};
 use servers::group::levels::NotRaised;
 use servers::group::orders::{Done, NotDone, Order};
 use servers::machine::StateMachine;
@@ -169,6 +170,7 @@ fn node_settings(
         snapshot_rate: config.snapshot_rate,
         rises: config.rises,
         priority: config.priority,
+        verify_every: Micros::from(config.verify),
         on_leadership,
     }
 }
@@ -395,6 +397,10 @@ impl Backend for Clients {
         let pause = Duration::from_secs_f64(bytes.len() as f64 / self.rate.max(1) as f64);
         tokio::time::sleep(pause).await;
         Some(bytes)
+    }
+
+    async fn verify(&self) -> Result<Verified, NotVerified> {
+        self.mailbox.verify().await
     }
 
     async fn raise_level(&self) -> Result<Level, NotRaised> {

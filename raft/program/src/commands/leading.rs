@@ -1,5 +1,5 @@
-//! Requests that only the leader answers, for `raft transfer` and `raft member`. Must never send
-//! one twice.
+//! Requests that only the leader answers, such as those of `raft transfer` and `raft member`. Must
+//! never send one twice.
 
 use std::time::Duration;
 
@@ -53,6 +53,15 @@ fn reached_at(status: ClusterStatus, address: String) -> ClusterStatus {
 
 /// Sends a request to the leader that this status names, and returns its reply if that is no error.
 pub fn call<W: AsRef<[u8]>>(status: &ClusterStatus, words: &[W]) -> Result<String, Failure> {
+    lines(status, words, TIMEOUT).map(|lines| lines.join(" "))
+}
+
+/// Like [`call`], for a reply of several lines that may take up to `timeout`.
+pub fn lines<W: AsRef<[u8]>>(
+    status: &ClusterStatus,
+    words: &[W],
+    timeout: Duration,
+) -> Result<Vec<String>, Failure> {
     let leader = status.leader_address.as_deref().unwrap_or_default();
     let failed = |error: CallError| {
         let (code, text) = match error {
@@ -66,9 +75,11 @@ pub fn call<W: AsRef<[u8]>>(status: &ClusterStatus, words: &[W]) -> Result<Strin
         };
         Failure::new(code, text)
     };
-    let connected = Client::connect(leader, TIMEOUT).map_err(CallError::NotSent);
+    let connected = Client::connect(leader, timeout).map_err(CallError::NotSent);
     match connected.and_then(|mut client| client.call(words)).map_err(failed)? {
-        Reply::Bulk(bytes) => Ok(text::plain(&String::from_utf8_lossy(&bytes))),
+        Reply::Bulk(bytes) => {
+            Ok(String::from_utf8_lossy(&bytes).lines().map(text::plain).collect())
+        }
         Reply::Error(error) if error.starts_with("ERR unknown command") => {
             let text = "the leader runs an older version: start this one on all nodes first";
             Err(Failure::new(exit::FAILED, text))

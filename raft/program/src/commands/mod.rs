@@ -25,6 +25,7 @@ pub mod status;
 pub mod transfer;
 mod typing;
 pub mod upgrade;
+pub mod verify;
 pub mod why;
 
 /// Returns the version of the program, and that of the ZeroMQ library that it was built with.

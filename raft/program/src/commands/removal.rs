@@ -31,7 +31,7 @@ impl Removal {
     ) {
         self.note(&mailbox.status(), first);
         thread::spawn(move || {
-            loop {
+            while !mailbox.is_stopping() {
                 thread::sleep(ASK_AGAIN);
                 if mailbox.status().leader.is_none() {
                     let leader = ask();

@@ -1,8 +1,9 @@
 //! `raft serve`: runs a node in the foreground, as a service does. Logs to stderr, and prints
 //! nothing on stdout. Must never initialize a data folder, except for a member that has lost its
-//! own ([`emptied`]).
+//! own ([`emptied`]) or has set its files aside ([`healing`]).
 
 mod emptied;
+mod healing;
 mod listed;
 mod standing;
 
@@ -10,6 +11,7 @@ use std::pin::pin;
 use std::thread;
 
 use anyhow::Context;
+use config::extended::Extended;
 use config::{Address, Config, PASSWORD_VARIABLE};
 use console::exit::{self, Failure};
 use console::logging;
@@ -17,7 +19,7 @@ use console::signals::{self, Hangup, Stop};
 use messages::NodeId;
 use servers::group::status::Leadership;
 use servers::node::start::Node;
-use servers::storage::{Expected, FolderDisk, Superblock};
+use servers::storage::{self, Expected, FolderDisk, Superblock};
 use testbed::guard;
 use tokio::runtime;
 
@@ -27,7 +29,7 @@ use super::{hosting, init, listen, member};
 use crate::options;
 
 /// Runs the subcommand.
-pub fn serve(options: options::Serve) -> anyhow::Result<()> {
+pub fn serve(mut options: options::Serve) -> anyhow::Result<()> {
     if let Some(parent) = options.guarded {
         guard::die_with_parent(parent)?;
     }
@@ -48,14 +50,51 @@ pub fn serve(options: options::Serve) -> anyhow::Result<()> {
         let more = listed::lacking(&config, cluster);
         config.members.extend(more);
     }
-    if config.readmit && emptied::is_empty(&config.data) && !make_anew(&config, &mut stop)? {
-        return Ok(());
+    loop {
+        let damage = match live(&mut options, &config, tls.as_ref(), &mut stop) {
+            Ok(End::Stopped) => return Ok(()),
+            Ok(End::Unwell) => None,
+            Err(error) if healing::damage(&error).is_some() => Some(error),
+            Err(error) => return Err(error),
+        };
+        let aside = healing::set_aside(&config, damage.as_ref().and_then(healing::damage));
+        match (unless_stopped(&mut stop, aside)?.transpose()?, damage) {
+            (None, _) => return Ok(()),
+            (Some(false), Some(error)) => return Err(error),
+            (Some(_), _) => {}
+        }
     }
-    let Superblock { identity, boot, .. } = superblock(&config)?;
-    let others = standing::ask(&config);
-    listed::check(&config, &identity, &others.heard)?;
+}
+
+/// Reason why a node has ended without an error.
+enum End {
+    /// It was asked to.
+    Stopped,
+    /// It is to set its files aside.
+    Unwell,
+}
+
+/// Starts the node, and waits until it ends.
+fn live(
+    options: &mut options::Serve,
+    config: &Extended,
+    tls: Option<&tls::Node>,
+    stop: &mut Stop,
+) -> anyhow::Result<End> {
+    if storage::is_half_aside(&config.data) {
+        healing::finish(config)?;
+    }
+    if config.readmit
+        && emptied::is_empty(&config.data)
+        && unless_stopped(stop, emptied::make_anew(config))?.transpose()?.is_none()
+    {
+        return Ok(End::Stopped);
+    }
+    let Superblock { identity, boot, .. } = superblock(config)?;
+    let others = standing::ask(config);
+    listed::check(config, &identity, &others.heard)?;
     if let Some(leader) = &others.leader {
-        standing::refuse_twin(&config, identity.node, leader)?;
+        standing::refuse_twin(config, identity.node, leader)?;
     }
     let is_older = others.know_later(identity.node, boot);
     if is_older {
@@ -79,7 +118,7 @@ pub fn serve(options: options::Serve) -> anyhow::Result<()> {
         config.clone(),
         &identity,
         known,
-        tls.as_ref(),
+        tls,
         |store| store,
         Box::new(on_leadership),
     )?;
@@ -89,11 +128,13 @@ pub fn serve(options: options::Serve) -> anyhow::Result<()> {
     }
     let asked = config.clone();
     removal.watch(node.mailbox().clone(), others.leader, move || standing::ask(&asked).leader);
-    announce(&config);
-    if let (Some(cluster), Some(own)) = (options.join, config.me().map(|own| own.client.clone())) {
+    announce(config);
+    if let (Some(cluster), Some(own)) =
+        (options.join.take(), config.me().map(|own| own.client.clone()))
+    {
         thread::spawn(move || member::join(&cluster, &own)); // until it is one, or the process ends
     }
-    wait(node, stop)
+    wait(node, config, stop)
 }
 
 /// Warns of a member that other hosts cannot connect to, such as `0.0.0.0:7001`. `raft init`
@@ -119,15 +160,15 @@ fn flags(options: &options::Serve) -> Vec<(&'static str, String)> {
     flags.into_iter().filter_map(|(name, value)| Some((name, value.clone()?))).collect()
 }
 
-/// Makes an empty folder anew. Returns false if a signal has ended that.
-fn make_anew(config: &Config, stop: &mut Stop) -> anyhow::Result<bool> {
+/// Waits for some work. Returns `None` if a signal has ended it.
+fn unless_stopped<T>(stop: &mut Stop, work: impl Future<Output = T>) -> anyhow::Result<Option<T>> {
     let runtime = runtime::Builder::new_current_thread().enable_time().build();
-    runtime.context("cannot start")?.block_on(async {
+    Ok(runtime.context("cannot start")?.block_on(async {
         tokio::select! {
-            made = emptied::make_anew(config) => made.map(|()| true),
-            () = stop.requested() => Ok(false),
+            done = work => Some(done),
+            () = stop.requested() => None,
         }
-    })
+    }))
 }
 
 /// Returns the superblock of the data folder, whose identity must match the configuration. The
@@ -157,20 +198,20 @@ fn announce(config: &config::extended::Extended) {
     }
 }
 
-/// Waits until the node has ended, by itself or because a signal requested it.
-fn wait(mut node: Node, mut stop: Stop) -> anyhow::Result<()> {
-    let runtime = runtime::Builder::new_current_thread().build().context("cannot start")?;
+/// Waits until the node has ended: by itself, because a signal requested it, or to heal.
+fn wait(mut node: Node, config: &Config, stop: &mut Stop) -> anyhow::Result<End> {
+    let runtime = runtime::Builder::new_current_thread().enable_time().build();
     let mailbox = node.mailbox().clone();
-    runtime.block_on(async {
+    let end = runtime.context("cannot start")?.block_on(async {
         let mut ended = pin!(node.ended());
-        tokio::select! {
-            result = &mut ended => result,
-            () = stop.requested() => {
-                mailbox.stop();
-                ended.await
-            }
-        }
+        let end = tokio::select! {
+            result = &mut ended => return result.map(|()| End::Stopped),
+            () = stop.requested() => End::Stopped,
+            () = healing::due(config, &mailbox) => End::Unwell,
+        };
+        mailbox.stop();
+        ended.await.map(|()| end)
     })?;
     log::info!("stopped");
-    Ok(())
+    Ok(end)
 }

@@ -9,7 +9,7 @@ use messages::{
 use states::{Answer, RequestId, Role, Time};
 
 use super::Server;
-use crate::group::api::{Batch, Outcome, Token};
+use crate::group::api::{Batch, Outcome, Token, WRONG_DATA};
 use crate::group::applier::{AsOf, Finished};
 use crate::group::forward::Replied;
 use crate::group::proposals::{ask, refused, timed_out};
@@ -22,6 +22,9 @@ impl<M: StateMachine> Server<M> {
         let Batch { arrived, operations, stale } = batch;
         if self.stopping {
             return self.outbox.replies.push((token, Outcome::Stopped));
+        }
+        if self.is_wrong() {
+            return self.outbox.replies.push((token, WRONG_DATA));
         }
         if stale.is_none()
             && let Some(replies) = self.read_by_lease(&operations)
@@ -119,6 +122,12 @@ impl<M: StateMachine> Server<M> {
     }
 
     fn pass_to_rules(&mut self, id: RequestId) {
+        if self.is_wrong() {
+            return match self.requests[id].requester {
+                Requester::Peer { .. } => self.not_appended(id),
+                _ => self.reply(id, refused(&self.requests[id], WRONG_DATA)),
+            };
+        }
         let is_overdue = self.snapshots.is_overdue(self.replica().log());
         if is_overdue && self.requests[id].writes && self.state().role() == Role::Leader {
             return self.on_answer(id, Answer::Busy);

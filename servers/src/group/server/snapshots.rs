@@ -4,8 +4,10 @@ use messages::{Content, LogIndex, LogPosition, NodeId, SnapshotMeta, SnapshotPar
 use states::Input;
 
 use super::Server;
+use crate::group::api::Snapshot;
 use crate::group::snapshots::{Replicated, SnapshotEvent, Task};
 use crate::machine::StateMachine;
+use crate::storage::format::snapshot;
 use crate::storage::snapshot_files::{InPlace, Whole};
 
 impl<M: StateMachine> Server<M> {
@@ -30,6 +32,11 @@ impl<M: StateMachine> Server<M> {
         self.snapshots.want(self.applier.applied())
     }
 
+    /// Returns the newest snapshot in place, unless its file is in doubt.
+    pub fn sound_snapshot(&self) -> Option<Snapshot> {
+        self.snapshot().filter(|_| self.snapshots.is_sound())
+    }
+
     /// Returns whether a snapshot failed for lack of disk space since the last call.
     pub fn take_found_no_room(&mut self) -> bool {
         self.snapshots.take_found_no_room()
@@ -44,7 +51,13 @@ impl<M: StateMachine> Server<M> {
                 if !obsolete.is_empty() {
                     self.outbox.tasks.push(Task::Remove(obsolete));
                 }
-                self.snapshots.on_in_place(&whole);
+                if let Some(damaged) = self.snapshots.on_in_place(&whole) {
+                    let aborted = self.sending.abort();
+                    self.step(aborted);
+                    if damaged != whole.meta.position {
+                        self.outbox.tasks.push(Task::Remove(vec![snapshot::name(damaged)]));
+                    }
+                }
                 self.raft.replica.config.pinned_bytes = self.snapshots.log_limit();
                 self.step(Input::SnapshotTaken(whole.meta));
             }
@@ -63,6 +76,8 @@ impl<M: StateMachine> Server<M> {
                 }
             }
             SnapshotEvent::Restored => self.on_restored(),
+            SnapshotEvent::Digested(digest) => self.digests.on_digest(digest),
+            SnapshotEvent::Reread(only, found) => self.on_reread(only, found),
         }
     }
 
@@ -70,6 +85,10 @@ impl<M: StateMachine> Server<M> {
     pub(super) fn advance_transfer(&mut self) {
         let failed = self.sending.give_up(self.now, self.raft.state());
         self.step(failed);
+        if self.is_wrong() {
+            let aborted = self.sending.abort();
+            self.step(aborted);
+        }
         let (term, logged) = (self.replica().term(), self.replica().log().bytes() as u64);
         if let Some((to, part)) = self.sending.ask_how_far(self.now, term, self.snapshots.newest())
         {
@@ -126,6 +145,7 @@ impl<M: StateMachine> Server<M> {
     /// be put in place before the log refers to it.
     pub(super) fn install(&mut self, meta: &SnapshotMeta) -> Whole {
         let (restored, whole) = self.receiving.install(meta);
+        self.digests.on_installed();
         for id in self.applier.install(restored, meta) {
             self.time_out(id);
         }

@@ -148,6 +148,17 @@ impl Sending {
         Some(Ok(transfer.part(raft.replica.term(), offset, bytes.into())))
     }
 
+    /// Returns whether a reply says that the follower has dropped what it had got.
+    pub fn is_thrown_away(&mut self, from: NodeId, reply: SnapshotPartReply) -> bool {
+        let transfer = self.transfer_to(from, reply.position);
+        transfer.is_some_and(|transfer| reply.wanted == 0 && transfer.sent == transfer.size)
+    }
+
+    /// Ends the present transfer. Returns what the rules are to be told.
+    pub fn abort(&mut self) -> Option<Input> {
+        self.transfer.take().map(|transfer| Input::SnapshotFailed(transfer.to))
+    }
+
     /// Handles a follower's reply, which tells how much it has.
     pub fn on_reply(&mut self, from: NodeId, reply: SnapshotPartReply, now: Time) {
         let Some(transfer) = self.transfer_to(from, reply.position) else { return };

@@ -10,7 +10,7 @@ use states::{Decision, Micros, Role, Time};
 
 use super::episodes::Finding;
 use super::pace::Pace;
-use super::{Facts, Signs};
+use super::{Facts, Signs, health};
 use crate::group::api::{PeerStatus, Status, WrongClock};
 use crate::node::directory::Directory;
 use crate::node::gate::Refusal;
@@ -50,7 +50,7 @@ pub(super) struct View<'a> {
 
 type Check = fn(&View<'_>) -> Vec<Finding>;
 
-const CHECKS: [Check; 12] = [
+const CHECKS: [Check; 14] = [
     outsider,
     moved,
     no_leader,
@@ -63,6 +63,8 @@ const CHECKS: [Check; 12] = [
     lacking,
     refused,
     wrong_clocks,
+    health::unwell,
+    health::undecided,
 ];
 
 /// Returns the findings of all checks. Of several nodes that are no members, only one is reported
@@ -120,7 +122,7 @@ impl View<'_> {
 }
 
 impl Finding {
-    fn new(kind: &'static str, about: Option<NodeId>, patience: Micros) -> Finding {
+    pub(super) fn new(kind: &'static str, about: Option<NodeId>, patience: Micros) -> Finding {
         let (what, why, over) = Default::default();
         let (calm, since, office) = (STEADY, None, None);
         Finding { kind, about, patience, calm, since, office, what, why, over }

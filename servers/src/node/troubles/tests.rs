@@ -75,7 +75,7 @@ impl Scene {
             troubles: Troubles::new(Micros(300_000)),
             now: Time(1_000_000_000),
             status,
-            facts: Facts { peers, refused: BTreeSet::new(), disk_round: None },
+            facts: Facts { peers, ..Facts::default() },
             decisions: Vec::new(),
             silent_since: BTreeMap::new(),
         }

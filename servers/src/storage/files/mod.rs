@@ -3,10 +3,11 @@
 //!
 //! In reading order: [`disk`], the operations that the log needs, which the simulator provides,
 //! too; `folder_disk`, the real implementation, and its parts `folder`, `in_place`, `direct_io` and
-//! `spare_files`; [`loose`], a file outside of the folder.
+//! `spare_files`; [`loose`], a file outside of the folder; `aside`, emptying the folder.
 
 #![allow(clippy::disallowed_methods, clippy::disallowed_types, reason = "files are touched here")]
 
+pub(super) mod aside;
 pub(crate) mod direct_io;
 pub mod disk;
 pub(crate) mod folder;

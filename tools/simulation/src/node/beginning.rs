@@ -11,6 +11,7 @@ use servers::storage::{self, Expected, Identity, OpenError, Options, Superblock}
 use states::random::SplitMix64;
 use states::{Config, Micros};
 
+use super::health::Flips;
 use super::{Cluster, Node, OlderDisk, Up};
 use crate::checks::Violation;
 use crate::damage::{Trial, Verdict};
@@ -71,6 +72,7 @@ impl<M: StateMachine> Node<M> {
             change: Change::default(),
             older: None,
             ledger: watched.then(Ledger::default),
+            flips: Flips::default(),
             boot: Boot(0),
             drift,
             behind: 0,
@@ -87,6 +89,7 @@ impl<M: StateMachine> Node<M> {
     /// Gives the node, which must not run, an empty disk instead of its own.
     pub fn lose_disk(&mut self, cluster: &Cluster) {
         self.disk = SimulatedDisk::new();
+        self.flips = Flips::default();
         self.promises.on_lost(Kept::default());
         self.change = Change::default();
         self.older = None;
@@ -173,6 +176,7 @@ impl<M: StateMachine> Node<M> {
             snapshot_rate: trouble.snapshot_rate,
             snapshot_part: trouble.snapshot_part,
             reply_part: trouble.snapshot_part as usize,
+            verify_every: Micros(trouble.verify_every),
             ..Settings::default()
         };
         let machine = Witness::new(machine);

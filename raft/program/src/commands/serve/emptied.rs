@@ -124,12 +124,14 @@ fn check(config: &Config, leader: &ClusterStatus) -> Verdict {
     }
     let is_configured =
         |member: &Member| config.members.iter().any(|known| known.name == member.name);
-    let known = members.iter().filter(|(_, member)| is_configured(member));
+    // Until the members change, no entry of the log states them.
+    let are_first = leader.members_version == Some(0);
+    let known = members.iter().filter(|(_, member)| are_first || is_configured(member));
     Verdict::Back(Identity {
         cluster: config.cluster,
         node: *node,
         members: known.map(|(id, member)| (*id, member.name.clone())).collect(),
-        joined: true,
+        joined: !are_first,
     })
 }
 

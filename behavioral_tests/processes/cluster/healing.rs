@@ -1,0 +1,225 @@
+//! Bytes that flip in a node's memory, log or snapshot are found, and healed without a command if
+//! that is safe. Otherwise nothing is erased, and the node says why.
+
+use std::fs::{self, File, OpenOptions};
+use std::os::unix::fs::FileExt;
+use std::path::{Path, PathBuf};
+use std::process::Output;
+
+use client::{Client, Reply};
+
+use crate::common::cluster::{Cluster, await_some, bulk, ok};
+use crate::common::load::{Load, Size};
+use crate::common::{PATIENCE, raft};
+
+const OFTEN: (&str, &str) = ("RAFT_STORAGE_VERIFY", "1s");
+/// It is written in two halves, so that no log entry has it as a whole.
+const VALUE: &str = "the account has an amount of 100";
+const IN_THE_LOG: &str = "a value that lies in the log";
+
+/// Starts a cluster with some data, and waits until its nodes have compared it.
+fn filled(nodes: usize, settings: &[(&'static str, &'static str)]) -> Cluster {
+    let cluster = Cluster::start_new(nodes, settings);
+    let (first, second) = VALUE.split_at(VALUE.len() / 2);
+    assert_eq!(cluster.ask(1, &["SET", "logged", IN_THE_LOG]), ok());
+    assert_eq!(cluster.ask(1, &["SET", "account", first]), ok());
+    cluster.ask(1, &["APPEND", "account", second]);
+    await_some("all are well", || run(&cluster, 1, &["verify"]).status.success().then_some(()));
+    cluster
+}
+
+fn run(cluster: &Cluster, node: usize, words: &[&str]) -> Output {
+    raft().args(words).args(["--at", &cluster.address(node)]).output().expect("it runs")
+}
+
+fn open(path: impl AsRef<Path>) -> File {
+    OpenOptions::new().read(true).write(true).open(path).expect("it is ours")
+}
+
+/// Changes the last byte of each copy of a text in a range of a file. Returns how many there were.
+fn flip(file: &File, start: u64, end: u64, text: &str) -> usize {
+    let mut bytes = vec![0; (end - start) as usize];
+    if file.read_exact_at(&mut bytes, start).is_err() {
+        return 0; // memory that the node has given back meanwhile
+    }
+    let places = Vec::from_iter(memchr::memmem::find_iter(&bytes, text));
+    for place in &places {
+        file.write_all_at(b"9", start + (place + text.len() - 1) as u64).expect("written");
+    }
+    places.len()
+}
+
+fn flip_in_memory(cluster: &mut Cluster, node: usize) {
+    let pid = cluster.node(node).pid().expect("it runs");
+    let memory = open(format!("/proc/{pid}/mem"));
+    let maps = fs::read_to_string(format!("/proc/{pid}/maps")).expect("its maps");
+    let ranges = maps.lines().filter(|line| line.contains(" rw-p ")).flat_map(|line| {
+        let mut ends = line.split([' ', '-']).map(|hex| u64::from_str_radix(hex, 16).expect("hex"));
+        let (start, end) = (ends.next().expect("a start"), ends.next().expect("an end"));
+        (start..end).step_by(8 << 20).map(move |at| (at, end.min(at + (8 << 20))))
+    });
+    let flipped: usize = ranges.map(|(start, end)| flip(&memory, start, end, VALUE)).sum();
+    assert!(flipped > 0, "the value is somewhere");
+}
+
+fn files(folder: &Path, ending: &str) -> Vec<PathBuf> {
+    let all = fs::read_dir(folder).expect("a folder").map(|file| file.expect("a file").path());
+    all.filter(|path| path.to_string_lossy().ends_with(ending)).collect()
+}
+
+/// Damages the node's files with this ending where they hold a text.
+fn flip_on_disk(cluster: &Cluster, node: usize, ending: &str, text: &str) {
+    let files = files(&cluster.data(node), ending).into_iter().map(open);
+    let flipped = files.map(|file| flip(&file, 0, file.metadata().expect("a size").len(), text));
+    assert!(flipped.sum::<usize>() > 0, "the value is on the disk");
+}
+
+fn local_read(cluster: &Cluster, node: usize, key: &str) -> Option<Reply> {
+    let mut client = Client::connect(&cluster.address(node), PATIENCE).ok()?;
+    client.call(&["READONLY"]).and_then(|_| client.call(&["GET", key])).ok()
+}
+
+fn await_healed(cluster: &mut Cluster, node: usize) {
+    cluster
+        .log_where(node, |line| line.contains("gets everything again") && line.contains("aside-1"));
+    cluster.log_where(node, |line| line.contains("this node has everything, and votes"));
+    assert_eq!(cluster.ask(node, &["GET", "account"]), bulk(VALUE));
+    assert_eq!(local_read(cluster, node, "logged"), Some(bulk(IN_THE_LOG)));
+    assert!(!files(&cluster.data(node).join("aside-1"), ".log").is_empty(), "its files are kept");
+    await_some("all are well", || run(cluster, node, &["verify"]).status.success().then_some(()));
+}
+
+fn assert_nothing_aside(cluster: &Cluster) {
+    for node in cluster.all() {
+        assert!(!cluster.data(node).join("aside-1").exists(), "node {node}");
+    }
+}
+
+#[test]
+fn a_leader_whose_memory_flips_under_load_heals_and_no_write_is_lost() {
+    let mut cluster = filled(3, &[OFTEN]);
+    let leader = cluster.leader();
+    let size = Size { clients: 2, keys: 4, bytes: 100 };
+    let load = Load::start(&cluster, &cluster.others(leader), size);
+    flip_in_memory(&mut cluster, leader);
+    cluster.log_where(leader, |line| line.contains("a majority holds other data"));
+    await_healed(&mut cluster, leader);
+    assert!(load.check(&cluster).acknowledged > 0);
+}
+
+#[test]
+fn a_leader_whose_log_rots_heals() {
+    let mut cluster = filled(3, &[OFTEN]);
+    let leader = cluster.leader();
+    cluster.ask(leader, &["SET", "a later page", &"x".repeat(8192)]);
+    flip_on_disk(&cluster, leader, ".log", IN_THE_LOG);
+    cluster.log_where(leader, |line| line.contains(".log is damaged at byte"));
+    await_healed(&mut cluster, leader);
+}
+
+#[test]
+fn a_snapshot_that_rots_is_replaced_from_memory() {
+    let mut cluster = filled(3, &[OFTEN]);
+    let leader = cluster.leader();
+    assert!(run(&cluster, leader, &["snapshot"]).status.success());
+    flip_on_disk(&cluster, leader, ".snap", VALUE);
+    cluster.log_where(leader, |line| line.contains("a snapshot from memory replaces it"));
+    let is_whole = |path: &PathBuf| {
+        fs::read(path).is_ok_and(|bytes| memchr::memmem::find(&bytes, VALUE.as_bytes()).is_some())
+    };
+    let snapshots = || files(&cluster.data(leader), ".snap");
+    await_some("only whole snapshots", || snapshots().iter().all(is_whole).then_some(()));
+    assert_ne!(snapshots().len(), 0);
+    assert_nothing_aside(&cluster);
+}
+
+#[test]
+fn a_backup_is_whole_though_the_snapshot_has_just_rotted() {
+    let cluster = filled(1, &[]);
+    assert!(run(&cluster, 1, &["snapshot"]).status.success());
+    flip_on_disk(&cluster, 1, ".snap", VALUE);
+    let backup = cluster.folder().join("backup");
+    let output = run(&cluster, 1, &["backup", &backup.to_string_lossy()]);
+    assert!(output.status.success(), "{output:?}");
+}
+
+#[test]
+fn a_node_that_starts_on_a_damaged_log_heals_also_if_a_crash_interrupts_that() {
+    let mut cluster = filled(5, &[]);
+    cluster.kill_at_once(&[1, 2]);
+    flip_on_disk(&cluster, 1, ".log", IN_THE_LOG);
+    cluster.start_node(1).expect("it starts");
+    cluster.log_where(1, |line| line.contains("this node cannot start"));
+    let under_way = cluster.data(2).join("aside-under-way");
+    fs::create_dir(&under_way).expect("a new folder");
+    fs::rename(cluster.data(2).join("superblock"), under_way.join("superblock")).expect("moved");
+    cluster.start_node(2).expect("it starts");
+    cluster.log_where(2, |line| line.contains("gets everything again"));
+    cluster.log_where(2, |line| line.contains("this node has everything, and votes"));
+    await_healed(&mut cluster, 1);
+}
+
+#[test]
+fn with_two_of_three_damaged_nothing_is_erased() {
+    let mut cluster = filled(3, &[]);
+    cluster.ask(1, &["SET", "a later page", &"x".repeat(8192)]);
+    cluster.caught_up();
+    for node in [1, 2] {
+        flip_on_disk(&cluster, node, ".log", IN_THE_LOG);
+    }
+    let verified = run(&cluster, 3, &["verify"]);
+    assert_eq!(verified.status.code(), Some(1));
+    assert_eq!(String::from_utf8_lossy(&verified.stdout).matches("its log is damaged").count(), 2);
+    for node in [1, 2] {
+        cluster.log_where(node, |line| line.contains("of 3 voters, only 1 besides it are well"));
+        assert_eq!(cluster.ask(node, &["GET", "account"]), bulk(VALUE), "it serves from memory");
+    }
+    cluster.kill_at_once(&[1, 2]);
+    for node in [1, 2] {
+        cluster.start_node(node).expect("it starts");
+        cluster.log_where(node, |line| line.contains("keeps its files for now"));
+    }
+    assert_nothing_aside(&cluster);
+}
+
+#[test]
+fn a_wrong_node_that_may_not_heal_serves_nobody_but_votes_also_after_a_start() {
+    let mut cluster = filled(3, &[("RAFT_CLUSTER_READMIT", "false")]);
+    let wrong = cluster.leader();
+    flip_in_memory(&mut cluster, wrong);
+    assert!(run(&cluster, wrong, &["snapshot"]).status.success());
+    let verified = run(&cluster, wrong, &["verify"]);
+    assert_eq!(verified.status.code(), Some(1));
+    assert!(
+        String::from_utf8_lossy(&verified.stdout).contains("hold different data"),
+        "{verified:?}"
+    );
+    cluster
+        .log_where(wrong, |line| line.contains("keeps its files for now: cluster.readmit is off"));
+    let leader = await_some("another leads", || Some(cluster.leader()).filter(|it| *it != wrong));
+    cluster.kill(wrong);
+    cluster.start(wrong);
+    cluster.kill(leader);
+    let other = 6 - leader - wrong;
+    assert_eq!(cluster.ask(other, &["SET", "with its vote", "1"]), ok());
+    assert_eq!(cluster.leader(), other);
+    let reply = local_read(&cluster, wrong, "account");
+    assert!(
+        matches!(&reply, Some(Reply::Error(text)) if text.contains("data differs")),
+        "{reply:?}"
+    );
+    let backup = cluster.folder().join("backup");
+    assert!(!run(&cluster, wrong, &["backup", &backup.to_string_lossy()]).status.success());
+    assert_nothing_aside(&cluster);
+}
+
+#[test]
+fn two_nodes_that_differ_only_warn() {
+    let mut cluster = filled(2, &[OFTEN]);
+    flip_in_memory(&mut cluster, 2);
+    for node in cluster.all() {
+        cluster.log_where(node, |line| line.contains("no majority shows which is wrong"));
+        assert_eq!(local_read(&cluster, node, "logged"), Some(bulk(IN_THE_LOG)));
+    }
+    assert_nothing_aside(&cluster);
+}

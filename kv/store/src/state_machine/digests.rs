@@ -1,0 +1,61 @@
+//! The digests by which running nodes compare their stores. What they return for a state must
+//! never change at a level, or a node would be taken for wrong during an upgrade.
+
+use std::iter;
+
+use machine::DigestSteps;
+
+use crate::keyspace::database::{Database, Touch};
+use crate::keyspace::store::Store;
+use crate::memory::hasher::{self, fold};
+
+/// Size of the pairs that one step of a deep digest visits, in bytes.
+const STEP: usize = 1 << 20;
+
+/// Returns a digest of the names, versions, deadlines and sizes of all keys. Reads no value.
+pub fn quick(store: &Store) -> u64 {
+    sum_of_databases(store, |database| database.outline)
+}
+
+/// Returns the steps of a digest of the store as it is now.
+pub fn deep(store: &mut Store) -> DigestSteps {
+    let rest = with_the_rest(store, sum_of_databases(store, |database| database.swapped));
+    let databases = store.databases.iter_mut().zip(0..).map(|(database, number)| {
+        let pairs = database.pairs.freeze().map(|pair| (pair.digest(), pair.memory()));
+        let touches = database.touches.freeze().map(|touch| (touch.digest(), size_of::<Touch>()));
+        pairs.chain(touches).map(move |(digest, size)| (fold(digest, number), size))
+    });
+    let mut parts = Vec::from_iter(databases).into_iter().flatten();
+    let step = move || {
+        let (mut sum, mut visited) = parts.next()?;
+        while visited < STEP
+            && let Some((digest, size)) = parts.next()
+        {
+            (sum, visited) = (sum.wrapping_add(digest), visited + size);
+        }
+        Some(sum)
+    };
+    Box::new(iter::once(rest).chain(iter::from_fn(step)))
+}
+
+/// A database that was never used counts like one that is as new.
+fn sum_of_databases(store: &Store, number_of: impl Fn(&Database) -> u64) -> u64 {
+    let used = store.databases.iter().map(number_of).zip(0..).filter(|(each, _)| *each != 0);
+    used.map(|(each, number)| fold(each, number)).fold(0, u64::wrapping_add)
+}
+
+/// Returns a digest of the store from one of its databases.
+pub fn with_the_rest(store: &Store, databases: u64) -> u64 {
+    let seed = store.hasher.replicated_seed().unwrap_or(0);
+    let pairs = databases.wrapping_add(seed).wrapping_add(store.users.digest());
+    let all = fold(pairs.wrapping_add(store.removals.digest()), store.revision);
+    let capacity = store.capacity_chunk().map_or(0, |chunk| hasher::hash_key(&chunk));
+    let all = all
+        .wrapping_add(store.scripts.digest())
+        .wrapping_add(capacity)
+        .wrapping_add(store.subscriptions.digest());
+    match (store.now.ahead.unwrap_or(0), store.logged_ahead) {
+        (0, 0) => all,
+        (ahead, told) => fold(fold(all, ahead as u64), told as u64),
+    }
+}

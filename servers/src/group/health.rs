@@ -1,0 +1,313 @@
+//! Finds out whether this node holds the same data as the others ("Nodes that differ" in
+//! `docs/design.md`). A leader names an entry; each node takes a digest when it has applied exactly
+//! that far, and tells all others. Each node judges only itself, and only by deep digests: a quick
+//! one that differs makes the leader ask for those.
+//!
+//! Must never call this node wrong unless a majority has the same other digest, nor count a node
+//! that may have its data from another one of that majority.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+
+use messages::health::{Check, Condition, Depth, Digest, Health};
+use messages::{LogIndex, Membership, NodeId, Term};
+use states::{Micros, Time, quorum};
+
+/// Interval of quick checks, and at which reports are repeated.
+const TICK: Micros = Micros(1_000_000);
+/// Number of quick checks by which nodes may be apart and are still compared.
+const REMEMBERED: usize = 64;
+/// Time without a report after which a node is not waited for.
+const PATIENCE: Micros = Micros(3_500_000);
+
+/// The outcome of a deep check that a person has asked for.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Verified {
+    /// The entry after which the digests were taken.
+    pub index: LogIndex,
+    /// The digest and the condition of each member that has answered.
+    pub answers: BTreeMap<NodeId, (u64, Condition)>,
+}
+
+/// Reason why the nodes were not compared.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum NotVerified {
+    /// This node does not lead.
+    NotLeader,
+    /// The log's level is too low, or the state machine has no digests for running nodes.
+    Unsupported,
+    /// The node is stopping.
+    Stopped,
+}
+
+/// The last report of another node.
+#[derive(Debug)]
+struct Peer {
+    report: Health,
+    heard: Time,
+}
+
+/// The checks and digests of one node, and what the others have reported.
+#[derive(Debug, Default)]
+pub(crate) struct Digests {
+    /// Interval of deep checks.
+    interval: Micros,
+    /// What this node tells the others.
+    own: Health,
+    /// What it told them last.
+    told: Health,
+    next_tick: Time,
+    peers: BTreeMap<NodeId, Peer>,
+    /// The term in which the checks below were heard.
+    term: Term,
+    /// The newest checks that were heard, so that none is taken twice.
+    heard: VecDeque<Check>,
+    /// Those whose entries are not applied yet.
+    awaited: Vec<Check>,
+    /// The deep check whose digest is being computed.
+    computing: Option<Check>,
+    /// Whether the last deep check was taken, or is awaited.
+    is_up_to_date: bool,
+    /// When a deep check was last taken.
+    last_deep: Time,
+    /// The newest quick digests.
+    quick: VecDeque<Digest>,
+    /// The nodes whose last quick digest differed.
+    suspects: BTreeSet<NodeId>,
+    /// The deep check that this node is to ask for if it leads.
+    wanted: Option<Depth>,
+    /// The nodes whose last deep digest differed, with its index.
+    differing: BTreeMap<NodeId, LogIndex>,
+}
+
+impl Digests {
+    pub fn new(interval: Micros, is_wrong: bool) -> Digests {
+        let condition = if is_wrong { Condition::WrongData } else { Condition::Well };
+        Digests { interval, own: Health { condition, ..Health::default() }, ..Digests::default() }
+    }
+
+    pub fn condition(&self) -> Condition {
+        self.own.condition
+    }
+
+    pub fn worsen(&mut self, condition: Condition) {
+        self.own.condition = self.own.condition.max(condition);
+    }
+
+    /// Returns what the others have reported of themselves lately.
+    pub fn conditions(&self, now: Time) -> impl Iterator<Item = (NodeId, Condition)> {
+        let heard = self.peers.iter().filter(move |(_, peer)| now < peer.heard + PATIENCE);
+        heard.map(|(node, peer)| (*node, peer.report.condition))
+    }
+
+    pub fn differing(&self) -> &BTreeMap<NodeId, LogIndex> {
+        &self.differing
+    }
+
+    /// Forgets all that was found out about a state which a snapshot has replaced.
+    pub fn on_installed(&mut self) {
+        let peers = std::mem::take(&mut self.peers);
+        *self = Digests {
+            own: Health { condition: self.own.condition, ..Health::default() },
+            peers,
+            ..Digests::new(self.interval, false)
+        };
+    }
+
+    /// Handles a report. `term` is this node's.
+    pub fn on_report(&mut self, from: NodeId, report: Health, term: Term, now: Time) {
+        self.follow(term);
+        report.checks.iter().take(2).for_each(|check| self.hear(*check));
+        self.peers.insert(from, Peer { report, heard: now });
+        self.compare();
+    }
+
+    /// Forgets the checks of an earlier leader, whose entries may never come.
+    fn follow(&mut self, term: Term) {
+        if std::mem::replace(&mut self.term, term) != term {
+            self.is_up_to_date &= !self.awaited.iter().any(|check| check.is_deep());
+            self.awaited.clear();
+            self.own.checks.clear();
+        }
+    }
+
+    fn hear(&mut self, check: Check) {
+        let is_taken = self.computing == Some(check) || answer(&self.own, check).is_some();
+        if is_taken || self.heard.contains(&check) {
+            return;
+        }
+        push_bounded(&mut self.heard, check);
+        if check.is_deep() {
+            self.awaited.retain(|other| !other.is_deep());
+            self.is_up_to_date = true;
+        }
+        if check.is_deep() || self.awaited.len() < REMEMBERED {
+            self.awaited.push(check);
+        }
+    }
+
+    /// Lets a person ask for a deep check.
+    pub fn verify(&mut self) {
+        self.wanted = Some(Depth::Files);
+    }
+
+    /// Returns whether a person's check is still to be asked for.
+    pub fn has_more(&self) -> bool {
+        self.wanted == Some(Depth::Files)
+    }
+
+    /// Asks for the checks that are due. `last` is the end of the log if this node leads: no node
+    /// has applied more.
+    pub fn ask(&mut self, now: Time, term: Term, last: Option<LogIndex>) {
+        self.follow(term);
+        let Some(index) = last else { return self.wanted = None };
+        let is_tick = now >= self.next_tick;
+        let mut depth = self.wanted.take_if(|depth| is_tick || *depth == Depth::Files);
+        if is_tick && depth.is_none() {
+            let mut heard = self.peers.values().filter(|peer| now < peer.heard + TICK + TICK);
+            let is_wanted = !self.is_up_to_date || heard.any(|peer| peer.report.wants_check);
+            let is_due = is_wanted || now >= self.last_deep + self.interval;
+            let is_busy = self.computing.is_some() || self.awaited.iter().any(|it| it.is_deep());
+            let is_new = self.own.checks.iter().all(|check| check.index != index);
+            depth = (is_due && !is_busy).then_some(Depth::Deep).or(is_new.then_some(Depth::Quick));
+        }
+        let Some(depth) = depth else { return };
+        let check = Check { number: now.0, index, depth };
+        self.own.checks.retain(|other| other.is_deep() != check.is_deep());
+        self.own.checks.push(check);
+        self.hear(check);
+    }
+
+    /// Returns how far the log may be applied before a check is taken.
+    pub fn stop_before(&self, commit: LogIndex) -> LogIndex {
+        self.awaited.iter().map(|check| check.index).fold(commit, LogIndex::min)
+    }
+
+    /// Returns a check whose digest is to be taken now, and passes over those that were missed.
+    pub fn take(&mut self, applied: LogIndex, is_within_entry: bool, now: Time) -> Option<Check> {
+        while let Some(place) = self.awaited.iter().position(|check| check.index <= applied) {
+            let check = self.awaited.remove(place);
+            if check.index < applied || is_within_entry {
+                self.is_up_to_date &= !check.is_deep();
+                continue;
+            }
+            if check.is_deep() {
+                (self.computing, self.last_deep) = (Some(check), now);
+            }
+            return Some(check);
+        }
+        None
+    }
+
+    /// Handles a digest of this node.
+    pub fn on_digest(&mut self, digest: Digest) {
+        if !digest.check.is_deep() {
+            push_bounded(&mut self.quick, digest);
+        } else if self.computing.take_if(|check| *check == digest.check).is_none() {
+            return; // a newer check or a snapshot has come meanwhile
+        }
+        self.own.digests.retain(|other| other.check.is_deep() != digest.check.is_deep());
+        self.own.digests.push(digest);
+        self.compare();
+    }
+
+    fn deep(&self) -> Option<Digest> {
+        self.own.digests.iter().copied().find(|digest| digest.check.is_deep())
+    }
+
+    fn compare(&mut self) {
+        let deep = self.deep();
+        for (node, Peer { report, .. }) in &self.peers {
+            let is_equal = |own: &Digest| Some(answer(report, own.check)? == own.value);
+            match self.quick.iter().find_map(is_equal) {
+                Some(true) => drop(self.suspects.remove(node)),
+                Some(false) if self.suspects.insert(*node) => {
+                    self.wanted = self.wanted.max(Some(Depth::Deep));
+                }
+                Some(false) | None => {}
+            }
+            match deep.and_then(|own| Some((is_equal(&own)?, own.check.index))) {
+                Some((true, _)) => {
+                    self.own.agreed.insert(*node);
+                    self.differing.remove(node);
+                }
+                Some((false, index)) => drop(self.differing.insert(*node, index)),
+                None => {}
+            }
+        }
+    }
+
+    /// Returns the index at which a majority has shown this node to be wrong, if it has.
+    pub fn outvoted(&self, id: NodeId, members: &Membership) -> Option<LogIndex> {
+        let own = self.deep().filter(|_| !self.differing.is_empty())?;
+        let testimony = |node: NodeId| {
+            let report = &self.peers.get(&node)?.report;
+            let counts = report.agreed.contains(&id) && report.condition != Condition::WrongData;
+            answer(report, own.check).filter(|value| counts && *value != own.value)
+        };
+        let has_majority = |value| quorum::agrees(members, |node| testimony(node) == Some(value));
+        self.peers
+            .keys()
+            .filter_map(|node| testimony(*node))
+            .any(has_majority)
+            .then_some(own.check.index)
+    }
+
+    /// Returns the report for the others if it has changed, or is to be repeated.
+    pub fn report(&mut self, now: Time, rereads: bool, members: &Membership) -> Option<Health> {
+        self.own.wants_check = !self.is_up_to_date;
+        self.own.is_checking = rereads || self.computing.is_some();
+        if now >= self.next_tick {
+            self.next_tick = now + TICK;
+            self.peers.retain(|node, _| members.is_member(*node));
+            self.differing.retain(|node, _| members.is_member(*node));
+            self.suspects.retain(|node| members.is_member(*node));
+            self.own.agreed.retain(|node| members.is_member(*node));
+        } else if self.own == self.told {
+            return None;
+        }
+        self.told.clone_from(&self.own);
+        Some(self.own.clone())
+    }
+
+    /// Returns the outcome of a check that was asked for at `asked`, once nobody is waited for. It
+    /// has no answers if this node has taken no digest since.
+    pub fn verified(
+        &self,
+        id: NodeId,
+        members: &Membership,
+        asked: Time,
+        now: Time,
+    ) -> Option<Verified> {
+        let own = self.deep().filter(|_| self.last_deep >= asked && self.computing.is_none());
+        let mut verified = Verified { index: LogIndex(0), answers: BTreeMap::new() };
+        for node in members.all() {
+            let (report, heard) = match self.peers.get(&node) {
+                _ if node == id => (Some(&self.own), now),
+                Some(peer) => (Some(&peer.report), peer.heard),
+                None => (None, asked),
+            };
+            let value = own.zip(report).and_then(|(own, report)| answer(report, own.check));
+            let is_checking = report.is_some_and(|it| it.is_checking) && now < heard + PATIENCE;
+            if self.has_more() || is_checking || (value.is_none() && now < asked + PATIENCE) {
+                return None;
+            }
+            if let (Some(own), Some(value), Some(report)) = (own, value, report) {
+                verified.index = own.check.index;
+                verified.answers.insert(node, (value, report.condition));
+            }
+        }
+        Some(verified)
+    }
+}
+
+fn answer(report: &Health, check: Check) -> Option<u64> {
+    report.digests.iter().find(|digest| digest.check == check).map(|digest| digest.value)
+}
+
+fn push_bounded<T>(newest: &mut VecDeque<T>, new: T) {
+    newest.drain(..(newest.len() + 1).saturating_sub(REMEMBERED));
+    newest.push_back(new);
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,51 @@
+//! Decides when the node's files are read again. Must never have two readings under way.
+
+use messages::LogPosition;
+use states::{Micros, Time};
+
+use crate::group::snapshots::Task;
+
+/// The readings of all files.
+#[derive(Debug)]
+pub(crate) struct Rereading {
+    /// Time from the end of one reading to the next; zero if there are none unless asked for.
+    interval: Micros,
+    next: Option<Time>,
+    is_under_way: bool,
+    /// A person has asked for one, which must begin after that.
+    is_wanted: bool,
+}
+
+impl Rereading {
+    /// A start has just read the files.
+    pub fn new(interval: Micros, now: Time) -> Rereading {
+        let mut rereading =
+            Rereading { interval, next: None, is_under_way: true, is_wanted: false };
+        rereading.on_read(None, now);
+        rereading
+    }
+
+    pub fn want(&mut self) {
+        self.is_wanted = true;
+    }
+
+    pub fn is_busy(&self) -> bool {
+        self.is_under_way || self.is_wanted
+    }
+
+    pub fn task(&mut self, now: Time) -> Option<Task> {
+        if self.is_under_way || !(self.is_wanted || self.next.is_some_and(|next| next <= now)) {
+            return None;
+        }
+        (self.is_under_way, self.is_wanted) = (true, false);
+        Some(Task::Reread(None))
+    }
+
+    /// Notes the end of a task, which may have been for one snapshot only.
+    pub fn on_read(&mut self, only: Option<LogPosition>, now: Time) {
+        if only.is_none() {
+            self.is_under_way = false;
+            self.next = (self.interval > Micros(0)).then(|| now + self.interval);
+        }
+    }
+}

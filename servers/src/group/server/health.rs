@@ -1,0 +1,127 @@
+//! Connects the digests and the readings of the files with the state machine, the rules and the
+//! outbox.
+
+use std::collections::BTreeMap;
+
+use log::error;
+use messages::health::{Check, Condition, Depth, Digest};
+use messages::{Content, Level, LogIndex, LogPosition, NodeId};
+use states::{Micros, Role, Time};
+
+use super::Server;
+use crate::group::health::{NotVerified, Verified};
+use crate::group::orders::Order;
+use crate::group::snapshots::Task;
+use crate::machine::StateMachine;
+use crate::storage::reread::Found;
+
+/// Time between two attempts of a wrong leader to hand over.
+const RETRY: Micros = Micros(250_000);
+
+impl<M: StateMachine> Server<M> {
+    /// Returns what this node has found out about itself.
+    pub fn condition(&self) -> Condition {
+        self.digests.condition()
+    }
+
+    /// Returns what this node and those that it hears have found out about themselves.
+    pub fn conditions(&self) -> BTreeMap<NodeId, Condition> {
+        self.digests.conditions(self.now).chain([(self.replica().id, self.condition())]).collect()
+    }
+
+    /// Returns the nodes whose data differed from this one's when last compared, and at which index.
+    pub fn differing(&self) -> &BTreeMap<NodeId, LogIndex> {
+        self.digests.differing()
+    }
+
+    /// Has all nodes compare their data and read their files. Returns what
+    /// [`verified`](Server::verified) takes.
+    ///
+    /// # Errors
+    /// If this node does not lead, or cannot compare.
+    pub fn verify(&mut self) -> Result<Time, NotVerified> {
+        if self.state().role() != Role::Leader {
+            return Err(NotVerified::NotLeader);
+        }
+        if !self.compares {
+            return Err(NotVerified::Unsupported);
+        }
+        self.digests.verify();
+        Ok(self.now)
+    }
+
+    /// Returns the outcome of [`verify`](Server::verify), once it is complete.
+    pub fn verified(&self, asked: Time) -> Option<Verified> {
+        self.digests.verified(self.replica().id, self.replica().membership(), asked, self.now)
+    }
+
+    pub(super) fn is_wrong(&self) -> bool {
+        self.condition() == Condition::WrongData
+    }
+
+    /// Does what is due after entries were applied.
+    pub(super) fn look_after_health(&mut self) {
+        self.compares = self.compares
+            || (self.settings.verify_every > Micros(0)
+                && self.applier.level() >= Level::TENTH
+                && self.machine().quick_digest().is_some());
+        if self.compares {
+            self.compare();
+        }
+        self.outbox.tasks.extend(self.rereading.task(self.now));
+        self.outbox.tasks.extend(self.snapshots.reread_if_doubted());
+        let leads = self.state().role() == Role::Leader;
+        if leads && self.is_wrong() && !self.orders.has_hand_over() && self.now >= self.resigns_at {
+            self.resigns_at = self.now + RETRY;
+            self.order(Order::HandOver(None));
+        }
+    }
+
+    fn compare(&mut self) {
+        let (replica, leads) = (&self.raft.replica, self.state().role() == Role::Leader);
+        self.digests.ask(self.now, replica.term(), leads.then(|| replica.log().last().index));
+        while let Some(check) = self.digests.take(self.applied(), self.is_within_entry(), self.now)
+        {
+            self.take_digest(check);
+        }
+        let (id, members) = (self.raft.replica.id, self.raft.replica.membership());
+        if !self.is_wrong()
+            && let Some(index) = self.digests.outvoted(id, members)
+        {
+            error!("a majority holds other data after entry {index}: this node serves no more");
+            self.digests.worsen(Condition::WrongData);
+            self.outbox.tasks.push(Task::MarkAsWrong);
+            self.raft.replica.stand_back();
+        }
+        let members = self.raft.replica.membership();
+        let Some(report) = self.digests.report(self.now, self.rereading.is_busy(), members) else {
+            return;
+        };
+        // An older program would drop the heartbeat in the same frame.
+        let understands =
+            |peer: &NodeId| !leads || self.state().level_of(*peer) >= Some(Level::TENTH);
+        for peer in Vec::from_iter(members.followers(id).filter(understands)) {
+            self.send(peer, Content::Health(report.clone()));
+        }
+    }
+
+    fn take_digest(&mut self, check: Check) {
+        if check.depth == Depth::Files {
+            self.rereading.want();
+        }
+        if check.is_deep() {
+            self.outbox.tasks.push(Task::Digest { check, steps: self.applier.deep_digest() });
+        } else if let Some(value) = self.machine().quick_digest() {
+            self.digests.on_digest(Digest { check, value });
+        }
+    }
+
+    pub(super) fn on_reread(&mut self, only: Option<LogPosition>, found: Found) {
+        self.rereading.on_read(only, self.now);
+        self.outbox.tasks.extend(self.snapshots.on_reread(only, found.snapshots));
+        if let Some(damage) = found.log.filter(|_| self.condition() == Condition::Well) {
+            error!("{damage}: this node could not start again");
+            self.digests.worsen(Condition::DamagedLog);
+        }
+    }
+}

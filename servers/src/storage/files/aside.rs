@@ -1,0 +1,44 @@
+//! Moves all files of a node into a folder inside its data folder, which is then empty. Must never
+//! remove one: a majority can be wrong. Must never leave half a log under the old identity, which
+//! would look like a short, healthy one.
+
+use std::path::{Path, PathBuf};
+use std::{fs, io};
+
+use crate::storage::files::folder;
+use crate::storage::{OpenError, WRONG_DATA, WalError, is_identity, is_ours};
+
+/// Name of the folder until all files are in it.
+const UNDER_WAY: &str = "aside-under-way";
+
+/// Returns whether a crash has interrupted [`set_aside`].
+pub fn is_half_aside(data: &Path) -> bool {
+    data.join(UNDER_WAY).exists()
+}
+
+/// Sets the files aside, or goes on with that. Returns the folder that has them.
+///
+/// # Errors
+/// If a process has the data folder open, or the disk fails.
+pub fn set_aside(data: &Path) -> Result<PathBuf, OpenError> {
+    let _lock = folder::lock(data)?;
+    let failed = |error| WalError::new(data.display().to_string(), "set aside the files of", error);
+    let under_way = data.join(UNDER_WAY);
+    folder::make(&under_way)?;
+    // Without its identity, no version of the program takes the folder for that of a node.
+    move_files(data, &under_way, is_identity).map_err(failed)?;
+    move_files(data, &under_way, |name| is_ours(name) || name == WRONG_DATA).map_err(failed)?;
+    let mut names = (1..u32::MAX).map(|number| data.join(format!("aside-{number}")));
+    let aside = names.find(|name| !name.exists()).expect("fewer folders than numbers");
+    fs::rename(&under_way, &aside).and_then(|()| folder::sync(data)).map_err(failed)?;
+    Ok(aside)
+}
+
+fn move_files(from: &Path, to: &Path, is_moved: impl Fn(&str) -> bool) -> io::Result<()> {
+    for file in fs::read_dir(from)?.collect::<io::Result<Vec<_>>>()? {
+        if is_moved(&file.file_name().to_string_lossy()) {
+            fs::rename(file.path(), to.join(file.file_name()))?;
+        }
+    }
+    folder::sync(to).and_then(|()| folder::sync(from))
+}
