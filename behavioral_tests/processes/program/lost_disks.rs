@@ -59,8 +59,12 @@ fn a_node_whose_folder_was_removed_gets_everything_again() {
     fs::remove_dir_all(cluster.data(lost)).expect("a folder");
     cluster.start(lost);
     votes_again(&mut cluster, lost);
-    let to_lost = ["transfer", &lost.to_string(), "--at", &cluster.address(lost)];
-    await_some("it leads", || raft().args(to_lost).output().ok().filter(|it| it.status.success()));
+    for next in [lost, cluster.leader()] {
+        let words = ["transfer", &next.to_string(), "--at", &cluster.address(lost)];
+        await_some("it leads", || {
+            raft().args(words).output().ok().filter(|it| it.status.success())
+        });
+    }
     // With another node gone, nothing is written without it.
     let other = other.expect("a third node");
     cluster.kill(other);
