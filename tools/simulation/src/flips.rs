@@ -16,6 +16,8 @@ const LOOK: u64 = 200_000;
 const HEALED: u64 = 20_000_000;
 /// Time in which nodes without faults have compared their data, besides that interval.
 const COMPARED: u64 = 4_000_000;
+/// Maximum time between two batches of a client meanwhile, since all this takes long.
+const SELDOM: u64 = 1_000_000;
 
 impl<W: Workload> World<W> {
     pub(crate) fn has_flips(&self) -> bool {
@@ -70,6 +72,7 @@ impl<W: Workload> World<W> {
     /// if all nodes were right before, they must be so again.
     pub(crate) fn heal_flips(&mut self) -> Result<(), Violation> {
         self.flipping = false;
+        let think = std::mem::replace(&mut self.trouble.think, SELDOM);
         let are_right = |world: &World<W>| world.nodes.iter().all(Node::is_right);
         // A node that has healed may show another to be wrong.
         for _ in 0..self.nodes.len() / 2 + 1 {
@@ -83,6 +86,7 @@ impl<W: Workload> World<W> {
                 return Err("health: one node's data is wrong, and stays so".to_owned());
             }
         }
+        self.trouble.think = think;
         self.await_health()
     }
 
