@@ -261,10 +261,12 @@ mod tests {
             "random",
             "hard_state",
             "run", // follows from the number of starts
-            // Small worlds have no snapshots and no full or slow disks, so these never change.
+            // Small worlds have no snapshots, no full or slow disks and no wrong data, so these
+            // never change.
             "snapshot",
             "space",
             "slow_disk",
+            "stands_back",
             "covered",
             "reset",
             "handed_out",

@@ -69,6 +69,10 @@ fn address_or_off(value: &Value) -> Result<String, String> {
     if is_off { Ok(OFF.to_owned()) } else { address(value) }
 }
 
+fn set<T>(field: &mut T, read: Result<T, impl Into<String>>) -> Result<(), String> {
+    read.map(|value| *field = value).map_err(Into::into)
+}
+
 /// All keys, in the order of the file.
 pub static KEYS: &[Key] = &[
     Key {
@@ -76,10 +80,7 @@ pub static KEYS: &[Key] = &[
         short: "name",
         required: true,
         comment: "the name of this node, as in cluster.members",
-        read: |config, value| {
-            config.name = name(value)?;
-            Ok(())
-        },
+        read: |config, value| set(&mut config.name, name(value)),
         show: |config| quoted(&config.name),
     },
     Key {
@@ -87,10 +88,7 @@ pub static KEYS: &[Key] = &[
         short: "data",
         required: true,
         comment: "the data folder; a relative path starts at this file's folder",
-        read: |config, value| {
-            config.data = path(value).ok_or("the path of a folder")?;
-            Ok(())
-        },
+        read: |config, value| set(&mut config.data, path(value).ok_or("the path of a folder")),
         show: |config| quoted(&config.data.to_string_lossy()),
     },
     Key {
@@ -98,10 +96,7 @@ pub static KEYS: &[Key] = &[
         short: "memory",
         required: false,
         comment: "the memory that this node may take; with 0, the least of cgroup, ulimit and RAM",
-        read: |config, value| {
-            config.memory = size(value, 0..=1 << 50)?;
-            Ok(())
-        },
+        read: |config, value| set(&mut config.memory, size(value, 0..=1 << 50)),
         show: |config| quoted(&units::size_text(config.memory)),
     },
     Key {
@@ -109,10 +104,7 @@ pub static KEYS: &[Key] = &[
         short: "priority",
         required: false,
         comment: "of the voters that keep up, the one with the highest priority leads",
-        read: |config, value| {
-            config.priority = whole_number(value, 0..=1_000_000)?;
-            Ok(())
-        },
+        read: |config, value| set(&mut config.priority, whole_number(value, 0..=1_000_000)),
         show: |config| config.priority.to_string(),
     },
     Key {
@@ -131,10 +123,7 @@ pub static KEYS: &[Key] = &[
         short: "cluster-readmit",
         required: false,
         comment: "whether a node whose data folder is empty gets everything from the others again",
-        read: |config, value| {
-            config.readmit = yes_or_no(value)?;
-            Ok(())
-        },
+        read: |config, value| set(&mut config.readmit, yes_or_no(value)),
         show: |config| config.readmit.to_string(),
     },
     Key {
@@ -150,10 +139,7 @@ pub static KEYS: &[Key] = &[
         short: "cluster-secret-file",
         required: false,
         comment: "a file that holds the secret instead",
-        read: |config, value| {
-            config.secret.file = optional_file(value)?;
-            Ok(())
-        },
+        read: |config, value| set(&mut config.secret.file, optional_file(value)),
         show: |config| show_file(config.secret.file.as_ref()),
     },
     Key {
@@ -169,10 +155,7 @@ pub static KEYS: &[Key] = &[
         short: "cluster-second-secret-file",
         required: false,
         comment: "a file that holds the second secret instead",
-        read: |config, value| {
-            config.second_secret.file = optional_file(value)?;
-            Ok(())
-        },
+        read: |config, value| set(&mut config.second_secret.file, optional_file(value)),
         show: |config| show_file(config.second_secret.file.as_ref()),
     },
     Key {
@@ -180,10 +163,7 @@ pub static KEYS: &[Key] = &[
         short: "peer-listen",
         required: false,
         comment: "the address to listen at for other nodes; default: this member's peer address",
-        read: |config, value| {
-            config.peer_listen = address(value)?;
-            Ok(())
-        },
+        read: |config, value| set(&mut config.peer_listen, address(value)),
         show: |config| quoted(&config.peer_listen),
     },
     Key {
@@ -191,10 +171,7 @@ pub static KEYS: &[Key] = &[
         short: "peer-transport",
         required: false,
         comment: "protocol between nodes, the same on all: \"zeromq\" or \"tcp\"",
-        read: |config, value| {
-            config.transport = choice(value, Transport::NAMES)?;
-            Ok(())
-        },
+        read: |config, value| set(&mut config.transport, choice(value, Transport::NAMES)),
         show: |config| quoted(&config.transport.to_string()),
     },
     Key {
@@ -202,10 +179,7 @@ pub static KEYS: &[Key] = &[
         short: "client-listen",
         required: false,
         comment: "the address to listen at for clients; default: this member's client address",
-        read: |config, value| {
-            config.client_listen = address(value)?;
-            Ok(())
-        },
+        read: |config, value| set(&mut config.client_listen, address(value)),
         show: |config| quoted(&config.client_listen),
     },
     Key {
@@ -213,10 +187,7 @@ pub static KEYS: &[Key] = &[
         short: "client-password",
         required: false,
         comment: "the password that this node asks its clients for; empty for none",
-        read: |config, value| {
-            config.password = password::read(value)?;
-            Ok(())
-        },
+        read: |config, value| set(&mut config.password, password::read(value)),
         show: |config| password::show(config.password.as_ref()),
     },
     Key {
@@ -224,10 +195,7 @@ pub static KEYS: &[Key] = &[
         short: "client-protected",
         required: false,
         comment: "whether clients of other hosts are refused while no password is set",
-        read: |config, value| {
-            config.protected = yes_or_no(value)?;
-            Ok(())
-        },
+        read: |config, value| set(&mut config.protected, yes_or_no(value)),
         show: |config| config.protected.to_string(),
     },
     Key {
@@ -247,10 +215,7 @@ pub static KEYS: &[Key] = &[
         short: "client-max-request",
         required: false,
         comment: "maximum size of a request",
-        read: |config, value| {
-            config.max_request = size(value, 1 << 10..=16 << 20)?;
-            Ok(())
-        },
+        read: |config, value| set(&mut config.max_request, size(value, 1 << 10..=16 << 20)),
         show: |config| quoted(&units::size_text(config.max_request)),
     },
     Key {
@@ -258,10 +223,7 @@ pub static KEYS: &[Key] = &[
         short: "client-max-clients",
         required: false,
         comment: "maximum number of clients",
-        read: |config, value| {
-            config.max_clients = whole_number(value, 1..=1_000_000)?;
-            Ok(())
-        },
+        read: |config, value| set(&mut config.max_clients, whole_number(value, 1..=1_000_000)),
         show: |config| config.max_clients.to_string(),
     },
     Key {
@@ -269,10 +231,7 @@ pub static KEYS: &[Key] = &[
         short: "client-max-waiting",
         required: false,
         comment: "maximum size of all unanswered requests",
-        read: |config, value| {
-            config.max_waiting = size(value, 1 << 20..=1 << 40)?;
-            Ok(())
-        },
+        read: |config, value| set(&mut config.max_waiting, size(value, 1 << 20..=1 << 40)),
         show: |config| quoted(&units::size_text(config.max_waiting)),
     },
     Key {
@@ -293,10 +252,7 @@ pub static KEYS: &[Key] = &[
         required: false,
         comment: "the error code while there is no leader: \"clusterdown\", or \"loading\", after which \
                   workers such as Celery's try again",
-        read: |config, value| {
-            config.unavailable = choice(value, Unavailable::NAMES)?;
-            Ok(())
-        },
+        read: |config, value| set(&mut config.unavailable, choice(value, Unavailable::NAMES)),
         show: |config| quoted(&config.unavailable.to_string()),
     },
     Key {
@@ -305,10 +261,7 @@ pub static KEYS: &[Key] = &[
         required: false,
         comment: "the address at which clients of Redis Sentinel find the leader, or \"off\"; default: that \
                   for clients, at the port + 20000",
-        read: |config, value| {
-            config.sentinel = address_or_off(value)?;
-            Ok(())
-        },
+        read: |config, value| set(&mut config.sentinel, address_or_off(value)),
         show: |config| quoted(&config.sentinel),
     },
     Key {
@@ -316,10 +269,7 @@ pub static KEYS: &[Key] = &[
         short: "client-sentinel-name",
         required: false,
         comment: "the name by which clients of Redis Sentinel ask for the leader",
-        read: |config, value| {
-            config.sentinel_name = name(value)?;
-            Ok(())
-        },
+        read: |config, value| set(&mut config.sentinel_name, name(value)),
         show: |config| quoted(&config.sentinel_name),
     },
     Key {
@@ -327,10 +277,7 @@ pub static KEYS: &[Key] = &[
         short: "http-listen",
         required: false,
         comment: "the address of /metrics, /livez and /readyz, or \"off\"",
-        read: |config, value| {
-            config.http_listen = address_or_off(value)?;
-            Ok(())
-        },
+        read: |config, value| set(&mut config.http_listen, address_or_off(value)),
         show: |config| quoted(&config.http_listen),
     },
     Key {
@@ -338,10 +285,7 @@ pub static KEYS: &[Key] = &[
         short: "tls-clients",
         required: false,
         comment: "TLS for clients: \"off\" or \"required\"; \"allowed\" and \"preferred\" also accept none",
-        read: |config, value| {
-            config.tls.clients = choice(value, Mode::NAMES)?;
-            Ok(())
-        },
+        read: |config, value| set(&mut config.tls.clients, choice(value, Mode::NAMES)),
         show: |config| quoted(config.tls.clients.name()),
     },
     Key {
@@ -349,10 +293,7 @@ pub static KEYS: &[Key] = &[
         short: "tls-peers",
         required: false,
         comment: "TLS between nodes, with the same values",
-        read: |config, value| {
-            config.tls.peers = choice(value, Mode::NAMES)?;
-            Ok(())
-        },
+        read: |config, value| set(&mut config.tls.peers, choice(value, Mode::NAMES)),
         show: |config| quoted(config.tls.peers.name()),
     },
     Key {
@@ -360,10 +301,7 @@ pub static KEYS: &[Key] = &[
         short: "tls-certificate",
         required: false,
         comment: "a PEM file with this node's certificate, followed by any intermediate ones",
-        read: |config, value| {
-            config.tls.certificate = optional_file(value)?;
-            Ok(())
-        },
+        read: |config, value| set(&mut config.tls.certificate, optional_file(value)),
         show: |config| show_file(config.tls.certificate.as_ref()),
     },
     Key {
@@ -371,10 +309,7 @@ pub static KEYS: &[Key] = &[
         short: "tls-key",
         required: false,
         comment: "a PEM file with the private key of that certificate",
-        read: |config, value| {
-            config.tls.key = optional_file(value)?;
-            Ok(())
-        },
+        read: |config, value| set(&mut config.tls.key, optional_file(value)),
         show: |config| show_file(config.tls.key.as_ref()),
     },
     Key {
@@ -382,10 +317,7 @@ pub static KEYS: &[Key] = &[
         short: "tls-authority",
         required: false,
         comment: "a PEM file with the certificates of the authorities that this node trusts",
-        read: |config, value| {
-            config.tls.authority = optional_file(value)?;
-            Ok(())
-        },
+        read: |config, value| set(&mut config.tls.authority, optional_file(value)),
         show: |config| show_file(config.tls.authority.as_ref()),
     },
     Key {
@@ -393,10 +325,7 @@ pub static KEYS: &[Key] = &[
         short: "tls-client-certificates",
         required: false,
         comment: "whether clients need a certificate, too",
-        read: |config, value| {
-            config.tls.client_certificates = yes_or_no(value)?;
-            Ok(())
-        },
+        read: |config, value| set(&mut config.tls.client_certificates, yes_or_no(value)),
         show: |config| config.tls.client_certificates.to_string(),
     },
     Key {
@@ -404,10 +333,7 @@ pub static KEYS: &[Key] = &[
         short: "tls-public-certificate",
         required: false,
         comment: "a PEM file with a certificate of any authority, which applications get instead of the node's",
-        read: |config, value| {
-            config.public_certificate = optional_file(value)?;
-            Ok(())
-        },
+        read: |config, value| set(&mut config.public_certificate, optional_file(value)),
         show: |config| show_file(config.public_certificate.as_ref()),
     },
     Key {
@@ -415,10 +341,7 @@ pub static KEYS: &[Key] = &[
         short: "tls-public-key",
         required: false,
         comment: "a PEM file with the private key of that certificate",
-        read: |config, value| {
-            config.public_key = optional_file(value)?;
-            Ok(())
-        },
+        read: |config, value| set(&mut config.public_key, optional_file(value)),
         show: |config| show_file(config.public_key.as_ref()),
     },
     Key {
@@ -451,8 +374,7 @@ pub static KEYS: &[Key] = &[
         required: false,
         comment: "a node that is busy with one request is waited for this long, and stays leader",
         read: |config, value| {
-            config.max_busy = duration(value, Duration::ZERO..=Duration::from_secs(600))?;
-            Ok(())
+            set(&mut config.max_busy, duration(value, Duration::ZERO..=Duration::from_secs(600)))
         },
         show: |config| show_duration(config.max_busy),
     },
@@ -461,10 +383,7 @@ pub static KEYS: &[Key] = &[
         short: "max-uncommitted",
         required: false,
         comment: "maximum size of writes not yet stored by a majority",
-        read: |config, value| {
-            config.max_uncommitted = size(value, 1 << 20..=1 << 40)?;
-            Ok(())
-        },
+        read: |config, value| set(&mut config.max_uncommitted, size(value, 1 << 20..=1 << 40)),
         show: |config| quoted(&units::size_text(config.max_uncommitted)),
     },
     Key {
@@ -472,10 +391,7 @@ pub static KEYS: &[Key] = &[
         short: "max-in-flight",
         required: false,
         comment: "maximum size of log entries in flight to a follower",
-        read: |config, value| {
-            config.max_in_flight = size(value, 64 << 10..=1 << 30)?;
-            Ok(())
-        },
+        read: |config, value| set(&mut config.max_in_flight, size(value, 64 << 10..=1 << 30)),
         show: |config| quoted(&units::size_text(config.max_in_flight)),
     },
     Key {
@@ -483,10 +399,7 @@ pub static KEYS: &[Key] = &[
         short: "maxmemory",
         required: false,
         comment: "the cluster's limit for data; with 0, about a quarter of the smallest voter's memory",
-        read: |config, value| {
-            config.maxmemory = size(value, 0..=1 << 50)?;
-            Ok(())
-        },
+        read: |config, value| set(&mut config.maxmemory, size(value, 0..=1 << 50)),
         show: |config| quoted(&units::size_text(config.maxmemory)),
     },
     Key {
@@ -495,8 +408,7 @@ pub static KEYS: &[Key] = &[
         required: false,
         comment: "what happens at that limit, as in Redis: \"noeviction\", \"allkeys-lru\", \"volatile-ttl\" and so on",
         read: |config, value| {
-            config.maxmemory_policy = choice(value, &POLICIES.map(|name| (name, name)))?;
-            Ok(())
+            set(&mut config.maxmemory_policy, choice(value, &POLICIES.map(|name| (name, name))))
         },
         show: |config| quoted(config.maxmemory_policy),
     },
@@ -505,10 +417,7 @@ pub static KEYS: &[Key] = &[
         short: "storage-segment",
         required: false,
         comment: "the size of a log file",
-        read: |config, value| {
-            config.segment = size(value, 1 << 20..=1 << 30)?;
-            Ok(())
-        },
+        read: |config, value| set(&mut config.segment, size(value, 1 << 20..=1 << 30)),
         show: |config| quoted(&units::size_text(config.segment)),
     },
     Key {
@@ -516,10 +425,7 @@ pub static KEYS: &[Key] = &[
         short: "storage-snapshot",
         required: false,
         comment: "a snapshot is taken when the log has grown by this, or by the last snapshot's size if larger",
-        read: |config, value| {
-            config.snapshot = size(value, 64 << 10..=1 << 40)?;
-            Ok(())
-        },
+        read: |config, value| set(&mut config.snapshot, size(value, 64 << 10..=1 << 40)),
         show: |config| quoted(&units::size_text(config.snapshot)),
     },
     Key {
@@ -527,10 +433,7 @@ pub static KEYS: &[Key] = &[
         short: "storage-snapshot-rate",
         required: false,
         comment: "maximum size of snapshot data sent to a follower per second",
-        read: |config, value| {
-            config.snapshot_rate = size(value, 64 << 10..=1 << 40)?;
-            Ok(())
-        },
+        read: |config, value| set(&mut config.snapshot_rate, size(value, 64 << 10..=1 << 40)),
         show: |config| quoted(&units::size_text(config.snapshot_rate)),
     },
     Key {
@@ -539,8 +442,10 @@ pub static KEYS: &[Key] = &[
         required: false,
         comment: "all data is compared with the other nodes', and all files are checked, this often; 0: never",
         read: |config, value| {
-            config.verify = duration(value, Duration::ZERO..=Duration::from_secs(7 * 86_400))?;
-            Ok(())
+            set(
+                &mut config.verify,
+                duration(value, Duration::ZERO..=Duration::from_secs(7 * 86_400)),
+            )
         },
         show: |config| show_duration(config.verify),
     },
@@ -549,10 +454,7 @@ pub static KEYS: &[Key] = &[
         short: "log-level",
         required: false,
         comment: "\"error\", \"warn\", \"info\", \"debug\", \"trace\" or \"off\"",
-        read: |config, value| {
-            config.log_level = choice(value, &LEVELS)?;
-            Ok(())
-        },
+        read: |config, value| set(&mut config.log_level, choice(value, &LEVELS)),
         show: |config| quoted(&config.log_level.to_string().to_lowercase()),
     },
     Key {

@@ -83,10 +83,8 @@ impl Extended {
     /// Like [`Tls::contradiction`], for the certificate that applications get.
     pub(super) fn public_contradiction(&self) -> Option<(&'static str, &'static str)> {
         match (&self.public_certificate, &self.public_key) {
-            (Some(_), None) => Some(("tls.public_key", "the file with its certificate's key")),
-            (None, Some(_)) => {
-                Some(("tls.public_certificate", "the file with its key's certificate"))
-            }
+            (Some(_), None) => Some(("tls.public_certificate", "tls.public_key beside it")),
+            (None, Some(_)) => Some(("tls.public_key", "tls.public_certificate beside it")),
             (Some(_), Some(_)) if self.tls.clients == Mode::Off => {
                 Some(("tls.public_certificate", "\"\", since tls.clients is \"off\""))
             }

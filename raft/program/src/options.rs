@@ -2,6 +2,7 @@
 //! and does no work.
 
 mod member;
+mod orders;
 mod until;
 
 use std::ffi::OsString;
@@ -18,6 +19,7 @@ use structopt::StructOpt;
 use structopt::clap::AppSettings;
 
 pub use self::member::{Change, Member, MemberList, MemberMove};
+pub use self::orders::{Set, Snapshot, Transfer, Upgrade, Verify, Why};
 pub use self::until::Until;
 
 /// A replicated, fault-tolerant key-value store that any Redis client can use
@@ -391,74 +393,6 @@ pub struct Recover {
     pub transport: Option<Transport>,
     #[structopt(flatten)]
     pub protection: Protection,
-}
-
-/// Makes one node take a snapshot now, and waits for it
-#[derive(Debug, StructOpt)]
-#[structopt(after_help = "EXAMPLES:\n    raft snapshot\n    raft snapshot --at 127.0.0.1:7002")]
-pub struct Snapshot {
-    /// Address of the node, or several to try [default: $RAFT_AT, else 127.0.0.1:7001]
-    #[structopt(long, value_name = "HOST:PORT,...")]
-    pub at: Option<String>,
-}
-
-/// Has all nodes compare their data and check their files now
-#[derive(Debug, StructOpt)]
-#[structopt(after_help = "EXAMPLES:\n    raft verify\n    raft verify --at 127.0.0.1:7002")]
-pub struct Verify {
-    /// Address of a node, or several to try [default: $RAFT_AT, else 127.0.0.1:7001]
-    #[structopt(long, value_name = "HOST:PORT,...")]
-    pub at: Option<String>,
-}
-
-/// Raises the cluster's level after an upgrade; irreversible
-#[derive(Debug, StructOpt)]
-#[structopt(
-    after_help = "An upgraded cluster keeps the level that it had, so that nodes of the older version can serve in it,\nand come back. What needs a higher level is refused until then. `raft status` shows the level.\n\nEXAMPLE:\n    raft upgrade --at 127.0.0.1:7001"
-)]
-pub struct Upgrade {
-    /// Addresses of the cluster, tried in this order [default: $RAFT_AT, else 127.0.0.1:7001]
-    #[structopt(long, value_name = "HOST:PORT,...")]
-    pub at: Option<String>,
-}
-
-/// Lets another node lead, without an election timeout
-#[derive(Debug, StructOpt)]
-#[structopt(
-    after_help = "A node that is stopped hands over by itself.\n\nEXAMPLES:\n    raft transfer\n    raft transfer 2 --at 127.0.0.1:7001"
-)]
-pub struct Transfer {
-    /// Name of the node that is to lead [default: the one that has most of the log]
-    #[structopt(value_name = "NODE")]
-    pub node: Option<String>,
-    /// Addresses of the cluster, tried in this order [default: $RAFT_AT, else 127.0.0.1:7001]
-    #[structopt(long, value_name = "HOST:PORT,...")]
-    pub at: Option<String>,
-}
-
-/// Changes a setting of the whole cluster
-#[derive(Debug, StructOpt)]
-#[structopt(
-    after_help = "lease: for how long after a majority has answered the leader answers reads by itself;\n0 (the default) to 100ms. Reads get faster; after a leader's death, writes wait that much longer.\nThe nodes' clocks must run at nearly the same rate, also on virtual machines.\n\nEXAMPLE:\n    raft set lease 25ms"
-)]
-pub struct Set {
-    /// The setting
-    #[structopt(value_name = "SETTING", possible_values = &["lease"], case_insensitive = true, parse(from_str = words::in_lower_case))]
-    pub setting: String,
-    /// The new value
-    #[structopt(value_name = "VALUE", parse(try_from_str = words::duration))]
-    pub value: Duration,
-    /// Addresses of the cluster, tried in this order [default: $RAFT_AT, else 127.0.0.1:7001]
-    #[structopt(long, value_name = "HOST:PORT,...")]
-    pub at: Option<String>,
-}
-
-// A doc comment here would replace the help of the subcommands.
-#[derive(Debug, StructOpt)]
-pub struct Why {
-    /// Addresses of the cluster, tried in this order [default: $RAFT_AT, else 127.0.0.1:7001]
-    #[structopt(long, value_name = "HOST:PORT,...")]
-    pub at: Option<String>,
 }
 
 /// Checks a node in any language against languages/raft.proto

@@ -98,7 +98,7 @@ impl Alone {
     /// The position of the snapshot that the server has requested since the last call, if any.
     /// Begins to write it.
     pub fn taken(&mut self) -> Option<LogPosition> {
-        let task = self.tasks.drain(..).next()?;
+        let task = self.tasks.drain(..).find(|task| !matches!(task, Task::Reread(_)))?;
         let Task::Take { meta, chunks } = task else { panic!("nothing else is to be done") };
         assert!(!self.snapshot_files.is_taking(), "one at a time");
         self.snapshot_files.take(&meta, chunks).expect("a healthy disk");
