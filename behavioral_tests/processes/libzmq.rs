@@ -42,3 +42,12 @@ fn the_version_names_the_library_and_whether_it_has_curve() {
     let line = format!("raft {version} (libzmq {major}.{minor}.{patch} {curve} CURVE)\n");
     assert_eq!(String::from_utf8(output.stdout).expect("text"), line);
 }
+
+#[test]
+fn the_library_refuses_a_secret_that_it_could_not_keep() {
+    let secret = ("RAFT_CLUSTER_SECRET", "5f1c0e7a9b3d48e2a6c47d10b8f3e95c");
+    let mut cluster = Cluster::found(1, &[("RAFT_PEER_TRANSPORT", "libzmq"), secret]);
+    cluster.start_node(1).expect("it runs");
+    assert_eq!(cluster.exit_code(1), Some(64));
+    assert!(cluster.log(1)[0].contains("cluster.secret: expected \"\", since libzmq has no TLS"));
+}

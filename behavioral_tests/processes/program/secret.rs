@@ -46,13 +46,11 @@ fn assert_private(path: &Path) {
 
 /// Node 3 has all that a member has, but for the secret.
 fn a_stranger_gets_nothing_and_changes_nothing(transport: &'static str) {
-    let settings =
-        [(SECRET, OURS), ("RAFT_PEER_TRANSPORT", transport), ("RAFT_CLIENT_TIMEOUT", "500ms")];
-    let mut cluster = Cluster::found(3, &settings);
+    let mut cluster = Cluster::found(3, &[(SECRET, OURS), ("RAFT_PEER_TRANSPORT", transport)]);
+    cluster.set(3, "RAFT_CLIENT_TIMEOUT", "500ms");
     cluster.start(1);
     cluster.start(2);
     assert_eq!(cluster.ask(1, &["SET", "a", "for members only"]), ok());
-    let leader = cluster.leader();
     for (secret, why) in
         [("", "closes the connection"), (OTHER, "does not take this cluster.secret")]
     {
@@ -64,11 +62,13 @@ fn a_stranger_gets_nothing_and_changes_nothing(transport: &'static str) {
             assert!(reply.is_unavailable(), "{reply:?}");
         }
         assert_eq!(cluster.info(3).number("raft_last_index"), 0);
-        assert_eq!(cluster.status(leader)["members"][2]["frames"], 0);
+        for member in [1, 2] {
+            assert!(cluster.status(member)["members"][2]["boot"].is_null(), "it was heard");
+        }
         cluster.kill(3);
         assert!(!holds(&cluster.data(3), "for members only"));
     }
-    cluster.log_where(leader, |line| line.contains("it has no cluster.secret"));
+    cluster.log_where(1, |line| line.contains("it has no cluster.secret"));
 
     cluster.set(3, SECRET, OURS);
     cluster.start(3);
@@ -254,6 +254,8 @@ fn a_secret_is_the_same_however_it_is_saved_and_a_weak_one_is_refused() {
     assert!(succeeds(&mut from_file).contains("secret holds a secret, and all users may read it"));
     fails(from_file.env(SECRET, OTHER), "since cluster.secret is set");
     let text = fs::read_to_string(&config).unwrap();
+    fs::write(&config, text.replace("\nsecret = \"\"", "\nsecret = 'overruled'")).unwrap();
+    succeeds(from_file.env_remove(SECRET));
     fs::write(&config, text.replace("\nsecret_file = \"\"", "\nsecret_file = 'secret'")).unwrap();
     cluster.set(2, SECRET, format!("'{OURS}'"));
     let left_open = cluster.data(1).join("superblock");

@@ -127,7 +127,11 @@ impl Reading {
     }
 
     fn complete_secrets(&mut self) -> Result<(), ConfigError> {
+        let [first, second] =
+            [secret::FIRST, secret::SECOND].map(|keys| keys.map(|name| self.key(name).1));
         let Extended { secret, second_secret, .. } = &mut self.config;
+        secret.prefer_variable(first);
+        second_secret.prefer_variable(second);
         let completed = secret.complete(secret::FIRST).and(second_secret.complete(secret::SECOND));
         completed.map_err(|(key, expected)| self.wrong(key, &expected))
     }

@@ -12,12 +12,15 @@ pub fn name(id: NodeId) -> &'static str {
     if id == A { "a" } else { "b" }
 }
 
-/// Opens the transport of a node that believes to have the name `own`.
+/// Opens the transport of a node that believes to have the name `own`. It has the place's secret.
 pub fn open(place: &Place, id: NodeId, own: &str, settings: &Tls) -> Box<dyn Transport> {
     let other = if id == A { B } else { A };
     let config = config::Config { name: own.into(), tls: settings.clone(), ..Default::default() };
-    let encryption =
-        tls::Node::start(&config.into()).expect("valid").and_then(|tls| tls.for_peers());
+    let mut config = config::extended::Extended::from(config);
+    if let Place::Tls(.., secret) = place {
+        config.secret = secret.clone().into();
+    }
+    let encryption = tls::Node::start(&config).expect("valid").and_then(|tls| tls.for_peers());
     let (listen, peers) =
         (place.address(id).to_string(), [(other, place.address(other).to_string())]);
     let mut transport = ZeroMq::open_with(id, &listen, peers, encryption).expect("opened");

@@ -53,8 +53,8 @@ enum Place {
     Memory(Hub),
     /// Sockets: the ports, and the transports of A and B.
     Sockets(Ports, [Kind; 2]),
-    /// ZeroMQ within TLS.
-    Tls(Ports, Box<Authority>),
+    /// ZeroMQ within the TLS of certificates, and perhaps also within that of a secret.
+    Tls(Ports, Box<Authority>, Option<config::Password>),
 }
 
 /// A transport over sockets.
@@ -96,14 +96,18 @@ impl Place {
     }
 
     fn tls() -> Place {
-        Place::Tls(Ports::claim(), Box::default())
+        Place::Tls(Ports::claim(), Box::default(), None)
+    }
+
+    fn secret() -> Place {
+        Place::Tls(Ports::claim(), Box::default(), Some(tls::draw()))
     }
 
     fn open(&self, id: NodeId) -> Box<dyn Transport> {
         match self {
             Place::Memory(hub) => Box::new(hub.join(id)),
             Place::Sockets(..) => self.open_as(id, self.kind(id)),
-            Place::Tls(_, authority) => {
+            Place::Tls(_, authority, _) => {
                 let name = certificates::name(id);
                 certificates::open(self, id, name, &authority.settings(authority.member(name)))
             }
@@ -130,7 +134,7 @@ impl Place {
     fn address(&self, id: NodeId) -> SocketAddr {
         match self {
             Place::Memory(_) => panic!("memory has no addresses"),
-            Place::Sockets(ports, _) | Place::Tls(ports, _) => ports.address(u16::from(id != A)),
+            Place::Sockets(ports, _) | Place::Tls(ports, ..) => ports.address(u16::from(id != A)),
         }
     }
 
@@ -302,7 +306,7 @@ async fn order_is_kept_within_a_lane(place: Place) {
     }
 }
 
-ask!(order_is_kept_within_a_lane of memory, zeromq, tcp, tls);
+ask!(order_is_kept_within_a_lane of memory, zeromq, tcp, tls, secret);
 
 async fn a_full_lane_holds_no_more_urgent_one_back(place: Place) {
     for full in [Lane::Log, Lane::Bulk] {
@@ -333,7 +337,7 @@ async fn passes_a_full_lane(
     assert!(after > 0, "{urgent:?} came after all {before} that {full:?} had taken before it");
 }
 
-ask!(a_full_lane_holds_no_more_urgent_one_back of memory, zeromq, tcp, tls);
+ask!(a_full_lane_holds_no_more_urgent_one_back of memory, zeromq, tcp, tls, secret);
 
 async fn a_peer_that_never_reads_costs_no_more_than_its_bound(place: Place) {
     for lane in [Lane::Log, Lane::Bulk] {
@@ -377,7 +381,7 @@ async fn never_read(place: &Place, lane: Lane) {
     stream(&mut *a, &mut *b, lane, 100).await;
 }
 
-ask!(a_peer_that_never_reads_costs_no_more_than_its_bound of memory, zeromq, tcp, tls);
+ask!(a_peer_that_never_reads_costs_no_more_than_its_bound of memory, zeromq, tcp, tls, secret);
 
 async fn nothing_stale_reaches_a_peer_that_returns(place: Place) {
     for lane in [Lane::Log, Lane::Bulk] {
@@ -425,7 +429,7 @@ async fn goes_and_returns(place: &Place, lane: Lane) {
     stream(&mut *a, &mut *b, lane, 100).await;
 }
 
-ask!(nothing_stale_reaches_a_peer_that_returns of memory, zeromq, tcp, tls);
+ask!(nothing_stale_reaches_a_peer_that_returns of memory, zeromq, tcp, tls, secret);
 
 async fn who_is_not_there_is_sent_nothing(place: Place) {
     let mut a = place.open(A);
@@ -437,7 +441,7 @@ async fn who_is_not_there_is_sent_nothing(place: Place) {
     assert_eq!(a.counts().unconnected, 200);
 }
 
-ask!(who_is_not_there_is_sent_nothing of memory, zeromq, tcp, tls);
+ask!(who_is_not_there_is_sent_nothing of memory, zeromq, tcp, tls, secret);
 
 async fn the_largest_frame_passes_and_none_larger(place: Place) {
     // First, since the library gives up a connection whose other end is busy for long.
@@ -454,7 +458,7 @@ async fn the_largest_frame_passes_and_none_larger(place: Place) {
     }
 }
 
-ask!(the_largest_frame_passes_and_none_larger of memory, zeromq, tcp, tls);
+ask!(the_largest_frame_passes_and_none_larger of memory, zeromq, tcp, tls, secret);
 
 /// Waits for a frame; returns how often the waiting task was polled, and how often it was woken
 /// without a frame.
@@ -510,7 +514,7 @@ async fn waiting_costs_nothing(place: Place) {
     assert!(polls <= 8, "{polls} polls while nothing was sent");
 }
 
-ask!(waiting_costs_nothing of memory, zeromq, tcp, tls);
+ask!(waiting_costs_nothing of memory, zeromq, tcp, tls, secret);
 
 /// A full lane is tried again in the next turn, and does not end the wait.
 async fn a_wait_beside_a_full_lane_costs_nothing(place: Place) {
@@ -526,7 +530,7 @@ async fn a_wait_beside_a_full_lane_costs_nothing(place: Place) {
     assert!(polls <= 8, "{polls} polls while nothing moved");
 }
 
-ask!(a_wait_beside_a_full_lane_costs_nothing of memory, zeromq, tcp, tls);
+ask!(a_wait_beside_a_full_lane_costs_nothing of memory, zeromq, tcp, tls, secret);
 
 /// Frames that arrived but were not taken in one turn are announced again in the next.
 async fn what_is_left_is_announced_again(place: Place) {
@@ -542,7 +546,7 @@ async fn what_is_left_is_announced_again(place: Place) {
     }
 }
 
-ask!(what_is_left_is_announced_again of memory, zeromq, tcp, tls);
+ask!(what_is_left_is_announced_again of memory, zeromq, tcp, tls, secret);
 
 /// A node that does not read is disconnected and then connected again, while frames of the old
 /// connection still wait. They must not arrive between newer ones.
@@ -579,7 +583,7 @@ async fn cut_off_and_connected_anew(place: &Place, lane: Lane) {
     assert!(last >= newer, "frame {last} of the old connection");
 }
 
-ask!(order_is_kept_across_a_reconnect of zeromq, tcp, tls);
+ask!(order_is_kept_across_a_reconnect of zeromq, tcp, tls, secret);
 
 #[test]
 fn memory_connects_threads() {

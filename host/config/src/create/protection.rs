@@ -4,8 +4,7 @@ use std::path::Path;
 
 use crate::document::Value;
 use crate::extended::Extended;
-use crate::secret::{self, Secret};
-use crate::{Config, ConfigError, KEYS, Origin, Password, environment, password};
+use crate::{Config, ConfigError, KEYS, Origin, Password, environment, password, secret};
 
 /// The password and the secrets that are written into the files of new nodes.
 #[derive(Clone, Debug, Default)]
@@ -48,8 +47,8 @@ impl Protection {
 
     /// Returns a configuration with this protection.
     pub(super) fn around(&self, config: Config) -> Extended {
-        let [secret, second_secret] = [&self.secret, &self.second_secret]
-            .map(|value| Secret { value: value.clone(), file: None });
+        let (secret, second_secret) =
+            (self.secret.clone().into(), self.second_secret.clone().into());
         let config = Config { password: self.password.clone(), ..config };
         Extended { secret, second_secret, ..config.into() }
     }
