@@ -19,6 +19,9 @@ use crate::commands::init;
 
 /// Interval at which the others are asked.
 const PAUSE: Duration = Duration::from_millis(250);
+/// Maximum time to wait for their answers. With certificates and the secret, one takes five round
+/// trips, which is long between continents.
+const ANSWER: Duration = Duration::from_millis(1_500);
 /// Time after which this node gives up if nobody answers: perhaps the configuration is wrong.
 const SILENCE: Duration = Duration::from_secs(3);
 
@@ -45,7 +48,7 @@ enum Verdict {
 pub async fn make_anew(config: &Config) -> anyhow::Result<()> {
     let (begun, mut told) = (Instant::now(), String::new());
     loop {
-        let others = standing::ask(config);
+        let others = standing::ask_within(config, ANSWER);
         let later = match &others.leader {
             Some(leader) => match check(config, leader) {
                 Verdict::Back(identity) => return remake(config, &identity),

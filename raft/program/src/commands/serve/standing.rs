@@ -45,10 +45,15 @@ impl Others {
 
 /// Asks the other members of the configuration, all at once.
 pub fn ask(config: &Config) -> Others {
+    ask_within(config, LIMIT)
+}
+
+/// Like [`ask`], for a node that cannot start without an answer.
+pub fn ask_within(config: &Config, limit: Duration) -> Others {
     let others = config.members.iter().filter(|member| member.name != config.name);
     let mut denial = None;
     let mut heard =
-        statuses(config, others.map(|member| member.client.clone()).collect(), &mut denial);
+        statuses(config, others.map(|member| member.client.clone()).collect(), limit, &mut denial);
     let newest = heard.iter().max_by_key(|status| (status.leader.is_some(), status.term)).cloned();
     let is_leader = |status: &ClusterStatus| status.role == "leader";
     let leader = newest.and_then(|newest| {
@@ -56,7 +61,8 @@ pub fn ask(config: &Config) -> Others {
             return Some(newest);
         }
         // It may have joined since the configuration was written.
-        let found = statuses(config, newest.leader_address.into_iter().collect(), &mut denial);
+        let found =
+            statuses(config, newest.leader_address.into_iter().collect(), limit, &mut denial);
         heard.extend(found.clone());
         found.into_iter().find(is_leader)
     });
@@ -71,6 +77,7 @@ pub fn ask(config: &Config) -> Others {
 fn statuses(
     config: &Config,
     addresses: Vec<String>,
+    limit: Duration,
     denial: &mut Option<String>,
 ) -> Vec<ClusterStatus> {
     let (answers, answer) = mpsc::channel();
@@ -79,12 +86,12 @@ fn statuses(
         // Ends by itself; an answer that comes too late is not read.
         thread::spawn(move || {
             let cluster = Cluster::new(Some(&address));
-            let status = cluster.and_then(|cluster| status::ask(&mut cluster.with_timeout(LIMIT)));
+            let status = cluster.and_then(|cluster| status::ask(&mut cluster.with_timeout(limit)));
             let _ = answers.send(status.map_err(|failure| failure.to_string()));
         });
     }
     drop(answers);
-    let (until, id) = (Instant::now() + LIMIT, format!("{:016x}", config.cluster.0));
+    let (until, id) = (Instant::now() + limit, format!("{:016x}", config.cluster.0));
     let mut heard = Vec::new();
     while let Ok(status) = answer.recv_timeout(until.saturating_duration_since(Instant::now())) {
         match status {
