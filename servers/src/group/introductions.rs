@@ -58,6 +58,13 @@ impl Introductions {
         self.has_news |= self.lineage.note_kept(node, kept);
     }
 
+    /// Returns whether the folder remembers that the level is to rise. It does from when the record
+    /// of that is committed, before a snapshot can replace it.
+    pub fn remembers_rising(&mut self, is_committed: bool) -> bool {
+        self.is_changed |= is_committed && self.lineage.note_rising();
+        self.lineage.rises()
+    }
+
     /// Returns whether something waits to be written or told.
     pub fn has_more(&self) -> bool {
         self.is_changed || !self.promises.is_empty()

@@ -25,11 +25,10 @@ pub(crate) fn founding(raft: &Raft) -> Option<Input> {
     })
 }
 
-/// Returns whether a log is to leave the first level by itself.
-pub(crate) fn is_to_rise(log: &Log) -> bool {
-    let payload = log.entry(RECORD).map(|entry| &entry.payload);
-    log.level() == Level::FIRST
-        && matches!(payload, Some(Payload::Batch(items)) if items.is_empty())
+/// Returns the index of that record, if the log holds it.
+pub(crate) fn record(log: &Log) -> Option<LogIndex> {
+    let payload = &log.entry(RECORD)?.payload;
+    matches!(payload, Payload::Batch(items) if items.is_empty()).then_some(RECORD)
 }
 
 /// Reason why the level was not raised.

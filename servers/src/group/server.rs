@@ -12,7 +12,7 @@ mod snapshots;
 pub mod status;
 
 use messages::health::Condition;
-use messages::{Boot, Content, Envelope, LogTime, NodeId, Term};
+use messages::{Boot, Content, Envelope, Level, LogTime, NodeId, Term};
 use states::{Effects, Input, Raft, Replica, Role, Space, Time, WallTime, WriteId};
 
 use crate::group::answers::Answers;
@@ -202,10 +202,14 @@ impl<M: StateMachine> Server<M> {
     /// Raises the level of a new cluster as soon as the rules allow it. Requests that have waited
     /// for the first leader come after that.
     fn rise(&mut self) {
-        if self.settings.rises
-            && self.state().role() == Role::Leader
-            && levels::is_to_rise(self.replica().log())
-        {
+        let replica = &self.raft.replica;
+        if !self.settings.rises || replica.log().level() > Level::FIRST {
+            return;
+        }
+        let record = levels::record(replica.log());
+        let is_committed = record.is_some_and(|index| index <= replica.commit_index());
+        let rises = self.introductions.remembers_rising(is_committed) || record.is_some();
+        if rises && self.state().role() == Role::Leader {
             self.order(Order::RaiseLevel);
             self.step_orders();
         }

@@ -1,6 +1,6 @@
 //! The starts that a data folder knows: those of its own node, and the newest one of each other
 //! node. By them an older copy of a folder is recognized, even if the whole cluster was stopped
-//! meanwhile.
+//! meanwhile. Also whether the cluster was founded to reach the newest level by itself.
 
 use std::collections::BTreeMap;
 
@@ -21,6 +21,8 @@ pub struct Lineage {
     /// What starts before this one have promised is taken for forgotten.
     forgotten: Boot,
     others: BTreeMap<NodeId, LastStart>,
+    /// The log has recorded that its level is to rise. A snapshot does not say that.
+    rises: bool,
 }
 
 /// What is known of another node.
@@ -97,6 +99,15 @@ impl Lineage {
         self.others.values().map(|last| last.kept)
     }
 
+    /// Remembers that the level is to rise. Returns whether that is news.
+    pub(crate) fn note_rising(&mut self) -> bool {
+        !std::mem::replace(&mut self.rises, true)
+    }
+
+    pub(crate) fn rises(&self) -> bool {
+        self.rises
+    }
+
     /// Returns whether both know the same starts.
     pub(in crate::storage) fn has_starts_of(&self, other: &Lineage) -> bool {
         let start = |(node, last): (&NodeId, &LastStart)| (*node, last.boot);
@@ -107,7 +118,7 @@ impl Lineage {
     /// Encodes as much as fits into `room` numbers: all own starts or nothing, and the newest
     /// starts of others.
     pub(in crate::storage) fn encode(&self, room: usize) -> Vec<u64> {
-        let Some(room) = room.checked_sub(MAX_OWN + 3) else { return Vec::new() };
+        let Some(room) = room.checked_sub(MAX_OWN + 4) else { return Vec::new() };
         let mut words = vec![self.forgotten.0, self.own.len() as u64];
         words.extend(self.own.iter().map(|boot| boot.0));
         let mut others: Vec<_> = self.others.iter().collect();
@@ -117,6 +128,7 @@ impl Lineage {
         for (node, LastStart { boot, kept }) in others {
             words.extend([node.0, boot.0, kept.term.0, kept.index.0]);
         }
+        words.push(self.rises.into());
         words
     }
 
@@ -130,6 +142,7 @@ impl Lineage {
             let kept = LogPosition { term: Term(next()), index: LogIndex(next()) };
             (node, LastStart { boot, kept })
         });
-        Lineage { own, forgotten, others: others.collect() }
+        let others = others.collect();
+        Lineage { own, forgotten, others, rises: next() == 1 }
     }
 }

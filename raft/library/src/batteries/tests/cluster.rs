@@ -210,7 +210,7 @@ async fn a_taken_item_returns_unless_it_is_acknowledged_in_time() -> Tested {
 }
 
 #[tokio::test]
-async fn a_new_cluster_rises_when_all_have_met_also_after_restarts() -> Tested {
+async fn a_new_cluster_rises_when_all_have_met_also_after_snapshots_and_restarts() -> Tested {
     let (nodes, data) = (vec![None, None, None], TempDir::new().expect("a folder"));
     let mut cluster = Cluster { nodes, hub: Hub::new(), data };
     for _ in 0..2 {
@@ -220,6 +220,7 @@ async fn a_new_cluster_rises_when_all_have_met_also_after_restarts() -> Tested {
             let queue = cluster.batteries(number).queue::<u8>("q");
             queue.push(&1).await?;
             assert_eq!(queue.take(LONG, LONG).await, Err(Error::NotUnderstood));
+            cluster.node(number).snapshot().await.expect("room");
         }
         cluster.stop(0).await;
         cluster.stop(1).await;
