@@ -25,8 +25,13 @@ pub const PATIENCE: Duration = Duration::from_secs(30);
 /// Returns a command for the program. The system kills the process when the thread that started it
 /// ends, so that a killed test leaves no process behind.
 pub fn raft() -> Command {
+    raft_at(env!("CARGO_BIN_EXE_raft"))
+}
+
+/// Like [`raft`], for the program of any version.
+pub fn raft_at(program: &str) -> Command {
     let mut command = Command::new("setpriv");
-    command.args(["--pdeathsig", "KILL", "--", env!("CARGO_BIN_EXE_raft")]);
+    command.args(["--pdeathsig", "KILL", "--", program]);
     command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
     command
 }

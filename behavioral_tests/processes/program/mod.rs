@@ -11,6 +11,7 @@ mod hostile;
 mod init;
 mod lost_disks;
 mod members;
+mod operator;
 mod output;
 mod passwords;
 mod prompts;
