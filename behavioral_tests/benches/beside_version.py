@@ -10,6 +10,7 @@ import argparse
 import contextlib
 import json
 import math
+import os
 import socket
 import statistics
 import subprocess
@@ -36,7 +37,6 @@ LOADS: list[Load] = [
 HSETS = 30_000
 # Where a cluster's memory happens to lie counts, too.
 CLUSTERS = 4
-ROUNDS = 40
 # A node's port for other nodes is this far above that for clients.
 PEERS = 10_000
 
@@ -61,7 +61,8 @@ def leader(ports: list[int]) -> int:
 
 
 @contextlib.contextmanager
-def cluster(raft: str, transport: str, free: Iterator[int]) -> Iterator[list[int]]:
+def cluster(raft: str, transport: str, free: Iterator[int], settings: list[str]) -> Iterator[list[int]]:
+    variables = os.environ | dict(setting.split("=", 1) for setting in settings)
     ports = [next(free) for _ in range(3)]
     members = ",".join(f"127.0.0.1:{port}" for port in ports)
     with tempfile.TemporaryDirectory() as folder, contextlib.ExitStack() as nodes:
@@ -69,7 +70,7 @@ def cluster(raft: str, transport: str, free: Iterator[int]) -> Iterator[list[int
         subprocess.run(init, check=True, stdout=subprocess.DEVNULL)
         for number in (1, 2, 3):
             serve = [raft, "serve", "--config", f"{folder}/n{number}.toml"]
-            node = subprocess.Popen(serve, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
+            node = subprocess.Popen(serve, env=variables, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
             nodes.callback(nodes.enter_context(node).kill)
         yield ports
 
@@ -84,17 +85,23 @@ def rate(raft: str, ports: list[int], load: Load, span: str = "100ms") -> float:
     return float(json.loads(subprocess.check_output(command))["operations_per_second"])
 
 
-def measure(old: str, new: str, transport: str) -> dict[Load, list[tuple[float, float]]]:
-    rates: dict[Load, list[tuple[float, float]]] = {load: [] for load in LOADS}
+def name(load: Load) -> str:
+    return "{}-{}x{}".format(*load)
+
+
+def measure(options: argparse.Namespace) -> dict[Load, list[tuple[float, float]]]:
+    old, new, transport = options.old, options.new, options.transport
+    loads = [load for load in LOADS if name(load) in (options.only or [name(load)])]
+    rates: dict[Load, list[tuple[float, float]]] = {load: [] for load in loads}
     free = filter(is_free, range(7700, 9000))
     for number in range(CLUSTERS):
         print(f"clusters {number + 1} of {CLUSTERS}", file=sys.stderr)
-        with cluster(old, transport, free) as olds, cluster(new, transport, free) as news:
+        with cluster(old, transport, free, []) as olds, cluster(new, transport, free, options.set) as news:
             for ports in (olds, news):
                 rate(old, ports, HEAVIEST, "8s")
-            for turn in range(ROUNDS):
+            for turn in range(options.rounds):
                 order = 1 if turn % 2 else -1
-                for load in LOADS:
+                for load in loads:
                     one, other = [rate(old, ports, load) for ports in [olds, news][::order]][::order]
                     rates[load].append((one, other))
     return rates
@@ -113,8 +120,10 @@ def main() -> None:
     parser.add_argument("old")
     parser.add_argument("new")
     parser.add_argument("--transport", choices=["zeromq", "tcp"], default="tcp")
-    options = parser.parse_args()
-    for (operation, clients, pipeline), rates in measure(options.old, options.new, options.transport).items():
+    parser.add_argument("--set", action="append", default=[], metavar="VARIABLE=VALUE", help="for the new nodes")
+    parser.add_argument("--only", action="append", choices=[name(load) for load in LOADS])
+    parser.add_argument("--rounds", type=int, default=40, help=f"for each of the {CLUSTERS} pairs of clusters")
+    for (operation, clients, pipeline), rates in measure(parser.parse_args()).items():
         print(f"{operation.upper()} {clients} × {pipeline}: {share(rates)}")
 
 
