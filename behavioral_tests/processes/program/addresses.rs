@@ -212,6 +212,7 @@ fn a_removed_node_serves_nothing_even_if_it_was_away() {
     club.serve(3);
     club.await_status(&club.address(3), |told| told.contains("removed while it was away"));
     assert!(is_sent_away(&reads_locally(&mut club.client(3))));
+    failed(&club.member(&["add", &club.address(3)]), 1, "a node that was removed");
 }
 
 #[test]

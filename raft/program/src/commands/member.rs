@@ -17,7 +17,7 @@ use messages::Level;
 
 use self::moving::Move;
 use self::plan::Plan;
-use super::{leading, protection};
+use super::{leading, protection, removal};
 use crate::options::{Change, Member, MemberList};
 
 /// Interval at which a node asks to be added.
@@ -110,7 +110,7 @@ pub fn join(cluster: &str, own: &str) {
 }
 
 fn ask_to_join(change: &Change, own: &str) -> anyhow::Result<()> {
-    let (new, (status, _)) = (Newcomer::ask(own)?, begin(change, |_| {})?);
+    let (new, (status, _)) = (Newcomer::ask(change, own)?, begin(change, |_| {})?);
     if !status.members.iter().any(|member| member.id == new.member.id) {
         leading::call(&status, &new.order(&status, true, None)?)?;
     }
@@ -125,16 +125,19 @@ struct Newcomer {
 }
 
 impl Newcomer {
-    fn ask(address: &str) -> Result<Newcomer, Failure> {
+    fn ask(change: &Change, address: &str) -> Result<Newcomer, Failure> {
         let status = status::ask(&mut Cluster::new(Some(address))?)?;
         let (address, cluster) = (address.to_owned(), status.cluster);
-        let text = match status.members.into_iter().find(|member| member.name == status.node) {
+        let is_own = |member: &MemberStatus| member.name == status.node;
+        let was_away = status.troubles.iter().any(|trouble| trouble.text == removal::TEXT);
+        let present = || leading::status(&mut Cluster::new(change.at.as_deref())?);
+        let text = match status.members.into_iter().find(is_own).filter(|_| !was_away) {
             Some(member) if member.peer.is_some() => {
                 return Ok(Newcomer { address, cluster, member });
             }
             Some(_) => format!("the node at {address} runs an older version; start this one there"),
             // On its way through the log, a new member passes the members before it.
-            None if status.leader.is_some() => {
+            None if present()?.members.iter().any(is_own) => {
                 format!("the node at {address} is being added or removed; see `raft member list`")
             }
             None => format!(
@@ -171,7 +174,7 @@ impl Newcomer {
 
 /// Adds the node at this address, perhaps in the place of another.
 fn add(change: &Change, address: &str, old: Option<&str>, votes: bool) -> anyhow::Result<()> {
-    let new = Newcomer::ask(address)?;
+    let new = Newcomer::ask(change, address)?;
     let (status, plan) = begin(change, |voters| {
         voters.retain(|voter| Some(voter.as_str()) != old);
         voters.extend(votes.then(|| new.member.name.clone()));
