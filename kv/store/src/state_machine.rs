@@ -116,6 +116,10 @@ impl StateMachine for Store {
         snapshot::read(self, chunk).ok_or(Unreadable("a chunk of a store"))
     }
 
+    fn on_installed(&self) {
+        self.announce_gap();
+    }
+
     /// Visits every pair.
     fn digest(&self) -> u64 {
         let databases = self.databases.iter().enumerate().map(|(number, each)| each.digest(number));

@@ -145,6 +145,10 @@ pub trait StateMachine: Send {
     /// that diverged replicas are noticed.
     fn digest(&self) -> u64;
 
+    /// Is called when this machine, restored from a snapshot, has taken the place of a running one.
+    #[doc(hidden)]
+    fn on_installed(&self) {}
+
     /// Returns at once a digest of a part of the state, if running nodes are to compare their
     /// machines. What it returns for a state must never change at a level.
     #[doc(hidden)]

@@ -230,6 +230,10 @@ impl<M: StateMachine> StateMachine for Witness<M> {
         chain(seen ^ quick.unwrap_or(0), &self.machine.digest().to_le_bytes())
     }
 
+    fn on_installed(&self) {
+        self.machine.on_installed();
+    }
+
     fn quick_digest(&self) -> Option<u64> {
         let shown = self.flipped() * (self.flipped() % 2);
         Some(self.machine.quick_digest().unwrap_or(self.seen.hash) ^ shown)

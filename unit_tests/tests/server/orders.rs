@@ -60,6 +60,15 @@ fn a_change_whose_place_an_installed_snapshot_covers_is_uncertain() {
     assert_eq!(bench.server_mut(1).finished_orders(), [(number, Err(NotDone::Uncertain))]);
 }
 
+#[test]
+fn an_installed_machine_learns_of_it_before_the_next_entry() {
+    let mut bench = Bench::newest(3);
+    bench.isolate(1);
+    assert!(!bench.server(1).machine().2.get());
+    install_snapshot_of_next_leader(&mut bench, Level::NEWEST);
+    assert!(bench.server(1).machine().2.get());
+}
+
 /// A cluster at the first level, whose leader has heard which levels the others know.
 fn at_first_level() -> Bench {
     let mut bench = Bench::elected(3);

@@ -1,6 +1,7 @@
 //! A cluster of servers in virtual time, with a network that the test controls. Disks finish writes
 //! at once, except on a server whose turns a test takes one by one.
 
+use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
@@ -21,9 +22,10 @@ const START_MILLIS: u64 = 10_000;
 
 /// Records all commands. The reply to a command contains its number, the reply to a query the
 /// number of commands so far. The command `alarm 500` is due 500 ms later; due alarms are removed,
-/// two by each entry. The query `alarms` returns how many are left.
+/// two by each entry. The query `alarms` returns how many are left. The last field says whether it
+/// was told that it has replaced another.
 #[derive(Default)]
-pub struct History(Vec<String>, BTreeSet<(LogTime, usize)>);
+pub struct History(Vec<String>, BTreeSet<(LogTime, usize)>, pub Cell<bool>);
 
 impl StateMachine for History {
     fn apply(&mut self, at: Applied, command: &[u8], reply: &mut Vec<u8>) {
@@ -71,6 +73,10 @@ impl StateMachine for History {
         let text = std::str::from_utf8(chunk).map_err(|_| Unreadable("text"))?;
         self.0 = text.lines().map(str::to_owned).collect();
         Ok(())
+    }
+
+    fn on_installed(&self) {
+        self.2.set(true);
     }
 
     fn digest(&self) -> u64 {

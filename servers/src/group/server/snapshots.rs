@@ -149,6 +149,7 @@ impl<M: StateMachine> Server<M> {
         for id in self.applier.install(restored, meta) {
             self.time_out(id);
         }
+        self.applier.machine().on_installed();
         whole
     }
 }
