@@ -16,8 +16,8 @@ use crate::tally::Named;
 use crate::workload::Workload;
 use crate::world::{Event, World};
 
-/// Longest time until all nodes have the same log, microseconds. Snapshots go to one node after the
-/// other, and a seed may draw parts of a hundred bytes.
+/// Longest time until all nodes have the same log, or one more has got a snapshot, microseconds.
+/// Snapshots go to one node after the other, and a seed may draw parts of a hundred bytes.
 const SETTLE: u64 = 20_000_000;
 
 /// Maximum number of election timeouts until there is a leader.
@@ -196,8 +196,13 @@ impl<W: Workload> World<W> {
     /// have nothing left that waits.
     fn settle(&mut self) -> Result<(), Violation> {
         self.asking = false;
-        if !self.happen_until(SETTLE, World::is_settled)? {
-            return Err("liveness: nodes did not converge".to_string());
+        let installed = |world: &World<W>| world.report.coverage.of(Mark::SnapshotInstalled);
+        let (first, mut before) = (installed(self), installed(self));
+        while !self.happen_until(SETTLE, World::is_settled)? {
+            if installed(self) == before || installed(self) > first + self.nodes.len() as u64 {
+                return Err("liveness: nodes did not converge".to_string());
+            }
+            before = installed(self);
         }
         // Both must hold at the same moment: while something is due by log time, no-op entries
         // still come.
