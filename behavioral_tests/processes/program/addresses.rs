@@ -212,7 +212,12 @@ fn a_removed_node_serves_nothing_even_if_it_was_away() {
     club.serve(3);
     club.await_status(&club.address(3), |told| told.contains("removed while it was away"));
     assert!(is_sent_away(&reads_locally(&mut club.client(3))));
-    failed(&club.member(&["add", &club.address(3)]), 1, "a node that was removed");
+
+    assert_eq!(ask(&mut club.client(1), &["SET", "a", "new"]), ok());
+    club.change(&["add", &club.address(3)]);
+    await_some("the new value", || {
+        (ask(&mut club.client(3), &["GET", "a"]) == bulk("new")).then_some(())
+    });
 }
 
 #[test]

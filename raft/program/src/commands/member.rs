@@ -17,7 +17,7 @@ use messages::Level;
 
 use self::moving::Move;
 use self::plan::Plan;
-use super::{leading, protection, removal};
+use super::{leading, protection};
 use crate::options::{Change, Member, MemberList};
 
 /// Interval at which a node asks to be added.
@@ -129,9 +129,8 @@ impl Newcomer {
         let status = status::ask(&mut Cluster::new(Some(address))?)?;
         let (address, cluster) = (address.to_owned(), status.cluster);
         let is_own = |member: &MemberStatus| member.name == status.node;
-        let was_away = status.troubles.iter().any(|trouble| trouble.text == removal::TEXT);
         let present = || leading::status(&mut Cluster::new(change.at.as_deref())?);
-        let text = match status.members.into_iter().find(is_own).filter(|_| !was_away) {
+        let text = match status.members.into_iter().find(is_own) {
             Some(member) if member.peer.is_some() => {
                 return Ok(Newcomer { address, cluster, member });
             }

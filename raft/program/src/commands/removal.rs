@@ -14,9 +14,8 @@ use servers::node::mailbox::Mailbox;
 /// Interval at which a node without a leader asks the others.
 const ASK_AGAIN: Duration = Duration::from_secs(5);
 
-/// What such a node says of itself.
-pub const TEXT: &str = "this node is no member of the cluster: it was removed while it was away; stop \
-                        it, and delete its file and its data folder";
+const TEXT: &str = "this node is no member of the cluster: it was removed while it was away; stop it, \
+                    and delete its file and its data folder";
 
 /// Whether the leader has said that this node is no member.
 #[derive(Clone, Debug, Default)]
