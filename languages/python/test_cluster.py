@@ -35,7 +35,8 @@ class ClusterTest(unittest.TestCase):
         folder = tempfile.TemporaryDirectory()
         self.addCleanup(folder.cleanup)
         self.folder = folder.name
-        self.members = free_addresses(3)
+        *self.members, proxy = free_addresses(4)
+        self.proxy = {"https_proxy": f"http://{proxy}", "no_proxy": ""}  # Nodes must ignore it.
         self.nodes: dict[str, subprocess.Popen[str]] = {}
 
     def start_all(self) -> None:
@@ -49,7 +50,7 @@ class ClusterTest(unittest.TestCase):
         node = subprocess.Popen(
             [sys.executable, *python, "test", member, *others],
             cwd=self.folder,
-            env={**os.environ, "PYTHONPATH": str(FOLDER)},
+            env={**os.environ, **self.proxy, "PYTHONPATH": str(FOLDER)},
             stdout=subprocess.PIPE,
             text=True,
         )
