@@ -55,6 +55,11 @@ pub enum Content {
     Offer(u64),
     /// The sender's digests. Exists from [`Level::TENTH`](crate::Level::TENTH) on.
     Health(Health),
+    /// A follower asks its leader how far the nodes hold the log. Exists from
+    /// [`Level::TENTH`](crate::Level::TENTH) on, like the answer.
+    AskHeld,
+    /// For the leader and each member that it hears: up to where the committed log is on its disk.
+    Held(Vec<LogIndex>),
 }
 
 /// The newest starts of a node that its data folder knows, in order; the present one is the last.
@@ -202,6 +207,8 @@ impl Content {
             | Content::Introduction(_)
             | Content::Recognition(_)
             | Content::Offer(_)
+            | Content::AskHeld
+            | Content::Held(_)
             | Content::Kept(_)
             | Content::Health(_) => 0,
         }
@@ -218,7 +225,9 @@ impl Content {
             | Content::SnapshotPartReply(_)
             | Content::Recognition(_)
             | Content::Offer(_)
+            | Content::AskHeld
             | Content::Kept(_) => 0,
+            Content::Held(held) => 9 * held.len(),
             Content::Health(health) => {
                 32 * (health.checks.len() + health.digests.len()) + 9 * health.agreed.len()
             }

@@ -113,6 +113,23 @@ fn every_command_is_described_and_every_one_described_exists() {
 }
 
 #[test]
+fn every_command_of_redis_that_is_missing_is_listed() {
+    let absent = BTreeSet::from_iter(redis_server::absent_commands().map(str::to_uppercase));
+    let mut lines = BTreeMap::<String, Vec<&str>>::new();
+    for name in &absent {
+        match name.split_once('|') {
+            Some((container, _)) if absent.contains(container) => {}
+            Some((container, rest)) => {
+                lines.entry(format!("Of `{container}`")).or_default().push(rest)
+            }
+            None => lines.entry("Commands".into()).or_default().push(name),
+        }
+    }
+    let line = |(what, names): (String, Vec<&str>)| format!("- {what}: `{}`\n", names.join("` `"));
+    holds_table("docs/commands.md", "missing", &String::from_iter(lines.into_iter().map(line)));
+}
+
+#[test]
 fn every_exit_code_is_explained() {
     let codes = [
         0,

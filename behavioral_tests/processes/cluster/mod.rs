@@ -3,6 +3,7 @@
 mod applications;
 mod chaos;
 mod counts;
+mod durability;
 mod forwarding;
 mod healing;
 mod limits;

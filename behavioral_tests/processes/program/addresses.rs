@@ -241,7 +241,7 @@ fn a_single_node_says_what_to_do_instead() {
     let mut club = Club::of(1);
     failed(&run(&["transfer", "--at", &club.address(1)]), 1, "only this node votes");
     for (command, instead) in
-        [("BGSAVE", "raft backup"), ("shutdown", "SIGTERM"), ("ReplicaOf", "raft member add")]
+        [("SAVE", "raft backup"), ("shutdown", "SIGTERM"), ("ReplicaOf", "raft member add")]
     {
         let Reply::Error(error) = ask(&mut club.client(1), &[command]) else { panic!("accepted") };
         assert!(error.starts_with("ERR unknown command '") && error.contains(instead), "{error}");

@@ -323,6 +323,11 @@ pub fn subscribes<W: AsRef<[u8]>>(words: &[W]) -> bool {
 #[doc(hidden)]
 pub fn wait_of<W: AsRef<[u8]>>(words: &[W]) -> Option<Duration> {
     let request = arguments::encode(words.iter().map(AsRef::as_ref));
+    let is = |name: &[u8]| words.first().is_some_and(|it| it.as_ref().eq_ignore_ascii_case(name));
+    if is(b"wait") || is(b"waitaof") {
+        let timeout = u64::try_from(store::reply::parse_decimal(words.last()?.as_ref())?).ok()?;
+        return Some(if timeout == 0 { Duration::MAX } else { Duration::from_millis(timeout) });
+    }
     let wait = Wait::of(Scope::default(), Arguments::again(&request))?;
     Some(wait.timeout.unwrap_or(Duration::MAX))
 }

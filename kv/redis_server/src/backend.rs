@@ -1,7 +1,7 @@
 //! What the server needs of its node.
 
 use config::limits::Files;
-use messages::{Level, LogPosition};
+use messages::{Level, LogIndex, LogPosition};
 use servers::group::api::{Batch, NoSnapshot, Outcome, Snapshot, Status};
 use servers::group::health::{NotVerified, Verified};
 use servers::group::levels::NotRaised;
@@ -48,6 +48,14 @@ pub trait Backend: 'static {
     fn log_tail(&self, count: usize) -> impl Future<Output = Vec<LogPosition>> {
         let _ = count;
         std::future::ready(Vec::new())
+    }
+
+    /// Returns the number of nodes that are known to hold a committed entry on their disks, for
+    /// `WAIT`, which asks until they are enough.
+    #[doc(hidden)]
+    fn holders(&self, index: LogIndex) -> impl Future<Output = usize> {
+        let _ = index;
+        std::future::ready(0)
     }
 
     /// Takes a snapshot, for `RAFT.SNAPSHOT`. Returns when a snapshot is in place that covers at

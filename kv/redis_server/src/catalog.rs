@@ -1,6 +1,7 @@
 //! `COMMAND`: describes the rows of the store's tables and of the server's, in the form of Redis
 //! 7.0.
 
+pub mod absent;
 mod flags;
 mod key_specs;
 pub mod rights;
@@ -178,8 +179,7 @@ pub fn getkeysandflags(state: &ConnectionState, mut call: Call) {
         Ok(found) => found,
         Err(text) => return reply::error(call.out, text),
     };
-    let only = row.keys.by_options.map(|of| of(call.arguments));
-    let (first, others) = only.map_or((row.keys.first, row.keys.others), |only| (only, only));
+    let [first, others] = row.keys.uses(call.arguments);
     let mut out = Vec::new();
     reply::array(&mut out, keys.len());
     for (number, key) in keys.iter().enumerate() {

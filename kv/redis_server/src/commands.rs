@@ -2,17 +2,18 @@
 
 use store::arguments::Arguments;
 use store::categories::{
-    ADMIN, CONNECTION, Categories, DANGEROUS, FAST, NONE, PUBSUB, TRANSACTION,
+    ADMIN, BLOCKING, CONNECTION, Categories, DANGEROUS, FAST, NONE, PUBSUB, TRANSACTION,
 };
 use store::commands::{Keys, takes};
 use store::reply;
 use store::rows::{KeyUses, NO_KEY, NO_KEYS, WATCHED, keys};
 use store::subscriptions::Audience::{self, Channel, Pattern, Shard};
-use store::users::Attempt;
+use store::users::Claim;
 
 use crate::fetch::Fetch;
 use crate::handlers::{
-    acl, backup, clients, info, latency, members, own, parameters, role, slowlog, verify,
+    acl, backup, clients, durability, info, latency, members, memory, own, parameters, role,
+    slowlog, verify,
 };
 use crate::state::{Call, ConnectionState};
 
@@ -113,6 +114,12 @@ pub static COMMANDS: &[Command] = &[
     command("latency", -2, NONE, Container(LATENCY), ConnectionState::done),
     command("config", -2, NONE, Container(CONFIG), ConnectionState::done),
     command("info", -1, DANGEROUS, Kind::Fetch(Fetch::Keyspace), info::info),
+    command("memory", -2, NONE, Container(MEMORY), ConnectionState::done),
+    command("module", -2, NONE, Container(MODULE), ConnectionState::done),
+    command("wait", 3, CONNECTION.and(BLOCKING), Kind::Fetch(Fetch::Holders), durability::wait),
+    command("waitaof", 4, CONNECTION.and(BLOCKING), Kind::Fetch(Fetch::Holders), durability::wait),
+    command("bgsave", -1, ADMIN, Plain, durability::bgsave),
+    command("lastsave", 1, ADMIN.and(FAST), Plain, durability::lastsave),
     command("role", 1, ADMIN.and(FAST), Plain, role::role),
     command("readonly", 1, CONNECTION.and(FAST), Mode, ConnectionState::readonly),
     command("readwrite", 1, CONNECTION.and(FAST), Mode, ConnectionState::readwrite),
@@ -172,6 +179,9 @@ const CLIENT: &[Command] = &[
     command("client|kill", -3, CONNECTION.and(ADMIN), Others, clients::kill),
     command("client|unblock", -3, CONNECTION.and(ADMIN), Others, clients::unblock),
     command("client|no-evict", 3, CONNECTION.and(ADMIN), Plain, clients::no_evict),
+    command("client|no-touch", 3, CONNECTION, Mode, clients::no_touch),
+    command("client|pause", -3, CONNECTION.and(ADMIN), Others, clients::pause),
+    command("client|unpause", 2, CONNECTION.and(ADMIN), Others, clients::unpause),
     command("client|reply", 3, CONNECTION, Plain, clients::set_replying),
     command("client|help", 2, CONNECTION, Plain, |_, call| reply::lines(call.out, clients::HELP)),
 ];
@@ -191,6 +201,16 @@ const CONFIG: &[Command] = &[
     command("config|set", -4, ADMIN, Kind::Fetch(Fetch::NewLimit), parameters::config_set),
     command("config|resetstat", 2, ADMIN, Plain, parameters::config_resetstat),
     command("config|help", 2, NONE, Plain, |_, call| reply::lines(call.out, parameters::HELP)),
+];
+
+const MEMORY: &[Command] =
+    &[command("memory|stats", 2, NONE, Kind::Fetch(Fetch::Keyspace), memory::stats)];
+
+const MODULE: &[Command] = &[
+    command("module|list", 2, ADMIN, Plain, |_, call| reply::array(call.out, 0)),
+    command("module|help", 2, NONE, Plain, |_, call| {
+        reply::lines(call.out, &["MODULE LIST", "Is empty, since this server loads no modules."])
+    }),
 ];
 
 const SLOWLOG: &[Command] = &[
@@ -289,14 +309,9 @@ impl Command {
     }
 
     /// Returns what a request needs the right to; `None` if everybody may send it.
-    pub fn attempt<'a>(&self, request: Arguments<'a>) -> Option<Attempt<'a>> {
-        (!self.is_free()).then(|| Attempt {
-            name: self.name,
-            categories: self.marks.completed(),
-            keys: self.keys().places,
-            writes: false,
-            arguments: self.arguments(request),
-        })
+    pub fn claim<'a>(&self, request: Arguments<'a>) -> Option<Claim<'a>> {
+        let (categories, arguments) = (self.marks.completed(), self.arguments(request));
+        (!self.is_free()).then(|| Claim::new(self.name, categories, &self.keys(), arguments))
     }
 
     /// Returns the subcommand that a request names, or else the command itself. The error is the
@@ -354,7 +369,7 @@ impl Command {
             Mode | Kind::Login
                 | Kind::Reset
                 | Kind::Quit
-                | Kind::Fetch(Fetch::Backup | Fetch::Part | Fetch::NewLimit)
+                | Kind::Fetch(Fetch::Backup | Fetch::Part | Fetch::NewLimit | Fetch::Holders)
         );
         is_last || self.may_be_long() || self.is_order()
     }
@@ -366,6 +381,17 @@ impl Command {
             Container(subcommands) => subcommands.iter().any(Command::is_order),
             _ => false,
         }
+    }
+
+    /// Returns whether the command waits until followers hold a write.
+    pub fn awaits_holders(&self) -> bool {
+        matches!(self.kind, Kind::Fetch(Fetch::Holders))
+    }
+
+    /// Returns whether the command is executed during a pause: other nodes and `raft status` need
+    /// it, or it ends the pause.
+    pub fn ignores_pauses(&self) -> bool {
+        self.is_free() || self.name.starts_with("raft.") || self.name == "client|unpause"
     }
 
     /// Returns whether a subscriber may send the command in RESP2.

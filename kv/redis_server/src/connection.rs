@@ -5,6 +5,8 @@
 mod admission;
 mod ahead;
 mod compose;
+mod delays;
+mod fetching;
 mod requests;
 mod routing;
 mod rules;
@@ -25,14 +27,11 @@ use messages::{Level, Operation};
 use servers::group::api::{ANY_AGE, Batch, Outcome};
 use servers::net::socket::Socket;
 use states::Time;
-use store::arguments::Arguments;
 use store::{reply, scope};
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt, ReadBuf};
 
 use crate::backend::Backend;
-use crate::commands::Kind;
-use crate::fetch::{Fetch, Fetched, NOTHING_FETCHED, memory, users};
-use crate::handlers::parameters;
+use crate::fetch::{NOTHING_FETCHED, users};
 use crate::prefetch;
 use crate::protocol::{Protocol, ProtocolError};
 use crate::replies::{Asked, Replies};
@@ -157,6 +156,9 @@ impl<B: Backend> Connection<B> {
                 return Ok(());
             }
             self.show();
+            if server.pause.get().is_some() {
+                Box::pin(self.sit_out_pause()).await?;
+            }
             let is_for_hub = self.requests.for_the_hub().is_some();
             let batch = if is_for_hub { None } else { self.requests.batch(self.state.reads_stale) };
             let outcome = match batch {
@@ -181,7 +183,7 @@ impl<B: Backend> Connection<B> {
             if self.requests.are_for_the_store() {
                 self.compose(outcome.as_ref(), &NOTHING_FETCHED);
             } else {
-                let fetched = Box::pin(self.fetch()).await;
+                let fetched = Box::pin(self.fetch()).await?;
                 self.compose(outcome.as_ref(), &fetched);
             }
             self.requests.admission.reads_locally = self.state.reads_stale == Some(ANY_AGE);
@@ -211,27 +213,6 @@ impl<B: Backend> Connection<B> {
         self.requests.prefetch();
     }
 
-    /// Gets from the node what the batch's replies need besides its outcome.
-    async fn fetch(&self) -> Fetched {
-        let (server, backend) = (&self.place.server, &*self.backend);
-        if self.requests.changes_users() {
-            // The leader may have replied before this node has applied the change.
-            users::ask_if_led(&server.guard, backend, (server.settings.clock)()).await;
-        }
-        let backup = self.state.backup.as_ref();
-        let mut fetched = Fetched::new(&self.requests.needs(), backend, server, backup).await;
-        let Some((command, request)) = self.requests.last_own() else { return fetched };
-        let arguments = command.arguments(Arguments::again(request));
-        if command.is_order() {
-            fetched.carry_out(command.name, arguments, server, backend).await;
-        } else if let Kind::Fetch(Fetch::NewLimit) = command.kind
-            && let Some(setting) = parameters::new_limit(server, arguments, backend.status().level)
-        {
-            fetched.new_limit = Some(memory::set(setting, server, backend).await);
-        }
-        fetched
-    }
-
     /// Updates what `CLIENT LIST` tells of this connection, and what it counts for.
     fn show(&self) {
         let client = &self.state.client;
@@ -243,6 +224,8 @@ impl<B: Backend> Connection<B> {
             database: self.requests.transactions.scope.database,
             is_resp3: self.state.protocol == Protocol::Resp3,
             reads_stale: self.state.reads_stale.is_some(),
+            is_served: !self.requests.is_empty() || !self.out.is_empty(),
+            watched_keys: self.requests.transactions.watched_keys(),
             queued: self.requests.transactions.queued(),
             unparsed_bytes: self.ahead.bytes,
             request_bytes: self.requests.size() + self.requests.transactions.watched_bytes(),
@@ -326,6 +309,7 @@ impl<B: Backend> Connection<B> {
         self.ended = bytes.is_empty();
         server.statistics.borrow_mut().received_bytes += bytes.len() as u64;
         let now = (server.settings.clock)();
+        self.state.client.idle_since.set(now);
         if !in_flight {
             self.requests.read(&mut bytes, now);
         }
@@ -342,6 +326,9 @@ impl<B: Backend> Connection<B> {
         let backend = Rc::clone(&self.backend);
         let server = Rc::clone(&self.place.server);
         let writes = batch.operations.iter().any(Operation::is_command);
+        if self.state.client.no_touch.get() {
+            server.memory.leave_untouched(&mut batch);
+        }
         let _counted = Counted::new(&server.waiting, 1);
         let mut refusal = None;
         if let Some(gave_up) = self.gave_up.filter(|_| batch.stale.is_none() && !server.is_led()) {
@@ -355,7 +342,13 @@ impl<B: Backend> Connection<B> {
                 poll_fn(|cx| self.poll_reading(cx, outcome.as_mut())).await?
             }
         };
+        if writes {
+            self.state.written = None;
+        }
         match answer {
+            Outcome::Done { position: Some(position), .. } if writes => {
+                self.state.written = Some(position.index);
+            }
             Outcome::Done { .. } => {}
             _ if writes => server.statistics.borrow_mut().failed_proposals += 1,
             _ => server.statistics.borrow_mut().failed_reads += 1,

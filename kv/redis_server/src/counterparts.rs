@@ -4,11 +4,8 @@
 use store::reply;
 
 /// The commands in lower case, and what to do instead.
-const COUNTERPARTS: [(&[&str], &str); 9] = [
-    (
-        &["save", "bgsave", "lastsave"],
-        "every answered write is on disk already; `raft backup FILE` makes a copy",
-    ),
+const COUNTERPARTS: [(&[&str], &str); 8] = [
+    (&["save"], "every answered write is on disk already; `raft backup FILE` makes a copy"),
     (&["bgrewriteaof"], "the log is shortened by itself; `raft snapshot` does it now"),
     (&["sync", "psync", "replconf"], "`raft backup FILE --format redis` copies the data for Redis"),
     (&["migrate"], "`raft backup FILE --keys PATTERN --format redis` copies keys"),
@@ -18,7 +15,6 @@ const COUNTERPARTS: [(&[&str], &str); 9] = [
         "`raft member add` adds a node, and `raft transfer` lets another one lead",
     ),
     (&["failover"], "`raft transfer` lets another node lead"),
-    (&["wait", "waitaof"], "a write is answered only when a majority has it on disk"),
     (&["monitor"], "`SLOWLOG GET` shows slow commands, and `raft inspect` a stopped node's writes"),
 ];
 

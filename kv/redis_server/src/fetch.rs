@@ -1,6 +1,7 @@
 //! Information that some commands need and that the node must fetch first, which takes time.
 
 pub mod backup;
+pub mod chores;
 pub mod errands;
 pub mod memory;
 pub mod orders;
@@ -47,6 +48,8 @@ pub enum Fetch {
     Level,
     /// What all nodes find in their data and their files.
     Verified,
+    /// The number of nodes that hold the connection's last write. The connection waits for it.
+    Holders,
     /// The result of an order to the leader.
     Order,
 }
@@ -64,6 +67,8 @@ pub struct Fetched {
     pub new_limit: Option<Outcome>,
     pub backup: Option<Begun>,
     pub part: Option<Part>,
+    /// The error says why the write could not be placed in the log.
+    pub holders: Option<Result<usize, Outcome>>,
 }
 
 /// For batches that need nothing, which would spend more time on making it than on their commands.

@@ -3,10 +3,12 @@
 pub mod acl;
 pub mod backup;
 pub mod clients;
+pub mod durability;
 pub mod greeting;
 pub mod info;
 pub mod latency;
 pub mod members;
+pub mod memory;
 pub mod own;
 pub mod parameters;
 pub mod role;

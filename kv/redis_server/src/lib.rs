@@ -41,6 +41,8 @@ use std::collections::BTreeSet;
 use store::commands::Keys;
 
 pub use backend::Backend;
+#[doc(hidden)]
+pub use catalog::absent::absent_commands;
 use commands::{Kind, SessionCommand};
 #[doc(hidden)]
 pub use fetch::memory::keep_memory_limit;

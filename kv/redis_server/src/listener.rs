@@ -7,7 +7,7 @@ use tokio::net::TcpStream;
 
 use crate::backend::Backend;
 use crate::connection::Connection;
-use crate::fetch::{errands, users};
+use crate::fetch::{chores, errands, users};
 use crate::prefetch::Prefetching;
 use crate::server::roster::Client;
 use crate::server::{ACCEPT_PAUSE, RedisServer};
@@ -22,8 +22,15 @@ pub async fn serve<B: Backend>(
     let mut failing = false;
     let (asking, asked) = (Rc::clone(&server), Rc::clone(&backend));
     tokio::task::spawn_local(async move {
+        let all = async {
+            tokio::join!(
+                users::make_sure(&asking, &*asked),
+                chores::close_idle(&asking),
+                chores::save_in_background(&asking, &*asked),
+            )
+        };
         tokio::select! {
-            () = users::make_sure(&asking, &*asked) => {}
+            _ = all => {}
             () = asking.stopped() => {}
         }
     });

@@ -9,6 +9,7 @@ pub mod login;
 mod memory;
 pub mod process;
 pub mod roster;
+mod saves;
 pub mod settings;
 mod slowlog;
 mod spikes;
@@ -35,7 +36,8 @@ use access::Guard;
 use adjustable::{Adjustable, LATENCY_THRESHOLD};
 use listeners::Listeners;
 use memory::Memory;
-use roster::Roster;
+use roster::{Pause, Roster};
+use saves::Saves;
 use settings::{Member, Settings};
 use slowlog::SlowLog;
 use spikes::Spikes;
@@ -67,11 +69,16 @@ pub struct RedisServer {
     pub(crate) statistics: RefCell<Statistics>,
     pub(crate) slowlog: RefCell<SlowLog>,
     pub(crate) spikes: RefCell<Spikes>,
+    pub(crate) saves: Saves,
+    /// The last `CLIENT PAUSE`, until a connection finds it ended.
+    pub(crate) pause: Cell<Option<Pause>>,
+    /// Wakes the connections that a pause or `WAIT` holds up.
+    pub(crate) release: Notify,
     connected: Cell<usize>,
     pub(crate) waiting: Cell<usize>,
     pub(crate) unsent: Cell<usize>,
     /// Size of the requests and replies that all connections hold, in bytes.
-    held: Cell<usize>,
+    pub(crate) held: Cell<usize>,
     pub(crate) memory: Memory,
     /// `None` if the server does not get the events of its node's store.
     pub(crate) listeners: Option<Listeners>,
@@ -101,6 +108,12 @@ impl RedisServer {
             statistics: RefCell::default(),
             slowlog: RefCell::default(),
             spikes: RefCell::default(),
+            saves: Saves {
+                last: Cell::new(((settings.wall)().0 / 1_000_000) as i64),
+                ..Saves::default()
+            },
+            pause: Cell::new(None),
+            release: Notify::new(),
             settings,
             connected: Cell::new(0),
             waiting: Cell::new(0),
@@ -138,9 +151,10 @@ impl RedisServer {
         self
     }
 
-    /// Returns the number of clients that wait for an element.
+    /// Returns the number of clients that wait for an element, or are held up.
     pub(crate) fn blocked(&self) -> usize {
-        self.listeners.as_ref().map_or(0, |listeners| listeners.hub.borrow().sleeping())
+        let held_up = self.roster.all().iter().filter(|client| client.is_held_up()).count();
+        held_up + self.listeners.as_ref().map_or(0, |listeners| listeners.hub.borrow().sleeping())
     }
 
     /// Forgets a client's wait and its subscriptions.

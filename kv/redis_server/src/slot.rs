@@ -4,7 +4,7 @@ use messages::Level;
 use store::arguments::Arguments;
 use store::rows::{self as stored, Invalid};
 use store::scope::Scope;
-use store::users::Attempt;
+use store::users::Claim;
 
 use crate::commands::{Command, find};
 use crate::counterparts;
@@ -60,7 +60,7 @@ impl Slot {
     }
 
     /// Returns what a request needs the right to: its command, and the one within a `RAFT.DO`.
-    pub fn attempts(self, request: &[u8]) -> impl Iterator<Item = Attempt<'_>> {
+    pub fn attempts(self, request: &[u8]) -> impl Iterator<Item = Claim<'_>> {
         let all = Arguments::again(request);
         let (own, stored) = match self {
             Slot::Own(command) => (Some(command), None),
@@ -72,8 +72,8 @@ impl Slot {
             _ => (None, None),
         };
         let stored = stored.and_then(|request| stored::resolve(request, Level::NEWEST).ok());
-        let stored = stored.map(|(command, arguments)| command.attempt(arguments));
-        own.and_then(|command| command.attempt(all)).into_iter().chain(stored)
+        let stored = stored.map(|(command, arguments)| command.claim(arguments, Level::NEWEST));
+        own.and_then(|command| command.claim(all)).into_iter().chain(stored)
     }
 
     /// Returns whether the request changes users.
@@ -123,8 +123,8 @@ pub fn refuse(request: &[u8], out: &mut Vec<u8>) {
         Ok((command, _)) => Invalid::For(command),
         Err(invalid) => invalid,
     };
-    // The store and the server each have some subcommands of `ACL`.
-    let is_stored = matches!(invalid, Invalid::For(command) if command.changes_users());
+    // The store and the server each have some subcommands of `ACL` and `MEMORY`.
+    let is_stored = matches!(invalid, Invalid::For(command) if command.name.contains('|'));
     let Some(command) = find(name).filter(|_| !is_stored) else {
         return invalid.put(all, out);
     };

@@ -3,7 +3,7 @@
 use std::rc::Rc;
 
 use config::limits::Files;
-use messages::LogPosition;
+use messages::{LogIndex, LogPosition};
 use servers::group::api::{ANY_AGE, Status};
 use states::Micros;
 use store::arguments::Arguments;
@@ -35,6 +35,9 @@ pub struct ConnectionState {
     pub ends: bool,
     /// Position of the last write in the log, if this node knows it.
     pub position: Option<LogPosition>,
+    /// An index of the log that is committed, and not before the client's last write, if this node
+    /// knows one.
+    pub written: Option<LogIndex>,
     /// The backup that the client reads.
     pub backup: Option<Backup>,
 }
@@ -101,6 +104,7 @@ impl ConnectionState {
             reads_stale: None,
             ends: false,
             position: None,
+            written: None,
             backup: None,
         }
     }
@@ -143,6 +147,7 @@ impl ConnectionState {
         call.node.server.leave_hub(self.client.id);
         self.client.name.take();
         self.client.no_evict.set(false);
+        self.client.no_touch.set(false);
         let new = ConnectionState::new(Rc::clone(&self.client));
         *self = ConnectionState { position: self.position, ..new };
         reply::status(call.out, "RESET");

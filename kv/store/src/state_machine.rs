@@ -10,6 +10,8 @@ pub mod transactions;
 pub mod upkeep;
 pub mod waits;
 
+use std::sync::atomic::Ordering::Relaxed;
+
 use machine::{Applied, Chunks, DigestSteps, StateMachine, Unreadable};
 use messages::{Level, LogTime};
 
@@ -199,6 +201,11 @@ impl View<'_> {
             mirror::answer(&self.store.users, version, reply);
         } else if let Some(lines) = request.behind_name(waits::LOOK) {
             waits::look(self, lines, reply);
+        } else if let Some(mut inner) = request.behind_name(upkeep::UNTOUCHING)
+            && !self.store.reads.is_untouching.swap(true, Relaxed)
+        {
+            self.answer(inner.shift(), reply);
+            self.store.reads.is_untouching.store(false, Relaxed);
         } else if query == databases::KEYSPACE {
             databases::put_keyspace(self.store, reply);
         } else if query == upkeep::GAUGE {

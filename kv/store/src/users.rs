@@ -2,7 +2,8 @@
 //! client's password, and states the user in the scope of each request; the store checks the user's
 //! rights at the request's place in the log. Must never see a plain password.
 //!
-//! - [`rule`]: the words of `ACL SETUSER`; [`user`]: one user;
+//! - [`rule`]: the words of `ACL SETUSER`; `rights`: to commands, keys and channels; [`user`]:
+//!   one user;
 //! - `all`: all users; `checks`: whether a request is executed;
 //! - [`mirror`]: the users as a node's server knows them; [`owner`]: whose reply a session keeps.
 
@@ -10,12 +11,15 @@ pub(crate) mod all;
 pub(crate) mod checks;
 pub mod mirror;
 pub mod owner;
+mod rights;
 pub mod rule;
 pub mod user;
 
 pub use all::{DEFAULT_NAME, Users};
-#[doc(hidden)]
-pub use checks::Refusal;
 pub use checks::{Attempt, Denial};
+#[doc(hidden)]
+pub use checks::{Claim, Refusal};
+#[doc(hidden)]
+pub use rights::Rights;
 
 pub use crate::protocol::user_id::UserId;

@@ -269,6 +269,8 @@ impl Peers {
             | Content::Introduction(_)
             | Content::Recognition(_)
             | Content::Offer(_)
+            | Content::AskHeld
+            | Content::Held(_)
             | Content::Kept(_)
             | Content::Health(_)
             | Content::ForwardReply(_)

@@ -64,6 +64,8 @@ kinds! { Content {
     11 [priority] (Offer(priority))
     12 [checks, digests, agreed, condition, wants_check, is_checking]
         (Health(Health { checks, digests, agreed, condition, wants_check, is_checking }))
+    13 [] (AskHeld)
+    14 [held] (Held(held))
 } }
 
 record! { Check [number, index, depth] }

@@ -15,7 +15,7 @@
 //!   another node is to lead;
 //! - [`snapshots`]: when to take one, receiving and sending;
 //! - [`health`]: whether this node holds the same data as the others; `rereading`: when its files
-//!   are read again;
+//!   are read again; `holders`: how many nodes have an entry;
 //! - [`outbox`]: the work that a turn leaves to the driver; `peers`: what frames told about the
 //!   other nodes; `introductions`: nodes remember each other's starts; [`status`]: the server's
 //!   view of itself and its peers; [`trace`]: a log line for each input and message.
@@ -26,6 +26,7 @@ pub mod applier;
 mod due;
 mod forward;
 pub mod health;
+mod holders;
 mod introductions;
 pub mod levels;
 pub mod orders;

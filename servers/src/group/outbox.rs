@@ -100,6 +100,8 @@ fn lane_of(content: &Content) -> Lane {
         | Content::Introduction(_)
         | Content::Recognition(_)
         | Content::Offer(_)
+        | Content::AskHeld
+        | Content::Held(_)
         | Content::Kept(_)
         | Content::Health(_) => Lane::Control,
     }

@@ -21,6 +21,7 @@ use crate::group::applier::Applier;
 use crate::group::due::{NO_OP, NoOps};
 use crate::group::forward::Copies;
 use crate::group::health::Digests;
+use crate::group::holders::{self, Holders};
 use crate::group::introductions::Introductions;
 use crate::group::levels;
 use crate::group::orders::{Done, NotDone, ORDER, Order, Orders};
@@ -76,6 +77,7 @@ pub struct Server<M> {
     questions: Questions,
     answers: Answers,
     peers: Peers,
+    holders: Holders,
     introductions: Introductions,
     snapshots: Snapshots,
     sending: Sending,
@@ -136,6 +138,7 @@ impl<M: StateMachine> Server<M> {
             receiving: Receiving::new(),
             answers: Answers::new(&settings, heartbeat),
             peers: Peers::default(),
+            holders: Holders::default(),
             introductions: Introductions::new(settings.boot, settings.lineage.clone(), &replica),
             digests: Digests::new(settings.verify_every, settings.is_wrong),
             rereading: Rereading::new(settings.verify_every, now),
@@ -383,6 +386,12 @@ impl<M: StateMachine> Server<M> {
                     self.order(Order::HandOver(Some(from)));
                 }
             }
+            Content::AskHeld => {
+                if let Some(held) = holders::held(&self.raft, &self.peers, self.now) {
+                    self.send(from, Content::Held(held));
+                }
+            }
+            Content::Held(held) => self.holders.on_held(held, self.now),
             Content::Forward(forward) => self.on_forward(from, boot, forward),
             Content::ForwardReply(reply) => self.on_forward_reply(from, boot, reply),
             Content::ForwardReplyPart(part) => {

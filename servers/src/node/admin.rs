@@ -18,6 +18,8 @@ use crate::node::snapshot_thread::SnapshotThread;
 pub enum AdminRequest {
     /// The positions of this number of the log's last entries.
     Tail(usize, Sender<Vec<LogPosition>>),
+    /// The number of nodes that hold a committed entry.
+    Holders(LogIndex, Sender<usize>),
     /// A snapshot of what is applied now.
     Snapshot(Sender<Result<Snapshot, NoSnapshot>>),
     /// A part of a snapshot's file.
@@ -49,6 +51,7 @@ impl OpenAdminRequests {
     ) {
         match request {
             AdminRequest::Tail(count, to) => send(to, tail(server.replica().log(), count)),
+            AdminRequest::Holders(index, to) => send(to, server.count_holders(index)),
             AdminRequest::Snapshot(to) => match server.want_snapshot() {
                 Some(index) => self.snapshots.push((index, to)),
                 None => send(to, Err(NoSnapshot::NothingApplied)),

@@ -113,6 +113,13 @@ impl Mailbox {
         self.ask(|answer| AdminRequest::Tail(count, answer)).await.unwrap_or_default()
     }
 
+    /// Returns the number of nodes that are known to hold a committed entry on their disks. A
+    /// follower learns more by being asked again.
+    #[doc(hidden)]
+    pub async fn holders(&self, index: LogIndex) -> usize {
+        self.ask(|answer| AdminRequest::Holders(index, answer)).await.unwrap_or(0)
+    }
+
     /// Requests a snapshot of what the node has applied now, unless there is one already, and waits
     /// until it is in place. A snapshot that covers more also counts.
     ///

@@ -198,6 +198,8 @@ impl Promises {
             }
             Content::SnapshotPartReply(_)
             | Content::Offer(_)
+            | Content::AskHeld
+            | Content::Held(_)
             | Content::Health(_)
             | Content::Introduction(_)
             | Content::Recognition(_)

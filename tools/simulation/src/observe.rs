@@ -184,6 +184,8 @@ impl<W: Workload> World<W> {
                             | Content::ForwardReplyAck(_)
                             | Content::Introduction(_)
                             | Content::Offer(_)
+                            | Content::AskHeld
+                            | Content::Held(_)
                             | Content::Kept(_)
                             | Content::Health(_) => {}
                             Content::ForwardReply(reply) => {
@@ -425,6 +427,8 @@ impl<W: Workload> World<W> {
                     | Content::Introduction(_)
                     | Content::Recognition(_)
                     | Content::Offer(_)
+                    | Content::AskHeld
+                    | Content::Held(_)
                     | Content::Kept(_)
                     | Content::Health(_) => {}
                 }

@@ -83,6 +83,8 @@ fn sent(to: NodeId, envelope: &Envelope) -> String {
         | Content::Introduction(_)
         | Content::Recognition(_)
         | Content::Offer(_)
+        | Content::AskHeld
+        | Content::Held(_)
         | Content::Kept(_)
         | Content::Health(_) => format!(" → n{to}{}", content(envelope)),
     }
@@ -138,6 +140,8 @@ fn content(envelope: &Envelope) -> String {
         }
         Content::Introduction(introduction) => format!(" {introduction:?}"),
         Content::Offer(priority) => format!(" Offer {priority}"),
+        Content::AskHeld => " AskHeld".to_owned(),
+        Content::Held(held) => format!(" Held {held:?}"),
         Content::Health(report) => format!(" {report:?}"),
         Content::Kept(position) => format!(" Kept {position}"),
         Content::Recognition(answer) => format!(" {answer:?}"),

@@ -323,6 +323,8 @@ impl<W: Workload> World<W> {
                     | Content::Introduction(_)
                     | Content::Recognition(_)
                     | Content::Offer(_)
+                    | Content::AskHeld
+                    | Content::Held(_)
                     | Content::Kept(_)
                     | Content::Health(_)
             )

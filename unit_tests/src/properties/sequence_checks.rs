@@ -55,6 +55,8 @@ impl Turned {
                         | Content::Introduction(_)
                         | Content::Recognition(_)
                         | Content::Offer(_)
+                        | Content::AskHeld
+                        | Content::Held(_)
                         | Content::Kept(_)
                         | Content::Health(_) => false,
                     };
@@ -85,6 +87,8 @@ impl Turned {
             | Content::Introduction(_)
             | Content::Recognition(_)
             | Content::Offer(_)
+            | Content::AskHeld
+            | Content::Held(_)
             | Content::Kept(_)
             | Content::Health(_) => false,
         };
@@ -112,6 +116,8 @@ fn told(content: &Content) -> u64 {
         | Content::Introduction(_)
         | Content::Recognition(_)
         | Content::Offer(_)
+        | Content::AskHeld
+        | Content::Held(_)
         | Content::Kept(_)
         | Content::Health(_) => 0,
     }

@@ -233,6 +233,8 @@ impl Node {
             | Said::Introduction(_)
             | Said::Recognition(_)
             | Said::Offer(_)
+            | Said::AskHeld
+            | Said::Held(_)
             | Said::Kept(_)
             | Said::Health(_) => false,
         };
@@ -419,6 +421,8 @@ impl Node {
                 | Said::Introduction(_)
                 | Said::Recognition(_)
                 | Said::Offer(_)
+                | Said::AskHeld
+                | Said::Held(_)
                 | Said::Kept(_)
                 | Said::Health(_) => {}
             }
@@ -459,6 +463,8 @@ fn answer(envelope: &Envelope, wall: u64, choices: &mut Choices) -> Option<Envel
         | Said::Introduction(_)
         | Said::Recognition(_)
         | Said::Offer(_)
+        | Said::AskHeld
+        | Said::Held(_)
         | Said::Kept(_)
         | Said::Health(_) => return None,
     };

@@ -241,6 +241,8 @@ fn envelope(envelope: &Envelope) -> Tree {
         Content::Health(report) => health(report),
         Content::Kept(kept) => kind(10, [position(*kept)]),
         Content::Offer(priority) => kind(11, [Number(*priority)]),
+        Content::AskHeld => kind(13, []),
+        Content::Held(held) => kind(14, [List(held.iter().map(|index| Number(index.0)).collect())]),
         Content::Recognition(Recognition { boot, missing, kept }) => {
             kind(9, [Number(boot.0), Number(missing.0), position(*kept)])
         }

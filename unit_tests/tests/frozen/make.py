@@ -146,6 +146,8 @@ VALUES = {
     ),
     "content/health/well": (12, [], [], [], (1,), False, True),
     "content/health/damaged_log": (12, [], [], [], (2,), False, True),
+    "content/ask_held": (13,),
+    "content/held": (14, [70_000, 300]),
     "envelope/raft": envelope(raft(PRE_VOTE)),
     "envelope/forward": envelope(FORWARD),
     "envelope/forward_reply": envelope((3, 12, (2, (2,))), group=3),

@@ -319,6 +319,8 @@ fn server_cases() -> Vec<Case> {
         case("content/health", health()),
         case("content/health/well", checking(Condition::Well)),
         case("content/health/damaged_log", checking(Condition::DamagedLog)),
+        case("content/ask_held", Content::AskHeld),
+        case("content/held", Content::Held(vec![LogIndex(70_000), LogIndex(300)])),
         case("envelope/raft", envelope(0, raft(pre_vote(99)))),
         case("envelope/forward", envelope(0, forward(11, true))),
         case("envelope/snapshot_part", envelope(0, snapshot_part(65_536, blob()))),

@@ -45,15 +45,19 @@ fn short_requests_cannot_fill_the_memory_with_descriptions() {
     assert!(replies[4].ends_with(b"exceed 64 MiB; not executed\r\n"));
 }
 
+/// What came after Redis 7.0, or has other flags since then.
+const NEWER: [&str; 4] = ["client|setinfo", "client|no-touch", "wait", "waitaof"];
+
 /// Returns a description without what the manual says to differ.
 fn comparable(name: &str, reply: &[u8]) -> String {
     let fields = items(items(reply)[0]);
     let only_redis_allows_in_scripts = name.ends_with("|help")
-        || ["command", "slowlog", "info", "readonly", "readwrite"]
+        || name == "memory|stats"
+        || ["command", "slowlog", "info", "readonly", "readwrite", "lastsave"]
             .contains(&name.split('|').next().expect("a name"));
     let mut flags = words(fields[2]);
     flags.retain(|flag| match flag.as_str() {
-        "+skip_monitor" | "+skip_slowlog" | "+allow_busy" => false,
+        "+skip_monitor" | "+skip_slowlog" | "+allow_busy" | "+no_async_loading" => false,
         "+noscript" => !only_redis_allows_in_scripts,
         _ => true,
     });
@@ -68,7 +72,7 @@ fn arity_flags_keys_and_categories_are_those_of_redis() {
     let (server, mut redis) = (open(|_| {}), Redis::start());
     let (mut ours, mut theirs) = (server.connect(), redis.connect());
     let mut names = words(&ours.call("command list"));
-    names.retain(|name| !name.starts_with("raft.") && name != "client|setinfo");
+    names.retain(|name| !name.starts_with("raft.") && !NEWER.contains(&name.as_str()));
     let mut differences = String::new();
     for name in &names {
         let request = format!("command info {name}");

@@ -436,7 +436,7 @@ fn info_says_what_is_so() {
         client.text("info everything").contains("cmdstat_info:") && !all.contains("Commandstats")
     );
     let one = client.text("info PERSISTENCE");
-    assert_eq!(one, "$26\r\n# Persistence\r\nloading:0\r\n\r\n");
+    assert!(one.contains("# Persistence\r\nloading:0\r\n") && one.matches('#').count() == 1);
     assert_eq!(client.text("info nosuch"), "$0\r\n\r\n");
 }
 

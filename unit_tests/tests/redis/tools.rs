@@ -35,11 +35,15 @@ fn the_list_shows_what_each_client_does() {
         ann.call(request);
     }
     let address = format!("id=2 addr={} ", ann.stream.local_addr().expect("connected"));
-    let fields = [&address, "name=worker ", "flags=xe db=2 ", "multi=1 ", "user=ann ", "resp=3\n"];
+    let fields = [&address, "name=worker ", "flags=xe db=2 ", "multi=1 ", "user=ann ", "resp=3 "];
     tells(&mut admin, "client list id 2", &fields);
     tells(&mut admin, "client list type normal", &["id=1 ", "cmd=client|list ", "id=2 "]);
+    for request in ["discard", "client setinfo lib-name mine", "client no-touch on", "watch a b"] {
+        ann.call(request);
+    }
+    tells(&mut admin, "client list id 2", &["flags=eT ", "watch=2 ", "lib-name=mine lib-ver=\n"]);
     ann.call("reset");
-    tells(&mut ann, "client info", &["name= ", "flags=N db=0 ", "user=default ", "resp=2\n"]);
+    tells(&mut ann, "client info", &["name= ", "flags=N db=0 ", "user=default ", "resp=2 "]);
     drop(ann);
     let end = clock() + Micros(20_000_000);
     while admin.text("client list").contains("id=2 ") {
@@ -66,6 +70,90 @@ fn only_matching_clients_are_killed_even_while_they_wait() {
     admin.send(&pipeline("client kill id 1 skipme no \n set late 1"));
     assert_eq!(admin.rest_or_reset(), b":1\r\n");
     talk(&mut server.connect(), "exists late => :0");
+}
+
+/// Waits until so many clients are blocked.
+fn await_blocked(client: &mut Client<TcpStream>, count: usize) {
+    let end = clock() + Micros(20_000_000);
+    while !client.text("info clients").contains(&format!("blocked_clients:{count}\r")) {
+        assert!(clock() < end, "not {count} blocked clients");
+    }
+}
+
+#[test]
+fn a_pause_holds_writes_up_until_it_is_lifted() {
+    let server = open(|_| {});
+    let [mut admin, mut plain, mut transaction, mut gone] = [(); 4].map(|()| server.connect());
+    talk(&mut admin, "client pause 600000 write => +OK \n client pause 0 write => +OK");
+    plain.send(&pipeline("incr n"));
+    talk(&mut transaction, "multi => +OK \n incr n => +QUEUED");
+    transaction.send(&pipeline("exec"));
+    gone.send(&pipeline("incr n"));
+    await_blocked(&mut admin, 3);
+    drop(gone);
+    await_blocked(&mut admin, 2);
+    let lifted = clock();
+    talk(&mut admin, "get n => $-1 \n client unpause => +OK");
+    drop((plain.reply(), transaction.reply()));
+    talk(&mut admin, "get n => $1 2");
+    let mut writes = server.batches().into_iter().filter(|batch| batch.commands > 0);
+    assert!(writes.all(|batch| batch.arrived >= lifted), "the pause counts for their time-out");
+}
+
+#[test]
+fn a_pause_of_all_requests_ends_by_itself_and_spares_operators() {
+    let server = open(|_| {});
+    let (mut client, begin) = (server.connect(), clock());
+    client.send(&pipeline("client pause 200 \n ping"));
+    assert_eq!([client.reply(), client.reply()].concat(), b"+OK\r\n+PONG\r\n");
+    assert!(clock() - begin >= Micros(200_000));
+    talk(&mut client, "client pause 600000 => +OK \n raft.log 1 => *1 \n client unpause => +OK");
+}
+
+#[test]
+fn only_idle_clients_are_closed_after_the_time_out() {
+    let server = open(|_| {});
+    let [mut subscriber, mut waiter, mut idle] = [(); 3].map(|()| server.connect());
+    talk(&mut subscriber, "subscribe c => *3");
+    waiter.send(&pipeline("blpop q 0"));
+    await_blocked(&mut idle, 1);
+    let begin = clock();
+    talk(&mut idle, "config set timeout 1 => +OK");
+    assert_eq!(idle.rest_or_reset(), b"");
+    assert!(clock() - begin >= Micros(1_000_000));
+    talk(&mut server.connect(), "rpush q job => :1 \n client kill maxage 600 => :0");
+    assert!(waiter.reply().ends_with(b"job\r\n"));
+    talk(&mut subscriber, "ping => *2");
+    talk(&mut server.connect(), "client kill maxage 1 type pubsub => :1");
+}
+
+#[test]
+fn a_wait_comes_after_earlier_replies_and_can_be_ended() {
+    let server = open(|_| {});
+    let [mut admin, mut client] = [server.connect(), server.connect()];
+    client.send(&pipeline("set a 1 \n wait 2 0 \n waitaof 1 2 0 \n incr a"));
+    assert_eq!(client.reply(), b"+OK\r\n");
+    await_blocked(&mut admin, 1);
+    talk(&mut admin, "get a => $1 1 \n client unblock 2 => :1");
+    assert_eq!(client.reply(), b":1\r\n");
+    await_blocked(&mut admin, 1);
+    talk(&mut admin, "client unblock 2 error => :1");
+    assert!(client.reply().starts_with(b"-UNBLOCKED"));
+    assert_eq!(client.reply(), b":2\r\n");
+    talk(&mut client, "multi => +OK \n wait 2 0 => +QUEUED \n exec => *1 :1");
+    client.send(&pipeline("wait 2 0"));
+    await_blocked(&mut admin, 1);
+    drop(client);
+    await_blocked(&mut admin, 0);
+}
+
+#[test]
+fn the_figures_of_the_memory_count_the_keys() {
+    let server = open(|_| {});
+    let mut client = server.connect();
+    talk(&mut client, "set a 1 ex 100 => +OK \n select 3 => +OK \n set a 1 => +OK");
+    let counts = ["keys.count :2 ", "db.0 *4 $10 keys.count :1 $13 expires.count :1 ", "db.3 "];
+    tells(&mut client, "memory stats", &counts);
 }
 
 #[test]
@@ -183,7 +271,11 @@ const COMPARED: &str = "command info get nosuch RENAME lcs; command list x; comm
     config get list-max-ziplist-size; config set LIST-max-ziplist-size -5;
     config get list-max-listpack-size; config set list-compress-depth 2147483648;
     config get hash-max-ziplist-entries; config get zset-max-ziplist-entries;
-    config set zset-max-ziplist-value 2K; config get zset-max-listpack-value";
+    config set zset-max-ziplist-value 2K; config get zset-max-listpack-value;
+    config set timeout -1; config set timeout 500; config get timeout; module; module x; module list;
+    client pause x; client pause -1; client pause 1 x; client pause 1 all x; client pause 0 write;
+    client unpause; bgsave x; bgsave schedule x; lastsave x; wait x 0; wait 0 x; wait 0 -1; wait 0;
+    memory; memory x; memory usage; memory stats x";
 
 #[test]
 #[ignore = "needs redis-server 7.0"]

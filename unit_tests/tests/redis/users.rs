@@ -13,7 +13,7 @@ use store::users::mirror::Mirror;
 use store::{Store, arguments};
 
 use crate::redis::Redis;
-use crate::resp_server::{Client, Open, open, pipeline};
+use crate::resp_server::{Client, Open, open, open_at, pipeline};
 
 const NO_LEADER: Outcome = Outcome::NoLeader { waited: 0, heard: 1, members: 3 };
 
@@ -108,7 +108,7 @@ fn a_thousand_wrong_passwords_write_nothing_and_lock_nobody_out() {
     let mut client = server.connect();
     client.send(&pipeline(&"auth guess\n".repeat(1000)));
     assert!((0..1000).all(|_| client.reply().starts_with(b"-WRONGPASS")));
-    talk(&mut client, "auth secret => +OK\nacl log => *1 *14 $5 count :1000");
+    talk(&mut client, "auth secret => +OK\nacl log => *1 *20 $5 count :1000");
     assert!(server.batches().iter().all(|batch| batch.commands == 0));
 }
 
@@ -202,7 +202,65 @@ fn rules_may_name_commands_that_only_redis_has() {
     talk(
         &mut open(|_| {}).connect(),
         "acl setuser ann +@all -debug +debug|object -config|rewrite +publish => +OK
+         acl setuser ann -module|load -cluster|reset -hotkeys|start -vadd (-acl|load) => +OK
+         acl setuser ann (-module|lode) => -ERR Error in ACL SETUSER modifier '(-module|lode)': Unknown
          acl setuser ann -debugg => -ERR Error in ACL SETUSER modifier '-debugg': Unknown command",
+    );
+}
+
+#[test]
+fn a_key_that_may_only_be_written_tells_nothing_of_its_value() {
+    let server = open(|_| {});
+    let [_, mut ann] = with_ann(&server, "+@all %W~in* %R~price");
+    talk(
+        &mut ann,
+        "set inbox secret => +OK
+         get inbox => -NOPERM
+         set inbox other get => -NOPERM
+         getdel inbox => -NOPERM
+         copy inbox in2 => -NOPERM
+         eval return(redis.call('get','inbox')) 0 => -ERR The user executing the script can't access
+         eval return(redis.call('del','inbox')) 0 => :1
+         copy price inbox => :0
+         copy inbox price => -NOPERM
+         watch inbox => +OK
+         multi => +OK
+         rpush inbox a => +QUEUED
+         exec => *1 :1",
+    );
+}
+
+#[test]
+fn one_selector_must_allow_a_whole_request() {
+    let server = open(|_| {});
+    let rules = "~a +@scripting +mget +sort (+mget +set ~b) (+get %R~*) (+subscribe &news)";
+    let [mut admin, mut ann] = with_ann(&server, rules);
+    talk(
+        &mut ann,
+        "mget a => *1
+         mget b => *1
+         mget a b => -NOPERM this user has no permissions to access one of the keys
+         set a 1 => -NOPERM
+         eval return(redis.call('set','b',1)) 0 => +OK
+         eval return(redis.call('set','a',1)) 0 => -ERR The user executing the script can't access
+         sort a get * => -ERR GET option of SORT denied
+         subscribe sport => -NOPERM this user has no permissions to access one of the channels",
+    );
+    unnoticed(&server, &mut admin, "acl setuser ann clearselectors (+subscribe &news)");
+    talk(&mut ann, "set b 2 => -NOPERM \n subscribe news => *3");
+    talk(&mut admin, "acl setuser ann clearselectors => +OK");
+    assert_eq!(ann.rest_or_reset(), b"");
+}
+
+#[test]
+fn level_9_keeps_its_rules_for_keys() {
+    let server = open_at(Level::NINTH, |_| {});
+    let [mut admin, mut ann] = with_ann(&server, "+@all %R~a ~b");
+    talk(&mut ann, "copy a b => -NOPERM");
+    talk(
+        &mut admin,
+        "acl setuser ann %W~c => -ERR Error in ACL SETUSER modifier '%W~c': Keys that may be written
+         acl setuser ann (+get) => -ERR Error in ACL SETUSER modifier '(+get)': Selectors are not",
     );
 }
 
@@ -244,8 +302,12 @@ fn users_are_part_of_snapshots_and_digests() {
         store
     };
     assert_eq!(after("acl setuser ann nonsense").digest(), after("del a").digest());
-    let mut store = after("acl setuser ann on nopass %R~a ~b &c +@read -get +select|1");
+    let mut store = after("acl setuser ann on nopass %R~a ~b &c +@read -get +select|1 %R~* %W~*");
     assert_ne!(store.digest(), after("acl setuser ann").digest());
+    let selectors = [&b"acl"[..], b"setuser", b"ann", b"(%W~a) &c +set)", b"()"];
+    let (before, at) = (store.digest(), Applied { index: LogIndex(2), place: 0, time: LogTime(1) });
+    store.apply(at, &Scope::default().around(&arguments::encode(selectors)), &mut Vec::new());
+    assert_ne!(store.digest(), before);
     let (mirror, mut chunks) = (Mirror::default(), store.snapshot());
     let mut restored = Store::mirrored(mirror.clone()).fresh();
     while let Some(chunk) = chunks.next() {
@@ -268,7 +330,16 @@ const BESIDE_REDIS: &str = "
     acl dryrun u get; multi; set a 2; incr a; exec; multi; get a; acl setuser u -client|id; exec;
     client id; client getname; acl setuser u -exec; multi; exec; discard; hello 3 auth u x;
     acl setuser default >d; reset; get a; nosuch; get; hello 2; multi; exec; auth x; auth d;
-    multi; auth u p; exec; acl whoami; auth default d; acl deluser u x; acl users";
+    multi; auth u p; exec; acl whoami; auth default d; acl deluser u x; acl users;
+    acl setuser s (+get ~a; acl setuser s (on); acl setuser s (+nosuch ~a); acl setuser s ((+get));
+    acl setuser s (clearselectors); acl setuser s (~* ~a); acl setuser s (>pw);
+    acl setuser s +@all %W~w %R~r %R~b %W~b %R~x* %W~*y ( ) (+get %R~g &c); acl getuser s;
+    acl dryrun s get w; acl dryrun s strlen w; acl dryrun s set w 1; acl dryrun s set w 1 get;
+    acl dryrun s incr w; acl dryrun s incr b; acl dryrun s incr xy; acl dryrun s copy r w;
+    acl dryrun s copy w r; acl dryrun s lpop w; acl dryrun s lpush w 1; acl dryrun s sort r store w;
+    acl dryrun s bitfield r get u8 0; acl dryrun s bitfield r set u8 0 1; acl dryrun s watch w;
+    acl dryrun s zunionstore w 2 r b; acl dryrun s eval x 1 r; acl dryrun s eval_ro x 1 r;
+    acl dryrun s get g; acl dryrun s mget g; acl setuser s clearselectors; acl getuser s";
 
 fn names<S: Read + Write>(client: &mut Client<S>, request: &str) -> Vec<String> {
     client
@@ -293,7 +364,8 @@ fn replies_and_categories_are_those_of_redis() {
     };
     let (fast, slow) = (listed("fast"), listed("slow"));
     let mut shared = [fast.0, slow.0].concat();
-    shared.retain(|name| fast.1.contains(name) || slow.1.contains(name));
+    // Later versions count `WAIT` as blocking.
+    shared.retain(|name| name != "wait" && (fast.1.contains(name) || slow.1.contains(name)));
     for category in store::categories::NAMES {
         let (ours, theirs) = listed(category);
         for name in &shared {

@@ -143,6 +143,16 @@ fn keys_that_are_read_stay() {
 }
 
 #[test]
+fn an_untouching_read_is_not_reported() {
+    let mut node = Node::limited(100_000, "allkeys-lfu");
+    (0..80).for_each(|key| drop(node.run(&set(key, ""))));
+    assert_eq!(node.query(&upkeep::untouching(&request("strlen|1"))), b":1000\r\n");
+    assert_eq!(node.report_reads(), b"");
+    node.ask("strlen|1");
+    assert_ne!(node.report_reads(), b"");
+}
+
+#[test]
 fn a_volatile_policy_refuses_when_no_key_expires() {
     let mut node = Node::limited(10_000, "volatile-ttl");
     node.run(&set("later", "|ex|2000"));

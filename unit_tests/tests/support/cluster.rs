@@ -503,6 +503,8 @@ impl Bench {
                 | Content::Introduction(_)
                 | Content::Recognition(_)
                 | Content::Offer(_)
+                | Content::AskHeld
+                | Content::Held(_)
                 | Content::Kept(_)
                 | Content::Health(_) => {}
             }

@@ -13,14 +13,14 @@ pub fn of(row: &Row, specs: &[KeySpec]) -> impl Iterator<Item = &'static str> {
     let runs_script = is(SCRIPTING) && !specs.is_empty();
     let keeps_script = is(SCRIPTING) && row.grows && !is(WRITE);
     // Clients send `PING` to learn whether the data is there.
-    let needs_no_data = (!row.is_stored && row.name != "ping")
-        || is(ADMIN.and(PUBSUB))
-        || row.name.ends_with("|help");
+    let waits_for_data = ["ping", "wait", "waitaof", "bgsave", "memory|stats", "module|list"];
+    let needs_no_data = (!row.is_stored || is(ADMIN.and(PUBSUB)) || row.name.ends_with("|help"))
+        && !waits_for_data.contains(&row.name);
     let flags = [
         ("write", is(WRITE)),
         ("readonly", is(READ) || (runs_script && !row.is_write)),
         ("denyoom", is(WRITE) && row.grows),
-        ("admin", is(ADMIN) && row.name != "role"),
+        ("admin", is(ADMIN) && !matches!(row.name, "role" | "lastsave")),
         ("pubsub", is(PUBSUB)),
         ("noscript", !row.is_for_scripts),
         ("blocking", is(BLOCKING)),

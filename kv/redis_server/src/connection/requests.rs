@@ -183,7 +183,9 @@ impl Pipeline {
         let executed = executed + transaction.map_or(0, Transaction::size);
         let scope = self.transactions.scope_of(slot);
         let is_alone = match slot {
-            Slot::Own(command) => matches!(command.kind, commands::Kind::Listen(..)),
+            Slot::Own(command) => {
+                command.awaits_holders() || matches!(command.kind, commands::Kind::Listen(..))
+            }
             Slot::Store(command) if command.may_wait() => {
                 Wait::of(Scope::default(), Arguments::again(&self.bytes[begin..])).is_some()
             }
@@ -235,6 +237,9 @@ impl Pipeline {
     /// Returns the batch's only request with its scope, if that is for the hub.
     pub fn for_the_hub(&self) -> Option<(Slot, Scope, Arguments<'_>)> {
         let held = self.held.first().filter(|held| held.kind == Some(Kind::Alone))?;
+        if matches!(held.slot, Slot::Own(command) if command.awaits_holders()) {
+            return None;
+        }
         Some((held.slot, held.scope.unwrap_or_default(), Arguments::again(&self.bytes[..held.end])))
     }
 

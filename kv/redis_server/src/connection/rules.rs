@@ -1,24 +1,16 @@
 //! Prepares `ACL SETUSER` for the log, which must never get a plain password: not in a rule, and
 //! not as a word that was meant to be one.
 
+use messages::Level;
 use store::arguments::{self, Arguments};
 use store::reply;
-use store::users::rule::{self, Grant, Rule, UNKNOWN_NAME};
+use store::users::rule::{self, Change, Grant, MOST_WORDS, Rule, UNKNOWN_NAME};
 
+use crate::catalog::absent;
 use crate::commands;
+use crate::handlers::acl::quoting;
 use crate::server::access;
 use crate::slot::Slot;
-
-/// Maximum number of rules in one request.
-const MOST_WORDS: usize = 1024;
-
-/// Commands of Redis 7.0 that rules may name even without a row, as rules that were written for
-/// Redis do.
-const ABSENT: &str = "acl|load asking bgrewriteaof bgsave client|caching client|getredir \
-    client|pause client|tracking client|trackinginfo client|unpause cluster config|rewrite debug \
-    failover lastsave lolwut memory|doctor memory|malloc-stats memory|purge memory|stats migrate \
-    module monitor pfdebug pfselftest psync replconf replicaof restore-asking save shutdown slaveof \
-    sync wait";
 
 /// Returns a request that changes users with its passwords hashed. The error is the reply.
 pub fn for_the_log(slot: Slot, request: &[u8]) -> Result<Vec<u8>, Vec<u8>> {
@@ -31,20 +23,40 @@ pub fn for_the_log(slot: Slot, request: &[u8]) -> Result<Vec<u8>, Vec<u8>> {
         return Err(error);
     }
     let before = all.len() - rules.len();
-    let mut words: Vec<Vec<u8>> = all.take(before).map(Vec::from).collect();
-    for word in rules.map(hashed) {
-        if let Err(reason) = Rule::parse(&word).and_then(check_command) {
-            rule::refuse(&word, reason, &mut error);
+    let (mut words, mut count): (Vec<Vec<u8>>, usize) =
+        (all.take(before).map(Vec::from).collect(), 0);
+    while let Some(first) = rules.next() {
+        let Some(word) = whole(first, &mut rules) else {
+            let begin = "ERR Unmatched parenthesis in acl selector starting at";
+            reply::error_bytes(&mut error, &quoting(begin, first, "."));
             return Err(error);
+        };
+        match Change::parse(&word, Level::NEWEST).and_then(check_commands) {
+            Ok(rules) => count += rules.max(1),
+            Err(reason) => {
+                rule::refuse(&word, reason, &mut error);
+                return Err(error);
+            }
         }
         // Hashes are longer than most passwords, and the request must stay small.
-        if words.len() - before == MOST_WORDS {
+        if count > MOST_WORDS {
             reply::error(&mut error, &format!("ERR ACL SETUSER takes at most {MOST_WORDS} rules"));
             return Err(error);
         }
         words.push(word);
     }
     Ok(arguments::encode(words.iter().map(Vec::as_slice)))
+}
+
+/// Returns the word for the log that begins with `first`. A selector may be split into several
+/// arguments; `None` if it does not end.
+fn whole(first: &[u8], rest: &mut Arguments) -> Option<Vec<u8>> {
+    let mut word = hashed(first);
+    while word.starts_with(b"(") && !word.ends_with(b")") {
+        word.push(b' ');
+        word.extend_from_slice(rest.next()?);
+    }
+    Some(word)
 }
 
 fn hashed(word: &[u8]) -> Vec<u8> {
@@ -55,10 +67,21 @@ fn hashed(word: &[u8]) -> Vec<u8> {
     }
 }
 
+/// Checks the commands that a word names. Returns the number of its rules.
+fn check_commands(change: Change) -> Result<usize, &'static str> {
+    let rules = match change {
+        Change::Rule(rule) => vec![rule],
+        Change::Selector(rules) => rules,
+        Change::NoSelectors => Vec::new(),
+    };
+    let count = rules.len();
+    rules.into_iter().try_for_each(check_command).map(|()| count)
+}
+
 /// Checks that a rule names no command that exists neither here nor in Redis.
 fn check_command(rule: Rule) -> Result<(), &'static str> {
     let Rule::Commands(Grant { allows, name, category: None }) = rule else { return Ok(()) };
-    let names = || commands::runnable().map(|(name, _)| name).chain(ABSENT.split(' '));
+    let names = || commands::runnable().map(|(name, _)| name).chain(absent::of_redis());
     let exists = |name: &str| names().any(|known| known == name);
     let is_container = |name: &str| {
         names().any(|known| known.split_once('|').is_some_and(|(outer, _)| outer == name))

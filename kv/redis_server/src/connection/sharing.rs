@@ -17,7 +17,8 @@ pub enum Kind {
     Close,
     /// A request that only reads.
     Read,
-    /// A request for the hub. Earlier replies must leave before it, and later requests wait for it.
+    /// A request for the hub, or `WAIT`. Earlier replies must leave before it, and later requests
+    /// wait for it.
     Alone,
 }
 

@@ -117,6 +117,11 @@ impl Transactions {
         self.watched.bytes
     }
 
+    /// Returns the number of watched keys.
+    pub fn watched_keys(&self) -> usize {
+        self.watched.versions.len()
+    }
+
     /// Returns the number and the size of the requests that are being queued.
     pub fn queued(&self) -> Option<(usize, usize)> {
         self.open.as_ref().map(|open| (open.queued.len(), open.size()))

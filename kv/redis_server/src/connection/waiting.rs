@@ -75,6 +75,7 @@ impl<B: Backend> Connection<B> {
                 // The wait is no work of the node, so it is neither slow nor a spike.
                 self.held_back_until = (server.settings.clock)();
                 self.state.client.active.set(self.held_back_until);
+                self.state.written = None;
                 return Ok(outcome);
             }
         }

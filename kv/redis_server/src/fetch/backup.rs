@@ -63,7 +63,7 @@ pub async fn begin<B: Backend>(backend: &B, server: &RedisServer) -> Begun {
 /// Returns the index of the last command that the leader had applied at some moment after `now`.
 /// The leader tells it with the version of an absent key, which every version of this program can
 /// ask for.
-async fn acknowledged<B: Backend>(
+pub async fn acknowledged<B: Backend>(
     backend: &B,
     server: &RedisServer,
     now: Time,

@@ -2,7 +2,7 @@
 //! `catalog::rights` those that ask about commands.
 
 use store::reply::{self, NOT_AN_INTEGER};
-use store::users::Denial;
+use store::users::{Denial, Rights};
 
 use crate::replies;
 use crate::server::access;
@@ -68,16 +68,25 @@ pub fn getuser(state: &mut ConnectionState, mut call: Call) {
     user.flags().iter().for_each(|flag| reply::bulk(out, flag));
     reply::bulk(out, b"passwords");
     put_all(&user.passwords, out);
+    let mut all = user.rights();
+    all.next().inspect(|own| put_rights(own, out));
+    reply::bulk(out, b"selectors");
+    reply::array(out, user.rights().count() - 1);
+    for selector in all {
+        state.protocol.put_map(3, out);
+        put_rights(selector, out);
+    }
+}
+
+fn put_rights(rights: &Rights, out: &mut Vec<u8>) {
     for (name, rules) in [
-        ("commands", user.command_rules()),
-        ("keys", user.key_rules()),
-        ("channels", user.channel_rules()),
+        ("commands", rights.command_rules()),
+        ("keys", rights.key_rules()),
+        ("channels", rights.channel_rules()),
     ] {
         reply::bulk(out, name.as_bytes());
         reply::bulk(out, &rules.join(&b' '));
     }
-    reply::bulk(out, b"selectors");
-    reply::array(out, 0);
 }
 
 pub fn genpass(_: &mut ConnectionState, mut call: Call) {
@@ -102,8 +111,8 @@ pub fn log(state: &mut ConnectionState, mut call: Call) {
     match reply::parse_decimal(word) {
         _ if call.arguments.len() > 0 => too_many_arguments("LOG", call.out),
         Some(count) => {
-            let newest =
-                denials.newest(count.try_into().unwrap_or(0), (call.node.server.settings.clock)());
+            let (count, settings) = (count.try_into().unwrap_or(0), &call.node.server.settings);
+            let newest = denials.newest(count, (settings.clock)(), (settings.wall)());
             replies::put(&newest, state.protocol, call.out);
         }
         None if word.eq_ignore_ascii_case(b"reset") => {

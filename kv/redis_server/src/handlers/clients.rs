@@ -1,13 +1,15 @@
-//! The subcommands of `CLIENT` that show, close and silence connections of this node.
+//! The subcommands of `CLIENT` that show, close, pause and silence connections of this node.
 
+use std::cell::Cell;
 use std::collections::BTreeSet;
 use std::rc::Rc;
 
+use states::{Micros, Time};
 use store::arguments::Arguments;
 use store::reply::{self, SYNTAX_ERROR, parse_decimal};
 
 use crate::server::RedisServer;
-use crate::server::roster::Client;
+use crate::server::roster::{Client, HeldUp, Pause};
 use crate::state::{Call, ConnectionState, Replying, quoted};
 
 pub const HELP: &[&str] = &[
@@ -16,11 +18,14 @@ pub const HELP: &[&str] = &[
     "SETNAME <name>, GETNAME: its name.",
     "LIST [TYPE <type> | ID <id> ...]: the connections of this node.",
     "KILL <host:port>: closes one of them.",
-    "KILL <filter> <value> ...: closes all that match ID, ADDR, LADDR, USER, TYPE and SKIPME.",
+    "KILL <filter> <value> ...: closes all that match ID, ADDR, LADDR, USER, TYPE, MAXAGE",
+    "    and SKIPME.",
+    "PAUSE <milliseconds> [WRITE | ALL], UNPAUSE: holds their requests up, at this node.",
     "UNBLOCK <id> [TIMEOUT | ERROR]: ends the wait of one of them.",
     "REPLY ON | OFF | SKIP: sends all replies, none, or all but the next.",
     "NO-EVICT ON | OFF: it is the last to be closed when the buffers of all clients are full.",
-    "SETINFO LIB-NAME | LIB-VER <value>: does nothing.",
+    "NO-TOUCH ON | OFF: its reads do not save keys from eviction.",
+    "SETINFO LIB-NAME | LIB-VER <value>: its library, for LIST.",
 ];
 
 pub fn set_replying(state: &mut ConnectionState, mut call: Call) {
@@ -33,11 +38,64 @@ pub fn set_replying(state: &mut ConnectionState, mut call: Call) {
     reply::ok(call.out);
 }
 
-pub fn no_evict(state: &mut ConnectionState, mut call: Call) {
+pub fn no_evict(state: &mut ConnectionState, call: Call) {
+    switch(&state.client.no_evict, call);
+}
+
+pub fn no_touch(state: &mut ConnectionState, call: Call) {
+    switch(&state.client.no_touch, call);
+}
+
+fn switch(setting: &Cell<bool>, mut call: Call) {
     match &call.arguments.shift().to_ascii_lowercase()[..] {
-        word @ (b"on" | b"off") => state.client.no_evict.set(word == b"on"),
+        word @ (b"on" | b"off") => setting.set(word == b"on"),
         _ => return reply::error(call.out, SYNTAX_ERROR),
     }
+    reply::ok(call.out);
+}
+
+/// Parses a time-out in milliseconds.
+pub fn timeout(word: &[u8]) -> Result<Micros, &'static str> {
+    /// Redis refuses what it cannot add to the time of day.
+    const HIGHEST: i64 = i64::MAX - (1 << 41);
+    /// As good as for ever, and clocks can add it.
+    const LONGEST: u64 = 1 << 42;
+    match parse_decimal(word).ok_or("ERR timeout is not an integer or out of range")? {
+        ..0 => Err("ERR timeout is negative"),
+        HIGHEST.. => Err("ERR timeout is out of range"),
+        milliseconds => Ok(Micros(1_000 * milliseconds.unsigned_abs().min(LONGEST))),
+    }
+}
+
+/// Executes `CLIENT PAUSE`. As in Redis, a pause that runs gets neither shorter nor milder.
+pub fn pause(_: &mut ConnectionState, mut call: Call) {
+    let (server, span) = (call.node.server, timeout(call.arguments.shift()));
+    let spares_reads = match call.arguments.next().map(<[u8]>::to_ascii_lowercase).as_deref() {
+        _ if call.arguments.len() > 0 => {
+            let text =
+                "ERR unknown subcommand or wrong number of arguments for 'pause'. Try CLIENT HELP.";
+            return reply::error(call.out, text);
+        }
+        None | Some(b"all") => false,
+        Some(b"write") => true,
+        Some(_) => return reply::error(call.out, "ERR CLIENT PAUSE mode must be WRITE or ALL"),
+    };
+    let now = (server.settings.clock)();
+    let mut new = match span {
+        Ok(span) => Pause { until: now + span, spares_reads },
+        Err(text) => return reply::error(call.out, text),
+    };
+    if let Some(old) = server.pause.get().filter(|old| now < old.until) {
+        new.until = new.until.max(old.until);
+        new.spares_reads &= old.spares_reads;
+    }
+    server.pause.set(Some(new));
+    reply::ok(call.out);
+}
+
+pub fn unpause(_: &mut ConnectionState, call: Call) {
+    call.node.server.pause.set(None);
+    call.node.server.release.notify_waiters();
     reply::ok(call.out);
 }
 
@@ -93,7 +151,15 @@ pub fn unblock(_: &mut ConnectionState, mut call: Call) {
         _ => return reply::error(call.out, "ERR CLIENT UNBLOCK reason should be TIMEOUT or ERROR"),
     };
     let Some(id) = id else { return reply::error(call.out, reply::NOT_AN_INTEGER) };
-    let listeners = call.node.server.listeners.as_ref();
+    let server = call.node.server;
+    let is_it =
+        |client: &Rc<Client>| client.id == id as u64 && client.held_up.get() == HeldUp::ByWait;
+    if let Some(client) = server.roster.all().into_iter().find(is_it) {
+        client.held_up.set(HeldUp::Unblocked { with_error });
+        server.release.notify_waiters();
+        return reply::boolean(call.out, true);
+    }
+    let listeners = server.listeners.as_ref();
     reply::boolean(
         call.out,
         listeners.is_some_and(|it| it.tell(|hub| hub.unblock(id as u64, with_error))),
@@ -108,6 +174,8 @@ struct Filter<'a> {
     local_address: Option<&'a [u8]>,
     user: Option<&'a [u8]>,
     is_of_type: Option<fn(&Client) -> bool>,
+    /// In seconds.
+    least_age: u64,
     includes_caller: bool,
 }
 
@@ -124,6 +192,11 @@ impl<'a> Filter<'a> {
                     let id = parse_decimal(value).filter(|id| *id > 0);
                     filter.id = Some(id.ok_or("ERR client-id should be greater than 0")? as u64);
                 }
+                b"maxage" => match parse_decimal(value) {
+                    Some(seconds @ 1..) => filter.least_age = seconds.unsigned_abs(),
+                    Some(_) => return Err("ERR maxage should be greater than 0".into()),
+                    None => return Err("ERR maxage is not an integer or out of range".into()),
+                },
                 b"addr" => filter.address = Some(value),
                 b"laddr" => filter.local_address = Some(value),
                 b"user" if server.guard.mirror.users().named(value).is_none() => {
@@ -139,9 +212,10 @@ impl<'a> Filter<'a> {
         Ok(filter)
     }
 
-    fn matches(&self, client: &Client, caller: &Client) -> bool {
+    fn matches(&self, client: &Client, caller: &Client, now: Time) -> bool {
         self.is_of_type.is_none_or(|is_of_type| is_of_type(client))
             && (self.includes_caller || client.id != caller.id)
+            && (now - client.opened).0 / 1_000_000 >= self.least_age
             && self.id.is_none_or(|id| id == client.id)
             && self.address.is_none_or(|address| address == client.address.as_bytes())
             && self.local_address.is_none_or(|address| address == client.local_address.as_bytes())
@@ -156,7 +230,7 @@ pub fn kill(state: &mut ConnectionState, call: Call) {
         Err(text) => return reply::error(call.out, &text),
     };
     let mut clients = server.roster.all();
-    clients.retain(|client| filter.matches(client, &state.client));
+    clients.retain(|client| filter.matches(client, &state.client, (server.settings.clock)()));
     for client in &clients {
         if client.id == state.client.id {
             state.ends = true;

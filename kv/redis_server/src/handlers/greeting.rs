@@ -149,18 +149,19 @@ impl ConnectionState {
         }
     }
 
-    /// Executes `CLIENT SETINFO`, by which client libraries report their name and version. The
-    /// values are checked as in Redis 7.2, which introduced the command, and then ignored.
+    /// Executes `CLIENT SETINFO`, by which client libraries report their name and version.
     pub fn client_setinfo(&mut self, mut call: Call) {
         let (option, value) = (call.arguments.shift(), call.arguments.shift());
-        let known = ["lib-name", "lib-ver"];
-        let Some(name) = known.iter().find(|name| option.eq_ignore_ascii_case(name.as_bytes()))
+        let mut known = ["lib-name", "lib-ver"].into_iter().zip(&self.client.library);
+        let Some((name, kept)) =
+            known.find(|(name, _)| option.eq_ignore_ascii_case(name.as_bytes()))
         else {
             let option = reply::quotable(option, usize::MAX);
             let text = [b"ERR Unrecognized option '", option, b"'"].concat();
             return reply::error_bytes(call.out, &text);
         };
         if value.iter().all(u8::is_ascii_graphic) {
+            kept.replace(String::from_utf8_lossy(&value[..value.len().min(MAX_NAME)]).into_owned());
             reply::ok(call.out);
         } else {
             let text = format!("ERR {name} cannot contain spaces, newlines or special characters.");

@@ -108,9 +108,13 @@ fn human(bytes: u64) -> String {
     }
 }
 
-/// Appends that the log is loaded, which is always true on a node that answers.
-fn persistence(_: &Node, _: &Status, text: &mut String) -> std::fmt::Result {
-    write!(text, "loading:0\r\n")
+/// The log is always loaded on a node that answers.
+fn persistence(node: &Node, _: &Status, text: &mut String) -> std::fmt::Result {
+    let saves = &node.server.saves;
+    write!(text, "loading:0\r\n")?;
+    write!(text, "rdb_bgsave_in_progress:{}\r\n", u8::from(saves.is_running.get()))?;
+    write!(text, "rdb_last_save_time:{}\r\n", saves.last.get())?;
+    write!(text, "rdb_last_bgsave_status:{}\r\n", if saves.has_failed.get() { "err" } else { "ok" })
 }
 
 fn stats(node: &Node, _: &Status, text: &mut String) -> std::fmt::Result {

@@ -19,12 +19,12 @@ pub(crate) const HELP: &[&str] = &[
     "CONFIG <subcommand> [<argument> ...]",
     "GET <pattern> ...: parameters under their names in Redis.",
     "SET <name> <value> ...: changes maxmemory and maxmemory-policy for the cluster, and",
-    "    those of SLOWLOG and LATENCY at this node until it stops.",
+    "    timeout and those of SLOWLOG and LATENCY at this node until it stops.",
     "RESETSTAT: sets this node's counts of requests, errors and connections to zero.",
 ];
 
 /// Parameters whose values never change.
-const FIXED: [(&str, &str); 13] = [
+const FIXED: [(&str, &str); 12] = [
     // Every write is on the disks of a majority before it is answered.
     ("appendfsync", "always"),
     ("appendonly", "yes"),
@@ -40,7 +40,6 @@ const FIXED: [(&str, &str); 13] = [
     ("stream-node-max-entries", "100"),
     // `notice_vanished` of the program sets it.
     ("tcp-keepalive", "300"),
-    ("timeout", "0"),
 ];
 
 fn all(settings: &Settings) -> Vec<(&'static str, String)> {
@@ -62,11 +61,12 @@ fn of_memory(setting: Setting) -> [(&'static str, String); 2] {
     [(LIMIT, setting.bytes.unwrap_or(0).to_string()), (POLICY, policy.to_owned())]
 }
 
-/// Returns the unchangeable parameters, and the defaults of the memory limit, that match any of the
-/// names or patterns. One that is requested by name is returned with the name as it was written, as
-/// in Redis.
+/// Returns the unchangeable parameters, and the defaults of `timeout` and the memory limit, that
+/// match any of the names or patterns. One that is requested by name is returned with the name as
+/// it was written, as in Redis.
 pub fn get(settings: &Settings, asked: Arguments) -> BTreeMap<Vec<u8>, String> {
-    matching(&[all(settings), of_memory(Setting::default()).into()].concat(), asked)
+    let timeout = vec![("timeout", "0".to_owned())];
+    matching(&[all(settings), of_memory(Setting::default()).into(), timeout].concat(), asked)
 }
 
 fn matching(all: &[(&str, String)], asked: Arguments) -> BTreeMap<Vec<u8>, String> {

@@ -13,6 +13,7 @@ pub struct Parameter(usize);
 pub const SLOWLOG_THRESHOLD: Parameter = Parameter(0);
 pub const SLOWLOG_LENGTH: Parameter = Parameter(1);
 pub const LATENCY_THRESHOLD: Parameter = Parameter(2);
+pub const TIMEOUT: Parameter = Parameter(3);
 
 enum Takes {
     Integer(RangeInclusive<i64>),
@@ -29,6 +30,7 @@ const ROWS: &[(&[&str], i64, Takes)] = &[
     (&["slowlog-log-slower-than"], 10_000, Integer(-1..=i64::MAX)),
     (&["slowlog-max-len"], 128, COUNT),
     (&["latency-monitor-threshold"], 0, COUNT),
+    (&["timeout"], 0, Integer(0..=INT)),
     // Redis chooses encodings by these. They are only remembered, for the tools that set them.
     (&["list-max-listpack-size", "list-max-ziplist-size"], -2, Integer(-INT - 1..=INT)),
     (&["list-compress-depth"], 0, Integer(0..=INT)),
@@ -37,6 +39,8 @@ const ROWS: &[(&[&str], i64, Takes)] = &[
     (&["zset-max-listpack-entries", "zset-max-ziplist-entries"], 128, COUNT),
     (&["zset-max-listpack-value", "zset-max-ziplist-value"], 64, Size),
     (&["set-max-intset-entries"], 512, COUNT),
+    (&["set-max-listpack-entries"], 128, COUNT),
+    (&["set-max-listpack-value"], 64, COUNT),
     (&["hll-sparse-max-bytes"], 3_000, Size),
 ];
 

@@ -4,7 +4,7 @@
 use std::collections::VecDeque;
 use std::net::SocketAddr;
 
-use states::{Micros, Time};
+use states::{Micros, Time, WallTime};
 use store::reply;
 
 /// Maximum number of entries.
@@ -21,13 +21,16 @@ const FIELDS: [&str; 4] = ["reason", "context", "object", "username"];
 #[derive(Default)]
 pub struct Denials {
     entries: VecDeque<Entry>,
+    next_id: usize,
     failed_logins: u64,
     warned: Option<Time>,
 }
 
 struct Entry {
     fields: [Vec<u8>; FIELDS.len()],
+    id: usize,
     count: usize,
+    first: Time,
     last: Time,
     client: String,
 }
@@ -42,10 +45,16 @@ impl Denials {
         let fields = fields.map(|field| field[..field.len().min(LONGEST)].to_vec());
         let same =
             self.entries.iter().position(|old| old.fields == fields && now < old.last + SPAN);
-        let before = same.and_then(|place| self.entries.remove(place)).map_or(0, |old| old.count);
+        let (id, count, first) = match same.and_then(|place| self.entries.remove(place)) {
+            Some(old) => (old.id, old.count + 1, old.first),
+            None => (self.next_id, 1, now),
+        };
+        self.next_id = self.next_id.max(id + 1);
         self.entries.push_front(Entry {
             fields,
-            count: before + 1,
+            id,
+            count,
+            first,
             last: now,
             client: describe(client),
         });
@@ -68,11 +77,11 @@ impl Denials {
     }
 
     /// Returns the newest entries, encoded as a reply of the store.
-    pub fn newest(&self, count: usize, now: Time) -> Vec<u8> {
+    pub fn newest(&self, count: usize, now: Time, wall: WallTime) -> Vec<u8> {
         let mut out = Vec::new();
         reply::array(&mut out, count.min(self.entries.len()));
         for entry in self.entries.iter().take(count) {
-            reply::map(&mut out, FIELDS.len() + 3);
+            reply::map(&mut out, FIELDS.len() + 6);
             reply::bulk(&mut out, b"count");
             reply::count(&mut out, entry.count);
             for (name, value) in FIELDS.iter().zip(&entry.fields) {
@@ -83,6 +92,14 @@ impl Denials {
             out.extend(format!(",{:.3}\r\n", (now - entry.last).0 as f64 / 1e6).bytes());
             reply::bulk(&mut out, b"client-info");
             reply::bulk(&mut out, format!("addr={}", entry.client).as_bytes());
+            reply::bulk(&mut out, b"entry-id");
+            reply::count(&mut out, entry.id);
+            for (name, at) in
+                [("timestamp-created", entry.first), ("timestamp-last-updated", entry.last)]
+            {
+                reply::bulk(&mut out, name.as_bytes());
+                reply::integer(&mut out, (wall.0.saturating_sub((now - at).0) / 1_000) as i64);
+            }
         }
         out
     }

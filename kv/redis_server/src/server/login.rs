@@ -8,7 +8,7 @@ use std::rc::Rc;
 
 use states::Time;
 use store::users::rule::PasswordHash;
-use store::users::{Attempt, DEFAULT_NAME, Refusal, UserId};
+use store::users::{Claim, DEFAULT_NAME, Refusal, UserId};
 
 use super::access::{self, Ask, Guard};
 
@@ -118,7 +118,7 @@ impl Login {
     /// Checks what a request attempts, by what this node knows.
     pub fn check<'a, A>(&self, attempts: impl FnOnce() -> A) -> Result<(), Refusal<'a>>
     where
-        A: Iterator<Item = Attempt<'a>>,
+        A: Iterator<Item = Claim<'a>>,
     {
         let user = self.user();
         if user.is_some() && !self.guard.mirror.has_users() {

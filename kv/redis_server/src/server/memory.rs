@@ -5,10 +5,13 @@ use std::cell::RefCell;
 use config::limits::Limit;
 use console::units::rounded_size;
 use log::{info, warn};
-use servers::group::api::Trouble;
+use messages::Operation;
+use servers::group::api::{Batch, Trouble};
 use states::Time;
+use store::arguments::Arguments;
 use store::capacity::{Capacity, Host};
-use store::upkeep::Gauge;
+use store::scope::Scope;
+use store::upkeep::{self, Gauge};
 
 /// The percentage of the limit from which on a node warns, and that below which it stops.
 const WARNS_FROM: u64 = 80;
@@ -37,6 +40,22 @@ impl Memory {
 
     pub fn gauge(&self) -> Gauge {
         self.seen.borrow().clone()
+    }
+
+    /// Makes the reads of a batch count for nothing in eviction, except those of `TOUCH`. Only a
+    /// cluster of level 10 has a policy, so all its nodes know such queries.
+    pub fn leave_untouched(&self, batch: &mut Batch) {
+        if !self.seen.borrow().capacity.policy().follows_reads() {
+            return;
+        }
+        for operation in &mut batch.operations {
+            let Operation::Query(query) = operation else { continue };
+            let mut request = Arguments::again(query);
+            Scope::take(&mut request);
+            if !request.shift().eq_ignore_ascii_case(b"touch") {
+                *query = upkeep::untouching(query).into();
+            }
+        }
     }
 
     /// Notes how full the store is, and logs what has changed.

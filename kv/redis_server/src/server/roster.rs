@@ -35,6 +35,27 @@ impl Roster {
     }
 }
 
+/// A time in which this node begins no requests of its clients.
+#[derive(Clone, Copy)]
+pub struct Pause {
+    pub until: Time,
+    /// Whether only writes are held up.
+    pub spares_reads: bool,
+}
+
+/// What holds a connection up, besides the hub and the node.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+pub enum HeldUp {
+    #[default]
+    No,
+    ByPause,
+    ByWait,
+    /// `CLIENT UNBLOCK` has ended its `WAIT`, which is not answered yet.
+    Unblocked {
+        with_error: bool,
+    },
+}
+
 /// One connection.
 pub struct Client {
     pub id: u64,
@@ -43,10 +64,16 @@ pub struct Client {
     pub address: String,
     pub local_address: String,
     descriptor: RawFd,
-    opened: Time,
+    pub opened: Time,
     /// Name that the client gave to the connection.
     pub name: RefCell<String>,
+    /// Name and version of the client's library.
+    pub library: [RefCell<String>; 2],
     pub no_evict: Cell<bool>,
+    pub no_touch: Cell<bool>,
+    pub held_up: Cell<HeldUp>,
+    /// When the client last sent a byte, or was seen to wait for something.
+    pub idle_since: Cell<Time>,
     /// When the last request arrived.
     pub active: Cell<Time>,
     /// The last command that was executed or begun.
@@ -60,6 +87,9 @@ pub struct Holding {
     pub database: u8,
     pub is_resp3: bool,
     pub reads_stale: bool,
+    /// Whether a whole request is not answered yet.
+    pub is_served: bool,
+    pub watched_keys: usize,
     /// Number and size of the requests that are queued after `MULTI`.
     pub queued: Option<(usize, usize)>,
     pub unparsed_bytes: usize,
@@ -88,11 +118,19 @@ impl Client {
             descriptor: stream.as_raw_fd(),
             opened: now,
             name: RefCell::default(),
+            library: Default::default(),
             no_evict: Cell::new(false),
+            no_touch: Cell::new(false),
+            held_up: Cell::default(),
+            idle_since: Cell::new(now),
             active: Cell::new(now),
             command: Cell::new("NULL"),
             holding: Cell::default(),
         }
+    }
+
+    pub fn is_held_up(&self) -> bool {
+        self.held_up.get() != HeldUp::No
     }
 
     /// Returns the user's name, which is empty if the user was deleted.
@@ -110,9 +148,10 @@ impl Client {
         let flags = [
             ('P', self.inbox.is_subscribed()),
             ('x', queued.is_some()),
-            ('b', self.inbox.is_asleep()),
+            ('b', self.inbox.is_asleep() || self.is_held_up()),
             ('r', holding.reads_stale),
             ('e', self.no_evict.get()),
+            ('T', self.no_touch.get()),
         ];
         let flags: String = flags.iter().filter_map(|(flag, on)| on.then_some(flag)).collect();
         let flags = if flags.is_empty() { "N" } else { &flags };
@@ -122,9 +161,13 @@ impl Client {
         format!(
             "id={id} addr={address} laddr={local_address} fd={descriptor} name={name} age={age} \
              idle={idle} flags={flags} db={database} sub={channels} psub={patterns} ssub={shards} \
-             multi={queued} qbuf={unparsed_bytes} qbuf-free=0 argv-mem={request_bytes} multi-mem={queued_bytes} \
+             multi={queued} watch={watched} qbuf={unparsed_bytes} qbuf-free=0 argv-mem={request_bytes} \
+             multi-mem={queued_bytes} rbs=0 rbp=0 \
              obl=0 oll={blocks} omem={reply_bytes} tot-mem={total} events={events} cmd={command} \
-             user={user} redir=-1 resp={version}\n",
+             user={user} redir=-1 resp={version} lib-name={library} lib-ver={release}\n",
+            watched = holding.watched_keys,
+            library = self.library[0].borrow(),
+            release = self.library[1].borrow(),
             name = self.name.borrow(),
             blocks = reply_bytes.min(1),
             total = holding.bytes(),

@@ -15,7 +15,7 @@ use crate::protocol::error::Result;
 use crate::protocol::key_uses::{KeyUses, NO_KEYS};
 use crate::protocol::limits::MAX_REPLY;
 use crate::protocol::reply;
-use crate::users::checks::{Attempt, Refusal};
+use crate::users::checks::{Claim, Refusal};
 
 /// The level of the commands that every version has.
 pub const FIRST: Level = Level::FIRST;
@@ -208,10 +208,9 @@ impl Row {
     }
 
     /// Returns what a request with these arguments after the name needs the right to.
-    pub fn attempt<'a>(&self, arguments: Arguments<'a>) -> Attempt<'a> {
-        let (categories, writes) = (self.categories(), self.is_write());
-        let (keys, arguments) = (self.keys.places, self.keys.within(arguments));
-        Attempt { name: self.name, categories, keys, writes, arguments }
+    pub fn claim<'a>(&self, arguments: Arguments<'a>, level: Level) -> Claim<'a> {
+        let claim = Claim::new(self.name, self.categories(), &self.keys, arguments);
+        if level < TENTH { claim.roughly(self.is_write()) } else { claim }
     }
 
     /// Returns the words of an example. `below` draws a number below its argument.
@@ -381,8 +380,8 @@ impl<'a> Call<'a> {
         if store.users.are_initial() {
             return Ok(());
         }
-        let attempt = self.row.attempt(self.arguments.clone());
-        store.users.admit(scope.user, attempt).map_err(Refusal::error)
+        let claim = self.row.claim(self.arguments.clone(), store.level);
+        store.users.admit(scope.user, claim).map_err(Refusal::error)
     }
 }
 

@@ -8,7 +8,6 @@ use crate::keyspace::view::View;
 use crate::keyspace::work;
 use crate::memory::collection::Collection;
 use crate::memory::element::{Element, End, Kind};
-use crate::protocol::arguments::Arguments;
 use crate::protocol::categories::{Categories, DANGEROUS, LIST, SET, SORTED_SET};
 use crate::protocol::error::Result;
 use crate::protocol::key_uses::{READS, REPLACES, keys, unlike};
@@ -44,7 +43,10 @@ struct Sorting<'a> {
 }
 
 impl<'a> Sorting<'a> {
-    fn parse(view: View, arguments: &mut Arguments<'a>, may_store: bool) -> Result<Sorting<'a>> {
+    fn parse(view: View, call: &mut Call<'a>) -> Result<Sorting<'a>> {
+        let (may_store, arguments) = (call.row.is_write(), &mut call.arguments);
+        let claim = call.row.claim(arguments.clone(), view.store.level);
+        let may_read_any_key = view.store.users.let_read_any_key(view.scope.user, &claim);
         let mut sorting = Sorting {
             key: arguments.shift(),
             by: Some(ITSELF),
@@ -67,7 +69,7 @@ impl<'a> Sorting<'a> {
                 (b"STORE", 1..) if may_store => sorting.target = arguments.next(),
                 (b"BY", 1..) => {
                     let pattern = arguments.next().filter(|pattern| pattern.contains(&b'*'));
-                    if pattern.is_some() && !view.may_read_any_key() {
+                    if pattern.is_some() && !may_read_any_key {
                         return Err(
                             "ERR BY option of SORT denied due to insufficient ACL permissions."
                                 .into(),
@@ -75,7 +77,7 @@ impl<'a> Sorting<'a> {
                     }
                     sorting.by = sorting.by.and(pattern);
                 }
-                (b"GET", 1..) if view.may_read_any_key() => sorting.outputs.push(arguments.shift()),
+                (b"GET", 1..) if may_read_any_key => sorting.outputs.push(arguments.shift()),
                 (b"GET", 1..) => {
                     return Err(
                         "ERR GET option of SORT denied due to insufficient ACL permissions.".into(),
@@ -174,11 +176,11 @@ impl<'a> Lookups<'a> {
 }
 
 fn sort_ro(view: View, call: &mut Call) -> Result {
-    Sorting::parse(view, &mut call.arguments, false)?.put(view, call.reply)
+    Sorting::parse(view, call)?.put(view, call.reply)
 }
 
 fn sort(store: &mut Store, call: &mut Call) -> Result {
-    let sorting = Sorting::parse(store.view(), &mut call.arguments, true)?;
+    let sorting = Sorting::parse(store.view(), call)?;
     let Some(target) = sorting.target else { return sorting.put(store.view(), call.reply) };
     let outputs = sorting.run(store.view())?;
     let outputs = outputs.iter().map(|output| Element::bare(output.unwrap_or_default()));

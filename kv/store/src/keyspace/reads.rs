@@ -1,6 +1,7 @@
 //! The keys that this node has read since it last reported them.
 
 use std::collections::BTreeSet;
+use std::sync::atomic::AtomicBool;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 /// Maximum number of keys in one report. Of more, those that are read often mostly get in.
@@ -15,6 +16,8 @@ pub struct Reads {
     pub recent: u64,
     /// By how many revisions the last victim was older than its eviction.
     pub age_of_victim: u64,
+    /// Whether the query that runs is to leave no trace.
+    pub is_untouching: AtomicBool,
     noted: Mutex<BTreeSet<(u8, u64)>>,
 }
 

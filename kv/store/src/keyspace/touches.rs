@@ -1,6 +1,8 @@
 //! Tells eviction what is read. Reads do not enter the log, so each node notes the keys that it has
 //! read, and its server reports them in the log. Only then do they count, alike on all nodes.
 
+use std::sync::atomic::Ordering::Relaxed;
+
 use crate::capacity::First;
 use crate::keyspace::database::{Database, Touch};
 use crate::keyspace::pair::Pair;
@@ -49,6 +51,9 @@ impl View<'_> {
     /// Notes that a pair with this hash is read, unless that would hardly change its fate.
     pub(super) fn note_read(self, hash: u64, pair: &Pair) {
         let (reads, policy) = (&self.store.reads, self.store.capacity.policy());
+        if reads.is_untouching.load(Relaxed) {
+            return;
+        }
         let counts = matches!(policy.victims(), Some((_, First::LeastFrequent)));
         if counts || self.database().usage(hash, pair, self.now).1 < reads.recent {
             let mut noted = reads.noted();

@@ -78,12 +78,6 @@ impl<'a> View<'a> {
     pub fn contains(self, key: &[u8]) -> bool {
         self.pair(key).is_some()
     }
-
-    pub fn may_read_any_key(self) -> bool {
-        let users = &self.store.users;
-        users.are_initial()
-            || users.get(self.scope.user).is_some_and(|user| user.may_read_any_key())
-    }
 }
 
 impl Store {

@@ -110,6 +110,12 @@ impl KeyUses {
         }
     }
 
+    /// Returns the use of the first key and that of the others, in a request with these arguments
+    /// after the name.
+    pub fn uses(&self, arguments: Arguments) -> [Use; 2] {
+        self.by_options.map_or([self.first, self.others], |of| [of(arguments); 2])
+    }
+
     /// Returns the keys among the arguments after the name.
     pub fn named<'a>(&self, arguments: Arguments<'a>) -> impl Iterator<Item = &'a [u8]> + use<'a> {
         self.places.named(self.within(arguments))

@@ -12,11 +12,12 @@ use crate::keyspace::view::View;
 use crate::protocol::arguments::{self, Arguments};
 use crate::protocol::categories::{FAST, TRANSACTION};
 use crate::protocol::error::Error;
-use crate::protocol::keys::Keys;
+use crate::protocol::key_uses::WATCHED;
 use crate::protocol::reply;
 use crate::protocol::scope::{DATABASES, Scope};
 use crate::protocol::user_id::UserId;
-use crate::users::checks::{Attempt, Refusal};
+use crate::users::checks::{Claim, Refusal};
+use crate::users::rule::Access;
 
 /// Name of an encoded transaction.
 const EXEC: &[u8] = b"exec";
@@ -118,11 +119,12 @@ impl<'a> Transaction<'a> {
             return Ok(());
         }
         let user = view.store.users.get(view.scope.user).ok_or(Refusal::Stranger)?;
-        if let Some(key) = self.watched().find(|key| !user.may_access(key, false)) {
+        let may_watch = |key| user.rights().any(|rights| rights.may_access(key, Access::NONE));
+        if let Some(key) = self.watched().find(|key| !may_watch(key)) {
             return Err(Refusal::Key(key));
         }
         self.calls(view).try_for_each(|(scope, row, arguments)| {
-            view.store.users.admit(scope.user, row.attempt(arguments))
+            view.store.users.admit(scope.user, row.claim(arguments, view.store.level))
         })
     }
 
@@ -209,9 +211,8 @@ fn check_watch<'a>(view: View, arguments: Arguments<'a>) -> Result<(), Refusal<'
     if view.store.users.are_initial() || view.scope.user == UserId::OPERATOR {
         return Ok(());
     }
-    let categories = TRANSACTION.and(FAST);
-    let attempt = Attempt { name: "watch", categories, keys: Keys::All, writes: false, arguments };
-    view.store.users.admit(view.scope.user, attempt)
+    let claim = Claim::new("watch", TRANSACTION.and(FAST), &WATCHED, arguments);
+    view.store.users.admit(view.scope.user, claim)
 }
 
 /// Returns whether each key still has its version; `None` if `watched` is not a list of keys and

@@ -10,6 +10,7 @@ use crate::protocol::arguments::{self, Arguments};
 const SET: &[u8] = b"raft.limit";
 const HOST: &[u8] = b"raft.host";
 const TOUCH: &[u8] = b"raft.touch";
+pub(super) const UNTOUCHING: &[u8] = b"raft.untouching";
 
 /// The query whose reply is a [`Gauge`].
 pub const GAUGE: &[u8] = b"\x01\x0araft.gauge";
@@ -32,6 +33,11 @@ pub fn set(setting: Setting) -> Vec<u8> {
 pub fn tell(node: NodeId, host: Option<Host>) -> Vec<u8> {
     let id = capacity::word(node.0);
     encode(HOST, [id].into_iter().chain(host.into_iter().flat_map(Host::words)))
+}
+
+/// Returns a query with the same reply, whose reads do not count for eviction.
+pub fn untouching(query: &[u8]) -> Vec<u8> {
+    arguments::encode([UNTOUCHING, query])
 }
 
 /// Executes one of these commands; `None` if the request is none.

@@ -3,11 +3,12 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use messages::Level;
 use siphasher::sip::SipHasher13;
 
 use crate::protocol::arguments::{self, Arguments};
 use crate::protocol::user_id::UserId;
-use crate::users::rule::Rule;
+use crate::users::rule::Change;
 use crate::users::user::User;
 
 /// The name of the user that always exists.
@@ -80,7 +81,7 @@ impl Users {
         for part in parts {
             let mut words = Arguments::decode(part)?;
             let (id, mut user) = (id(words.next()?)?, User::new(words.next()?));
-            words.try_for_each(|word| user.change(Rule::parse(word)?)).ok()?;
+            words.try_for_each(|word| user.change(Change::parse(word, Level::NEWEST)?)).ok()?;
             users.all.insert(id, Arc::new(user));
         }
         Some(users)

@@ -3,10 +3,13 @@
 use crate::protocol::arguments::Arguments;
 use crate::protocol::categories::{ADMIN, Categories, PUBSUB};
 use crate::protocol::error::Error;
+use crate::protocol::key_uses::KeyUses;
 use crate::protocol::keys::Keys;
 use crate::protocol::reply;
 use crate::protocol::user_id::UserId;
 use crate::users::all::Users;
+use crate::users::rights::Rights;
+use crate::users::rule::Access;
 
 /// A request, as far as rights depend on it.
 #[derive(Clone, Debug)]
@@ -21,6 +24,59 @@ pub struct Attempt<'a> {
     pub writes: bool,
     /// The arguments after the name.
     pub arguments: Arguments<'a>,
+}
+
+/// An [`Attempt`], which is released and can get no further field, with what each key needs.
+#[derive(Clone, Debug)]
+pub struct Claim<'a> {
+    /// The name of the command or subcommand.
+    pub name: &'static str,
+    /// The arguments after the name.
+    pub arguments: Arguments<'a>,
+    categories: Categories,
+    keys: Keys,
+    /// For the first key, and for the others.
+    needed: [Access; 2],
+}
+
+impl<'a> Claim<'a> {
+    /// Describes a request by the arguments after its name.
+    pub fn new(
+        name: &'static str,
+        categories: Categories,
+        keys: &KeyUses,
+        arguments: Arguments<'a>,
+    ) -> Claim<'a> {
+        let needed = keys.uses(arguments.clone()).map(Access::of);
+        Claim { name, arguments: keys.within(arguments), categories, keys: keys.places, needed }
+    }
+
+    /// As before level 10: all keys are read, and a command that writes may change them all.
+    pub(crate) fn roughly(self, writes: bool) -> Claim<'a> {
+        Claim { needed: [if writes { Access::BOTH } else { Access::READ }; 2], ..self }
+    }
+
+    /// Checks the request against one set of rights. The error also says how far it got.
+    fn check(&self, rights: &Rights, is_granted: bool) -> Result<(), (usize, Refusal<'a>)> {
+        let Claim { name, categories, keys, needed, .. } = *self;
+        let arguments = self.arguments.clone();
+        if !is_granted && !rights.may_run(name, categories, arguments.clone().shift()) {
+            return Err((0, Refusal::Command(name)));
+        }
+        if categories.meets(PUBSUB) {
+            let count = match name {
+                "publish" | "spublish" => 1,
+                "subscribe" | "psubscribe" | "ssubscribe" => arguments.len(),
+                _ => 0,
+            };
+            let mut channels = (1..).zip(arguments.take(count));
+            let lacking = channels.find(|(_, each)| !rights.may_use(each, name == "psubscribe"));
+            return lacking.map_or(Ok(()), |(at, channel)| Err((at, Refusal::Channel(channel))));
+        }
+        let mut keys = (1..).zip(keys.named(arguments));
+        let lacking = keys.find(|(at, key)| !rights.may_access(key, needed[usize::from(*at > 1)]));
+        lacking.map_or(Ok(()), |(at, key)| Err((at, Refusal::Key(key))))
+    }
 }
 
 /// The reason why a request is not executed.
@@ -82,33 +138,36 @@ impl Users {
     /// # Errors
     /// If it must not be executed.
     pub fn check<'a>(&self, id: UserId, attempt: Attempt<'a>) -> Result<(), Denial<'a>> {
-        self.admit(id, attempt).map_err(|refusal| match refusal {
+        let Attempt { name, categories, keys, writes, arguments } = attempt;
+        let claim = Claim { name, arguments, categories, keys, needed: [Access::NONE; 2] };
+        self.admit(id, claim.roughly(writes)).map_err(|refusal| match refusal {
             Refusal::Stranger => Denial::Stranger,
             Refusal::Command(name) => Denial::Command(name),
             Refusal::Key(name) | Refusal::Channel(name) => Denial::Key(name),
         })
     }
 
-    /// Like [`check`](Users::check), and tells channels from keys.
+    /// Like [`check`](Users::check), and tells channels from keys. Of several selectors, the one
+    /// that got furthest gives the reason.
     #[doc(hidden)]
-    pub fn admit<'a>(&self, id: UserId, attempt: Attempt<'a>) -> Result<(), Refusal<'a>> {
-        let Attempt { name, categories, keys, writes, arguments } = attempt;
+    pub fn admit<'a>(&self, id: UserId, claim: Claim<'a>) -> Result<(), Refusal<'a>> {
         let user = self.get(id).ok_or(Refusal::Stranger)?;
-        let operates = id == UserId::OPERATOR && categories.meets(ADMIN);
-        if !operates && !user.may_run(name, categories, arguments.clone().shift()) {
-            return Err(Refusal::Command(name));
+        let operates = id == UserId::OPERATOR && claim.categories.meets(ADMIN);
+        let mut furthest = (0, Refusal::Command(claim.name));
+        for rights in user.rights() {
+            match claim.check(rights, operates) {
+                Ok(()) => return Ok(()),
+                Err(refused) if refused.0 > furthest.0 => furthest = refused,
+                Err(_) => {}
+            }
         }
-        if categories.meets(PUBSUB) {
-            let count = match name {
-                "publish" | "spublish" => 1,
-                "subscribe" | "psubscribe" | "ssubscribe" => arguments.len(),
-                _ => 0,
-            };
-            let lacking =
-                arguments.take(count).find(|each| !user.may_use(each, name == "psubscribe"));
-            return lacking.map_or(Ok(()), |channel| Err(Refusal::Channel(channel)));
-        }
-        let mut keys = keys.named(arguments);
-        keys.find(|key| !user.may_access(key, writes)).map_or(Ok(()), |key| Err(Refusal::Key(key)))
+        Err(furthest.1)
+    }
+
+    /// Returns whether rights that allow a request also allow it to read any key.
+    pub(crate) fn let_read_any_key(&self, id: UserId, claim: &Claim) -> bool {
+        let allow =
+            |rights: &Rights| rights.may_read_any_key() && claim.check(rights, false).is_ok();
+        self.are_initial() || self.get(id).is_some_and(|user| user.rights().any(allow))
     }
 }

@@ -1,13 +1,20 @@
 //! The words of `ACL SETUSER`, as the log holds them: passwords are hashed already. Whether a
 //! command exists is for the server to check, since versions of the program differ in that.
 
+use messages::Level;
+
 use crate::protocol::categories::Categories;
 use crate::protocol::error::Error;
+use crate::protocol::key_uses::Use;
 use crate::protocol::reply;
 
 /// The reason why a rule with an unknown name is refused.
 pub const UNKNOWN_NAME: &str = "Unknown command or category name in ACL";
-const SYNTAX: &str = "Syntax error";
+pub(super) const SYNTAX: &str = "Syntax error";
+
+/// Maximum number of rules in one request, and so in one selector.
+#[doc(hidden)]
+pub const MOST_WORDS: usize = 1024;
 
 /// The SHA-256 of a password, in lower-case hexadecimal digits.
 pub type PasswordHash = [u8; 64];
@@ -27,7 +34,7 @@ pub enum Rule {
     AddPassword(PasswordHash),
     /// `!hash`.
     RemovePassword(PasswordHash),
-    /// `~pattern` or `%R~pattern`.
+    /// `~pattern`, `%R~pattern` or `%W~pattern`.
     Keys(KeyPattern),
     /// `resetkeys`.
     NoKeys,
@@ -41,11 +48,51 @@ pub enum Rule {
     Commands(Grant),
 }
 
-/// Keys that a user may read.
+/// A word of `ACL SETUSER`. [`Rule`] is released, and can get no further variant.
+#[doc(hidden)]
+#[derive(Clone, Debug)]
+pub enum Change {
+    /// A rule for the user itself.
+    Rule(Rule),
+    /// Rules in parentheses.
+    Selector(Vec<Rule>),
+    /// `clearselectors`.
+    NoSelectors,
+}
+
+/// Keys that a user may read, or write, or both.
 #[derive(Clone, Debug)]
 pub struct KeyPattern {
     pub(super) pattern: Vec<u8>,
-    pub(super) may_write: bool,
+    pub(super) access: Access,
+}
+
+/// What may be done with a key, or what a request would do.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Access {
+    reads: bool,
+    writes: bool,
+}
+
+impl Access {
+    /// For what tells nothing of the value, such as `EXISTS`. Any pattern allows that.
+    pub const NONE: Access = Access { reads: false, writes: false };
+    pub const READ: Access = Access { reads: true, writes: false };
+    pub const WRITE: Access = Access { reads: false, writes: true };
+    pub const BOTH: Access = Access { reads: true, writes: true };
+
+    pub fn of(used: Use) -> Access {
+        let writes = used.iter().any(|flag| matches!(*flag, "insert" | "update" | "delete"));
+        Access { reads: used.contains(&"access"), writes }
+    }
+
+    pub fn and(self, other: Access) -> Access {
+        Access { reads: self.reads || other.reads, writes: self.writes || other.writes }
+    }
+
+    pub fn covers(self, needed: Access) -> bool {
+        self.and(needed) == self
+    }
 }
 
 /// Commands that are allowed or forbidden.
@@ -58,6 +105,42 @@ pub struct Grant {
     pub name: String,
     /// The category, if the name is one.
     pub category: Option<Categories>,
+}
+
+impl Change {
+    /// Parses a word as a level does. A selector is one word, with blanks between its rules.
+    ///
+    /// # Errors
+    /// The reason why it is no rule.
+    pub fn parse(word: &[u8], level: Level) -> Result<Change, &'static str> {
+        match word {
+            [b'(', inner @ .., b')'] if level >= Level::TENTH => {
+                let words = inner.split(|byte| *byte == b' ').filter(|word| !word.is_empty());
+                if words.clone().nth(MOST_WORDS).is_some() {
+                    return Err("The selector has too many rules");
+                }
+                let of_rights = |word| match Rule::parse(word)? {
+                    rule @ (Rule::Keys(_)
+                    | Rule::NoKeys
+                    | Rule::Channels(_)
+                    | Rule::NoChannels
+                    | Rule::AllCommands(_)
+                    | Rule::Commands(_)) => Ok(rule),
+                    _ => Err(SYNTAX),
+                };
+                words.map(of_rights).collect::<Result<_, _>>().map(Change::Selector)
+            }
+            _ if word.eq_ignore_ascii_case(b"clearselectors") => Ok(Change::NoSelectors),
+            // Sessions keep replies, so those of level 9 stay as its program gives them.
+            [b'(', ..] if level < Level::TENTH => Err("Selectors are not supported"),
+            _ => match Rule::parse(word)? {
+                Rule::Keys(keys) if keys.access == Access::WRITE && level < Level::TENTH => {
+                    Err("Keys that may be written but not read are not supported")
+                }
+                rule => Ok(Change::Rule(rule)),
+            },
+        }
+    }
 }
 
 impl Rule {
@@ -83,7 +166,6 @@ impl Rule {
             b"nocommands" | b"-@all" => Rule::AllCommands(false),
             [b'#', ..] => Rule::AddPassword(hash(&word[1..])?),
             [b'!', ..] => Rule::RemovePassword(hash(&word[1..])?),
-            [b'(', ..] => return Err("Selectors are not supported"),
             _ if !is_one_word(word) => return Err(SYNTAX),
             [b'~' | b'%', ..] => keys(word)?,
             [b'&', ..] => Rule::Channels(word[1..].into()),
@@ -125,13 +207,13 @@ fn hash(digits: &[u8]) -> Result<PasswordHash, &'static str> {
 
 fn keys(word: &[u8]) -> Result<Rule, &'static str> {
     let tilde = word.iter().position(|byte| *byte == b'~').ok_or(SYNTAX)?;
-    let may_write = match &word[..tilde].to_ascii_uppercase()[..] {
-        b"" | b"%RW" | b"%WR" => true,
-        b"%R" => false,
-        b"%W" => return Err("Keys that may be written but not read are not supported"),
+    let access = match &word[..tilde].to_ascii_uppercase()[..] {
+        b"" | b"%RW" | b"%WR" => Access::BOTH,
+        b"%R" => Access::READ,
+        b"%W" => Access::WRITE,
         _ => return Err(SYNTAX),
     };
-    Ok(Rule::Keys(KeyPattern { pattern: word[tilde + 1..].into(), may_write }))
+    Ok(Rule::Keys(KeyPattern { pattern: word[tilde + 1..].into(), access }))
 }
 
 fn commands(allows: bool, name: &[u8]) -> Result<Rule, &'static str> {

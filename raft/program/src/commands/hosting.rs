@@ -14,7 +14,7 @@ use client::status::{self, Name, Names};
 use config::extended::Extended;
 use config::limits::{self, Files};
 use config::{Config, Transport};
-use messages::{Level, LogPosition, NodeId};
+use messages::{Level, LogIndex, LogPosition, NodeId};
 use redis_server::http::Http;
 use redis_server::sentinel::Sentinel;
 use redis_server::{Access, Backend, RedisServer};
@@ -385,6 +385,10 @@ impl Backend for Clients {
 
     async fn log_tail(&self, count: usize) -> Vec<LogPosition> {
         self.mailbox.log_tail(count).await
+    }
+
+    async fn holders(&self, index: LogIndex) -> usize {
+        self.mailbox.holders(index).await
     }
 
     async fn snapshot(&self) -> Result<Snapshot, NoSnapshot> {

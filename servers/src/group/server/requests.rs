@@ -50,6 +50,15 @@ impl<M: StateMachine> Server<M> {
         }
     }
 
+    /// Returns the number of nodes that are known to hold a committed entry on their disks. A
+    /// follower also asks its leader, so that a later call knows more.
+    pub(crate) fn count_holders(&mut self, index: LogIndex) -> usize {
+        if let Some(leader) = self.holders.ask(&self.raft, self.applier.level(), self.now) {
+            self.send(leader, Content::AskHeld);
+        }
+        self.holders.count(index, &self.raft, &self.peers, self.now)
+    }
+
     /// Runs a batch that only reads, if a lease allows that now. It then enters no table.
     fn read_by_lease(&mut self, operations: &[Operation]) -> Option<Vec<Bytes>> {
         let replica = &self.raft.replica;

@@ -11,9 +11,9 @@ use crate::keyspace::view::View;
 use crate::keyspace::work::OF_UNIT;
 use crate::protocol::arguments::{self, Arguments};
 use crate::protocol::categories::{CONNECTION, FAST, STREAM};
-use crate::protocol::keys::Keys;
+use crate::protocol::key_uses::NO_KEYS;
 use crate::protocol::reply;
-use crate::users::checks::{Attempt, Refusal};
+use crate::users::checks::{Claim, Refusal};
 
 /// The commands of a connection or a node for which scripts get the error of a forbidden command,
 /// not that of an unknown one.
@@ -137,21 +137,21 @@ impl<'s> Caller<'s> {
     /// Checks the rights of the script's user; `None` if scripts have no such command.
     fn check<'a>(&self, mut request: Arguments<'a>) -> Option<Result<(), Refusal<'a>>> {
         let View { store, scope, .. } = self.view();
-        let attempt = if let Some(name) = listed(EMULATED, &request) {
+        let claim = if let Some(name) = listed(EMULATED, &request) {
             let categories = if name == "time" { FAST } else { FAST.and(CONNECTION) };
             request.next();
-            Attempt { name, categories, keys: Keys::None, writes: false, arguments: request }
+            Claim::new(name, categories, &NO_KEYS, request)
         } else {
             match row::resolve(self.find, request.clone(), store.level) {
-                Ok((row, arguments)) => row.attempt(arguments),
+                Ok((row, arguments)) => row.claim(arguments, store.level),
                 Err(Invalid::For(row)) => {
                     request.next();
-                    row.attempt(request)
+                    row.claim(request, store.level)
                 }
                 Err(Invalid::Unknown) => return None,
             }
         };
-        Some(store.users.admit(scope.user, attempt))
+        Some(store.users.admit(scope.user, claim))
     }
 
     fn emulate(&mut self, name: &str, arguments: &[&[u8]], reply: &mut Vec<u8>) {

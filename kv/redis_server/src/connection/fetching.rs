@@ -1,0 +1,40 @@
+//! Gets from the node what the replies to a batch need besides its outcome.
+
+use std::io;
+
+use store::arguments::Arguments;
+
+use super::Connection;
+use crate::backend::Backend;
+use crate::commands::Kind;
+use crate::fetch::{Fetch, Fetched, memory, users};
+use crate::handlers::parameters;
+
+impl<B: Backend> Connection<B> {
+    /// Fails if the client goes while it waits.
+    pub(super) async fn fetch(&mut self) -> io::Result<Fetched> {
+        let needs = self.requests.needs();
+        let holders = match needs.contains(&Fetch::Holders) {
+            true => Some(self.await_holders().await?),
+            false => None,
+        };
+        let (server, backend) = (&self.place.server, &*self.backend);
+        if self.requests.changes_users() {
+            // The leader may have replied before this node has applied the change.
+            users::ask_if_led(&server.guard, backend, (server.settings.clock)()).await;
+        }
+        let backup = self.state.backup.as_ref();
+        let mut fetched =
+            Fetched { holders, ..Fetched::new(&needs, backend, server, backup).await };
+        let Some((command, request)) = self.requests.last_own() else { return Ok(fetched) };
+        let arguments = command.arguments(Arguments::again(request));
+        if command.is_order() {
+            fetched.carry_out(command.name, arguments, server, backend).await;
+        } else if let Kind::Fetch(Fetch::NewLimit) = command.kind
+            && let Some(setting) = parameters::new_limit(server, arguments, backend.status().level)
+        {
+            fetched.new_limit = Some(memory::set(setting, server, backend).await);
+        }
+        Ok(fetched)
+    }
+}

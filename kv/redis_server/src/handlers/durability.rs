@@ -1,0 +1,78 @@
+//! The commands by which clients of Redis make sure of their data: `WAIT` and `WAITAOF` count the
+//! nodes that hold it, `BGSAVE` and `LASTSAVE` stand for snapshots.
+
+use states::Micros;
+use store::arguments::Arguments;
+use store::reply::{self, NOT_AN_INTEGER, parse_decimal};
+
+use super::clients::timeout;
+use crate::replies::{Asked, Replies};
+use crate::server::roster::HeldUp;
+use crate::state::{Call, ConnectionState};
+
+/// What a `WAIT` or `WAITAOF` asks for.
+pub struct Wanted {
+    /// The number of nodes, with the one that stands for Redis's master.
+    pub holders: usize,
+    /// Zero if there is no limit.
+    pub timeout: Micros,
+}
+
+impl Wanted {
+    /// Parses the arguments of either command, which differ in their number.
+    pub fn parse(mut arguments: Arguments) -> Result<Wanted, &'static str> {
+        let followers = if arguments.len() == 3 {
+            if !matches!(parse_decimal(arguments.shift()).ok_or(NOT_AN_INTEGER)?, 0 | 1) {
+                return Err("ERR value is out of range, value must between 0 and 1");
+            }
+            let followers = parse_decimal(arguments.shift()).filter(|count| *count >= 0);
+            followers.ok_or("ERR value is out of range, must be positive")?
+        } else {
+            parse_decimal(arguments.shift()).ok_or(NOT_AN_INTEGER)?
+        };
+        let holders = usize::try_from(followers).unwrap_or(0) + 1;
+        Ok(Wanted { holders, timeout: timeout(arguments.shift())? })
+    }
+}
+
+/// Executes `WAIT` and `WAITAOF`, when the connection has waited. A node holds only what is on its
+/// disk, so both count the same.
+pub fn wait(state: &mut ConnectionState, call: Call) {
+    let is_waitaof = call.arguments.len() == 3;
+    if let Err(text) = Wanted::parse(call.arguments) {
+        return reply::error(call.out, text);
+    }
+    if state.client.held_up.take() == (HeldUp::Unblocked { with_error: true }) {
+        return reply::error(call.out, "UNBLOCKED client unblocked via CLIENT UNBLOCK");
+    }
+    match call.node.fetched.holders.as_ref().expect("a batch that waits counts the holders") {
+        Ok(holders) if is_waitaof => {
+            reply::array(call.out, 2);
+            reply::boolean(call.out, *holders > 0);
+            reply::count(call.out, holders.saturating_sub(1));
+        }
+        Ok(holders) => reply::count(call.out, holders.saturating_sub(1)),
+        Err(outcome) => {
+            let mut replies = Replies::with(Some(outcome), call.node.server.settings.unavailable);
+            replies.next(Asked { name: "wait", writes: false }, call.out);
+        }
+    }
+}
+
+/// Executes `BGSAVE [SCHEDULE]`.
+pub fn bgsave(_: &mut ConnectionState, mut call: Call) {
+    let is_valid = call.arguments.next().is_none_or(|word| word.eq_ignore_ascii_case(b"schedule"));
+    let saves = &call.node.server.saves;
+    if !is_valid || call.arguments.len() > 0 {
+        reply::error(call.out, reply::SYNTAX_ERROR);
+    } else if saves.is_running.replace(true) {
+        reply::error(call.out, "ERR Background save already in progress");
+    } else {
+        saves.wanted.notify_one();
+        reply::status(call.out, "Background saving started");
+    }
+}
+
+pub fn lastsave(_: &mut ConnectionState, call: Call) {
+    reply::integer(call.out, call.node.server.saves.last.get());
+}

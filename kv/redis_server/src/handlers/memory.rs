@@ -1,0 +1,55 @@
+//! `MEMORY STATS`: those of Redis's figures that a node measures. The store executes `MEMORY USAGE`.
+
+use store::reply;
+
+use crate::replies;
+use crate::server::process;
+use crate::state::{Call, ConnectionState};
+
+pub fn stats(state: &mut ConnectionState, call: Call) {
+    let (server, status) = (call.node.server, (call.node.status)());
+    let (resident, peak) = process::memory().unwrap_or_default();
+    let data = server.memory.gauge().used;
+    let lines = call.node.fetched.keyspace.as_deref().unwrap_or_default().lines();
+    let databases = Vec::from_iter(lines.filter_map(keys_of_database));
+    let keys: u64 = databases.iter().map(|(_, [keys, _])| keys).sum();
+    let sizes = [
+        ("peak.allocated", peak),
+        ("total.allocated", resident),
+        ("replication.backlog", status.log_bytes as u64),
+        ("clients.normal", server.held.get() as u64),
+        ("overhead.total", resident.saturating_sub(data)),
+        ("keys.count", keys),
+        ("keys.bytes-per-key", data.checked_div(keys).unwrap_or(0)),
+        ("dataset.bytes", data),
+    ];
+    let shares = [("dataset.percentage", data, resident), ("peak.percentage", resident, peak)];
+    let mut out = Vec::new();
+    reply::map(&mut out, sizes.len() + shares.len() + databases.len());
+    for (name, size) in sizes {
+        put_size(name, size, &mut out);
+    }
+    for (name, part, whole) in shares {
+        reply::bulk(&mut out, name.as_bytes());
+        reply::double(&mut out, &(100.0 * part as f64 / whole.max(1) as f64).to_string());
+    }
+    for (number, [keys, expiring]) in databases {
+        reply::bulk(&mut out, format!("db.{number}").as_bytes());
+        reply::map(&mut out, 2);
+        put_size("keys.count", keys, &mut out);
+        put_size("expires.count", expiring, &mut out);
+    }
+    replies::put(&out, state.protocol, call.out);
+}
+
+fn put_size(name: &str, size: u64, out: &mut Vec<u8>) {
+    reply::bulk(out, name.as_bytes());
+    reply::integer(out, size as i64);
+}
+
+/// Parses a line of `INFO keyspace`: the database, its keys, and those of them that expire.
+fn keys_of_database(line: &str) -> Option<(&str, [u64; 2])> {
+    let (number, fields) = line.strip_prefix("db")?.split_once(':')?;
+    let mut counts = fields.split(',').map(|field| field.split_once('=')?.1.parse().ok());
+    Some((number, [counts.next()??, counts.next()??]))
+}

@@ -1,0 +1,54 @@
+//! Counts the nodes that have an entry on their disks. Only the leader knows that, so a follower
+//! asks it. Must never count a node that lacks the entry.
+
+use messages::{Level, LogIndex, NodeId};
+use states::{Micros, Raft, Role, Time};
+
+use crate::group::peers::Peers;
+
+/// Minimum time between two questions to the leader, however many clients wait.
+const PAUSE: Micros = Micros(1_000);
+
+/// What the leader has told this node.
+#[derive(Debug, Default)]
+pub(crate) struct Holders {
+    /// The last result of [`held`] at a leader, and when it came.
+    told: Option<(Time, Vec<LogIndex>)>,
+    next_question: Time,
+}
+
+/// Returns up to where a leader and each member that it hears have the committed log on disk;
+/// `None` if this node does not lead. Entries that are not committed may still be replaced.
+pub(crate) fn held(raft: &Raft, peers: &Peers, now: Time) -> Option<Vec<LogIndex>> {
+    let (state, replica) = (raft.state(), &raft.replica);
+    let is_heard = |node: &NodeId| {
+        peers.heard(*node).is_some_and(|heard| now < heard + replica.config.election)
+    };
+    let followers = replica.membership().followers(replica.id).filter(is_heard);
+    let all = followers.filter_map(|node| state.matched(node)).chain([replica.log().durable()]);
+    let committed = all.map(|index| index.min(replica.commit_index()));
+    (state.role() == Role::Leader).then(|| committed.collect())
+}
+
+impl Holders {
+    pub fn on_held(&mut self, held: Vec<LogIndex>, now: Time) {
+        self.told = Some((now, held));
+    }
+
+    /// Returns the number of nodes that are known to hold a committed entry.
+    pub fn count(&self, index: LogIndex, raft: &Raft, peers: &Peers, now: Time) -> usize {
+        let (own, election) = (held(raft, peers, now), raft.replica.config.election);
+        let told = self.told.as_ref().filter(|(came, _)| now < *came + election);
+        let held = own.as_ref().or(told.map(|(_, held)| held));
+        held.into_iter().flatten().filter(|held| **held >= index).count()
+    }
+
+    /// Returns the leader if it is to be asked now.
+    pub fn ask(&mut self, raft: &Raft, applied: Level, now: Time) -> Option<NodeId> {
+        let leader = raft.state().leader(&raft.replica).filter(|node| *node != raft.replica.id)?;
+        (applied >= Level::TENTH && now >= self.next_question).then(|| {
+            self.next_question = now + PAUSE;
+            leader
+        })
+    }
+}
