@@ -237,17 +237,48 @@ fn dump(cluster: &Cluster, folder: &Path) -> PathBuf {
     file
 }
 
-#[test]
-fn a_backup_as_commands_can_be_sent_to_a_cluster() {
-    let (cluster, folder, _) = small();
-    let commands = fs::read(dump(&cluster, folder.path())).expect("a file");
-    let empty = Cluster::start_new(1, &[]);
-    let mut stream = TcpStream::connect(empty.address(1)).expect("it listens");
+/// Sends a file of commands to a cluster, and returns the replies.
+fn send(file: &Path, cluster: &Cluster) -> String {
+    let commands = fs::read(file).expect("a file");
+    let mut stream = TcpStream::connect(cluster.address(1)).expect("it listens");
     stream.write_all(&[&commands[..], b"*1\r\n$4\r\nQUIT\r\n"].concat()).expect("it reads");
     let mut replies = String::new();
     stream.read_to_string(&mut replies).expect("text");
+    replies
+}
+
+#[test]
+fn a_backup_as_commands_can_be_sent_to_a_cluster() {
+    let ((cluster, folder, _), empty) = (small(), Cluster::start_new(1, &[]));
+    let replies = send(&dump(&cluster, folder.path()), &empty);
     assert!(replies.lines().all(|line| line == "+OK") && replies.lines().count() > 4, "{replies}");
     check(&mut empty.client(1));
+}
+
+#[test]
+fn the_times_to_live_of_fields_go_on_after_either_kind_of_backup() {
+    let (cluster, empty) = (Cluster::start_new(1, &[]), Cluster::start_new(1, &[]));
+    for line in [
+        "hset h stays 1",
+        "hsetex h ex 1000 fields 1 span 2",
+        "hsetex h exat 4000000000 fields 1 day 3",
+    ] {
+        assert_eq!(cluster.ask(1, &Vec::from_iter(line.split(' '))), Reply::Integer(1));
+    }
+    let folder = tempfile::tempdir().expect("a folder");
+    let file = folder.path().join("backup");
+    done(&raft().arg("backup").arg(&file).args(["--at", &cluster.address(1)]).output().unwrap());
+    let replies = send(&dump(&cluster, folder.path()), &empty);
+    assert!(!replies.contains('-'), "{replies}");
+    let mut restored = Restored::start(&file, &[]);
+    for mut client in [restored.client(1), empty.client(1)] {
+        let times = ask(&mut client, &["HEXPIRETIME", "h", "FIELDS", "2", "stays", "day"]);
+        assert_eq!(times, Reply::Array([-1, 4_000_000_000].map(Reply::Integer).into()));
+        let Reply::Array(left) = ask(&mut client, &["HTTL", "h", "FIELDS", "1", "span"]) else {
+            panic!("a list")
+        };
+        assert!(matches!(left[..], [Reply::Integer(900..=1001)]), "{left:?}");
+    }
 }
 
 /// Sends the dump as people do, and compares what a Redis makes of it.

@@ -4,6 +4,7 @@
 pub mod database;
 pub mod draws;
 pub mod eviction;
+pub mod fields;
 pub mod journal;
 pub mod limits;
 pub mod meter;

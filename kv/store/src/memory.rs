@@ -4,6 +4,7 @@
 pub mod collection;
 pub mod deadline;
 pub mod element;
+pub mod fields;
 pub mod hasher;
 pub mod short;
 pub mod sorted;

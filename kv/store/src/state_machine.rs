@@ -16,8 +16,10 @@ use machine::{Applied, Chunks, DigestSteps, StateMachine, Unreadable};
 use messages::{Level, LogTime};
 
 use crate::commands::{databases, table};
+use crate::keyspace::pair::Pair;
 use crate::keyspace::store::{Draws, EXPIRED_AN_ENTRY, Store};
 use crate::keyspace::view::View;
+use crate::memory::fields::ExpiringHash;
 use crate::protocol::arguments::Arguments;
 use crate::protocol::reply;
 use crate::protocol::scope::Scope;
@@ -81,6 +83,7 @@ impl StateMachine for Store {
         self.announce_gap();
         self.agree_on_hasher(at);
         self.remove_due(if self.is_metered() { 8 * EXPIRED_AN_ENTRY } else { EXPIRED_AN_ENTRY });
+        self.remove_expired_fields(8 * EXPIRED_AN_ENTRY);
         self.evict_some();
         self.follow_wall();
         self.scripts.allowance.begin_entry();
@@ -102,7 +105,11 @@ impl StateMachine for Store {
         due && table::keys_of(query).is_none_or(|mut keys| {
             let scope = Scope::take(&mut Arguments::again(query)).unwrap_or_default();
             let view = View { scope, ..self.view() };
-            keys.any(|key| view.pair(key).is_some_and(|pair| pair.is_due(now)))
+            let loses_fields =
+                |it: &ExpiringHash| it.count_expired(now) > it.count_expired(view.now);
+            let changes =
+                |it: &Pair| it.is_due(now) || it.expiring_hash().is_some_and(loses_fields);
+            keys.any(|key| view.pair(key).is_some_and(changes))
         })
     }
 
@@ -139,11 +146,12 @@ impl StateMachine for Store {
 
 impl Store {
     fn next_expiry(&self) -> Option<LogTime> {
-        self.first_deadline().map(|(deadline, ..)| deadline.over_at(self.now))
+        let firsts = [self.first_deadline(), self.first_among(|it| &it.field_deadlines)];
+        firsts.into_iter().flatten().map(|(deadline, ..)| deadline.over_at(self.now)).min()
     }
 
     /// Runs a request of an entry within the entry's limits, and then makes up for what it has
-    /// added: by removing more expired keys than it gave deadlines, and by evicting.
+    /// added: by removing more expired keys and fields than it gave deadlines, and by evicting.
     #[inline]
     fn metered(&mut self, reply: &mut Vec<u8>, run: impl FnOnce(&mut Store, &mut Vec<u8>)) {
         if !self.is_metered() {
@@ -157,6 +165,7 @@ impl Store {
             Err(refusal) => reply::error_bytes(reply, refusal.text()),
         }
         self.remove_due(2 * self.deadlines_set);
+        self.remove_expired_fields(2 * self.deadlines_set);
         self.evict_added();
         self.review_reads();
         self.of_entry.end_request(reply.len() - begin);

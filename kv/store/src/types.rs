@@ -2,6 +2,7 @@
 //! [`value`].
 
 pub mod collection;
+pub mod expiring_hash;
 pub mod forms;
 pub mod listpack;
 pub mod rdb;

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use redis_server::replies::{body, parts};
 
-use crate::redis::Redis;
+use crate::redis::{DESCRIBED_AS_IN_7_4, Redis};
 use crate::resp_server::{open, pipeline};
 
 fn items(array: &[u8]) -> Vec<&[u8]> {
@@ -45,9 +45,6 @@ fn short_requests_cannot_fill_the_memory_with_descriptions() {
     assert!(replies[4].ends_with(b"exceed 64 MiB; not executed\r\n"));
 }
 
-/// What came after Redis 7.0, or has other flags since then.
-const NEWER: [&str; 4] = ["client|setinfo", "client|no-touch", "wait", "waitaof"];
-
 /// Returns a description without what the manual says to differ.
 fn comparable(name: &str, reply: &[u8]) -> String {
     let fields = items(items(reply)[0]);
@@ -66,15 +63,11 @@ fn comparable(name: &str, reply: &[u8]) -> String {
     format!("{:?} {flags:?} {specs:?}", [0, 1, 3, 4, 5, 6].map(|at| text(fields[at])))
 }
 
-#[test]
-#[ignore = "needs redis-server 7.0"]
-fn arity_flags_keys_and_categories_are_those_of_redis() {
-    let (server, mut redis) = (open(|_| {}), Redis::start());
+pub fn compare(redis: &mut Redis, names: &[&str]) {
+    let server = open(|_| {});
     let (mut ours, mut theirs) = (server.connect(), redis.connect());
-    let mut names = words(&ours.call("command list"));
-    names.retain(|name| !name.starts_with("raft.") && !NEWER.contains(&name.as_str()));
     let mut differences = String::new();
-    for name in &names {
+    for name in names {
         let request = format!("command info {name}");
         let [ours, theirs] =
             [ours.call(&request), theirs.call(&request)].map(|reply| comparable(name, &reply));
@@ -83,6 +76,16 @@ fn arity_flags_keys_and_categories_are_those_of_redis() {
         }
     }
     assert!(differences.is_empty(), "{differences}");
+}
+
+#[test]
+#[ignore = "needs redis-server 7.0"]
+fn arity_flags_keys_and_categories_are_those_of_redis() {
+    let (server, mut redis) = (open(|_| {}), Redis::start());
+    let (mut ours, mut theirs) = (server.connect(), redis.connect());
+    let mut names = words(&ours.call("command list"));
+    names.retain(|name| redis.knows(name) && !DESCRIBED_AS_IN_7_4.contains(&name.as_str()));
+    compare(&mut redis, &Vec::from_iter(names.iter().map(String::as_str)));
     for filter in ["aclcat STRING", "aclcat admin", "aclcat x", "pattern Cl*", "module x"] {
         let request = format!("command list filterby {filter}");
         let [ours, theirs] = [ours.call(&request), theirs.call(&request)].map(|all| words(&all));

@@ -1,10 +1,10 @@
-//! Sends the examples of every row to a running Redis 7.0 and to our server. So no command is left
-//! out of the comparison.
+//! Sends the examples of every row to a running Redis 7.0 and to our server; `newer.rs` sends the
+//! rest to newer ones. So no command is left out of the comparison.
 
 use store::rows::{self, Row};
 
 use crate::forms::comparable;
-use crate::redis::{Redis, in_order};
+use crate::redis::{ANSWERED_AS_IN_7_4, Redis, in_order};
 use crate::resp_server::{Random, open, pipeline, request};
 
 /// Makes the keys and the script that examples name.
@@ -56,11 +56,18 @@ const DIFFERENT: [&str; 7] = [
 #[test]
 #[ignore = "needs redis-server; .ci/run installs it and runs this"]
 fn each_example_is_answered_as_by_redis() {
-    let (mut redis, server, mut random) = (Redis::start(), open(|_| {}), Random(1));
+    let (mut redis, mut names) =
+        (Redis::start(), Vec::from_iter(rows::runnable().map(|row| row.name)));
+    names.retain(|name| redis.knows(name) && !ANSWERED_AS_IN_7_4.contains(name));
+    compare(&mut redis, &names);
+}
+
+pub fn compare(redis: &mut Redis, names: &[&str]) {
+    let (server, mut random) = (open(|_| {}), Random(1));
     let (mut theirs, mut ours) = (redis.connect(), server.connect());
     let mut differences = Vec::new();
     let is_alike = |row: &&Row| !DIFFERENT.contains(&row.name) && !row.name.ends_with("|help");
-    for row in rows::runnable().filter(is_alike) {
+    for row in rows::runnable().filter(|row| names.contains(&row.name)).filter(is_alike) {
         let info = theirs.text(&format!("command info {}", row.name));
         // Then only the kind of the reply can be compared.
         let is_random = info.contains("nondeterministic_output\r\n");
@@ -72,7 +79,7 @@ fn each_example_is_answered_as_by_redis() {
                 &[&[b"command".to_vec(), b"getkeysandflags".to_vec()], &words[..]].concat(),
             );
             // A time to live of a few milliseconds may end at any moment.
-            let is_brief = row.name == "pexpire" || words.contains(&b"px".to_vec());
+            let is_brief = row.name.ends_with("pexpire") || words.contains(&b"px".to_vec());
             let questions = if is_random || is_brief { "ping" } else { QUESTIONS };
             let sent = [pipeline(DATA), keys, example.clone(), pipeline(questions)].concat();
             theirs.send(&sent);

@@ -1,4 +1,4 @@
-//! Draws requests from forms, and sends them to a running Redis 7.0 and to our server, in both
+//! Draws requests from forms, and sends them to a running Redis and to our server, in both
 //! protocols.
 
 use crate::redis::Redis;
@@ -42,7 +42,12 @@ pub fn comparable(request: &str, reply: &[u8]) -> String {
 /// part words; `MANY` for 400 integers, `FRACTION` for a number from -60 to 60, and `NOTHING` for
 /// no word.
 pub fn compare(forms: &str, choices: &[(&str, &str)]) {
-    let (mut redis, server) = (Redis::start(), open(|_| {}));
+    compare_with(Redis::start(), forms, choices);
+}
+
+/// Like [`compare`], with any server in place of Redis 7.0.
+pub fn compare_with(mut redis: Redis, forms: &str, choices: &[(&str, &str)]) {
+    let server = open(|_| {});
     let (mut theirs, mut ours) = (redis.connect(), server.connect());
     let (mut random, forms) = (Random(1), forms.split("; ").collect::<Vec<_>>());
     let mut differences = Vec::new();

@@ -14,6 +14,7 @@ mod databases;
 mod examples;
 mod foreign_requests;
 mod forms;
+mod newer;
 mod parity;
 mod protocol;
 mod random_collections;

@@ -47,6 +47,17 @@ fn the_oldest_waiters_are_served_and_the_others_sleep_on_without_an_entry() {
 }
 
 #[test]
+fn a_plus_reads_the_last_entry_or_waits_for_one() {
+    let server = open(|_| {});
+    let [mut reader] = sleepers(&server, ["xread block 0 streams x +"]);
+    server.connect().call("xadd x 1 f v");
+    assert_eq!(next(&mut reader), "*1 *2 $1 x *1 *2 $3 1-0 *2 $1 f $1 v");
+    reader.call("xadd x 2 g w");
+    reader.send(&pipeline("xread block 0 streams x +"));
+    assert_eq!(next(&mut reader), "*1 *2 $1 x *1 *2 $3 2-0 *2 $1 g $1 w");
+}
+
+#[test]
 fn a_time_out_gives_nil_after_the_earlier_replies_and_before_the_later() {
     let server = open(|_| {});
     let mut client = server.connect();

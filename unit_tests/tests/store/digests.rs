@@ -46,6 +46,10 @@ fn digests(last: &str) -> (Option<u64>, u64) {
 #[test]
 fn the_digests_of_level_10_never_change() {
     assert_eq!(digests("del gone"), (Some(6_662_069_510_094_546_502), 3_777_750_648_055_898_186));
+    assert_eq!(
+        digests("hpexpire hash 5000 fields 1 field"),
+        (Some(17_237_981_482_826_202_455), 8_295_304_439_753_413_936)
+    );
 }
 
 #[test]
@@ -54,6 +58,7 @@ fn the_quick_digest_shows_keys_sizes_and_deadlines_and_the_deep_one_every_byte()
         ("set a 1", "set b 1", true),
         ("set a x", "set a a-value-that-is-much-longer", true),
         ("pexpire list 5000", "pexpire list 5001", true),
+        ("hpexpire hash 5000 fields 1 field", "hpexpire hash 5001 fields 1 field", true),
         ("rpush list c", "sadd set c", true),
         ("move list 1", "move list 2", true),
         ("del gone", "del list", true),

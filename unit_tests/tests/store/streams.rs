@@ -46,6 +46,8 @@ fn a_restored_node_has_the_same_stream_and_trims_it_alike() {
 #[test]
 fn dump_and_restore_keep_groups_and_pending_entries() {
     let mut node = filled();
+    // The payload has no place for the time at which a consumer last got an entry.
+    node.run("xgroup|delconsumer|x|h|idle");
     let (before, reply) = (seen(&node), node.query(&request("dump|x")));
     let payload =
         &reply[reply.iter().position(|byte| *byte == b'\n').unwrap() + 1..reply.len() - 2];
@@ -89,6 +91,23 @@ fn a_delivery_whose_reply_is_too_long_leaves_the_group_where_it_was() {
     node.run("xgroup|create|x|g|0");
     assert!(node.run("xreadgroup|group|g|a|streams|x|>").starts_with("-ERR reply exceeds"));
     assert_eq!(node.run("xpending|x|g"), "*4 :0 $-1 $-1 *-1");
+}
+
+#[test]
+fn a_consumer_that_gets_nothing_is_seen_but_not_active_and_changes_no_watched_stream() {
+    let mut node = Node::new();
+    node.run("xgroup|create|x|g|0|mkstream");
+    let read = "xreadgroup|group|g|a|streams|x|>";
+    node.run(read);
+    assert!(node.run("xinfo|consumers|x|g").ends_with("idle :1 $8 inactive :-1"));
+    node.run("xadd|x|1|f|v");
+    node.run(read);
+    let watch = store::transactions::ask_versions(&[b"x"]);
+    let version = node.query(&watch);
+    node.index += 100;
+    node.run(read);
+    assert!(node.restarted().run("xinfo|consumers|x|g").ends_with("idle :1 $8 inactive :102"));
+    assert_eq!(node.query(&watch), version);
 }
 
 #[test]

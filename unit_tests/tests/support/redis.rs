@@ -1,13 +1,21 @@
-//! A `redis-server` 7.0 of the test's own, for comparisons.
+//! A `redis-server` of the test's own, for comparisons.
 #![allow(dead_code, reason = "each test that includes this uses a part of it")]
 
 use std::io::{BufRead, BufReader};
 use std::os::unix::net::UnixStream;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
 use crate::resp_server::Client;
+
+/// The commands whose arity or flags are those of Redis 7.4, and not of 7.0.
+pub const DESCRIBED_AS_IN_7_4: [&str; 9] =
+    ["blmove", "blpop", "brpop", "brpoplpush", "bzpopmax", "bzpopmin", "wait", "zrank", "zrevrank"];
+
+/// Those whose examples are answered so. Since 7.2 a consumer is made even if it gets no entry, and
+/// has the time `inactive`.
+pub const ANSWERED_AS_IN_7_4: [&str; 4] = ["xautoclaim", "xclaim", "xreadgroup", "xinfo|consumers"];
 
 /// A running Redis, with a socket in a folder of its own.
 pub struct Redis {
@@ -17,27 +25,44 @@ pub struct Redis {
 }
 
 impl Redis {
+    /// Starts Redis 7.0.
     pub fn start() -> Redis {
+        let mut redis = Redis::run(Path::new("redis-server"));
+        let server = String::from_utf8(redis.connect().call("info server")).expect("text");
+        assert!(server.contains("redis_version:7.0."), "not Redis 7.0: {server}");
+        redis
+    }
+
+    /// Starts a program below the folder that `NEWER_SERVERS` names.
+    pub fn newer(program: &str) -> Redis {
+        let folder = std::env::var_os("NEWER_SERVERS")
+            .unwrap_or_else(|| panic!("set NEWER_SERVERS to a folder with {program}"));
+        Redis::run(&Path::new(&folder).join(program))
+    }
+
+    fn run(program: &Path) -> Redis {
         let folder = tempfile::tempdir().expect("a folder");
         let socket = folder.path().join("redis");
-        let mut process = Command::new("redis-server")
+        let mut process = Command::new(program)
             .args(["--hz", "500"]) // or each time-out of a pop takes 100 ms
             .args(["--port", "0", "--save", "", "--appendonly", "no", "--unixsocket"])
             .arg(&socket)
             .current_dir(folder.path())
             .stdout(Stdio::piped())
             .spawn()
-            .expect("redis-server starts: this test compares with it, install Redis 7.0");
+            .unwrap_or_else(|error| panic!("install {}: {error}", program.display()));
         let lines = BufReader::new(process.stdout.take().expect("piped")).lines();
         let mut lines = lines.map(|line| line.expect("text"));
         assert!(
-            lines.any(|line| line.contains("ready to accept connections")),
+            lines.any(|line| line.to_lowercase().contains("ready to accept connections")),
             "redis-server ended before it was ready"
         );
-        let mut redis = Redis { process, socket, _folder: folder };
-        let server = String::from_utf8(redis.connect().call("info server")).expect("text");
-        assert!(server.contains("redis_version:7.0."), "not Redis 7.0: {server}");
-        redis
+        Redis { process, socket, _folder: folder }
+    }
+
+    /// Returns whether it has a command or a subcommand.
+    pub fn knows(&mut self, name: &str) -> bool {
+        self.connect().call(&format!("command info {name}")) != b"*1\r\n$-1\r\n"
     }
 
     pub fn connect(&mut self) -> Client<UnixStream> {

@@ -19,6 +19,8 @@ enum Place {
     Range { first: i64, last: i64, step: i64 },
     /// Behind this word, which is their number.
     Counted(i64),
+    /// Every second word behind the first, which is their number.
+    CountedPairs,
     /// Behind an option, which is searched from this word on.
     Behind(&'static str, i64),
     /// The first half of the words behind `STREAMS`, which is searched from this word on.
@@ -27,7 +29,7 @@ enum Place {
     Unknown,
 }
 
-use Place::{Behind, Counted, Range, Streams, Unknown};
+use Place::{Behind, Counted, CountedPairs, Range, Streams, Unknown};
 
 const END: i64 = -1;
 
@@ -52,6 +54,7 @@ pub fn of(row: &Row) -> Vec<KeySpec> {
     let mut places = match row.keys.among {
         Among::All => places(keys, row.name.split('|').count() as i64),
         Among::AllButLast => vec![Range { first: 1, last: END - 1, step: 1 }],
+        Among::CountedPairs => vec![CountedPairs],
         Among::Streams => vec![Streams(i64::from(-row.arity) - 3)],
     };
     if let [Range { first, last, step }] = places[..]
@@ -93,12 +96,14 @@ impl KeySpec {
         reply::bulk(out, b"begin_search");
         match self.place {
             Range { first: at, .. } | Counted(at) => put_search("index", &[("index", at)], out),
+            CountedPairs => put_search("index", &[("index", 1)], out),
             Behind(option, from) => put_keyword(option, from, out),
             Streams(from) => put_keyword("STREAMS", from, out),
             Unknown => put_search("unknown", &[], out),
         }
         reply::bulk(out, b"find_keys");
         let range = |last, step| [("lastkey", last), ("keystep", step), ("limit", 0)];
+        let counted = |step| [("keynumidx", 0), ("firstkey", 1), ("keystep", step)];
         match self.place {
             Range { last: last @ ..0, step, .. } => put_search("range", &range(last, step), out),
             Streams(_) => {
@@ -106,9 +111,8 @@ impl KeySpec {
             }
             Range { first, last, step } => put_search("range", &range(last - first, step), out),
             Behind(..) => put_search("range", &range(0, 1), out),
-            Counted(_) => {
-                put_search("keynum", &[("keynumidx", 0), ("firstkey", 1), ("keystep", 1)], out);
-            }
+            Counted(_) => put_search("keynum", &counted(1), out),
+            CountedPairs => put_search("keynum", &counted(2), out),
             Unknown => put_search("unknown", &[], out),
         }
     }

@@ -7,6 +7,14 @@ setmetatable(globals, {
   end,
 })
 
+for _, library in ipairs({ redis, registrar }) do
+  library.REDIS_VERSION, library.REDIS_VERSION_NUM = "7.4.7", 0x070407
+end
+
+-- Time stands still during a script.
+globals.os = freeze({ clock = function() return 0 end }, EMPTY)
+of_scripts.os = globals.os
+
 -- Else the first run of a Lua state would pay for their places.
 of_scripts.KEYS, of_scripts.ARGV = false, false
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use crate::commands::elements::{self, first_filled};
 use crate::commands::lists;
-use crate::commands::row::Price::{Forbidden, PerArgument};
+use crate::commands::row::Price::PerArgument;
 use crate::commands::row::{Call, Row, TENTH, row};
 use crate::keyspace::store::Store;
 use crate::memory::element::End::{self, Back, Front};
@@ -21,19 +21,19 @@ use crate::protocol::{reply, scores};
 
 #[rustfmt::skip]
 pub const ROWS: &[Row] = &[
-    row("blpop", -3, TENTH, &[LIST, BLOCKING], all_of(AllButLast, TAKES), Forbidden, "m l 0.001")
+    row("blpop", -3, TENTH, &[LIST, BLOCKING], all_of(AllButLast, TAKES), PerArgument, "m l 0.001")
         .writes(pop),
-    row("brpop", -3, TENTH, &[LIST, BLOCKING], all_of(AllButLast, TAKES), Forbidden, "l 0.001")
+    row("brpop", -3, TENTH, &[LIST, BLOCKING], all_of(AllButLast, TAKES), PerArgument, "l 0.001")
         .writes(pop),
-    row("blmove", 6, TENTH, &[LIST, BLOCKING], unlike(Two, TAKES, INSERTS), Forbidden, "l m left right 0.001")
+    row("blmove", 6, TENTH, &[LIST, BLOCKING], unlike(Two, TAKES, INSERTS), PerArgument, "l m left right 0.001")
         .grows(pop),
-    row("brpoplpush", 4, TENTH, &[LIST, BLOCKING], unlike(Two, TAKES, INSERTS), Forbidden, "m l 0.001")
+    row("brpoplpush", 4, TENTH, &[LIST, BLOCKING], unlike(Two, TAKES, INSERTS), PerArgument, "m l 0.001")
         .grows(pop),
     row("blmpop", -5, TENTH, &[LIST, BLOCKING], keys(Declared, TAKES), PerArgument, "0.001 2 m l left count N")
         .writes(pop_several),
-    row("bzpopmin", -3, TENTH, &[SORTED_SET, FAST, BLOCKING], all_of(AllButLast, TAKES), Forbidden, "y z 0.001")
+    row("bzpopmin", -3, TENTH, &[SORTED_SET, FAST, BLOCKING], all_of(AllButLast, TAKES), PerArgument, "y z 0.001")
         .writes(pop),
-    row("bzpopmax", -3, TENTH, &[SORTED_SET, FAST, BLOCKING], all_of(AllButLast, TAKES), Forbidden, "z 0.001")
+    row("bzpopmax", -3, TENTH, &[SORTED_SET, FAST, BLOCKING], all_of(AllButLast, TAKES), PerArgument, "z 0.001")
         .writes(pop),
     row("bzmpop", -5, TENTH, &[SORTED_SET, BLOCKING], keys(Declared, TAKES), PerArgument, "0.001 2 y z max")
         .writes(pop_several),

@@ -17,29 +17,29 @@ const TOO_MANY: &str = "ERR value is out of range, at most 4194304 elements are 
 /// `HRANDFIELD`, `SRANDMEMBER` and `ZRANDMEMBER`.
 pub fn random_elements(view: View, call: &mut Call, kind: Kind) -> Result {
     let key = call.shift();
-    if call.arguments.len() == 0 {
-        let all = view.collection(key, kind)?;
-        reply::optional_bulk(
-            call.reply,
-            (!all.is_empty()).then(|| all.get(view.draw_below(all.len())).member),
-        );
+    let counted =
+        (call.arguments.len() > 0).then(|| options(&mut call.arguments, kind)).transpose()?;
+    let present = view.present(key, kind)?;
+    view.afford(present.count_expired())?;
+    let (len, place) = (present.len(), present.places());
+    let get = |at: usize| present.all.get(place(at));
+    let Some((count, shape)) = counted else {
+        reply::optional_bulk(call.reply, (len > 0).then(|| get(view.draw_below(len)).member));
         return Ok(());
-    }
-    let (count, shape) = options(&mut call.arguments, kind)?;
-    let all = view.collection(key, kind)?;
+    };
     let places = match count.unsigned_abs() {
-        different if count >= 0 || all.is_empty() => {
-            view.check_gathered(all.len().min(different as usize))?;
-            view.draw_places(different as usize, all.len())
+        different if count >= 0 || len == 0 => {
+            view.check_gathered(len.min(different as usize))?;
+            view.draw_places(different as usize, len)
         }
         repeated @ ..=MOST_REPEATED => {
             view.check_scratch(repeated as usize * size_of::<u64>())?;
-            (0..repeated).map(|_| view.draw_below(all.len())).collect()
+            (0..repeated).map(|_| view.draw_below(len)).collect()
         }
         _ => return Err(Error::limit(TOO_MANY)),
     };
     view.spend(places.len());
-    elements::put_all(view, call.reply, shape, places.len(), places.iter().map(|at| all.get(*at)))
+    elements::put_all(view, call.reply, shape, places.len(), places.iter().copied().map(get))
 }
 
 fn options(arguments: &mut Arguments, kind: Kind) -> Result<(i64, Shape)> {

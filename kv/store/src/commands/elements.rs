@@ -116,22 +116,23 @@ pub fn optional_count(arguments: &mut Arguments) -> Result<Option<usize>> {
 
 /// `HLEN`, `LLEN`, `SCARD` and `ZCARD`.
 pub fn length(view: View, call: &mut Call, kind: Kind) -> Result {
-    view.collection(call.shift(), kind).map(|all| reply::count(call.reply, all.len()))
+    view.present(call.shift(), kind).map(|all| reply::count(call.reply, all.len()))
 }
 
 /// `HEXISTS` and `SISMEMBER`.
 pub fn contains(view: View, call: &mut Call, kind: Kind) -> Result {
-    view.collection(call.shift(), kind)
-        .map(|all| reply::boolean(call.reply, all.contains(call.arguments.shift())))
+    view.present(call.shift(), kind)
+        .map(|all| reply::boolean(call.reply, all.value(call.arguments.shift()).is_some()))
 }
 
 /// `HGETALL`, `HKEYS`, `HVALS` and `SMEMBERS`.
 pub fn list_all(view: View, call: &mut Call, kind: Kind, shape: Shape) -> Result {
-    let all = view.collection(call.shift(), kind)?;
+    let all = view.present(call.shift(), kind)?;
+    view.spend(all.count_expired());
     put_all(view, call.reply, shape, all.len(), all.iter())
 }
 
-/// `HDEL`, `SREM` and `ZREM`.
+/// `SREM` and `ZREM`.
 pub fn delete(store: &mut Store, call: &mut Call, kind: Kind) -> Result {
     let count = store.edit(call.shift(), kind, |all| {
         call.arguments.by_ref().map(|member| all.delete(member)).sum()

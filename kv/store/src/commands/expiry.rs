@@ -53,7 +53,7 @@ impl Form {
     /// Milliseconds from now.
     pub const MILLISECONDS: Form = Form { in_seconds: false, since_epoch: false };
     /// Seconds since the UNIX epoch.
-    const UNIX_SECONDS: Form = Form { in_seconds: true, since_epoch: true };
+    pub const UNIX_SECONDS: Form = Form { in_seconds: true, since_epoch: true };
     /// Milliseconds since the UNIX epoch.
     pub const UNIX_MILLISECONDS: Form = Form { in_seconds: false, since_epoch: true };
 
@@ -70,7 +70,7 @@ impl Form {
 
     /// Returns the moment that a number in this form means; `None` if its milliseconds do not fit
     /// in an `i64`.
-    fn moment(self, number: i64, now: Clock) -> Option<Moment> {
+    pub fn moment(self, number: i64, now: Clock) -> Option<Moment> {
         let span = if self.in_seconds { number.checked_mul(1000)? } else { number };
         Some(match self.since_epoch {
             true => Moment { millis: span, scale: now.scale_of_moments() },
@@ -82,7 +82,7 @@ impl Form {
     }
 }
 
-fn invalid_time(name: &str) -> Error {
+pub fn invalid_time(name: &str) -> Error {
     format!("ERR invalid expire time in '{name}' command").into()
 }
 
@@ -145,7 +145,7 @@ fn expire(store: &mut Store, call: &mut Call, form: Form) -> Result {
 
 /// Conditions under which `EXPIRE` and similar commands take effect.
 #[derive(Clone, Copy, Debug, Default)]
-struct Conditions {
+pub struct Conditions {
     if_none: bool,
     if_some: bool,
     if_later: bool,
@@ -153,20 +153,23 @@ struct Conditions {
 }
 
 impl Conditions {
+    /// Takes an option, and returns whether it is one of these.
+    pub fn take(&mut self, option: &[u8]) -> bool {
+        let Conditions { if_none, if_some, if_later, if_earlier } = self;
+        let all = [(b"NX", if_none), (b"XX", if_some), (b"GT", if_later), (b"LT", if_earlier)];
+        let named = all.into_iter().find(|(name, _)| option.eq_ignore_ascii_case(*name));
+        named.map(|(_, is_set)| *is_set = true).is_some()
+    }
+
+    pub fn count(self) -> usize {
+        [self.if_none, self.if_some, self.if_later, self.if_earlier].map(usize::from).iter().sum()
+    }
+
     /// Parses all options. Fails if one is unknown or some exclude each other.
     fn read(options: &mut Arguments) -> Result<Conditions> {
         let mut read = Conditions::default();
         for option in options {
-            let is = |name: &[u8]| option.eq_ignore_ascii_case(name);
-            if is(b"NX") {
-                read.if_none = true;
-            } else if is(b"XX") {
-                read.if_some = true;
-            } else if is(b"GT") {
-                read.if_later = true;
-            } else if is(b"LT") {
-                read.if_earlier = true;
-            } else {
+            if !read.take(option) {
                 let quoted = reply::quotable(option, option.len());
                 return Err([b"ERR Unsupported option ", quoted].concat().into());
             }
@@ -184,7 +187,7 @@ impl Conditions {
 
     /// Returns whether the conditions allow a change of the deadline. No deadline counts as later
     /// than any other.
-    fn hold(self, old: Option<Deadline>, new: Moment, now: Clock) -> bool {
+    pub fn hold(self, old: Option<Deadline>, new: Moment, now: Clock) -> bool {
         let old = old.map(|old| old.moment().on_wall(now));
         let new = new.on_wall(now);
         (!self.if_none || old.is_none())

@@ -1,4 +1,7 @@
-//! Commands on hashes.
+//! Commands on hashes. A write first tries the way of a hash without deadlines, so that those pay
+//! nothing for the others.
+
+use std::collections::BTreeSet;
 
 use rustc_apfloat::Float;
 
@@ -6,8 +9,10 @@ use crate::commands::elements::{self, Shape};
 use crate::commands::row::Price::{By, PerArgument};
 use crate::commands::row::{Call, NINTH, Row, row};
 use crate::commands::{draws, floats, scan, strings};
-use crate::keyspace::store::Store;
+use crate::keyspace::fields::OF_FIELD;
+use crate::keyspace::store::{Lifetime, Store};
 use crate::keyspace::view::View;
+use crate::memory::collection::Collection;
 use crate::memory::element::Element;
 use crate::memory::element::Kind::Hash;
 use crate::protocol::categories::{FAST, HASH};
@@ -25,7 +30,7 @@ pub const ROWS: &[Row] = &[
     row("hsetnx", 4, NINTH, &[HASH, FAST], key(INSERTS), PerArgument, "h N N")
         .grows(hsetnx),
     row("hdel", -3, NINTH, &[HASH, FAST], key(DELETES), PerArgument, "h N")
-        .writes(|store, call| elements::delete(store, call, Hash)),
+        .writes(hdel),
     row("hincrby", 4, NINTH, &[HASH, FAST], key(CHANGES), PerArgument, "h N N")
         .grows(hincrby),
     row("hincrbyfloat", 4, NINTH, &[HASH, FAST], key(CHANGES), By(floats::price), "h N 0.1")
@@ -67,39 +72,88 @@ fn set_given(store: &mut Store, call: &mut Call) -> Result<usize> {
         return Err(Error::wrong_arity(call.row.name));
     }
     let field = || Some(Element { member: call.arguments.next()?, value: call.arguments.next()? });
-    set(store, key, std::iter::from_fn(field))
+    set(store, key, std::iter::from_fn(field), Lifetime::Endless)
 }
 
 /// Sets fields, and returns how many of them are new.
-fn set<'a>(
+pub fn set<'a>(
     store: &mut Store,
     key: &[u8],
     fields: impl IntoIterator<Item = Element<'a>>,
+    lifetime: Lifetime,
 ) -> Result<usize> {
-    let mut added = 0;
-    store.edit(key, Hash, |hash| {
-        added = fields.into_iter().filter(|field| hash.put(*field)).count();
+    let (mut fields, mut added) = (fields.into_iter(), 0);
+    let plainly = |hash: &mut Collection| {
+        added = fields.by_ref().filter(|field| hash.put(*field)).count();
         1
-    })?;
+    };
+    if !matches!(lifetime, Lifetime::Until(_)) && store.edit(key, Hash, plainly).is_ok() {
+        return Ok(added);
+    }
+    store.view().present(key, Hash)?;
+    let (now, mut count) = (store.now, 0);
+    store.edit_fields(key, |hash| {
+        for field in fields {
+            (count, added) = (count + 1, added + usize::from(hash.put(field, now)));
+            match lifetime {
+                Lifetime::Endless => hash.set_deadline(field.member, None),
+                Lifetime::AsBefore => {}
+                Lifetime::Until(deadline) => hash.set_deadline(field.member, Some(deadline)),
+            }
+        }
+    });
+    store.view().spend(count * OF_FIELD);
     Ok(added)
 }
 
 fn hsetnx(store: &mut Store, call: &mut Call) -> Result {
     let (key, member, value) = (call.shift(), call.shift(), call.shift());
-    let added = store.edit(key, Hash, |hash| {
-        (!hash.contains(member) && hash.put(Element { member, value })).into()
+    let field = Element { member, value };
+    let plainly = store.edit(key, Hash, |hash| (!hash.contains(member) && hash.put(field)).into());
+    let added = plainly.or_else(|_| match store.view().present(key, Hash)?.value(member) {
+        Some(_) => Ok(0),
+        None => set(store, key, [field], Lifetime::Endless),
     });
     added.map(|added| reply::count(call.reply, added))
 }
 
+fn hdel(store: &mut Store, call: &mut Call) -> Result {
+    let key = call.shift();
+    delete(store, key, call.arguments.clone()).map(|count| reply::count(call.reply, count))
+}
+
+/// Removes fields, and returns how many of them were there.
+pub fn delete<'a>(
+    store: &mut Store,
+    key: &[u8],
+    mut fields: impl Iterator<Item = &'a [u8]>,
+) -> Result<usize> {
+    let plainly = store.edit(key, Hash, |hash| fields.by_ref().map(|it| hash.delete(it)).sum());
+    plainly.or_else(|_| {
+        let hash = store.view().present(key, Hash)?;
+        let found = BTreeSet::from_iter(fields.filter(|field| hash.value(field).is_some()));
+        if !found.is_empty() {
+            store.view().spend(found.len() * OF_FIELD);
+            store.edit_fields(key, |hash| found.iter().for_each(|field| hash.delete(field)));
+        }
+        Ok(found.len())
+    })
+}
+
 fn hincrby(store: &mut Store, call: &mut Call) -> Result {
     let (key, member, more) = (call.shift(), call.shift(), integer(call.shift())?);
-    let old = store.collection(key, Hash)?.value(member).map_or(Some(0), reply::parse_decimal);
+    let old = store.view().present(key, Hash)?.value(member).map_or(Some(0), reply::parse_decimal);
     let new = old
         .ok_or("ERR hash value is not an integer")?
         .checked_add(more)
         .ok_or(strings::OVERFLOW)?;
-    set(store, key, [Element { member, value: reply::decimal(new, &mut Default::default()) }])?;
+    let mut digits = [0; reply::DECIMAL];
+    set(
+        store,
+        key,
+        [Element { member, value: reply::decimal(new, &mut digits) }],
+        Lifetime::AsBefore,
+    )?;
     reply::integer(call.reply, new);
     Ok(())
 }
@@ -110,29 +164,29 @@ fn hincrbyfloat(store: &mut Store, call: &mut Call) -> Result {
     if !more.is_finite() {
         return Err("ERR value is NaN or Infinity".into());
     }
-    let old = store.collection(key, Hash)?.value(member).unwrap_or(b"0");
+    let old = store.view().present(key, Hash)?.value(member).unwrap_or(b"0");
     store.view().spend(old.len());
     let sum = floats::sum(floats::parse(old).ok_or("ERR hash value is not a float")?, more)?;
-    set(store, key, [Element { member, value: sum.as_bytes() }])?;
+    set(store, key, [Element { member, value: sum.as_bytes() }], Lifetime::AsBefore)?;
     reply::bulk(call.reply, sum.as_bytes());
     Ok(())
 }
 
 fn hget(view: View, call: &mut Call) -> Result {
-    let value = view.collection(call.shift(), Hash)?.value(call.shift());
+    let value = view.present(call.shift(), Hash)?.value(call.shift());
     reply::optional_bulk(call.reply, value);
     Ok(())
 }
 
 fn hmget(view: View, call: &mut Call) -> Result {
-    let hash = view.collection(call.shift(), Hash)?;
+    let hash = view.present(call.shift(), Hash)?;
     reply::array(call.reply, call.arguments.len());
     let found = call.arguments.by_ref().map(|field| hash.value(field));
     elements::put_each(view, call.reply, found, reply::optional_bulk)
 }
 
 fn hstrlen(view: View, call: &mut Call) -> Result {
-    let value = view.collection(call.shift(), Hash)?.value(call.shift());
+    let value = view.present(call.shift(), Hash)?.value(call.shift());
     reply::count(call.reply, value.map_or(0, <[u8]>::len));
     Ok(())
 }

@@ -107,6 +107,7 @@ macro_rules! actions {
 static ACTIONS: [[ActionOf; 16]; 16] = actions!(0 1 2 3 4 5 6 7 8 9 10 11 12 13 14 15);
 
 fn frozen(row: &Row) -> Command {
+    let row = row.at(Level::NINTH);
     let number = rows().position(|other| other.name == row.name).expect("one of the rows");
     Command {
         name: row.name,

@@ -40,6 +40,8 @@ pub struct Row {
     pub grows: bool,
     /// The subcommands. From level 9 on, only they are executed.
     pub subcommands: &'static [Row],
+    /// The row below level 10, if that has another arity.
+    earlier: Option<&'static Row>,
     pub(crate) price: Price,
     pub(crate) handler: Handler,
     examples: &'static str,
@@ -125,8 +127,20 @@ pub const fn row(
         (stated, categories) = (stated.and(*category), others);
     }
     let handler = Handler::Read(|_, _| Err(reply::SYNTAX_ERROR.into()));
-    let (grows, subcommands) = (false, &[]);
-    Draft(Row { name, arity, level, stated, keys, grows, subcommands, price, handler, examples })
+    let (grows, subcommands, earlier) = (false, &[], None);
+    Draft(Row {
+        name,
+        arity,
+        level,
+        stated,
+        keys,
+        grows,
+        subcommands,
+        earlier,
+        price,
+        handler,
+        examples,
+    })
 }
 
 /// A row of which only the subcommands are executed.
@@ -175,6 +189,16 @@ pub fn completed(stated: Categories, name: &str, is_write: bool) -> Categories {
 impl Row {
     pub(crate) const fn with(self, subcommands: &'static [Row]) -> Row {
         Row { subcommands, ..self }
+    }
+
+    /// Below level 10, another row takes the place of this one.
+    pub(crate) const fn after(self, earlier: &'static Row) -> Row {
+        Row { earlier: Some(earlier), ..self }
+    }
+
+    #[inline]
+    pub(crate) fn at(&self, level: Level) -> &Row {
+        if level < TENTH { self.earlier.unwrap_or(self) } else { self }
     }
 
     /// Returns whether the command enters the log.
@@ -275,6 +299,7 @@ pub fn resolve(
     if !row.subcommands.is_empty() && level >= Level::NINTH {
         row = subcommand(row, request.shift()).filter(exists).ok_or(Invalid::For(row))?;
     }
+    let row = row.at(level);
     if takes(row.arity, count) { Ok((row, request)) } else { Err(Invalid::For(row)) }
 }
 

@@ -4,7 +4,8 @@
 
 use crate::commands::keys::price_of_match;
 use crate::commands::row::Price::By;
-use crate::commands::row::{Bill, Call, NINTH, Row, row};
+use crate::commands::row::{Bill, Call, NINTH, Row, TENTH, row};
+use crate::keyspace::fields::Present;
 use crate::keyspace::pair::Pair;
 use crate::keyspace::store::WRITTEN;
 use crate::keyspace::view::View;
@@ -63,21 +64,31 @@ struct Scan<'a> {
     count: usize,
     pattern: Option<&'a [u8]>,
     type_name: Option<&'a [u8]>,
+    has_values: bool,
 }
 
 impl<'a> Scan<'a> {
-    fn parse(arguments: &mut Arguments<'a>, of_keys: bool) -> Result<Scan<'a>> {
+    /// `kind` is that of the collection, or `None` for keys.
+    fn parse(view: View, arguments: &mut Arguments<'a>, kind: Option<Kind>) -> Result<Scan<'a>> {
+        let mut has_values = kind != Some(Kind::Set);
         let (mut count, mut pattern, mut type_name) = (DEFAULT_COUNT, None, None);
         while let Some(option) = arguments.next() {
+            if view.store.level >= TENTH && option.eq_ignore_ascii_case(b"NOVALUES") {
+                if kind != Some(Kind::Hash) {
+                    return Err("ERR NOVALUES option can only be used in HSCAN".into());
+                }
+                has_values = false;
+                continue;
+            }
             let value = arguments.next().ok_or(SYNTAX_ERROR)?;
             match &option.to_ascii_uppercase()[..] {
                 b"COUNT" if integer(value)? > 0 => count = integer(value)?.min(MAX_COUNT) as usize,
                 b"MATCH" => pattern = Some(value).filter(|pattern| pattern != b"*"),
-                b"TYPE" if of_keys => type_name = Some(value),
+                b"TYPE" if kind.is_none() => type_name = Some(value),
                 _ => return Err(SYNTAX_ERROR.into()),
             }
         }
-        Ok(Scan { count, pattern, type_name })
+        Ok(Scan { count, pattern, type_name, has_values })
     }
 
     /// Keeps the items whose names match.
@@ -120,7 +131,7 @@ fn price_of_scan(Bill { view, arguments, .. }: Bill) -> usize {
 }
 
 fn scan(view: View, call: &mut Call) -> Result {
-    let (first, scan) = (cursor(call.shift())?, Scan::parse(&mut call.arguments, true)?);
+    let (first, scan) = (cursor(call.shift())?, Scan::parse(view, &mut call.arguments, None)?);
     let pairs = with_cursors(view, view.pairs_from(first << DROPPED_BITS));
     let pairs = scan.page(view, pairs, |pair| pair.key().len(), call.reply);
     let mut pairs = scan.filter(view, pairs, |pair| pair.key())?;
@@ -138,11 +149,11 @@ fn scan(view: View, call: &mut Call) -> Result {
 /// `HSCAN`, `SSCAN` and `ZSCAN`.
 pub fn scan_elements(view: View, call: &mut Call, kind: Kind) -> Result {
     let (key, first) = (call.shift(), cursor(call.shift())?);
-    let all = view.collection(key, kind)?;
+    let present @ Present { all, .. } = view.present(key, kind)?;
     if all.is_empty() {
         call.arguments = Arguments::none(); // Redis does not check them then
     }
-    let scan = Scan::parse(&mut call.arguments, false)?;
+    let scan = Scan::parse(view, &mut call.arguments, Some(kind))?;
     let elements = scan.page(view, all.scan(first), Element::size, call.reply);
     let pattern = scan.pattern.map_or(0, <[u8]>::len);
     if !view.store.is_metered() {
@@ -151,17 +162,18 @@ pub fn scan_elements(view: View, call: &mut Call, kind: Kind) -> Result {
         )?;
     }
     view.charge(elements.iter().map(|each| work::OF_UNIT + each.member.len() / WRITTEN).sum());
-    let elements = scan.filter(view, elements, |element| element.member)?;
-    reply::array(call.reply, elements.len() * if kind == Kind::Set { 1 } else { 2 });
+    let mut elements = scan.filter(view, elements, |element| element.member)?;
+    elements.retain(|element| !present.has_expired(element.member));
+    reply::array(call.reply, elements.len() * if scan.has_values { 2 } else { 1 });
     for element in elements {
         reply::bulk(call.reply, element.member);
         match kind {
-            Kind::Hash => reply::bulk(call.reply, element.value),
+            Kind::Hash if scan.has_values => reply::bulk(call.reply, element.value),
             Kind::SortedSet => reply::bulk(
                 call.reply,
                 scores::print_scanned(element.score(), all.is_large()).as_bytes(),
             ),
-            Kind::List | Kind::Set => {}
+            Kind::Hash | Kind::List | Kind::Set => {}
         }
     }
     Ok(())

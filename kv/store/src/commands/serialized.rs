@@ -56,7 +56,9 @@ fn restore(store: &mut Store, call: &mut Call) -> Result {
         _ => RequestedTtl::For(form, time),
     };
     let room = store.room();
-    let value = Value::of_dump(key, rdb::checked(payload).ok_or(rdb::DAMAGED)?, room, store.now)
+    let value = Some(rdb::checked(payload, store.level).ok_or(rdb::DAMAGED)?)
+        .filter(|typed| store.is_metered() || typed.first() < Some(&rdb::FIRST_NEWER_TYPE))
+        .and_then(|typed| Value::of_dump(key, typed, room, store.now))
         .filter(|value| store.is_metered() || !matches!(value, Value::Stream(_)))
         .ok_or("ERR Bad data format")?;
     store.view().spend(work::of(value.as_type()));
@@ -68,7 +70,7 @@ fn restore(store: &mut Store, call: &mut Call) -> Result {
     store.set(key, b"", lasting.lifetime(store.now, "restore")?);
     // Unless its time is over, the key is there now, with its deadline.
     if let Some(pair) = store.pair(key) {
-        store.put(key, Pair::holding(value, pair.deadline()));
+        store.put(key, Pair::holding(value.settled(), pair.deadline()));
     }
     reply::ok(call.reply);
     Ok(())

@@ -168,7 +168,7 @@ impl<'a> Lookups<'a> {
         match after.windows(3).position(|bytes| bytes.starts_with(b"->")) {
             Some(arrow) => {
                 let key = [before, member, &after[..arrow]].concat();
-                self.view.collection(&key, Kind::Hash).ok()?.value(&after[arrow + 2..])
+                self.view.present(&key, Kind::Hash).ok()?.value(&after[arrow + 2..])
             }
             None => self.view.get(&[before, member, after].concat()),
         }

@@ -15,7 +15,7 @@ use crate::memory::element::End::{self, Back, Front};
 use crate::memory::element::Kind::SortedSet;
 use crate::protocol::arguments::Arguments;
 use crate::protocol::categories::{FAST, SORTED_SET};
-use crate::protocol::error::Result;
+use crate::protocol::error::{Error, Result};
 use crate::protocol::key_uses::{CHANGES, DELETES, INSPECTS, READS, TAKES, UPDATES, key, keys};
 use crate::protocol::keys::Keys::Counted;
 use crate::protocol::reply::{self, SYNTAX_ERROR};
@@ -41,15 +41,23 @@ pub const ROWS: &[Row] = &[
         .reads(zscore),
     row("zmscore", -3, NINTH, &[SORTED_SET, FAST], key(READS), PerArgument, "z N N")
         .reads(zmscore),
-    row("zrank", 3, NINTH, &[SORTED_SET, FAST], key(READS), PerArgument, "z N")
-        .reads(|view, call| rank(view, call, Front)),
-    row("zrevrank", 3, NINTH, &[SORTED_SET, FAST], key(READS), PerArgument, "z N")
-        .reads(|view, call| rank(view, call, Back)),
+    zrank(-3).after(&const { zrank(3) }),
+    zrevrank(-3).after(&const { zrevrank(3) }),
     row("zrandmember", -2, NINTH, &[SORTED_SET], key(READS), PerArgument, "z N")
         .reads(|view, call| draws::random_elements(view, call, SortedSet)),
     row("zscan", -3, NINTH, &[SORTED_SET], key(READS), PerArgument, "z 0")
         .reads(|view, call| scan::scan_elements(view, call, SortedSet)),
 ];
+
+const fn zrank(arity: i32) -> Row {
+    row("zrank", arity, NINTH, &[SORTED_SET, FAST], key(READS), PerArgument, "z N")
+        .reads(|view, call| rank(view, call, Front))
+}
+
+const fn zrevrank(arity: i32) -> Row {
+    row("zrevrank", arity, NINTH, &[SORTED_SET, FAST], key(READS), PerArgument, "z N")
+        .reads(|view, call| rank(view, call, Back))
+}
 
 /// Makes a sorted set for a key.
 pub fn collect<'a>(key: &[u8], members: impl IntoIterator<Item = Scored<'a>>) -> Collection {
@@ -177,9 +185,22 @@ fn zmscore(view: View, call: &mut Call) -> Result {
 }
 
 fn rank(view: View, call: &mut Call, from: End) -> Result {
-    let set = view.collection(call.shift(), SortedSet)?;
-    match set.place_of(call.shift()) {
-        Some(at) => reply::count(call.reply, from.part(0..set.len(), at, 1).start),
+    let (key, member) = (call.shift(), call.shift());
+    let with_score = match call.arguments.len() {
+        0 => false,
+        1 if call.shift().eq_ignore_ascii_case(b"WITHSCORE") => true,
+        1 => return Err(SYNTAX_ERROR.into()),
+        _ => return Err(Error::wrong_arity(call.row.name)),
+    };
+    let set = view.collection(key, SortedSet)?;
+    match set.place_of(member).map(|at| from.part(0..set.len(), at, 1).start) {
+        Some(rank) if with_score => {
+            reply::array(call.reply, 2);
+            reply::count(call.reply, rank);
+            scores::put(call.reply, set.score(member));
+        }
+        Some(rank) => reply::count(call.reply, rank),
+        None if with_score => reply::null_array(call.reply),
         None => reply::null(call.reply),
     }
     Ok(())

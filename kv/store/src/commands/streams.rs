@@ -179,6 +179,11 @@ fn xsetid(store: &mut Store, call: &mut Call) -> Result {
         }
     }
     let stream = store.view().stream(key)?.ok_or("ERR no such key")?;
+    if last < stream.last_deleted {
+        return Err(
+            "ERR The ID specified in XSETID is smaller than current max_deleted_entry_id".into()
+        );
+    }
     if last < stream.id_at(Back) {
         return Err(
             "ERR The ID specified in XSETID is smaller than the target stream top item".into()

@@ -3,20 +3,22 @@
 
 use messages::Level;
 
+use crate::commands::comparisons::Comparison;
 use crate::commands::expiry::{Form, RequestedTtl};
 use crate::commands::row::Price::{By, Free};
-use crate::commands::row::{Bill, Call, FIRST, Row, row};
+use crate::commands::row::{Bill, Call, FIRST, Row, TENTH, row};
 use crate::keyspace::store::{Lifetime, Store};
 use crate::keyspace::view::View;
 use crate::protocol::arguments::Arguments;
 use crate::protocol::categories::{FAST, STRING};
 use crate::protocol::error::{Error, Result};
 use crate::protocol::key_uses::{
-    CHANGES, CREATES, INSERTS, INSPECTS, READS, REPLACES, TAKES, Use, key, key_by, keys,
+    Among, CHANGES, CREATES, INSERTS, INSPECTS, KeyUses, READS, REPLACES, TAKES, UPDATES, Use, key,
+    key_by, keys,
 };
 use crate::protocol::keys::Keys::{All, Pairs};
 use crate::protocol::limits::{FIRST_MAX_VALUE, MAX_VALUE};
-use crate::protocol::numbers::integer;
+use crate::protocol::numbers::{at_least, integer};
 use crate::protocol::reply::{self, DECIMAL, SYNTAX_ERROR};
 
 #[rustfmt::skip]
@@ -46,6 +48,8 @@ pub const ROWS: &[Row] = &[
         .grows(mset),
     row("msetnx", -3, FIRST, &[STRING], keys(Pairs, CREATES), Free, "K N K N")
         .grows(msetnx),
+    row("msetex", -4, TENTH, &[STRING], OF_MSETEX, Free, "2 K N K N ex 100000 | 1 K N xx keepttl")
+        .grows(msetex),
     row("incr", 2, FIRST, &[STRING, FAST], key(CHANGES), Free, "counter")
         .grows(|store, call| step(store, call, 1)),
     row("decr", 2, FIRST, &[STRING, FAST], key(CHANGES), Free, "counter")
@@ -55,6 +59,8 @@ pub const ROWS: &[Row] = &[
     row("decrby", 3, FIRST, &[STRING, FAST], key(CHANGES), Free, "counter N")
         .grows(decrby),
 ];
+
+const OF_MSETEX: KeyUses = KeyUses { among: Among::CountedPairs, ..keys(Pairs, REPLACES) };
 
 pub const TOO_LONG: &str = "ERR string exceeds maximum allowed size (proto-max-bulk-len)";
 pub const OVERFLOW: &str = "ERR increment or decrement would overflow";
@@ -103,15 +109,18 @@ impl Condition {
 /// Options of `SET`.
 struct SetOptions<'a> {
     condition: Condition,
+    /// Excludes any condition but `Always`.
+    comparison: Option<(Comparison, &'a [u8])>,
     wants_old: bool,
     lasting: RequestedTtl<'a>,
 }
 
 impl SetOptions<'_> {
     /// Parses the options; `None` is a syntax error, such as an unknown option.
-    fn read<'a>(mut options: Arguments<'a>) -> Option<SetOptions<'a>> {
+    fn read<'a>(mut options: Arguments<'a>, level: Level) -> Option<SetOptions<'a>> {
         let mut read = SetOptions {
             condition: Condition::Always,
+            comparison: None,
             wants_old: false,
             lasting: RequestedTtl::Unstated,
         };
@@ -125,12 +134,15 @@ impl SetOptions<'_> {
                 read.wants_old = true;
             } else if is(b"KEEPTTL") {
                 read.lasting = read.lasting.and(RequestedTtl::AsBefore)?;
+            } else if let Some(new) = Comparison::named(option).filter(|_| level >= TENTH) {
+                let old = read.comparison.replace((new, options.next()?));
+                old.is_none_or(|(old, _)| old == new).then_some(())?;
             } else {
                 let number = RequestedTtl::For(Form::named(option)?, options.next()?);
                 read.lasting = read.lasting.and(number)?;
             }
         }
-        Some(read)
+        (read.comparison.is_none() || read.condition == Condition::Always).then_some(read)
     }
 }
 
@@ -149,19 +161,29 @@ pub fn check_growth(store: &Store, key: &[u8], length: usize) -> Result {
 }
 
 fn use_in(request: Arguments) -> Use {
-    if request.skip(2).any(|word| word.eq_ignore_ascii_case(b"GET")) { CHANGES } else { REPLACES }
+    let mut options = request.skip(2);
+    if options.clone().any(|word| word.eq_ignore_ascii_case(b"GET")) {
+        CHANGES
+    } else if options.any(|word| Comparison::named(word).is_some()) {
+        UPDATES
+    } else {
+        REPLACES
+    }
 }
 
 fn set(store: &mut Store, call: &mut Call) -> Result {
     let (key, value) = (call.shift(), call.shift());
-    let options = SetOptions::read(call.arguments.clone()).ok_or(SYNTAX_ERROR)?;
+    let options = SetOptions::read(call.arguments.clone(), store.level).ok_or(SYNTAX_ERROR)?;
     check_length(store, value.len())?;
     let lifetime = options.lasting.lifetime(store.now, "set")?;
     if options.wants_old {
         reply::optional_bulk(call.reply, store.string(key)?);
     }
     let condition = options.condition;
-    let sets = condition == Condition::Always || condition.holds(store.contains(key));
+    let sets = match options.comparison {
+        Some((comparison, given)) => comparison.holds(store.view(), store.string(key)?, given)?,
+        None => condition == Condition::Always || condition.holds(store.contains(key)),
+    };
     if sets {
         store.set(key, value, lifetime);
     }
@@ -212,18 +234,22 @@ fn check_pairs(store: &Store, call: &Call) -> Result {
     if !call.arguments.len().is_multiple_of(2) {
         return Err(Error::wrong_arity(call.row.name));
     }
-    call.arguments.clone().skip(1).step_by(2).try_for_each(|value| check_length(store, value.len()))
+    check_values(store, call.arguments.clone())
 }
 
-fn set_pairs(store: &mut Store, pairs: &mut Arguments) {
+fn check_values(store: &Store, pairs: Arguments) -> Result {
+    pairs.skip(1).step_by(2).try_for_each(|value| check_length(store, value.len()))
+}
+
+fn set_pairs(store: &mut Store, pairs: &mut Arguments, lifetime: Lifetime) {
     while let (Some(key), Some(value)) = (pairs.next(), pairs.next()) {
-        store.set(key, value, Lifetime::Endless);
+        store.set(key, value, lifetime);
     }
 }
 
 fn mset(store: &mut Store, call: &mut Call) -> Result {
     check_pairs(store, call)?;
-    set_pairs(store, &mut call.arguments);
+    set_pairs(store, &mut call.arguments, Lifetime::Endless);
     reply::ok(call.reply);
     Ok(())
 }
@@ -232,7 +258,26 @@ fn msetnx(store: &mut Store, call: &mut Call) -> Result {
     check_pairs(store, call)?;
     let sets = !call.arguments.clone().step_by(2).any(|key| store.contains(key));
     if sets {
-        set_pairs(store, &mut call.arguments);
+        set_pairs(store, &mut call.arguments, Lifetime::Endless);
+    }
+    reply::boolean(call.reply, sets);
+    Ok(())
+}
+
+fn msetex(store: &mut Store, call: &mut Call) -> Result {
+    const NO_NUMBER: &str = "ERR invalid numkeys value";
+    let count = at_least(1, call.shift(), NO_NUMBER)?;
+    i32::try_from(count).or(Err(NO_NUMBER))?;
+    let mut pairs = call.arguments.first(2 * count);
+    call.arguments.nth(2 * count - 1).ok_or("ERR wrong number of key-value pairs")?;
+    let options = SetOptions::read(call.arguments.clone(), store.level)
+        .filter(|options| !options.wants_old && options.comparison.is_none())
+        .ok_or(SYNTAX_ERROR)?;
+    check_values(store, pairs.clone())?;
+    let lifetime = options.lasting.lifetime(store.now, call.row.name)?;
+    let sets = pairs.clone().step_by(2).all(|key| options.condition.holds(store.contains(key)));
+    if sets {
+        set_pairs(store, &mut pairs, lifetime);
     }
     reply::boolean(call.reply, sets);
     Ok(())

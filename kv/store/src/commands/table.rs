@@ -5,9 +5,9 @@ use messages::Level;
 
 use crate::commands::row::{self, Invalid, Row};
 use crate::commands::{
-    bitfield, bits, blocking, channels, databases, expiry, floats, geo, hashes, hyperloglog, keys,
-    lcs, lists, ranges, scan, scripts, serialized, sets, sort, sorted_sets, streams, strings,
-    users,
+    bitfield, bits, blocking, channels, comparisons, databases, expiry, fields, floats, geo,
+    hashes, hyperloglog, keys, lcs, lists, ranges, scan, scripts, serialized, sets, sort,
+    sorted_sets, streams, strings, users,
 };
 use crate::protocol::arguments::Arguments;
 use crate::protocol::scope::Scope;
@@ -44,6 +44,8 @@ const TABLES: &[&[Row]] = &[
     streams::reading::ROWS,
     blocking::ROWS,
     channels::ROWS,
+    fields::ROWS,
+    comparisons::ROWS,
 ];
 
 /// Slots of the lookup: a power of two, well above the number of commands.

@@ -3,7 +3,7 @@
 use machine::disposal::dispose;
 
 use crate::keyspace::pair::Pair;
-use crate::memory::deadline::Deadlines;
+use crate::memory::deadline::{Clock, Deadlines};
 use crate::memory::hasher::{self, Hasher};
 use crate::memory::table::Table;
 
@@ -39,6 +39,8 @@ pub struct Database {
     pub pairs: Table<Pair>,
     /// The deadlines of all pairs that have one.
     pub deadlines: Deadlines,
+    /// The first deadlines of the fields of all hashes that have some.
+    pub field_deadlines: Deadlines,
     /// Revision of the last `SWAPDB` or large flush, which counts as a change of every key; 0 if
     /// there was none.
     pub swapped: u64,
@@ -56,10 +58,16 @@ impl Database {
         self.of_pairs + self.touches.len() * OF_TOUCH
     }
 
+    /// Returns whether a key or a field has expired by the wall clocks but is not removed yet.
+    pub fn is_behind_wall(&self, now: Clock) -> bool {
+        self.deadlines.is_behind_wall(now) || self.field_deadlines.is_behind_wall(now)
+    }
+
     /// Removes a pair with all that refers to it.
     pub fn take(&mut self, hasher: Hasher, key: &[u8]) -> Option<Pair> {
         let (hash, is_it) = (hasher.hash(key), |pair: &Pair| pair.key() == key);
         let pair = self.pairs.remove(hash, is_it, |pair| hasher.hash(pair.key()))?;
+        self.field_deadlines.change_both(key, pair.field_deadlines(), [None; 2]);
         self.deadlines.change(key, pair.deadline(), None);
         self.of_pairs -= pair.memory();
         self.outline = self.outline.wrapping_sub(pair.outline(hash, pair.memory()));
@@ -88,7 +96,9 @@ impl Database {
             }
             None => (self.pairs.insert(hash, new(), |pair| hasher.hash(pair.key())), None),
         };
+        let of_fields = before.map_or([None; 2], |_| pair.field_deadlines());
         change(pair, before.is_some());
+        self.field_deadlines.change_both(key, of_fields, pair.field_deadlines());
         let (deadline, memory, outline) = before.unwrap_or_default();
         self.deadlines.change(key, deadline, pair.deadline());
         let now = pair.memory();

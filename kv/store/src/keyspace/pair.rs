@@ -1,7 +1,11 @@
 //! A key with its value.
 
+use std::sync::Arc;
+
 use crate::memory::collection::Collection;
 use crate::memory::deadline::{Clock, Deadline};
+use crate::memory::element::Kind;
+use crate::memory::fields::ExpiringHash;
 use crate::memory::hasher::{fold, hash_key};
 use crate::memory::short::{self, Short};
 use crate::types::forms::Type;
@@ -177,10 +181,33 @@ impl Pair {
         }
     }
 
-    /// Returns whether the key has expired.
+    /// Returns whether the key has expired, or all of its fields have.
     #[inline]
     pub fn is_due(&self, now: Clock) -> bool {
         self.deadline().is_some_and(|deadline| deadline.is_over(now))
+            || self.expiring_hash().is_some_and(|hash| hash.is_over(now))
+    }
+
+    #[inline]
+    pub fn expiring_hash(&self) -> Option<&ExpiringHash> {
+        if let Value::ExpiringHash(hash) = self.held()? { Some(hash) } else { None }
+    }
+
+    /// The first deadline of a field on each scale.
+    #[inline]
+    pub fn field_deadlines(&self) -> [Option<Deadline>; 2] {
+        self.expiring_hash().map_or([None; 2], ExpiringHash::firsts)
+    }
+
+    /// Changes the hash, or a new one in place of a string.
+    pub fn edit_fields(&mut self, change: impl FnOnce(&mut ExpiringHash)) {
+        let mut hash = match self.take_held() {
+            Some(Value::ExpiringHash(hash)) => hash,
+            Some(Value::Collection(fields)) => Arc::new(ExpiringHash::of(fields)),
+            _ => Arc::new(ExpiringHash::of(Collection::new(Kind::Hash, self.key()))),
+        };
+        change(Arc::make_mut(&mut hash));
+        self.body = Body::of(Value::ExpiringHash(hash).settled(), self.deadline());
     }
 
     pub fn collection(&self) -> Option<&Collection> {
@@ -245,12 +272,13 @@ impl Pair {
         self.change_padded(end, |string| string[offset..end].copy_from_slice(bytes));
     }
 
-    /// Returns a hash of key, version, deadline and size, given the key's hash and the pair's
+    /// Returns a hash of key, version, deadlines and size, given the key's hash and the pair's
     /// [`memory`](Pair::memory).
     #[inline]
     pub fn outline(&self, hash: u64, memory: usize) -> u64 {
         let deadline = self.deadline().map_or(0, Deadline::number);
-        fold(fold(hash ^ deadline, self.version), memory as u64)
+        let of_fields = self.expiring_hash().map_or(0, |hash| hash.outline);
+        fold(fold(hash ^ deadline ^ of_fields, self.version), memory as u64)
     }
 
     /// Returns a hash of key, value, deadline and version.

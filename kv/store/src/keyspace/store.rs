@@ -14,7 +14,7 @@ use crate::keyspace::meter::Meter;
 use crate::keyspace::pair::Pair;
 use crate::keyspace::reads::Reads;
 use crate::keyspace::removals::Removals;
-use crate::memory::deadline::{Clock, Deadline};
+use crate::memory::deadline::{Clock, Deadline, Deadlines};
 use crate::memory::hasher::{self, Hasher};
 use crate::protocol::glob;
 use crate::protocol::scope::Scope;
@@ -28,6 +28,10 @@ pub const EXPIRED_AN_ENTRY: usize = 64;
 
 /// Number of bytes that are written or moved for one step.
 pub const WRITTEN: usize = 8;
+
+/// Bytes that an amendment counts for in a journal: each has a record of its own, which keeps the
+/// nodes of a tree that it has replaced.
+const OF_AMENDMENT: usize = 8 << 10;
 
 /// Keys and their values. A key whose deadline has passed by the log's time counts as absent, even
 /// if it is not removed yet; only [`len`](Store::len) still counts it.
@@ -236,6 +240,15 @@ impl Store {
         self.announce(key);
     }
 
+    /// Changes a pair that is there, and leaves its version: `WATCH` does not go by that.
+    pub(crate) fn amend(&mut self, key: &[u8], change: impl FnOnce(&mut Pair)) {
+        let hasher = self.hasher;
+        if self.record_key(key) {
+            self.journal.held += OF_AMENDMENT;
+        }
+        self.database().change(hasher, key, || Pair::new(key, b""), |pair, _| change(pair));
+    }
+
     /// Sets the string of `key`. If the deadline has already passed, the key is removed at once,
     /// but counts as changed for `WATCH`.
     pub(crate) fn set(&mut self, key: &[u8], string: &[u8], lifetime: Lifetime) {
@@ -270,10 +283,18 @@ impl Store {
 
     /// Returns the deadline that passes first, with its database and its key.
     pub(crate) fn first_deadline(&self) -> Option<(Deadline, u8, &[u8])> {
-        let expiring =
-            self.databases.iter().zip(0..).filter(|(each, _)| each.deadlines.count() > 0);
-        let firsts = expiring.filter_map(|(database, number)| {
-            let (deadline, key) = database.deadlines.first(self.now)?;
+        self.first_among(|database| &database.deadlines)
+    }
+
+    /// Likewise, among some deadlines of each database.
+    #[inline]
+    pub(crate) fn first_among(
+        &self,
+        of: impl Fn(&Database) -> &Deadlines,
+    ) -> Option<(Deadline, u8, &[u8])> {
+        let expiring = self.databases.iter().map(of).zip(0..).filter(|(each, _)| each.count() > 0);
+        let firsts = expiring.filter_map(|(deadlines, number)| {
+            let (deadline, key) = deadlines.first(self.now)?;
             Some((deadline, number, key))
         });
         firsts.min_by_key(|(deadline, ..)| deadline.over_at(self.now))
@@ -292,10 +313,10 @@ impl Store {
     }
 
     /// Adopts the wall clocks' time as the log recorded it last. If they were set back, it waits
-    /// until all expired keys are removed, so that none comes back.
+    /// until all expired keys and fields are removed, so that none comes back.
     pub(crate) fn follow_wall(&mut self) {
         let Some(ahead) = self.now.ahead else { return };
-        let is_behind = |database: &Database| database.deadlines.is_behind_wall(self.now);
+        let is_behind = |database: &Database| database.is_behind_wall(self.now);
         if self.logged_ahead > ahead || !self.databases.iter().any(is_behind) {
             self.now.ahead = Some(self.logged_ahead);
         }

@@ -9,8 +9,10 @@ use crate::keyspace::store::{Store, WRITTEN};
 use crate::keyspace::view::View;
 use crate::keyspace::work::OF_UNIT;
 use crate::memory::collection::Collection;
+use crate::memory::deadline::Scale;
 use crate::memory::element::Kind;
 use crate::memory::stream::Stream;
+use crate::memory::stream::groups::Group;
 use crate::protocol::error::Result;
 use crate::types::value::Value;
 
@@ -25,7 +27,7 @@ pub const OF_LONG_KEY: usize = 32;
 /// The work of finding a block of a stream, and reading or copying it.
 pub const OF_STREAM: usize = 8;
 
-fn empty(kind: Kind) -> &'static Collection {
+pub fn empty(kind: Kind) -> &'static Collection {
     static HASH: OnceLock<Collection> = OnceLock::new();
     static LIST: OnceLock<Collection> = OnceLock::new();
     static SET: OnceLock<Collection> = OnceLock::new();
@@ -147,6 +149,22 @@ impl Store {
         });
         self.view().spend(OF_STREAM + 4 * removed);
         result
+    }
+
+    /// Notes that a consumer has asked for entries and got none. Consumers do that all the time, so
+    /// only a new one counts as a change of the stream.
+    pub(crate) fn see_consumer(&mut self, key: &[u8], group: Group, name: &[u8]) {
+        let now = self.now.millis(Scale::Log);
+        let stream = self.view().stream(key).ok().flatten();
+        match stream.and_then(|stream| stream.consumer(group, name)) {
+            None => _ = self.edit_stream(key, |stream| stream.see(group, name, now, None)),
+            Some(known) if known.seen == now => {}
+            Some(_) => self.amend(key, |pair| {
+                if let Some(Value::Stream(stream)) = pair.held_mut() {
+                    Arc::make_mut(stream).see(group, name, now, None);
+                }
+            }),
+        }
     }
 
     /// Refuses to build a collection of these elements if there is no room or no time for it.

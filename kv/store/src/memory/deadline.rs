@@ -172,6 +172,19 @@ impl Deadlines {
         }
     }
 
+    /// Like [`change`](Deadlines::change), for a key that has a deadline on each scale.
+    #[inline]
+    pub fn change_both(
+        &mut self,
+        key: &[u8],
+        from: [Option<Deadline>; 2],
+        to: [Option<Deadline>; 2],
+    ) {
+        if from != to {
+            from.into_iter().zip(to).for_each(|(from, to)| self.change(key, from, to));
+        }
+    }
+
     fn of(&mut self, deadline: Deadline) -> &mut BTreeSet<(Deadline, Box<[u8]>)> {
         match deadline.moment().scale {
             Scale::Log => &mut self.by_log,

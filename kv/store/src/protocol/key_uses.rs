@@ -2,6 +2,7 @@
 
 use crate::protocol::arguments::Arguments;
 use crate::protocol::keys::Keys;
+use crate::protocol::reply;
 
 /// The flags of a key.
 pub type Use = &'static [&'static str];
@@ -40,6 +41,8 @@ pub enum Among {
     AllButLast,
     /// The first half of those behind `STREAMS`.
     Streams,
+    /// As many pairs behind the first as that says.
+    CountedPairs,
 }
 
 /// The keys of a command, and what it may do with them.
@@ -96,6 +99,11 @@ impl KeyUses {
         match self.among {
             Among::All => arguments,
             Among::AllButLast => arguments.first(arguments.len().saturating_sub(1)),
+            Among::CountedPairs => {
+                let count = reply::parse_decimal(arguments.shift());
+                let count = count.filter(|count| (0..=arguments.len() as i64 / 2).contains(count));
+                arguments.first(2 * count.unwrap_or(0) as usize)
+            }
             Among::Streams => {
                 while let Some(option) = arguments.next() {
                     match &option.to_ascii_uppercase()[..] {

@@ -7,6 +7,7 @@ use messages::Level;
 use crate::commands::row::Row;
 use crate::commands::table;
 use crate::keyspace::meter::OUT_OF_MEMORY;
+use crate::keyspace::pair::Pair;
 use crate::keyspace::store::Store;
 use crate::keyspace::view::View;
 use crate::protocol::arguments::{self, Arguments};
@@ -27,6 +28,9 @@ pub(crate) const WATCH: &[u8] = b"watch";
 const ABSENT: u8 = b'!';
 /// Prefix in the version of a key outside database 0. A byte with the database's number follows.
 const DATABASE: u8 = b'@';
+/// Follows the version of a hash whose fields have deadlines, with the number of those that have
+/// not passed. An expiry changes only that.
+const DEADLINES: u8 = b'+';
 
 /// The reply to a transaction if a watched key has changed.
 pub const CHANGED: &[u8] = b"*-1\r\n";
@@ -196,7 +200,9 @@ pub(crate) fn put_versions_in(view: View, keys: Arguments, reply: &mut Vec<u8>) 
     reply::array(reply, keys.len());
     for key in keys {
         let version = match view.pair(key) {
-            Some(pair) => pair.version.max(view.database().swapped).to_string(),
+            Some(pair) => {
+                format!("{}{}", pair.version.max(view.database().swapped), suffix(view, pair))
+            }
             None => format!("{}{}", char::from(ABSENT), view.store.revision),
         };
         match view.scope.database {
@@ -204,6 +210,13 @@ pub(crate) fn put_versions_in(view: View, keys: Arguments, reply: &mut Vec<u8>) 
             number => reply::bulk(reply, &[&[DATABASE, number], version.as_bytes()].concat()),
         }
     }
+}
+
+/// Returns what follows the version of a pair.
+fn suffix(view: View, pair: &Pair) -> String {
+    let left = pair.expiring_hash().map(|it| it.count_deadlines() - it.count_expired(view.now));
+    let left = left.filter(|left| *left > 0);
+    left.map_or_else(String::new, |left| format!("{}{left}", char::from(DEADLINES)))
 }
 
 /// Checks a query for the versions of keys. A backup begins with one, so operators may always ask.
@@ -240,6 +253,11 @@ fn is_unchanged(view: View, key: &[u8], version: &[u8]) -> Option<bool> {
         version => (view.of_database(0), version),
     };
     let (pair, swapped) = (view.pair(key), view.database().swapped);
+    let end =
+        version.iter().position(|byte| *byte == DEADLINES).filter(|_| view.store.is_metered());
+    let (version, behind) = version.split_at(end.unwrap_or(version.len()));
+    let pair = pair
+        .filter(|pair| version.first() == Some(&ABSENT) || suffix(view, pair).as_bytes() == behind);
     Some(match version {
         [ABSENT, since @ ..] => {
             let since = revision(since)?;

@@ -8,7 +8,7 @@ use messages::{Level, NodeId};
 
 use crate::commands::blocking::Pops;
 use crate::commands::row::Call;
-use crate::commands::streams::reading::Reading;
+use crate::commands::streams::reading::{LAST, Reading};
 use crate::commands::table;
 use crate::events::{Event, Key, Line, Want};
 use crate::keyspace::store::Store;
@@ -92,12 +92,14 @@ impl Wait {
     /// as empty.
     pub fn attempt(&self, node: NodeId, has_slept: bool) -> Vec<u8> {
         let request = Arguments::again(&self.request);
-        let ids =
-            Vec::from_iter(self.after.iter().map(|id| id.map_or("$".into(), |id| id.to_string())));
+        let given = request.clone().skip(request.len() - self.after.len());
+        let ids = Vec::from_iter(self.after.iter().zip(given).map(|(id, given)| {
+            id.filter(|_| given != LAST).map_or(given.to_vec(), |id| id.to_string().into())
+        }));
         let mark = of_numbers(&[node.0, has_slept.into()]);
         let mut words = if self.writes() { vec![TRY, &mark] } else { Vec::new() };
         words.extend(request.clone().take(request.len() - ids.len()).map(|word| word as &[u8]));
-        words.extend(ids.iter().map(String::as_bytes));
+        words.extend(ids.iter().map(Vec::as_slice));
         self.scope.around(&arguments::encode(words))
     }
 }

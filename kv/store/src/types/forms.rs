@@ -65,7 +65,8 @@ pub trait Made: Sized {
     fn of_record(key: &[u8], tag: Tag, bytes: &[u8], earlier: Option<Self>) -> Option<Self>;
 }
 
-/// The number of a type in snapshots, and a byte for its own use. Collections have 0 to 3, streams 4.
+/// The number of a type in snapshots, and a byte for its own use. Collections have 0 to 3, streams 4,
+/// and hashes with deadlines 5.
 pub type Tag = [u8; 2];
 
 /// A value in a snapshot, or a part of it.

@@ -2,6 +2,7 @@
 //! of `DUMP`, which is that format's version and a checksum.
 
 use crc::{CRC_64_REDIS, Crc};
+use messages::Level;
 
 use crate::protocol::limits::MAX_VALUE;
 use crate::protocol::reply;
@@ -10,6 +11,16 @@ static CHECKSUM: Crc<u64> = Crc::<u64>::new(&CRC_64_REDIS);
 
 /// The version that Redis 7.0 writes.
 const VERSION: u16 = 10;
+/// The version that Redis 7.4 writes.
+const WITH_EXPIRING_HASHES: u16 = 12;
+/// The versions that are read from level 10 on: those of Redis up to 8.8, and that of Valkey 9.
+const NEWEST_OF_REDIS: u16 = 14;
+const OF_VALKEY: u16 = 80;
+
+/// The first type that Redis 7.0 does not have.
+pub const FIRST_NEWER_TYPE: u8 = 20;
+/// The only one of those that is written.
+pub const EXPIRING_HASH: u8 = 24;
 
 pub const DAMAGED: &str = "ERR DUMP payload version or checksum are wrong";
 
@@ -62,19 +73,24 @@ pub fn take_number(rest: &mut &[u8]) -> Option<u64> {
     take(rest).map(u64::from_be_bytes)
 }
 
-/// Adds version and checksum.
+/// Adds the checksum, and the lowest version that has the type.
 pub fn sealed(mut payload: Vec<u8>) -> Vec<u8> {
-    payload.extend(VERSION.to_le_bytes());
+    let is_newer = payload.first() == Some(&EXPIRING_HASH);
+    payload.extend(if is_newer { WITH_EXPIRING_HASHES } else { VERSION }.to_le_bytes());
     payload.extend(CHECKSUM.checksum(&payload).to_le_bytes());
     payload
 }
 
 /// Returns type and value, if version and checksum are right.
-pub fn checked(payload: &[u8]) -> Option<&[u8]> {
+pub fn checked(payload: &[u8], level: Level) -> Option<&[u8]> {
     let (summed, sum) = payload.split_last_chunk()?;
     let (value, version) = summed.split_last_chunk()?;
     let is_whole = CHECKSUM.checksum(summed) == u64::from_le_bytes(*sum);
-    (is_whole && u16::from_le_bytes(*version) <= VERSION).then_some(value)
+    let is_known = match u16::from_le_bytes(*version) {
+        ..=VERSION => true,
+        version => level >= Level::TENTH && (version <= NEWEST_OF_REDIS || version == OF_VALKEY),
+    };
+    (is_whole && is_known).then_some(value)
 }
 
 pub fn take<const N: usize>(rest: &mut &[u8]) -> Option<[u8; N]> {

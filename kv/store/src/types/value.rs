@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use crate::memory::collection::Collection;
 use crate::memory::deadline::Clock;
+use crate::memory::fields::ExpiringHash;
 use crate::memory::stream::Stream;
 use crate::types::forms::{Made, Tag, Type};
 use crate::types::string::Long;
@@ -64,4 +65,17 @@ types! {
     String(Long),
     Collection(Collection),
     Stream(Arc<Stream>),
+    ExpiringHash(Arc<ExpiringHash>),
+}
+
+impl Value {
+    /// Makes a hash plain if none of its fields has a deadline.
+    pub fn settled(self) -> Value {
+        match self {
+            Value::ExpiringHash(hash) if hash.count_deadlines() == 0 => {
+                Value::Collection(hash.fields.clone())
+            }
+            value => value,
+        }
+    }
 }

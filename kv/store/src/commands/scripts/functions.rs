@@ -149,7 +149,7 @@ fn restore(store: &mut Store, call: &mut Call) -> Result {
                     .into(),
             ),
         };
-    let mut rest = rdb::checked(payload).ok_or(rdb::DAMAGED)?;
+    let mut rest = rdb::checked(payload, store.level).ok_or(rdb::DAMAGED)?;
     let mut restored = Vec::new();
     while !rest.is_empty() {
         rest = rest.strip_prefix(&[LIBRARY]).ok_or("ERR given type is not a function")?;

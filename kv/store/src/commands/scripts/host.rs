@@ -4,13 +4,12 @@ use scripting::{Budget, Exhausted, Host, Words};
 
 use crate::commands::databases;
 use crate::commands::row::{self, Bill, Call, Find, Invalid, Price, Row};
-use crate::commands::streams::reading::Reading;
 use crate::keyspace::meter::OUT_OF_MEMORY;
 use crate::keyspace::store::Store;
 use crate::keyspace::view::View;
 use crate::keyspace::work::OF_UNIT;
 use crate::protocol::arguments::{self, Arguments};
-use crate::protocol::categories::{CONNECTION, FAST, STREAM};
+use crate::protocol::categories::{CONNECTION, FAST};
 use crate::protocol::key_uses::NO_KEYS;
 use crate::protocol::reply;
 use crate::users::checks::{Claim, Refusal};
@@ -82,12 +81,6 @@ fn listed(names: &[&'static str], request: &Arguments) -> Option<&'static str> {
     alike.find(|name| name.as_bytes().eq_ignore_ascii_case(given))
 }
 
-fn has_block(row: &Row, arguments: &Arguments) -> bool {
-    row.may_wait()
-        && Reading::parse(arguments.clone(), row.is_write())
-            .is_ok_and(|reading| reading.timeout.is_some())
-}
-
 impl<'s> Caller<'s> {
     pub fn new(access: Access<'s>, may_write: bool, is_full: bool, find: Find) -> Caller<'s> {
         let database = access.view().scope.database;
@@ -115,12 +108,6 @@ impl<'s> Caller<'s> {
         match row::resolve(self.find, request.clone(), self.view().store.level) {
             Ok((row, _)) if self.is_full && row.is_for_scripts() && row.needs_memory() => {
                 Err(OUT_OF_MEMORY)
-            }
-            Ok((row, arguments)) if row.stated.meets(STREAM) && has_block(row, &arguments) => {
-                Err(match row.is_write() {
-                    true => "ERR xreadgroup command is not allowed with BLOCK option from scripts",
-                    false => "ERR xread command is not allowed with BLOCK option from scripts",
-                })
             }
             Ok((row, arguments)) if row.is_for_scripts() && (self.may_write || !row.is_write()) => {
                 Ok((row, arguments))

@@ -103,7 +103,7 @@ fn createconsumer(store: &mut Store, call: &mut Call) -> Result {
     let is_new = stream.consumer(group, consumer).is_none();
     if is_new {
         store.check_room(3 * consumer.len())?;
-        store.edit_stream(key, |stream| stream.see(group, consumer, now));
+        store.edit_stream(key, |stream| stream.see(group, consumer, now, None));
     }
     reply::boolean(call.reply, is_new);
     Ok(())

@@ -76,10 +76,12 @@ fn consumers(view: View, call: &mut Call) -> Result {
     let (stream, now) = (existing(view, key)?, view.now.millis(Scale::Log));
     let group = stream.group(name).ok_or_else(|| no_group(key, name))?;
     put_array(view, call.reply, stream.consumers(group), |reply, (name, consumer)| {
-        reply::map(reply, 3);
+        reply::map(reply, 4);
         reply::bulk(field(reply, "name"), name);
         reply::count(field(reply, "pending"), stream.count_pending(group, Some(consumer.number)));
-        reply::integer(field(reply, "idle"), now.saturating_sub(consumer.seen).max(0));
+        let since = |time| now.saturating_sub(time).max(0);
+        reply::integer(field(reply, "idle"), since(consumer.seen));
+        reply::integer(field(reply, "inactive"), consumer.active.map_or(-1, since));
     })
 }
 
@@ -139,12 +141,11 @@ impl Full<'_> {
         self.put_pending(reply, group, None)?;
         reply::array(field(reply, "consumers"), self.stream.count_consumers(group));
         self.stream.consumers(group).try_for_each(|(name, consumer)| {
-            reply::map(reply, 4);
+            let of_day = |time: i64| time.saturating_add(self.view.now.lead());
+            reply::map(reply, 5);
             reply::bulk(field(reply, "name"), name);
-            reply::integer(
-                field(reply, "seen-time"),
-                consumer.seen.saturating_add(self.view.now.lead()),
-            );
+            reply::integer(field(reply, "seen-time"), of_day(consumer.seen));
+            reply::integer(field(reply, "active-time"), consumer.active.map_or(-1, of_day));
             self.put_pending(reply, group, Some(consumer.number))
         })
     }

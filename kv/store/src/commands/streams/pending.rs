@@ -144,15 +144,15 @@ impl Claim {
 
     fn apply(self, store: &mut Store, [key, name, consumer]: [&[u8]; 3], group: Group) {
         if self.taken.is_empty() && self.gone.is_empty() && self.last <= group.last {
-            return;
+            return store.see_consumer(key, group, consumer);
         }
         let now = store.now.millis(Scale::Log);
         let delivered = self.time.map_or(now, |time| time.min(now));
         store.edit_stream(key, |stream| {
             stream.set_group(name, group.last.max(self.last), group.read);
             self.gone.iter().for_each(|id| _ = stream.acknowledge(group, *id));
-            let consumer = (!self.taken.is_empty()).then(|| stream.see(group, consumer, now));
-            for (id, consumer) in self.taken.iter().zip(consumer.into_iter().cycle()) {
+            let consumer = stream.see(group, consumer, now, self.taken.first().map(|_| now));
+            for id in &self.taken {
                 let before = stream.pending(group, *id).map_or(1, |pending| pending.deliveries);
                 let deliveries =
                     self.deliveries.unwrap_or(before.saturating_add((!self.wants_only_ids).into()));

@@ -1,4 +1,4 @@
-//! `XREAD` and `XREADGROUP`. Here they never wait, and finding nothing changes nothing.
+//! `XREAD` and `XREADGROUP`. Here they never wait.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -12,7 +12,7 @@ use crate::keyspace::store::Store;
 use crate::keyspace::typed::OF_STREAM;
 use crate::keyspace::view::View;
 use crate::memory::deadline::Scale;
-use crate::memory::element::End::Front;
+use crate::memory::element::End::{Back, Front};
 use crate::memory::stream::groups::{Group, OF_PENDING, Pending};
 use crate::memory::stream::{Id, Stream};
 use crate::protocol::arguments::Arguments;
@@ -31,6 +31,9 @@ pub const ROWS: &[Row] = &[
         "group g K count N streams x > | group g K streams x 0 | group g K block 1 noack streams x >")
         .writes(xreadgroup),
 ];
+
+/// In place of an id, asks for the last entry of a stream.
+pub const LAST: &[u8] = b"+";
 
 /// The arguments of both commands.
 pub struct Reading<'a> {
@@ -77,13 +80,15 @@ impl<'a> Reading<'a> {
     }
 
     /// Iterates over the keys, each with the id after which it is read; `None` for `$` and `>`.
+    /// [`LAST`] counts as zero, since any entry may be the last.
     pub fn sources(&self) -> impl Iterator<Item = (&'a [u8], Result<Option<Id>>)> + use<'a> {
         let has_group = self.group.is_some();
         self.keys.clone().zip(self.ids.clone().map(move |id| match (id, has_group) {
             (b"$", false) | (b">", true) => Ok(None),
-            (b"$", true) => Err("ERR The $ ID is meaningless in the context of XREADGROUP: you want to read the \
-                history of this consumer by specifying a proper ID, or use the > ID to get new messages. The $ \
-                ID would just return an empty result set.".into()),
+            (LAST, false) => Ok(Some(Id::ZERO)),
+            (b"$" | LAST, true) => Err(format!("ERR The {0} ID is meaningless in the context of XREADGROUP: you want \
+                to read the history of this consumer by specifying a proper ID, or use the > ID to get new messages. \
+                The {0} ID would just return an empty result set.", id.escape_ascii()).into()),
             (b">", false) => Err("ERR The > ID can be specified only when calling XREADGROUP using the GROUP \
                 <group> <consumer> option.".into()),
             _ => ids::strict(id).map(Some),
@@ -114,16 +119,17 @@ fn put_streams<T>(
 
 fn xread(view: View, call: &mut Call) -> Result {
     let (reading, mut filled) = (Reading::parse(call.arguments.clone(), false)?, Vec::new());
-    for (key, id) in reading.sources() {
+    for ((key, id), word) in reading.sources().zip(reading.ids.clone()) {
         view.afford(OF_STREAM)?;
         if let (Some(stream), Some(id)) = (view.stream(key)?, id?)
             && stream.entries(id.after(), Front).next().is_some()
         {
-            filled.push((key, stream, id));
+            let ids = if word == LAST { stream.id_at(Back)..=Id::MAX } else { id.after() };
+            filled.push((key, stream, ids));
         }
     }
-    put_streams(view, call.reply, &filled, |reply, stream, id| {
-        put_entries(view, reply, stream.entries(id.after(), Front).take(reading.count))
+    put_streams(view, call.reply, &filled, |reply, stream, ids| {
+        put_entries(view, reply, stream.entries(ids.clone(), Front).take(reading.count))
     })
 }
 
@@ -193,7 +199,7 @@ fn xreadgroup(store: &mut Store, call: &mut Call) -> Result {
     }
     let new = deliveries.iter().filter(|(.., each)| reading.is_acknowledged && !each.is_history);
     let new: usize = new.map(|(.., each)| each.ids.len()).sum();
-    store.check_room(new * OF_PENDING + deliveries.len() * 3 * consumer.len())?;
+    store.check_room(new * OF_PENDING + earlier.len() * 3 * consumer.len())?;
     put_streams(view, call.reply, &deliveries, |reply, stream, delivery| {
         delivery.put(view, reply, stream)
     })?;
@@ -202,7 +208,9 @@ fn xreadgroup(store: &mut Store, call: &mut Call) -> Result {
         Vec::from_iter(deliveries.into_iter().map(|(key, _, delivery)| (key, delivery)))
     {
         store.edit_stream(key, |stream| delivery.record(stream, &reading, now));
+        earlier.remove(key);
     }
+    earlier.into_iter().for_each(|(key, (group, _))| store.see_consumer(key, group, consumer));
     Ok(())
 }
 
@@ -227,7 +235,12 @@ impl Delivery {
 
     fn record(self, stream: &mut Stream, reading: &Reading, now: i64) {
         let ([name, consumer], group) = (reading.group.unwrap_or_default(), self.group);
-        let consumer = stream.see(group, consumer, now);
+        let consumer = stream.see(
+            group,
+            consumer,
+            now,
+            (!self.is_history && reading.is_acknowledged).then_some(now),
+        );
         stream.set_group(name, group.last, group.read);
         for id in self.ids {
             let before = match self.is_history {

@@ -3,7 +3,7 @@
 //!
 //! | key | value |
 //! |---|---|
-//! | 0, a consumer's name | its number, and when it was seen |
+//! | 0, a consumer's name | its number, when it was seen, and when it last got an entry |
 //! | 1, a consumer's number | its name |
 //! | 2, an id | the consumer that has this entry, the time of its delivery, and their count |
 //! | 3, a consumer's number, an id | nothing: the entry is pending for that consumer |
@@ -40,6 +40,8 @@ pub struct Group {
 pub struct Consumer {
     pub number: u64,
     pub seen: i64,
+    /// When it last got an entry, if ever.
+    pub active: Option<i64>,
 }
 
 /// An entry that was delivered and is not acknowledged. It outlives the entry itself.
@@ -81,8 +83,8 @@ impl Group {
 
 impl Consumer {
     fn decode(value: &[u8]) -> Consumer {
-        let [number, seen] = numbers(value);
-        Consumer { number, seen: seen as i64 }
+        let [number, seen, has_got, active] = numbers(value);
+        Consumer { number, seen: seen as i64, active: (has_got > 0).then_some(active as i64) }
     }
 }
 
@@ -146,14 +148,18 @@ impl Stream {
         self.map.get(&group.key(&[&[NAMES], &consumer.to_be_bytes()])).unwrap_or_default()
     }
 
-    /// Notes that a consumer was seen, and makes it if there is none. Returns its number.
-    pub fn see(&mut self, group: Group, name: &[u8], now: i64) -> u64 {
-        let number = self.consumer(group, name).map(|known| known.number).unwrap_or_else(|| {
+    /// Notes when a consumer was seen, and perhaps when it got an entry. Makes it if there is none.
+    /// Returns its number.
+    pub fn see(&mut self, group: Group, name: &[u8], seen: i64, active: Option<i64>) -> u64 {
+        let known = self.consumer(group, name);
+        let number = known.map(|known| known.number).unwrap_or_else(|| {
             let number = self.new_number();
             self.map.put(&group.key(&[&[NAMES], &number.to_be_bytes()]), name);
             number
         });
-        self.map.put(&group.key(&[&[CONSUMERS], name]), &of_numbers(&[number, now as u64]));
+        let active = active.or(known.and_then(|known| known.active));
+        let value = [number, seen as u64, active.is_some().into(), active.unwrap_or(0) as u64];
+        self.map.put(&group.key(&[&[CONSUMERS], name]), &of_numbers(&value));
         number
     }
 
@@ -205,9 +211,9 @@ impl Stream {
         pending.inspect(|it| self.map.delete(&group.key_of(id, Some(it.consumer)))).is_some()
     }
 
-    /// Returns whether an entry from this id on may have been deleted. `first` is the first id.
-    fn has_holes_from(&self, id: Id, first: Id) -> bool {
-        self.len > 0 && self.last_deleted > Id::ZERO && self.last_deleted >= first.max(id)
+    /// Returns whether an entry from this id on may have been deleted.
+    fn has_holes_from(&self, id: Id) -> bool {
+        self.len > 0 && self.last_deleted > Id::ZERO && self.last_deleted >= id
     }
 
     /// Returns how many entries the stream has ever had up to an id, where Redis knows that.
@@ -215,8 +221,10 @@ impl Stream {
         let trimmed = self.added.saturating_sub(self.len);
         match id {
             _ if self.added == 0 => Some(0),
-            _ if id == self.last || (self.len == 0 && id < self.last) => Some(self.added),
-            _ if id > first || self.has_holes_from(first, first) || self.len == 0 => None,
+            _ if self.len == 0 && id <= self.last => Some(self.added),
+            _ if Id::ZERO < id && id < self.last_deleted => None,
+            _ if id == self.last => Some(self.added),
+            _ if id > first || self.has_holes_from(first) || self.len == 0 => None,
             _ => Some(trimmed + u64::from(id == first)),
         }
     }
@@ -225,7 +233,8 @@ impl Stream {
     pub fn advanced(&self, mut group: Group, ids: &[Id]) -> Group {
         let first = self.id_at(End::Front);
         for &id in ids {
-            let counted = group.read.filter(|_| !self.has_holes_from(id, first));
+            let counted =
+                group.read.filter(|_| group.last >= first && !self.has_holes_from(group.last));
             group.read = counted.map(|read| read + 1).or_else(|| self.ever_up_to(id, first));
             group.last = id;
         }
@@ -235,8 +244,10 @@ impl Stream {
     /// Returns how many entries a group has not got yet, if that is known.
     pub fn lag(&self, group: Group) -> Option<i64> {
         let first = self.id_at(End::Front);
-        let counted =
-            group.read.filter(|_| self.added > 0 && !self.has_holes_from(group.last, first));
+        if self.len == 0 || group.last.max(self.last_deleted) < first {
+            return Some(self.len as i64);
+        }
+        let counted = group.read.filter(|_| !self.has_holes_from(group.last));
         let read = counted.or_else(|| self.ever_up_to(group.last, first))?;
         Some(self.added.wrapping_sub(read) as i64)
     }

@@ -1,5 +1,5 @@
 //! Collections in the payload of `DUMP`. Writes the plain types of RDB, which every Redis reads,
-//! and reads all that Redis 7.0 writes.
+//! and reads all that Redis 7.4 writes of them.
 
 use crate::memory::collection::Collection;
 use crate::memory::element::{Element, Kind};
@@ -17,6 +17,7 @@ const INTEGER_SET: u8 = 11;
 const PACKED_HASH: u8 = 16;
 const PACKED_SORTED_SET: u8 = 17;
 const LIST_OF_NODES: u8 = 18;
+const PACKED_SET: u8 = 20;
 
 // What a node of a list holds.
 const ONE_MEMBER: usize = 1;
@@ -55,7 +56,7 @@ pub fn read(key: &[u8], mut payload: &[u8], room: usize) -> Option<Collection> {
     let kind = match form {
         HASH | PACKED_HASH => Kind::Hash,
         LIST | LIST_OF_NODES => Kind::List,
-        SET | INTEGER_SET => Kind::Set,
+        SET | INTEGER_SET | PACKED_SET => Kind::Set,
         SORTED_SET | PACKED_SORTED_SET => Kind::SortedSet,
         _ => return None,
     };
@@ -67,7 +68,9 @@ pub fn read(key: &[u8], mut payload: &[u8], room: usize) -> Option<Collection> {
 fn read_all(all: &mut Reading, form: u8, rest: &mut &[u8]) -> Option<()> {
     match form {
         INTEGER_SET => string(all, rest).and_then(|string| read_integers(all, &string)),
-        PACKED_HASH | PACKED_SORTED_SET => string(all, rest).and_then(|it| read_listpack(all, &it)),
+        PACKED_HASH | PACKED_SET | PACKED_SORTED_SET => {
+            string(all, rest).and_then(|it| read_listpack(all, &it))
+        }
         _ => (0..take_length(rest)?).try_for_each(|_| read_item(all, form, rest)),
     }
 }

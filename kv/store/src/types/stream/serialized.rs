@@ -1,5 +1,5 @@
-//! Streams in the payload of `DUMP`. Writes the type of Redis 7.0, and also reads that of Redis 5
-//! and 6. `lead` is by how many milliseconds its times of day are ahead of the log time.
+//! Streams in the payload of `DUMP`. Writes the type of Redis 7.0, and also reads those of Redis 5
+//! and 7.2. `lead` is by how many milliseconds its times of day are ahead of the log time.
 
 use std::collections::BTreeMap;
 
@@ -14,6 +14,10 @@ use crate::types::rdb::{
 
 const WITHOUT_COUNTERS: u8 = 15;
 const STREAM: u8 = 19;
+const WITH_ACTIVE_TIMES: u8 = 21;
+
+/// The active time of a consumer that has never got an entry.
+const NEVER: i64 = -1;
 
 // The flags of an entry.
 const DELETED: i64 = 1;
@@ -105,9 +109,12 @@ struct Reading<'a> {
 /// Decodes a type and its value; `None` if they are invalid. Returns only a part if that takes more
 /// than `room` bytes.
 pub fn read(key: &[u8], payload: &[u8], room: usize, lead: i64) -> Option<Stream> {
-    let (&form @ (WITHOUT_COUNTERS | STREAM), rest) = payload.split_first()? else { return None };
+    let (&form @ (WITHOUT_COUNTERS | STREAM | WITH_ACTIVE_TIMES), rest) = payload.split_first()?
+    else {
+        return None;
+    };
     let mut reading = Reading { stream: Stream::new(key), rest, room, lead };
-    let is_whole = reading.all(form == STREAM).is_some();
+    let is_whole = reading.all(form).is_some();
     (is_whole || reading.has_room().is_none()).then_some(reading.stream)
 }
 
@@ -129,7 +136,7 @@ impl Reading<'_> {
         take(&mut self.rest).map(u128::from_be_bytes).map(Id)
     }
 
-    fn all(&mut self, has_counters: bool) -> Option<()> {
+    fn all(&mut self, form: u8) -> Option<()> {
         for _ in 0..take_length(&mut self.rest)? {
             let base = Id(u128::from_be_bytes(self.string()?.try_into().ok()?));
             let listpack = self.string()?;
@@ -138,12 +145,12 @@ impl Reading<'_> {
         let (stream, rest) = (&mut self.stream, &mut self.rest);
         let (len, last) = (take_number(rest)?, take_id(rest)?);
         (len == stream.len && last >= stream.last).then(|| stream.last = last)?;
-        if has_counters {
+        if form >= STREAM {
             (_, stream.last_deleted) = (take_id(rest)?, take_id(rest)?);
             stream.added =
                 take_number(rest).filter(|added| (len..=i64::MAX as u64).contains(added))?;
         }
-        (0..take_length(rest)?).try_for_each(|_| self.group(has_counters))
+        (0..take_length(rest)?).try_for_each(|_| self.group(form))
     }
 
     fn block(&mut self, base: Id, mut entries: &[u8]) -> Option<()> {
@@ -177,10 +184,10 @@ impl Reading<'_> {
         Some(())
     }
 
-    fn group(&mut self, has_counters: bool) -> Option<()> {
+    fn group(&mut self, form: u8) -> Option<()> {
         let name = self.string().filter(|name| self.stream.group(name).is_none())?;
         let last = take_id(&mut self.rest)?;
-        let read = match has_counters {
+        let read = match form >= STREAM {
             true => Some(take_number(&mut self.rest)?).filter(|read| *read <= i64::MAX as u64),
             false => self.stream.ever_up_to(last, self.stream.id_at(End::Front)),
         };
@@ -191,7 +198,9 @@ impl Reading<'_> {
         }
         for _ in 0..take_length(&mut self.rest)? {
             let (name, seen) = (self.string()?, self.time()?);
-            let consumer = self.stream.see(group, &name, seen);
+            let active = if form == WITH_ACTIVE_TIMES { self.time()? } else { seen };
+            let active = Some(active).filter(|time| time.saturating_add(self.lead) != NEVER);
+            let consumer = self.stream.see(group, &name, seen, active);
             for _ in 0..take_length(&mut self.rest)? {
                 let (id, (delivered, deliveries)) = unowned.remove_entry(&self.raw_id()?)?;
                 self.stream.deliver(group, id, Pending { consumer, delivered, deliveries });

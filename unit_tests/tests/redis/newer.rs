@@ -1,0 +1,160 @@
+//! Compares what came after Redis 7.0 with servers that have it: Redis 7.4, the newest Redis and
+//! the newest Valkey. `.ci/run newer` installs them and runs this.
+
+use std::collections::BTreeSet;
+
+use redis_server::replies::body;
+use store::rows;
+
+use crate::redis::{ANSWERED_AS_IN_7_4, DESCRIBED_AS_IN_7_4, Redis};
+use crate::resp_server::{open, pipeline, request};
+use crate::{catalog, examples, forms, random_streams};
+
+const REDIS_7_4: &str = "redis-7.4/bin/redis-server";
+const REDIS: &str = "redis/bin/redis-server";
+const VALKEY: &str = "valkey/bin/valkey-server";
+
+/// Valid requests, about which Redis and Valkey agree.
+const FIELDS: &str = "hello P; del H; type H; hset H F V; hset H F V F V; hset large MANY; hsetnx H F V; \
+    hdel H F F; hincrby H F 1; hgetall H; hlen H; hget H F; copy H H replace; rename H h2; \
+    hpexpireat H M C fields 2 F F; hexpireat H T C fields 1 F; hexpire H 0 fields 1 F; \
+    hpexpiretime H fields 3 F F F; hpersist H fields 2 F F; hgetdel H fields 2 F F; \
+    hgetex H G fields 2 F F; hsetex H X S fields 2 a V b V; \
+    eval E 0 hpexpiretime H fields 1 F";
+
+/// Rounding, odd orders of options, and errors, in which Valkey differs.
+const FIELDS_OF_REDIS: &str = "hexpiretime H fields 2 F F; hincrbyfloat H F 0.5; httl H W N none; hpttl H W N none none; \
+    hexpire H B C C W N F O; hpexpireat H M W N F O; hpexpire H 0 O O O; hpersist H W N F; hgetdel H W N F F; \
+    hgetex H O W N F O; hgetex H U W N F; hsetex H O W N F V O; hsetex H U X W N F V; hsetex H O O O O; \
+    hset one a V; hsetex one pxat M fields 1 a V; hscan one 0 novalues; hscan one 0 match a novalues count 5; \
+    hrandfield one -2 withvalues; scan 0 novalues; set x V; sort_ro order by nosort get *->a; \
+    lpush order h1; ltrim order 0 0";
+
+const STRINGS: &str = "hello P; del K; get K; pexpiretime K; set K V; set K V ifeq V; set K V Y ifeq V get; \
+    msetex 2 K V K V Z Y; msetex 1 K V Y Z; zadd z 1.5 V 2 V; zrank z V withscore; zrevrank K V WITHSCORE";
+
+const STRINGS_OF_REDIS: &str = "set K V Q; set K V Y Q; set K V Z Q; set K V ifne V ifeq V; set K V ifne V get; \
+    digest K; delex K; delex K Q; delex K V; delex K V V; msetex N K V O; msetex 1 K V U; hset x a 1; \
+    zrank K V O; zrank z V withscore x; command getkeysandflags delex K Q; command getkeysandflags set K V Q; \
+    command getkeys msetex N a 1 b 2";
+
+const CHOICES: &[(&str, &str)] = &[
+    ("B", "0 0 -1 x 70368744177"),
+    ("C", "NOTHING NOTHING nx XX gt lt"),
+    ("E", "return(redis.pcall(unpack(ARGV))) redis.setresp(3)return(redis.pcall(unpack(ARGV)))"),
+    ("F", "a a b b c 1 2"),
+    ("G", "NOTHING persist pxat,M exat,T"),
+    ("H", "h1 h1 h1 h2 h2 large x"),
+    ("K", "a a b b x"),
+    ("M", "4000000000000 4000000000001 4000000000001 4000000001500 70368744177663 1"),
+    ("N", "1 1 1 1 2 0 -1 x 2147483648"),
+    ("O", "NOTHING NOTHING NOTHING NOTHING nx fnx FXX persist keepttl pxat,M fields x"),
+    ("P", "2 3"),
+    // The digests are those of `1` and of `2`.
+    (
+        "Q",
+        "ifeq,V IFNE,V ifdeq,65cd25028f98f158 ifdeq,65CD25028F98F158 ifdne,fb95a7322f5da314 ifdne,V",
+    ),
+    ("S", "NOTHING keepttl pxat,M exat,T"),
+    ("T", "4000000000 4000000001 1"),
+    ("U", "ex,-1 px,x exat,70368744178 pxat,1,exat,1 ex,0"),
+    ("V", "1 1 2 3"),
+    ("W", "fields fields fields FIELDS x"),
+    ("X", "NOTHING NOTHING fnx FXX"),
+    ("Y", "NOTHING keepttl pxat,4000000000000"),
+    ("Z", "NOTHING nx XX"),
+];
+
+#[test]
+#[ignore = "needs newer servers; `.ci/run newer` installs them and runs this"]
+fn fields_and_comparisons_are_those_of_the_newest_redis() {
+    for forms in [[FIELDS, FIELDS_OF_REDIS], [STRINGS, STRINGS_OF_REDIS]] {
+        forms::compare_with(Redis::newer(REDIS), &forms.join("; "), CHOICES);
+    }
+}
+
+#[test]
+#[ignore = "needs newer servers; `.ci/run newer` installs them and runs this"]
+fn fields_and_comparisons_are_those_of_the_newest_valkey() {
+    for forms in [FIELDS, &format!("{STRINGS}; delifeq K V; hset x a 1")] {
+        forms::compare_with(Redis::newer(VALKEY), forms, CHOICES);
+    }
+}
+
+#[test]
+#[ignore = "needs newer servers; `.ci/run newer` installs them and runs this"]
+fn streams_and_pops_are_those_of_redis_7_4() {
+    use random_streams::{CHOICES, GROUPS, POPS, SINCE_7_0, STREAMS};
+    forms::compare_with(Redis::newer(REDIS_7_4), &[STREAMS, GROUPS, SINCE_7_0].join("; "), CHOICES);
+    let scripts = "eval E 0 blpop none l 0; eval E 0 blmove l m D D 0; eval E 0 bzpopmin z 0; \
+        eval return(type(os.clock())) 0";
+    forms::compare_with(Redis::newer(REDIS_7_4), &[POPS, scripts].join("; "), CHOICES);
+}
+
+#[test]
+#[ignore = "needs newer servers; `.ci/run newer` installs them and runs this"]
+fn each_row_that_is_not_as_in_redis_7_0_is_as_in_a_newer_server() {
+    let mut left = BTreeSet::from_iter(rows::runnable().map(|row| row.name));
+    let (mut old, changed) =
+        (Redis::start(), [&ANSWERED_AS_IN_7_4[..], &DESCRIBED_AS_IN_7_4].concat());
+    left.retain(|name| !old.knows(name) || changed.contains(name));
+    for program in [REDIS_7_4, REDIS, VALKEY] {
+        let mut redis = Redis::newer(program);
+        let is_its = |name: &&str| match program {
+            REDIS_7_4 => changed.contains(name),
+            _ => redis.knows(name),
+        };
+        let names = Vec::from_iter(left.extract_if(.., is_its));
+        examples::compare(&mut redis, &names);
+        catalog::compare(&mut redis, &names);
+    }
+    assert!(left.is_empty(), "no server has {left:?}");
+}
+
+#[test]
+#[ignore = "needs newer servers; `.ci/run newer` installs them and runs this"]
+fn keys_move_here_from_newer_servers_and_back_to_redis() {
+    let data = format!(
+        "hset small a 1 b 2 c x \n hpexpireat small 4000000000001 fields 1 a \n \
+         hset large a 1 b {} c x \n hpexpireat large 4000000000001 fields 1 a \n \
+         hpexpireat large 5000000000000 fields 1 b \n sadd set a b \n \
+         xadd x 1 f 1 \n xgroup create x g 0 \n xgroup createconsumer x g idle \n \
+         xreadgroup group g busy streams x >",
+        "long".repeat(50)
+    );
+    let of_hash = "hmget # a b c \n hpexpiretime # fields 3 a b c";
+    let keys = [
+        ("small", of_hash),
+        ("large", of_hash),
+        ("set", "smismember # a b"),
+        ("x", "xpending # g"),
+    ];
+    for program in [REDIS_7_4, REDIS, VALKEY] {
+        let (mut redis, server) = (Redis::newer(program), open(|_| {}));
+        let (mut theirs, mut ours) = (redis.connect(), server.connect());
+        data.lines().for_each(|line| assert!(!theirs.text(line.trim()).starts_with('-'), "{line}"));
+        let restore = |key: &str, dumped: Vec<u8>| {
+            request(&[b"restore", key.as_bytes(), b"0", body(&dumped).unwrap(), b"replace"])
+        };
+        // Streams have had another format since Redis 8.6.
+        for (key, questions) in keys.iter().filter(|(key, _)| (*key, program) != ("x", REDIS)) {
+            ours.send(&restore(key, theirs.call(&format!("dump {key}"))));
+            assert_eq!(ours.reply(), b"+OK\r\n", "{key} of {program}");
+            if program != VALKEY {
+                theirs.send(&restore("back", ours.call(&format!("dump {key}"))));
+                assert_eq!(theirs.reply(), b"+OK\r\n", "{key} to {program}");
+            }
+            for line in questions.lines() {
+                theirs.send(&pipeline(&line.replace('#', key)));
+                let expected = theirs.reply();
+                assert_eq!(
+                    ours.call(line.replace('#', key).trim()),
+                    expected,
+                    "{line} of {program}"
+                );
+                let back = theirs.call(line.replace('#', "back").trim());
+                assert!(program == VALKEY || back == expected, "{line} at {program}");
+            }
+        }
+    }
+}
