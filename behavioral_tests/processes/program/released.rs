@@ -89,6 +89,13 @@ fn level(at: SocketAddr) -> u64 {
     Info::ask(&mut client).number("raft_level")
 }
 
+fn check_version_of_redis(at: SocketAddr, version: &str) {
+    let mut client = Client::connect(&at.to_string(), PATIENCE).expect("it serves");
+    assert_eq!(Info::ask(&mut client).text("redis_version"), version);
+    let Reply::Array(hello) = ask(&mut client, &["HELLO"]) else { panic!("a list") };
+    assert_eq!(hello[2..4], ["version", version].map(bulk));
+}
+
 #[test]
 fn folders_of_released_versions_answer_as_they_did() {
     for version in versions() {
@@ -98,10 +105,12 @@ fn folders_of_released_versions_answer_as_they_did() {
         let address = ports.address(0);
         let mut node = serve(&file, address);
         check_answers(&version, address);
+        check_version_of_redis(address, "7.0.15");
         let upgraded = upgrade(address);
         assert!(upgraded.status.success(), "{}", said(&upgraded));
         assert_eq!(level(address), Level::NEWEST.0, "{}", said(&upgraded));
         check_answers(&version, address);
+        check_version_of_redis(address, "7.4.7");
         // After the restart the data must be read from a snapshot of the new level.
         assert!(raft().args(["snapshot", "--at", &address.to_string()]).status().is_ok());
         node.kill();

@@ -2,10 +2,16 @@
 
 use std::fmt;
 
+use messages::Level;
 use store::reply;
 
-/// Version of Redis whose behaviour this server follows.
+/// Version of Redis whose commands a sentinel has, and a cluster below level 10.
 pub const REDIS_VERSION: &str = "7.0.15";
+
+/// Returns the version of Redis whose commands a cluster has at a level. Clients choose theirs by it.
+pub fn redis_version(level: Level) -> &'static str {
+    if level >= Level::TENTH { "7.4.7" } else { REDIS_VERSION }
+}
 
 /// Version of RESP that a connection uses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

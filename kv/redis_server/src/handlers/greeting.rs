@@ -5,7 +5,7 @@ use states::Role;
 use store::reply;
 use store::users::DEFAULT_NAME;
 
-use crate::protocol::{Protocol, REDIS_VERSION};
+use crate::protocol::{Protocol, redis_version};
 use crate::state::{Call, ConnectionState};
 
 /// Maximum length of a connection's name, in bytes.
@@ -81,13 +81,14 @@ impl ConnectionState {
 
     fn put_hello(&self, call: Call) {
         let out = call.out;
-        let leads = (call.node.status)().role == Role::Leader;
+        let status = (call.node.status)();
+        let leads = status.role == Role::Leader;
         let version = if self.protocol == Protocol::Resp3 { 3 } else { 2 };
         self.protocol.put_map(7, out);
         reply::bulk(out, b"server");
         reply::bulk(out, b"redis");
         reply::bulk(out, b"version");
-        reply::bulk(out, REDIS_VERSION.as_bytes());
+        reply::bulk(out, redis_version(status.level).as_bytes());
         reply::bulk(out, b"proto");
         reply::integer(out, version);
         reply::bulk(out, b"id");

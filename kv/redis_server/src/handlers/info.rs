@@ -10,7 +10,7 @@ use store::arguments::Arguments;
 use store::upkeep::Gauge;
 
 use super::role;
-use crate::protocol::REDIS_VERSION;
+use crate::protocol::redis_version;
 use crate::server::process;
 use crate::server::statistics::Calls;
 use crate::state::{Call, ConnectionState, Node};
@@ -57,10 +57,10 @@ fn report(node: &Node, asked: Arguments) -> String {
     text
 }
 
-fn server(node: &Node, _: &Status, text: &mut String) -> std::fmt::Result {
+fn server(node: &Node, status: &Status, text: &mut String) -> std::fmt::Result {
     let settings = &node.server.settings;
     let Micros(uptime) = (settings.clock)() - node.server.started;
-    write!(text, "redis_version:{REDIS_VERSION}\r\n")?;
+    write!(text, "redis_version:{}\r\n", redis_version(status.level))?;
     write!(text, "raft_version:{}\r\n", env!("CARGO_PKG_VERSION"))?;
     write!(text, "redis_mode:standalone\r\n")?;
     write!(text, "arch_bits:{}\r\n", usize::BITS)?;
