@@ -154,6 +154,9 @@ fn the_figures_of_the_memory_count_the_keys() {
     talk(&mut client, "set a 1 ex 100 => +OK \n select 3 => +OK \n set a 1 => +OK");
     let counts = ["keys.count :2 ", "db.0 *4 $10 keys.count :1 $13 expires.count :1 ", "db.3 "];
     tells(&mut client, "memory stats", &counts);
+    tells(&mut client, "memory help", &["MEMORY USAGE", "MEMORY STATS"]);
+    client.call("hello 3");
+    tells(&mut client, "memory stats", &["peak.percentage ,", "fragmentation ,"]);
 }
 
 #[test]

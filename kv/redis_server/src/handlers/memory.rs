@@ -23,15 +23,19 @@ pub fn stats(state: &mut ConnectionState, call: Call) {
         ("keys.bytes-per-key", data.checked_div(keys).unwrap_or(0)),
         ("dataset.bytes", data),
     ];
-    let shares = [("dataset.percentage", data, resident), ("peak.percentage", resident, peak)];
+    let ratios = [
+        ("dataset.percentage", 100 * data, resident),
+        ("peak.percentage", 100 * resident, peak),
+        ("fragmentation", resident, data),
+    ];
     let mut out = Vec::new();
-    reply::map(&mut out, sizes.len() + shares.len() + databases.len());
+    reply::map(&mut out, sizes.len() + ratios.len() + databases.len());
     for (name, size) in sizes {
         put_size(name, size, &mut out);
     }
-    for (name, part, whole) in shares {
+    for (name, part, whole) in ratios {
         reply::bulk(&mut out, name.as_bytes());
-        reply::double(&mut out, &(100.0 * part as f64 / whole.max(1) as f64).to_string());
+        reply::double(&mut out, &(part as f64 / whole.max(1) as f64).to_string());
     }
     for (number, [keys, expiring]) in databases {
         reply::bulk(&mut out, format!("db.{number}").as_bytes());

@@ -1,7 +1,7 @@
 //! Commands on keys of any type.
 
 use crate::commands::row::Price::{By, Free, PerArgument};
-use crate::commands::row::{Bill, Call, FIRST, NINTH, Row, STRINGS, container, help, row};
+use crate::commands::row::{Bill, Call, FIRST, NINTH, Row, STRINGS, TENTH, container, help, row};
 use crate::keyspace::pair::OF_KEY;
 use crate::keyspace::store::Store;
 use crate::keyspace::view::View;
@@ -69,11 +69,19 @@ const MEMORY: &[Row] = &[
     row("memory|usage", -3, NINTH, &[], key(INSPECTS), PerArgument, "K")
         .reads(usage),
     row("memory|help", 2, NINTH, &[], NO_KEYS, PerArgument, "")
-        .reads(|_, call| help(call, MEMORY_HELP)),
+        .reads(memory_help),
 ];
 
-const MEMORY_HELP: &[&str] =
-    &["MEMORY USAGE <key> [SAMPLES <count>]", "Estimates the bytes that a key takes on each node."];
+fn memory_help(view: View, call: &mut Call) -> Result {
+    let lines = [
+        "MEMORY USAGE <key> [SAMPLES <count>]",
+        "Estimates the bytes that a key takes on each node.",
+        "MEMORY STATS",
+        "Tells what this node's memory holds.",
+    ];
+    // Sessions keep replies, so that of level 9 stays as its program gives it.
+    help(call, if view.store.level < TENTH { &lines[..2] } else { &lines })
+}
 
 fn encoding(view: View, call: &mut Call) -> Result {
     let name = view.pair(call.shift()).map(|pair| pair.value().encoding());
