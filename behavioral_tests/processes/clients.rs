@@ -99,12 +99,13 @@ fn redis_benchmark_runs_without_a_warning() {
     assert!(!stdout.contains("WARN") && !stdout.to_lowercase().contains("error"), "{stdout}");
 }
 
-/// Kills the leader three times while a client writes that finds it through sentinels. The client
-/// must go on each time, and the store must have the last number that it was told.
-fn goes_on_through_sentinels(client: &mut Command) {
-    let mut cluster = Cluster::start_new(3, &[]);
+/// Kills the leader three times while a client writes that finds it through the ports for clients
+/// plus `offset`. The client must go on each time, and the store must have the last number that it
+/// was told.
+fn goes_on(mode: &'static str, offset: u16, client: &mut Command) {
+    let mut cluster = Cluster::start_new(3, &[("RAFT_CLIENT_MODE", mode)]);
     let port = |node| cluster.address(node).rsplit_once(':').expect("HOST:PORT").1.parse::<u16>();
-    let ports = cluster.all().into_iter().map(|node| port(node).expect("a port") + 20_000);
+    let ports = cluster.all().into_iter().map(|node| port(node).expect("a port") + offset);
     let client = client.args(ports.map(|port| port.to_string())).stdout(Stdio::piped());
     let mut client = client.spawn().expect("it is installed");
     let mut numbers = BufReader::new(client.stdout.take().expect("piped")).lines();
@@ -135,8 +136,14 @@ fn goes_on_through_sentinels(client: &mut Command) {
 #[test]
 #[ignore = "needs redis-cli, redis-py and node-redis; .ci/run installs them"]
 fn clients_of_redis_sentinel_find_the_next_leader() {
-    goes_on_through_sentinels(&mut python("sentinel_redis_py.py"));
-    goes_on_through_sentinels(&mut node("sentinel_node_redis.cjs"));
+    goes_on("plain", 20_000, &mut python("sentinel_redis_py.py"));
+    goes_on("plain", 20_000, &mut node("sentinel_node_redis.cjs"));
+}
+
+#[test]
+#[ignore = "needs redis-cli, redis-py and node-redis; .ci/run installs them"]
+fn a_client_of_redis_cluster_finds_the_next_leader() {
+    goes_on("cluster", 0, &mut python("cluster_redis_py.py"));
 }
 
 /// A server that counts `INCR` commands, and closes the connection instead of replying to one. To

@@ -50,8 +50,8 @@ pub enum Content {
     /// The sender's log is committed, and durable on its disk, up to here. Exists from
     /// [`Level::NINTH`](crate::Level::NINTH) on.
     Kept(LogPosition),
-    /// A follower is fit to lead, and tells its leader this priority. Exists from
-    /// [`Level::TENTH`](crate::Level::TENTH) on.
+    /// A follower is fit to lead, and tells its leader this priority. With `u64::MAX`, a person has
+    /// asked it for another leader. Exists from [`Level::TENTH`](crate::Level::TENTH) on.
     Offer(u64),
     /// The sender's digests. Exists from [`Level::TENTH`](crate::Level::TENTH) on.
     Health(Health),
@@ -229,7 +229,8 @@ impl Content {
             | Content::Kept(_) => 0,
             Content::Held(held) => 9 * held.len(),
             Content::Health(health) => {
-                32 * (health.checks.len() + health.digests.len()) + 9 * health.agreed.len()
+                let checks = health.checks.len() + health.digests.len();
+                32 * checks + 9 * health.agreed.len() + health.sentinel.len()
             }
             Content::Introduction(introduction) => 8 * introduction.starts.len(),
             Content::SnapshotPart(part) => part.meta.membership.size() + part.bytes.len(),

@@ -1,5 +1,5 @@
-//! What nodes tell each other to find out whether they hold the same data. Exists from
-//! [`Level::TENTH`](crate::Level::TENTH) on.
+//! What nodes tell each other to find out whether they hold the same data, and that they are there.
+//! Exists from [`Level::TENTH`](crate::Level::TENTH) on.
 
 use std::collections::BTreeSet;
 
@@ -64,6 +64,9 @@ pub struct Health {
     pub wants_check: bool,
     /// The sender is computing a deep digest, or reading its files.
     pub is_checking: bool,
+    /// Where the sender answers clients of Redis Sentinel: `host:port`, `off`, or empty for the
+    /// usual port beside its address for clients.
+    pub sentinel: String,
 }
 
 impl Check {

@@ -39,7 +39,13 @@ fn only_the_leader_calls_itself_master_and_all_name_the_addresses_for_clients() 
     let Reply::Array(named) = &said[2] else { panic!("no followers: {said:?}") };
     let all = named.len() == 2 && followers.iter().all(|follower| named.contains(follower));
     assert!(all, "{named:?} instead of {followers:?}");
+    let Reply::Bulk(info) = cluster.ask(leader, &["INFO", "replication"]) else {
+        panic!("no text")
+    };
+    let info = String::from_utf8_lossy(&info);
     for node in cluster.others(leader) {
+        let line = format!(":ip=127.0.0.1,port={},state=online,offset=", address(&cluster, node).1);
+        assert!(info.contains(&line) && info.contains("\nslave1:"), "{info}");
         let (host, port) = address(&cluster, leader);
         let expected = [bulk("slave"), host, Reply::Integer(port), bulk("connected")];
         assert_eq!(role(&mut cluster.client(node))[..4], expected);

@@ -8,6 +8,7 @@ mod forwarding;
 mod healing;
 mod limits;
 mod long_values;
+mod modes;
 mod monitoring;
 mod queues;
 mod restarts;

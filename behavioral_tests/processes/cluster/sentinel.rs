@@ -1,13 +1,14 @@
 //! What clients of Redis Sentinel ask, each node answers: who leads, and who else there is.
 
+use std::collections::BTreeMap;
 use std::io::{BufRead, BufReader, Write};
 use std::net::TcpStream;
 use std::time::{Duration, Instant};
 
 use client::{Client, Reply};
 
-use crate::common::PATIENCE;
-use crate::common::cluster::{Cluster, ask, await_some, bulk};
+use crate::common::cluster::{Cluster, ask, await_some, bulk, ok};
+use crate::common::{PATIENCE, Ports};
 
 /// The address at which a node answers as a sentinel.
 fn sentinel(cluster: &Cluster, node: usize) -> String {
@@ -21,11 +22,43 @@ fn host_and_port(address: &str) -> Reply {
     Reply::Array(vec![bulk(host), bulk(port)])
 }
 
-/// Subscribes to new leaders, and returns the lines that follow.
-fn subscribe(address: &str) -> impl Iterator<Item = String> + use<> {
+fn connect(address: &str) -> Client {
+    Client::connect(address, PATIENCE).expect("it listens")
+}
+
+fn text(reply: &Reply) -> String {
+    match reply {
+        Reply::Bulk(bytes) => String::from_utf8_lossy(bytes).into_owned(),
+        Reply::Status(text) | Reply::Error(text) => text.clone(),
+        other => panic!("no text: {other:?}"),
+    }
+}
+
+fn says(address: &str, line: &str) -> String {
+    text(&ask(&mut connect(address), &Vec::from_iter(line.split(' '))))
+}
+
+/// Returns the fields of the replicas or the other sentinels, by their addresses.
+fn described(address: &str, which: &str) -> BTreeMap<String, BTreeMap<String, String>> {
+    let reply = ask(&mut connect(address), &["SENTINEL", which, "mymaster"]);
+    let Reply::Array(nodes) = reply else { panic!("no list: {reply:?}") };
+    let read = |node: &Reply| {
+        let Reply::Array(words) = node else { panic!("no fields: {node:?}") };
+        assert_eq!(
+            [0, 2, 4, 6, 8].map(|at| text(&words[at])),
+            ["name", "ip", "port", "runid", "flags"]
+        );
+        let fields = BTreeMap::from_iter(words.chunks(2).map(|it| (text(&it[0]), text(&it[1]))));
+        (format!("{}:{}", fields["ip"], fields["port"]), fields)
+    };
+    nodes.iter().map(read).collect()
+}
+
+/// Subscribes to channels, and returns the lines that follow.
+fn subscribe(address: &str, command: &str) -> impl Iterator<Item = String> + use<> {
     let mut stream = TcpStream::connect(address).expect("it listens");
     stream.set_read_timeout(Some(PATIENCE)).expect("a time-out");
-    stream.write_all(b"SUBSCRIBE +switch-master\r\n").expect("sent");
+    stream.write_all(format!("{command}\r\n").as_bytes()).expect("sent");
     let mut lines = BufReader::new(stream).lines().map(|line| line.expect("a line in time"));
     assert_eq!(lines.by_ref().take(6).last().as_deref(), Some(":1"), "subscribed");
     lines
@@ -48,7 +81,7 @@ fn every_node_names_the_leader_and_the_others() {
         assert_eq!(says(&["SENTINEL", "get-master-addr-by-name", "mymaster"]), named);
         assert_eq!(says(&["SENTINEL", "get-master-addr-by-name", "another"]), Reply::Nil);
         let Reply::Array(fields) = says(&["SENTINEL", "MASTER", "mymaster"]) else { panic!() };
-        let names = [&fields[0], &fields[2], &fields[4], &fields[6], &fields[7]];
+        let names = [&fields[0], &fields[2], &fields[4], &fields[8], &fields[9]];
         assert_eq!(
             names,
             [&bulk("name"), &bulk("ip"), &bulk("port"), &bulk("flags"), &bulk("master")]
@@ -60,6 +93,19 @@ fn every_node_names_the_leader_and_the_others() {
         let no_master = Reply::Error("ERR No such master with that name".to_owned());
         assert_eq!(says(&["SENTINEL", "sentinels", "another"]), no_master);
         assert!(matches!(says(&["GET", "a"]), Reply::Error(_)), "it is no server");
+        let master = format!(
+            "master0:name=mymaster,status=ok,address={},slaves=2,sentinels=3\r\n",
+            cluster.address(leader)
+        );
+        assert!(text(&says(&["INFO", "sentinel"])).contains(&master));
+        assert!(matches!(says(&["SENTINEL", "HELP"]), Reply::Array(_)));
+        let id = text(&says(&["SENTINEL", "MYID"]));
+        let seen = described(&sentinel(&cluster, cluster.others(node)[0]), "sentinels");
+        assert_eq!((id.len(), &seen[&sentinel(&cluster, node)]["runid"]), (40, &id));
+        for replica in described(&sentinel(&cluster, node), "replicas").values() {
+            let master = format!("{}:{}", replica["master-host"], replica["master-port"]);
+            assert_eq!(master, cluster.address(leader));
+        }
     }
 }
 
@@ -68,7 +114,7 @@ fn a_new_leader_is_announced() {
     let mut cluster = Cluster::start_new(3, &[]);
     let leader = cluster.leader();
     let other = cluster.others(leader)[0];
-    let mut lines = subscribe(&sentinel(&cluster, other));
+    let mut lines = subscribe(&sentinel(&cluster, other), "SUBSCRIBE +switch-master");
     let old = cluster.address(leader).replace(':', " ");
     cluster.kill(leader);
     let message = lines.find(|line| line.starts_with("mymaster ")).expect("a message");
@@ -85,8 +131,16 @@ fn a_node_without_a_majority_waits_for_an_election_and_then_names_nobody() {
     assert_eq!(ask(&mut client, &question), host_and_port(&cluster.address(leader)));
     leave_alone(&mut cluster, leader);
     let asked = Instant::now();
-    assert_eq!(ask(&mut client, &question), Reply::Nil);
-    assert!(asked.elapsed() >= Duration::from_millis(200), "it did not wait");
+    assert!(text(&ask(&mut client, &question)).starts_with("IDONTKNOW "));
+    assert!(asked.elapsed() >= Duration::from_millis(500), "it did not wait");
+    let in_lower_case = ["sentinel", "get-master-addr-by-name", "mymaster"];
+    assert_eq!(ask(&mut client, &in_lower_case), Reply::Nil, "as redis-rb 4 asks");
+    ask(&mut client, &["hello", "2"]);
+    assert!(text(&ask(&mut client, &in_lower_case)).starts_with("IDONTKNOW "), "as go-redis asks");
+    assert!(
+        text(&ask(&mut client, &["SENTINEL", "CKQUORUM", "mymaster"])).starts_with("NOQUORUM 1 ")
+    );
+    assert!(text(&ask(&mut client, &["INFO"])).contains("status=odown"));
     assert_eq!(ask(&mut client, &["SENTINEL", "masters"]), Reply::Array(Vec::new()));
 }
 
@@ -95,9 +149,89 @@ fn a_client_that_came_while_nobody_led_hears_of_the_leader() {
     let mut cluster = Cluster::start_new(3, &[]);
     let alone = cluster.leader();
     leave_alone(&mut cluster, alone);
-    let mut lines = subscribe(&sentinel(&cluster, alone));
+    let mut lines = subscribe(&sentinel(&cluster, alone), "SUBSCRIBE +switch-master");
     cluster.start(cluster.others(alone)[0]);
     let message = lines.find(|line| line.starts_with("mymaster ")).expect("a message");
     let new = cluster.address(cluster.leader()).replace(':', " ");
     assert_eq!(message, format!("mymaster {new} {new}"));
+}
+
+/// The nodes compare no data here, which is the usual reason for followers to report to each other.
+#[test]
+fn a_follower_knows_and_announces_that_another_one_is_down() {
+    let mut cluster = Cluster::start_new(3, &[("RAFT_STORAGE_VERIFY", "0s")]);
+    let [asked, other] = cluster.others(cluster.leader())[..] else { panic!("two followers") };
+    let (at, address) = (sentinel(&cluster, asked), cluster.address(other));
+    let replica = || described(&at, "replicas").remove(&address).expect("a replica");
+    let quorum = || says(&at, "SENTINEL CKQUORUM mymaster");
+    await_some("all nodes", || quorum().starts_with("OK 3 usable").then_some(()));
+    let mut lines = subscribe(&at, "PSUBSCRIBE ?sdown");
+    let mut is_announced = |channel: &str| {
+        lines.find(|line| line == channel).expect("a message");
+        let message = lines.nth(1).expect("its text");
+        assert!(message.starts_with(&format!("slave {address} ")), "{message}");
+    };
+    type Step = fn(&mut Cluster, usize);
+    let faults: [[Step; 2]; 2] =
+        [[Cluster::kill, Cluster::start], [Cluster::pause, Cluster::resume]];
+    for [begin, end] in faults {
+        // A node is expected to report once it has.
+        await_some("a report", || {
+            (replica()["last-ping-reply"].parse::<u64>().expect("a time") > 500).then_some(())
+        });
+        begin(&mut cluster, other);
+        is_announced("+sdown");
+        assert_eq!(replica()["flags"], "s_down,slave,disconnected");
+        assert!(replica().contains_key("s-down-time") && quorum().starts_with("OK 2 usable"));
+        assert!(
+            described(&at, "sentinels")[&sentinel(&cluster, other)]["flags"].contains("s_down")
+        );
+        end(&mut cluster, other);
+        is_announced("-sdown");
+        assert_eq!(replica()["flags"], "slave");
+    }
+}
+
+#[test]
+fn other_sentinels_are_named_where_they_listen() {
+    let (mut cluster, spare) = (Cluster::found(3, &[]), Ports::claim(1).expect("a free port"));
+    let elsewhere = spare.address(0).to_string();
+    cluster.set(2, "RAFT_CLIENT_SENTINEL", format!("0.0.0.0:{}", spare.port(0)));
+    cluster.set(3, "RAFT_CLIENT_SENTINEL", "off");
+    cluster.start_all();
+    let usual = sentinel(&cluster, 1);
+    for (asked, named) in [(&usual, &elsewhere), (&elsewhere, &usual)] {
+        await_some("the one other sentinel", || {
+            described(asked, "sentinels").keys().eq([named]).then_some(())
+        });
+    }
+}
+
+#[test]
+fn any_node_has_the_leader_replaced_for_those_who_may() {
+    let cluster = Cluster::start_new(3, &[]);
+    let fail_over = ["SENTINEL", "FAILOVER", "mymaster"];
+    let first = cluster.leader();
+    assert_eq!(ask(&mut connect(&sentinel(&cluster, first)), &fail_over), ok());
+    let second = cluster.leader();
+    assert_ne!(second, first);
+    for rules in ["admin on >right +@all", "reader on >right +@read ~*", "default off"] {
+        let line = format!("ACL SETUSER {rules}");
+        assert_eq!(cluster.ask(second, &Vec::from_iter(line.split(' '))), ok());
+    }
+    let mut client = connect(&sentinel(&cluster, first));
+    assert!(text(&ask(&mut client, &fail_over)).starts_with("NOAUTH "));
+    for (user, password, reply) in
+        [("admin", "wrong", "WRONGPASS "), ("reader", "right", "NOPERM "), ("admin", "right", "OK")]
+    {
+        let named = || {
+            ask(
+                &mut connect(&sentinel(&cluster, first)),
+                &["SENTINEL", "get-master-addr-by-name", "mymaster"],
+            )
+        };
+        assert_eq!(ask(&mut client, &["AUTH", user, password]), ok());
+        assert!(text(&ask(&mut client, &fail_over)).starts_with(reply), "{user} {password}");
+        assert_eq!(named() == host_and_port(&cluster.address(second)), reply != "OK");
+    }
 }

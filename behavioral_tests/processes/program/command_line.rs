@@ -364,6 +364,7 @@ fn check_config_says_where_each_value_comes_from() {
         ("client.max_waiting = \"64MiB\"", "default".into()),
         ("client.stall = \"30s\"", "default".into()),
         ("client.unavailable = \"clusterdown\"", "default".into()),
+        ("client.mode = \"plain\"", "default".into()),
         ("client.sentinel = \"127.0.0.1:31001\"", member),
         ("client.sentinel_name = \"mymaster\"", "default".into()),
         ("http.listen = \"off\"", "default".into()),

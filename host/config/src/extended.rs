@@ -6,8 +6,9 @@ use std::time::Duration;
 
 use servers::node::start::VERIFY_EVERY;
 
-use crate::Config;
+use crate::reading::sentinel_beside;
 use crate::secret::Secret;
+use crate::{Address, Config, OFF};
 
 /// The values of `storage.maxmemory_policy`; the first is the default.
 pub const POLICIES: [&str; 8] = [
@@ -20,6 +21,27 @@ pub const POLICIES: [&str; 8] = [
     "volatile-random",
     "volatile-ttl",
 ];
+
+/// What a node tells Redis clients that it is. It serves the same in each mode.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum ClientMode {
+    /// The leader is a master, and the others are its replicas.
+    #[default]
+    Plain,
+    /// Every node is a master.
+    Master,
+    /// The nodes are a Redis Cluster with one shard.
+    Cluster,
+}
+
+impl ClientMode {
+    /// All values with their names, in the order of the variants.
+    pub const NAMES: &[(&str, ClientMode)] = &[
+        ("plain", ClientMode::Plain),
+        ("master", ClientMode::Master),
+        ("cluster", ClientMode::Cluster),
+    ];
+}
 
 /// A [`Config`], with the keys that it has no fields for.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -47,6 +69,8 @@ pub struct Extended {
     pub public_key: Option<PathBuf>,
     /// Interval at which all data is compared and all files are read again; zero for never.
     pub verify: Duration,
+    /// What the node tells Redis clients that it is.
+    pub mode: ClientMode,
 }
 
 impl From<Config> for Extended {
@@ -65,6 +89,7 @@ impl From<Config> for Extended {
             public_certificate: None,
             public_key: None,
             verify: VERIFY_EVERY,
+            mode: ClientMode::default(),
         }
     }
 }
@@ -73,6 +98,24 @@ impl Extended {
     /// Returns whether nodes without a secret are kept out.
     pub fn needs_secret(&self) -> bool {
         self.secret.get().is_some() && !self.second_secret.says_none()
+    }
+
+    /// Returns where clients reach this node's sentinel, for the other nodes. That is empty for the
+    /// usual place, which follows the address for clients through a port mapping or a move.
+    pub fn sentinel_for_others(&self) -> String {
+        let Ok(sentinel) = Address::read(&self.sentinel) else { return OFF.to_owned() };
+        let is_on_host = |address: &str| {
+            Address::read(address).is_ok_and(|it| it.with_port(sentinel.port()).is_same(&sentinel))
+        };
+        if sentinel.clone().callable().is_ok() && !is_on_host(&self.client_listen) {
+            return sentinel.to_string();
+        }
+        let usual = Address::read(&sentinel_beside(&self.client_listen));
+        if usual.is_ok_and(|usual| usual.port() == sentinel.port()) {
+            return String::new();
+        }
+        let own = self.me().and_then(|own| Address::read(&own.client).ok());
+        own.map_or_else(|| OFF.to_owned(), |own| own.with_port(sentinel.port()).to_string())
     }
 
     /// Returns the configuration for a node with `available` bytes of memory, unless it states

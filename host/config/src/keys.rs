@@ -9,7 +9,7 @@ use log::LevelFilter;
 use messages::ClusterId;
 
 use super::document::{Value, quoted};
-use super::extended::{Extended, POLICIES};
+use super::extended::{ClientMode, Extended, POLICIES};
 use super::tls::Mode;
 use super::values::{
     address, choice, cluster_id, duration, name, optional_file, path, show_duration, show_file,
@@ -254,6 +254,14 @@ pub static KEYS: &[Key] = &[
                   workers such as Celery's try again",
         read: |config, value| set(&mut config.unavailable, choice(value, Unavailable::NAMES)),
         show: |config| quoted(&config.unavailable.to_string()),
+    },
+    Key {
+        name: "client.mode",
+        short: "client-mode",
+        required: false,
+        comment: "what clients are told: \"plain\", only the leader is master; \"master\", every node is; \"cluster\", this is a Redis Cluster",
+        read: |config, value| set(&mut config.mode, choice(value, ClientMode::NAMES)),
+        show: |config| quoted(ClientMode::NAMES[config.mode as usize].0),
     },
     Key {
         name: "client.sentinel",

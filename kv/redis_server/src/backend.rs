@@ -80,6 +80,10 @@ pub trait Backend: 'static {
         std::future::ready(Err(NotVerified::Unsupported))
     }
 
+    /// Asks the leader to hand over, be it this node or another, for `SENTINEL FAILOVER`.
+    #[doc(hidden)]
+    fn ask_for_hand_over(&self) {}
+
     /// Raises the log's level to the newest that this program knows, for `RAFT.UPGRADE`.
     fn raise_level(&self) -> impl Future<Output = Result<Level, NotRaised>> {
         std::future::ready(Err(NotRaised::NotLeader))

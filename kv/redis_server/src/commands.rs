@@ -12,8 +12,8 @@ use store::users::Claim;
 
 use crate::fetch::Fetch;
 use crate::handlers::{
-    acl, backup, clients, durability, info, latency, members, memory, own, parameters, role,
-    slowlog, verify,
+    acl, backup, clients, cluster, durability, info, latency, members, memory, own, parameters,
+    role, slowlog, verify,
 };
 use crate::state::{Call, ConnectionState};
 
@@ -121,6 +121,8 @@ pub static COMMANDS: &[Command] = &[
     command("bgsave", -1, ADMIN, Plain, durability::bgsave),
     command("lastsave", 1, ADMIN.and(FAST), Plain, durability::lastsave),
     command("role", 1, ADMIN.and(FAST), Plain, role::role),
+    command("cluster", -2, NONE, Container(CLUSTER), ConnectionState::done),
+    command("asking", 1, CONNECTION.and(FAST), Plain, cluster::asking),
     command("readonly", 1, CONNECTION.and(FAST), Mode, ConnectionState::readonly),
     command("readwrite", 1, CONNECTION.and(FAST), Mode, ConnectionState::readwrite),
     command("select", 2, CONNECTION.and(FAST), Kind::Select, ConnectionState::select),
@@ -184,6 +186,19 @@ const CLIENT: &[Command] = &[
     command("client|unpause", 2, CONNECTION.and(ADMIN), Others, clients::unpause),
     command("client|reply", 3, CONNECTION, Plain, clients::set_replying),
     command("client|help", 2, CONNECTION, Plain, |_, call| reply::lines(call.out, clients::HELP)),
+];
+
+const CLUSTER: &[Command] = &[
+    command("cluster|slots", 2, NONE, Kind::Fetch(Fetch::Leader), cluster::slots),
+    command("cluster|shards", 2, NONE, Kind::Fetch(Fetch::Leader), cluster::shards),
+    command("cluster|nodes", 2, NONE, Kind::Fetch(Fetch::Leader), cluster::nodes),
+    command("cluster|replicas", 3, ADMIN, Kind::Fetch(Fetch::Leader), cluster::replicas),
+    command("cluster|slaves", 3, ADMIN, Kind::Fetch(Fetch::Leader), cluster::replicas),
+    command("cluster|info", 2, NONE, Kind::Fetch(Fetch::Leader), cluster::info),
+    command("cluster|myid", 2, NONE, Plain, cluster::myid),
+    command("cluster|myshardid", 2, NONE, Plain, cluster::myshardid),
+    command("cluster|keyslot", 3, NONE, Plain, cluster::keyslot),
+    command("cluster|help", 2, NONE, Plain, cluster::help),
 ];
 
 const COMMAND: &[Command] = &[
@@ -349,7 +364,7 @@ impl Command {
     /// Returns whether many such requests at once could fill the memory with replies. The only
     /// container that is executed is `COMMAND`.
     pub fn may_be_long(&self) -> bool {
-        matches!(self.kind, Others | Report | Container(_))
+        matches!(self.kind, Others | Report | Container(_) | Kind::Fetch(Fetch::Leader))
     }
 
     /// Returns whether the command or one of its subcommands belongs to sessions.

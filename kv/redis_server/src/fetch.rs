@@ -50,6 +50,8 @@ pub enum Fetch {
     Verified,
     /// The number of nodes that hold the connection's last write. The connection waits for it.
     Holders,
+    /// A leader, if one is just being elected.
+    Leader,
     /// The result of an order to the leader.
     Order,
 }
@@ -98,6 +100,9 @@ impl Fetched {
         }
         if needs.contains(&Fetch::Limit) {
             memory::look(true, server, backend).await;
+        }
+        if needs.contains(&Fetch::Leader) {
+            server.await_election(|| backend.status()).await;
         }
         if needs.contains(&Fetch::Level) {
             fetched.level = Some(backend.raise_level().await);

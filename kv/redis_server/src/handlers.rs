@@ -3,6 +3,7 @@
 pub mod acl;
 pub mod backup;
 pub mod clients;
+pub mod cluster;
 pub mod durability;
 pub mod greeting;
 pub mod info;

@@ -15,22 +15,26 @@ mod slowlog;
 mod spikes;
 pub mod statistics;
 mod strangers;
+pub mod topology;
 
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::time::Duration;
 
+use config::extended::ClientMode;
 use config::limits::Limit;
 use hub::Hub;
 use messages::{Contact, NodeId};
 use servers::group::api::{Outcome, PeerStatus, Status, Trouble};
 use servers::net::socket::Socket;
+use servers::node::presence::Presence;
 use states::{Micros, Time, WallTime};
 use store::capacity::Host;
 use store::events::Events;
 use tokio::net::TcpStream;
-use tokio::sync::Notify;
+use tokio::sync::{Notify, watch};
 use tokio::task::AbortHandle;
+use tokio::time::Instant;
 
 use access::Guard;
 use adjustable::{Adjustable, LATENCY_THRESHOLD};
@@ -43,6 +47,7 @@ use slowlog::SlowLog;
 use spikes::Spikes;
 use statistics::Statistics;
 use strangers::Strangers;
+use topology::Topology;
 
 /// Maximum number of bytes of one read. All connections share one buffer of this size.
 const READ: usize = 64 << 10;
@@ -53,12 +58,19 @@ pub const LITTLE: usize = 16 << 10;
 /// Pause after a connection could not be accepted, for example because no file descriptor is free.
 pub const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
+/// How long questions for the leader are held back for an election. Most take some milliseconds, and
+/// a client that hears of no leader from any node fails its command, or rests for a second.
+const ELECTION_WAIT: Duration = Duration::from_millis(500);
+
 /// Minimum time between two warnings about refused handshakes.
 const WARNING_PAUSE: Micros = Micros(60_000_000);
 
 /// State that all connections share.
 pub struct RedisServer {
     pub(crate) settings: Settings,
+    pub(crate) mode: ClientMode,
+    /// Empty if the node does not tell it.
+    pub(crate) presence: watch::Receiver<Presence>,
     pub(crate) guard: Rc<Guard>,
     pub(crate) started: Time,
     pub(crate) started_at: WallTime,
@@ -89,6 +101,11 @@ pub struct RedisServer {
     warned: Cell<Option<Time>>,
     /// Time since which no leader is known; `None` while one is known.
     leaderless: Cell<Option<Time>>,
+    /// Wakes those who wait for a leader.
+    elected: Notify,
+    /// Until when they wait. Set by the first who finds no leader, so that a node that stays
+    /// without one holds up nobody after that.
+    waits_until: Cell<Option<Instant>>,
     pub(crate) stopping: Cell<bool>,
     stop: Notify,
     pub(crate) buffer: RefCell<Box<[u8]>>,
@@ -100,6 +117,8 @@ impl RedisServer {
         let settings: Settings = settings.into();
         RedisServer {
             guard: Rc::new(Guard::new(&settings.access)),
+            mode: ClientMode::default(),
+            presence: watch::channel(Presence::new()).1,
             started: (settings.clock)(),
             started_at: (settings.wall)(),
             run_id: (0..40).map(|_| char::from(access::hex_digit(rand::random()))).collect(),
@@ -126,6 +145,8 @@ impl RedisServer {
             strangers: Strangers::default(),
             warned: Cell::new(None),
             leaderless: Cell::new(None),
+            elected: Notify::new(),
+            waits_until: Cell::new(None),
             stopping: Cell::new(false),
             stop: Notify::new(),
             buffer: RefCell::new(vec![0; READ].into_boxed_slice()),
@@ -149,6 +170,13 @@ impl RedisServer {
         let hub = Hub::new(node, events.clone(), Micros::from(patience), most, rand::random());
         self.listeners = Some(Listeners::new(hub, events));
         self
+    }
+
+    /// Tells the server what its node calls itself before clients, and which members are down.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn appearing(self, mode: ClientMode, presence: watch::Receiver<Presence>) -> RedisServer {
+        RedisServer { mode, presence, ..self }
     }
 
     /// Returns the number of clients that wait for an element, or are held up.
@@ -212,6 +240,16 @@ impl RedisServer {
         }
     }
 
+    /// Returns the members as Redis clients are told of them.
+    pub(crate) fn topology(&self, status: &Status) -> Topology {
+        let is_silent = |node| {
+            status.leader == Some(status.id)
+                && node != status.id
+                && !self.heard(&status.peers).any(|peer| peer.id == node)
+        };
+        Topology::new(status, &self.presence.borrow(), |node| self.member(status, node), is_silent)
+    }
+
     /// Returns the number of open connections.
     pub fn connected(&self) -> usize {
         self.connected.get()
@@ -270,6 +308,25 @@ impl RedisServer {
     pub fn set_led(&self, led: bool) {
         let since = self.leaderless.get().unwrap_or_else(self.settings.clock);
         self.leaderless.set((!led).then_some(since));
+        if led {
+            self.waits_until.set(None);
+            self.elected.notify_waiters();
+        }
+    }
+
+    /// Waits for a moment if there is no leader to send clients to.
+    pub(crate) async fn await_election(&self, status: impl Fn() -> Status) {
+        let until = self.waits_until.get().unwrap_or_else(|| Instant::now() + ELECTION_WAIT);
+        let mut presence = self.presence.clone();
+        while self.topology(&status()).master().is_none() {
+            self.waits_until.set(Some(until));
+            tokio::select! {
+                () = self.elected.notified() => {}
+                Ok(()) = presence.changed() => {}
+                () = tokio::time::sleep_until(until) => return,
+            }
+        }
+        self.waits_until.set(None);
     }
 
     /// Accepts no more connections, and closes each one as soon as its batch in flight is answered.

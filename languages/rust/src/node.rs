@@ -85,6 +85,7 @@ pub fn start(
         snapshot_rate: 64 << 20,
         rises: false, // the protocol has no levels
         priority: 0,
+        sentinel: None,
         verify_every: servers::node::start::VERIFY_EVERY.into(),
         on_leadership: Box::new(move |now| {
             on_leadership(now, now.leader.and_then(&address).as_deref());

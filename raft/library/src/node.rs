@@ -313,6 +313,7 @@ where
         snapshot_rate: usual.snapshot_rate,
         rises: true,
         priority: usual.priority,
+        sentinel: None,
         verify_every: VERIFY_EVERY.into(),
         on_leadership: Box::new(|_| {}),
     };

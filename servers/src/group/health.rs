@@ -254,7 +254,7 @@ impl Digests {
 
     /// Returns the report for the others if it has changed, or is to be repeated.
     pub fn report(&mut self, now: Time, rereads: bool, members: &Membership) -> Option<Health> {
-        self.own.wants_check = !self.is_up_to_date;
+        self.own.wants_check = !self.is_up_to_date && self.interval > Micros(0);
         self.own.is_checking = rereads || self.computing.is_some();
         if now >= self.next_tick {
             self.next_tick = now + TICK;

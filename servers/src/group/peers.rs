@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 
+use messages::health::{Condition, Health};
 use messages::{Boot, Forward, NodeId};
 use states::Time;
 
@@ -19,6 +20,8 @@ struct Peer {
     frames: u64,
     /// The newest copy of a batch that this node has accepted from it.
     copy: Option<AdmittedCopy>,
+    /// What it has last reported: its condition, and where it answers as a sentinel.
+    report: Option<(Condition, String)>,
 }
 
 #[derive(Debug)]
@@ -31,11 +34,24 @@ struct AdmittedCopy {
 impl Peers {
     /// Notes a frame of a peer. Returns whether it is the first one of a newer boot.
     pub fn note(&mut self, peer: NodeId, boot: Boot, now: Time) -> bool {
-        let new = Peer { heard: now, boot, frames: 0, copy: None };
+        let new = Peer { heard: now, boot, frames: 0, copy: None, report: None };
         let peer = self.0.entry(peer).or_insert(new);
         peer.heard = now;
         peer.frames += 1;
         std::mem::replace(&mut peer.boot, boot) < boot
+    }
+
+    /// Remembers what a peer reports of itself.
+    pub fn note_report(&mut self, peer: NodeId, report: &Health) {
+        if let Some(peer) = self.0.get_mut(&peer) {
+            peer.report = Some((report.condition, report.sentinel.clone()));
+        }
+    }
+
+    /// Returns the condition that a peer has last reported, and where it answers as a sentinel.
+    pub fn report(&self, peer: NodeId) -> Option<(Condition, &str)> {
+        let (condition, sentinel) = self.0.get(&peer)?.report.as_ref()?;
+        Some((*condition, sentinel))
     }
 
     /// Returns whether a copy of a batch is new, that is, from the newest boot of its sender and

@@ -6,6 +6,7 @@
 //! protocol: elections, votes and commitment are up to the state.
 
 mod busy;
+mod hand_over;
 mod health;
 mod requests;
 mod snapshots;
@@ -368,12 +369,7 @@ impl<M: StateMachine> Server<M> {
                 self.step(input);
             }
             Content::Kept(kept) => self.introductions.on_kept(from, kept),
-            Content::Health(report)
-                if self.compares && self.replica().membership().is_member(from) =>
-            {
-                self.digests.on_report(from, report, self.raft.replica.term(), self.now);
-            }
-            Content::Health(_) => {} // it is repeated
+            Content::Health(report) => self.on_report(from, report),
             Content::Raft { .. } | Content::SnapshotPart(_) if !self.listens_to(from) => {}
             Content::Raft { term, message } => {
                 if message.is_sign_of_life() && term == self.replica().term() {
@@ -381,11 +377,7 @@ impl<M: StateMachine> Server<M> {
                 }
                 self.step(Input::Message { from, term, message });
             }
-            Content::Offer(priority) => {
-                if self.preference.accepts(from, priority, self.now, &self.raft) {
-                    self.order(Order::HandOver(Some(from)));
-                }
-            }
+            Content::Offer(priority) => self.on_offer(from, priority),
             Content::AskHeld => {
                 if let Some(held) = holders::held(&self.raft, &self.peers, self.now) {
                     self.send(from, Content::Held(held));

@@ -48,6 +48,10 @@ pub struct Settings {
     pub rises: bool,
     /// Of the voters that keep up, the one with the highest priority is to lead.
     pub priority: u64,
+    /// What the node tells the others of its port for clients of Redis Sentinel: see
+    /// [`Health::sentinel`](messages::health::Health::sentinel). With that, it reports once a
+    /// second even if it compares no data.
+    pub sentinel: Option<String>,
 }
 
 impl Default for Settings {
@@ -70,6 +74,7 @@ impl Default for Settings {
             sessions: Limits::default(),
             rises: false,
             priority: 0,
+            sentinel: None,
         }
     }
 }

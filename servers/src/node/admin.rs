@@ -26,6 +26,8 @@ pub enum AdminRequest {
     Part(PartRequest),
     /// An order to the leader.
     Order(Order, Sender<Result<Done, NotDone>>),
+    /// A wish for another leader, at any node.
+    HandOver,
     /// A deep check of all nodes.
     Verify(Sender<Result<Verified, NotVerified>>),
 }
@@ -58,6 +60,7 @@ impl OpenAdminRequests {
             },
             AdminRequest::Part(part) => snapshot_thread.read(part),
             AdminRequest::Order(order, to) => self.orders.push((server.order(order), to)),
+            AdminRequest::HandOver => server.ask_for_hand_over(),
             AdminRequest::Verify(to) => match server.verify() {
                 Ok(asked) => self.checks.push((asked, to)),
                 Err(why) => send(to, Err(why)),

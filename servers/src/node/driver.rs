@@ -27,6 +27,7 @@ use crate::node::history::{self, Happened};
 use crate::node::mailbox::Mailbox;
 use crate::node::notices::{self, Notices};
 use crate::node::polling::{self, Polling};
+use crate::node::presence::Lookout;
 use crate::node::snapshot_thread::{Report, SnapshotThread};
 use crate::node::stand_in::StandIn;
 use crate::node::troubles::{Facts, Notice, Troubles};
@@ -80,6 +81,7 @@ pub struct Driver<M> {
     notices: Notices,
     troubles: Troubles,
     polling: Polling,
+    lookout: Lookout,
 }
 
 impl<M: StateMachine + 'static> Driver<M> {
@@ -99,6 +101,7 @@ impl<M: StateMachine + 'static> Driver<M> {
             notices: Notices::default(),
             troubles,
             polling: Polling::default(),
+            lookout: Lookout::default(),
         }
     }
 
@@ -179,10 +182,10 @@ impl<M: StateMachine + 'static> Driver<M> {
                 Report::Restored(meta, restored) => server.restored(meta, restored),
             }
         }
-        let waiting = &mut self.waiting;
+        let (waiting, lookout) = (&mut self.waiting, &mut self.lookout);
         let boot = *boot;
         let mut edges =
-            RealEdges { stand_in, gate, boot, writer, mailbox, waiting, drained: false };
+            RealEdges { stand_in, gate, boot, writer, mailbox, waiting, lookout, drained: false };
         turn::take(server, &mut edges, &mut self.events)?;
         server.take_replaced().into_iter().for_each(|machine| dispose(machine, 0));
         self.follow_members();
@@ -292,6 +295,9 @@ impl<M: StateMachine + 'static> Driver<M> {
         self.parts.gate.directory.addresses.correct(&mut status.membership, status.id);
         self.parts.snapshot_thread.note_logged(status.usage.since_snapshot.used);
         let leadership = self.parts.server.leadership();
+        if let Some(presence) = self.lookout.look(&self.parts.server, &status) {
+            self.parts.mailbox.publish_presence(presence);
+        }
         self.parts.mailbox.publish(status, leadership);
         if leadership != self.leadership {
             (self.parts.on_leadership)(leadership);
@@ -356,6 +362,7 @@ struct RealEdges<'a> {
     writer: &'a Writer,
     mailbox: &'a Mailbox,
     waiting: &'a mut Waiting,
+    lookout: &'a mut Lookout,
     /// No more frames wait.
     drained: bool,
 }
@@ -388,6 +395,7 @@ impl Edges for RealEdges<'_> {
     fn change(&mut self) -> Option<Change> {
         let transport = &mut self.stand_in.lock().transport;
         let change = if self.drained { transport.change() } else { None };
+        change.inspect(|change| self.lookout.note(*change));
         if let Some(Change::Found(peer)) = change {
             self.gate.directory.addresses.note_reached(peer);
             let frame = self.gate.seal(self.boot, peer, Lane::Control, &[]);

@@ -18,6 +18,7 @@ use crate::node::admin::AdminRequest;
 use crate::node::clock::now;
 use crate::node::held::{HeldSnapshot, PartRequest};
 use crate::node::history::History;
+use crate::node::presence::Presence;
 
 /// A handle to a running server. Clones share one queue.
 #[derive(Clone, Debug)]
@@ -38,6 +39,7 @@ struct Shared {
     turns: Notify,
     history: Mutex<History>,
     leadership: watch::Sender<Leadership>,
+    presence: watch::Sender<Presence>,
     stopping: watch::Sender<bool>,
 }
 
@@ -60,6 +62,7 @@ impl Mailbox {
             turns: Notify::new(),
             history: Mutex::default(),
             leadership: watch::Sender::new(leadership),
+            presence: watch::Sender::default(),
             stopping: watch::Sender::new(false),
         };
         Mailbox { shared: Arc::new(shared) }
@@ -160,6 +163,14 @@ impl Mailbox {
         self.ask(|answer| AdminRequest::Order(order, answer)).await.unwrap_or(Err(NotDone::Stopped))
     }
 
+    /// Asks the leader to hand over, be it this node or another. Only
+    /// [`leadership`](Mailbox::leadership) tells what comes of that.
+    #[doc(hidden)]
+    pub fn ask_for_hand_over(&self) {
+        lock(&self.shared.queue).admin_requests.push(AdminRequest::HandOver);
+        self.wake();
+    }
+
     /// Has all nodes compare their data and read their files, and waits for what they find.
     ///
     /// # Errors
@@ -173,6 +184,17 @@ impl Mailbox {
     /// node sees them.
     pub fn leadership(&self) -> watch::Receiver<Leadership> {
         self.shared.leadership.subscribe()
+    }
+
+    /// Returns a receiver that is notified when a member goes down or comes back.
+    #[doc(hidden)]
+    pub fn presence(&self) -> watch::Receiver<Presence> {
+        self.shared.presence.subscribe()
+    }
+
+    /// Publishes which members are down.
+    pub(super) fn publish_presence(&self, presence: Presence) {
+        self.shared.presence.send_replace(presence);
     }
 
     /// Asks the server to stop. Clients' connections answer what they have read, and end. Then the

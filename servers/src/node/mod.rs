@@ -4,7 +4,7 @@
 //! - [`creation`]: creates a cluster's data folders; [`start`]: opens one and starts the threads;
 //! - [`mailbox`]: takes clients' requests, and those of `admin`; [`held`]: snapshots that they
 //!   read;
-//! - [`directory`]: the other nodes; [`gate`]: checks their frames;
+//! - [`directory`]: the other nodes; [`gate`]: checks their frames; [`presence`]: which are down;
 //! - [`turn`]: the order in which every driver runs a server; [`driver`]: the driver of real nodes,
 //!   [`clock`]: its clocks, `alarm`: its timer, `polling`: when it does not sleep, `ending`: its end;
 //!   [`snapshot_thread`]: reads and writes snapshots beside it;
@@ -25,6 +25,7 @@ pub mod history;
 pub mod mailbox;
 mod notices;
 mod polling;
+pub mod presence;
 pub mod snapshot_thread;
 pub mod stand_in;
 pub mod start;

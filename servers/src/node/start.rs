@@ -69,6 +69,8 @@ pub struct NodeSettings {
     pub rises: bool,
     /// See [`Settings::priority`].
     pub priority: u64,
+    /// See [`Settings::sentinel`].
+    pub sentinel: Option<String>,
     /// Interval at which data and files are checked: see [`Settings::verify_every`].
     pub verify_every: Micros,
     /// Called on the node's thread when the node starts, and then with each change of role, term or
@@ -285,6 +287,7 @@ where
         snapshot_rate: settings.snapshot_rate,
         rises: settings.rises,
         priority: settings.priority,
+        sentinel: settings.sentinel,
         verify_every: settings.verify_every,
         ..Settings::default()
     };

@@ -309,6 +309,7 @@ fn health(report: &Health) -> Tree {
         kind(report.condition as u64 + 1, []),
         Bool(report.wants_check),
         Bool(report.is_checking),
+        bytes(report.sentinel.as_bytes()),
     ];
     kind(12, fields)
 }

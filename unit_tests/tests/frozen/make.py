@@ -57,6 +57,15 @@ SNAPSHOT_META_WITHOUT_WALL = SNAPSHOT_META_WITHOUT_LEVEL + (2,)
 SNAPSHOT_META = SNAPSHOT_META_WITHOUT_WALL + (1_700_000_000_500_000,)
 SNAPSHOT_PART = (4, 7, SNAPSHOT_META, 2**32, 65_536, BLOB)
 SNAPSHOT_PART_REPLY = (5, position(70_000, 300), 131_072)
+HEALTH_WITHOUT_SENTINEL = (
+    12,
+    [(300, 70_000, (1,)), (9, 300, (3,))],
+    [((9, 300, (2,)), U64)],
+    [2, 300],
+    (3,),
+    True,
+    False,
+)
 
 VALUES = {
     "ids/zero": 0,
@@ -135,17 +144,9 @@ VALUES = {
     "content/recognition": (9, 70_000, 300, position(70_000, 300)),
     "content/kept": (10, position(70_000, 300)),
     "content/offer": (11, 300),
-    "content/health": (
-        12,
-        [(300, 70_000, (1,)), (9, 300, (3,))],
-        [((9, 300, (2,)), U64)],
-        [2, 300],
-        (3,),
-        True,
-        False,
-    ),
-    "content/health/well": (12, [], [], [], (1,), False, True),
-    "content/health/damaged_log": (12, [], [], [], (2,), False, True),
+    "content/health": (*HEALTH_WITHOUT_SENTINEL, b"a.example:26379"),
+    "content/health/well": (12, [], [], [], (1,), False, True, b""),
+    "content/health/damaged_log": (12, [], [], [], (2,), False, True, b""),
     "content/ask_held": (13,),
     "content/held": (14, [70_000, 300]),
     "envelope/raft": envelope(raft(PRE_VOTE)),
@@ -167,6 +168,7 @@ OLDER = {
     "envelope/raft": envelope(raft(PRE_VOTE_WITHOUT_ROUND)),
     "content/forward": FORWARD_WITHOUT_FIRST,
     "envelope/forward": envelope(FORWARD_WITHOUT_FIRST),
+    "content/health": HEALTH_WITHOUT_SENTINEL,
 }
 
 

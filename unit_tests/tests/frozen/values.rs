@@ -316,7 +316,7 @@ fn server_cases() -> Vec<Case> {
             Content::Kept(LogPosition { term: Term(300), index: LogIndex(70_000) }),
         ),
         case("content/offer", Content::Offer(300)),
-        case("content/health", health()),
+        case("content/health", health("a.example:26379")),
         case("content/health/well", checking(Condition::Well)),
         case("content/health/damaged_log", checking(Condition::DamagedLog)),
         case("content/ask_held", Content::AskHeld),
@@ -346,6 +346,7 @@ pub fn older_cases() -> Vec<Case> {
         case("content/forward", forward(0, false)),
         case("envelope/forward", envelope(0, forward(0, false))),
         case("envelope/raft", envelope(0, raft(pre_vote(0)))),
+        case("content/health", health("")),
     ]
 }
 
@@ -361,7 +362,7 @@ fn introduction() -> Content {
     })
 }
 
-fn health() -> Content {
+fn health(sentinel: &str) -> Content {
     let check = |number, index, depth| Check { number, index: LogIndex(index), depth };
     Content::Health(Health {
         checks: vec![check(300, 70_000, Depth::Quick), check(9, 300, Depth::Files)],
@@ -370,6 +371,7 @@ fn health() -> Content {
         condition: Condition::WrongData,
         wants_check: true,
         is_checking: false,
+        sentinel: sentinel.to_owned(),
     })
 }
 

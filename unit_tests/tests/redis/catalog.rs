@@ -50,7 +50,7 @@ fn comparable(name: &str, reply: &[u8]) -> String {
     let fields = items(items(reply)[0]);
     let only_redis_allows_in_scripts = name.ends_with("|help")
         || name == "memory|stats"
-        || ["command", "slowlog", "info", "readonly", "readwrite", "lastsave"]
+        || ["command", "slowlog", "info", "readonly", "readwrite", "lastsave", "cluster", "asking"]
             .contains(&name.split('|').next().expect("a name"));
     let mut flags = words(fields[2]);
     flags.retain(|flag| match flag.as_str() {

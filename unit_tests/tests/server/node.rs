@@ -71,6 +71,7 @@ impl Cluster {
             snapshot_rate: 12 << 20,
             rises: false,
             priority: 0,
+            sentinel: None,
             verify_every: servers::node::start::VERIFY_EVERY.into(),
             max_busy: Micros(10_000_000),
             log_bytes: u64::MAX,

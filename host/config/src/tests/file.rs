@@ -448,3 +448,19 @@ fn the_written_file_has_every_key_and_reads_back_as_it_was() {
     let origins = again.settings.iter().map(|setting| setting.origin);
     assert!(origins.into_iter().all(|origin| matches!(origin, Origin::File(_))));
 }
+
+#[test]
+fn other_nodes_are_told_of_a_sentinel_that_is_not_at_the_usual_place() {
+    for (listen, sentinel, told) in [
+        ("127.0.0.1:7001", "127.0.0.1:27001", ""),
+        ("0.0.0.0:6379", "0.0.0.0:26379", ""),
+        ("0.0.0.0:6379", "0.0.0.0:5000", "127.0.0.1:5000"),
+        ("10.0.0.1:6379", "10.0.0.1:5000", "127.0.0.1:5000"),
+        ("127.0.0.1:7001", "[::1]:27001", "[::1]:27001"),
+        ("127.0.0.1:7001", "off", "off"),
+    ] {
+        let text = format!("{FILE}[client]\nlisten = \"{listen}\"\nsentinel = \"{sentinel}\"\n");
+        let config = crate::extended::Extended::from(read(&text).expect("a good file").config);
+        assert_eq!(config.sentinel_for_others(), told, "{listen} {sentinel}");
+    }
+}

@@ -16,6 +16,8 @@ pub fn of(row: &Row, specs: &[KeySpec]) -> impl Iterator<Item = &'static str> {
     let waits_for_data = ["ping", "wait", "waitaof", "bgsave", "memory|stats", "module|list"];
     let needs_no_data = (!row.is_stored || is(ADMIN.and(PUBSUB)) || row.name.ends_with("|help"))
         && !waits_for_data.contains(&row.name);
+    let is_of_cluster =
+        row.name == "asking" || (row.name.starts_with("cluster|") && !row.name.ends_with("|help"));
     let flags = [
         ("write", is(WRITE)),
         ("readonly", is(READ) || (runs_script && !row.is_write)),
@@ -24,8 +26,8 @@ pub fn of(row: &Row, specs: &[KeySpec]) -> impl Iterator<Item = &'static str> {
         ("pubsub", is(PUBSUB)),
         ("noscript", !row.is_for_scripts),
         ("blocking", is(BLOCKING)),
-        ("loading", needs_no_data),
-        ("stale", needs_no_data || runs_script || keeps_script),
+        ("loading", needs_no_data && !is_of_cluster),
+        ("stale", (needs_no_data && row.name != "asking") || runs_script || keeps_script),
         ("fast", is(FAST)),
         ("no_auth", row.is_free),
         ("no_mandatory_keys", runs_script),

@@ -1,10 +1,10 @@
 //! `HELLO`, `AUTH` and `CLIENT`, by which clients introduce themselves.
 
 use servers::group::api::Status;
-use states::Role;
 use store::reply;
 use store::users::DEFAULT_NAME;
 
+use super::role;
 use crate::protocol::{Protocol, redis_version};
 use crate::state::{Call, ConnectionState};
 
@@ -82,7 +82,7 @@ impl ConnectionState {
     fn put_hello(&self, call: Call) {
         let out = call.out;
         let status = (call.node.status)();
-        let leads = status.role == Role::Leader;
+        let is_master = role::is_master(call.node.server, &status);
         let version = if self.protocol == Protocol::Resp3 { 3 } else { 2 };
         self.protocol.put_map(7, out);
         reply::bulk(out, b"server");
@@ -94,9 +94,9 @@ impl ConnectionState {
         reply::bulk(out, b"id");
         reply::integer(out, self.client.id as i64);
         reply::bulk(out, b"mode");
-        reply::bulk(out, b"standalone");
+        reply::bulk(out, role::mode(call.node.server).as_bytes());
         reply::bulk(out, b"role");
-        reply::bulk(out, if leads { b"master" } else { b"replica" });
+        reply::bulk(out, if is_master { b"master" } else { b"replica" });
         reply::bulk(out, b"modules");
         reply::array(out, 0);
     }

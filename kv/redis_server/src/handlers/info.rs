@@ -3,9 +3,10 @@
 
 use std::fmt::Write;
 
+use config::extended::ClientMode;
 use messages::LogIndex;
 use servers::group::api::Status;
-use states::{Micros, Role, Space};
+use states::{Micros, Space};
 use store::arguments::Arguments;
 use store::upkeep::Gauge;
 
@@ -13,6 +14,7 @@ use super::role;
 use crate::protocol::redis_version;
 use crate::server::process;
 use crate::server::statistics::Calls;
+use crate::server::topology::Host;
 use crate::state::{Call, ConnectionState, Node};
 
 /// Function that appends the lines of one section.
@@ -62,7 +64,7 @@ fn server(node: &Node, status: &Status, text: &mut String) -> std::fmt::Result {
     let Micros(uptime) = (settings.clock)() - node.server.started;
     write!(text, "redis_version:{}\r\n", redis_version(status.level))?;
     write!(text, "raft_version:{}\r\n", env!("CARGO_PKG_VERSION"))?;
-    write!(text, "redis_mode:standalone\r\n")?;
+    write!(text, "redis_mode:{}\r\n", role::mode(node.server))?;
     write!(text, "arch_bits:{}\r\n", usize::BITS)?;
     write!(text, "process_id:{}\r\n", std::process::id())?;
     write!(text, "run_id:{}\r\n", node.server.run_id)?;
@@ -129,17 +131,24 @@ fn stats(node: &Node, _: &Status, text: &mut String) -> std::fmt::Result {
 }
 
 fn replication(node: &Node, status: &Status, text: &mut String) -> std::fmt::Result {
-    if status.role == Role::Leader {
-        let followers = node.server.heard(&status.peers).count();
-        return write!(text, "role:master\r\nconnected_slaves:{followers}\r\n");
+    let topology = node.server.topology(status);
+    if role::is_master(node.server, status) {
+        let followers = role::followers(node.server, status, &topology);
+        write!(text, "role:master\r\nconnected_slaves:{}\r\n", followers.len())?;
+        for (number, follower) in followers.iter().enumerate() {
+            let Host { address: (ip, port), offset, silence, .. } = follower;
+            write!(text, "slave{number}:ip={ip},port={port},state=online,")?;
+            write!(text, "offset={offset},lag={}\r\n", silence.as_secs())?;
+        }
+        return write!(text, "master_repl_offset:{}\r\n", status.last.index);
     }
     write!(text, "role:slave\r\n")?;
-    if let Some((host, port)) = status.leader.and_then(|id| role::address(node.server, status, id))
-    {
+    if let Some(Host { address: (host, port), .. }) = topology.leader() {
         write!(text, "master_host:{host}\r\n")?;
         write!(text, "master_port:{port}\r\n")?;
     }
     write!(text, "master_link_status:{}\r\n", if status.leader.is_some() { "up" } else { "down" })?;
+    write!(text, "slave_repl_offset:{}\r\n", status.last.index)?;
     write!(text, "slave_read_only:0\r\n")?;
     write!(text, "connected_slaves:0\r\n")
 }
@@ -167,8 +176,8 @@ fn errorstats(node: &Node, _: &Status, text: &mut String) -> std::fmt::Result {
     Ok(())
 }
 
-fn cluster(_: &Node, _: &Status, text: &mut String) -> std::fmt::Result {
-    write!(text, "cluster_enabled:0\r\n")
+fn cluster(node: &Node, _: &Status, text: &mut String) -> std::fmt::Result {
+    write!(text, "cluster_enabled:{}\r\n", u8::from(node.server.mode == ClientMode::Cluster))
 }
 
 fn keyspace(node: &Node, _: &Status, text: &mut String) -> std::fmt::Result {

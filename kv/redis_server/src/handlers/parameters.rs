@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 
+use config::extended::ClientMode;
 use messages::Level;
 use store::arguments::Arguments;
 use store::capacity::{Policy, Setting};
@@ -96,6 +97,9 @@ pub(crate) fn config_get(state: &mut ConnectionState, call: Call) {
     all.extend(
         Parameter::all().map(|(name, each)| (name, server.adjustable.get(each).to_string())),
     );
+    if server.mode == ClientMode::Cluster {
+        all.push(("cluster-enabled", "yes".to_owned())); // the last value of a name counts
+    }
     let found = matching(&all, call.arguments);
     state.protocol.put_map(found.len(), call.out);
     for (name, value) in found {

@@ -1,29 +1,28 @@
 //! `ROLE`, by which clients that were directed to a node check that it leads. Must never reply
-//! `master` on a node that does not lead.
+//! `master` on a node that does not lead, unless `client.mode` asks for that.
 
-use messages::NodeId;
+use config::extended::ClientMode;
 use servers::group::api::Status;
 use states::Role;
 use store::reply;
 
 use crate::server::RedisServer;
+use crate::server::topology::{Host, Topology};
 use crate::state::{Call, ConnectionState};
 
 /// Executes `ROLE` as Redis does: a leader replies with the followers that it hears, a follower
-/// with its leader, each by its address for clients. The replication offsets are constant, since
-/// those of Redis have no equivalent here.
+/// with its leader, each by its address for clients. The replication offsets are constant.
 pub fn role(_: &mut ConnectionState, call: Call) {
     let (server, out) = (call.node.server, call.out);
     let status = (call.node.status)();
-    if status.role == Role::Leader {
-        let followers = server.heard(&status.peers);
-        let followers: Vec<_> =
-            followers.filter_map(|peer| address(server, &status, peer.id)).collect();
+    let topology = server.topology(&status);
+    if is_master(server, &status) {
+        let followers = followers(server, &status, &topology);
         reply::array(out, 3);
         reply::bulk(out, b"master");
         reply::integer(out, 0);
         reply::array(out, followers.len());
-        for (host, port) in followers {
+        for Host { address: (host, port), .. } in followers {
             reply::array(out, 3);
             reply::bulk(out, host.as_bytes());
             reply::bulk(out, port.to_string().as_bytes());
@@ -31,7 +30,7 @@ pub fn role(_: &mut ConnectionState, call: Call) {
         }
         return;
     }
-    let leader = status.leader.and_then(|leader| address(server, &status, leader));
+    let leader = topology.leader().map(|leader| leader.address.clone());
     let (state, offset) = if leader.is_some() { ("connected", 0) } else { ("connect", -1) };
     let (host, port) = leader.unwrap_or_default();
     reply::array(out, 5);
@@ -42,13 +41,22 @@ pub fn role(_: &mut ConnectionState, call: Call) {
     reply::integer(out, offset);
 }
 
-/// Returns a node's address for clients as host and port. An IPv6 address has no brackets.
-pub(crate) fn address(
+/// Returns whether this node calls itself a master.
+pub(super) fn is_master(server: &RedisServer, status: &Status) -> bool {
+    status.role == Role::Leader || server.mode == ClientMode::Master
+}
+
+/// Returns what kind of Redis this node says that it is.
+pub(super) fn mode(server: &RedisServer) -> &'static str {
+    if server.mode == ClientMode::Cluster { "cluster" } else { "standalone" }
+}
+
+/// Returns the followers that this node hears, if it leads.
+pub(super) fn followers<'a>(
     server: &RedisServer,
     status: &Status,
-    node: NodeId,
-) -> Option<(String, u16)> {
-    let member = server.member(status, node)?;
-    let (host, port) = member.client.rsplit_once(':')?;
-    Some((host.trim_matches(['[', ']']).to_owned(), port.parse().ok()?))
+    topology: &'a Topology,
+) -> Vec<&'a Host> {
+    let heard = server.heard(&status.peers).filter(|_| status.role == Role::Leader);
+    heard.filter_map(|peer| topology.host(peer.id)).collect()
 }

@@ -13,7 +13,7 @@ use client::history::history_json;
 use client::status::{self, Name, Names};
 use config::extended::Extended;
 use config::limits::{self, Files};
-use config::{Config, Transport};
+use config::{Config, OFF, Transport};
 use messages::{Level, LogIndex, LogPosition, NodeId};
 use redis_server::http::Http;
 use redis_server::sentinel::Sentinel;
@@ -100,15 +100,17 @@ pub fn start<M: StateMachine + 'static>(
         );
     }
     let sentinel = listen::for_sentinel(config);
+    let told = if sentinel.is_some() { config.sentinel_for_others() } else { OFF.to_owned() };
     let sentinel = sentinel.map(|claimed| (claimed, config.sentinel_name.clone()));
     let http = listen::for_http(&config.http_listen)?;
     let names = names(config, identity);
     let (data, segment, rate) = (config.data.clone(), config.segment, config.snapshot_rate);
-    let (host, patience) = (host(config), config.client_timeout);
+    let (host, patience, mode) = (host(config), config.client_timeout, config.mode);
     let removal = known.removal;
     let (locks, own_tls) = (protection::locks(config), tls.cloned());
-    let serve = move |mailbox| {
-        let server = Rc::new(RedisServer::new(server).on_host(host).with_events(events, patience));
+    let serve = move |mailbox: Mailbox| {
+        let server = RedisServer::new(server).on_host(host).with_events(events, patience);
+        let server = Rc::new(server.appearing(mode, mailbox.presence()));
         serve_clients(
             listener,
             sentinel,
@@ -119,6 +121,7 @@ pub fn start<M: StateMachine + 'static>(
     let mut settings = node_settings(config, tls, on_leadership);
     settings.network = settings.network.with_members(known.more);
     settings.is_older = known.is_older;
+    settings.sentinel = Some(told);
     Ok(Node::start(settings, machine, serve)?)
 }
 
@@ -170,6 +173,7 @@ fn node_settings(
         snapshot_rate: config.snapshot_rate,
         rises: config.rises,
         priority: config.priority,
+        sentinel: None,
         verify_every: Micros::from(config.verify),
         on_leadership,
     }
@@ -405,6 +409,10 @@ impl Backend for Clients {
 
     async fn verify(&self) -> Result<Verified, NotVerified> {
         self.mailbox.verify().await
+    }
+
+    fn ask_for_hand_over(&self) {
+        self.mailbox.ask_for_hand_over();
     }
 
     async fn raise_level(&self) -> Result<Level, NotRaised> {

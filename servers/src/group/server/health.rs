@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use log::error;
-use messages::health::{Check, Condition, Depth, Digest};
+use messages::health::{Check, Condition, Depth, Digest, Health};
 use messages::{Content, Level, LogIndex, LogPosition, NodeId};
 use states::{Micros, Role, Time};
 
@@ -27,6 +27,25 @@ impl<M: StateMachine> Server<M> {
     /// Returns what this node and those that it hears have found out about themselves.
     pub fn conditions(&self) -> BTreeMap<NodeId, Condition> {
         self.digests.conditions(self.now).chain([(self.replica().id, self.condition())]).collect()
+    }
+
+    /// Returns the condition that a node has last reported, and where it answers as a sentinel. A
+    /// node that has reported does so once a second.
+    pub(crate) fn report_of(&self, node: NodeId) -> Option<(Condition, &str)> {
+        if node == self.replica().id {
+            return Some((self.condition(), self.settings.sentinel.as_deref().unwrap_or_default()));
+        }
+        self.peers.report(node)
+    }
+
+    pub(super) fn on_report(&mut self, from: NodeId, report: Health) {
+        if !self.replica().membership().is_member(from) {
+            return; // it is repeated
+        }
+        self.peers.note_report(from, &report);
+        if self.compares {
+            self.digests.on_report(from, report, self.raft.replica.term(), self.now);
+        }
     }
 
     /// Returns the nodes whose data differed from this one's when last compared, and at which index.
@@ -61,12 +80,16 @@ impl<M: StateMachine> Server<M> {
 
     /// Does what is due after entries were applied.
     pub(super) fn look_after_health(&mut self) {
+        let has_level = self.applier.level() >= Level::TENTH;
         self.compares = self.compares
             || (self.settings.verify_every > Micros(0)
-                && self.applier.level() >= Level::TENTH
+                && has_level
                 && self.machine().quick_digest().is_some());
         if self.compares {
             self.compare();
+        }
+        if self.compares || (has_level && self.settings.sentinel.is_some()) {
+            self.report();
         }
         self.outbox.tasks.extend(self.rereading.task(self.now));
         self.outbox.tasks.extend(self.snapshots.reread_if_doubted());
@@ -93,10 +116,16 @@ impl<M: StateMachine> Server<M> {
             self.outbox.tasks.push(Task::MarkAsWrong);
             self.raft.replica.stand_back();
         }
-        let members = self.raft.replica.membership();
+    }
+
+    fn report(&mut self) {
+        let (id, members) = (self.raft.replica.id, self.raft.replica.membership());
         let Some(report) = self.digests.report(self.now, self.rereading.is_busy(), members) else {
             return;
         };
+        let report =
+            Health { sentinel: self.settings.sentinel.clone().unwrap_or_default(), ..report };
+        let leads = self.state().role() == Role::Leader;
         // An older program would drop the heartbeat in the same frame.
         let understands =
             |peer: &NodeId| !leads || self.state().level_of(*peer) >= Some(Level::TENTH);

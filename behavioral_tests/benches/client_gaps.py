@@ -1,0 +1,163 @@
+#!/usr/bin/env python3
+"""client_gaps.py RAFT [WORD...]: kills each node in turn while Redis clients work, and measures their longest gaps.
+
+Writes the table of docs/clients.md. With words, such as `ioredis GLIDE Cluster`, it only prints the rows of these clients and ways.
+Needs what gaps/install needs, and the right to make user namespaces: all runs in a network of its own.
+
+The programs in gaps/ print their client's version. Then they repeat SET, GET and a pause of 20 ms, and print a line each time: `ok`,
+`wrong` if they read another value, or the error.
+"""
+
+import itertools
+import os
+import re
+import subprocess
+import sys
+import tempfile
+import threading
+import time
+from collections.abc import Callable
+from pathlib import Path
+
+from connection import Connection
+from jobs.servers import HOSTS, PORT, SENTINEL_PORT, Raft, prepare_network, until
+
+GAPS = Path(__file__).resolve().parent / "gaps"
+PAGE = GAPS.parents[2] / "docs/clients.md"
+ROUNDS = 2
+AWAY = 2  # seconds for which a node stays dead at least,
+PATIENCE = 10  # and at most, while a client does not go on
+
+USUAL = ["address", "Sentinel", "Cluster"]
+CLIENTS = {  # the program, and the ways of finding the cluster
+    "redis-py": ("py", USUAL),
+    "ioredis": ("cjs", USUAL),
+    "node-redis": ("cjs", ["address", "Sentinel", "Sentinel, reading at followers", "Cluster", "Cluster, tuned"]),
+    "go-redis": ("go", USUAL),
+    "redis-rb": ("rb", USUAL),
+    "phpredis": ("php", USUAL),
+    "Predis": ("php", ["address", "Sentinel", "Sentinel, tuned", "Cluster"]),
+    "GLIDE": ("py", ["address", "Cluster"]),
+}
+MODES = {"address": "master", "Sentinel": "plain", "Cluster": "cluster"}
+
+
+class Client:
+    def __init__(self, name: str, way: str, addresses: list[str]) -> None:
+        installed, ending = os.environ["GAPS_INSTALLED"], CLIENTS[name][0]
+        runners = {"py": f"{installed}/venv/bin/python", "cjs": "node", "rb": "ruby", "php": "php"}
+        program = [f"{installed}/client-go"] if ending == "go" else [runners[ending], f"{GAPS}/client.{ending}"]
+        self.name, self.way, self.version = name, way, "?"
+        self.successes: list[float] = []
+        self.errors: list[str] = []
+        self.has_stayed = False
+        self.output = tempfile.TemporaryFile()
+        words = [*program, name, way, *addresses]
+        self.process = subprocess.Popen(words, stdout=subprocess.PIPE, stderr=self.output, text=True)
+        threading.Thread(target=self.read, daemon=True).start()
+
+    def read(self) -> None:
+        assert self.process.stdout
+        self.version = self.process.stdout.readline().strip()
+        for line in self.process.stdout:
+            if line == "ok\n":
+                self.successes.append(time.monotonic())
+            else:
+                self.errors.append(line.strip())
+
+    def works(self, since: float) -> bool:
+        """The first success may be of commands that were answered before."""
+        return len(self.successes) > 1 and self.successes[-2] > since
+
+    def stop(self, begun: float) -> str:
+        """Returns the client's row."""
+        times = [begun, *(moment for moment in self.successes if moment > begun), time.monotonic()]
+        gap = f"{max(later - earlier for earlier, later in itertools.pairwise(times)):.2f} s"
+        if self.process.poll() is not None:
+            self.output.seek(0)
+            print(self.name, self.way, "has ended:", self.output.read().decode()[-1000:], file=sys.stderr)
+            gap = "fails"
+        elif not self.successes or "wrong" in self.errors:
+            gap = "fails"
+        elif self.has_stayed:
+            gap = f"over {PATIENCE} s"
+        self.process.kill()
+        self.process.wait()
+        for error in list(dict.fromkeys(self.errors))[:5]:
+            print(f"{self.name}, {self.way}: {error[:200]}", file=sys.stderr)
+        return f"| {self.name} | {self.version} | {self.way} | {gap} | {len(self.errors)} |"
+
+
+def wait(holds: Callable[[], bool], seconds: float) -> None:
+    end = time.monotonic() + seconds
+    while not holds() and time.monotonic() < end:
+        time.sleep(0.05)
+
+
+def kill_leader(servers: Raft, victim: str, clients: list[Client]) -> None:
+    servers.kill(victim)
+    killed = time.monotonic()
+    time.sleep(AWAY)
+    wait(lambda: all(client.works(killed) for client in clients), PATIENCE - AWAY)
+    for client in clients:
+        client.has_stayed |= not client.works(killed)
+    servers.start(victim)
+    until(lambda: Connection(PORT, leader()).info("raft_survives") == "1")
+    time.sleep(1)
+
+
+def leader() -> str:
+    return Connection(PORT, HOSTS[0]).info("raft_leader_address").split(":")[0]
+
+
+def play(raft: str, kind: str, rows: list[tuple[str, str]]) -> dict[tuple[str, str], str]:
+    """Runs the clients of one kind at the same time. Those with one address have the last node, which lives on."""
+    os.environ["RAFT_CLIENT_MODE"] = MODES[kind]
+    hosts, victims = (HOSTS[-1:], HOSTS[:-1]) if kind == "address" else (HOSTS, HOSTS)
+    addresses = [f"{host}:{SENTINEL_PORT if kind == 'Sentinel' else PORT}" for host in hosts]
+    with tempfile.TemporaryDirectory() as folder:
+        servers = Raft(Path(folder), raft)
+        for host in HOSTS:
+            servers.start(host)
+        servers.leader(0)
+        clients = [Client(name, way, addresses) for name, way in rows]
+        wait(lambda: all(client.works(0) for client in clients), 60)
+        begun = time.monotonic()
+        for _ in range(ROUNDS):
+            left = list(victims)
+            while left:
+                # Clients that are at the leader are hit hardest, and stay at their node when another takes over.
+                victim = leader() if leader() in left else servers.leader(HOSTS.index(left[0]))
+                left.remove(victim)
+                time.sleep(0.5)
+                kill_leader(servers, victim, clients)
+        table = {(client.name, client.way): client.stop(begun) for client in clients}
+        for host in HOSTS:
+            servers.kill(host)
+    return table
+
+
+def main() -> None:
+    words = set(sys.argv[2:])
+    if len(sys.argv) < 2 or not os.path.isfile(sys.argv[1]) or words - {*CLIENTS, *MODES}:
+        sys.exit(f"{__doc__}\nWords: {' '.join([*CLIENTS, *MODES])}")
+    if "GAPS_INSTALLED" not in os.environ:
+        folder = subprocess.run([GAPS / "install"], check=True, stdout=subprocess.PIPE, text=True).stdout.strip()
+        os.environ.update(GAPS_INSTALLED=folder, NODE_PATH=f"{folder}/node_modules")
+        # No process outlives the namespace.
+        apart = ["unshare", "--map-root-user", "--net", "--pid", "--mount-proc", "--kill-child"]
+        os.execvp("unshare", [*apart, sys.executable, *sys.argv])
+    prepare_network()
+    rows = [(name, way) for name, (_, ways) in CLIENTS.items() for way in ways if name in (words & {*CLIENTS} or CLIENTS)]
+    played: dict[tuple[str, str], str] = {}
+    for kind in words & {*MODES} or MODES:
+        if of_kind := [(name, way) for name, way in rows if way.startswith(kind)]:
+            played |= play(os.path.realpath(sys.argv[1]), kind, of_kind)
+    head = ["| client | version | finds the cluster by | longest gap | failed commands |", "|---|---|---|---:|---:|"]
+    table = "".join(line + "\n" for line in [*head, *(played[row] for row in rows if row in played)])
+    print(table, end="")
+    if not words:
+        PAGE.write_text(re.sub(r"(?s)(?<=<!-- gaps -->\n).*(?=<!-- end of gaps -->)", lambda _: table, PAGE.read_text()))
+
+
+main()

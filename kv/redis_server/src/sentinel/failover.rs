@@ -1,0 +1,93 @@
+//! `SENTINEL FAILOVER`. The port is open to everybody, so this must never do what the port for
+//! clients would refuse to the same client as `RAFT.TRANSFER`.
+
+use std::net::SocketAddr;
+use std::rc::Rc;
+use std::time::Duration;
+
+use messages::Level;
+use servers::group::status::Leadership;
+use store::arguments;
+use store::reply;
+use store::users::DEFAULT_NAME;
+use tokio::sync::watch;
+
+use crate::backend::Backend;
+use crate::fetch::users;
+use crate::server::RedisServer;
+use crate::server::access::PROTECTED;
+use crate::server::login::Login;
+use crate::slot;
+
+/// Time that a hand-over may take besides an election.
+const PATIENCE: Duration = Duration::from_secs(2);
+
+/// What a client has given in `AUTH`. It is checked only when it is needed.
+pub struct Credentials {
+    user: Vec<u8>,
+    password: Vec<u8>,
+}
+
+impl Credentials {
+    /// Reads `[user] password`.
+    pub fn read<'a>(mut words: impl Iterator<Item = &'a [u8]>) -> Option<Credentials> {
+        let first = words.next()?;
+        let (user, password) = words.next().map_or((DEFAULT_NAME, first), |last| (first, last));
+        Some(Credentials { user: user.to_vec(), password: password.to_vec() })
+    }
+}
+
+/// Checks that a client may let another node lead. The error is the reply.
+pub async fn check_rights(
+    server: &RedisServer,
+    backend: &impl Backend,
+    client: Option<SocketAddr>,
+    credentials: Option<&Credentials>,
+) -> Result<(), Vec<u8>> {
+    let (guard, now) = (&server.guard, (server.settings.clock)());
+    if !users::ask_if_led(guard, backend, now).await {
+        return Err(b"-TRYAGAIN the leader does not answer\r\n".into());
+    }
+    if guard.shuts_out(client) {
+        return Err(PROTECTED.into());
+    }
+    let login = Login::new(Rc::clone(guard), client);
+    login.set_current(true);
+    if let Some(Credentials { user, password }) = credentials
+        && !login.log_in(user, password)
+    {
+        guard.denials.borrow_mut().note_login(user, client, now);
+        return Err(b"-WRONGPASS invalid username-password pair or user is disabled.\r\n".into());
+    }
+    let request = arguments::encode([&b"raft.transfer"[..]]);
+    login.check(|| slot::classify(&request).attempts(&request)).map_err(|refusal| {
+        let mut error = Vec::new();
+        login.note(refusal, false, now);
+        refusal.put(&mut error);
+        error
+    })
+}
+
+/// Asks the leader to hand over, and appends the reply when another node leads.
+pub async fn carry_out(
+    server: &RedisServer,
+    backend: &impl Backend,
+    mut leadership: watch::Receiver<Leadership>,
+    out: &mut Vec<u8>,
+) {
+    let status = backend.status();
+    if status.leader != Some(status.id) && status.level < Level::TENTH {
+        return reply::error(out, "ERR ask the leader's sentinel, or run `raft upgrade`");
+    }
+    let topology = server.topology(&status);
+    if topology.others(status.leader).any(|host| host.votes && !host.is_down) {
+        backend.ask_for_hand_over();
+        let is_over =
+            leadership.wait_for(|now| now.leader.is_some() && now.leader != status.leader);
+        let patience = server.settings.silent_after + PATIENCE;
+        if tokio::time::timeout(patience, is_over).await.is_ok_and(|led| led.is_ok()) {
+            return reply::ok(out);
+        }
+    }
+    reply::error(out, "NOGOODSLAVE no other node has taken over");
+}

@@ -1,0 +1,117 @@
+//! The members as Redis clients are told of them, by `ROLE`, `INFO`, `CLUSTER` and Sentinel alike.
+
+use std::time::Duration;
+
+use config::create::SENTINEL_PORT_OFFSET;
+use messages::{LogIndex, NodeId};
+use servers::group::api::Status;
+use servers::node::presence::Presence;
+use states::quorum;
+
+use super::settings::Member;
+
+/// A host and a port. An IPv6 address has no brackets.
+pub type Endpoint = (String, u16);
+
+/// One member.
+#[derive(Clone, Debug)]
+pub struct Host {
+    pub id: NodeId,
+    /// Its address for clients.
+    pub address: Endpoint,
+    /// Its port for other nodes.
+    pub peer_port: u16,
+    /// Where it answers as a sentinel, if it does and that is known.
+    pub sentinel: Option<Endpoint>,
+    pub votes: bool,
+    pub is_down: bool,
+    /// Time since it was last heard; zero if it never was.
+    pub silence: Duration,
+    /// How far its log reaches. Only a leader knows that of others; the rest give their commit index.
+    pub offset: LogIndex,
+}
+
+/// All members whose addresses are known, at one moment.
+#[derive(Clone, Debug)]
+pub struct Topology {
+    pub hosts: Vec<Host>,
+    /// This node, which may be no member.
+    pub own: NodeId,
+    leader: Option<NodeId>,
+    /// Whether the members that are not down can elect a leader.
+    pub has_majority: bool,
+}
+
+fn endpoint(address: &str) -> Option<Endpoint> {
+    let (host, port) = address.rsplit_once(':')?;
+    Some((host.trim_matches(['[', ']']).to_owned(), port.parse().ok()?))
+}
+
+/// Returns a node's id in the form of Redis's ids.
+pub fn redis_id(node: NodeId) -> String {
+    format!("{:040x}", node.0)
+}
+
+impl Topology {
+    /// `is_silent` stands in for members that `presence` lacks.
+    pub fn new(
+        status: &Status,
+        presence: &Presence,
+        member: impl Fn(NodeId) -> Option<Member>,
+        is_silent: impl Fn(NodeId) -> bool,
+    ) -> Topology {
+        let is_down = |id| presence.get(&id).map_or_else(|| is_silent(id), |seen| seen.is_down);
+        let told = |id| presence.get(&id).and_then(|seen| seen.sentinel.as_deref());
+        // Of a node that has not told it, the usual port is assumed only if this one has it, too.
+        let assumed = Some("").filter(|_| told(status.id).is_none_or(str::is_empty));
+        let host = |id| {
+            let Member { client, peer, .. } = member(id)?;
+            let address = endpoint(&client)?;
+            let beside = address.1.checked_add(SENTINEL_PORT_OFFSET);
+            let sentinel = match told(id).or(assumed) {
+                Some("") => beside.map(|port| (address.0.clone(), port)),
+                told => told.and_then(endpoint),
+            };
+            let other = status.peers.iter().find(|peer| peer.id == id);
+            let offset = other.map(|other| other.matched.unwrap_or(status.commit_index));
+            Some(Host {
+                id,
+                address,
+                peer_port: endpoint(&peer).map_or(0, |(_, port)| port),
+                sentinel,
+                votes: status.membership.is_voter(id),
+                is_down: is_down(id),
+                silence: Duration::from_micros(other.and_then(|it| it.heard_ago).unwrap_or(0)),
+                offset: offset.unwrap_or(status.last.index),
+            })
+        };
+        // A leader that has removed itself leads until that is committed.
+        let leaving = status.leader.filter(|leader| !status.membership.is_member(*leader));
+        Topology {
+            hosts: status.membership.all().chain(leaving).filter_map(host).collect(),
+            own: status.id,
+            leader: status.leader,
+            has_majority: quorum::agrees(&status.membership, |id| !is_down(id)),
+        }
+    }
+
+    pub fn host(&self, id: NodeId) -> Option<&Host> {
+        self.hosts.iter().find(|host| host.id == id)
+    }
+
+    /// Returns the leader that this node follows, or is.
+    pub fn leader(&self) -> Option<&Host> {
+        self.host(self.leader?)
+    }
+
+    /// Returns the leader to which clients are sent. A node sees that its leader has ended some
+    /// milliseconds before it gives it up.
+    pub fn master(&self) -> Option<&Host> {
+        self.leader().filter(|leader| !leader.is_down)
+    }
+
+    /// Returns all members but one.
+    pub fn others(&self, but: Option<NodeId>) -> impl Iterator<Item = &Host> + Clone {
+        self.hosts.iter().filter(move |host| Some(host.id) != but)
+    }
+}
