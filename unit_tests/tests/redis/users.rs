@@ -223,6 +223,9 @@ fn a_key_that_may_only_be_written_tells_nothing_of_its_value() {
          eval return(redis.call('del','inbox')) 0 => :1
          copy price inbox => :0
          copy inbox price => -NOPERM
+         msetex 2 in2 a price b => -NOPERM
+         msetex 1 in2 price ex 100 => :1
+         hgetex in3 fields 1 a => -NOPERM
          watch inbox => +OK
          multi => +OK
          rpush inbox a => +QUEUED
