@@ -98,6 +98,8 @@ fn every_node_names_the_leader_and_the_others() {
             cluster.address(leader)
         );
         assert!(text(&says(&["INFO", "sentinel"])).contains(&master));
+        let version = "redis_version:7.4.7";
+        await_some("the version", || text(&says(&["INFO"])).contains(version).then_some(()));
         assert!(matches!(says(&["SENTINEL", "HELP"]), Reply::Array(_)));
         let id = text(&says(&["SENTINEL", "MYID"]));
         let seen = described(&sentinel(&cluster, cluster.others(node)[0]), "sentinels");

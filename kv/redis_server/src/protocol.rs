@@ -5,12 +5,9 @@ use std::fmt;
 use messages::Level;
 use store::reply;
 
-/// Version of Redis whose commands a sentinel has, and a cluster below level 10.
-pub const REDIS_VERSION: &str = "7.0.15";
-
 /// Returns the version of Redis whose commands a cluster has at a level. Clients choose theirs by it.
 pub fn redis_version(level: Level) -> &'static str {
-    if level >= Level::TENTH { "7.4.7" } else { REDIS_VERSION }
+    if level >= Level::TENTH { "7.4.7" } else { "7.0.15" }
 }
 
 /// Version of RESP that a connection uses.

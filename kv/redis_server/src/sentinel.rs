@@ -22,7 +22,7 @@ use tokio::sync::watch;
 
 use crate::backend::Backend;
 use crate::parser::{Parser, Progress};
-use crate::protocol::{Protocol, REDIS_VERSION};
+use crate::protocol::{Protocol, redis_version};
 use crate::server::topology::{Topology, redis_id};
 use crate::server::{ACCEPT_PAUSE, Place, RedisServer};
 use channels::Channels;
@@ -129,7 +129,14 @@ impl<B: Backend> Sentinel<B> {
         self.server.await_election(|| self.backend.status()).await;
         let (status, down_after) = (self.backend.status(), self.server.settings.silent_after);
         let topology = self.server.topology(&status);
-        Description { name: &self.name, topology, epoch: status.term, down_after, protocol }
+        Description {
+            name: &self.name,
+            topology,
+            epoch: status.term,
+            level: status.level,
+            down_after,
+            protocol,
+        }
     }
 }
 
@@ -242,9 +249,10 @@ impl<B: Backend> Talk<B> {
                 arguments.next();
             }
         }
+        let version = redis_version(self.sentinel.backend.status().level);
         let (out, protocol) = (&mut self.out, self.protocol);
         protocol.put_map(6, out);
-        for (name, value) in [("server", "redis"), ("version", REDIS_VERSION)] {
+        for (name, value) in [("server", "redis"), ("version", version)] {
             reply::bulk(out, name.as_bytes());
             reply::bulk(out, value.as_bytes());
         }

@@ -4,10 +4,10 @@
 
 use std::time::Duration;
 
-use messages::Term;
+use messages::{Level, Term};
 use store::reply;
 
-use crate::protocol::{Protocol, REDIS_VERSION};
+use crate::protocol::{Protocol, redis_version};
 use crate::server::topology::{Endpoint, Host, Topology, redis_id};
 
 type Fields = Vec<(&'static str, String)>;
@@ -18,6 +18,7 @@ pub struct Description<'a> {
     pub name: &'a str,
     pub topology: Topology,
     pub epoch: Term,
+    pub level: Level,
     /// Time after which a silent leader is replaced.
     pub down_after: Duration,
     pub protocol: Protocol,
@@ -143,8 +144,9 @@ impl Description<'_> {
         let (name, id) = (self.name, redis_id(self.topology.own));
         let (slaves, sentinels) =
             (self.topology.hosts.len().saturating_sub(1), self.sentinels().count() + 1);
+        let version = redis_version(self.level);
         let text = format!(
-            "# Server\r\nredis_version:{REDIS_VERSION}\r\nredis_mode:sentinel\r\nrun_id:{id}\r\n\r\n\
+            "# Server\r\nredis_version:{version}\r\nredis_mode:sentinel\r\nrun_id:{id}\r\n\r\n\
              # Sentinel\r\nsentinel_masters:1\r\nsentinel_tilt:0\r\n\
              master0:name={name},status={status},address={address},slaves={slaves},sentinels={sentinels}\r\n"
         );
