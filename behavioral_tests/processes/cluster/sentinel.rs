@@ -159,9 +159,11 @@ fn a_client_that_came_while_nobody_led_hears_of_the_leader() {
 }
 
 /// The nodes compare no data here, which is the usual reason for followers to report to each other.
+/// Plain TCP keeps its connections to a paused node, so only its silence tells.
 #[test]
 fn a_follower_knows_and_announces_that_another_one_is_down() {
-    let mut cluster = Cluster::start_new(3, &[("RAFT_STORAGE_VERIFY", "0s")]);
+    let mut cluster =
+        Cluster::start_new(3, &[("RAFT_STORAGE_VERIFY", "0s"), ("RAFT_PEER_TRANSPORT", "tcp")]);
     let [asked, other] = cluster.others(cluster.leader())[..] else { panic!("two followers") };
     let (at, address) = (sentinel(&cluster, asked), cluster.address(other));
     let replica = || described(&at, "replicas").remove(&address).expect("a replica");
