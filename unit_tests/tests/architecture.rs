@@ -149,6 +149,7 @@ fn the_store_has_floors_and_no_circle() {
         "scripts",
         "capacity",
         "subscriptions",
+        "feed",
         "events",
         "keyspace",
         "commands",

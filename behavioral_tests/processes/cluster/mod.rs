@@ -4,6 +4,7 @@ mod applications;
 mod chaos;
 mod counts;
 mod durability;
+mod events;
 mod forwarding;
 mod healing;
 mod limits;

@@ -106,6 +106,20 @@ fn a_restored_cluster_keeps_the_limit_that_was_set_and_forgets_the_memory_of_the
 }
 
 #[test]
+fn a_restored_cluster_keeps_the_feed_on_and_refuses_the_cursors_of_the_old_one() {
+    let cluster = Cluster::start_new(1, &[]);
+    assert_eq!(cluster.ask(1, &["config", "set", "changes-max-bytes", "1mb"]), ok());
+    let Reply::Array(now) = cluster.ask(1, &["raft.changes", "$"]) else { panic!("no array") };
+    let Reply::Bulk(cursor) = &now[0] else { panic!("no cursor") };
+    let folder = tempfile::tempdir().expect("a folder");
+    let file = folder.path().join("backup");
+    done(&raft().arg("backup").arg(&file).args(["--at", &cluster.address(1)]).output().unwrap());
+    let mut restored = Restored::start(&file, &[]);
+    let reply = ask(&mut restored.client(1), &["raft.changes", str::from_utf8(cursor).unwrap()]);
+    assert!(matches!(&reply, Reply::Error(text) if text.starts_with("COMPACTED ")), "{reply:?}");
+}
+
+#[test]
 fn a_backup_under_load_has_all_that_was_answered_as_it_was_at_one_moment() {
     let settings = [
         ("RAFT_STORAGE_SNAPSHOT", "64KiB"),

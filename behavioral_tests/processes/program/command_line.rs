@@ -123,6 +123,7 @@ fn every_help_has_an_example_and_goes_to_stdout() {
         "init",
         "serve",
         "cli",
+        "watch",
         "check-config",
         "status",
         "backup",

@@ -198,6 +198,14 @@ impl Cluster {
         ClusterError::Unknown(address, error)
     }
 
+    /// Closes the connection, so that the next command tries the next address first.
+    #[doc(hidden)]
+    pub fn leave_node(&mut self) {
+        self.lost.note(self.holds());
+        self.client = None;
+        self.go_on();
+    }
+
     fn go_on(&mut self) {
         self.next = (self.next + 1) % self.addresses.len();
     }
@@ -208,6 +216,12 @@ impl ClusterError {
     fn denial(&self) -> Option<&(String, String)> {
         let ClusterError::Unreachable(failures) = self else { return None };
         failures.iter().find(|(_, reason)| login::is_denial(reason))
+    }
+
+    /// Returns whether a node has kept this client out, so that another try is of no use.
+    #[doc(hidden)]
+    pub fn is_denial(&self) -> bool {
+        self.denial().is_some()
     }
 
     /// Returns the failure with which the program ends if it cannot continue.

@@ -7,6 +7,17 @@ use std::task::Waker;
 
 use servers::group::api::Outcome;
 
+use crate::errands::Outbox;
+
+/// Size of the messages that may wait for one client, in bytes.
+pub const MOST_WAITING: usize = 32 << 20;
+
+/// While the messages of all take too much memory, no more than this may wait for a client that
+/// tracks or monitors.
+const FEW_WAITING: usize = 64 << 10;
+
+pub const TOO_SLOW: &str = "it does not read its messages";
+
 /// The mail of one client.
 #[derive(Default)]
 pub struct Inbox {
@@ -16,7 +27,38 @@ pub struct Inbox {
     bytes: Cell<usize>,
     pub(crate) counts: Cell<[usize; 3]>,
     pub(crate) is_asleep: Cell<bool>,
+    pub(crate) is_resp3: Cell<bool>,
+    /// Whether the connection is about to be closed, and gets nothing more.
+    is_shut: Cell<bool>,
     waker: Cell<Option<Waker>>,
+}
+
+/// Sends messages that together may take so many bytes.
+pub struct Post {
+    waiting: Rc<Cell<usize>>,
+    most: usize,
+}
+
+impl Post {
+    pub fn new(most: usize) -> Post {
+        Post { waiting: Rc::default(), most }
+    }
+
+    pub fn is_full(&self) -> bool {
+        self.waiting.get() > self.most
+    }
+
+    pub fn wrap(&self, bytes: Vec<u8>) -> Push {
+        Push::new(bytes, &self.waiting)
+    }
+
+    /// Gives a client a message, and has it closed if too many wait.
+    pub fn send(&self, inbox: &Inbox, push: Push, outbox: &mut Outbox) {
+        inbox.push(push);
+        if inbox.bytes() > if self.is_full() { FEW_WAITING } else { MOST_WAITING } {
+            inbox.shut(TOO_SLOW, outbox);
+        }
+    }
 }
 
 /// A share of a message. It counts towards a sum of the node for as long as it lives.
@@ -51,7 +93,13 @@ impl Inbox {
 
     /// Wakes this task at the next message or outcome.
     pub fn on_mail(&self, waker: &Waker) {
-        self.waker.set(Some(waker.clone()));
+        let known = self.waker.take().filter(|known| known.will_wake(waker));
+        self.waker.set(known.or_else(|| Some(waker.clone())));
+    }
+
+    /// Says whether the client can tell an invalidation from a reply.
+    pub fn set_resp3(&self, is_resp3: bool) {
+        self.is_resp3.set(is_resp3);
     }
 
     /// Takes the outcome of the client's wait, or of its change of subscriptions.
@@ -98,9 +146,26 @@ impl Inbox {
     }
 
     pub(crate) fn push(&self, push: Push) {
-        self.bytes.update(|bytes| bytes + push.0.0.len());
-        self.pushes.borrow_mut().push_back(push);
-        self.wake();
+        if !self.is_shut.get() {
+            self.bytes.update(|bytes| bytes + push.0.0.len());
+            self.pushes.borrow_mut().push_back(push);
+            self.wake();
+        }
+    }
+
+    /// Notes that the connection is closing.
+    pub fn end(&self) {
+        self.is_shut.set(true);
+    }
+
+    pub(crate) fn is_open(&self) -> bool {
+        !self.is_shut.get()
+    }
+
+    pub(crate) fn shut(&self, reason: &'static str, outbox: &mut Outbox) {
+        if !self.is_shut.replace(true) {
+            outbox.closed.push((self.client, reason));
+        }
     }
 
     pub(crate) fn clear(&self) {

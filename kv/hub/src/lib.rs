@@ -1,18 +1,22 @@
-//! A node's clients that wait for an element or listen to channels ("Waiting and listening" in
-//! `docs/design.md`). The hub learns from the store's events, and asks the cluster by *errands*. It
+//! A node's clients that wait for an element, listen to channels, track keys or monitor requests
+//! ("Waiting and listening" in `docs/design.md`). The hub learns from the store's events, and asks the cluster by *errands*. It
 //! has no clock, socket or task, so the Redis server and the simulator drive the same code.
 //!
 //! - `inbox`: what a client gets; `errands`: what the node is to submit;
 //! - `turns`: which node's waiters go first; `waiters`: the lines of this node;
-//! - `subscribers`: its subscriptions, and their epoch; `silent`: the epochs of nodes that are gone.
+//! - `subscribers`: its subscriptions, and their epoch; `silent`: the epochs of nodes that are gone;
+//! - `trackers`: its clients with caches; `readers`: the keys that they have read.
 
 mod errands;
 mod inbox;
+mod readers;
 mod silent;
 mod subscribers;
+mod trackers;
 mod turns;
 mod waiters;
 
+use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use messages::{NodeId, Operation};
@@ -27,10 +31,13 @@ pub use errands::{Errand, Purpose};
 pub use inbox::Inbox;
 pub use silent::Lead;
 pub use subscribers::Wish;
+pub use trackers::Interest;
 
 use errands::{Look, Outbox, Reason};
+use inbox::Post;
 use silent::Silent;
 use subscribers::Subscribers;
+use trackers::Trackers;
 use waiters::Waiters;
 
 /// While the node has listeners, it asks the leader at least this often how far the log is. So it
@@ -40,12 +47,17 @@ const PULSE: Micros = Micros(250_000);
 /// Pause before the next errand of a kind, after one was refused.
 const PAUSE: Micros = Micros(50_000);
 
-/// The waiters and subscribers of one node.
+/// The waiters, subscribers, trackers and monitors of one node.
 pub struct Hub {
     events: Events,
     patience: Micros,
     waiters: Waiters,
     subscribers: Subscribers,
+    trackers: Trackers,
+    /// The trackers have heard of all that was acknowledged before this moment.
+    heard_until: Time,
+    monitors: BTreeMap<u64, Rc<Inbox>>,
+    to_monitors: Post,
     silent: Silent,
     outbox: Outbox,
     is_looking: bool,
@@ -58,7 +70,7 @@ pub struct Hub {
 }
 
 impl Hub {
-    /// Creates a hub without clients. Subscribers are closed when the node has not followed the log
+    /// Creates a hub without clients. Listeners are closed when the node has not followed the log
     /// for `patience`, or when their messages take more than `most_bytes`. `seed` must differ at
     /// each start.
     pub fn new(
@@ -72,6 +84,10 @@ impl Hub {
         Hub {
             waiters: Waiters::new(node, events.clone()),
             subscribers: Subscribers::new(epoch, most_bytes),
+            trackers: Trackers::new(most_bytes, seed),
+            heard_until: Time(0),
+            monitors: BTreeMap::new(),
+            to_monitors: Post::new(most_bytes / 2),
             silent: Silent::default(),
             events,
             patience,
@@ -100,10 +116,67 @@ impl Hub {
         self.tell_store(now);
     }
 
+    /// Begins to tell a client of changes, or goes on with another interest.
+    pub fn track(&mut self, inbox: &Rc<Inbox>, interest: Interest, now: Time) {
+        self.take_events(now);
+        if self.trackers.len() == 0 {
+            self.heard_until = now;
+        }
+        self.trackers.add(inbox, interest);
+        self.tell_store(now);
+    }
+
+    /// Ends that.
+    pub fn untrack(&mut self, client: u64) {
+        self.trackers.leave(client);
+    }
+
+    /// Returns the number of clients that track.
+    pub fn tracking(&self) -> usize {
+        self.trackers.len()
+    }
+
+    /// Returns the mark with which a client that tracks signs its writes.
+    pub fn mark_of(&self, client: u64) -> u64 {
+        self.trackers.mark_of(client)
+    }
+
+    /// Notes the keys that such a client is about to read, before its batch is submitted.
+    pub fn begin_batch(&mut self, client: u64, keys: &[&[u8]], now: Time) {
+        self.take_events(now);
+        self.trackers.begin_batch(client, keys, &mut self.outbox);
+    }
+
+    /// Notes that the replies have left, and that the reads saw all changes up to a revision.
+    pub fn end_batch(&mut self, client: u64, revision: u64, now: Time) {
+        self.take_events(now);
+        self.trackers.end_batch(client, revision, &mut self.outbox);
+    }
+
+    /// Lets a client get all that is [shown](Hub::show).
+    pub fn monitor(&mut self, inbox: &Rc<Inbox>) {
+        self.monitors.insert(inbox.client, Rc::clone(inbox));
+    }
+
+    /// Returns whether any client monitors.
+    pub fn has_monitors(&self) -> bool {
+        !self.monitors.is_empty()
+    }
+
+    /// Sends a reply to all that monitor.
+    pub fn show(&mut self, reply: Vec<u8>) {
+        let push = self.to_monitors.wrap(reply);
+        for inbox in self.monitors.values() {
+            self.to_monitors.send(inbox, push.clone(), &mut self.outbox);
+        }
+    }
+
     /// Forgets a client that has gone or was reset.
     pub fn leave(&mut self, client: u64) {
         self.waiters.leave(client);
         self.subscribers.leave(client);
+        self.trackers.leave(client);
+        self.monitors.remove(&client);
     }
 
     /// Ends all waits, since the node stops.
@@ -134,9 +207,16 @@ impl Hub {
     /// Handles what the store has applied.
     pub fn take_events(&mut self, now: Time) {
         for event in self.events.take() {
+            if matches!(event, Event::AllChanged | Event::Gap) {
+                self.trackers.invalidate_all(&mut self.outbox);
+            }
             match event {
                 Event::Changed(key) => self.waiters.on_change(&key),
                 Event::AllChanged => self.waiters.doubt_all(),
+                Event::Noted { notes, classes, users } => {
+                    self.trackers.on_notes(&notes, &users, &mut self.outbox);
+                    self.subscribers.notify(&notes, classes, &mut self.outbox);
+                }
                 Event::Tried { node, lines, is_served } => {
                     self.waiters.on_tried(node, &lines, is_served, now)
                 }
@@ -162,6 +242,9 @@ impl Hub {
         self.take_events(now);
         self.waiters.step(now, &mut self.outbox);
         self.subscribers.step(now, &mut self.outbox);
+        if self.caches_expire_at().is_some_and(|due| due <= now) {
+            self.trackers.close_all(&mut self.outbox);
+        }
         if self.look_at().is_some_and(|due| due <= now) {
             let look = self.waiters.begin_look();
             let query = Operation::Query(waits::question(&look.lines).into());
@@ -183,6 +266,7 @@ impl Hub {
         let others = self.silent.deadline(self.subscribers.epoch());
         [self.look_at(), self.waiters.deadline(), self.subscribers.deadline(), others]
             .into_iter()
+            .chain([self.caches_expire_at()])
             .flatten()
             .min()
     }
@@ -192,7 +276,7 @@ impl Hub {
         std::mem::take(&mut self.outbox.errands)
     }
 
-    /// Takes the clients whose connections must be closed. The hub has forgotten them.
+    /// Takes the clients whose connections must be closed. They get nothing more.
     pub fn take_closed(&mut self) -> Vec<(u64, &'static str)> {
         std::mem::take(&mut self.outbox.closed)
     }
@@ -212,8 +296,13 @@ impl Hub {
         }
     }
 
+    fn caches_expire_at(&self) -> Option<Time> {
+        (self.trackers.len() > 0).then(|| self.heard_until + PULSE + self.patience)
+    }
+
     fn look_at(&self) -> Option<Time> {
-        let has_listeners = !self.waiters.is_empty() || !self.subscribers.is_empty();
+        let has_listeners =
+            !self.waiters.is_empty() || !self.subscribers.is_empty() || self.trackers.len() > 0;
         let due = if self.waiters.wants_look() { self.next_look } else { self.looked + PULSE };
         (has_listeners && !self.is_looking).then_some(due)
     }
@@ -221,6 +310,11 @@ impl Hub {
     fn on_look(&mut self, look: Look, outcome: &Outcome, now: Time) {
         self.is_looking = false;
         let reply = errands::reply(outcome, 0);
+        // Below level 10 the reply is an error, which shows all the same that this node follows.
+        let seen = reply.map(|reply| waits::sights(reply).map_or(0, |(revision, _)| revision));
+        if seen.is_some_and(|revision| revision <= self.events.revision()) {
+            self.heard_until = self.heard_until.max(self.looked);
+        }
         let Some((revision, sights)) = reply.and_then(|reply| waits::sights(reply)) else {
             self.next_look = now + PAUSE;
             self.waiters.on_no_look(look, outcome);
@@ -246,5 +340,6 @@ impl Hub {
 
     fn tell_store(&mut self, now: Time) {
         self.events.set_listeners(self.waiters.follows_turns(now), !self.subscribers.is_empty());
+        self.events.set_trackers(self.trackers.len() > 0);
     }
 }

@@ -11,16 +11,18 @@ use messages::Operation;
 use servers::group::api::Outcome;
 use states::Time;
 use store::events::Message;
+use store::events::keys::{Classes, Notes};
 use store::subscriptions::{Audience, Epoch};
 use store::users::{UserId, Users};
-use store::{listening, reply};
+use store::{glob, listening, reply};
 
 use crate::PAUSE;
 use crate::errands::{self, Outbox, Reason, said};
-use crate::inbox::{Inbox, Push};
+use crate::inbox::{Inbox, MOST_WAITING, Push, TOO_SLOW};
 
-/// Size of the messages that may wait for one subscriber, in bytes.
-const MOST_WAITING: usize = 32 << 20;
+/// Steps that a pattern may take for the channel of a key's event, besides a few for each byte.
+/// These have no meter, since only this node matches them.
+const MOST_STEPS: usize = 1 << 22;
 
 /// Maximum size of one client's names, in bytes, so that one entry can remove them.
 const MOST_NAMED: usize = 8 << 20;
@@ -352,38 +354,80 @@ impl Subscribers {
     }
 
     pub fn deliver(&mut self, message: &Message, outbox: &mut Outbox) {
-        let kind: &[u8] =
-            if message.audience == Audience::Shard { b"smessage" } else { b"message" };
-        let by_patterns = message
-            .patterns
-            .iter()
-            .map(|pattern| (Audience::Pattern, pattern, vec![&b"pmessage"[..], pattern]));
-        let mut slow = Vec::new();
-        for (audience, name, mut words) in
-            [(message.audience, &message.channel, vec![kind])].into_iter().chain(by_patterns)
-        {
-            let Some(clients) = self.by_name[audience as usize].get(&name[..]) else { continue };
-            let mut bytes = Vec::new();
-            words.extend([&message.channel[..], &message.text]);
-            reply::push(&mut bytes, words.len());
-            words.into_iter().for_each(|word| reply::bulk(&mut bytes, word));
-            let push = Push::new(bytes, &self.waiting);
-            clients.values().for_each(|inbox| inbox.push(push.clone()));
-            slow.extend(
-                clients
-                    .values()
-                    .filter(|inbox| inbox.bytes() > MOST_WAITING)
-                    .map(|inbox| inbox.client),
-            );
-            drop(push);
-            loop {
-                let longest =
-                    || self.all.values().map(|each| &each.inbox).max_by_key(|inbox| inbox.bytes());
-                let is_full = self.waiting.get() > self.most_waiting;
-                let longest = is_full.then(longest).flatten().filter(|inbox| inbox.bytes() > 0);
-                let Some(client) = slow.pop().or(longest.map(|inbox| inbox.client)) else { break };
-                self.close(client, "it does not read its messages", outbox);
+        let Message { audience, channel, text, patterns, .. } = message;
+        let kind: &[u8] = if *audience == Audience::Shard { b"smessage" } else { b"message" };
+        self.send(*audience, &[kind, channel, text], outbox);
+        for pattern in patterns {
+            self.send(Audience::Pattern, &[b"pmessage", pattern, channel, text], outbox);
+        }
+    }
+
+    /// Delivers the keyspace notifications of these classes. Each node makes its own of what it
+    /// applies, so they are counted nowhere.
+    pub fn notify(&mut self, notes: &Notes, classes: Classes, outbox: &mut Outbox) {
+        let patterns = Vec::from_iter(self.by_name[Audience::Pattern as usize].keys().cloned());
+        let (mut channel, mut digits) = (Vec::new(), [0; reply::DECIMAL]);
+        for (note, key) in notes.iter().filter(|(note, _)| classes.meets(note.event.class)) {
+            let (name, database) =
+                (note.event.name.as_bytes(), reply::decimal(note.database.into(), &mut digits));
+            let kinds = [
+                (Classes::BY_KEY, b"__keyspace@", key, name),
+                (Classes::BY_EVENT, b"__keyevent@", name, key),
+            ];
+            for (_, prefix, subject, text) in kinds.into_iter().filter(|kind| classes.meets(kind.0))
+            {
+                channel.clear();
+                [prefix, database, b"__:", subject]
+                    .iter()
+                    .for_each(|part| channel.extend_from_slice(part));
+                self.send(Audience::Channel, &[b"message", &channel, text], outbox);
+                for pattern in &patterns {
+                    self.send_if_matched(pattern, &channel, text, outbox);
+                }
             }
+        }
+    }
+
+    fn send_if_matched(
+        &mut self,
+        pattern: &[u8],
+        channel: &[u8],
+        text: &[u8],
+        outbox: &mut Outbox,
+    ) {
+        match glob::matches_within(pattern, channel, &mut (MOST_STEPS + 8 * channel.len())) {
+            Some(true) => {
+                self.send(Audience::Pattern, &[b"pmessage", pattern, channel, text], outbox)
+            }
+            Some(false) => {}
+            None => {
+                let clients = self.by_name[Audience::Pattern as usize].get(pattern);
+                for client in Vec::from_iter(clients.into_iter().flat_map(BTreeMap::keys).copied())
+                {
+                    self.close(client, "its pattern takes too long to match", outbox);
+                }
+            }
+        }
+    }
+
+    /// Sends a message to the subscribers of its second word.
+    fn send(&mut self, audience: Audience, words: &[&[u8]], outbox: &mut Outbox) {
+        let Some(clients) = self.by_name[audience as usize].get(words[1]) else { return };
+        let mut bytes = Vec::with_capacity(words.iter().map(|word| word.len() + 16).sum());
+        reply::push(&mut bytes, words.len());
+        words.iter().for_each(|word| reply::bulk(&mut bytes, word));
+        let push = Push::new(bytes, &self.waiting);
+        clients.values().for_each(|inbox| inbox.push(push.clone()));
+        let slow = clients.values().filter(|inbox| inbox.bytes() > MOST_WAITING);
+        let mut slow = Vec::from_iter(slow.map(|inbox| inbox.client));
+        drop(push);
+        loop {
+            let longest =
+                || self.all.values().map(|each| &each.inbox).max_by_key(|inbox| inbox.bytes());
+            let is_full = self.waiting.get() > self.most_waiting;
+            let longest = is_full.then(longest).flatten().filter(|inbox| inbox.bytes() > 0);
+            let Some(client) = slow.pop().or(longest.map(|inbox| inbox.client)) else { break };
+            self.close(client, TOO_SLOW, outbox);
         }
     }
 }

@@ -10,7 +10,7 @@ use servers::group::api::Outcome;
 use states::{Micros, Time};
 use store::BATCH_IS_SPENT;
 use store::events::{Events, Key, Line, Want};
-use store::waits::{self, Sight, Wait};
+use store::waits::{Sight, Wait};
 
 use crate::errands::{self, Look, MOST_BYTES, Outbox, Reason, said};
 use crate::inbox::Inbox;
@@ -217,7 +217,8 @@ impl Waiters {
     }
 
     fn finish(&mut self, number: u64, outcome: Outcome) {
-        self.remove(number).inspect(|waiter| waiter.inbox.answer(outcome));
+        let Some(Waiter { inbox, wait, .. }) = self.remove(number) else { return };
+        inbox.answer(if outcome == said(NIL) { said(wait.nothing()) } else { outcome });
     }
 
     /// Removes a waiter that makes no attempt.
@@ -369,7 +370,7 @@ impl Waiters {
             self.rest(number);
             let Some(waiter) = self.all.get_mut(&number) else { continue };
             let (own, reply) = (errands::part(outcome, at), errands::reply(outcome, at));
-            let is_nil = reply.is_some_and(|reply| waits::is_nil(reply));
+            let is_nil = reply.is_some_and(|reply| waiter.wait.goes_on_after(reply));
             if is_nil
                 || reply.is_some_and(|reply| reply[1..].starts_with(BATCH_IS_SPENT.as_bytes()))
             {

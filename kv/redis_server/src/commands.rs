@@ -13,7 +13,7 @@ use store::users::Claim;
 use crate::fetch::Fetch;
 use crate::handlers::{
     acl, backup, clients, cluster, durability, info, latency, members, memory, own, parameters,
-    role, slowlog, verify,
+    role, slowlog, tracking, verify,
 };
 use crate::state::{Call, ConnectionState};
 
@@ -76,6 +76,8 @@ pub enum Kind {
     Session(SessionCommand),
     /// The command subscribes, or else unsubscribes. The hub replies.
     Listen(Audience, bool),
+    /// The command begins or ends a flow of messages from this node. No transaction may have it.
+    Flow,
     // `connection::routing` applies the effects of these on transactions as soon as it reads them.
     Select,
     Multi,
@@ -139,6 +141,7 @@ pub static COMMANDS: &[Command] = &[
     command("punsubscribe", -1, PUBSUB, Listen(Pattern, false), ConnectionState::done),
     command("ssubscribe", -2, PUBSUB, Listen(Shard, true), ConnectionState::done),
     command("sunsubscribe", -1, PUBSUB, Listen(Shard, false), ConnectionState::done),
+    command("monitor", 1, ADMIN, Kind::Flow, tracking::monitor),
     command("raft.status", 1, ADMIN, Kind::Fetch(Fetch::Files), own::status),
     command("raft.history", 1, ADMIN, Plain, own::history),
     command("raft.staleness", 2, CONNECTION.and(FAST), Mode, ConnectionState::staleness),
@@ -184,6 +187,10 @@ const CLIENT: &[Command] = &[
     command("client|no-touch", 3, CONNECTION, Mode, clients::no_touch),
     command("client|pause", -3, CONNECTION.and(ADMIN), Others, clients::pause),
     command("client|unpause", 2, CONNECTION.and(ADMIN), Others, clients::unpause),
+    command("client|tracking", -3, CONNECTION, Kind::Flow, tracking::tracking),
+    command("client|caching", 3, CONNECTION, Plain, tracking::caching),
+    command("client|getredir", 2, CONNECTION, Plain, tracking::getredir),
+    command("client|trackinginfo", 2, CONNECTION, Report, tracking::trackinginfo),
     command("client|reply", 3, CONNECTION, Plain, clients::set_replying),
     command("client|help", 2, CONNECTION, Plain, |_, call| reply::lines(call.out, clients::HELP)),
 ];
@@ -382,6 +389,7 @@ impl Command {
         let is_last = matches!(
             self.kind,
             Mode | Kind::Login
+                | Kind::Flow
                 | Kind::Reset
                 | Kind::Quit
                 | Kind::Fetch(Fetch::Backup | Fetch::Part | Fetch::NewLimit | Fetch::Holders)

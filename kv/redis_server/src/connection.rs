@@ -7,11 +7,13 @@ mod ahead;
 mod compose;
 mod delays;
 mod fetching;
+mod monitors;
 mod requests;
 mod routing;
 mod rules;
 mod sharing;
 mod slow;
+mod tracking;
 mod transactions;
 mod waiting;
 
@@ -159,12 +161,14 @@ impl<B: Backend> Connection<B> {
             if server.pause.get().is_some() {
                 Box::pin(self.sit_out_pause()).await?;
             }
+            monitors::show(&server, &self.state.client, &self.requests);
             let is_for_hub = self.requests.for_the_hub().is_some();
             let batch = if is_for_hub { None } else { self.requests.batch(self.state.reads_stale) };
             let outcome = match batch {
                 None if is_for_hub => Some(Box::pin(self.ask_hub()).await?),
                 Some(batch) if self.surely_fits(&batch) => {
                     Some(match self.reads_beside_waiters(&batch) {
+                        _ if self.is_tracking() => Box::pin(self.submit_tracked(batch)).await?,
                         true => Box::pin(self.read_behind_waiters(batch)).await?,
                         false => self.submit(batch).await?,
                     })
@@ -180,6 +184,7 @@ impl<B: Backend> Connection<B> {
                 self.state.position = position.or(self.state.position);
                 self.requests.keep_put_off(replies);
             }
+            self.keep_exception();
             if self.requests.are_for_the_store() {
                 self.compose(outcome.as_ref(), &NOTHING_FETCHED);
             } else {
@@ -196,6 +201,7 @@ impl<B: Backend> Connection<B> {
             let is_served = matches!(outcome, None | Some(Outcome::Done { .. }));
             drop(outcome);
             let has_waited = self.write().await?;
+            self.end_tracked();
             if last || self.state.ends {
                 return self.linger().await;
             }
@@ -231,6 +237,7 @@ impl<B: Backend> Connection<B> {
             request_bytes: self.requests.size() + self.requests.transactions.watched_bytes(),
             reply_bytes: self.out.len(),
         });
+        client.inbox.set_resp3(self.state.protocol == Protocol::Resp3);
         self.place.hold(client.holding.get().bytes());
     }
 
@@ -286,9 +293,7 @@ impl<B: Backend> Connection<B> {
                         self.show();
                     }
                     let inbox = &self.state.client.inbox;
-                    if inbox.is_subscribed() {
-                        inbox.on_mail(cx.waker());
-                    }
+                    inbox.on_mail(cx.waker());
                     return if inbox.bytes() > 0 { Poll::Ready(Ok(())) } else { Poll::Pending };
                 }
                 Poll::Ready(count) if self.requests.is_empty() || count >= SHORT_READ => {}
@@ -438,6 +443,7 @@ impl<B: Backend> Connection<B> {
     /// Closes the connection, but reads on for a moment, so that the client can still get the last
     /// reply.
     async fn linger(&mut self) -> io::Result<()> {
+        self.state.client.inbox.end();
         tokio::time::timeout(LINGER, self.stream.shutdown()).await??;
         let mut discarded = 0;
         let drain = poll_fn(|cx| {

@@ -4,7 +4,7 @@
 use store::reply;
 
 /// The commands in lower case, and what to do instead.
-const COUNTERPARTS: [(&[&str], &str); 8] = [
+const COUNTERPARTS: [(&[&str], &str); 7] = [
     (&["save"], "every answered write is on disk already; `raft backup FILE` makes a copy"),
     (&["bgrewriteaof"], "the log is shortened by itself; `raft snapshot` does it now"),
     (&["sync", "psync", "replconf"], "`raft backup FILE --format redis` copies the data for Redis"),
@@ -15,7 +15,6 @@ const COUNTERPARTS: [(&[&str], &str); 8] = [
         "`raft member add` adds a node, and `raft transfer` lets another one lead",
     ),
     (&["failover"], "`raft transfer` lets another node lead"),
-    (&["monitor"], "`SLOWLOG GET` shows slow commands, and `raft inspect` a stopped node's writes"),
 ];
 
 /// Appends the error for a command that has a counterpart. Returns whether it has one.

@@ -14,4 +14,5 @@ pub mod own;
 pub mod parameters;
 pub mod role;
 pub mod slowlog;
+pub mod tracking;
 pub mod verify;

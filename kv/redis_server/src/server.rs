@@ -16,6 +16,7 @@ mod spikes;
 pub mod statistics;
 mod strangers;
 pub mod topology;
+pub mod tracking;
 
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
@@ -161,6 +162,15 @@ impl RedisServer {
         self
     }
 
+    /// Numbers the clients from a random million on. So an id that `CLIENT TRACKING` gets as
+    /// `REDIRECT` names no stranger if it is of another node, or of an earlier start.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_unique_ids(self) -> RedisServer {
+        self.last_id.set(rand::random_range(1..1_000_000) * 1_000_000);
+        self
+    }
+
     /// Gives the server the events of its node's store, without which no client can wait or listen.
     /// `patience` is the time-out of requests.
     #[doc(hidden)]
@@ -185,7 +195,12 @@ impl RedisServer {
         held_up + self.listeners.as_ref().map_or(0, |listeners| listeners.hub.borrow().sleeping())
     }
 
-    /// Forgets a client's wait and its subscriptions.
+    /// Returns the number of clients that track keys.
+    pub(crate) fn tracking(&self) -> usize {
+        self.listeners.as_ref().map_or(0, |listeners| listeners.hub.borrow().tracking())
+    }
+
+    /// Forgets a client's wait, and all that it listens to.
     pub(crate) fn leave_hub(&self, client: u64) {
         self.listeners.iter().for_each(|listeners| listeners.tell(|hub| hub.leave(client)));
     }

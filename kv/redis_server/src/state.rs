@@ -148,6 +148,8 @@ impl ConnectionState {
         self.client.name.take();
         self.client.no_evict.set(false);
         self.client.no_touch.set(false);
+        self.client.tracking.take();
+        self.client.is_monitor.set(false);
         let new = ConnectionState::new(Rc::clone(&self.client));
         *self = ConnectionState { position: self.position, ..new };
         reply::status(call.out, "RESET");

@@ -6,6 +6,7 @@ mod algebra;
 mod bitfield;
 mod bits;
 pub(crate) mod blocking;
+pub(crate) mod changes;
 mod channels;
 mod comparisons;
 pub(crate) mod databases;

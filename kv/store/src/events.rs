@@ -1,6 +1,8 @@
 //! How a store tells its node's connections what it applies. Nothing that is replicated may depend
 //! on this, and while nobody listens, a command pays for no more than a flag.
 
+pub mod keys;
+
 use std::collections::HashMap;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicU64};
@@ -9,12 +11,16 @@ use std::task::{Context, Poll, Waker};
 
 use messages::NodeId;
 
+use crate::events::keys::{Classes, Note, Notes};
 use crate::protocol::scope::DATABASES;
 use crate::subscriptions::{Audience, Epoch};
 use crate::users::all::Users;
 
 /// Size of the messages that may wait here, in bytes. More are a [gap](Event::Gap).
 const MOST_BYTES: usize = 64 << 20;
+
+/// Those who wait for the feed of changes wait for the empty key of this database, which is none.
+pub(crate) const OF_FEED: u8 = DATABASES;
 
 /// A key with its database.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -48,6 +54,15 @@ pub enum Event {
     Changed(Key),
     /// Any key may have changed.
     AllChanged,
+    /// Something has happened to these keys.
+    Noted {
+        /// The events.
+        notes: Notes,
+        /// Those of them that subscribers get.
+        classes: Classes,
+        /// The users at that moment.
+        users: Arc<Users>,
+    },
     /// A node has made an attempt for a waiter in these lines.
     Tried {
         /// The node.
@@ -99,6 +114,11 @@ struct Shared {
     is_read: AtomicBool,
     has_waiters: AtomicBool,
     has_subscribers: AtomicBool,
+    has_trackers: AtomicBool,
+    /// Number of stores that were made to replace another.
+    successors: AtomicU64,
+    /// The one of them that was last seen to serve.
+    serving: AtomicU64,
     /// The revision of the store that was last seen to serve.
     revision: AtomicU64,
     queue: Mutex<Queue>,
@@ -110,7 +130,7 @@ struct Queue {
     /// Size of the messages among them, in bytes.
     bytes: usize,
     /// The keys that are watched, by database, each with whether the events have it.
-    watched: [HashMap<Arc<[u8]>, bool>; DATABASES as usize],
+    watched: [HashMap<Arc<[u8]>, bool>; OF_FEED as usize + 1],
     reader: Option<Waker>,
 }
 
@@ -125,7 +145,17 @@ impl Queue {
     }
 
     fn watched(&mut self, database: u8) -> &mut HashMap<Arc<[u8]>, bool> {
-        &mut self.watched[usize::from(database % DATABASES)]
+        &mut self.watched[usize::from(database.min(OF_FEED))]
+    }
+
+    /// Counts the bytes of one more message, and returns whether it may wait here.
+    fn has_room(&mut self, bytes: usize) -> bool {
+        let before = self.bytes;
+        self.bytes += bytes;
+        if before <= MOST_BYTES && self.bytes > MOST_BYTES {
+            self.push(Event::Gap);
+        }
+        self.bytes <= MOST_BYTES
     }
 }
 
@@ -178,6 +208,11 @@ impl Events {
         self.0.has_subscribers.store(has_subscribers, Relaxed);
     }
 
+    /// Says whether the node needs to know of every change of a key.
+    pub fn set_trackers(&self, has_trackers: bool) {
+        self.0.has_trackers.store(has_trackers, Relaxed);
+    }
+
     /// Returns the revision of the last command that this node has applied.
     pub fn revision(&self) -> u64 {
         self.0.revision.load(Relaxed)
@@ -191,6 +226,24 @@ impl Events {
     #[inline]
     pub(crate) fn set_revision(&self, revision: u64) {
         self.0.revision.store(revision, Relaxed);
+    }
+
+    /// Returns the number of a store that is made to replace another.
+    pub(crate) fn next_successor(&self) -> u64 {
+        self.0.successors.fetch_add(1, Relaxed) + 1
+    }
+
+    /// Notes which store serves, and returns whether another one did before.
+    #[inline]
+    pub(crate) fn is_replaced_by(&self, successor: u64) -> bool {
+        let is_other = self.0.serving.load(Relaxed) != successor;
+        self.0.serving.store(successor, Relaxed);
+        is_other
+    }
+
+    #[inline]
+    pub(crate) fn has_trackers(&self) -> bool {
+        self.0.has_trackers.load(Relaxed)
     }
 
     #[inline]
@@ -219,21 +272,51 @@ impl Events {
     pub(crate) fn tell_published(&self, message: Message) {
         let mut queue = self.queue();
         let parts = message.patterns.iter().chain([&message.channel, &message.text]);
-        let before = queue.bytes;
-        queue.bytes += parts.map(|part| part.len() + 64).sum::<usize>();
-        if queue.bytes <= MOST_BYTES {
+        if queue.has_room(parts.map(|part| part.len() + 64).sum()) {
             queue.push(Event::Published(Box::new(message)));
-        } else if before <= MOST_BYTES {
-            queue.push(Event::Gap);
         }
     }
 
-    /// Drops the messages of a command that was taken back.
-    pub(crate) fn recall(&self, revision: u64) {
-        if self.has_subscribers() {
+    /// Returns whether the event has found room.
+    pub(crate) fn tell_noted(
+        &self,
+        (note, key): (Note, &[u8]),
+        classes: Classes,
+        users: &Arc<Users>,
+    ) -> bool {
+        let mut queue = self.queue();
+        if !queue.has_room(size_of::<Note>() + key.len()) {
+            return false;
+        }
+        match queue.events.last_mut() {
+            Some(Event::Noted { notes, classes: before, users: known })
+                if *before == classes && Arc::ptr_eq(known, users) =>
+            {
+                notes.push(note, key);
+            }
+            _ => {
+                let mut notes = Notes::default();
+                notes.push(note, key);
+                queue.push(Event::Noted { notes, classes, users: Arc::clone(users) });
+            }
+        }
+        true
+    }
+
+    /// Drops the messages of a command that was taken back, and its events of keys, which are the
+    /// last `noted` ones.
+    pub(crate) fn recall(&self, revision: u64, mut noted: usize) {
+        if self.has_subscribers() || noted > 0 {
             let is_its =
                 |event: &Event| matches!(event, Event::Published(it) if it.revision == revision);
-            self.queue().events.retain(|event| !is_its(event));
+            let events = &mut self.queue().events;
+            events.retain(|event| !is_its(event));
+            for event in events.iter_mut().rev() {
+                let Event::Noted { notes, .. } = event else { continue };
+                while noted > 0 && notes.pop() {
+                    noted -= 1;
+                }
+            }
         }
     }
 }

@@ -8,6 +8,7 @@ pub mod fields;
 pub mod journal;
 pub mod limits;
 pub mod meter;
+pub mod notes;
 pub mod pair;
 pub mod reads;
 pub mod removals;

@@ -7,8 +7,8 @@
 //! 1. `protocol`: requests, replies and errors as bytes;
 //! 2. `memory`: the hash table, the tree and the other structures that hold data;
 //! 3. `types`: what a key can hold, and the forms of each type in snapshots and in `DUMP`;
-//! 4. [`users`], `scripts`, `capacity` and `subscriptions`: the replicated state besides the keys;
-//!    `events`: what the store tells its node;
+//! 4. [`users`], `scripts`, `capacity`, `subscriptions` and `feed`: the replicated state besides the
+//!    keys; `events`: what the store tells its node;
 //! 5. `keyspace`: the [`Store`], and the ways to read and change its keys;
 //! 6. [`commands`]: a row and a handler for each command;
 //! 7. `state_machine`: entries, queries and snapshots.
@@ -18,6 +18,7 @@ pub mod capacity;
 pub mod commands;
 #[doc(hidden)]
 pub mod events;
+mod feed;
 mod keyspace;
 mod memory;
 mod protocol;
@@ -36,7 +37,7 @@ pub use protocol::limits::{MAX_REPLY, MAX_VALUE};
 pub use protocol::{arguments, categories, glob, reply, scope};
 pub use state_machine::{dump, transactions};
 #[doc(hidden)]
-pub use state_machine::{listening, upkeep, waits};
+pub use state_machine::{listening, telling, upkeep, waits};
 
 /// The numbered databases.
 pub mod databases {

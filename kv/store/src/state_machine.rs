@@ -6,6 +6,7 @@ pub mod listening;
 mod prefetch;
 mod requests;
 mod snapshot;
+pub mod telling;
 pub mod transactions;
 pub mod upkeep;
 pub mod waits;
@@ -20,6 +21,7 @@ use crate::keyspace::pair::Pair;
 use crate::keyspace::store::{Draws, EXPIRED_AN_ENTRY, Store};
 use crate::keyspace::view::View;
 use crate::memory::fields::ExpiringHash;
+use crate::memory::sorted::numbers;
 use crate::protocol::arguments::Arguments;
 use crate::protocol::reply;
 use crate::protocol::scope::Scope;
@@ -36,6 +38,8 @@ impl StateMachine for Store {
         self.scope = scope;
         self.draws = Draws::default();
         owner::put(scope, &self.users, reply);
+        self.begin_notes(self.revision);
+        let request = self.unsigned(request);
         self.metered(reply, |store, reply| match Transaction::of(&request) {
             Some(transaction) => {
                 store.scripts.allowance.is_in_transaction = true;
@@ -44,6 +48,7 @@ impl StateMachine for Store {
             }
             None => store.execute(request, reply),
         });
+        self.end_notes();
         self.scope = Scope::default();
     }
 
@@ -82,9 +87,11 @@ impl StateMachine for Store {
         self.is_serving = true;
         self.announce_gap();
         self.agree_on_hasher(at);
+        self.begin_notes(at.revision());
         self.remove_due(if self.is_metered() { 8 * EXPIRED_AN_ENTRY } else { EXPIRED_AN_ENTRY });
         self.remove_expired_fields(8 * EXPIRED_AN_ENTRY);
         self.evict_some();
+        self.end_notes();
         self.follow_wall();
         self.scripts.allowance.begin_entry();
         self.of_entry.begin_batch();
@@ -114,7 +121,8 @@ impl StateMachine for Store {
     }
 
     fn fresh(&self) -> Store {
-        Store { events: self.events.clone(), ..Store::mirrored(self.mirror.clone()) }
+        let (events, successor) = (self.events.clone(), self.events.next_successor());
+        Store { events, successor, ..Store::mirrored(self.mirror.clone()) }
     }
 
     fn snapshot(&mut self) -> Box<dyn Chunks> {
@@ -132,7 +140,8 @@ impl StateMachine for Store {
     /// Visits every pair.
     fn digest(&self) -> u64 {
         let databases = self.databases.iter().enumerate().map(|(number, each)| each.digest(number));
-        digests::with_the_rest(self, databases.fold(0, u64::wrapping_add))
+        let changes = self.feed.freeze().map(|block| block.digest());
+        digests::with_the_rest(self, databases.chain(changes).fold(0, u64::wrapping_add))
     }
 
     fn quick_digest(&self) -> Option<u64> {
@@ -145,6 +154,20 @@ impl StateMachine for Store {
 }
 
 impl Store {
+    /// Returns the request within a [signed](telling::signed) one, and adopts its author and scope.
+    #[inline]
+    fn unsigned<'a>(&mut self, request: Arguments<'a>) -> Arguments<'a> {
+        if self.scope.level >= Level::TENTH
+            && let Some(mut signed) = request.behind_name(telling::SIGNED)
+            && let [author] = numbers(signed.shift())
+            && let Some((scope, within)) = self.decode(signed.shift(), &mut Vec::new())
+        {
+            (self.scope, self.noting.author) = (scope, Some(author));
+            return within;
+        }
+        request
+    }
+
     fn next_expiry(&self) -> Option<LogTime> {
         let firsts = [self.first_deadline(), self.first_among(|it| &it.field_deadlines)];
         firsts.into_iter().flatten().map(|(deadline, ..)| deadline.over_at(self.now)).min()
@@ -164,6 +187,7 @@ impl Store {
             Ok(()) => run(self, reply),
             Err(refusal) => reply::error_bytes(reply, refusal.text()),
         }
+        self.noting.author = None;
         self.remove_due(2 * self.deadlines_set);
         self.remove_expired_fields(2 * self.deadlines_set);
         self.evict_added();

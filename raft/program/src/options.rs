@@ -6,7 +6,7 @@ mod orders;
 mod until;
 
 use std::ffi::OsString;
-use std::num::NonZeroU16;
+use std::num::{NonZeroU16, NonZeroUsize};
 use std::path::PathBuf;
 use std::str::FromStr;
 use std::time::Duration;
@@ -35,6 +35,7 @@ pub enum Options {
     Init(Init),
     Serve(Serve),
     Cli(Cli),
+    Watch(Watch),
     CheckConfig(CheckConfig),
     Status(Status),
     Backup(Backup),
@@ -226,6 +227,26 @@ pub struct Serve {
     /// Ends this process when its parent, the process PID, ends
     #[structopt(long, value_name = "PID", hidden = true)]
     pub guarded: Option<u32>,
+}
+
+/// Prints each change of some keys, also through fail-overs
+#[derive(Debug, StructOpt)]
+#[structopt(
+    after_help = "Each line has a cursor, a database, an event and a key. The feed must be on:\nraft cli config set changes-max-bytes 16mb\n\nEXAMPLES:\n    raft watch 'user:*' --at 127.0.0.1:7001,127.0.0.1:7002\n    raft watch --from 1798761600000-42 --count 1"
+)]
+pub struct Watch {
+    /// Pattern of the keys, as KEYS takes it
+    #[structopt(value_name = "PATTERN", default_value = "*", parse(from_os_str))]
+    pub pattern: OsString,
+    /// Addresses of the cluster, tried in this order [default: $RAFT_AT, else 127.0.0.1:7001]
+    #[structopt(long, value_name = "HOST:PORT,...")]
+    pub at: Option<String>,
+    /// Goes on after the line with this cursor; 0 begins with the oldest change that is kept [default: now]
+    #[structopt(long, value_name = "CURSOR")]
+    pub from: Option<String>,
+    /// Ends after so many changes
+    #[structopt(long, value_name = "NUMBER")]
+    pub count: Option<NonZeroUsize>,
 }
 
 /// Opens a prompt to a running cluster, or runs one command

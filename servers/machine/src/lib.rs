@@ -145,7 +145,8 @@ pub trait StateMachine: Send {
     /// that diverged replicas are noticed.
     fn digest(&self) -> u64;
 
-    /// Is called when this machine, restored from a snapshot, has taken the place of a running one.
+    /// Is called when this machine, restored from a snapshot, begins to serve: at a start, or in the
+    /// place of a running one.
     #[doc(hidden)]
     fn on_installed(&self) {}
 

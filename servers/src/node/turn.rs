@@ -114,6 +114,7 @@ pub fn start<M: StateMachine, D: Disk>(
         Some(meta) => {
             let mut reader = wal.snapshot(meta.position)?;
             restore(&mut reader, &mut replicated)?;
+            replicated.0.on_installed();
             let log = Log::recovered_after(meta, recovered.entries);
             (log, reader.size())
         }

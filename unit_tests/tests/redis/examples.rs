@@ -8,7 +8,7 @@ use crate::redis::{ANSWERED_AS_IN_7_4, Redis, in_order};
 use crate::resp_server::{Random, open, pipeline, request};
 
 /// Makes the keys and the script that examples name.
-const DATA: &str = "flushall
+pub const DATA: &str = "flushall
     mset a 1 b 2.5 text words counter 7
     hset h 1 1 2 2 3 x
     rpush l 1 2 3 2
@@ -42,9 +42,10 @@ const QUESTIONS: &str = "dbsize
     pfcount p q";
 
 /// Commands that cannot be compared, besides `HELP`: random numbers in a script, facts about
-/// memory, and `SCRIPT DEBUG`, which Redis refuses in a pipeline.
-const DIFFERENT: [&str; 7] = [
+/// memory, the feed, and `SCRIPT DEBUG`, which Redis refuses in a pipeline.
+const DIFFERENT: [&str; 8] = [
     "eval",
+    "raft.changes",
     "xinfo|stream",
     "memory|usage",
     "object|freq",

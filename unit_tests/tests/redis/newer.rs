@@ -8,7 +8,7 @@ use store::rows;
 
 use crate::redis::{ANSWERED_AS_IN_7_4, DESCRIBED_AS_IN_7_4, Redis};
 use crate::resp_server::{open, pipeline, request};
-use crate::{catalog, examples, forms, random_streams};
+use crate::{catalog, examples, forms, notifications, random_streams};
 
 const REDIS_7_4: &str = "redis-7.4/bin/redis-server";
 const REDIS: &str = "redis/bin/redis-server";
@@ -108,7 +108,7 @@ fn each_row_that_is_not_as_in_redis_7_0_is_as_in_a_newer_server() {
         examples::compare(&mut redis, &names);
         catalog::compare(&mut redis, &names);
     }
-    assert!(left.is_empty(), "no server has {left:?}");
+    assert_eq!(Vec::from_iter(left), ["raft.changes"], "no server has these");
 }
 
 #[test]
@@ -157,4 +157,11 @@ fn keys_move_here_from_newer_servers_and_back_to_redis() {
             }
         }
     }
+}
+
+#[test]
+#[ignore = "needs newer servers; `.ci/run newer` installs them and runs this"]
+fn the_newest_redis_tells_the_same_events() {
+    let mut redis = Redis::newer(REDIS);
+    notifications::tell_of_newer_commands([redis.connect(), redis.connect()]);
 }

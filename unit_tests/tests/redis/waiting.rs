@@ -8,7 +8,7 @@ use servers::group::api::Outcome;
 
 use crate::resp_server::{Client, Open, open, open_at, pipeline};
 
-fn await_sleepers(server: &Open, count: usize) {
+pub fn await_sleepers(server: &Open, count: usize) {
     let (mut client, line) = (server.connect(), format!("blocked_clients:{count}\r"));
     let is_reached = (0..20_000).any(|_| client.text("info clients").contains(&line));
     assert!(is_reached, "no {line}");

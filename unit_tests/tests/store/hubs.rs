@@ -2,7 +2,7 @@
 
 use std::rc::Rc;
 
-use hub::{Errand, Hub, Inbox, Lead, Wish};
+use hub::{Errand, Hub, Inbox, Interest, Lead, Wish};
 use messages::{Level, LogIndex, LogTime, NodeId, Operation, Term};
 use servers::group::api::Outcome;
 use servers::machine::{Applied, StateMachine};
@@ -162,6 +162,22 @@ impl Pair {
         inbox
     }
 
+    fn tracker(&mut self, node: usize) -> Rc<Inbox> {
+        let inbox = self.inbox();
+        inbox.set_resp3(true);
+        self.nodes[node].hub.track(&inbox, Interest::default(), self.now);
+        inbox
+    }
+
+    /// Lets the newest client read a key as it is after so many entries. `meanwhile` happens before
+    /// the reply has left.
+    fn read(&mut self, node: usize, key: &str, entries: u64, meanwhile: impl FnOnce(&mut Pair)) {
+        self.nodes[node].hub.begin_batch(self.clients, &[key.as_bytes()], self.now);
+        meanwhile(self);
+        let at = Applied { index: LogIndex(entries), place: 0, time: LogTime(0) };
+        self.nodes[node].hub.end_batch(self.clients, at.revision(), self.now);
+    }
+
     fn closed(&mut self, node: usize) -> usize {
         self.nodes[node].hub.take_closed().len()
     }
@@ -313,4 +329,62 @@ fn the_subscribers_of_a_silent_node_count_for_twice_its_patience() {
         pair.write(A, "publish|c|1")
     });
     assert_eq!(counts, [":1", ":1", ":0"]);
+}
+
+#[test]
+fn a_tracker_hears_of_a_change_that_its_read_has_missed_and_of_none_that_it_has_seen() {
+    let mut pair = Pair::new();
+    let tracker = pair.tracker(B);
+    pair.write(A, "mset|seen|1|early|1");
+    pair.read(B, "early", 1, |_| ()); // the leader has answered it
+    pair.read(B, "seen", 1, |pair| drop(pair.catch_up(B)));
+    assert!(mail(&tracker).is_empty());
+    pair.read(B, "missed", 1, |pair| drop(pair.write(B, "set|missed|1")));
+    assert_eq!(mail(&tracker), [">2 $10 invalidate *1 $6 missed"]);
+    pair.write(A, "del|seen|early|missed");
+    pair.settle(B);
+    assert_eq!(mail(&tracker).len(), 2);
+}
+
+#[test]
+fn a_tracker_hears_of_each_key_that_a_full_table_forgets() {
+    let mut pair = Pair::new();
+    let (tracker, keys) = (pair.tracker(A), Vec::from_iter((0..9_000).map(|key| key.to_string())));
+    keys.iter().for_each(|key| pair.read(A, key, 0, |_| ()));
+    let forgotten = mail(&tracker).len();
+    pair.write(A, &format!("mset|{}|1", keys.join("|1|")));
+    pair.settle(A);
+    assert!(forgotten > 1_000 && forgotten + mail(&tracker).len() == keys.len(), "{forgotten}");
+}
+
+/// The snapshot has the same revision, since only an entry without commands has come.
+#[test]
+fn a_snapshot_invalidates_all_keys() {
+    let mut pair = Pair::new();
+    pair.write(A, "set|k|1|px|1");
+    pair.settle(B);
+    let tracker = pair.tracker(B);
+    pair.read(B, "k", 1, |_| ());
+    pair.nodes[A].store.advance(Applied { index: LogIndex(2), place: 0, time: LogTime(9_000) });
+    let (mut chunks, mut new) = (pair.nodes[A].store.snapshot(), pair.nodes[B].store.fresh());
+    new.raise_level(Level::TENTH);
+    std::iter::from_fn(|| chunks.next()).for_each(|chunk| new.restore(&chunk).unwrap());
+    (pair.nodes[B].store, pair.now) = (new, Time(300_000));
+    pair.settle(B);
+    assert_eq!(mail(&tracker), [">2 $10 invalidate $-1"]);
+}
+
+#[test]
+fn a_node_that_hears_the_leader_and_applies_nothing_closes_its_trackers_in_time() {
+    let mut pair = Pair::new();
+    let _tracker = pair.tracker(B);
+    for quarter in 1..=13 {
+        assert_eq!(pair.closed(B), 0, "after {quarter} quarters of a second");
+        pair.now = Time(quarter * 250_000);
+        pair.errands(B).into_iter().for_each(|look| pair.run(B, A, look));
+        if quarter == 8 {
+            pair.write(A, "set|k|1");
+        }
+    }
+    assert_eq!(pair.closed(B), 1);
 }

@@ -4,6 +4,7 @@ mod collections;
 mod commands;
 mod digests;
 mod expiry;
+mod feed;
 mod fields;
 mod hubs;
 mod keyspace;

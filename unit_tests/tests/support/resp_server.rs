@@ -58,6 +58,8 @@ pub struct Script {
     pub hold: Semaphore,
     /// Batches without commands are refused.
     pub is_deaf: AtomicBool,
+    /// The level that the status shows.
+    pub level: Mutex<Level>,
 }
 
 /// A batch as the store received it.
@@ -154,7 +156,7 @@ impl Backend for Fake {
             .into(),
             usage: usage(),
             wrong_clocks: Vec::new(),
-            level: Level::FIRST,
+            level: *self.script.level.lock().unwrap(),
         }
     }
 
@@ -249,6 +251,13 @@ pub fn open(adjust: impl FnOnce(&mut Settings)) -> Open {
     open_at(Level::NEWEST, adjust)
 }
 
+/// Starts a server that knows that its store has the newest level.
+pub fn open_upgraded() -> Open {
+    let server = open(|_| {});
+    *server.script.level.lock().unwrap() = Level::NEWEST;
+    server
+}
+
 /// Like [`open`], with a store at this level.
 pub fn open_at(level: Level, adjust: impl FnOnce(&mut Settings)) -> Open {
     let listener = (11_000..21_000)
@@ -284,6 +293,7 @@ pub fn open_at(level: Level, adjust: impl FnOnce(&mut Settings)) -> Open {
         batches: Mutex::default(),
         hold: Semaphore::new(0),
         is_deaf: AtomicBool::new(false),
+        level: Mutex::new(Level::FIRST),
     });
     let (stop, stopped) = oneshot::channel();
     let (led, leaders) = unbounded_channel();

@@ -140,6 +140,7 @@ impl Admission {
                 }
                 Kind::Fetch(Fetch::Snapshot | Fetch::Verified)
                 | Kind::Others
+                | Kind::Flow
                 | Kind::Listen(..) => in_doubt.then_some(Ask::UnlessAlone),
                 _ => None,
             },

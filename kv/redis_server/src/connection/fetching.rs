@@ -31,9 +31,10 @@ impl<B: Backend> Connection<B> {
         if command.is_order() {
             fetched.carry_out(command.name, arguments, server, backend).await;
         } else if let Kind::Fetch(Fetch::NewLimit) = command.kind
-            && let Some(setting) = parameters::new_limit(server, arguments, backend.status().level)
+            && let Some(commands) =
+                parameters::for_the_log(server, arguments, backend.status().level)
         {
-            fetched.new_limit = Some(memory::set(setting, server, backend).await);
+            fetched.new_limit = Some(memory::set(commands, server, backend).await);
         }
         Ok(fetched)
     }

@@ -27,7 +27,7 @@ use crate::slot::Slot;
 const MAX_BYTES: usize = 256 << 10;
 
 /// Maximum number of requests in a batch.
-const MAX_REQUESTS: usize = 1024;
+pub const MAX_REQUESTS: usize = 1024;
 
 /// Memory that is kept for the next batch, in bytes. Memory above that is freed.
 const KEPT: usize = 16 << 10;
@@ -234,6 +234,11 @@ impl Pipeline {
         })
     }
 
+    /// Returns the database of each of them.
+    pub fn databases(&self) -> impl Iterator<Item = u8> {
+        self.held[..self.batch].iter().map(|held| held.scope.unwrap_or_default().database)
+    }
+
     /// Returns the batch's only request with its scope, if that is for the hub.
     pub fn for_the_hub(&self) -> Option<(Slot, Scope, Arguments<'_>)> {
         let held = self.held.first().filter(|held| held.kind == Some(Kind::Alone))?;
@@ -254,6 +259,8 @@ impl Pipeline {
         let slots = self.slots().chain(self.executed().flat_map(Transaction::queued));
         let needs = |(slot, _)| match slot {
             Slot::Own(Command { kind: commands::Kind::Fetch(fetch), .. }) => Some(*fetch),
+            // The node catches up for that, and so tells of no earlier change.
+            Slot::Own(Command { name: "client|tracking", .. }) => Some(Fetch::Limit),
             _ => None,
         };
         slots.filter_map(needs).collect()

@@ -41,7 +41,9 @@ pub fn route(transactions: &mut Transactions, slot: Slot, request: &[u8]) -> Slo
             transactions.queue(request, Slot::Invalid);
             return Slot::Said(ONCE_INSIDE);
         }
-        Kind::Listen(..) if is_open && !is_invalid => {
+        _ if is_open
+            && matches!(slot, Slot::Own(Command { kind: Kind::Listen(..) | Kind::Flow, .. })) =>
+        {
             transactions.queue(request, Slot::Invalid);
             return Slot::Said(LISTEN_INSIDE);
         }
@@ -66,7 +68,7 @@ pub fn route(transactions: &mut Transactions, slot: Slot, request: &[u8]) -> Slo
             transactions.forget();
             (transactions.scope, transactions.elsewhere) = (Scope::default(), false);
         }
-        Kind::Quit | Kind::Listen(..) => {}
+        Kind::Quit | Kind::Listen(..) | Kind::Flow => {}
         Kind::Plain
         | Kind::Fetch(_)
         | Kind::Mode

@@ -49,11 +49,16 @@ pub fn note(server: &RedisServer, client: &Client, requests: &Pipeline, took: Mi
     }
 }
 
-fn put_words((slot, request): (Slot, &[u8]), out: &mut Vec<u8>) {
-    let (name, words) = (slot.name().unwrap_or_default(), Arguments::again(request));
+/// Returns how many of a request's first words are sure to be no password.
+pub fn harmless_words(slot: Slot) -> usize {
+    let name = slot.name().unwrap_or_default();
     let is_secret = slot.changes_users() || SECRET.iter().any(|secret| name.starts_with(secret));
-    let count = words.len();
-    let shown = if is_secret { name.split('|').count() } else { count };
+    if is_secret { name.split('|').count() } else { usize::MAX }
+}
+
+fn put_words((slot, request): (Slot, &[u8]), out: &mut Vec<u8>) {
+    let words = Arguments::again(request);
+    let (count, shown) = (words.len(), harmless_words(slot));
     reply::array(out, count.min(MOST_WORDS));
     for (number, word) in words.take(MOST_WORDS).enumerate() {
         if number + 1 == MOST_WORDS && count > MOST_WORDS {

@@ -20,7 +20,7 @@ use crate::state::{ConnectionState, Node};
 /// Bytes counted for each queued request and each watched key, in addition to its own size.
 const OVERHEAD: usize = 32;
 
-const QUEUED: &[u8] = b"+QUEUED\r\n";
+pub const QUEUED: &[u8] = b"+QUEUED\r\n";
 const EXEC_ALONE: &[u8] = b"-ERR EXEC without MULTI\r\n";
 const ABORTED: &[u8] = b"-EXECABORT Transaction discarded because of previous errors.\r\n";
 const TOO_LONG: &[u8] = b"-ERR transaction exceeds the limit of a request (client.max_request)\r\n";
@@ -275,6 +275,11 @@ impl Transaction {
             begin = end;
             (slot, request)
         })
+    }
+
+    /// Returns the database of each of them.
+    pub fn databases(&self) -> impl Iterator<Item = u8> {
+        self.queued.iter().map(|(.., scope)| scope.database)
     }
 
     /// Returns the requests that the store executes, each with the scope that it must state.

@@ -17,6 +17,7 @@ use super::{Connection, MAX_AHEAD_UNREAD};
 use crate::backend::Backend;
 use crate::commands::{Command, Kind};
 use crate::replies;
+use crate::server::listeners::NO_HUB;
 use crate::slot::Slot;
 
 /// Size of the messages that are sent at a time, in bytes.
@@ -24,9 +25,6 @@ const PUSHED: usize = 64 << 10;
 
 /// Number of the hub's errands for which a read waits at most.
 const MOST_AWAITED: usize = 8;
-
-const NO_HUB: &[u8] =
-    b"-ERR this server does not get the events of its store, so nobody can wait or listen\r\n";
 
 impl<B: Backend> Connection<B> {
     /// Hands the batch's request to the hub, and waits for its outcome. Fails as soon as the client

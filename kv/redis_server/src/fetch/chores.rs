@@ -22,7 +22,10 @@ pub async fn close_idle(server: &RedisServer) {
             continue;
         };
         for client in server.roster.all() {
-            if client.holding.get().is_served || client.inbox.is_subscribed() {
+            if client.holding.get().is_served
+                || client.inbox.is_subscribed()
+                || client.is_monitor.get()
+            {
                 client.idle_since.set(now + Micros::from(LOOK)); // it may be until the next look
             } else if now > client.idle_since.get() + Micros(1_000_000 * seconds.unsigned_abs()) {
                 server.roster.remove(client.id).inspect(AbortHandle::abort);

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use messages::{Level, Operation};
 use servers::group::api::{ANY_AGE, Batch, Outcome, Status};
 use states::{Micros, Role};
-use store::capacity::{Capacity, Setting};
+use store::capacity::Capacity;
 use store::upkeep::{self, Gauge};
 
 use crate::backend::Backend;
@@ -53,9 +53,10 @@ pub async fn look(afresh: bool, server: &RedisServer, backend: &impl Backend) {
     }
 }
 
-/// Changes the limit for the whole cluster.
-pub async fn set(setting: Setting, server: &RedisServer, backend: &impl Backend) -> Outcome {
-    submit(Operation::Command(upkeep::set(setting).into()), None, server, backend).await
+/// Changes the limit, or other parameters of the whole cluster, in one entry.
+pub async fn set(commands: Vec<Vec<u8>>, server: &RedisServer, backend: &impl Backend) -> Outcome {
+    let operations = commands.into_iter().map(|each| Operation::Command(each.into())).collect();
+    backend.submit(Batch { arrived: (server.settings.clock)(), operations, stale: None }).await
 }
 
 /// Does all that until the server stops. Must run where local tasks can be spawned.

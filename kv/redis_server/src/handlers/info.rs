@@ -77,12 +77,13 @@ fn server(node: &Node, status: &Status, text: &mut String) -> std::fmt::Result {
 fn clients(node: &Node, _: &Status, text: &mut String) -> std::fmt::Result {
     write!(text, "connected_clients:{}\r\n", node.server.connected())?;
     write!(text, "blocked_clients:{}\r\n", node.server.blocked())?;
+    write!(text, "tracking_clients:{}\r\n", node.server.tracking())?;
     write!(text, "maxclients:{}\r\n", node.server.settings.max_clients)
 }
 
 fn memory(node: &Node, status: &Status, text: &mut String) -> std::fmt::Result {
     let (resident, peak) = process::memory().unwrap_or_default();
-    let Gauge { used, capacity } = node.server.memory.gauge();
+    let Gauge { used, capacity, .. } = node.server.memory.gauge();
     let sizes = [
         ("used_memory", used),
         ("used_memory_rss", resident),

@@ -7,7 +7,9 @@ use config::extended::ClientMode;
 use messages::Level;
 use store::arguments::Arguments;
 use store::capacity::{Policy, Setting};
-use store::{glob, reply};
+use store::events::keys::Classes;
+use store::telling::Telling;
+use store::{glob, reply, upkeep};
 
 use crate::protocol::{MAX_PATTERNS, PATTERNS_TOO_LONG};
 use crate::replies::{Asked, Replies};
@@ -19,20 +21,20 @@ use crate::state::{Call, ConnectionState, quoted};
 pub(crate) const HELP: &[&str] = &[
     "CONFIG <subcommand> [<argument> ...]",
     "GET <pattern> ...: parameters under their names in Redis.",
-    "SET <name> <value> ...: changes maxmemory and maxmemory-policy for the cluster, and",
-    "    timeout and those of SLOWLOG and LATENCY at this node until it stops.",
+    "SET <name> <value> ...: changes maxmemory, maxmemory-policy, notify-keyspace-events and",
+    "    changes-max-bytes for the cluster, and timeout and those of SLOWLOG and LATENCY at this",
+    "    node until it stops.",
     "RESETSTAT: sets this node's counts of requests, errors and connections to zero.",
 ];
 
 /// Parameters whose values never change.
-const FIXED: [(&str, &str); 12] = [
+const FIXED: &[(&str, &str)] = &[
     // Every write is on the disks of a majority before it is answered.
     ("appendfsync", "always"),
     ("appendonly", "yes"),
     ("cluster-enabled", "no"),
     ("databases", "16"),
     ("latency-tracking", "yes"),
-    ("notify-keyspace-events", ""),
     // Followers take writes, and hand them to the leader.
     ("replica-read-only", "no"),
     ("slave-read-only", "no"),
@@ -56,18 +58,31 @@ fn all(settings: &Settings) -> Vec<(&'static str, String)> {
 const LIMIT: &str = "maxmemory";
 const POLICY: &str = "maxmemory-policy";
 
+const NOTIFIED: &str = "notify-keyspace-events";
+const FEED: &str = "changes-max-bytes";
+
+/// Size below which a feed would hold hardly a change, in bytes.
+const LEAST_FEED: u64 = 1000;
+
+fn of_telling(Telling { notified, feed_bytes }: Telling) -> [(&'static str, String); 2] {
+    [
+        (NOTIFIED, notified.unwrap_or_default().to_string()),
+        (FEED, feed_bytes.unwrap_or(0).to_string()),
+    ]
+}
+
 /// Returns the parameters of the memory limit, as somebody has set them.
 fn of_memory(setting: Setting) -> [(&'static str, String); 2] {
     let policy = setting.policy.unwrap_or_default().name();
     [(LIMIT, setting.bytes.unwrap_or(0).to_string()), (POLICY, policy.to_owned())]
 }
 
-/// Returns the unchangeable parameters, and the defaults of `timeout` and the memory limit, that
+/// Returns the unchangeable parameters, and the defaults of `timeout` and of the cluster's, that
 /// match any of the names or patterns. One that is requested by name is returned with the name as
 /// it was written, as in Redis.
 pub fn get(settings: &Settings, asked: Arguments) -> BTreeMap<Vec<u8>, String> {
-    let timeout = vec![("timeout", "0".to_owned())];
-    matching(&[all(settings), of_memory(Setting::default()).into(), timeout].concat(), asked)
+    let of_cluster = [of_memory(Setting::default()), of_telling(Telling::default())].concat();
+    matching(&[all(settings), of_cluster, vec![("timeout", "0".to_owned())]].concat(), asked)
 }
 
 fn matching(all: &[(&str, String)], asked: Arguments) -> BTreeMap<Vec<u8>, String> {
@@ -94,6 +109,7 @@ pub(crate) fn config_get(state: &mut ConnectionState, call: Call) {
     }
     let mut all = all(&server.settings);
     all.extend(of_memory(server.memory.gauge().capacity.setting));
+    all.extend(of_telling(server.memory.gauge().telling));
     all.extend(
         Parameter::all().map(|(name, each)| (name, server.adjustable.get(each).to_string())),
     );
@@ -111,11 +127,15 @@ pub(crate) fn config_get(state: &mut ConnectionState, call: Call) {
 /// Executes `CONFIG SET name value...`, wholly or not at all.
 pub(crate) fn config_set(_: &mut ConnectionState, call: Call) {
     let server = call.node.server;
-    let Changes { of_node, of_cluster } = match changes(&server.settings, call.arguments) {
+    let Changes { of_node, of_cluster, telling } = match changes(&server.settings, call.arguments) {
         Ok(changes) => changes,
         Err(text) => return reply::error(call.out, &text),
     };
-    let in_force = server.memory.gauge().capacity.setting;
+    let (in_force, told) = (server.memory.gauge().capacity.setting, server.memory.gauge().telling);
+    let changed = [
+        ("the memory limit", of_memory(of_cluster.or(in_force)) != of_memory(in_force)),
+        ("what is told of keys", of_telling(telling.or(told)) != of_telling(told)),
+    ];
     if let Some(outcome) = &call.node.fetched.new_limit {
         let mut replies = Replies::with(Some(outcome), server.settings.unavailable);
         match replies.next(Asked { name: "config", writes: true }, call.out) {
@@ -123,27 +143,36 @@ pub(crate) fn config_set(_: &mut ConnectionState, call: Call) {
             Some(_) => {}
             None => return,
         }
-    } else if of_memory(of_cluster.or(in_force)) != of_memory(in_force) {
+    } else if let Some((what, _)) = changed.iter().find(|(_, differs)| *differs) {
         let why = match (call.node.status)().level < Level::TENTH {
             true => "needs level 10: run `raft upgrade`",
             false => "cannot be changed inside MULTI",
         };
-        return reply::error(call.out, &format!("ERR CONFIG SET failed - the memory limit {why}"));
+        return reply::error(call.out, &format!("ERR CONFIG SET failed - {what} {why}"));
     }
     of_node.into_iter().for_each(|(each, value)| server.adjustable.set(each, value));
     reply::ok(call.out);
 }
 
-/// Returns what a valid `CONFIG SET` changes for the whole cluster, if its level allows that.
-pub(crate) fn new_limit(server: &RedisServer, words: Arguments, level: Level) -> Option<Setting> {
-    let setting = changes(&server.settings, words).ok()?.of_cluster;
-    (setting != Setting::default() && level >= Level::TENTH).then_some(setting)
+/// Returns the commands by which a valid `CONFIG SET` changes the whole cluster, if its level allows
+/// that.
+pub(crate) fn for_the_log(
+    server: &RedisServer,
+    words: Arguments,
+    level: Level,
+) -> Option<Vec<Vec<u8>>> {
+    let Changes { of_cluster, telling, .. } = changes(&server.settings, words).ok()?;
+    let limit = (of_cluster != Setting::default()).then(|| upkeep::set(of_cluster));
+    let telling = (telling != Telling::default()).then(|| telling.command());
+    Some(Vec::from_iter(telling.into_iter().chain(limit)))
+        .filter(|all| !all.is_empty() && level >= Level::TENTH)
 }
 
 #[derive(Default)]
 struct Changes {
     of_node: Vec<(Parameter, i64)>,
     of_cluster: Setting,
+    telling: Telling,
 }
 
 fn changes(settings: &Settings, mut words: Arguments) -> Result<Changes, String> {
@@ -162,6 +191,21 @@ fn changes(settings: &Settings, mut words: Arguments) -> Result<Changes, String>
                 continue;
             }
             return Err(failed("can't set immutable config"));
+        }
+        if is_it(NOTIFIED) || is_it(FEED) {
+            let Telling { notified, feed_bytes } = &mut changes.telling;
+            let is_repeated = if is_it(NOTIFIED) {
+                notified.replace(Classes::parse(words.shift()).map_err(failed)?).is_some()
+            } else {
+                let size = adjustable::size(words.shift()).map(|size| size as u64);
+                let size = size.filter(|size| !(1..LEAST_FEED).contains(size));
+                let wrong = || failed("argument must be 0, or a memory value of at least 1kb");
+                feed_bytes.replace(size.ok_or_else(wrong)?).is_some()
+            };
+            if is_repeated {
+                return Err(failed("duplicate parameter"));
+            }
+            continue;
         }
         if is_it(LIMIT) || is_it(POLICY) {
             let Setting { bytes, policy } = &mut changes.of_cluster;

@@ -7,6 +7,9 @@ use states::Time;
 use store::events::Events;
 use tokio::sync::Notify;
 
+pub const NO_HUB: &[u8] =
+    b"-ERR this server does not get the events of its store, so nobody can wait or listen\r\n";
+
 pub struct Listeners {
     pub hub: RefCell<Hub>,
     pub events: Events,

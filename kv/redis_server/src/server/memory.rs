@@ -99,7 +99,7 @@ impl Memory {
 
     /// Returns the rows for `raft status`, if the clients' buffers hold so many bytes.
     pub fn limits(&self, of_clients: usize) -> [Limit; 2] {
-        let Gauge { used, capacity } = &*self.seen.borrow();
+        let Gauge { used, capacity, .. } = &*self.seen.borrow();
         let row = |name: &str, used, limit, key: &str, then: &str| Limit {
             name: name.into(),
             used: Some(used),

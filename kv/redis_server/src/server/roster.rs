@@ -14,6 +14,7 @@ use tokio::task::AbortHandle;
 
 use super::access::Guard;
 use super::login::Login;
+use super::tracking::Tracking;
 
 /// The connections by their ids, each with its task.
 #[derive(Default)]
@@ -27,6 +28,10 @@ impl Roster {
     /// Removes a connection, and returns its task.
     pub fn remove(&self, id: u64) -> Option<AbortHandle> {
         self.0.borrow_mut().remove(&id).map(|(_, task)| task)
+    }
+
+    pub fn get(&self, id: u64) -> Option<Rc<Client>> {
+        self.0.borrow().get(&id).map(|(client, _)| Rc::clone(client))
     }
 
     /// Returns all connections, oldest first.
@@ -74,6 +79,8 @@ pub struct Client {
     pub held_up: Cell<HeldUp>,
     /// When the client last sent a byte, or was seen to wait for something.
     pub idle_since: Cell<Time>,
+    pub tracking: RefCell<Option<Box<Tracking>>>,
+    pub is_monitor: Cell<bool>,
     /// When the last request arrived.
     pub active: Cell<Time>,
     /// The last command that was executed or begun.
@@ -123,6 +130,8 @@ impl Client {
             no_touch: Cell::new(false),
             held_up: Cell::default(),
             idle_since: Cell::new(now),
+            tracking: RefCell::default(),
+            is_monitor: Cell::new(false),
             active: Cell::new(now),
             command: Cell::new("NULL"),
             holding: Cell::default(),
@@ -145,10 +154,16 @@ impl Client {
         let holding = self.holding.get();
         let Holding { database, queued, unparsed_bytes, request_bytes, reply_bytes, .. } = holding;
         let [age, idle] = [self.opened, self.active.get()].map(|then| (now - then).0 / 1_000_000);
+        let tracking = self.tracking.borrow();
+        let tracking = tracking.as_deref();
         let flags = [
+            ('O', self.is_monitor.get()),
             ('P', self.inbox.is_subscribed()),
             ('x', queued.is_some()),
             ('b', self.inbox.is_asleep() || self.is_held_up()),
+            ('t', tracking.is_some()),
+            ('R', tracking.is_some_and(|it| it.interest.is_broken())),
+            ('B', tracking.is_some_and(Tracking::is_broadcast)),
             ('r', holding.reads_stale),
             ('e', self.no_evict.get()),
             ('T', self.no_touch.get()),
@@ -164,7 +179,7 @@ impl Client {
              multi={queued} watch={watched} qbuf={unparsed_bytes} qbuf-free=0 argv-mem={request_bytes} \
              multi-mem={queued_bytes} rbs=0 rbp=0 \
              obl=0 oll={blocks} omem={reply_bytes} tot-mem={total} events={events} cmd={command} \
-             user={user} redir=-1 resp={version} lib-name={library} lib-ver={release}\n",
+             user={user} redir={redirect} resp={version} lib-name={library} lib-ver={release}\n",
             watched = holding.watched_keys,
             library = self.library[0].borrow(),
             release = self.library[1].borrow(),
@@ -174,6 +189,7 @@ impl Client {
             events = if reply_bytes > 0 { "rw" } else { "r" },
             command = self.command.get(),
             user = String::from_utf8_lossy(&self.user()),
+            redirect = Tracking::redirect(tracking),
             version = if holding.is_resp3 { 3 } else { 2 },
         )
     }

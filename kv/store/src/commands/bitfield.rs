@@ -17,7 +17,7 @@ use crate::protocol::reply::{self, SYNTAX_ERROR};
 #[rustfmt::skip]
 pub const ROWS: &[Row] = &[
     row("bitfield", -2, NINTH, &[BITMAP], key_by(use_in), Growth(0), "K incrby u8 N N")
-        .grows(bitfield),
+        .tells("setbit").grows(bitfield),
     row("bitfield_ro", -2, NINTH, &[BITMAP, FAST], key(READS), Free, "K get u8 N")
         .reads(bitfield_ro),
 ];

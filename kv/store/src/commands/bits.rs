@@ -28,7 +28,7 @@ pub const ROWS: &[Row] = &[
         .reads(bitpos),
     row("bitop", -4, NINTH, &[BITMAP], unlike(Rest, REPLACES, READS), By(price_of_bitop),
         "xor K K K")
-        .grows(bitop),
+        .tells("set").grows(bitop),
 ];
 
 const BAD_OFFSET: &str = "ERR bit offset is not an integer or out of range";

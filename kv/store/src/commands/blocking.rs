@@ -85,6 +85,7 @@ fn pop(store: &mut Store, call: &mut Call) -> Result {
         (Some(key), None) => {
             reply::array(call.reply, if kind == List { 2 } else { 3 });
             reply::bulk(call.reply, key);
+            store.name_changes(elements::name_of_pop(kind, end));
             store.edit(key, kind, |all| {
                 let places = end.part(0..all.len(), 0, 1);
                 let element = all.get(places.start);

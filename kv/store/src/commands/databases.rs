@@ -2,6 +2,7 @@
 
 use crate::commands::row::Price::Free;
 use crate::commands::row::{Call, NINTH, Row, STRINGS, row};
+use crate::events::keys::KeyEvent;
 use crate::keyspace::store::Store;
 use crate::keyspace::work;
 use crate::protocol::categories::{self, DANGEROUS, FAST};
@@ -14,10 +15,10 @@ use crate::protocol::scope::DATABASES;
 #[rustfmt::skip]
 pub const ROWS: &[Row] = &[
     row("move", 3, NINTH, &[categories::KEYSPACE, FAST], key(CHANGES), STRINGS, "K 1")
-        .writes(move_key),
+        .tells("").writes(move_key),
     row("copy", -3, NINTH, &[categories::KEYSPACE], unlike(Two, READS, REPLACES), STRINGS,
         "K K db 1 replace")
-        .grows(copy),
+        .tells("copy_to").grows(copy),
     row("swapdb", 3, NINTH, &[categories::KEYSPACE, FAST, DANGEROUS], ANY_KEY, Free, "0 1")
         .writes(swapdb),
 ];
@@ -63,9 +64,11 @@ fn move_key(store: &mut Store, call: &mut Call) -> Result {
         return Err(SAME.into());
     }
     let is_taken = store.view().of_database(target).contains(key);
-    let moved = if is_taken { None } else { store.remove(key) };
+    let moved = if is_taken { None } else { store.remove_as(key, KeyEvent::default()) };
     if let Some(pair) = &moved {
         store.in_database(target, |store| store.put(key, pair.renamed(key)));
+        store.notify("move_from", key);
+        store.in_database(target, |store| store.notify("move_to", key));
     }
     reply::boolean(call.reply, moved.is_some());
     Ok(())

@@ -141,6 +141,16 @@ pub fn delete(store: &mut Store, call: &mut Call, kind: Kind) -> Result {
     Ok(())
 }
 
+/// The event of any command that takes elements from an end.
+pub fn name_of_pop(kind: Kind, end: End) -> &'static str {
+    match (kind, end) {
+        (Kind::List, End::Front) => "lpop",
+        (Kind::List, End::Back) => "rpop",
+        (_, End::Front) => "zpopmin",
+        (_, End::Back) => "zpopmax",
+    }
+}
+
 /// Elements to take from an end.
 pub struct Pop {
     pub kind: Kind,
@@ -161,6 +171,7 @@ impl Pop {
             places.len(),
             all.elements(places.clone(), self.end),
         )?;
+        store.name_changes(name_of_pop(self.kind, self.end));
         store.edit(key, self.kind, |all| all.remove(places)).map(drop)
     }
 }

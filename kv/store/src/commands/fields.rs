@@ -44,7 +44,7 @@ pub const ROWS: &[Row] = &[
         .writes(hgetdel),
     row("hsetex", -6, TENTH, &[HASH, FAST], key(UPDATES), PerArgument,
         "h px N fields 2 N N N N | h fnx exat T fields 1 N N | h fxx keepttl fields 1 N N")
-        .grows(hsetex),
+        .tells("hset").grows(hsetex),
     row("httl", -5, TENTH, &[HASH, FAST], key(READS), PerArgument, "h fields 2 N N")
         .reads(|view, call| show(view, call, |moment| rounded_up(moment.left(view.now)))),
     row("hpttl", -5, TENTH, &[HASH, FAST], key(READS), PerArgument, "h fields 2 N N")
@@ -230,6 +230,11 @@ fn change_each(
     if let Fate::Until(_) = fate {
         check_deadlines(store, changed.iter().copied())?;
     }
+    store.name_changes(match fate {
+        Fate::Endless => "hpersist",
+        Fate::Until(_) => "hexpire",
+        Fate::Removed => "hdel",
+    });
     store.edit_fields(key, |hash| {
         changed.iter().for_each(|field| match fate {
             Fate::Endless => hash.set_deadline(field, None),
@@ -319,10 +324,17 @@ fn hsetex(store: &mut Store, call: &mut Call) -> Result {
             store.check_room(pairs.length()).and(check_deadlines(store, names))?;
             Lifetime::Until(deadline)
         }
-        Some(Some(Fate::Removed)) => return hashes::delete(store, key, names).map(drop),
+        Some(Some(Fate::Removed)) => {
+            store.name_changes("hdel");
+            return hashes::delete(store, key, names).map(drop);
+        }
     };
     let field = || Some(Element { member: pairs.next()?, value: pairs.next()? });
-    hashes::set(store, key, std::iter::from_fn(field), lifetime).map(drop)
+    hashes::set(store, key, std::iter::from_fn(field), lifetime)?;
+    if let Lifetime::Until(_) = lifetime {
+        store.notify("hexpire", key);
+    }
+    Ok(())
 }
 
 /// Replies with the number that `show` returns for each field's deadline.

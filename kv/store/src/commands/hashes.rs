@@ -26,9 +26,9 @@ pub const ROWS: &[Row] = &[
     row("hset", -4, NINTH, &[HASH, FAST], key(UPDATES), PerArgument, "h N N N N")
         .grows(hset),
     row("hmset", -4, NINTH, &[HASH, FAST], key(UPDATES), PerArgument, "h N N")
-        .grows(hmset),
+        .tells("hset").grows(hmset),
     row("hsetnx", 4, NINTH, &[HASH, FAST], key(INSERTS), PerArgument, "h N N")
-        .grows(hsetnx),
+        .tells("hset").grows(hsetnx),
     row("hdel", -3, NINTH, &[HASH, FAST], key(DELETES), PerArgument, "h N")
         .writes(hdel),
     row("hincrby", 4, NINTH, &[HASH, FAST], key(CHANGES), PerArgument, "h N N")

@@ -24,7 +24,7 @@ pub const ROWS: &[Row] = &[
     row("pfadd", -2, NINTH, &[HYPERLOGLOG, FAST], key(INSERTS), PerArgument, "p N")
         .grows(pfadd),
     row("pfmerge", -2, NINTH, &[HYPERLOGLOG], unlike(All, MERGES, READS), PerArgument, "q p")
-        .grows(pfmerge),
+        .tells("pfadd").grows(pfmerge),
     row("pfcount", -2, NINTH, &[HYPERLOGLOG], keys(All, &["RW", "access"]), PerArgument, "p q")
         .reads(pfcount),
 ];

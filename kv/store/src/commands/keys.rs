@@ -2,6 +2,7 @@
 
 use crate::commands::row::Price::{By, Free, PerArgument};
 use crate::commands::row::{Bill, Call, FIRST, NINTH, Row, STRINGS, TENTH, container, help, row};
+use crate::events::keys::KeyEvent;
 use crate::keyspace::pair::OF_KEY;
 use crate::keyspace::store::Store;
 use crate::keyspace::view::View;
@@ -37,9 +38,9 @@ pub const ROWS: &[Row] = &[
     row("touch", -2, NINTH, &[KEYSPACE, FAST], keys(All, INSPECTS), Free, "K")
         .reads(exists),
     row("rename", 3, NINTH, &[KEYSPACE], unlike(Two, TAKES, REPLACES), STRINGS, "K K")
-        .writes(rename),
+        .tells("").writes(rename),
     row("renamenx", 3, NINTH, &[KEYSPACE, FAST], unlike(Two, TAKES, CREATES), STRINGS, "K K")
-        .writes(renamenx),
+        .tells("").writes(renamenx),
     container("object", NINTH, &[KEYSPACE], OBJECT),
     container("memory", NINTH, &[], MEMORY),
 ];
@@ -134,8 +135,10 @@ fn renames(store: &mut Store, keys: &mut Arguments, replaces: bool) -> Result<bo
     store.pair(old).ok_or("ERR no such key")?;
     let renames = old != new && (replaces || !store.contains(new));
     store.check_room(new.len().saturating_sub(old.len()))?;
-    if renames && let Some(pair) = store.remove(old) {
+    if renames && let Some(pair) = store.remove_as(old, KeyEvent::default()) {
         store.put(new, pair.renamed(new));
+        store.notify("rename_from", old);
+        store.notify("rename_to", new);
     }
     Ok(renames)
 }

@@ -67,6 +67,7 @@ fn push_all<'a>(
     end: End,
     members: impl IntoIterator<Item = &'a [u8]>,
 ) -> Result<usize> {
+    store.name_changes(if end == Front { "lpush" } else { "rpush" });
     store.edit(key, List, |list| {
         for member in members {
             list.insert(if end == Front { 0 } else { list.len() }, member);
@@ -99,6 +100,7 @@ fn pop(store: &mut Store, call: &mut Call, end: End) -> Result {
 }
 
 fn pop_one(store: &mut Store, key: &[u8], end: End, reply: &mut Vec<u8>) -> Result {
+    store.name_changes(elements::name_of_pop(List, end));
     let popped = store.edit(key, List, |list| {
         reply::optional_bulk(reply, outermost(list, end));
         list.remove(end.part(0..list.len(), 0, 1))

@@ -2,6 +2,7 @@
 
 use messages::Level;
 
+use crate::events::keys::{Classes, KeyEvent};
 use crate::keyspace::meter::OUT_OF_MEMORY;
 use crate::keyspace::store::{Store, WRITTEN};
 use crate::keyspace::typed::{OF_ELEMENT, OF_LONG_KEY};
@@ -44,6 +45,8 @@ pub struct Row {
     earlier: Option<&'static Row>,
     pub(crate) price: Price,
     pub(crate) handler: Handler,
+    /// The event that its changes are, unless the handler names them.
+    event: KeyEvent,
     examples: &'static str,
 }
 
@@ -128,6 +131,7 @@ pub const fn row(
     }
     let handler = Handler::Read(|_, _| Err(reply::SYNTAX_ERROR.into()));
     let (grows, subcommands, earlier) = (false, &[], None);
+    let event = KeyEvent::of_command(name, stated);
     Draft(Row {
         name,
         arity,
@@ -139,6 +143,7 @@ pub const fn row(
         earlier,
         price,
         handler,
+        event,
         examples,
     })
 }
@@ -154,6 +159,19 @@ pub const fn container(
 }
 
 impl Draft {
+    /// Its changes are told under this name, and not under its own. If that is empty, the handler
+    /// tells them.
+    pub const fn tells(mut self, name: &'static str) -> Draft {
+        self.0.event.name = name;
+        self
+    }
+
+    /// Its changes reach the feed and tracking clients, but no subscriber, as in Redis.
+    pub const fn unpublished(mut self) -> Draft {
+        self.0.event.class = Classes::NONE;
+        self
+    }
+
     /// The command only reads the store.
     pub const fn reads(self, handler: fn(View, &mut Call) -> Result) -> Row {
         Row { handler: Handler::Read(handler), ..self.0 }
@@ -338,6 +356,7 @@ impl<'a> Call<'a> {
         let begin = self.reply.len();
         let handled = self.admit(store.view()).and_then(|()| {
             let was_writing = std::mem::replace(&mut store.draws.is_writing, true);
+            store.noting.event = self.row.event;
             let handled = handler(store, self);
             store.draws.is_writing = was_writing;
             handled

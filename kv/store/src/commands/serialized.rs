@@ -24,7 +24,7 @@ pub const ROWS: &[Row] = &[
     row("dump", 2, NINTH, &[KEYSPACE], key(READS), By(price_of_dump), "K")
         .reads(dump),
     row("restore", -4, NINTH, &[KEYSPACE, DANGEROUS], key(REPLACES), Growth(4), "K 0 N")
-        .grows(restore),
+        .tells("").grows(restore),
 ];
 
 fn price_of_dump(bill: Bill) -> usize {
@@ -71,6 +71,7 @@ fn restore(store: &mut Store, call: &mut Call) -> Result {
     // Unless its time is over, the key is there now, with its deadline.
     if let Some(pair) = store.pair(key) {
         store.put(key, Pair::holding(value.settled(), pair.deadline()));
+        store.notify("restore", key);
     }
     reply::ok(call.reply);
     Ok(())

@@ -27,7 +27,7 @@ pub const ROWS: &[Row] = &[
     row("srem", -3, NINTH, &[SET, FAST], key(DELETES), PerArgument, "s N")
         .writes(|store, call| elements::delete(store, call, Set)),
     row("smove", 4, NINTH, &[SET, FAST], unlike(Two, TAKES, INSERTS), PerArgument, "s t N")
-        .writes(smove),
+        .tells("srem").writes(smove),
     row("spop", -2, NINTH, &[SET, FAST], key(TAKES), PerArgument, "s")
         .writes(spop),
     row("scard", 2, NINTH, &[SET, FAST], key(INSPECTS), PerArgument, "s")
@@ -72,8 +72,10 @@ fn smove(store: &mut Store, call: &mut Call) -> Result {
         if is_member && !store.contains(target) {
             store.check_room(target.len())?;
         }
-        store.edit(target, Set, |set| (is_member && set.put(Element::bare(member))).into())?;
+        store.collection(target, Set)?;
         store.edit(source, Set, |set| set.delete(member))?;
+        store.name_changes("sadd");
+        store.edit(target, Set, |set| (is_member && set.put(Element::bare(member))).into())?;
     }
     reply::boolean(call.reply, is_member);
     Ok(())

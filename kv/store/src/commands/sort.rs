@@ -21,7 +21,7 @@ const MARKS: &[Categories] = &[LIST, SET, SORTED_SET, DANGEROUS];
 #[rustfmt::skip]
 pub const ROWS: &[Row] = &[
     row("sort", -2, NINTH, MARKS, unlike(Sort, READS, REPLACES), PerArgument, "s store m")
-        .grows(sort),
+        .tells("sortstore").grows(sort),
     row("sort_ro", -2, NINTH, MARKS, keys(Sort, READS), PerArgument, "l")
         .reads(sort_ro),
 ];

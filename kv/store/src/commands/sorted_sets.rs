@@ -127,6 +127,7 @@ impl Adding {
         reply: &mut Vec<u8>,
     ) -> Result {
         let (mut added, mut last) = (0, None);
+        store.name_changes(if self.increments { "zincr" } else { "zadd" });
         let changed = store.edit(key, SortedSet, |set| {
             let mut changed = 0;
             for (member, given) in members {

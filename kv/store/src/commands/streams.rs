@@ -1,7 +1,7 @@
 //! Commands that add entries to a stream, remove them, and list them.
 
 pub mod groups;
-mod ids;
+pub mod ids;
 pub mod info;
 pub mod pending;
 pub mod reading;
@@ -28,7 +28,7 @@ pub const ROWS: &[Row] = &[
         "x * f N | x maxlen N T-* f N g N | x nomkstream minid ~ N T f N")
         .grows(xadd),
     row("xtrim", -4, TENTH, &[STREAM], key(DELETES), PerArgument, "x maxlen N | x minid N")
-        .writes(xtrim),
+        .tells("").writes(xtrim),
     row("xdel", -3, TENTH, &[STREAM, FAST], key(DELETES), PerArgument, "x N N")
         .writes(xdel),
     row("xsetid", -3, TENTH, &[STREAM, FAST], key(UPDATES), PerArgument, "x T entriesadded M")
@@ -125,10 +125,11 @@ fn xadd(store: &mut Store, call: &mut Call) -> Result {
         return Ok(());
     }
     let id = wanted.after(last.unwrap_or_default(), store.now.millis(Scale::Wall).max(0) as u64)?;
-    store.edit_stream(key, |stream| {
+    let removed = store.edit_stream(key, |stream| {
         stream.add(id, call.arguments.clone());
         trim.apply(stream)
     });
+    tell_trim(store, key, removed);
     replies::put_id(call.reply, id);
     Ok(())
 }
@@ -141,8 +142,15 @@ fn xtrim(store: &mut Store, call: &mut Call) -> Result {
     trim.check(true)?;
     let is_there = store.view().stream(key)?.is_some();
     let removed = if is_there { store.edit_stream(key, |stream| trim.apply(stream)) } else { 0 };
+    tell_trim(store, key, removed);
     reply::count(call.reply, removed as usize);
     Ok(())
+}
+
+fn tell_trim(store: &mut Store, key: &[u8], removed: u64) {
+    if removed > 0 {
+        store.notify("xtrim", key);
+    }
 }
 
 fn xdel(store: &mut Store, call: &mut Call) -> Result {

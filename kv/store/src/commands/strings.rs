@@ -29,13 +29,13 @@ pub const ROWS: &[Row] = &[
         "K N | K N ex 100000 nx get | K N pxat M | K N keepttl")
         .grows(set),
     row("setnx", 3, FIRST, &[STRING, FAST], key(CREATES), Free, "K N")
-        .grows(setnx),
+        .tells("set").grows(setnx),
     row("setex", 4, FIRST, &[STRING], key(REPLACES), Free, "K 100000 N")
-        .grows(|store, call| set_for(store, call, Form::SECONDS)),
+        .tells("set").grows(|store, call| set_for(store, call, Form::SECONDS)),
     row("psetex", 4, FIRST, &[STRING], key(REPLACES), Free, "K 100000000 N")
-        .grows(|store, call| set_for(store, call, Form::MILLISECONDS)),
+        .tells("set").grows(|store, call| set_for(store, call, Form::MILLISECONDS)),
     row("getset", 3, FIRST, &[STRING, FAST], key(CHANGES), Free, "K N")
-        .grows(getset),
+        .tells("set").grows(getset),
     row("getdel", 2, FIRST, &[STRING, FAST], key(TAKES), Free, "K")
         .writes(getdel),
     row("append", 3, FIRST, &[STRING, FAST], key(INSERTS), Free, "K N")
@@ -45,19 +45,19 @@ pub const ROWS: &[Row] = &[
     row("mget", -2, FIRST, &[STRING, FAST], keys(All, READS), By(price_of_mget), "K K K")
         .reads(mget),
     row("mset", -3, FIRST, &[STRING], keys(Pairs, REPLACES), Free, "K N K N")
-        .grows(mset),
+        .tells("set").grows(mset),
     row("msetnx", -3, FIRST, &[STRING], keys(Pairs, CREATES), Free, "K N K N")
-        .grows(msetnx),
+        .tells("set").grows(msetnx),
     row("msetex", -4, TENTH, &[STRING], OF_MSETEX, Free, "2 K N K N ex 100000 | 1 K N xx keepttl")
-        .grows(msetex),
+        .tells("set").grows(msetex),
     row("incr", 2, FIRST, &[STRING, FAST], key(CHANGES), Free, "counter")
-        .grows(|store, call| step(store, call, 1)),
+        .tells("incrby").grows(|store, call| step(store, call, 1)),
     row("decr", 2, FIRST, &[STRING, FAST], key(CHANGES), Free, "counter")
-        .grows(|store, call| step(store, call, -1)),
+        .tells("incrby").grows(|store, call| step(store, call, -1)),
     row("incrby", 3, FIRST, &[STRING, FAST], key(CHANGES), Free, "counter N")
         .grows(incrby),
     row("decrby", 3, FIRST, &[STRING, FAST], key(CHANGES), Free, "counter N")
-        .grows(decrby),
+        .tells("incrby").grows(decrby),
 ];
 
 const OF_MSETEX: KeyUses = KeyUses { among: Among::CountedPairs, ..keys(Pairs, REPLACES) };

@@ -5,8 +5,8 @@ use messages::Level;
 
 use crate::commands::row::{self, Invalid, Row};
 use crate::commands::{
-    bitfield, bits, blocking, channels, comparisons, databases, expiry, fields, floats, geo,
-    hashes, hyperloglog, keys, lcs, lists, ranges, scan, scripts, serialized, sets, sort,
+    bitfield, bits, blocking, changes, channels, comparisons, databases, expiry, fields, floats,
+    geo, hashes, hyperloglog, keys, lcs, lists, ranges, scan, scripts, serialized, sets, sort,
     sorted_sets, streams, strings, users,
 };
 use crate::protocol::arguments::Arguments;
@@ -46,6 +46,7 @@ const TABLES: &[&[Row]] = &[
     channels::ROWS,
     fields::ROWS,
     comparisons::ROWS,
+    changes::ROWS,
 ];
 
 /// Slots of the lookup: a power of two, well above the number of commands.

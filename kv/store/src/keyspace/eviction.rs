@@ -2,6 +2,7 @@
 //! inside a transaction or a script.
 
 use crate::capacity::{Among, First};
+use crate::events::keys::KeyEvent;
 use crate::keyspace::database::Database;
 use crate::keyspace::store::Store;
 use crate::memory::hasher::fold;
@@ -66,7 +67,7 @@ impl Store {
             self.reads.age_of_victim = self.revision.saturating_sub(last_use);
         }
         self.capacity.evicted += u64::from(!is_over);
-        self.in_database(database, |store| store.remove(&key));
+        self.in_database(database, |store| store.remove_as(&key, KeyEvent::EVICTED));
         Some(())
     }
 

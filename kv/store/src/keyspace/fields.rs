@@ -1,6 +1,7 @@
 //! Access to hashes whose fields may expire. A field whose deadline has passed counts as absent,
 //! even if it is not removed yet, and so does a hash that has only such fields.
 
+use crate::events::keys::KeyEvent;
 use crate::keyspace::store::Store;
 use crate::keyspace::typed::{WRONG_TYPE, empty};
 use crate::keyspace::view::View;
@@ -129,7 +130,7 @@ impl Store {
         if removed == 0 {
             self.remove(key);
         } else {
-            self.announce(key);
+            self.telling(KeyEvent::FIELDS_EXPIRED, |store| store.announce(key));
         }
         removed
     }

@@ -35,7 +35,8 @@ impl Store {
     /// The bytes that count towards the memory limit.
     #[inline]
     pub(crate) fn used(&self) -> usize {
-        self.databases.iter().map(|database| database.memory()).sum::<usize>() + OF_STORE
+        let of_keys = self.databases.iter().map(|database| database.memory()).sum::<usize>();
+        of_keys + self.feed.memory() + OF_STORE
     }
 
     /// Returns whether commands that may add data are refused.

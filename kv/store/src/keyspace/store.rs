@@ -7,7 +7,9 @@ use machine::Applied;
 use messages::Level;
 
 use crate::capacity::{Capacity, Limits};
+use crate::events::keys::{Classes, KeyEvent, Noting};
 use crate::events::{Event, Events};
+use crate::feed::Feed;
 use crate::keyspace::database::{Database, FEW};
 use crate::keyspace::journal::{Before, Journal};
 use crate::keyspace::meter::Meter;
@@ -76,7 +78,13 @@ pub struct Store {
     pub(crate) journal: Journal,
     pub(crate) reads: Reads,
     pub(crate) subscriptions: Subscriptions,
+    /// The events of keys that subscribers get.
+    pub(crate) notified: Classes,
+    pub(crate) feed: Feed,
+    pub(crate) noting: Noting,
     pub(crate) events: Events,
+    /// Tells this store from the others that share its events.
+    pub(crate) successor: u64,
     /// Whether an entry has come. A store that is only being restored tells no events.
     pub(crate) is_serving: bool,
     /// Whether the command that is being applied is for a client that has waited with it.
@@ -101,16 +109,17 @@ impl Store {
         self.events.read()
     }
 
-    /// Tells the node that a key is changed, if it has a waiter for that.
+    /// Tells that a key is changed: as the present event, and to a waiter that the node has for it.
     #[inline]
-    pub(crate) fn announce(&self, key: &[u8]) {
+    pub(crate) fn announce(&mut self, key: &[u8]) {
+        self.note(self.noting.event, key);
         if self.events.has_waiters() && self.is_serving {
             self.events.tell_changed(self.scope.database, key);
         }
     }
 
     fn announce_all(&self) {
-        if self.events.has_waiters() {
+        if self.events.has_waiters() || self.events.has_trackers() {
             self.events.tell(Event::AllChanged);
         }
     }
@@ -118,7 +127,8 @@ impl Store {
     /// Tells the node of a gap if this store has replaced another.
     #[inline]
     pub(crate) fn announce_gap(&self) {
-        if self.events.revision() != self.revision {
+        // Its revision may be the same, if the other one only lacks entries that expire keys.
+        if self.events.is_replaced_by(self.successor) || self.events.revision() != self.revision {
             self.events.set_revision(self.revision);
             self.events.tell(Event::Gap);
             self.events.tell(Event::Epochs(self.subscriptions.epochs()));
@@ -209,11 +219,14 @@ impl Store {
             pair.write_at(offset, bytes);
         });
         self.view().charge(added / WRITTEN);
+        self.name_changes(""); // a command is told once, however many parts it writes
     }
 
     pub(crate) fn set_deadline(&mut self, key: &[u8], deadline: Option<Deadline>) {
         self.record_part(key, 0..0);
-        self.write_recorded(key, None, |pair| pair.set_deadline(deadline));
+        self.telling(deadline.map_or(KeyEvent::PERSIST, |_| KeyEvent::EXPIRE), |store| {
+            store.write_recorded(key, None, |pair| pair.set_deadline(deadline));
+        });
     }
 
     /// All changes of pairs go through here or [`edit`](Store::edit), since these set versions.
@@ -226,8 +239,11 @@ impl Store {
     ) {
         let Store { hasher, now, revision, .. } = *self;
         let (new, mut expires) = (|| Pair::new(key, string.unwrap_or_default()), false);
+        let (mut is_new, mut expiry) = (false, None);
         self.database().change(hasher, key, new, |pair, was_there| {
+            is_new = !was_there;
             if was_there && pair.is_due(now) {
+                (is_new, expiry) = (true, Some(expiry_of(pair, now)));
                 *pair = new();
             } else if let Some(string) = string.filter(|_| was_there) {
                 pair.set(string);
@@ -237,6 +253,10 @@ impl Store {
             expires = pair.deadline().is_some();
         });
         self.deadlines_set += usize::from(expires);
+        if is_new {
+            expiry.into_iter().flatten().for_each(|event| self.note(*event, key));
+            self.note_new(key);
+        }
         self.announce(key);
     }
 
@@ -257,7 +277,11 @@ impl Store {
             Lifetime::AsBefore => {}
             Lifetime::Until(deadline) => pair.set_deadline(Some(deadline)),
         });
-        if matches!(lifetime, Lifetime::Until(deadline) if deadline.is_over(self.now)) {
+        let Lifetime::Until(deadline) = lifetime else { return };
+        if !self.noting.event.name.is_empty() {
+            self.note(KeyEvent::EXPIRE, key);
+        }
+        if deadline.is_over(self.now) {
             self.remove(key);
         }
     }
@@ -269,6 +293,11 @@ impl Store {
 
     /// Removes a key. Returns its pair, unless that had expired.
     pub(crate) fn remove(&mut self, key: &[u8]) -> Option<Pair> {
+        self.remove_as(key, KeyEvent::DEL)
+    }
+
+    /// Like [`remove`](Store::remove), which is told as this event unless the key had expired.
+    pub(crate) fn remove_as(&mut self, key: &[u8], event: KeyEvent) -> Option<Pair> {
         let (hasher, is_recorded) = (self.hasher, self.record_key(key));
         let Some(pair) = self.database().take(hasher, key) else {
             if is_recorded {
@@ -277,8 +306,12 @@ impl Store {
             return None;
         };
         self.removals.note(&pair);
-        self.announce(key);
-        (!pair.is_due(self.now)).then_some(pair)
+        let is_due = pair.is_due(self.now);
+        for event in if is_due { expiry_of(&pair, self.now) } else { std::slice::from_ref(&event) }
+        {
+            self.telling(*event, |store| store.announce(key));
+        }
+        (!is_due).then_some(pair)
     }
 
     /// Returns the deadline that passes first, with its database and its key.
@@ -335,6 +368,10 @@ impl Store {
     pub(crate) fn clear(&mut self) {
         self.announce_all();
         let old = std::mem::take(self.database());
+        // Nodes differ in how many empty databases they have made.
+        if !old.pairs.is_empty() {
+            self.feed_with("flushdb", None);
+        }
         let is_large = self.is_metered() && old.pairs.len() > FEW;
         self.database().swapped = if is_large { self.revision } else { old.swapped };
         if !is_large {
@@ -350,12 +387,21 @@ impl Store {
         let swapped = [one, other].map(|number| {
             let revision = self.revision;
             self.in_database(number, |store| {
+                store.feed_with("swapdb", None);
                 std::mem::replace(&mut store.database().swapped, revision)
             })
         });
         self.in_database(one, |store| store.record(Before::Swap(other, swapped)));
         self.databases.swap(one.into(), other.into());
         self.announce_all();
+    }
+}
+
+/// The events of a key that is due: by its own deadline, or else by those of all its fields.
+fn expiry_of(pair: &Pair, now: Clock) -> &'static [KeyEvent] {
+    match pair.deadline().is_some_and(|deadline| deadline.is_over(now)) {
+        true => &[KeyEvent::EXPIRED],
+        false => &[KeyEvent::FIELDS_EXPIRED, KeyEvent::DEL],
     }
 }
 

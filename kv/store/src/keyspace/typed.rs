@@ -3,6 +3,7 @@
 
 use std::sync::{Arc, OnceLock};
 
+use crate::events::keys::KeyEvent;
 use crate::keyspace::database::Database;
 use crate::keyspace::pair::Pair;
 use crate::keyspace::store::{Store, WRITTEN};
@@ -121,10 +122,11 @@ impl Store {
         let after = pair.memory();
         *of_pairs = *of_pairs - memory + after;
         *outline = outline.wrapping_sub(before).wrapping_add(pair.outline(hash, after));
+        if is_empty || count > 0 {
+            self.announce(key);
+        }
         if is_empty {
             self.remove(key);
-        } else if count > 0 {
-            self.announce(key);
         }
         self.view().charge(removed * OF_UNIT);
         Ok((count, is_empty || count > 0))
@@ -151,13 +153,25 @@ impl Store {
         result
     }
 
+    /// Tells of a consumer that a read or a claim is about to make.
+    pub(crate) fn note_if_new_consumer(&mut self, key: &[u8], group: Group, name: &[u8]) {
+        let lacks_it = |stream: &Stream| stream.consumer(group, name).is_none();
+        if self.noting.is_on && self.view().stream(key).ok().flatten().is_some_and(lacks_it) {
+            self.note(KeyEvent::NEW_CONSUMER, key);
+        }
+    }
+
     /// Notes that a consumer has asked for entries and got none. Consumers do that all the time, so
     /// only a new one counts as a change of the stream.
     pub(crate) fn see_consumer(&mut self, key: &[u8], group: Group, name: &[u8]) {
         let now = self.now.millis(Scale::Log);
         let stream = self.view().stream(key).ok().flatten();
         match stream.and_then(|stream| stream.consumer(group, name)) {
-            None => _ = self.edit_stream(key, |stream| stream.see(group, name, now, None)),
+            None => {
+                _ = self.telling(KeyEvent::NEW_CONSUMER, |store| {
+                    store.edit_stream(key, |stream| stream.see(group, name, now, None))
+                })
+            }
             Some(known) if known.seen == now => {}
             Some(_) => self.amend(key, |pair| {
                 if let Some(Value::Stream(stream)) = pair.held_mut() {

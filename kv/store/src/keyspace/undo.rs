@@ -29,7 +29,7 @@ impl Store {
         let mut records = std::mem::take(&mut self.journal.records);
         let is_refused = self.meter().has_refused();
         if is_refused {
-            self.events.recall(self.revision);
+            self.recall_notes();
         }
         while let Some((database, before)) = records.pop() {
             match before {

@@ -100,7 +100,7 @@ impl Categories {
     }
 
     /// Returns whether the sets have a category in common.
-    pub fn meets(self, other: Categories) -> bool {
+    pub const fn meets(self, other: Categories) -> bool {
         self.0 & other.0 != 0
     }
 

@@ -8,24 +8,26 @@ use machine::DigestSteps;
 use crate::keyspace::database::{Database, Touch};
 use crate::keyspace::store::Store;
 use crate::memory::hasher::{self, fold};
+use crate::state_machine::telling;
 
 /// Size of the pairs that one step of a deep digest visits, in bytes.
 const STEP: usize = 1 << 20;
 
 /// Returns a digest of the names, versions, deadlines and sizes of all keys. Reads no value.
 pub fn quick(store: &Store) -> u64 {
-    sum_of_databases(store, |database| database.outline)
+    sum_of_databases(store, |database| database.outline).wrapping_add(store.feed.outline())
 }
 
 /// Returns the steps of a digest of the store as it is now.
 pub fn deep(store: &mut Store) -> DigestSteps {
     let rest = with_the_rest(store, sum_of_databases(store, |database| database.swapped));
+    let changes = store.feed.freeze().map(|block| (block.digest(), block.size()));
     let databases = store.databases.iter_mut().zip(0..).map(|(database, number)| {
         let pairs = database.pairs.freeze().map(|pair| (pair.digest(), pair.memory()));
         let touches = database.touches.freeze().map(|touch| (touch.digest(), size_of::<Touch>()));
         pairs.chain(touches).map(move |(digest, size)| (fold(digest, number), size))
     });
-    let mut parts = Vec::from_iter(databases).into_iter().flatten();
+    let mut parts = Vec::from_iter(databases).into_iter().flatten().chain(changes);
     let step = move || {
         let (mut sum, mut visited) = parts.next()?;
         while visited < STEP
@@ -53,6 +55,7 @@ pub fn with_the_rest(store: &Store, databases: u64) -> u64 {
     let all = all
         .wrapping_add(store.scripts.digest())
         .wrapping_add(capacity)
+        .wrapping_add(telling::chunk(store).map_or(0, |chunk| hasher::hash_key(&chunk)))
         .wrapping_add(store.subscriptions.digest());
     match (store.now.ahead.unwrap_or(0), store.logged_ahead) {
         (0, 0) => all,

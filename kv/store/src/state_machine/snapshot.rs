@@ -17,11 +17,11 @@ use crate::memory::table::Frozen;
 use crate::protocol::arguments::{self, Arguments};
 use crate::protocol::scope::DATABASES;
 use crate::scripts::{cache, libraries};
-use crate::state_machine::prefetch;
-use crate::subscriptions;
+use crate::state_machine::{prefetch, telling};
 use crate::types::forms::Record;
 use crate::types::value::Value;
 use crate::users::all::{self, Users};
+use crate::{feed, subscriptions};
 
 /// Maximum size of the pairs in a chunk, in bytes. A larger pair has a chunk of its own.
 const CHUNK: usize = 64 << 10;
@@ -72,7 +72,9 @@ impl StoreChunks {
         first.extend(store.users.encode());
         first.extend(store.scripts.chunks());
         first.extend(store.capacity_chunk());
-        let first = Box::new(first.into_iter().chain(store.subscriptions.chunks(CHUNK)));
+        first.extend(telling::chunk(store));
+        let first = first.into_iter().chain(store.subscriptions.chunks(CHUNK));
+        let first = Box::new(first.chain(store.feed.freeze().map(|block| block.chunk())));
         let touches = store.databases.iter_mut().map(|each| each.touches.freeze()).collect();
         let databases = store.databases.iter_mut().map(|each| each.pairs.freeze().peekable());
         StoreChunks { first, databases: databases.collect(), tagged: Vec::new(), from: 0, touches }
@@ -190,6 +192,8 @@ pub fn read(store: &mut Store, chunk: &[u8]) -> Option<()> {
             Capacity::take(&mut parts).map(|read| store.change_capacity(|it| *it = read))
         }
         (subscriptions::MARK, 1) => store.subscriptions.read(parts.shift()),
+        (telling::MARK, 1) => telling::read(store, parts.shift()),
+        (feed::MARK, 2) => store.feed.read(parts.shift(), parts.shift()),
         (TOUCHES, 2) => read_touches(store, parts.shift(), parts.shift()),
         (all::MARK, _) => Users::decode(chunk).map(|users| store.set_users(users)),
         (PAIRS, count) if count % 4 == 0 => read_keys(store, &[0], parts, read_pair),

@@ -4,8 +4,11 @@
 use messages::NodeId;
 
 use crate::capacity::{self, Capacity, Host, Setting};
+use crate::events::keys::Classes;
 use crate::keyspace::store::Store;
+use crate::memory::sorted::{numbers, of_numbers};
 use crate::protocol::arguments::{self, Arguments};
+use crate::state_machine::telling::Telling;
 
 const SET: &[u8] = b"raft.limit";
 const HOST: &[u8] = b"raft.host";
@@ -70,19 +73,24 @@ pub struct Gauge {
     pub used: u64,
     /// What decides the limit.
     pub capacity: Capacity,
+    /// What is told of the events of keys.
+    pub telling: Telling,
 }
 
 impl Gauge {
     /// Decodes the reply to [`GAUGE`].
     pub fn decode(reply: &[u8]) -> Option<Gauge> {
-        let (used, rest) = reply.split_first_chunk()?;
+        let (head, rest) = reply.split_at_checked(3 * 8)?;
+        let [used, notified, feed_bytes] = numbers(head);
+        let telling =
+            Telling { notified: Some(Classes(notified as u16)), feed_bytes: Some(feed_bytes) };
         let capacity = Capacity::take(&mut Arguments::decode(rest)?.behind_name(capacity::MARK)?)?;
-        Some(Gauge { used: u64::from_le_bytes(*used), capacity })
+        Some(Gauge { used, capacity, telling })
     }
 }
 
 pub(super) fn put_gauge(store: &Store, reply: &mut Vec<u8>) {
-    reply.extend((store.used() as u64).to_le_bytes());
+    reply.extend(of_numbers(&[store.used() as u64, store.notified.0.into(), store.feed.most]));
     reply.extend(store.capacity.encode());
 }
 

@@ -9,8 +9,8 @@ use messages::{Level, NodeId};
 use crate::commands::blocking::Pops;
 use crate::commands::row::Call;
 use crate::commands::streams::reading::{LAST, Reading};
-use crate::commands::table;
-use crate::events::{Event, Key, Line, Want};
+use crate::commands::{changes, table};
+use crate::events::{Event, Key, Line, OF_FEED, Want};
 use crate::keyspace::store::Store;
 use crate::keyspace::view::View;
 use crate::memory::element::{End, Kind};
@@ -37,7 +37,7 @@ pub struct Wait {
     pub timeout: Option<Duration>,
     /// The lines in which the client waits.
     pub lines: Vec<Line>,
-    /// For `XREAD`, the id after which each is read; `None` for `$`. Else empty.
+    /// For `XREAD` and `RAFT.CHANGES`, the id after which each is read; `None` for `$`. Else empty.
     pub after: Vec<Option<Id>>,
     /// How many things of a line the request takes at most.
     pub share: u64,
@@ -53,7 +53,11 @@ impl Wait {
             .filter(|(row, _)| row.may_wait())?;
         let key = |name: &[u8]| Key { database: scope.database, name: name.into() };
         let (timeout, lines, after, share, target);
-        if row.stated.meets(STREAM) {
+        if row.name == changes::NAME {
+            let reading = changes::Request::parse(arguments).ok()?;
+            lines = vec![(Key { database: OF_FEED, ..key(b"") }, Want::Entry)];
+            (timeout, after, share, target) = (reading.timeout?, vec![reading.cursor], 1, None);
+        } else if row.stated.meets(STREAM) {
             let reading = Reading::parse(arguments, row.is_write()).ok()?;
             let want = reading.group.map_or(Want::Entry, |[group, _]| Want::Delivery(group.into()));
             let mut ids = reading.sources().map(|(_, id)| id.ok()).collect::<Option<Vec<_>>>()?;
@@ -92,20 +96,42 @@ impl Wait {
     /// as empty.
     pub fn attempt(&self, node: NodeId, has_slept: bool) -> Vec<u8> {
         let request = Arguments::again(&self.request);
-        let given = request.clone().skip(request.len() - self.after.len());
+        let first = if self.is_for_feed() { 1 } else { request.len() - self.after.len() };
+        let given = request.clone().skip(first);
         let ids = Vec::from_iter(self.after.iter().zip(given).map(|(id, given)| {
             id.filter(|_| given != LAST).map_or(given.to_vec(), |id| id.to_string().into())
         }));
         let mark = of_numbers(&[node.0, has_slept.into()]);
         let mut words = if self.writes() { vec![TRY, &mark] } else { Vec::new() };
-        words.extend(request.clone().take(request.len() - ids.len()).map(|word| word as &[u8]));
-        words.extend(ids.iter().map(Vec::as_slice));
+        let first = words.len() + first;
+        words.extend(request.map(|word| word as &[u8]));
+        words.splice(first..first + ids.len(), ids.iter().map(Vec::as_slice));
         self.scope.around(&arguments::encode(words))
+    }
+
+    fn is_for_feed(&self) -> bool {
+        self.lines.first().is_some_and(|(key, _)| key.database == OF_FEED)
+    }
+
+    /// Returns whether the reply to an attempt says that there was nothing. A cursor of the feed
+    /// then moves on, past the changes that do not match.
+    pub fn goes_on_after(&mut self, reply: &[u8]) -> bool {
+        let passed = self.is_for_feed().then(|| changes::cursor_of_empty(reply)).flatten();
+        passed.map(|cursor| self.after = vec![Some(cursor)]).is_some() || is_nil(reply)
+    }
+
+    /// Returns the reply when the time is over.
+    pub fn nothing(&self) -> Vec<u8> {
+        let mut reply = Vec::new();
+        match self.after[..] {
+            [Some(cursor)] if self.is_for_feed() => changes::put_head(&mut reply, cursor, 0),
+            _ => reply::null_array(&mut reply),
+        }
+        reply
     }
 }
 
-/// Returns whether the reply to an attempt says that there was nothing.
-pub fn is_nil(reply: &[u8]) -> bool {
+fn is_nil(reply: &[u8]) -> bool {
     reply == reply::NULL || reply == b"*-1\r\n"
 }
 
@@ -136,7 +162,8 @@ pub(super) fn attempt(
 pub struct Sight {
     /// How many things there are to take.
     pub count: u64,
-    /// Whether the key holds another type, or lacks the group.
+    /// Whether only an attempt can tell: the key holds another type or lacks the group, or it is
+    /// the feed, which may refuse the cursor.
     pub is_wrong: bool,
     /// The id that `$` stands for.
     pub last: Id,
@@ -184,7 +211,12 @@ pub(super) fn look(view: View, mut lines: Arguments, reply: &mut Vec<u8>) {
 
 fn see(view: View, key: &[u8], want: u8, group: &[u8]) -> Option<Sight> {
     let counted = |count: usize| Sight { count: count as u64, ..Sight::default() };
+    let feed = &view.store.feed;
     Some(match want {
+        _ if view.scope.database == OF_FEED => {
+            let newest = if feed.is_on() { feed.newest() } else { Id::MAX };
+            Sight { is_wrong: true, last: newest, newest, ..counted(0) }
+        }
         0 => counted(view.collection(key, Kind::List).ok()?.len()),
         1 => counted(view.collection(key, Kind::SortedSet).ok()?.len()),
         2 => view.stream(key).ok()?.map_or(counted(0), |stream| Sight {

@@ -133,6 +133,13 @@ impl Refusal<'_> {
 }
 
 impl Users {
+    /// Returns whether a user may read a key, and so learn that it has changed.
+    #[doc(hidden)]
+    pub fn may_read(&self, id: UserId, key: &[u8]) -> bool {
+        let allow = |rights: &Rights| rights.may_access(key, Access::READ);
+        self.are_initial() || self.get(id).is_some_and(|user| user.rights().any(allow))
+    }
+
     /// Checks a request of a user.
     ///
     /// # Errors

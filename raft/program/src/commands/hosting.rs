@@ -110,7 +110,7 @@ pub fn start<M: StateMachine + 'static>(
     let (locks, own_tls) = (protection::locks(config), tls.cloned());
     let serve = move |mailbox: Mailbox| {
         let server = RedisServer::new(server).on_host(host).with_events(events, patience);
-        let server = Rc::new(server.appearing(mode, mailbox.presence()));
+        let server = Rc::new(server.with_unique_ids().appearing(mode, mailbox.presence()));
         serve_clients(
             listener,
             sentinel,

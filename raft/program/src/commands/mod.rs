@@ -26,6 +26,7 @@ pub mod transfer;
 mod typing;
 pub mod upgrade;
 pub mod verify;
+pub mod watch;
 pub mod why;
 
 /// Returns the version of the program, and that of the ZeroMQ library that it was built with.

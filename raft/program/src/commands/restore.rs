@@ -3,6 +3,7 @@
 
 use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
+use std::time::UNIX_EPOCH;
 
 use config::create::{Protection, create_protected};
 use config::{Address, Transport};
@@ -39,6 +40,8 @@ pub fn begin(
     protection: &Protection,
 ) -> anyhow::Result<()> {
     let described = content.describe();
+    let now = UNIX_EPOCH.elapsed().map_or(0, |since| since.as_millis() as u64);
+    content.replicated.0.restart_feed(now);
     let meta = content.meta.clone();
     let (mut progress, mut nodes) = (Progress::default(), 0);
     let mut chunks = || {

@@ -30,12 +30,12 @@ pub const ROWS: &[Row] = &[
         .reads(|view, call| list(view, call, Syntax::Point)),
     row("georadius", -6, NINTH, &[GEO], unlike(Radius, READS, REPLACES), PerArgument,
         "g N N 2000 km store near")
-        .grows(|store, call| list_or_store(store, call, Syntax::Point)),
+        .tells("georadiusstore").grows(|store, call| list_or_store(store, call, Syntax::Point)),
     row("georadiusbymember_ro", -5, NINTH, &[GEO], key(READS), PerArgument, "g K 2000 km")
         .reads(|view, call| list(view, call, Syntax::Member)),
     row("georadiusbymember", -5, NINTH, &[GEO], unlike(Radius, READS, REPLACES), PerArgument,
         "g K 2000 km")
-        .grows(|store, call| list_or_store(store, call, Syntax::Member)),
+        .tells("georadiusstore").grows(|store, call| list_or_store(store, call, Syntax::Member)),
 ];
 
 /// How a command gives the centre and the area.

@@ -19,15 +19,15 @@ pub const ROWS: &[Row] = &[container("xgroup", TENTH, &[STREAM], XGROUP)];
 #[rustfmt::skip]
 const XGROUP: &[Row] = &[
     row("xgroup|create", -5, TENTH, &[STREAM], key(INSERTS), PerArgument, "x g 0 mkstream | x K $")
-        .grows(create),
+        .tells("xgroup-create").grows(create),
     row("xgroup|setid", -5, TENTH, &[STREAM], key(UPDATES), PerArgument, "x g N")
-        .writes(setid),
+        .tells("xgroup-setid").writes(setid),
     row("xgroup|destroy", 4, TENTH, &[STREAM], key(DELETES), PerArgument, "x K")
-        .writes(destroy),
+        .tells("xgroup-destroy").writes(destroy),
     row("xgroup|createconsumer", 5, TENTH, &[STREAM], key(INSERTS), PerArgument, "x g K")
-        .grows(createconsumer),
+        .tells("xgroup-createconsumer").grows(createconsumer),
     row("xgroup|delconsumer", 5, TENTH, &[STREAM], key(DELETES), PerArgument, "x g K")
-        .writes(delconsumer),
+        .tells("xgroup-delconsumer").writes(delconsumer),
     row("xgroup|help", 2, TENTH, &[STREAM], NO_KEYS, PerArgument, "")
         .reads(|_, call| help(call, HELP)),
 ];

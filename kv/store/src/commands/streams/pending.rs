@@ -19,13 +19,13 @@ use crate::protocol::reply::{self, SYNTAX_ERROR, quotable};
 #[rustfmt::skip]
 pub const ROWS: &[Row] = &[
     row("xack", -4, TENTH, &[STREAM, FAST], key(UPDATES), PerArgument, "x g N N")
-        .writes(xack),
+        .unpublished().writes(xack),
     row("xpending", -3, TENTH, &[STREAM], key(READS), PerArgument, "x g | x g idle 0 - + N K")
         .reads(xpending),
     row("xclaim", -6, TENTH, &[STREAM, FAST], key(UPDATES), PerArgument, "x g K 0 N N | x g K 0 N force justid")
-        .writes(xclaim),
+        .unpublished().writes(xclaim),
     row("xautoclaim", -6, TENTH, &[STREAM, FAST], key(DELETES), PerArgument, "x g K 0 - count N")
-        .writes(xautoclaim),
+        .unpublished().writes(xautoclaim),
 ];
 
 fn existing<'a>(view: View<'a>, key: &[u8], name: &[u8]) -> Result<(&'a Stream, Group)> {
@@ -148,6 +148,7 @@ impl Claim {
         }
         let now = store.now.millis(Scale::Log);
         let delivered = self.time.map_or(now, |time| time.min(now));
+        store.note_if_new_consumer(key, group, consumer);
         store.edit_stream(key, |stream| {
             stream.set_group(name, group.last.max(self.last), group.read);
             self.gone.iter().for_each(|id| _ = stream.acknowledge(group, *id));

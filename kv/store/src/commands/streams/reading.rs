@@ -29,7 +29,7 @@ pub const ROWS: &[Row] = &[
         .reads(xread),
     row("xreadgroup", -7, TENTH, &[STREAM, BLOCKING], all_of(Among::Streams, READS), PerArgument,
         "group g K count N streams x > | group g K streams x 0 | group g K block 1 noack streams x >")
-        .writes(xreadgroup),
+        .unpublished().writes(xreadgroup),
 ];
 
 /// In place of an id, asks for the last entry of a stream.
@@ -207,6 +207,7 @@ fn xreadgroup(store: &mut Store, call: &mut Call) -> Result {
     for (key, delivery) in
         Vec::from_iter(deliveries.into_iter().map(|(key, _, delivery)| (key, delivery)))
     {
+        store.note_if_new_consumer(key, delivery.group, consumer);
         store.edit_stream(key, |stream| delivery.record(stream, &reading, now));
         earlier.remove(key);
     }

@@ -1,0 +1,210 @@
+//! `CLIENT TRACKING` with its kin, and `MONITOR`: the commands after which a connection gets messages
+//! that no entry of the log has counted it for.
+
+use std::ops::Bound::{Included, Unbounded};
+use std::rc::Rc;
+
+use hub::Interest;
+use store::arguments::Arguments;
+use store::reply::{self, NOT_AN_INTEGER, SYNTAX_ERROR, parse_decimal};
+
+use crate::replies;
+use crate::server::RedisServer;
+use crate::server::listeners::NO_HUB;
+use crate::server::tracking::{Choice, Tracking};
+use crate::state::{Call, ConnectionState, quoted};
+
+/// Maximum size of one client's prefixes, in bytes, and what each counts for besides its own.
+const MOST_PREFIXES: usize = 1 << 20;
+const OF_PREFIX: usize = 32;
+
+/// The options of `CLIENT TRACKING`.
+#[derive(Default)]
+struct Options<'a> {
+    interest: Interest,
+    prefixes: Vec<&'a [u8]>,
+    is_broadcast: bool,
+    opts_in: bool,
+    opts_out: bool,
+}
+
+impl<'a> Options<'a> {
+    fn parse(server: &RedisServer, mut words: Arguments<'a>) -> Result<Options<'a>, String> {
+        let mut options = Options::default();
+        while let Some(word) = words.next() {
+            match (&word.to_ascii_lowercase()[..], words.len()) {
+                (b"redirect", 1..) if options.interest.redirect.is_some() => {
+                    return Err("ERR A client can only redirect to a single other client".into());
+                }
+                (b"redirect", 1..) => {
+                    let id = parse_decimal(words.shift()).ok_or(NOT_AN_INTEGER)? as u64;
+                    let target = server.roster.get(id);
+                    let target =
+                        target.ok_or("ERR The client ID you want redirect to does not exist")?;
+                    options.interest.redirect = Some((id, Rc::downgrade(&target.inbox)));
+                }
+                (b"prefix", 1..) => options.prefixes.push(words.shift()),
+                (b"bcast", _) => options.is_broadcast = true,
+                (b"optin", _) => options.opts_in = true,
+                (b"optout", _) => options.opts_out = true,
+                (b"noloop", _) => options.interest.ignores_own = true,
+                _ => return Err(SYNTAX_ERROR.into()),
+            }
+        }
+        Ok(options)
+    }
+
+    /// Returns what holds once these are added to what the client has chosen before.
+    fn after(mut self, before: Option<&Tracking>) -> Result<Tracking, String> {
+        let choice = match (self.opts_in, self.opts_out) {
+            (true, _) => Choice::OptIn,
+            (_, true) => Choice::OptOut,
+            _ => Choice::All,
+        };
+        let is_other = |old: Choice| old != choice && ![old, choice].contains(&Choice::All);
+        let switches = |what| {
+            Err(format!(
+                "ERR You can't switch {what} before disabling tracking for this client, and then \
+                 re-enabling it with a different mode."
+            ))
+        };
+        if !self.is_broadcast && !self.prefixes.is_empty() {
+            return Err("ERR PREFIX option requires BCAST mode to be enabled".into());
+        } else if before.is_some_and(|before| before.is_broadcast() != self.is_broadcast) {
+            return switches("BCAST mode on/off");
+        } else if self.is_broadcast && choice != Choice::All {
+            return Err("ERR OPTIN and OPTOUT are not compatible with BCAST".into());
+        } else if self.opts_in && self.opts_out {
+            return Err("ERR You can't specify both OPTIN mode and OPTOUT mode".into());
+        } else if before.is_some_and(|before| is_other(before.choice)) {
+            return switches("OPTIN/OPTOUT mode");
+        }
+        if self.is_broadcast {
+            self.add_prefixes(before.map(|before| &before.interest))?;
+        }
+        Ok(Tracking { interest: self.interest, choice, ..Tracking::default() })
+    }
+
+    fn add_prefixes(&mut self, before: Option<&Interest>) -> Result<(), String> {
+        let overlap = |one: &[u8], which: &str, other: &[u8]| {
+            Err(format!(
+                "ERR Prefix {} overlaps with {which} prefix {}. Prefixes for a single client must \
+                 not overlap.",
+                quoted(one),
+                quoted(other)
+            ))
+        };
+        let old = before.into_iter().flat_map(|before| &before.prefixes);
+        let all = old.clone().map(|prefix| &prefix[..]).chain(self.prefixes.iter().copied());
+        if all.map(|prefix| prefix.len() + OF_PREFIX).sum::<usize>() > MOST_PREFIXES {
+            return Err("ERR the prefixes of one client would exceed 1 MiB".into());
+        }
+        if self.prefixes.is_empty() {
+            self.interest.prefixes.insert(Box::default());
+            return Ok(());
+        }
+        for &prefix in &self.prefixes {
+            if let Some(other) = before.and_then(|before| overlapping(before, prefix)) {
+                return overlap(prefix, "an existing", other);
+            } else if let Some(earlier) = overlapping(&self.interest, prefix) {
+                return overlap(earlier, "another provided", prefix);
+            }
+            self.interest.prefixes.insert(prefix.into());
+        }
+        self.interest.prefixes.extend(old.cloned());
+        Ok(())
+    }
+}
+
+/// Returns a prefix that begins with this one, or with which this one begins.
+fn overlapping<'a>(interest: &'a Interest, prefix: &[u8]) -> Option<&'a [u8]> {
+    let next = interest.prefixes.range::<[u8], _>((Included(prefix), Unbounded)).next();
+    interest
+        .prefix_of(prefix)
+        .or(next.map(|next| &next[..]).filter(|next| next.starts_with(prefix)))
+}
+
+pub fn tracking(state: &mut ConnectionState, mut call: Call) {
+    let (server, client, switch) = (call.node.server, &state.client, call.arguments.shift());
+    let Some(listeners) = &server.listeners else { return call.out.extend_from_slice(NO_HUB) };
+    let chosen = Options::parse(server, call.arguments).and_then(|mut options| {
+        options.interest.user = state.login.stated();
+        match &switch.to_ascii_lowercase()[..] {
+            b"on" => options.after(client.tracking.borrow().as_deref()).map(Some),
+            b"off" => Ok(None),
+            _ => Err(SYNTAX_ERROR.into()),
+        }
+    });
+    let chosen = match chosen {
+        Ok(chosen) => chosen,
+        Err(text) => return reply::error(call.out, &text),
+    };
+    listeners.tell(|hub| match &chosen {
+        Some(it) => hub.track(&client.inbox, it.interest.clone(), (server.settings.clock)()),
+        None => hub.untrack(client.id),
+    });
+    client.tracking.replace(chosen.map(Box::new));
+    reply::ok(call.out);
+}
+
+/// Only answers: the connection has heeded the request before it submitted the reads behind it.
+pub fn caching(state: &mut ConnectionState, mut call: Call) {
+    let (word, choice) =
+        (call.arguments.shift(), state.client.tracking.borrow().as_ref().map(|it| it.choice));
+    let error = match (choice, &word.to_ascii_lowercase()[..]) {
+        (Some(choice), _) if choice.takes(word) => return reply::ok(call.out),
+        (None, _) => {
+            "ERR CLIENT CACHING can be called only when the client is in tracking mode with OPTIN \
+             or OPTOUT mode enabled"
+        }
+        (_, b"yes") => {
+            "ERR CLIENT CACHING YES is only valid when tracking is enabled in OPTIN mode."
+        }
+        (_, b"no") => {
+            "ERR CLIENT CACHING NO is only valid when tracking is enabled in OPTOUT mode."
+        }
+        _ => SYNTAX_ERROR,
+    };
+    reply::error(call.out, error);
+}
+
+pub fn getredir(state: &mut ConnectionState, call: Call) {
+    reply::integer(call.out, Tracking::redirect(state.client.tracking.borrow().as_deref()));
+}
+
+pub fn trackinginfo(state: &mut ConnectionState, call: Call) {
+    let (tracking, off) = (state.client.tracking.borrow(), Tracking::default());
+    let it @ Tracking { interest, choice, is_excepted, .. } = tracking.as_deref().unwrap_or(&off);
+    let flags = [
+        ("off", tracking.is_none()),
+        ("on", tracking.is_some()),
+        ("bcast", it.is_broadcast()),
+        ("optin", *choice == Choice::OptIn),
+        ("caching-yes", *choice == Choice::OptIn && *is_excepted),
+        ("optout", *choice == Choice::OptOut),
+        ("caching-no", *choice == Choice::OptOut && *is_excepted),
+        ("noloop", interest.ignores_own),
+        ("broken_redirect", interest.is_broken()),
+    ];
+    let flags = Vec::from_iter(flags.into_iter().filter_map(|(flag, on)| on.then_some(flag)));
+    let mut info = Vec::new();
+    reply::map(&mut info, 3);
+    reply::bulk(&mut info, b"flags");
+    reply::set(&mut info, flags.len());
+    flags.iter().for_each(|flag| reply::bulk(&mut info, flag.as_bytes()));
+    reply::bulk(&mut info, b"redirect");
+    reply::integer(&mut info, Tracking::redirect(tracking.as_deref()));
+    reply::bulk(&mut info, b"prefixes");
+    reply::array(&mut info, interest.prefixes.len());
+    interest.prefixes.iter().for_each(|prefix| reply::bulk(&mut info, prefix));
+    replies::put(&info, state.protocol, call.out);
+}
+
+pub fn monitor(state: &mut ConnectionState, call: Call) {
+    let Some(listeners) = &call.node.server.listeners else {
+        return call.out.extend_from_slice(NO_HUB);
+    };
+    listeners.tell(|hub| hub.monitor(&state.client.inbox));
+    state.client.is_monitor.set(true);
+    reply::ok(call.out);
+}

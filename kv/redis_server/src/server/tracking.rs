@@ -1,0 +1,47 @@
+//! What a connection has chosen with `CLIENT TRACKING` and `CLIENT CACHING`.
+
+use hub::Interest;
+
+/// The reads whose keys are tracked.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+pub enum Choice {
+    #[default]
+    All,
+    /// Those behind `CLIENT CACHING YES`.
+    OptIn,
+    /// All but those behind `CLIENT CACHING NO`.
+    OptOut,
+}
+
+impl Choice {
+    /// Returns whether `CLIENT CACHING` takes this word.
+    pub fn takes(self, word: &[u8]) -> bool {
+        match self {
+            Choice::All => false,
+            Choice::OptIn => word.eq_ignore_ascii_case(b"yes"),
+            Choice::OptOut => word.eq_ignore_ascii_case(b"no"),
+        }
+    }
+}
+
+#[derive(Clone, Default)]
+pub struct Tracking {
+    pub interest: Interest,
+    pub choice: Choice,
+    /// Whether `CLIENT CACHING` has made the next command an exception.
+    pub is_excepted: bool,
+    /// The reads of the batch in flight have seen all changes up to this revision.
+    pub read_at: u64,
+}
+
+impl Tracking {
+    pub fn is_broadcast(&self) -> bool {
+        !self.interest.prefixes.is_empty()
+    }
+
+    /// Returns the number of the client that gets the invalidations, 0 for this one, or -1 without
+    /// tracking.
+    pub fn redirect(tracking: Option<&Tracking>) -> i64 {
+        tracking.map_or(-1, |it| it.interest.redirect.as_ref().map_or(0, |(id, _)| *id as i64))
+    }
+}

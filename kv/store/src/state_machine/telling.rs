@@ -1,0 +1,70 @@
+//! The nodes' own commands about the events of keys, from level 10 on: one sets what is told, and one
+//! says which client has written. They have no rows, so no client can send them.
+
+use crate::capacity::{number, word};
+use crate::events::keys::Classes;
+use crate::keyspace::store::Store;
+use crate::memory::deadline::Scale;
+use crate::memory::sorted::{numbers, of_numbers};
+use crate::protocol::arguments::{self, Arguments};
+use crate::state_machine::listening::encode;
+
+const SET: &[u8] = b"raft.tell";
+pub(super) const SIGNED: &[u8] = b"raft.by";
+
+/// Marks the chunk of a snapshot with the settings, and with where the feed stands.
+pub(super) const MARK: &[u8] = b"telling";
+
+/// `notify-keyspace-events` and `changes-max-bytes`, as far as somebody has stated them.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Telling {
+    /// The events that subscribers get.
+    pub notified: Option<Classes>,
+    /// The size of the feed; with 0 it is off.
+    pub feed_bytes: Option<u64>,
+}
+
+impl Telling {
+    /// Takes from `other` what this does not state.
+    pub fn or(self, other: Telling) -> Telling {
+        let (notified, feed_bytes) =
+            (self.notified.or(other.notified), self.feed_bytes.or(other.feed_bytes));
+        Telling { notified, feed_bytes }
+    }
+
+    /// Returns the command that changes what this states.
+    pub fn command(self) -> Vec<u8> {
+        let numbers = [self.notified.map(|classes| classes.0.into()), self.feed_bytes];
+        let [notified, feed_bytes] = numbers.map(|number| number.map_or_else(Vec::new, word));
+        encode([SET, &notified, &feed_bytes])
+    }
+}
+
+/// Returns a command that does the same, and whose events bear this mark.
+pub fn signed(author: u64, command: &[u8]) -> Vec<u8> {
+    encode([SIGNED, &author.to_le_bytes(), command])
+}
+
+/// Executes the command that changes the settings; `None` if the request is none.
+pub(super) fn set(store: &mut Store, request: &Arguments) -> Option<()> {
+    let [notified, feed_bytes] = request.behind_name(SET)?.several().map(number);
+    store.set_telling(
+        notified.map_or(store.notified, |bits| Classes(bits as u16)),
+        feed_bytes.unwrap_or(store.feed.most),
+        store.now.millis(Scale::Wall).max(0) as u64,
+    );
+    Some(())
+}
+
+/// The chunk of a snapshot; none while all is as in a new store.
+pub(super) fn chunk(Store { notified, feed, .. }: &Store) -> Option<Vec<u8>> {
+    let numbers = [notified.0.into(), feed.most, feed.lineage, feed.next];
+    (numbers != [0; 4]).then(|| arguments::encode([MARK, &of_numbers(&numbers)]))
+}
+
+pub(super) fn read(store: &mut Store, chunk: &[u8]) -> Option<()> {
+    let [notified, most, lineage, next] = numbers(chunk);
+    store.notified = Classes(notified.try_into().ok()?);
+    let is_valid = store.feed.memory() == 0 && next < 1 << 62;
+    is_valid.then(|| (store.feed.most, store.feed.lineage, store.feed.next) = (most, lineage, next))
+}
