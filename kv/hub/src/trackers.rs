@@ -144,7 +144,10 @@ impl Trackers {
 
     pub fn leave(&mut self, client: u64) {
         self.broadcast.remove(&client);
-        if self.all.remove(&client).is_some() && self.all.is_empty() {
+        let Some(Tracker { reading, .. }) = self.all.remove(&client) else { return };
+        // Its batch ends here, or it would not hear of these keys if it tracks again.
+        reading.iter().for_each(|key| _ = self.readers.end(client, key, 0));
+        if self.all.is_empty() {
             self.readers = Readers::default();
         }
     }
@@ -184,7 +187,8 @@ impl Trackers {
     }
 
     fn invalidate(&mut self, clients: &[u64], key: &[u8], outbox: &mut Outbox) {
-        for client in clients {
+        // One that has gone over to prefixes may still be in the table.
+        for client in clients.iter().filter(|client| !self.broadcast.contains(client)) {
             if let Some(tracker) = self.all.get_mut(client) {
                 tracker.invalidate(&[key], &self.post, outbox);
             }
