@@ -136,6 +136,11 @@ impl Hub {
         self.trackers.len()
     }
 
+    /// Returns the number of keys that they track.
+    pub fn tracked_keys(&self) -> usize {
+        self.trackers.keys()
+    }
+
     /// Returns the mark with which a client that tracks signs its writes.
     pub fn mark_of(&self, client: u64) -> u64 {
         self.trackers.mark_of(client)

@@ -26,6 +26,10 @@ pub struct Readers {
 }
 
 impl Readers {
+    pub fn keys(&self) -> usize {
+        self.keys.len()
+    }
+
     pub fn bytes(&self) -> usize {
         self.bytes
     }

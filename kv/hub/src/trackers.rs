@@ -127,6 +127,10 @@ impl Trackers {
         self.all.len()
     }
 
+    pub fn keys(&self) -> usize {
+        self.readers.keys()
+    }
+
     pub fn mark_of(&self, client: u64) -> u64 {
         self.first_mark.wrapping_add(client)
     }

@@ -200,6 +200,10 @@ impl RedisServer {
         self.listeners.as_ref().map_or(0, |listeners| listeners.hub.borrow().tracking())
     }
 
+    pub(crate) fn tracked_keys(&self) -> usize {
+        self.listeners.as_ref().map_or(0, |listeners| listeners.hub.borrow().tracked_keys())
+    }
+
     /// Forgets a client's wait, and all that it listens to.
     pub(crate) fn leave_hub(&self, client: u64) {
         self.listeners.iter().for_each(|listeners| listeners.tell(|hub| hub.leave(client)));

@@ -160,6 +160,14 @@ fn the_figures_of_the_memory_count_the_keys() {
 }
 
 #[test]
+fn info_counts_the_keys_that_are_tracked() {
+    let server = open(|_| {});
+    let mut client = server.connect();
+    talk(&mut client, "get a => $-1 \n client tracking on => +OK \n mget b c b => *3");
+    tells(&mut client, "info", &["tracking_clients:1 ", "tracking_total_keys:2 "]);
+}
+
+#[test]
 fn requests_without_replies_are_executed() {
     let server = open(|_| {});
     let mut client = server.connect();

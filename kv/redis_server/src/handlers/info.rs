@@ -128,6 +128,7 @@ fn stats(node: &Node, _: &Status, text: &mut String) -> std::fmt::Result {
     write!(text, "total_net_output_bytes:{}\r\n", statistics.sent_bytes)?;
     write!(text, "rejected_connections:{}\r\n", statistics.rejected_connections)?;
     write!(text, "evicted_keys:{}\r\n", node.server.memory.gauge().capacity.evicted)?;
+    write!(text, "tracking_total_keys:{}\r\n", node.server.tracked_keys())?;
     write!(text, "total_error_replies:{}\r\n", statistics.errors)
 }
 
