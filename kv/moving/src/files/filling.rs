@@ -1,8 +1,10 @@
 //! Makes a store of the files, for a new cluster. Values go into it as they are decoded.
 
-use machine::{Applied, StateMachine};
+use console::exit::{self, Failure};
+use machine::{Applied, MAX_PREFETCH, StateMachine};
 use messages::{Level, LogIndex, LogTime};
 use store::Store;
+use store::loading::Loaded;
 
 use super::Files;
 use super::losses::Drops;
@@ -15,7 +17,7 @@ impl Files {
     /// `progress` is called for each key and command.
     ///
     /// # Errors
-    /// A [`Failure`](console::exit::Failure) that names the cause and the key.
+    /// A [`Failure`] that names the cause and the key.
     pub fn fill(
         self,
         drops: &Drops,
@@ -30,17 +32,42 @@ impl Files {
         if let Some(users) = users {
             users.put_into(&mut store, at)?;
         }
+        let mut keys = Waiting { file: self.name().to_owned(), at, database: 0, keys: Vec::new() };
         let summary = self.read(drops, &mut |database, item| {
             progress();
-            let done = match item {
-                Item::Request(request) => store.replay(at, database, request),
-                Item::Key(key) if store.adopt(at, database, &key) => Ok(()),
-                Item::Key(key) => {
-                    Err(format!("{} comes a second time", shown_key(key.key(), database.into())))
-                }
-            };
-            Ok(done.map_err(Unfit)?)
+            let is_key = matches!(item, Item::Key(_));
+            if !is_key || database != keys.database || keys.keys.len() == MAX_PREFETCH {
+                keys.put_into(&mut store)?;
+                keys.database = database;
+            }
+            match item {
+                Item::Key(key) => keys.keys.push(key),
+                Item::Request(request) => store.replay(at, database, request).map_err(Unfit)?,
+            }
+            Ok(())
         })?;
+        keys.put_into(&mut store)?;
         Ok((store, summary))
+    }
+}
+
+/// Keys that go into the store together, which then waits for memory once for all of them.
+struct Waiting {
+    file: String,
+    at: Applied,
+    database: u8,
+    keys: Vec<Loaded>,
+}
+
+impl Waiting {
+    fn put_into(&mut self, store: &mut Store) -> Result<(), Failure> {
+        if !self.keys.is_empty() {
+            store.adopt(self.at, self.database, &self.keys).map_err(|key| {
+                let key = shown_key(key, self.database.into());
+                Failure::new(exit::DATA, format!("{}: {key} comes a second time", self.file))
+            })?;
+            self.keys.clear();
+        }
+        Ok(())
     }
 }

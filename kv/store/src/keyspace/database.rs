@@ -1,5 +1,7 @@
 //! One of the numbered databases.
 
+use std::hint::black_box;
+
 use machine::disposal::dispose;
 
 use crate::keyspace::pair::Pair;
@@ -94,7 +96,11 @@ impl Database {
                 let before = (pair.deadline(), memory, pair.outline(hash, memory));
                 (pair, Some(before))
             }
-            None => (self.pairs.insert(hash, new(), |pair| hasher.hash(pair.key())), None),
+            None => {
+                // So the processor waits for memory once for all their keys.
+                black_box(self.pairs.next_to_move().filter_map(|pair| pair.key().last()).max());
+                (self.pairs.insert(hash, new(), |pair| hasher.hash(pair.key())), None)
+            }
         };
         let of_fields = before.map_or([None; 2], |_| pair.field_deadlines());
         change(pair, before.is_some());

@@ -147,6 +147,13 @@ impl<T> Table<T> {
         places.map(Option::as_ref)
     }
 
+    /// Returns the elements that the next insertion will hash again, mostly none.
+    pub fn next_to_move(&self) -> impl Iterator<Item = &T> {
+        let splits = self.len >= self.buckets * FULL;
+        let bucket = splits.then(|| self.bucket(self.buckets - (1 << self.buckets.ilog2())));
+        bucket.into_iter().flat_map(Bucket::iter)
+    }
+
     /// Returns a copy of the table at this moment. Takes time for each group of buckets, not for
     /// each element: a millisecond for some millions of elements.
     pub fn freeze(&mut self) -> Frozen<T> {

@@ -1,7 +1,7 @@
 //! Keys of a file of Redis, for programs that load one: into a store that serves no node yet, or as
 //! requests for any server. No log entry comes here.
 
-use machine::Applied;
+use machine::{Applied, MAX_PREFETCH};
 
 use crate::keyspace::pair::Pair;
 use crate::keyspace::store::Store;
@@ -42,18 +42,32 @@ impl Loaded {
 }
 
 impl Store {
-    /// Adds a key, even one that has expired. Returns false if it is there already.
+    /// Adds keys, even those that have expired. It is fastest with [`MAX_PREFETCH`] at a time.
+    ///
+    /// # Errors
+    /// The first key that is there already.
     #[doc(hidden)]
-    pub fn adopt(&mut self, at: Applied, database: u8, Loaded(new): &Loaded) -> bool {
-        let (hasher, mut is_new) = (self.hasher, false);
+    pub fn adopt<'a>(
+        &mut self,
+        at: Applied,
+        database: u8,
+        keys: &'a [Loaded],
+    ) -> Result<(), &'a [u8]> {
+        let hasher = self.hasher;
         self.revision = at.revision();
         self.in_database(database, |store| {
-            let first = |pair: &mut Pair, was_there: bool| {
-                (pair.version, is_new) = (at.revision(), !was_there);
-            };
-            store.database().change(hasher, new.key(), || new.clone(), first);
-        });
-        is_new
+            let hash = |place: usize| keys.get(place).map_or(0, |new| hasher.hash(new.key()));
+            store.database().pairs.likely::<MAX_PREFETCH>(std::array::from_fn(hash));
+            for Loaded(new) in keys {
+                let mut is_new = false;
+                let first = |pair: &mut Pair, was_there: bool| {
+                    (pair.version, is_new) = (at.revision(), !was_there);
+                };
+                store.database().change(hasher, new.key(), || new.clone(), first);
+                is_new.then_some(()).ok_or(new.key())?;
+            }
+            Ok(())
+        })
     }
 
     /// Removes all keys and fields that have expired.
