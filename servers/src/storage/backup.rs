@@ -10,6 +10,8 @@ use crate::storage::OpenError;
 use crate::storage::files::disk::Source;
 use crate::storage::format::snapshot::{Encoder, Reader};
 
+#[doc(hidden)]
+pub use crate::storage::files::loose::Growth;
 pub use crate::storage::files::loose::LooseFile;
 
 /// Returns a reader for the backup of any cluster.

@@ -47,7 +47,7 @@ fn of_backup(
     let name = files.name().to_owned();
     let keys = if options.keys.is_some() { Keys::InStore } else { Keys::InFile };
     let mut content = match files.into_stream() {
-        Some(stream) => Content::read(spool(stream, &name)?, name.clone(), keys)?,
+        Some(stream) => Content::read(spool(stream, &name)?, &name, keys)?,
         None => Content::open(path, keys)?.0,
     };
     if options.users.is_some() || !options.drops.kinds.is_empty() {

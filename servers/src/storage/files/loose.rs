@@ -2,6 +2,7 @@
 
 use std::fs::File;
 use std::io;
+use std::sync::{Arc, Condvar, Mutex, PoisonError};
 
 use crate::storage::files::disk::Source;
 use crate::storage::files::folder_disk::read_part;
@@ -11,17 +12,53 @@ use crate::storage::files::folder_disk::read_part;
 pub struct LooseFile {
     file: File,
     title: String,
+    growth: Option<Arc<Growth>>,
+}
+
+/// The size of a file that another thread is still writing.
+#[doc(hidden)]
+#[derive(Debug, Default)]
+pub struct Growth {
+    size: Mutex<u64>,
+    changed: Condvar,
+}
+
+impl Growth {
+    /// Stands for the size once nothing more is written.
+    pub const ENDED: u64 = u64::MAX;
+
+    /// Tells how many bytes are written.
+    pub fn tell(&self, size: u64) {
+        *self.size.lock().unwrap_or_else(PoisonError::into_inner) = size;
+        self.changed.notify_all();
+    }
+
+    /// Waits until at least so many bytes are written. Returns what was told last.
+    pub fn wait_for(&self, wanted: u64) -> u64 {
+        let size = self.size.lock().unwrap_or_else(PoisonError::into_inner);
+        let size = self.changed.wait_while(size, |size| *size < wanted);
+        *size.unwrap_or_else(PoisonError::into_inner)
+    }
 }
 
 impl LooseFile {
     /// Takes an open file.
     pub fn new(file: File, title: String) -> LooseFile {
-        LooseFile { file, title }
+        LooseFile { file, title, growth: None }
+    }
+
+    /// Takes a file that is being written. Reads wait for their bytes.
+    #[doc(hidden)]
+    pub fn growing(file: File, title: String, growth: Arc<Growth>) -> LooseFile {
+        LooseFile { file, title, growth: Some(growth) }
     }
 }
 
 impl Source for LooseFile {
     fn read_part(&self, _: &str, offset: u64, length: usize) -> io::Result<Vec<u8>> {
+        if let Some(growth) = &self.growth {
+            growth.wait_for(offset.saturating_add(length as u64));
+        }
         read_part(&self.file, offset, length)
     }
 

@@ -51,20 +51,31 @@ impl Content {
     pub fn open(path: &Path, keys: Keys) -> Result<(Content, String), Failure> {
         let (file, name) = files::open(path).map_err(unchanged)?;
         let file = if files::is_piped(path) { spool(file, &name)? } else { file };
-        Ok((Content::read(file, name.clone(), keys)?, name))
+        Ok((Content::read(file, &name, keys)?, name))
     }
 
     /// Reads a backup and checks every byte of it. `name` is the file's name for people.
-    pub fn read(file: File, name: String, keys: Keys) -> Result<Content, Failure> {
+    pub fn read(file: File, name: &str, keys: Keys) -> Result<Content, Failure> {
         let mut progress = Progress::default();
         progress.begin(&format!("checking {name}"));
-        let file: &LooseFile = Box::leak(Box::new(LooseFile::new(file, name.clone())));
+        let show = |size| progress.show(|| format!("checking {name}: {}", rounded_size(size)));
+        Content::check(LooseFile::new(file, name.to_owned()), name, keys, show)
+    }
+
+    /// Like [`read`](Content::read). `show` gets the number of bytes that are checked.
+    pub fn check(
+        file: LooseFile,
+        name: &str,
+        keys: Keys,
+        mut show: impl FnMut(u64),
+    ) -> Result<Content, Failure> {
+        let file: &LooseFile = Box::leak(Box::new(file));
         let (mut passed, mut size) = (Passed::default(), 0);
         let mut replicated = (Store::new(), Sessions::default());
         let read = backup::read(file).and_then(|mut reader| {
             restore_by(&mut reader, &mut replicated, |store, chunk| {
                 size += chunk.len() as u64;
-                progress.show(|| format!("checking {name}: {}", rounded_size(size)));
+                show(size);
                 if keys == Keys::InFile {
                     passed.restore(store, chunk)
                 } else {

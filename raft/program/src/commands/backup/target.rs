@@ -68,15 +68,10 @@ impl Target {
         &self.file
     }
 
-    /// Returns another handle to the file, with the same position in it.
-    pub fn another_handle(&self) -> Result<File, Failure> {
-        self.file.try_clone().map_err(|error| self.failed(&error))
-    }
-
-    /// Empties a file that [`scratch`](Target::scratch) or
-    /// [`another_handle`](Target::another_handle) returned.
-    pub fn rewind(&self, mut file: &File) -> Result<(), Failure> {
-        file.set_len(0).and_then(|()| file.rewind()).map_err(|error| self.failed(&error))
+    /// Empties the file, and returns another handle to it.
+    pub fn emptied(&self) -> Result<File, Failure> {
+        let emptied = self.file.set_len(0).and_then(|()| (&self.file).rewind());
+        emptied.and_then(|()| self.file.try_clone()).map_err(|error| self.failed(&error))
     }
 
     /// Describes a failed write.
