@@ -131,7 +131,9 @@ impl Leaf {
         let (start, size) = (self.start(at), element.size());
         let end = self.bytes.len();
         if end + size > self.bytes.capacity() {
-            self.bytes.reserve_exact(size.max(end.min(BYTES.saturating_sub(end))));
+            let for_free_slots = (end + size) / (self.len + 1) * (WIDTH - self.len);
+            let more = end.min(for_free_slots).min(BYTES.saturating_sub(end));
+            self.bytes.reserve_exact(size.max(more));
         }
         self.bytes.resize(end + size, 0);
         self.bytes.copy_within(start..end, start + size);
