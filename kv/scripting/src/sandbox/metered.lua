@@ -18,6 +18,15 @@ of_scripts.os = globals.os
 -- Else the first run of a Lua state would pay for their places.
 of_scripts.KEYS, of_scripts.ARGV = false, false
 
+-- Scripts spend most of their time here, so these save the call that `wrap` adds.
+for request, name in ipairs({ "call", "pcall" }) do
+  redis[name] = function(...)
+    local count = select("#", ...)
+    if count > FEW then return results(host(request, count, { ... })) end
+    return results(host(request, count, ...))
+  end
+end
+
 local unmetered = run
 
 function run(...)
