@@ -89,6 +89,9 @@ pub fn beside_redis(bed: &mut Bed<'_>, keys: u64) -> anyhow::Result<()> {
 /// Measures one size of the series `gigabytes`, on an idle cluster.
 pub fn alone(bed: &mut Bed<'_>, keys: u64) -> anyhow::Result<()> {
     let Some(plan) = Plan::of(bed, keys, false) else { return Ok(()) };
+    // The default limit is half of a node's share of the machine, which may be too little.
+    let limit = (keys * SIZE as u64 * 5 / 4).to_string();
+    ask(bed.main()?.0, &["CONFIG", "SET", "maxmemory", &limit])?;
     for (name, figures) in plan.measure(bed, "raft")? {
         let at = format!("{}: {name}", grouped(plan.keys as f64));
         bed.add(at, None, None, &Vec::from_iter(named(FIGURES[0], figures)));
