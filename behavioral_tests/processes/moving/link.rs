@@ -6,6 +6,7 @@ use moving::link::{Error, Feeder, Link, Phase};
 use crate::common::cluster::{Cluster, ask, await_some, bulk, ok};
 use crate::common::http::{metric, monitored};
 use crate::common::raft;
+use crate::program::page::Page;
 
 pub fn addresses(cluster: &Cluster) -> String {
     Vec::from_iter(cluster.all().into_iter().map(|node| cluster.address(node))).join(",")
@@ -124,4 +125,8 @@ fn a_feeder_gets_round_limits_and_goes_on_when_there_is_memory() {
     let broken = feed(&mut link.feeder(&resumed).unwrap(), &["incr n", "ts.add t 1 1"]);
     assert!(matches!(broken, Err(Error::Broken(reason)) if reason.starts_with("TS.ADD \"t\"")));
     assert_eq!(cluster.ask(1, &["get", "n"]), bulk("2"));
+    let names_key = |text: String| text.contains("TS.ADD");
+    await_some("the warning", || names_key(cluster.status(1).to_string()).then_some(()));
+    let data = Page::of(&cluster, 1).when("it", |data| data["now"][0]["troubles"][0][0] == "link");
+    assert!(!names_key(data.to_string()), "no key reaches the page");
 }

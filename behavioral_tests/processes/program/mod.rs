@@ -13,6 +13,7 @@ mod lost_disks;
 mod members;
 mod operator;
 pub mod output;
+pub mod page;
 mod passwords;
 mod prompts;
 mod recover_until;

@@ -31,6 +31,14 @@ pub trait Backend: 'static {
         None
     }
 
+    /// Returns the record of the node's last minutes in JSON, from the item with this number on, for
+    /// `RAFT.RECORD`, whose reply is nil for `None`.
+    #[doc(hidden)]
+    fn record(&self, from: u64) -> Option<String> {
+        let _ = from;
+        None
+    }
+
     /// Returns the key of each file with certificates, and when they end, in seconds since 1970.
     #[doc(hidden)]
     fn certificate_ends(&self) -> Vec<(&'static str, u64)> {

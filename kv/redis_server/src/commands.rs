@@ -147,6 +147,7 @@ pub static COMMANDS: &[Command] = &[
     command("psync", -3, ADMIN, Kind::Flow, replication::sync),
     command("raft.status", 1, ADMIN, Kind::Fetch(Fetch::Files), own::status),
     command("raft.history", 1, ADMIN, Plain, own::history),
+    command("raft.record", 2, ADMIN, Plain, own::record),
     command("raft.staleness", 2, CONNECTION.and(FAST), Mode, ConnectionState::staleness),
     command("raft.position", 1, CONNECTION.and(FAST), Plain, own::position),
     command("raft.log", 2, ADMIN, Kind::Fetch(Fetch::Log), own::log),

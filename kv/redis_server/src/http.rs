@@ -5,49 +5,30 @@ mod exposition;
 mod metrics;
 
 use std::cell::Cell;
-use std::collections::VecDeque;
-use std::io;
 use std::rc::Rc;
 use std::time::Duration;
 
 use servers::group::status::Leadership;
 use servers::net::listen::Listeners;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpStream;
 use tokio::sync::watch;
-use tokio::task::{JoinHandle, spawn_local};
 use tokio::time::timeout;
+use web::{Method, Request, Response, StatusCode};
 
 use crate::backend::Backend;
 use crate::fetch::{Fetch, Fetched, users};
-use crate::server::{ACCEPT_PAUSE, RedisServer};
+use crate::server::RedisServer;
 
-/// Maximum number of connections. One more closes the oldest, so that idle ones keep no probe out.
-const MOST_CONNECTIONS: usize = 32;
-/// Maximum size of a request, in bytes.
-const LONGEST_REQUEST: usize = 8 << 10;
-const MOST_HEADERS: usize = 64;
-/// Maximum time that a connection is open.
-const LIFETIME: Duration = Duration::from_secs(5);
 /// Maximum time for the read by which a node shows that it is ready.
 const READY_WITHIN: Duration = Duration::from_secs(1);
-/// Maximum number of bytes that are read and dropped after a response.
-const LINGER_BYTES: u64 = 1 << 20;
 
-const OK: &str = "200 OK";
-const UNAVAILABLE: &str = "503 Service Unavailable";
-const TOO_LARGE: &str = "431 Request Header Fields Too Large";
+const HEADERS: &[(&str, &str)] =
+    &[("content-type", "text/plain; version=0.0.4; charset=utf-8"), ("allow", "GET, HEAD")];
 
 /// The server for monitoring.
 pub struct Http<B> {
     server: Rc<RedisServer>,
     backend: Rc<B>,
     leaders_seen: Cell<u64>,
-}
-
-struct Request {
-    path: String,
-    wants_body: bool,
 }
 
 impl<B: Backend> Http<B> {
@@ -59,7 +40,9 @@ impl<B: Backend> Http<B> {
     /// Answers requests until it is dropped. Must run where local tasks can be spawned.
     pub async fn serve(self, listeners: Listeners, leadership: watch::Receiver<Leadership>) {
         let http = Rc::new(self);
-        tokio::join!(http.accept(listeners), http.count_leaders(leadership));
+        let answering = Rc::clone(&http);
+        let serving = web::serve(listeners, async move |request| answering.answer(request).await);
+        tokio::join!(serving, http.count_leaders(leadership));
     }
 
     async fn count_leaders(&self, mut leadership: watch::Receiver<Leadership>) {
@@ -72,56 +55,29 @@ impl<B: Backend> Http<B> {
         }
     }
 
-    async fn accept(self: &Rc<Self>, mut listeners: Listeners) {
-        let mut open = VecDeque::<JoinHandle<_>>::new();
-        loop {
-            let Ok(stream) = listeners.accept().await else {
-                tokio::time::sleep(ACCEPT_PAUSE).await;
-                continue;
-            };
-            open.retain(|task| !task.is_finished());
-            if open.len() == MOST_CONNECTIONS
-                && let Some(oldest) = open.pop_front()
-            {
-                oldest.abort();
-                let _ = oldest.await; // its descriptor is free only then
-            }
-            open.push_back(spawn_local(timeout(LIFETIME, Rc::clone(self).answer(stream))));
-        }
-    }
-
-    async fn answer(self: Rc<Self>, mut stream: TcpStream) -> io::Result<()> {
-        let ((status, body), wants_body) = match read(&mut stream).await? {
-            Ok(request) => (self.page(&request.path).await, request.wants_body),
-            Err(status) => ((status, format!("{status}\n")), true),
+    async fn answer(&self, request: Request) -> Response {
+        let (status, body) = match request.method {
+            Method::GET | Method::HEAD => self.page(request.uri.path()).await,
+            _ => (StatusCode::METHOD_NOT_ALLOWED, "405 Method Not Allowed\n".into()),
         };
-        let response = format!(
-            "HTTP/1.1 {status}\r\nContent-Type: text/plain; version=0.0.4; charset=utf-8\r\n\
-             Content-Length: {}\r\nAllow: GET, HEAD\r\nConnection: close\r\n\r\n{}",
-            body.len(),
-            if wants_body { &body } else { "" },
-        );
-        stream.write_all(response.as_bytes()).await?;
-        stream.shutdown().await?;
-        // Closing with unread bytes could discard the response.
-        tokio::io::copy(&mut stream.take(LINGER_BYTES), &mut tokio::io::sink()).await.map(drop)
+        web::response(status, HEADERS, body)
     }
 
-    async fn page(&self, path: &str) -> (&'static str, String) {
+    async fn page(&self, path: &str) -> (StatusCode, String) {
         match path {
             "/metrics" => {
                 let needs = [Fetch::Keyspace, Fetch::Files];
                 let fetched = Fetched::new(&needs, &*self.backend, &self.server, None).await;
                 let status = self.backend.status();
                 let (seen, ends) = (self.leaders_seen.get(), self.backend.certificate_ends());
-                (OK, metrics::page(&self.server, &status, &fetched, seen, ends))
+                (StatusCode::OK, metrics::page(&self.server, &status, &fetched, seen, ends))
             }
-            "/livez" => (OK, "ok\n".into()),
+            "/livez" => (StatusCode::OK, "ok\n".into()),
             "/readyz" => match self.why_not_ready().await {
-                None => (OK, "ok\n".into()),
-                Some(reason) => (UNAVAILABLE, format!("{reason}\n")),
+                None => (StatusCode::OK, "ok\n".into()),
+                Some(reason) => (StatusCode::SERVICE_UNAVAILABLE, format!("{reason}\n")),
             },
-            _ => ("404 Not Found", "there are /metrics, /livez and /readyz\n".into()),
+            _ => (StatusCode::NOT_FOUND, "there are /metrics, /livez and /readyz\n".into()),
         }
     }
 
@@ -136,35 +92,4 @@ impl<B: Backend> Http<B> {
             _ => Some("a read was not answered in time"),
         }
     }
-}
-
-/// Reads the head of a request. The inner error is the status of the response.
-async fn read(stream: &mut TcpStream) -> io::Result<Result<Request, &'static str>> {
-    let (mut bytes, mut filled) = (vec![0; LONGEST_REQUEST], 0);
-    while filled < LONGEST_REQUEST {
-        match stream.read(&mut bytes[filled..]).await? {
-            0 => return Err(io::ErrorKind::UnexpectedEof.into()),
-            more => filled += more,
-        }
-        if let Some(parsed) = parse(&bytes[..filled]) {
-            return Ok(parsed);
-        }
-    }
-    Ok(Err(TOO_LARGE))
-}
-
-/// Returns `None` while the head is incomplete.
-fn parse(bytes: &[u8]) -> Option<Result<Request, &'static str>> {
-    let mut headers = [httparse::EMPTY_HEADER; MOST_HEADERS];
-    let mut head = httparse::Request::new(&mut headers);
-    Some(match (head.parse(bytes), head.method) {
-        (Ok(httparse::Status::Partial), _) => return None,
-        (Ok(_), Some(method @ ("GET" | "HEAD"))) => {
-            let path = head.path.and_then(|target| target.split('?').next()).unwrap_or_default();
-            Ok(Request { path: path.to_owned(), wants_body: method == "GET" })
-        }
-        (Ok(_), _) => Err("405 Method Not Allowed"),
-        (Err(httparse::Error::TooManyHeaders), _) => Err(TOO_LARGE),
-        (Err(_), _) => Err("400 Bad Request"),
-    })
 }

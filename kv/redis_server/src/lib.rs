@@ -51,6 +51,8 @@ pub use handlers::verify::ALL_WELL;
 pub use listener::serve;
 pub use server::RedisServer;
 pub use server::access::Access;
+#[doc(hidden)]
+pub use server::felt::Felt;
 pub use server::settings::{Member, Settings};
 
 /// Returns the names of all commands that clients can use, in alphabetical order.

@@ -4,6 +4,7 @@
 pub mod access;
 pub mod adjustable;
 mod denials;
+pub mod felt;
 mod link;
 pub mod listeners;
 pub mod login;
@@ -86,6 +87,7 @@ pub struct RedisServer {
     pub(crate) statistics: RefCell<Statistics>,
     pub(crate) slowlog: RefCell<SlowLog>,
     pub(crate) spikes: RefCell<Spikes>,
+    pub(crate) felt: RefCell<felt::Felt>,
     pub(crate) saves: Saves,
     /// The last `CLIENT PAUSE`, until a connection finds it ended.
     pub(crate) pause: Cell<Option<Pause>>,
@@ -139,6 +141,7 @@ impl RedisServer {
             statistics: RefCell::default(),
             slowlog: RefCell::default(),
             spikes: RefCell::default(),
+            felt: RefCell::default(),
             saves: Saves {
                 last: Cell::new(((settings.wall)().0 / 1_000_000) as i64),
                 ..Saves::default()
@@ -406,6 +409,12 @@ impl RedisServer {
 
     pub(crate) fn unix_seconds(&self) -> i64 {
         ((self.settings.wall)().0 / 1_000_000) as i64
+    }
+
+    /// Returns how long clients have waited since the last call.
+    #[doc(hidden)]
+    pub fn take_felt(&self) -> felt::Felt {
+        self.felt.take()
     }
 
     /// Records the time of a batch if it is a spike.

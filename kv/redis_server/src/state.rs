@@ -88,6 +88,8 @@ pub struct Node<'a> {
     pub describe: &'a dyn Fn(Option<Files>) -> Option<String>,
     /// Returns what the node remembers of elections in JSON.
     pub history: &'a dyn Fn() -> Option<String>,
+    /// Returns the record of its last minutes in JSON, from the item with this number on.
+    pub record: &'a dyn Fn(u64) -> Option<String>,
     /// Information that was fetched for the batch.
     pub fetched: &'a Fetched,
     /// Time from the batch's arrival to its outcome.

@@ -9,6 +9,7 @@ mod orders;
 mod restore;
 mod switch;
 mod until;
+mod web;
 
 use std::ffi::OsString;
 use std::num::{NonZeroU16, NonZeroUsize};
@@ -31,6 +32,7 @@ pub use self::orders::{Set, Snapshot, Transfer, Upgrade, Verify, Why};
 pub use self::restore::Restore;
 pub use self::switch::Switch;
 pub use self::until::Until;
+pub use self::web::Web;
 
 /// A replicated, fault-tolerant key-value store that any Redis client can use
 #[derive(Debug, StructOpt)]
@@ -48,6 +50,7 @@ pub enum Options {
     Watch(Watch),
     CheckConfig(CheckConfig),
     Status(Status),
+    Web(Web),
     Backup(Backup),
     Restore(Restore),
     Follow(Follow),
@@ -76,7 +79,7 @@ pub enum Options {
 /// Starts a cluster on this machine, with a prompt to try it
 #[derive(Debug, StructOpt)]
 #[structopt(
-    after_help = "EXAMPLES:\n    raft demo\n    raft demo -e 'incr hits' -e 'kill leader' -e 'incr hits'\n    echo status | raft demo --nodes 5"
+    after_help = "EXAMPLES:\n    raft demo\n    raft demo --web\n    raft demo -e 'incr hits' -e 'kill leader' -e 'incr hits'\n    echo status | raft demo --nodes 5"
 )]
 pub struct Demo {
     /// Number of nodes, 1 to 9
@@ -96,6 +99,9 @@ pub struct Demo {
     /// Slows the cluster down for watching: heartbeat 1 s, election 3 s, client time-out 15 s
     #[structopt(long)]
     pub slow: bool,
+    /// Opens a live page of the cluster in the browser; after the last line of a script, runs on
+    #[structopt(long)]
+    pub web: bool,
     /// Transport between the nodes: zeromq or tcp [default: zeromq]
     #[structopt(long, value_name = "TRANSPORT")]
     pub transport: Option<Transport>,

@@ -9,19 +9,17 @@ use std::time::Duration;
 
 use log::{Level, debug, info, log, warn};
 use messages::{Boot, Envelope, Membership, NodeId};
-use states::{Space, Time};
-use tokio::sync::oneshot;
+use states::Time;
 
-use crate::group::api::{Outcome, Status, Token};
-use crate::group::outbox::Parcel;
+use crate::group::api::Status;
 use crate::group::server::{Event, Server};
-use crate::group::snapshots::SnapshotEvent;
 use crate::group::status::Leadership;
 use crate::machine::StateMachine;
 use crate::machine::disposal::dispose;
 use crate::node::admin::OpenAdminRequests;
 use crate::node::alarm::Alarm;
 use crate::node::clock::{now, wall};
+use crate::node::edges::{RealEdges, Waiting, release, send_all};
 use crate::node::ending::Ending;
 use crate::node::gate::Gate;
 use crate::node::history::{self, Happened};
@@ -33,12 +31,10 @@ use crate::node::snapshot_thread::{Report, SnapshotThread};
 use crate::node::stand_in::StandIn;
 use crate::node::throttle::Throttle;
 use crate::node::troubles::{Facts, Notice, Troubles};
-use crate::node::turn::{self, Edges, Moment};
+use crate::node::turn;
 use crate::storage::{WalError, Writer};
-use crate::transport::{Change, Lane, Sent, Transport};
+use crate::transport::Lane;
 
-/// Maximum number of frames in one turn. More of them wait for the next.
-const FRAMES_A_TURN: usize = 256;
 /// Maximum number of times that a turn applies committed entries, each time up to
 /// `Settings::apply_budget`.
 const APPLIED_A_TURN: usize = 8;
@@ -135,7 +131,8 @@ impl<M: StateMachine + 'static> Driver<M> {
         self.end();
         let done = self.parts.writer.stop()?;
         let transport = &mut self.parts.stand_in.lock().transport;
-        send_all(transport.as_mut(), &self.parts.gate, self.parts.boot, &done.promises);
+        let sender = (&self.parts.gate, self.parts.boot, &self.parts.mailbox);
+        send_all(transport.as_mut(), sender, &done.promises);
         transport.flush();
         Ok(())
     }
@@ -217,14 +214,15 @@ impl<M: StateMachine + 'static> Driver<M> {
     /// Applies committed entries. Between two steps, promises leave that the disk has released
     /// meanwhile: a leader waits for them.
     fn apply(&mut self) -> Result<(), WalError> {
-        let Parts { server, stand_in, gate, boot, writer, .. } = &mut self.parts;
+        let Parts { server, stand_in, gate, boot, writer, mailbox, .. } = &mut self.parts;
         let begun = server.has_entries_to_apply().then(now);
         server.apply();
         for _ in 1..APPLIED_A_TURN {
             if !server.has_more_to_apply() || server.has_done_enough() {
                 break;
             }
-            release(writer, stand_in.lock().transport.as_mut(), gate, *boot, &mut self.events)?;
+            let sender = (&*gate, *boot, &*mailbox);
+            release(writer, stand_in.lock().transport.as_mut(), sender, &mut self.events)?;
             server.apply();
         }
         if let Some(begun) = begun {
@@ -265,12 +263,14 @@ impl<M: StateMachine + 'static> Driver<M> {
 
     /// Does what the turn left to be done, beginning with what others wait for.
     fn deliver(&mut self) {
-        let Parts { server, stand_in, gate, boot, writer, snapshot_thread, .. } = &mut self.parts;
+        let Parts { server, stand_in, gate, boot, writer, snapshot_thread, mailbox, .. } =
+            &mut self.parts;
+        server.outbox().decisions.iter().for_each(|it| mailbox.observer().on_decision(it));
         for task in std::mem::take(&mut server.outbox().tasks) {
             snapshot_thread.submit(task, || server.fresh());
         }
         let sends = server.outbox().sends.take();
-        let stayed = send_all(stand_in.lock().transport.as_mut(), gate, *boot, &sends);
+        let stayed = send_all(stand_in.lock().transport.as_mut(), (gate, *boot, mailbox), &sends);
         for (to, _, envelopes) in stayed {
             server.not_sent(*to, envelopes);
         }
@@ -288,9 +288,9 @@ impl<M: StateMachine + 'static> Driver<M> {
         let term = server.replica().term();
         for decision in decisions {
             debug!("decided {decision:?}");
-            self.parts.mailbox.remember(|history| history.note(wall(), term, &decision));
+            mailbox.remember(|history| history.note(wall(), term, &decision));
             self.troubles.note(&decision);
-            let directory = &self.parts.gate.directory;
+            let directory = &gate.directory;
             notices::tell(&decision, |id| directory.node(id));
             if let Some(warning) = self.notices.warning(&decision, |id| directory.node(id)) {
                 warn!("{warning}");
@@ -311,6 +311,7 @@ impl<M: StateMachine + 'static> Driver<M> {
         if let Some(presence) = self.lookout.look(&self.parts.server, &status) {
             self.parts.mailbox.publish_presence(presence);
         }
+        self.parts.mailbox.observer().after_turn(&self.parts.server);
         self.parts.mailbox.publish(status, leadership);
         if leadership != self.leadership {
             (self.parts.on_leadership)(leadership);
@@ -321,11 +322,12 @@ impl<M: StateMachine + 'static> Driver<M> {
 
     /// Adds present troubles to the status, and logs those that begin or end.
     fn look(&mut self, status: &mut Status) {
-        let Parts { server, stand_in, gate, writer, .. } = &mut self.parts;
+        let Parts { server, stand_in, gate, writer, mailbox, .. } = &mut self.parts;
         if server.now() < self.troubles.deadline() {
             return self.troubles.complete(status);
         }
         let facts = Facts::gather(server, stand_in.lock().transport.as_ref(), gate, writer);
+        mailbox.observer().on_facts(&facts);
         for (peer, _) in facts.peers.iter().filter(|(_, peer)| peer.unreachable.is_some()) {
             if let Some(other) = gate.directory.addresses.note_failure(*peer) {
                 stand_in.lock().transport.connect(*peer, other);
@@ -364,136 +366,5 @@ impl<M: StateMachine + 'static> Driver<M> {
         self.parts.server.abandon();
         self.deliver();
         self.parts.mailbox.close();
-    }
-}
-
-/// Disk, clients, peers and clocks of a running node.
-struct RealEdges<'a> {
-    stand_in: &'a StandIn,
-    gate: &'a mut Gate,
-    boot: Boot,
-    writer: &'a Writer,
-    mailbox: &'a Mailbox,
-    waiting: &'a mut Waiting,
-    lookout: &'a mut Lookout,
-    /// No more frames wait.
-    drained: bool,
-}
-
-impl Edges for RealEdges<'_> {
-    type Error = WalError;
-
-    fn gather(&mut self, events: &mut Vec<Event>) -> Result<(), WalError> {
-        let transport = &mut self.stand_in.lock().transport;
-        // Promises that the disk has released go first: others wait for them.
-        release(self.writer, transport.as_mut(), self.gate, self.boot, events)?;
-        for (batch, sender) in self.mailbox.take() {
-            let token = self.waiting.add(sender);
-            events.push(Event::Batch { token, batch });
-        }
-        for _ in 0..FRAMES_A_TURN {
-            let Some(frame) = transport.receive() else {
-                self.drained = true;
-                break;
-            };
-            if let Some((from, boot, envelopes)) = self.gate.admit(&frame) {
-                events.push(Event::Envelopes { from, boot, envelopes });
-            }
-        }
-        Ok(())
-    }
-
-    /// Greets whom it can reach by a frame without messages. So all nodes know each other's newest
-    /// boot, and can tell later if a folder is an older copy.
-    fn change(&mut self) -> Option<Change> {
-        let transport = &mut self.stand_in.lock().transport;
-        let change = if self.drained { transport.change() } else { None };
-        change.inspect(|change| self.lookout.note(*change));
-        if let Some(Change::Found(peer)) = change {
-            self.gate.directory.addresses.note_reached(peer);
-            let frame = self.gate.seal(self.boot, peer, Lane::Control, &[]);
-            // Lost if the connection is again.
-            let _ = transport.send(peer, Lane::Control, frame);
-        }
-        change
-    }
-
-    fn clock(&mut self) -> Moment {
-        (now(), wall())
-    }
-}
-
-/// Sends the promises that the disk has released, and adds the disk's news to `events`.
-fn release(
-    writer: &Writer,
-    transport: &mut dyn Transport,
-    gate: &Gate,
-    boot: Boot,
-    events: &mut Vec<Event>,
-) -> Result<(), WalError> {
-    let done = writer.take()?;
-    send_all(transport, gate, boot, &done.promises);
-    events.extend(done.written.map(Event::Written));
-    if let Some(space) = done.space {
-        log_space(space);
-        events.push(Event::Space(space));
-    }
-    events.extend(done.kept.into_iter().map(|kept| Event::Snapshot(SnapshotEvent::InPlace(kept))));
-    Ok(())
-}
-
-fn log_space(space: Space) {
-    match space {
-        Space::Enough => info!("there is room for the log"),
-        Space::Full => warn!(
-            "no space left on the disk for another segment of the log: writes are refused until there \
-             is, reads are served"
-        ),
-        Space::Exhausted => {
-            warn!("no space left on the disk for more than some votes: see to it that there is");
-        }
-    }
-}
-
-/// Sends parcels as frames. Returns those that certainly never leave.
-fn send_all<'a>(
-    transport: &mut dyn Transport,
-    gate: &Gate,
-    boot: Boot,
-    parcels: &'a [Parcel],
-) -> Vec<&'a Parcel> {
-    let mut stayed = Vec::new();
-    for parcel in parcels {
-        let (to, lane, envelopes) = parcel;
-        let frame = gate.seal(boot, *to, *lane, envelopes);
-        if transport.send(*to, *lane, frame) == Sent::Dropped {
-            stayed.push(parcel);
-        }
-    }
-    stayed
-}
-
-/// Channels for outcomes, by token. A token is reused after its batch was answered.
-#[derive(Default)]
-struct Waiting {
-    senders: Vec<Option<oneshot::Sender<Outcome>>>,
-    free: Vec<usize>,
-}
-
-impl Waiting {
-    fn add(&mut self, sender: oneshot::Sender<Outcome>) -> Token {
-        let place = self.free.pop().unwrap_or(self.senders.len());
-        if place == self.senders.len() {
-            self.senders.push(None);
-        }
-        self.senders[place] = Some(sender);
-        Token(place as u64)
-    }
-
-    fn answer(&mut self, Token(place): Token, outcome: Outcome) {
-        let place = place as usize;
-        let sender = self.senders[place].take().expect("one outcome a batch");
-        self.free.push(place);
-        let _ = sender.send(outcome); // the receiver may be gone
     }
 }

@@ -18,6 +18,7 @@ use crate::node::admin::AdminRequest;
 use crate::node::clock::now;
 use crate::node::held::{HeldSnapshot, PartRequest};
 use crate::node::history::History;
+use crate::node::observer::Observer;
 use crate::node::presence::Presence;
 
 /// A handle to a running server. Clones share one queue.
@@ -38,6 +39,7 @@ struct Shared {
     /// Wakes those who wait for the next status.
     turns: Notify,
     history: Mutex<History>,
+    observer: Mutex<Observer>,
     leadership: watch::Sender<Leadership>,
     presence: watch::Sender<Presence>,
     stopping: watch::Sender<bool>,
@@ -61,6 +63,7 @@ impl Mailbox {
             status: Mutex::new(status),
             turns: Notify::new(),
             history: Mutex::default(),
+            observer: Mutex::default(),
             leadership: watch::Sender::new(leadership),
             presence: watch::Sender::default(),
             stopping: watch::Sender::new(false),
@@ -108,6 +111,12 @@ impl Mailbox {
     /// Changes what the node remembers. Only for the server.
     pub fn remember(&self, change: impl FnOnce(&mut History)) {
         change(&mut lock(&self.shared.history));
+    }
+
+    /// Returns what the node shows to those who watch. Its turns wait as long as this is held.
+    #[doc(hidden)]
+    pub fn observer(&self) -> MutexGuard<'_, Observer> {
+        lock(&self.shared.observer)
     }
 
     /// Returns the positions of the last `count` entries in the node's log, oldest first, or

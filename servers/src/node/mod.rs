@@ -6,10 +6,11 @@
 //!   read;
 //! - [`directory`]: the other nodes; [`gate`]: checks their frames; [`presence`]: which are down;
 //! - [`turn`]: the order in which every driver runs a server; [`driver`]: the driver of real nodes,
-//!   [`clock`]: its clocks, `alarm`: its timer, `polling`: when it does not sleep, `ending`: its end;
+//!   `edges`: its sockets and disk, [`clock`]: its clocks, `alarm`: its timer, `polling`: when it
+//!   does not sleep, `ending`: its end;
 //!   [`snapshot_thread`]: reads and writes snapshots beside it, at a [`pace`] that `throttle` sets;
 //! - `notices` and [`troubles`]: log lines for people; [`history`]: what the node remembers of
-//!   elections.
+//!   elections; [`observer`]: what it shows to those who watch.
 
 pub mod addresses;
 mod admin;
@@ -18,12 +19,14 @@ pub mod clock;
 pub mod creation;
 pub mod directory;
 pub mod driver;
+mod edges;
 mod ending;
 pub mod gate;
 pub mod held;
 pub mod history;
 pub mod mailbox;
 mod notices;
+pub mod observer;
 pub mod pace;
 mod polling;
 pub mod presence;

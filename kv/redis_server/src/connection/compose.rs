@@ -20,9 +20,10 @@ impl<B: Backend> Connection<B> {
         let status = || self.backend.status();
         let describe = |files| self.backend.describe(server, files);
         let history = || self.backend.history();
+        let record = |from| self.backend.record(from);
         let took = (server.settings.clock)() - self.state.client.active.get();
-        let node =
-            Node { server, status: &status, describe: &describe, history: &history, fetched, took };
+        let (status, describe, history, record) = (&status, &describe, &history, &record);
+        let node = Node { server, status, describe, history, record, fetched, took };
         let mut replies = Replies::with(outcome, server.settings.unavailable);
         let mut executed = self.requests.executed();
         let (mut watched, mut unselected) = (None, None);
@@ -88,6 +89,11 @@ impl<B: Backend> Connection<B> {
         drop(executed);
         slow::note(server, &self.state.client, &self.requests, took);
         server.note_latency(took);
+        if let Some(outcome) = outcome {
+            let (count, is_done) =
+                (self.requests.slots().count(), matches!(outcome, Outcome::Done { .. }));
+            server.felt.borrow_mut().note(count, took, is_done);
+        }
         if let Some(scope) = unselected {
             self.requests.transactions.scope = scope;
         }

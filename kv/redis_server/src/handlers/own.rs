@@ -1,6 +1,6 @@
-//! Commands that Redis does not have: `RAFT.STATUS`, `RAFT.HISTORY`, `RAFT.POSITION` and `RAFT.LOG`
-//! report on the node, `RAFT.SNAPSHOT` and `RAFT.UPGRADE` make it act. None of them may use the
-//! store.
+//! Commands that Redis does not have: `RAFT.STATUS`, `RAFT.HISTORY`, `RAFT.RECORD`, `RAFT.POSITION`
+//! and `RAFT.LOG` report on the node, `RAFT.SNAPSHOT` and `RAFT.UPGRADE` make it act. None of them
+//! may use the store.
 
 use messages::NodeId;
 use servers::group::api::{NoSnapshot, Snapshot};
@@ -12,17 +12,26 @@ use crate::state::{Call, ConnectionState};
 
 /// Executes `RAFT.STATUS`.
 pub fn status(_: &mut ConnectionState, call: Call) {
-    match (call.node.describe)(call.node.fetched.files) {
-        Some(json) => reply::bulk(call.out, json.as_bytes()),
-        None => reply::null(call.out),
-    }
+    put_json((call.node.describe)(call.node.fetched.files), call.out);
 }
 
 /// Executes `RAFT.HISTORY`.
 pub fn history(_: &mut ConnectionState, call: Call) {
-    match (call.node.history)() {
-        Some(json) => reply::bulk(call.out, json.as_bytes()),
-        None => reply::null(call.out),
+    put_json((call.node.history)(), call.out);
+}
+
+/// Executes `RAFT.RECORD from`.
+pub fn record(_: &mut ConnectionState, mut call: Call) {
+    match reply::parse_decimal(call.arguments.shift()).and_then(|from| from.try_into().ok()) {
+        Some(from) => put_json((call.node.record)(from), call.out),
+        None => reply::error(call.out, "ERR value is not an integer or out of range"),
+    }
+}
+
+fn put_json(json: Option<String>, out: &mut Vec<u8>) {
+    match json {
+        Some(json) => reply::bulk(out, json.as_bytes()),
+        None => reply::null(out),
     }
 }
 

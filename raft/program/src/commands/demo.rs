@@ -3,6 +3,7 @@
 //! ensures that.
 
 mod background;
+mod buttons;
 mod cuts;
 mod line;
 mod prompt;
@@ -13,6 +14,7 @@ mod trial;
 use std::fs::File;
 use std::io::{self, BufRead, BufReader, IsTerminal, Write};
 use std::ops::ControlFlow;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use anyhow::Context;
 use console::exit::{self, Failure};
@@ -51,17 +53,29 @@ pub fn demo(options: options::Demo) -> anyhow::Result<()> {
         Some(folder) => cluster.folder(folder),
         None => cluster,
     };
-    let mut session = Session::new(cluster.start()?);
+    let mut cluster = cluster.start()?;
     if matches!(lines, Lines::Terminal) {
         interrupt.spare_process();
-        session.cluster.interrupt = interrupt;
+        cluster.interrupt = interrupt;
     }
-    let played = play(&mut session, lines);
-    session.cluster.end()?;
+    let mut session = Arc::new_cyclic(|itself| Mutex::new(Session::new(cluster, itself.clone())));
+    let played = play(&session, lines, options.web);
+    let last = loop {
+        match Arc::try_unwrap(session) {
+            Ok(last) => break last,
+            Err(shared) => session = shared,
+        }
+        drop(lock(&session)); // waits for a line of the page
+    };
+    last.into_inner().unwrap_or_else(PoisonError::into_inner).cluster.end()?;
     match played? {
         0 => Ok(()),
         _ => Err(Failure::quiet(exit::FAILED).into()),
     }
+}
+
+fn lock(session: &Mutex<Session>) -> MutexGuard<'_, Session> {
+    session.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 fn lines(options: &options::Demo) -> anyhow::Result<Lines> {
@@ -80,33 +94,46 @@ fn lines(options: &options::Demo) -> anyhow::Result<Lines> {
 }
 
 /// Runs all lines. Returns how many of a script's lines failed.
-fn play(session: &mut Session, lines: Lines) -> anyhow::Result<usize> {
-    print::line(banner(session))?;
+fn play(session: &Mutex<Session>, lines: Lines, has_page: bool) -> anyhow::Result<usize> {
+    print::line(banner(&mut lock(session)))?;
+    if has_page {
+        print::line(lock(session).web()?)?;
+    }
     match lines {
         Lines::Terminal => {
-            let mut prompt = Prompt::new(session)?;
+            let mut prompt = Prompt::new(&mut lock(session))?;
             loop {
                 match prompt.line()? {
                     Typed::Line(line) if run(session, &line)?.is_break() => break,
                     Typed::Line(_) | Typed::Dropped => {}
-                    Typed::Interrupt => print::line(session.interrupt()?)?,
+                    Typed::Interrupt => print::line(lock(session).interrupt()?)?,
                     Typed::End => break,
                 }
             }
             Ok(0) // a user at the prompt has seen which lines failed
         }
-        Lines::Script(script) => play_script(session, script),
+        Lines::Script(script) => play_script(session, script, has_page),
     }
 }
 
-fn play_script(session: &mut Session, script: Box<dyn BufRead>) -> anyhow::Result<usize> {
+/// If it `lasts`, only `quit` or a signal ends it.
+fn play_script(
+    session: &Mutex<Session>,
+    script: Box<dyn BufRead>,
+    lasts: bool,
+) -> anyhow::Result<usize> {
     let mut failed = 0;
     for line in script.split(b'\n') {
         let line = line.context("cannot read the next line")?;
         match run(session, &String::from_utf8_lossy(&line))? {
             ControlFlow::Continue(true) => {}
             ControlFlow::Continue(false) => failed += 1,
-            ControlFlow::Break(()) => break,
+            ControlFlow::Break(()) => return Ok(failed),
+        }
+    }
+    if lasts {
+        loop {
+            std::thread::park();
         }
     }
     Ok(failed)
@@ -114,8 +141,8 @@ fn play_script(session: &mut Session, script: Box<dyn BufRead>) -> anyhow::Resul
 
 /// Runs a line and prints its answer. Returns whether the line succeeded, or `Break` if it ends the
 /// demonstration. Fails only if the answer cannot be printed, which ends the demonstration, too.
-fn run(session: &mut Session, line: &str) -> anyhow::Result<ControlFlow<(), bool>> {
-    match session.run(line) {
+fn run(session: &Mutex<Session>, line: &str) -> anyhow::Result<ControlFlow<(), bool>> {
+    match lock(session).run(line) {
         Ok(Answer::Quit) => return Ok(ControlFlow::Break(())),
         Ok(Answer::Text(text)) if text.is_empty() => {}
         Ok(Answer::Text(text)) => print::line(text)?,

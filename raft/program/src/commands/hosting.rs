@@ -1,34 +1,29 @@
 //! Runs a node with its server for Redis clients, for `raft run` and `raft serve`. Must never
 //! initialize a data folder, and must take addresses and limits only from the configuration.
 
+mod clients;
+
+use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::io;
 use std::net::TcpListener;
-use std::path::PathBuf;
 use std::rc::Rc;
 use std::time::Duration;
 
 use anyhow::Context;
-use client::history::history_json;
-use client::status::{self, Name, Names};
+use client::status::{Name, Names};
 use config::extended::Extended;
-use config::limits::{self, Files};
 use config::{Config, OFF, Transport};
-use messages::{Level, LogIndex, LogPosition, NodeId};
+use messages::NodeId;
 use redis_server::http::Http;
 use redis_server::sentinel::Sentinel;
-use redis_server::{Access, Backend, RedisServer};
+use redis_server::{Access, RedisServer};
 use rustix::net::sockopt;
-use servers::group::api::{Batch, Filled, NoSnapshot, Outcome, Snapshot, Status};
-use servers::group::health::{NotVerified, Verified};
-use servers::group::levels::NotRaised;
-use servers::group::orders::{Done, NotDone, Order};
 use servers::machine::{StateMachine, headroom};
 use servers::net::listen::Claimed;
 use servers::node::addresses::Configured;
 use servers::node::clock;
 use servers::node::driver::OnLeadership;
-use servers::node::held::HeldSnapshot;
 use servers::node::mailbox::Mailbox;
 use servers::node::start::{Node, NodeSettings};
 use servers::storage::{self, Expected, Identity, Options};
@@ -38,12 +33,10 @@ use store::Store;
 use store::capacity::{Host, Policy, Setting};
 use store::users::mirror::Mirror;
 
-use super::listen;
-use super::protection::{self, Locks};
+use self::clients::Clients;
 use super::removal::Removal;
+use super::{listen, protection};
 
-/// Maximum time to determine the size of the node's files.
-const FILES_LIMIT: Duration = Duration::from_millis(100);
 /// Time without data from a client after which the system checks whether it is still there. Redis
 /// has the same default.
 const SILENCE: Duration = Duration::from_secs(300);
@@ -51,8 +44,6 @@ const SILENCE: Duration = Duration::from_secs(300);
 const ASKED: u32 = 3;
 /// Interval of the checks whether a silent client is still there.
 const ASKED_EVERY: Duration = Duration::from_secs(100);
-/// Maximum size of a part of a backup, in bytes. The node's thread copies a part at once.
-const PART: usize = 128 << 10;
 /// Size of a snapshot from which a node does not hold it in memory beside its old data, in bytes.
 const LARGE_SNAPSHOT: u64 = 8 << 20;
 /// Interval at which a stopping node checks whether the last clients have their replies.
@@ -114,12 +105,10 @@ pub fn start<M: StateMachine + 'static>(
     let serve = move |mailbox: Mailbox| {
         let server = RedisServer::new(server).on_host(host).with_events(events, patience);
         let server = Rc::new(server.with_unique_ids().appearing(mode, mailbox.presence()));
-        serve_clients(
-            listener,
-            sentinel,
-            http,
-            Clients { mailbox, server, names, data, segment, rate, removal, locks, tls: own_tls },
-        )
+        let (tls, recorder) = (own_tls, RefCell::default());
+        let clients =
+            Clients { mailbox, server, names, data, segment, rate, removal, locks, tls, recorder };
+        serve_clients(listener, sentinel, http, clients)
     };
     let mut settings = node_settings(config, tls, on_leadership);
     settings.network = settings.network.with_members(known.more);
@@ -282,6 +271,7 @@ async fn serve_clients(
     }
     tokio::task::spawn_local(crate::trimming::trim_when_calm(mailbox.clone()));
     tokio::task::spawn_local(crate::trimming::collect_in_steps());
+    tokio::task::spawn_local(Rc::clone(&clients).record_frames());
     tokio::task::spawn_local(redis_server::keep_memory_limit(
         Rc::clone(&server),
         Rc::clone(&clients),
@@ -315,118 +305,6 @@ async fn tell_of_leaders(mailbox: &Mailbox, server: &RedisServer) {
     tokio::select! {
         () = following => {}
         () = mailbox.stopping() => {}
-    }
-}
-
-/// The server's access to its node.
-struct Clients {
-    mailbox: Mailbox,
-    server: Rc<RedisServer>,
-    names: Names,
-    data: PathBuf,
-    /// Maximum size of a file of the log, in bytes.
-    segment: u64,
-    /// Maximum number of bytes a second that a client reads of a snapshot; 0 for none.
-    rate: u64,
-    removal: Removal,
-    locks: Locks,
-    tls: Option<tls::Node>,
-}
-
-impl Clients {
-    fn ends(&self) -> Vec<tls::expiry::End> {
-        self.tls.as_ref().map(tls::Node::ends).unwrap_or_default()
-    }
-}
-
-impl Backend for Clients {
-    async fn submit(&self, batch: Batch) -> Outcome {
-        if self.removal.holds(&self.mailbox) {
-            return Outcome::NoLeader { waited: 0, heard: 1, members: 0 };
-        }
-        self.mailbox.submit(batch).await
-    }
-
-    fn status(&self) -> Status {
-        let mut status = self.mailbox.status();
-        if self.removal.holds(&self.mailbox) {
-            status.troubles = [Removal::trouble(&status)].into();
-        }
-        let server = &self.server;
-        let own =
-            [server.memory_trouble(), server.link_trouble(), tls::expiry::trouble(&self.ends())];
-        for trouble in own.into_iter().flatten() {
-            status.troubles = status.troubles.iter().cloned().chain([trouble]).collect();
-        }
-        status
-    }
-
-    fn describe(&self, server: &RedisServer, files: Option<Files>) -> Option<String> {
-        let status = self.status();
-        let settings = server.settings();
-        let clients = limits::Clients {
-            connected: Filled {
-                used: server.connected() as u64,
-                limit: settings.max_clients as u64,
-            },
-            unsent: server.unsent() as u64,
-            stall: settings.write_stall,
-        };
-        let mut limits = limits::limits(&status, files, self.segment, clients);
-        limits.extend(server.memory_limits());
-        let json = status::status_json(&status, &self.names, limits);
-        Some(protection::add_locks(&json, &self.locks, server.is_locked_by_users()))
-    }
-
-    fn certificate_ends(&self) -> Vec<(&'static str, u64)> {
-        self.ends().iter().map(|end| (end.key, end.at)).collect()
-    }
-
-    fn history(&self) -> Option<String> {
-        Some(history_json(&self.mailbox.history(), &self.mailbox.status(), &self.names))
-    }
-
-    /// Examines the folder on a thread of its own, since that may wait for the disk.
-    async fn files(&self) -> Option<Files> {
-        let data = self.data.clone();
-        let files = tokio::task::spawn_blocking(move || Files::of(&data));
-        tokio::time::timeout(FILES_LIMIT, files).await.ok()?.ok()?.ok()
-    }
-
-    async fn log_tail(&self, count: usize) -> Vec<LogPosition> {
-        self.mailbox.log_tail(count).await
-    }
-
-    async fn holders(&self, index: LogIndex) -> usize {
-        self.mailbox.holders(index).await
-    }
-
-    async fn snapshot(&self) -> Result<Snapshot, NoSnapshot> {
-        self.mailbox.snapshot().await
-    }
-
-    async fn read_snapshot(&self, held: &HeldSnapshot, offset: u64) -> Option<Vec<u8>> {
-        let bytes = self.mailbox.read_snapshot(held, offset, PART).await?;
-        if let Some(micros) = (bytes.len() as u64 * 1_000_000).checked_div(self.rate) {
-            tokio::time::sleep(Duration::from_micros(micros)).await;
-        }
-        Some(bytes)
-    }
-
-    async fn verify(&self) -> Result<Verified, NotVerified> {
-        self.mailbox.verify().await
-    }
-
-    fn ask_for_hand_over(&self) {
-        self.mailbox.ask_for_hand_over();
-    }
-
-    async fn raise_level(&self) -> Result<Level, NotRaised> {
-        self.mailbox.raise_level().await
-    }
-
-    async fn order(&self, order: Order) -> Result<Done, NotDone> {
-        self.mailbox.order(order).await
     }
 }
 

@@ -30,6 +30,7 @@ mod typing;
 pub mod upgrade;
 pub mod verify;
 pub mod watch;
+pub mod web;
 pub mod why;
 
 /// Returns the version of the program, and that of the ZeroMQ library that it was built with.

@@ -1,5 +1,5 @@
-//! The lines `partition`, `isolate`, `slow` and `heal`, which change the links between nodes. Must
-//! never stop or signal a node.
+//! The lines `partition`, `isolate`, `unplug`, `cut`, `slow` and `heal`, which change the links
+//! between nodes. Must never stop or signal a node.
 
 use std::time::{Duration, Instant};
 
@@ -31,16 +31,23 @@ impl Session {
     }
 
     /// Cuts all links of a node, and leaves the other links as they are.
-    pub(super) fn isolate(&mut self, target: Target) -> anyhow::Result<String> {
+    pub(super) fn isolate(&mut self, target: Target, cut: Cut) -> anyhow::Result<String> {
         self.must_have_links()?;
         let led = self.cluster.leader().map(|(number, _)| number);
         let number = resolve(target, led)?;
         let start = Instant::now();
         for (from, to) in self.links_of(number) {
-            self.cluster.links.set_cut(from, to, Some(Cut::Silent));
+            self.cluster.links.cut(from, to, cut);
         }
+        let done = if cut == Cut::Silent { "isolated" } else { "unplugged" };
         let role = if led == Some(number) { " (leader)" } else { "" };
-        self.after_cut(&format!("isolated node {number}{role}"), led, start)
+        self.after_cut(&format!("{done} node {number}{role}"), led, start)
+    }
+
+    /// Cuts one direction of a link.
+    pub(super) fn cut(&mut self, from: usize, to: usize) -> String {
+        self.cluster.links.cut(from, to, Cut::Silent);
+        format!("nothing that node {from} sends reaches node {to}")
     }
 
     /// Delays all messages to and from a node. A delay of zero ends this.

@@ -25,6 +25,8 @@ pub enum Line {
     Log(usize),
     /// Kills a node with SIGKILL.
     Kill(Target),
+    /// Kills a node, and removes its data.
+    Wipe(Target),
     /// Starts a node again with its data.
     Restart(usize),
     /// Pauses a node with SIGSTOP.
@@ -35,6 +37,10 @@ pub enum Line {
     Partition(Vec<Vec<usize>>),
     /// Cuts all links of a node.
     Isolate(Target),
+    /// Closes all connections between a node and the others, and refuses new ones.
+    Unplug(Target),
+    /// Cuts the link from one node to another, and not the one back.
+    Cut(usize, usize),
     /// Delays all messages to and from a node by this time.
     Slow(Target, Duration),
     /// Removes all cuts and delays of links.
@@ -45,6 +51,8 @@ pub enum Line {
     Chaos(Duration),
     /// Checks whether the answers that clients received were linearizable.
     Verify,
+    /// Serves the live page, and opens it.
+    Web,
     /// Prints [`HELP`].
     Help,
     /// Ends the demonstration.
@@ -61,9 +69,10 @@ pub enum Target {
 }
 
 /// First words of all lines that are not commands for the cluster. The prompt completes them.
-pub const WORDS: [&str; 17] = [
+pub const WORDS: [&str; 21] = [
     "at",
     "chaos",
+    "cut",
     "heal",
     "help",
     "isolate",
@@ -77,8 +86,11 @@ pub const WORDS: [&str; 17] = [
     "resume",
     "slow",
     "status",
+    "unplug",
     "verify",
+    "web",
     "why",
+    "wipe",
 ];
 
 /// Maximum delay of a link.
@@ -96,15 +108,19 @@ any command      incr hits · set a 1 · get a: to the cluster, as with redis-cl
 at N COMMAND     asks node N
 subscribe news   listens in the background; likewise, blpop jobs 0 waits there
 unsubscribe      closes all that listen or wait
+web              opens a live page of the cluster in the browser
 status           every node: role, term, commit, applied, last, process id
 why              why the leader was elected, or why there is none
 log [N]          every node's last N entries (10), committed ones marked with *
 kill N|leader    SIGKILL; then how long there was no leader, and who leads
-restart N        starts it again with its data
+wipe N|leader    kills it and removes its data, as when a disk is lost
+restart N        starts it again
 pause N|leader   SIGSTOP
 resume N         SIGCONT
 partition A | B  only nodes of one group hear each other: partition 1 | 2,3
 isolate N|leader cuts all its links
+unplug N|leader  likewise, but connections close, so the others notice at once
+cut A B          cuts the link from A to B, and not the one back
 slow N 200ms     delays all that it sends and receives
 heal             restores all links; ends when all nodes are up to date
 load on|off      counts in the background; then the rate and the longest gap
@@ -134,6 +150,10 @@ impl Line {
             "resume" => Ok(Line::Resume(node(rest, nodes)?)),
             "partition" => Ok(Line::Partition(groups(rest, nodes)?)),
             "isolate" => Ok(Line::Isolate(target(rest, nodes)?)),
+            "unplug" => Ok(Line::Unplug(target(rest, nodes)?)),
+            "cut" => cut(rest, nodes),
+            "wipe" => Ok(Line::Wipe(target(rest, nodes)?)),
+            "web" => alone(rest, Line::Web),
             "slow" => slow(rest, nodes),
             "heal" => alone(rest, Line::Heal),
             "load" => load(rest),
@@ -145,6 +165,14 @@ impl Line {
             "start" => Err("expected restart or resume, not 'start'".to_owned()),
             _ => Ok(Line::Client(words(line)?)),
         }
+    }
+
+    /// Returns whether the page may run this line.
+    pub fn is_of_a_button(&self) -> bool {
+        use Line::{Cut, Heal, Isolate, Kill, Load, Pause, Restart, Resume, Slow, Unplug, Wipe};
+        matches!(self, Kill(_) | Wipe(_) | Restart(_) | Pause(_) | Resume(_))
+            || matches!(self, Isolate(_) | Unplug(_) | Cut(..) | Slow(..) | Heal)
+            || matches!(self, Load(_) | Line::Verify)
     }
 }
 
@@ -188,6 +216,14 @@ fn groups(text: &str, nodes: usize) -> Result<Vec<Vec<usize>>, String> {
             Err("nothing is parted so; expected groups, as in: partition 1 | 2,3".to_owned())
         }
         _ => Ok(groups),
+    }
+}
+
+fn cut(rest: &str, nodes: usize) -> Result<Line, String> {
+    let (from, to) = split_first(rest);
+    match (node(from, nodes)?, node(to, nodes)?) {
+        (from, to) if from == to => Err("expected two different nodes, as in: cut 1 2".to_owned()),
+        (from, to) => Ok(Line::Cut(from, to)),
     }
 }
 
@@ -273,6 +309,10 @@ mod tests {
             ("isolate 2", Line::Isolate(Target::Node(2))),
             ("isolate leader", Line::Isolate(Target::Leader)),
             ("slow 1 200ms", Line::Slow(Target::Node(1), Duration::from_millis(200))),
+            ("unplug leader", Line::Unplug(Target::Leader)),
+            ("cut 3 1", Line::Cut(3, 1)),
+            ("wipe 2", Line::Wipe(Target::Node(2))),
+            ("web", Line::Web),
             ("heal", Line::Heal),
             ("load on", Line::Load(true)),
             ("load off", Line::Load(false)),
@@ -315,6 +355,8 @@ mod tests {
             ("slow 1", "a duration"),
             ("slow 1 200", "a duration"),
             ("slow 1 2h", "at most 60s"),
+            ("cut 2 2", "two different nodes"),
+            ("cut 2", "1 to 3"),
             ("heal 1", "not '1'"),
             ("load", "on or off"),
             ("chaos", "a duration"),

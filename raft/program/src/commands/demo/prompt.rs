@@ -78,7 +78,7 @@ fn candidates(typed: &str) -> (usize, Vec<String>) {
     let fitting = match before[..] {
         [] => typing::beginning_with(begun, WORDS.into_iter().chain(redis_server::commands())),
         ["at", _] => typing::beginning_with(begun, redis_server::commands().into_iter()),
-        ["kill" | "pause" | "isolate" | "slow"] => {
+        ["kill" | "pause" | "isolate" | "unplug" | "wipe" | "slow"] => {
             typing::beginning_with(begun, ["leader"].into_iter())
         }
         ["load"] => typing::beginning_with(begun, ["on", "off"].into_iter()),

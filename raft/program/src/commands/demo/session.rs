@@ -1,8 +1,8 @@
 //! Executes the lines of `raft demo`. Must never send a command again unless it certainly was not
 //! sent before. Lines about links are in `cuts`, those about load, faults and linearizability in
-//! `trial`.
+//! `trial`, and the page in `buttons`.
 
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, Weak};
 use std::time::{Duration, Instant};
 
 use anyhow::{anyhow, bail};
@@ -12,6 +12,7 @@ use client::{CallError, Client, Holds, Lost, Reply, reason};
 use console::text;
 use testbed::cluster::Cluster;
 use testbed::history::{Connection, History};
+use testbed::links::Cut;
 use testbed::load::Load;
 
 use super::background::Background;
@@ -19,7 +20,7 @@ use super::line::{HELP, Line, Target};
 use super::show;
 use crate::commands::{screen, why};
 
-const NO_NODE: &str = "no node runs; 'restart 1' starts one";
+pub const NO_NODE: &str = "no node runs; 'restart 1' starts one";
 
 /// Result of a line.
 #[derive(Debug)]
@@ -54,11 +55,14 @@ pub struct Session {
     /// Number of loads so far. The names of their keys contain it, so that each load has its own.
     pub(super) loads: usize,
     pub(super) background: Background,
+    /// The address of the page, if it is served, and the way by which its buttons get here.
+    pub(super) url: Option<String>,
+    pub(super) itself: Weak<Mutex<Session>>,
 }
 
 impl Session {
     /// Creates a session with a running cluster.
-    pub fn new(cluster: Cluster) -> Session {
+    pub fn new(cluster: Cluster, itself: Weak<Mutex<Session>>) -> Session {
         let direct = cluster.nodes.iter().map(|_| (None, Choices::default())).collect();
         Session {
             cluster,
@@ -71,6 +75,8 @@ impl Session {
             load: None,
             loads: 0,
             background: Background::new(),
+            url: None,
+            itself,
         }
     }
 
@@ -96,16 +102,20 @@ impl Session {
             Line::Why => self.why()?,
             Line::Log(count) => self.log(count)?,
             Line::Kill(target) => self.kill(target)?,
+            Line::Wipe(target) => self.wipe(target)?,
             Line::Restart(number) => self.restart(number)?,
             Line::Pause(target) => self.pause(target)?,
             Line::Resume(number) => self.resume(number)?,
             Line::Partition(groups) => self.partition(&groups)?,
-            Line::Isolate(target) => self.isolate(target)?,
+            Line::Isolate(target) => self.isolate(target, Cut::Silent)?,
+            Line::Unplug(target) => self.isolate(target, Cut::Refused)?,
+            Line::Cut(from, to) => self.cut(from, to),
             Line::Slow(target, delay) => self.slow(target, delay)?,
             Line::Heal => self.heal()?,
             Line::Load(true) => self.load_on()?,
             Line::Load(false) => self.load_off()?,
             Line::Chaos(time) => self.chaos(time)?,
+            Line::Web => return self.web().map(Answer::Text),
             Line::Help => HELP.to_owned(),
         };
         Ok(Answer::Text(screen::wrapped(&text, screen::width())))
@@ -342,6 +352,20 @@ impl Session {
         let role = if led { "leader, " } else { "" };
         let first = format!("killed node {number} ({role}process {pid})");
         Ok(format!("{first}\n{}", self.succession(start, leader.is_some() && !led)?))
+    }
+
+    fn wipe(&mut self, target: Target) -> anyhow::Result<String> {
+        let number = resolve(target, self.cluster.leader().map(|(number, _)| number))?;
+        if self.cluster.nodes.len() < 3 {
+            bail!("a cluster of fewer than three nodes does not survive that; see --nodes");
+        }
+        let killed = self.cluster.node(number).pid().map(|_| self.kill(Target::Node(number)));
+        let killed = killed.transpose()?.map(|text| text + "\n").unwrap_or_default();
+        let folder = self.cluster.data(number);
+        if folder.exists() {
+            std::fs::remove_dir_all(folder)?;
+        }
+        Ok(format!("{killed}removed the data of node {number}; 'restart {number}' starts it empty"))
     }
 
     fn restart(&mut self, number: usize) -> anyhow::Result<String> {

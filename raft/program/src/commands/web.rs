@@ -1,0 +1,54 @@
+//! `raft web`: serves the live page of a cluster until it is ended. Must never change the cluster.
+
+use std::collections::BTreeMap;
+use std::io::{self, IsTerminal};
+use std::process::{Command, Stdio};
+use std::{env, thread};
+
+use client::cluster::Cluster;
+use client::status;
+use console::exit::{self, Failure};
+use console::{print, signals};
+use page::Collector;
+use servers::net::names;
+
+use crate::options;
+
+/// Where the page is served unless the user says otherwise.
+pub const LOOPBACK: &str = "127.0.0.1:0";
+
+/// Runs the subcommand.
+pub fn web(options: options::Web) -> anyhow::Result<()> {
+    let listen = options.listen.as_deref().unwrap_or(LOOPBACK);
+    if !names::is_address(listen) {
+        let text = format!("--listen: expected HOST:PORT, such as 0.0.0.0:8080, not '{listen}'");
+        return Err(Failure::new(exit::USAGE, text).into());
+    }
+    signals::end_at_first()?;
+    let mut cluster = Cluster::new(options.at.as_deref())?;
+    let first = status::ask(&mut cluster)?;
+    // Through a tunnel, a node has another address than the one that the members know.
+    let mut nodes = BTreeMap::from([(first.node, cluster.address().to_owned())]);
+    for _ in 1..cluster.addresses().len() {
+        cluster.leave_node();
+        let other = status::ask(&mut cluster).ok().filter(|it| it.cluster == first.cluster);
+        nodes.extend(other.map(|other| (other.node, cluster.address().to_owned())));
+    }
+    drop(cluster);
+    let url = page::serve(listen, Collector::start(first.cluster, nodes), None)?;
+    print::line(open(&url))?;
+    loop {
+        thread::park();
+    }
+}
+
+/// Opens a page in the browser, if a person is at a desktop. Returns the line that tells its address.
+pub fn open(url: &str) -> String {
+    let has_desktop = ["DISPLAY", "WAYLAND_DISPLAY"].iter().any(|name| env::var_os(name).is_some());
+    if has_desktop && io::stdout().is_terminal() {
+        let mut opener = Command::new("xdg-open");
+        opener.arg(url).stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
+        thread::spawn(move || opener.status()); // if that fails, there is the line
+    }
+    format!("the page is at {url}")
+}

@@ -1,0 +1,160 @@
+//! What the driver of a real server takes from the disk, the clients and the peers, and what it
+//! gives them. Must never wait for any of them.
+
+use log::{info, warn};
+use messages::Boot;
+use states::Space;
+use tokio::sync::oneshot;
+
+use crate::group::api::{Outcome, Token};
+use crate::group::outbox::Parcel;
+use crate::group::server::Event;
+use crate::group::snapshots::SnapshotEvent;
+use crate::node::clock::{now, wall};
+use crate::node::gate::Gate;
+use crate::node::mailbox::Mailbox;
+use crate::node::presence::Lookout;
+use crate::node::stand_in::StandIn;
+use crate::node::turn::{Edges, Moment};
+use crate::storage::{WalError, Writer};
+use crate::transport::{Change, Lane, Sent, Transport};
+
+/// Maximum number of frames in one turn. More of them wait for the next.
+const FRAMES_A_TURN: usize = 256;
+
+/// What seals this node's frames, and what notes them.
+type Sender<'a> = (&'a Gate, Boot, &'a Mailbox);
+
+/// Disk, clients, peers and clocks of a running node.
+pub struct RealEdges<'a> {
+    pub stand_in: &'a StandIn,
+    pub gate: &'a mut Gate,
+    pub boot: Boot,
+    pub writer: &'a Writer,
+    pub mailbox: &'a Mailbox,
+    pub waiting: &'a mut Waiting,
+    pub lookout: &'a mut Lookout,
+    /// No more frames wait.
+    pub drained: bool,
+}
+
+impl Edges for RealEdges<'_> {
+    type Error = WalError;
+
+    fn gather(&mut self, events: &mut Vec<Event>) -> Result<(), WalError> {
+        let transport = &mut self.stand_in.lock().transport;
+        // Promises that the disk has released go first: others wait for them.
+        release(self.writer, transport.as_mut(), (self.gate, self.boot, self.mailbox), events)?;
+        for (batch, sender) in self.mailbox.take() {
+            let token = self.waiting.add(sender);
+            events.push(Event::Batch { token, batch });
+        }
+        for _ in 0..FRAMES_A_TURN {
+            let Some(frame) = transport.receive() else {
+                self.drained = true;
+                break;
+            };
+            if let Some((from, boot, envelopes)) = self.gate.admit(&frame) {
+                self.mailbox.observer().on_frame(false, from, &envelopes);
+                events.push(Event::Envelopes { from, boot, envelopes });
+            }
+        }
+        Ok(())
+    }
+
+    /// Greets whom it can reach by a frame without messages. So all nodes know each other's newest
+    /// boot, and can tell later if a folder is an older copy.
+    fn change(&mut self) -> Option<Change> {
+        let transport = &mut self.stand_in.lock().transport;
+        let change = if self.drained { transport.change() } else { None };
+        change.inspect(|change| self.lookout.note(*change));
+        if let Some(Change::Lost(peer)) = change {
+            self.mailbox.observer().on_lost(peer);
+        }
+        if let Some(Change::Found(peer)) = change {
+            self.gate.directory.addresses.note_reached(peer);
+            let frame = self.gate.seal(self.boot, peer, Lane::Control, &[]);
+            // Lost if the connection is again.
+            let _ = transport.send(peer, Lane::Control, frame);
+        }
+        change
+    }
+
+    fn clock(&mut self) -> Moment {
+        (now(), wall())
+    }
+}
+
+/// Sends the promises that the disk has released, and adds the disk's news to `events`.
+pub fn release(
+    writer: &Writer,
+    transport: &mut dyn Transport,
+    sender: Sender,
+    events: &mut Vec<Event>,
+) -> Result<(), WalError> {
+    let done = writer.take()?;
+    send_all(transport, sender, &done.promises);
+    events.extend(done.written.map(Event::Written));
+    if let Some(space) = done.space {
+        log_space(space);
+        events.push(Event::Space(space));
+    }
+    events.extend(done.kept.into_iter().map(|kept| Event::Snapshot(SnapshotEvent::InPlace(kept))));
+    Ok(())
+}
+
+fn log_space(space: Space) {
+    match space {
+        Space::Enough => info!("there is room for the log"),
+        Space::Full => warn!(
+            "no space left on the disk for another segment of the log: writes are refused until there \
+             is, reads are served"
+        ),
+        Space::Exhausted => {
+            warn!("no space left on the disk for more than some votes: see to it that there is");
+        }
+    }
+}
+
+/// Sends parcels as frames. Returns those that certainly never leave.
+pub fn send_all<'a>(
+    transport: &mut dyn Transport,
+    (gate, boot, mailbox): Sender,
+    parcels: &'a [Parcel],
+) -> Vec<&'a Parcel> {
+    let mut stayed = Vec::new();
+    for parcel in parcels {
+        let (to, lane, envelopes) = parcel;
+        mailbox.observer().on_frame(true, *to, envelopes);
+        let frame = gate.seal(boot, *to, *lane, envelopes);
+        if transport.send(*to, *lane, frame) == Sent::Dropped {
+            stayed.push(parcel);
+        }
+    }
+    stayed
+}
+
+/// Channels for outcomes, by token. A token is reused after its batch was answered.
+#[derive(Default)]
+pub struct Waiting {
+    senders: Vec<Option<oneshot::Sender<Outcome>>>,
+    free: Vec<usize>,
+}
+
+impl Waiting {
+    fn add(&mut self, sender: oneshot::Sender<Outcome>) -> Token {
+        let place = self.free.pop().unwrap_or(self.senders.len());
+        if place == self.senders.len() {
+            self.senders.push(None);
+        }
+        self.senders[place] = Some(sender);
+        Token(place as u64)
+    }
+
+    pub fn answer(&mut self, Token(place): Token, outcome: Outcome) {
+        let place = place as usize;
+        let sender = self.senders[place].take().expect("one outcome a batch");
+        self.free.push(place);
+        let _ = sender.send(outcome); // the receiver may be gone
+    }
+}

@@ -1,0 +1,217 @@
+//! What a node sees of the protocol, for people who watch it: the steps of elections, the round
+//! trips of heartbeats, and one write each second. Must never grow with the time or the load, nor
+//! hold a key or a value.
+
+mod steps;
+mod trail;
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+
+use messages::{Content, Envelope, LogIndex, LogPosition, Message, NodeId, Round, Term};
+use states::{Decision, Log, Micros, Role, Time};
+
+pub use self::steps::Step;
+pub use self::trail::Trail;
+use crate::group::server::Server;
+use crate::machine::StateMachine;
+use crate::node::clock::now;
+use crate::node::troubles::Facts;
+use crate::transport::Trouble;
+
+/// Maximum number of steps that wait to be taken.
+const MOST_STEPS: usize = 500;
+/// Maximum number of terms that are told of a log.
+const MOST_TERMS: usize = 12;
+/// Time after which a heartbeat without a reply counts as lost.
+const LOST: Micros = Micros(5_000_000);
+
+/// A node's part in the protocol after a turn.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Stand {
+    /// The name of its role.
+    pub role: &'static str,
+    /// Its term.
+    pub term: Term,
+    /// Whom it has voted for in that term.
+    pub vote: Option<NodeId>,
+    /// The leader of that term, if known.
+    pub leader: Option<NodeId>,
+    /// It may have forgotten what it promised.
+    pub is_forgetful: bool,
+    /// The last entry in its snapshot, the last applied, committed, on disk, and the last of all.
+    pub marks: [LogIndex; 5],
+    /// The first entry of each of the newest terms that is still in the log, oldest first.
+    pub terms: Vec<LogPosition>,
+}
+
+/// What a node knows of its link to another one, besides its status.
+#[derive(Clone, Debug, Default)]
+pub struct Link {
+    /// The time from a heartbeat to its reply. Only a leader has one.
+    pub round_trip: Option<Micros>,
+    /// The reason why the other one is not reached.
+    pub failure: Option<Trouble>,
+    /// The heartbeat that is being timed.
+    timed: Option<(Round, Time)>,
+}
+
+/// Watches one node. Its driver tells it everything.
+#[derive(Debug, Default)]
+pub struct Observer {
+    /// How the node stood after its last turn.
+    pub stand: Stand,
+    /// The time of that turn.
+    pub turn: Time,
+    /// When a node that does not lead will try an election, and its shortest time-out.
+    pub timer: Option<(Time, Micros)>,
+    /// The links to the other members.
+    pub links: BTreeMap<NodeId, Link>,
+    /// The last write that was followed to its end.
+    pub trail: Option<Trail>,
+    following: Option<Trail>,
+    steps: VecDeque<Step>,
+    /// Number of the newest steps whose turn has not ended.
+    open: usize,
+    /// Number of steps that nobody has taken in time.
+    dropped: u64,
+    /// The last term in which this node has seen an entry committed. Until then, the first append
+    /// and the first reply of each kind are steps; `appends` has those that were.
+    settled: Term,
+    appends: BTreeSet<(NodeId, &'static str)>,
+}
+
+impl Observer {
+    /// Returns the steps of all ended turns since the last call, and how many were lost before them.
+    pub fn take_steps(&mut self) -> (Vec<Step>, u64) {
+        let ended = self.steps.len().saturating_sub(self.open);
+        (self.steps.drain(..ended).collect(), std::mem::take(&mut self.dropped))
+    }
+
+    pub(super) fn on_frame(&mut self, is_sent: bool, peer: NodeId, envelopes: &[Envelope]) {
+        for envelope in envelopes {
+            let Content::Raft { term, message } = &envelope.content else { continue };
+            self.time_heartbeat(peer, message);
+            let Some((kind, is_of_log)) = steps::kind_of(message) else { continue };
+            if !is_of_log || (*term > self.settled && self.appends.insert((peer, kind))) {
+                let what = if is_sent { "sends" } else { "gets" };
+                self.add(Step { term: Some(*term), ..Step::new(what, kind, Some(peer)) });
+            }
+        }
+    }
+
+    fn time_heartbeat(&mut self, peer: NodeId, message: &Message) {
+        match message {
+            _ if message.is_sign_of_life() => {}
+            Message::Heartbeat(beat) if self.stand.role == Role::Leader.name() => {
+                let (link, now) = (self.links.entry(peer).or_default(), self.turn);
+                if link.timed.is_none_or(|(_, sent)| now > sent + LOST) {
+                    link.timed = Some((beat.round, self::now()));
+                }
+            }
+            Message::HeartbeatReply(reply) => {
+                let Some(link) = self.links.get_mut(&peer) else { return };
+                let answered = link.timed.take_if(|(round, _)| *round <= reply.round);
+                if let Some((_, sent)) = answered.filter(|(round, _)| *round == reply.round) {
+                    link.round_trip = Some(now() - sent);
+                }
+            }
+            _ => {}
+        }
+    }
+
+    pub(super) fn on_lost(&mut self, peer: NodeId) {
+        self.add(Step::new("loses", "", Some(peer)));
+    }
+
+    pub(super) fn on_decision(&mut self, decision: &Decision) {
+        if let Some(step) = Step::of(decision) {
+            self.add(step);
+        }
+    }
+
+    pub(super) fn on_facts(&mut self, facts: &Facts) {
+        self.links.retain(|id, _| facts.peers.contains_key(id));
+        for (id, peer) in &facts.peers {
+            self.links.entry(*id).or_default().failure.clone_from(&peer.unreachable);
+        }
+    }
+
+    fn add(&mut self, step: Step) {
+        if self.steps.len() == MOST_STEPS {
+            self.steps.pop_front();
+            self.dropped += 1;
+        }
+        self.steps.push_back(step);
+        self.open += 1;
+    }
+
+    /// Ends a turn. Allocates only if it had steps.
+    pub(super) fn after_turn<M: StateMachine>(&mut self, server: &Server<M>) {
+        let (replica, state) = (server.replica(), server.state());
+        let (log, hard, leader) = (replica.log(), replica.hard_state(), state.leader(replica));
+        let is_new = (hard.term, state.role().name()) != (self.stand.term, self.stand.role);
+        if is_new {
+            self.links.values_mut().for_each(|it| (it.round_trip, it.timed) = (None, None));
+            (self.trail, self.following) = (None, None);
+        }
+        if hard.term != self.stand.term {
+            self.appends.clear();
+        }
+        if leader.is_some_and(|it| it != replica.id) && (is_new || leader != self.stand.leader) {
+            self.add(Step::new("follows", "", leader));
+        }
+        if self.settled < hard.term && log.term_at(replica.commit_index()) == Some(hard.term) {
+            self.settled = hard.term;
+            self.add(Step::new("commits", "", None));
+        }
+        let mut terms = std::mem::take(&mut self.stand.terms);
+        if self.open > 0 || terms.last().map(|first| first.term) != Some(log.last().term) {
+            terms = beginnings(log);
+        }
+        let snapshot = replica.snapshot().map(|meta| meta.position.index).unwrap_or_default();
+        let [.., before] = self.stand.marks;
+        let last = log.last().index;
+        self.stand = Stand {
+            role: state.role().name(),
+            term: hard.term,
+            vote: hard.voted_for,
+            leader,
+            is_forgetful: hard.forgetful,
+            marks: [snapshot, server.applied(), replica.commit_index(), log.durable(), last],
+            terms,
+        };
+        for step in self.steps.iter_mut().rev().take(std::mem::take(&mut self.open)) {
+            step.stand = (!step.is_input()).then(|| self.stand.clone());
+        }
+        self.turn = server.now();
+        let leads = state.role() == Role::Leader;
+        self.timer = state.deadline().filter(|_| !leads).map(|at| (at, replica.config.election));
+        if leads && last > before && self.following.is_none() {
+            self.following = Trail::begin(last, self.turn, self.trail.as_ref());
+        }
+        if let Some(ended) = self.following.take_if(|trail| trail.advance(server)) {
+            self.trail = Some(ended);
+        }
+    }
+}
+
+/// Returns the first entries of the newest terms. The log's base stands for all before it.
+fn beginnings(log: &Log) -> Vec<LogPosition> {
+    let (mut found, base, mut end) = (Vec::new(), log.base().index.0, log.last().index.0);
+    while let Some(term) = log.term_at(LogIndex(end)).filter(|_| end > 0) {
+        let mut first = base;
+        while first < end {
+            let middle = first.midpoint(end);
+            match log.term_at(LogIndex(middle)) == Some(term) {
+                true => end = middle,
+                false => first = middle + 1,
+            }
+        }
+        found.insert(0, LogPosition { term, index: LogIndex(first) });
+        if first == base || found.len() == MOST_TERMS {
+            break;
+        }
+        end = first - 1;
+    }
+    found
+}

@@ -1,0 +1,57 @@
+// The state of the cluster in one sentence, and the nodes' warnings.
+
+import { h } from "dom";
+import { isCurrent, marksOf } from "record";
+import { capital, counted, nodes } from "units";
+
+const SIGNS = { good: "●", warn: "▲", bad: "■", soft: "○" };
+
+function ofLeader([leader, ...others]) {
+  const leads = `Node ${leader.name} leads in term ${leader.stand.term}`;
+  const spare = isCurrent(leader) ? leader.frame.survives : null;
+  if (others.length) {
+    const old = nodes(others.map((node) => node.name));
+    const claims = others.length > 1 ? "claim" : "claims";
+    return ["warn", "Two leaders.", `${leads}. ${capital(old)} also ${claims} to lead, but can commit nothing.`];
+  }
+  const [term, first] = leader.stand.terms.at(-1) ?? [];
+  if (term !== leader.stand.term || marksOf(leader.stand).committed < first) {
+    return ["warn", "Elected.", `${leads}. It serves once its first entry is committed.`];
+  }
+  if (spare === null) return ["good", "Serves.", `${leads}.`];
+  if (spare < 0) return ["bad", "Does not serve.", `${leads}, but no majority takes its entries.`];
+  if (spare === 0) return ["warn", "Serves.", `${leads}. No further node may fail.`];
+  return ["good", "Serves.", `${leads}. ${spare === 1 ? "One more node" : `Up to ${spare} nodes`} may fail.`];
+}
+
+function verdict(view) {
+  if (view.leaders.length) return ofLeader(view.leaders);
+  const known = view.nodes.filter((node) => node.isKnown);
+  if (!known.length) return ["soft", "Unknown.", "No node answers this page."];
+  const term = Math.max(...known.map((node) => node.stand.term));
+  const led = known.find(({ stand }) => stand.term === term && stand.leader);
+  if (led) {
+    const says = `Node ${led.name} follows node ${led.stand.leader} in term ${term}`;
+    return ["soft", "Unknown.", `${says}, which does not answer this page.`];
+  }
+  const voters = view.members.filter((member) => member.voter);
+  const able = known.filter((node) => !node.stand.forgetful && voters.some(({ name }) => name === node.name));
+  const needed = Math.floor(voters.length / 2) + 1;
+  if (able.length >= needed) return ["bad", "No leader.", "The nodes try to elect one."];
+  const seen = `${able.length} of ${counted(voters.length, "voter")}`;
+  return ["bad", "No leader.", `One needs ${needed} votes, and this page sees ${seen} that can give one.`];
+}
+
+export function health(view) {
+  const [mood, word, rest] = verdict(view);
+  return [h("b", { class: mood }, h("span", { "aria-hidden": true }, `${SIGNS[mood]} `), word), ` ${rest}`];
+}
+
+export function troubles(view) {
+  const warning = (kind, text) => h("li", {}, h("code", {}, kind), text);
+  return view.nodes.flatMap(({ name, isKnown, frame, why }) =>
+    isKnown
+      ? frame.troubles.map(([kind, text]) => warning(kind, `Node ${name} says: ${text}`))
+      : warning("unknown", `Node ${name} does not answer this page: ${why}. It may run all the same.`),
+  );
+}

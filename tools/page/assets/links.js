@@ -1,0 +1,46 @@
+// Who hears whom. Only the node that should hear can say so.
+
+import { h } from "dom";
+import { isCurrent, linkOf } from "record";
+import { SECOND, time } from "units";
+
+/** From this level on, each node tells each other one of its health once a second. */
+const LEVEL_OF_REPORTS = 10;
+const SILENCE = 2 * SECOND;
+
+/** Returns `heard`, `silent` or `unknown` for the direction from one node to another. */
+export function direction(from, to) {
+  if (!to.isKnown) return "unknown";
+  const step = to.since.findLast(({ what, about }) => about === from.name && ["gets", "loses"].includes(what));
+  if (step) return step.what === "gets" ? "heard" : "silent";
+  if (linkOf(to, from.name).heard < SILENCE) return "heard";
+  const isDue = to.frame.level >= LEVEL_OF_REPORTS || [from.role, to.role].includes("leader");
+  return isDue ? "silent" : "unknown";
+}
+
+function cell(from, to) {
+  if (from === to) return h("td.faint", {}, "·");
+  const state = direction(from, to);
+  const trip = to.role === "leader" && isCurrent(to) && linkOf(to, from.name).trip;
+  const text = { heard: trip ? time(trip) : "✓", silent: "✕", unknown: "?" }[state];
+  return h("td", { "data-state": state, "data-link": `${from.name}>${to.name}`, title: state }, text);
+}
+
+export function links({ nodes }) {
+  const known = nodes.filter((node) => node.isKnown);
+  const failures = known.flatMap((node) =>
+    node.frame.links.map(({ name, failure }) => failure && `Node ${node.name} does not reach ${name}: ${failure}.`),
+  );
+  const versions = new Set(known.map(({ frame }) => `version ${frame.version} at level ${frame.level}`));
+  const notes = [
+    "✓ heard, ✕ silent, ? unknown. The leader has the round trip of its heartbeats.",
+    ...failures,
+    versions.size > 0 && `The nodes run ${[...versions].join(" and ")}.`,
+  ];
+  const head = h("tr", {}, h("th", {}, "from"), nodes.map(({ name }) => h("th", { scope: "col" }, name)));
+  const row = (to) => h("tr", {}, h("th", { scope: "row" }, `at ${to.name}`), nodes.map((from) => cell(from, to)));
+  return [
+    h("table", {}, h("tbody", {}, head, nodes.map(row))),
+    h("ul.notes", {}, notes.filter(Boolean).map((note) => h("li", {}, note))),
+  ];
+}
