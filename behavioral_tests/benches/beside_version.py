@@ -8,16 +8,21 @@ aged first. The first program makes the load for both, and redis-benchmark that 
 
 import argparse
 import contextlib
+import http.client
+import itertools
 import json
 import math
 import os
+import signal
 import socket
 import statistics
 import subprocess
 import sys
 import tempfile
+import threading
 import time
-from collections.abc import Iterator
+import urllib.request
+from collections.abc import Callable, Iterator
 
 # Operation, clients, requests in flight on each: the rows of `raft bench compare`, and HSET.
 Load = tuple[str, int, int]
@@ -75,6 +80,37 @@ def cluster(raft: str, transport: str, free: Iterator[int], settings: list[str])
         yield ports
 
 
+@contextlib.contextmanager
+def viewers(raft: str, port: int, count: int) -> Iterator[Callable[[bool], None]]:
+    """Each has its own `raft web`, and asks it as the page does. Yields what lets them go on or stops them."""
+    awake, servers = threading.Event(), []
+
+    def view(url: str, token: str) -> None:
+        following = 0
+        with contextlib.suppress(OSError, http.client.HTTPException):  # the server is killed at the end
+            while awake.wait():
+                request = urllib.request.Request(f"{url}items?{following}", headers={"Authorization": f"Bearer {token}"})
+                following = json.load(urllib.request.build_opener(urllib.request.ProxyHandler({})).open(request))["next"]
+                time.sleep(0.06)
+
+    def switch(is_on: bool) -> None:
+        assert all(thread.is_alive() for thread in threads)
+        (awake.set if is_on else awake.clear)()
+        for server in servers:
+            server.send_signal(signal.SIGCONT if is_on else signal.SIGSTOP)
+
+    threads = []
+    with contextlib.ExitStack() as stack:
+        for _ in range(count):
+            server = subprocess.Popen([raft, "web", "--at", f"127.0.0.1:{port}"], stdout=subprocess.PIPE, text=True)
+            stack.callback(stack.enter_context(server).kill)
+            assert server.stdout
+            servers.append(server)
+            threads.append(threading.Thread(target=view, args=server.stdout.readline().split()[-1].split("#"), daemon=True))
+            threads[-1].start()
+        yield switch
+
+
 def rate(raft: str, ports: list[int], load: Load, span: str = "100ms") -> float:
     operation, clients, pipeline = load
     if operation == "hset":
@@ -99,11 +135,13 @@ def measure(options: argparse.Namespace) -> dict[Load, list[tuple[float, float]]
         with cluster(old, transport, free, []) as olds, cluster(new, transport, free, options.set) as news:
             for ports in (olds, news):
                 rate(old, ports, HEAVIEST, "8s")
-            for turn in range(options.rounds):
-                order = 1 if turn % 2 else -1
-                for load in loads:
-                    one, other = [rate(old, ports, load) for ports in [olds, news][::order]][::order]
-                    rates[load].append((one, other))
+            with viewers(new, leader(news), options.viewers) as switch:
+                for turn, load in itertools.product(range(options.rounds), loads):
+                    found = {}
+                    for is_new in (turn % 2 == 0, turn % 2 == 1):
+                        switch(is_new)
+                        found[is_new] = rate(old, news if is_new else olds, load)
+                    rates[load].append((found[False], found[True]))
     return rates
 
 
@@ -121,6 +159,7 @@ def main() -> None:
     parser.add_argument("new")
     parser.add_argument("--transport", choices=["zeromq", "tcp"], default="tcp")
     parser.add_argument("--set", action="append", default=[], metavar="VARIABLE=VALUE", help="for the new nodes")
+    parser.add_argument("--viewers", type=int, default=0, help="of the live page of the new nodes")
     parser.add_argument("--only", action="append", choices=[name(load) for load in LOADS])
     parser.add_argument("--rounds", type=int, default=40, help=f"for each of the {CLUSTERS} pairs of clusters")
     for (operation, clients, pipeline), rates in measure(parser.parse_args()).items():

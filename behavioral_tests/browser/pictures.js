@@ -1,0 +1,62 @@
+// Takes pictures of the page over real clusters: that of README, or with a folder one for each size,
+// colour scheme and number of nodes, for a person to look at.
+
+const { setTimeout: sleep } = require("node:timers/promises");
+const { Stage, launch } = require("./stage.js");
+
+/** Kills the leader under load. */
+async function failOver(stage) {
+  await stage.press("Load on");
+  await sleep(4000);
+  await stage.press("Kill the leader");
+  await sleep(4000);
+}
+
+async function stopAtVictory({ page }) {
+  await page.click("#replay");
+  while (!(await page.textContent("#narration")).includes("leads term")) await page.click("#forward");
+  await page.mouse.move(0, 0);
+  await page.evaluate(() => scrollTo(0, 0));
+}
+
+async function forReadme(browser) {
+  const stage = await Stage.open(browser, [], { viewport: { width: 1280, height: 800 } });
+  await failOver(stage);
+  await stopAtVictory(stage);
+  await stage.page.screenshot({ path: `${__dirname}/../../docs/page.png` });
+  await stage.close();
+}
+
+async function forReview(browser, folder, nodes) {
+  const stage = await Stage.open(browser, ["--nodes", nodes]);
+  const take = async (scene) => {
+    for (const width of [1440, 390]) {
+      for (const colorScheme of ["light", "dark"]) {
+        await stage.page.emulateMedia({ colorScheme });
+        await stage.page.setViewportSize({ width, height: 900 });
+        await sleep(300);
+        const height = await stage.page.evaluate(() => document.documentElement.scrollHeight);
+        await stage.page.setViewportSize({ width, height });
+        await stage.page.screenshot({ path: `${folder}/${nodes}-${scene}-${width}-${colorScheme}.png` });
+      }
+    }
+  };
+  await failOver(stage);
+  await stage.press("Restart", (await stage.inRole("unknown"))[0]);
+  await stage.press("Cut its link", ...(await stage.inRole("follower")));
+  await stage.page.locator(".link[data-state=one-way]").waitFor({ state: "attached" });
+  await take("live");
+  await stage.press("Load off");
+  await stopAtVictory(stage);
+  await take("replay");
+  await stage.close();
+}
+
+async function main([folder]) {
+  const browser = await launch();
+  if (!folder) await forReadme(browser);
+  else for (const nodes of ["3", "7"]) await forReview(browser, folder, nodes);
+  await browser.close();
+}
+
+main(process.argv.slice(2));
