@@ -21,7 +21,7 @@ import sys
 import tempfile
 import threading
 import time
-import urllib.request
+import urllib.parse
 from collections.abc import Callable, Iterator
 
 # Operation, clients, requests in flight on each: the rows of `raft bench compare`, and HSET.
@@ -82,33 +82,36 @@ def cluster(raft: str, transport: str, free: Iterator[int], settings: list[str])
 
 @contextlib.contextmanager
 def viewers(raft: str, port: int, count: int) -> Iterator[Callable[[bool], None]]:
-    """Each has its own `raft web`, and asks it as the page does. Yields what lets them go on or stops them."""
-    awake, servers = threading.Event(), []
+    """They ask one `raft web` as its page does. Yields what lets them all go on, or stops them."""
+    if not count:
+        yield lambda _: None
+        return
+    awake = threading.Event()
 
     def view(url: str, token: str) -> None:
-        following = 0
+        address, following = urllib.parse.urlsplit(url).netloc, 0
         with contextlib.suppress(OSError, http.client.HTTPException):  # the server is killed at the end
             while awake.wait():
-                request = urllib.request.Request(f"{url}items?{following}", headers={"Authorization": f"Bearer {token}"})
-                following = json.load(urllib.request.build_opener(urllib.request.ProxyHandler({})).open(request))["next"]
+                with contextlib.closing(http.client.HTTPConnection(address)) as page:
+                    page.request("GET", f"/items?{following}", headers={"Authorization": f"Bearer {token}"})
+                    following = json.load(page.getresponse())["next"]
                 time.sleep(0.06)
 
     def switch(is_on: bool) -> None:
         assert all(thread.is_alive() for thread in threads)
         (awake.set if is_on else awake.clear)()
-        for server in servers:
-            server.send_signal(signal.SIGCONT if is_on else signal.SIGSTOP)
+        server.send_signal(signal.SIGCONT if is_on else signal.SIGSTOP)
 
-    threads = []
-    with contextlib.ExitStack() as stack:
-        for _ in range(count):
-            server = subprocess.Popen([raft, "web", "--at", f"127.0.0.1:{port}"], stdout=subprocess.PIPE, text=True)
-            stack.callback(stack.enter_context(server).kill)
+    with subprocess.Popen([raft, "web", "--at", f"127.0.0.1:{port}"], stdout=subprocess.PIPE, text=True) as server:
+        try:
             assert server.stdout
-            servers.append(server)
-            threads.append(threading.Thread(target=view, args=server.stdout.readline().split()[-1].split("#"), daemon=True))
-            threads[-1].start()
-        yield switch
+            url_and_token = server.stdout.readline().split()[-1].split("#")
+            threads = [threading.Thread(target=view, args=url_and_token, daemon=True) for _ in range(count)]
+            for thread in threads:
+                thread.start()
+            yield switch
+        finally:
+            server.kill()
 
 
 def rate(raft: str, ports: list[int], load: Load, span: str = "100ms") -> float:

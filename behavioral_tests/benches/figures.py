@@ -76,7 +76,8 @@ def moving(options: Options) -> Iterator[str]:
 
 
 def main() -> None:
-    sections = {each.__name__: each for each in (machine, small, dear, gigabytes, failover, moving)}
+    # Fail-over comes before the sections that leave the disk with gigabytes to free.
+    sections = {each.__name__: each for each in (machine, small, failover, dear, gigabytes, moving)}
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("raft", type=os.path.realpath)
     parser.add_argument("--only", action="append", choices=sections)
