@@ -148,7 +148,7 @@ impl<T> Table<T> {
     }
 
     /// Returns the elements that the next insertion will hash again, mostly none.
-    pub fn next_to_move(&self) -> impl Iterator<Item = &T> {
+    pub(crate) fn next_to_move(&self) -> impl Iterator<Item = &T> {
         let splits = self.len >= self.buckets * FULL;
         let bucket = splits.then(|| self.bucket(self.buckets - (1 << self.buckets.ilog2())));
         bucket.into_iter().flat_map(Bucket::iter)
