@@ -11,6 +11,7 @@ mod snapshot_files;
 mod snapshot_leader;
 
 mod busy;
+mod dropped_state;
 mod due;
 mod half_networks;
 mod handed_on;

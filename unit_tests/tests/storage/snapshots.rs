@@ -82,6 +82,14 @@ fn entries_are_fetched_from_among_those_that_were_replaced() {
         }
     }
     assert_eq!(files.fetch(at(41, 3), LogIndex(41)), []);
+
+    // Here the entry that was replaced lies in the same file as the one that counts.
+    for index in 41..=44 {
+        folder.append(index, 2 * index, 1);
+        folder.append(index, 2 * index + 1, 1);
+        let fetched = files.fetch(at(index, 2 * index + 1), LogIndex(index));
+        assert_eq!(fetched, entries(index, 2 * index + 1, 1).entries);
+    }
 }
 
 #[test]
