@@ -2,7 +2,7 @@
 //! call, and the next ones when it has their replies.
 //!
 //! ```console
-//! $ cargo run --release -p grpc --features grpc --example load -- 50 16 127.0.0.1:5001 127.0.0.1:5002 127.0.0.1:5003
+//! $ cargo run --release -p raft-grpc --features grpc --example load -- 50 16 127.0.0.1:5001 127.0.0.1:5002 127.0.0.1:5003
 //! ```
 
 use std::sync::Arc;

@@ -56,7 +56,7 @@ impl Check {
 
     /// Returns the rule's line in `raft.proto`.
     fn line(&self) -> usize {
-        let lines = include_str!("../../raft.proto").lines();
+        let lines = include_str!("../raft.proto").lines();
         lines.zip(1..).find(|(line, _)| line.contains(self.place)).map_or(0, |(_, number)| number)
     }
 }

@@ -29,7 +29,7 @@ pub enum Request {
 
 /// Returns all lines.
 pub fn lines() -> impl Iterator<Item = Line> {
-    let table = include_str!("../../machine.txt");
+    let table = include_str!("../machine.txt");
     let lines = table.lines().filter(|line| !line.is_empty() && !line.starts_with('#'));
     lines.map(|line| {
         let (request, expected) = line.split_once(" => ").expect("a line has a reply");

@@ -1,4 +1,4 @@
-//! Measures how long the check of large histories takes: `cargo run --release -p linearizability
+//! Measures how long the check of large histories takes: `cargo run --release -p raft-linearizability
 //! --example measure [OPERATIONS [SEEDS]]`.
 
 use std::fs;
