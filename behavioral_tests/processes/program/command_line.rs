@@ -99,7 +99,7 @@ fn usage_errors_exit_2_with_one_line() {
         ),
         (
             &["check-config"],
-            "The following required arguments were not provided: <FILE>; see raft check-config --help",
+            "expected a configuration file, or $RAFT_CLUSTER_MEMBERS; see raft check-config --help",
         ),
     ];
     for (arguments, line) in cases {

@@ -7,6 +7,7 @@ mod bench;
 mod command_line;
 mod demo;
 pub mod encryption;
+mod forming;
 mod hostile;
 mod init;
 mod lost_disks;

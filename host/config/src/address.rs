@@ -60,12 +60,26 @@ impl Address {
     /// Like [`list`](Address::list), for new nodes: `NAME=` may stand before each address.
     #[doc(hidden)]
     pub fn named_list(text: &str) -> Result<Vec<Address>, NoAddress> {
-        Address::list_by(text, |part| {
-            let Some((name, address)) = part.split_once('=') else { return Address::read(part) };
-            let name = values::name(&Value::Given(name.to_owned()));
-            let name = name.map_err(|_| format!("a name of {} before '='", values::NAME))?;
-            Ok(Address { name: Some(name), ..Address::read(address)? })
+        Address::list_by(text, Address::read_named)
+    }
+
+    /// Like [`named_list`](Address::named_list), with this port for addresses that have none.
+    pub(crate) fn named_list_at(text: &str, port: u16) -> Result<Vec<Address>, NoAddress> {
+        Address::list_by(text, |part| match part.ends_with(']') || !part.contains(':') {
+            true => Address::read_named(&format!("{part}:{port}")),
+            false => Address::read_named(part),
         })
+    }
+
+    fn read_named(text: &str) -> Result<Address, String> {
+        let Some((name, address)) = text.split_once('=') else { return Address::read(text) };
+        let name = values::name(&Value::Given(name.to_owned()));
+        let name = name.map_err(|_| format!("a name of {} before '='", values::NAME))?;
+        Ok(Address { name: Some(name), ..Address::read(address)? })
+    }
+
+    pub(crate) fn host(&self) -> &str {
+        &self.host
     }
 
     pub(crate) fn name(&self) -> Option<&str> {
@@ -132,7 +146,7 @@ impl Address {
         }
     }
 
-    fn ip(&self) -> Option<IpAddr> {
+    pub(crate) fn ip(&self) -> Option<IpAddr> {
         match bracketed(&self.host) {
             Some(inner) => inner.parse().ok().map(IpAddr::V6),
             None => short_ipv4(&self.host).map(IpAddr::V4),

@@ -16,10 +16,13 @@ pub(super) const MEMBER_KEYS: [&str; 3] = ["name", "client", "peer"];
 const MEMBERS: &str = "cluster.members";
 
 /// Contents of a configuration file.
+#[derive(Default)]
 pub(super) struct Document {
     pub file: String,
     pub settings: Vec<Found>,
     pub members: Vec<MemberTable>,
+    /// The members as one text, and the number of its line.
+    pub member_line: Option<(String, usize)>,
 }
 
 /// One `[[cluster.members]]`.
@@ -80,7 +83,7 @@ pub(super) fn parse(file: &str, text: &str) -> Result<Document, ConfigError> {
     let mut walk = Walk {
         text,
         unknown: Vec::new(),
-        document: Document { file: file.into(), settings: Vec::new(), members: Vec::new() },
+        document: Document { file: file.into(), ..Document::default() },
     };
     walk.table(table.get_ref(), "");
     match walk.unknown.into_iter().min_by_key(|(at, _)| *at) {
@@ -120,6 +123,15 @@ impl Walk<'_> {
     }
 
     fn members(&mut self, value: &Spanned<DeValue>) {
+        let texts: Option<Vec<&str>> = match value.get_ref() {
+            DeValue::Array(items) => items.iter().map(|item| item.get_ref().as_str()).collect(),
+            other => other.as_str().map(|text| vec![text]),
+        };
+        if let Some(texts) = texts.filter(|texts| !texts.is_empty()) {
+            let line = line_of(self.text, value.span().start);
+            self.document.member_line = Some((texts.join(","), line));
+            return;
+        }
         let tables: Option<Vec<(&DeTable, usize)>> = match value.get_ref() {
             DeValue::Array(items) => items
                 .iter()
@@ -128,7 +140,7 @@ impl Walk<'_> {
             _ => None,
         };
         let Some(tables) = tables else {
-            let text = "cluster.members: expected one [[cluster.members]] for each node";
+            let text = "cluster.members: expected a list of hosts, or one [[cluster.members]] for each node";
             self.unknown.push((value.span().start, text.into()));
             return;
         };

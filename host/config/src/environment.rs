@@ -11,6 +11,9 @@ const PREFIX: &str = "RAFT_";
 
 /// The address of a cluster, for client commands. Not a key of the configuration file.
 const AT: &str = "RAFT_AT";
+/// The members in one line.
+#[doc(hidden)]
+pub const MEMBERS_VARIABLE: &str = "RAFT_CLUSTER_MEMBERS";
 /// The password with which this program logs in to nodes.
 pub const PASSWORD_VARIABLE: &str = "RAFT_PASSWORD";
 /// The user as whom it does so.
@@ -43,7 +46,7 @@ pub fn unquoted(value: &str) -> Option<String> {
 /// known one.
 pub fn strangers(variables: impl Iterator<Item = (OsString, OsString)>) -> Vec<String> {
     let ours = |name: &str| {
-        [AT, PASSWORD_VARIABLE, USER_VARIABLE].contains(&name)
+        [AT, MEMBERS_VARIABLE, PASSWORD_VARIABLE, USER_VARIABLE].contains(&name)
             || super::tls::VARIABLES.contains(&name)
             || KEYS.iter().any(|key| key.variable() == name)
     };
@@ -72,7 +75,8 @@ fn nearest(name: &str) -> String {
     let name = words(&name[PREFIX.len()..]);
     let keys =
         KEYS.iter().flat_map(|key| [(key.short, key.variable()), (key.name, key.variable())]);
-    let known = keys.chain([("at", AT.to_owned())]);
+    let known =
+        keys.chain([("at", AT.to_owned()), ("cluster.members", MEMBERS_VARIABLE.to_owned())]);
     let nearest = known.min_by_key(|(variable, _)| distance(&name, &words(variable)));
     nearest.map(|(_, variable)| variable).unwrap_or_default()
 }

@@ -4,6 +4,7 @@ use std::ops::{Deref, DerefMut};
 use std::path::PathBuf;
 use std::time::Duration;
 
+use messages::ClusterId;
 use servers::node::start::VERIFY_EVERY;
 
 use crate::reading::sentinel_beside;
@@ -71,6 +72,9 @@ pub struct Extended {
     pub verify: Duration,
     /// What the node tells Redis clients that it is.
     pub mode: ClientMode,
+    /// The members were given in one line: the node fills an empty folder by itself, and needs no
+    /// id of its cluster.
+    pub forms_itself: bool,
 }
 
 impl From<Config> for Extended {
@@ -90,11 +94,17 @@ impl From<Config> for Extended {
             public_key: None,
             verify: VERIFY_EVERY,
             mode: ClientMode::default(),
+            forms_itself: false,
         }
     }
 }
 
 impl Extended {
+    /// Returns the id of the cluster, if it is stated.
+    pub fn pinned(&self) -> Option<ClusterId> {
+        Some(self.cluster).filter(|id| *id != ClusterId(0))
+    }
+
     /// Returns whether nodes without a secret are kept out.
     pub fn needs_secret(&self) -> bool {
         self.secret.get().is_some() && !self.second_secret.says_none()

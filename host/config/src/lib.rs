@@ -36,13 +36,15 @@ use messages::ClusterId;
 use states::Micros;
 
 pub use address::{Address, NoAddress};
+#[doc(hidden)]
+pub use environment::MEMBERS_VARIABLE;
 pub use environment::{PASSWORD_VARIABLE, USER_VARIABLE, strangers, unquoted};
 pub use keys::{KEYS, Key, OFF};
 pub use password::Password;
 pub use template::template;
 pub use unavailable::Unavailable;
 
-use document::Value;
+use document::{Document, Value};
 use extended::Extended;
 use reading::Reading;
 
@@ -255,16 +257,33 @@ impl Config {
 /// Reads a file and this process's environment. `flags` are pairs of a flag's name without dashes,
 /// which is a key's [`Key::short`], and its value.
 pub fn load(file: &Path, flags: &[(&str, String)]) -> Result<Loaded, ConfigError> {
-    let text = file::read(file).map_err(|why| ConfigError::new(file.display(), why))?;
-    read(file, &text, environment::variable, flags)
+    let (reading, document) = read_here(Some(file), flags)?;
+    Ok(reading.finish(&document))
 }
 
-/// Like [`load`], with all keys.
+/// Like [`load`], with all keys. Without a file, the environment has to state everything.
 #[doc(hidden)]
-pub fn load_extended(file: &Path, flags: &[(&str, String)]) -> Result<Extended, ConfigError> {
-    let text = file::read(file).map_err(|why| ConfigError::new(file.display(), why))?;
-    let document = document::parse(&file.display().to_string(), &text)?;
-    Ok(Reading::of(file, &document, environment::variable, flags)?.config)
+pub fn load_extended(
+    file: Option<&Path>,
+    flags: &[(&str, String)],
+) -> Result<(Extended, Loaded), ConfigError> {
+    let (reading, document) = read_here(file, flags)?;
+    Ok((reading.config.clone(), reading.finish(&document)))
+}
+
+fn read_here(
+    file: Option<&Path>,
+    flags: &[(&str, String)],
+) -> Result<(Reading, Document), ConfigError> {
+    let document = match file {
+        Some(file) => {
+            let text = file::read(file).map_err(|why| ConfigError::new(file.display(), why))?;
+            document::parse(&file.display().to_string(), &text)?
+        }
+        None => Document { file: "environment".to_owned(), ..Document::default() },
+    };
+    let (file, own) = (file.unwrap_or(Path::new("")), members::line::on_this_host);
+    Ok((Reading::of(file, &document, environment::variable, flags, own)?, document))
 }
 
 /// Like [`load`], with the file's text and the environment given by the caller.
@@ -275,7 +294,7 @@ pub fn read(
     flags: &[(&str, String)],
 ) -> Result<Loaded, ConfigError> {
     let document = document::parse(&file.display().to_string(), text)?;
-    Ok(Reading::of(file, &document, environment, flags)?.finish(&document))
+    Ok(Reading::of(file, &document, environment, flags, |_| None)?.finish(&document))
 }
 
 impl Setting {

@@ -1,35 +1,48 @@
 //! The members: every node's name and addresses. No two may share any of them.
 
+pub(crate) mod line;
+
 use super::address::are_same;
 use super::document::{Document, Found, MEMBER_KEYS, MemberTable};
-use super::{Config, ConfigError, Member, values};
+use super::extended::Extended;
+use super::{Config, ConfigError, MEMBERS_VARIABLE, Member, values};
 
 /// Maximum number of members. More would be a mistake, as each write waits for half of them.
 const MOST: usize = 99;
 
-/// Reads the members from the file.
-pub(super) fn read(config: &mut Config, document: &Document) -> Result<(), ConfigError> {
-    for (position, found) in document.members.iter().enumerate() {
-        let place = format!("{}:{}", document.file, found.line);
-        if position == MOST {
-            let text = format!("cluster.members: expected at most {MOST} members");
-            return Err(ConfigError::new(place, text));
-        }
-        let member = member(found, document)?;
-        if are_same(&member.client, &member.peer) {
-            let text = format!(
-                "cluster.members: \"{}\" has {} for both clients and peers; expected two addresses",
-                member.name, member.client
-            );
-            return Err(ConfigError::new(place, text));
-        }
-        if let Some(shared) = config.members.iter().find_map(|other| shared(&member, other)) {
-            let text = format!("cluster.members: {shared}; each member needs its own");
-            return Err(ConfigError::new(place, text));
-        }
+/// Reads the members from the value of their variable, else from the file.
+pub(super) fn read(
+    config: &mut Extended,
+    document: &Document,
+    variable: Option<String>,
+) -> Result<(), ConfigError> {
+    let in_file = |line: usize| format!("{}:{line}", document.file);
+    let of_variable = variable.map(|text| (text, format!("environment {MEMBERS_VARIABLE}")));
+    let of_file = || document.member_line.clone().map(|(text, line)| (text, in_file(line)));
+    let Some((text, place)) = of_variable.or_else(of_file) else {
+        let mut tables = document.members.iter();
+        return tables.try_for_each(|it| add(config, member(it, document)?, &in_file(it.line)));
+    };
+    config.forms_itself = true;
+    let members = line::parse(&text);
+    let members =
+        members.map_err(|why| ConfigError::new(&place, format!("cluster.members: {why}")))?;
+    members.into_iter().try_for_each(|member| add(config, member, &place))
+}
+
+fn add(config: &mut Config, member: Member, place: &str) -> Result<(), ConfigError> {
+    let Member { name, client, peer } = &member;
+    let why = if config.members.len() == MOST {
+        format!("expected at most {MOST} members")
+    } else if are_same(client, peer) {
+        format!("\"{name}\" has {client} for both clients and peers; expected two addresses")
+    } else if let Some(shared) = config.members.iter().find_map(|other| shared(&member, other)) {
+        format!("{shared}; each member needs its own")
+    } else {
         config.members.push(member);
-    }
-    Ok(())
+        return Ok(());
+    };
+    Err(ConfigError::new(place, format!("cluster.members: {why}")))
 }
 
 fn member(found: &MemberTable, document: &Document) -> Result<Member, ConfigError> {

@@ -5,7 +5,9 @@ use std::path::{Path, PathBuf};
 use crate::create::SENTINEL_PORT_OFFSET;
 use crate::document::{Document, Value};
 use crate::extended::Extended;
-use crate::{Address, Config, ConfigError, KEYS, Key, Loaded, OFF, Origin, Setting};
+use crate::secret::Secret;
+use crate::{Address, Config, ConfigError, KEYS, Key, Loaded, MEMBERS_VARIABLE, Member, OFF};
+use crate::{Origin, Setting, Unavailable};
 #[cfg(feature = "libzmq")]
 use crate::{Transport, tls};
 use crate::{address, environment, members, secret};
@@ -28,11 +30,13 @@ pub(crate) struct Reading {
 }
 
 impl Reading {
+    /// `own` tells which of the members this host is, if the node has no name.
     pub fn of(
         file: &Path,
         document: &Document,
         environment: impl Fn(&str) -> Option<String>,
         flags: &[(&str, String)],
+        own: fn(&[Member]) -> Option<String>,
     ) -> Result<Reading, ConfigError> {
         let mut reading = Reading {
             folder: file.parent().unwrap_or(Path::new("")).to_owned(),
@@ -43,7 +47,11 @@ impl Reading {
         for key in KEYS {
             reading.take(key, document, &environment, flags)?;
         }
-        members::read(&mut reading.config, document)?;
+        let listed = environment(MEMBERS_VARIABLE).and_then(|text| crate::unquoted(&text));
+        members::read(&mut reading.config, document, listed)?;
+        if reading.config.forms_itself {
+            reading.complete_forming(own)?;
+        }
         reading.listen_at_own_addresses();
         reading.check_required()?;
         reading.complete_secrets()?;
@@ -92,9 +100,45 @@ impl Reading {
         Ok(())
     }
 
+    /// Gives a node that forms its cluster its name, and the defaults that `raft init` would write.
+    fn complete_forming(
+        &mut self,
+        own: fn(&[Member]) -> Option<String>,
+    ) -> Result<(), ConfigError> {
+        let missing = |text: &str| ConfigError::new(&self.file, text);
+        if self.is_unsaid("node.name") {
+            let names = Vec::from_iter(self.config.members.iter().map(|member| &*member.name));
+            let text = format!(
+                "node.name is missing, and neither the name nor an address of this host tells which \
+                 member it is; set RAFT_NAME to one of {}",
+                names.join(", ")
+            );
+            self.config.name = own(&self.config.members).ok_or_else(|| missing(&text))?;
+        }
+        if self.config.secret == Secret::default() {
+            return Err(missing(
+                "cluster.secret is missing; nodes that form their cluster themselves need one, the \
+                 same on all, and `openssl rand -hex 32` draws it",
+            ));
+        }
+        self.config.protected |= self.is_unsaid("client.protected");
+        if self.is_unsaid("client.unavailable") {
+            self.config.unavailable = Unavailable::Loading;
+        }
+        Ok(())
+    }
+
+    fn is_unsaid(&self, name: &str) -> bool {
+        self.key(name).1 == Origin::Default
+    }
+
     /// Makes the node listen at its own addresses among the members, unless others were given.
     fn listen_at_own_addresses(&mut self) {
-        let Some(me) = self.config.me().cloned() else { return };
+        let Some(mut me) = self.config.me().cloned() else { return };
+        if self.config.forms_itself {
+            [me.client, me.peer] =
+                [&me.client, &me.peer].map(|at| members::line::listening_for(at));
+        }
         for (position, key) in KEYS.iter().enumerate() {
             let unsaid = self.origins[position] == Origin::Default;
             match key.name {
@@ -113,7 +157,8 @@ impl Reading {
 
     fn check_required(&self) -> Result<(), ConfigError> {
         for (key, origin) in KEYS.iter().zip(&self.origins) {
-            if key.required && *origin == Origin::Default {
+            let is_found_out = self.config.forms_itself && key.name != "node.data";
+            if key.required && *origin == Origin::Default && !is_found_out {
                 let text = format!("{} is missing; it is {}", key.name, key.comment);
                 return Err(ConfigError::new(&self.file, text));
             }

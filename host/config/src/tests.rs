@@ -1,4 +1,5 @@
 //! What a configuration file, environment variables and flags mean, and what is refused.
 
 mod file;
+mod member_line;
 mod values;

@@ -44,7 +44,8 @@ pub fn enable_as_node(own: Option<&Password>, secret: Option<&Password>) -> Resu
 }
 
 /// Lets all later connections use this TLS, and log in: by the connector's secret, else with the
-/// password of this process's node, or else as the environment says.
+/// password of this process's node, or else as the environment says. In the container of a node, its
+/// password is enough for that.
 pub fn enable(own: Option<&Password>, connector: Option<Connector>) {
     if let Some(connector) = connector
         && CONNECTOR.get_or_init(|| connector).has_secret()
@@ -54,7 +55,8 @@ pub fn enable(own: Option<&Password>, connector: Option<Connector>) {
     let variable = |name| std::env::var_os(name).map(|text| text.to_string_lossy().into_owned());
     let user = variable(USER_VARIABLE).and_then(|text| config::unquoted(text.trim()));
     // Quotes are mostly left over from a file of variables, but may belong to the password.
-    let given = variable(PASSWORD_VARIABLE);
+    let of_node = || variable("RAFT_CLIENT_PASSWORD").filter(|_| own.is_none() && user.is_none());
+    let given = variable(PASSWORD_VARIABLE).or_else(of_node);
     let readings = [given.as_deref().and_then(config::unquoted), given].into_iter().flatten();
     let given = readings.filter_map(|text| Password::new(&text));
     let mut logins = Vec::from_iter(own.map(|own| auth(None, own.expose())));

@@ -121,7 +121,7 @@ pub struct ClusterStatus {
 pub struct TroubleStatus {
     /// The name of the node that reports the problem.
     pub node: String,
-    /// The kind of problem, such as `no-leader` or `silent`; `docs/troubles.md` lists them.
+    /// The kind of problem, such as `no-leader` or `silent`; `docs/troubleshooting.md` lists them.
     pub kind: String,
     /// The name of the other node concerned, if any; its id if it has no name.
     pub about: Option<String>,
@@ -203,6 +203,10 @@ pub fn ask(cluster: &mut Cluster) -> Result<ClusterStatus, Failure> {
         Reply::Error(error) if login::is_denial(error) => {
             let text = format!("{}: {}", cluster.address(), login::explained(error));
             return Err(Failure::new(exit::FAILED, text));
+        }
+        Reply::Error(error) if reply.is_unavailable() => {
+            let text = format!("{}: {}", cluster.address(), login::explained(error));
+            return Err(Failure::new(exit::UNAVAILABLE, text));
         }
         _ => None,
     };

@@ -65,6 +65,7 @@ fn dispatch(options: Options) -> anyhow::Result<()> {
         Options::Member(options) => commands::member::member(options),
         Options::Inspect(options) => commands::inspect::inspect(options),
         Options::Bench(options) => benchmark::bench(options),
+        Options::Completions(options) => commands::completions::completions(options),
         #[cfg(feature = "grpc")]
         Options::Conformance(options) => commands::conformance::conformance(options),
         Options::Guard(options) => testbed::guard::guard(options.within),
@@ -152,6 +153,7 @@ fn is_subcommand(word: &str) -> bool {
         "member",
         "inspect",
         "bench",
+        "completions",
         #[cfg(feature = "grpc")]
         "conformance",
     ];

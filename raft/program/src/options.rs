@@ -22,7 +22,7 @@ use config::Transport;
 use config::create::PEER_PORT_OFFSET;
 use console::words;
 use structopt::StructOpt;
-use structopt::clap::AppSettings;
+use structopt::clap::{AppSettings, Shell};
 
 pub use self::backup::{Backup, Format};
 pub use self::follow::Follow;
@@ -71,6 +71,7 @@ pub enum Options {
     Member(Member),
     Inspect(Inspect),
     Bench(Bench),
+    Completions(Completions),
     #[cfg(feature = "grpc")]
     Conformance(Conformance),
     Guard(Guard),
@@ -209,12 +210,12 @@ pub struct Protection {
 /// Runs a node in the foreground, as a service does
 #[derive(Debug, StructOpt)]
 #[structopt(
-    after_help = "EXAMPLE:\n    raft serve --config ./cluster/n1.toml\n\nPrecedence: flag, environment variable (RAFT_LOG_LEVEL for log.level), file, default."
+    after_help = "Nodes with the same members and secret, and with empty data folders, form a cluster by themselves.\n\nEXAMPLES:\n    raft serve --config ./cluster/n1.toml\n    RAFT_CLUSTER_MEMBERS=a.example,b.example,c.example RAFT_CLUSTER_SECRET_FILE=secret raft serve --data data\n\nPrecedence: flag, environment variable (RAFT_LOG_LEVEL for log.level), file, default."
 )]
 pub struct Serve {
-    /// Configuration file, as `raft init` creates it
+    /// Configuration file, as `raft init` creates it; without one, variables state the settings
     #[structopt(long, value_name = "FILE", parse(from_os_str))]
-    pub config: PathBuf,
+    pub config: Option<PathBuf>,
     /// Adds this node to the cluster at these addresses, unless it is a member
     #[structopt(long, value_name = "HOST:PORT,...")]
     pub join: Option<String>,
@@ -310,9 +311,10 @@ pub struct Cli {
     after_help = "EXAMPLES:\n    raft check-config ./cluster/n1.toml\n    raft check-config /etc/redis/redis.conf"
 )]
 pub struct CheckConfig {
-    /// Configuration file; of a redis.conf, it prints the keys that correspond to it
+    /// Configuration file; of a redis.conf, it prints the keys that correspond to it. Without
+    /// one, it checks the variables
     #[structopt(value_name = "FILE", parse(from_os_str))]
-    pub file: PathBuf,
+    pub file: Option<PathBuf>,
 }
 
 /// Shows a cluster's nodes, leader and problems
@@ -408,6 +410,17 @@ pub struct Inspect {
     /// Shows the time of each entry
     #[structopt(long)]
     pub times: bool,
+}
+
+/// Prints the script by which a shell completes this command line
+#[derive(Debug, StructOpt)]
+#[structopt(
+    after_help = "EXAMPLE:\n    raft completions bash > ~/.local/share/bash-completion/completions/raft"
+)]
+pub struct Completions {
+    /// The shell
+    #[structopt(value_name = "SHELL", possible_values = &["bash", "fish", "zsh"], case_insensitive = true)]
+    pub shell: Shell,
 }
 
 /// Parses a port for clients. The port for peers, 10000 above it, must exist, too. A comma may

@@ -170,7 +170,7 @@ pub fn clear(disk: &mut impl Disk) -> io::Result<()> {
 }
 
 /// Removes the files of an interrupted creation. Fails if there are others of a node.
-fn clear_interrupted(disk: &mut impl Disk) -> Result<(), OpenError> {
+pub(super) fn clear_interrupted(disk: &mut impl Disk) -> Result<(), OpenError> {
     let list = disk.list();
     let names = list.map_err(|error| WalError::new(disk.describe(""), "list", error))?;
     for name in names.iter().filter(|name| storage::is_ours(name)) {
@@ -216,7 +216,7 @@ pub fn by_names(names: &[String], own: &str) -> Identity {
 
 /// Returns the FNV-1a hash of the names, each ended by a zero. It must be the same on every machine
 /// and in every version.
-fn hash<'a>(names: impl Iterator<Item = &'a str>) -> u64 {
+pub(super) fn hash<'a>(names: impl Iterator<Item = &'a str>) -> u64 {
     let bytes = names.flat_map(|name| name.bytes().chain([0]));
     bytes.fold(0xCBF2_9CE4_8422_2325, |hash, byte| {
         (hash ^ u64::from(byte)).wrapping_mul(0x0000_0100_0000_01B3)

@@ -1,7 +1,8 @@
 //! One process: threads, timers and the queue for requests around a group's server.
 //!
 //! In reading order:
-//! - [`creation`]: creates a cluster's data folders; [`start`]: opens one and starts the threads;
+//! - [`creation`]: creates a cluster's data folders; `founding`: lets empty nodes agree on that;
+//!   [`start`]: opens a folder and starts the threads;
 //! - [`mailbox`]: takes clients' requests, and those of `admin`; [`held`]: snapshots that they
 //!   read;
 //! - [`directory`]: the other nodes; [`gate`]: checks their frames; [`presence`]: which are down;
@@ -21,6 +22,8 @@ pub mod directory;
 pub mod driver;
 mod edges;
 mod ending;
+#[doc(hidden)]
+pub mod founding;
 pub mod gate;
 pub mod held;
 pub mod history;

@@ -32,7 +32,7 @@ pub struct Superblock {
     generation: u64,
 }
 
-pub(in crate::storage) const FILE: &str = "superblock";
+pub(crate) const FILE: &str = "superblock";
 pub(in crate::storage) const NEW_FILE: &str = "superblock.new";
 const SLOT: usize = 8192;
 const MAGIC: [u8; 4] = *b"RSUP";

@@ -18,6 +18,7 @@
 //!   [`message_checks`], [`stickiness`], `once`, `ledger`, [`damage`]; `observe` feeds these
 //! - situations that a batch of seeds must reach: [`coverage`]
 //! - the last events before a failure: [`trace`]
+//! - a world of its own, for the time before there is a cluster: `founding`
 
 mod chance;
 pub mod checks;
@@ -33,6 +34,8 @@ pub mod durable_state;
 mod faults;
 mod figure8;
 mod flips;
+#[doc(hidden)]
+pub mod founding;
 mod inside;
 mod ledger;
 mod lost_disks;

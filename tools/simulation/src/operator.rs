@@ -64,7 +64,7 @@ impl<W: Workload> World<W> {
     /// Asks a leader for a random change of the members.
     fn change_members(&mut self) {
         // The next voters might lack a majority that has the log. If the leader then fails before
-        // it takes the change back, nobody can ever lead (docs/operations.md, A lost disk).
+        // it takes the change back, nobody can ever lead (docs/disaster-recovery.md).
         if self.nodes.iter().any(|node| node.promises().forgets()) {
             return;
         }

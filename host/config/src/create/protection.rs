@@ -23,7 +23,7 @@ pub struct Protection {
 impl Protection {
     /// Takes the protection of the node with this file, as it would be in this environment.
     pub fn like(file: &Path) -> Result<Protection, ConfigError> {
-        crate::load_extended(file, &[]).map(Protection::from)
+        crate::load_extended(Some(file), &[]).map(|(config, _)| config.into())
     }
 
     /// Takes what the variables of the keys state.

@@ -400,7 +400,7 @@ fn odd_forms_are_mistakes_with_a_line_and_never_a_panic() {
     let members = read("[cluster]\nmembers = [1]\n").expect_err("a mistake");
     assert_eq!(
         members,
-        "conf/n1.toml:2: cluster.members: expected one [[cluster.members]] for each node"
+        "conf/n1.toml:2: cluster.members: expected a list of hosts, or one [[cluster.members]] for each node"
     );
 }
 

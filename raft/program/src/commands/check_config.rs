@@ -2,8 +2,10 @@
 //! or what a `redis.conf` comes to.
 
 use std::io::{self, Write};
+use std::path::Path;
 
-use config::{Loaded, redis_conf};
+use config::extended::Extended;
+use config::{Loaded, MEMBERS_VARIABLE, redis_conf};
 use console::exit::{self, Failure};
 use console::print;
 
@@ -15,17 +17,15 @@ const FORMER_RATE: u64 = 12 << 20;
 /// Runs the subcommand.
 pub fn check_config(options: options::CheckConfig) -> anyhow::Result<()> {
     // A pipe can be read only once.
-    let text = options.file.is_file().then(|| config::file::read(&options.file));
-    if text.and_then(Result::ok).is_some_and(|text| redis_conf::is_one(&text)) {
-        let keys = redis_conf::translate(&options.file);
+    if let Some(file) = options.file.as_deref().filter(|file| file.is_file())
+        && config::file::read(file).is_ok_and(|text| redis_conf::is_one(&text))
+    {
+        let keys = redis_conf::translate(file);
         return Ok(print::text(keys.map_err(|why| Failure::new(exit::CONFIGURATION, why))?)?);
     }
-    let loaded = config::load(&options.file, &[])
-        .map_err(|error| Failure::new(exit::CONFIGURATION, error.to_string()))?;
-    let config = config::load_extended(&options.file, &[]).map_err(|error| error.to_string());
-    let ending = config.and_then(|config| tls::check(&config));
-    let ending = ending.map_err(|why| Failure::new(exit::CONFIGURATION, why))?;
-    let warnings = ending.into_iter().chain(super::listen::readable_secrets(&options.file));
+    let (config, loaded) = load("check-config", options.file.as_deref(), &[])?;
+    let ending = tls::check(&config).map_err(|why| Failure::new(exit::CONFIGURATION, why))?;
+    let warnings = ending.into_iter().chain(super::listen::readable_secrets(&config, &loaded));
     let advice = (loaded.config.snapshot_rate == FORMER_RATE).then(|| {
         "storage.snapshot_rate has its former default, at which a backup or a new node needs 85 s \
          for each GiB; remove it, and they go as fast as clients leave room for"
@@ -34,21 +34,40 @@ pub fn check_config(options: options::CheckConfig) -> anyhow::Result<()> {
     for line in warnings.chain(advice).chain(config::strangers(std::env::vars_os())) {
         let _ = writeln!(io::stderr(), "raft: {line}");
     }
-    print::text(effective(&loaded))?;
+    print::text(effective(&loaded, config.forms_itself))?;
     Ok(())
 }
 
+/// Reads the configuration of a node, which needs a file unless a variable lists the members.
+pub fn load(
+    command: &str,
+    file: Option<&Path>,
+    flags: &[(&str, String)],
+) -> Result<(Extended, Loaded), Failure> {
+    if file.is_none() && std::env::var_os(MEMBERS_VARIABLE).is_none() {
+        let text = format!(
+            "expected a configuration file, or ${MEMBERS_VARIABLE}; see raft {command} --help"
+        );
+        return Err(Failure::new(exit::USAGE, text));
+    }
+    let loaded = config::load_extended(file, flags);
+    loaded.map_err(|error| Failure::new(exit::CONFIGURATION, error.to_string()))
+}
+
 /// Formats the configuration as TOML, with the source of each value in a comment beside it.
-fn effective(loaded: &Loaded) -> String {
+fn effective(loaded: &Loaded, forms_itself: bool) -> String {
     let mut lines: Vec<(String, String)> = Vec::new();
     for setting in &loaded.settings {
         let origin = setting.origin.place(&loaded.file);
         lines.push((format!("{} = {}", setting.key, setting.value), origin));
     }
-    for (member, line) in loaded.config.members.iter().zip(&loaded.member_lines) {
+    for (number, member) in loaded.config.members.iter().enumerate() {
         let text =
             format!("member \"{}\": clients {}, peers {}", member.name, member.client, member.peer);
-        lines.push((format!("# {text}"), format!("{}:{line}", loaded.file)));
+        let line = loaded.member_lines.get(number).filter(|_| !forms_itself);
+        let origin =
+            line.map_or("cluster.members".into(), |line| format!("{}:{line}", loaded.file));
+        lines.push((format!("# {text}"), origin));
     }
     let settings = loaded.settings.len();
     let width = lines[..settings].iter().map(|(text, _)| text.len()).max().unwrap_or(0);

@@ -98,7 +98,8 @@ pub fn members(status: &ClusterStatus) -> Option<Vec<(NodeId, Member)>> {
     status.members.iter().map(member).collect()
 }
 
-fn id(text: &str) -> Option<u64> {
+/// Parses the id of a cluster or a node, as a status has it.
+pub fn id(text: &str) -> Option<u64> {
     u64::from_str_radix(text, 16).ok()
 }
 

@@ -9,7 +9,7 @@ use std::time::Duration;
 use config::create::{CreatedNode, PEER_PORT_OFFSET};
 use config::extended::Extended;
 use config::tls::Mode;
-use config::{Config, OFF, Origin, Setting};
+use config::{Config, Loaded, OFF, Origin, Setting};
 use console::exit::{self, Failure};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use servers::net::listen::{Claimed, Prepare};
@@ -96,15 +96,13 @@ pub fn warn_if_exposed(config: &Extended) {
 }
 
 /// Returns a warning for each file with a secret, a password or a key that all users can read.
-pub fn readable_secrets(file: &Path) -> Vec<String> {
-    let Ok(config) = config::load_extended(file, &[]) else { return Vec::new() };
-    let Ok(loaded) = config::load(file, &[]) else { return Vec::new() };
+pub fn readable_secrets(config: &Extended, loaded: &Loaded) -> Vec<String> {
     let in_file =
         |setting: &Setting| setting.is_hidden() && matches!(setting.origin, Origin::File(_));
-    let Extended { secret, second_secret, public_key, .. } = &config;
+    let Extended { secret, second_secret, public_key, .. } = config;
     let named = [&secret.file, &second_secret.file, &config.tls.key, public_key];
     let files = named.into_iter().filter_map(Option::as_deref);
-    let files = files.chain(loaded.settings.iter().any(in_file).then_some(file));
+    let files = files.chain(loaded.settings.iter().any(in_file).then_some(Path::new(&loaded.file)));
     let is_open =
         |file: &&Path| file.metadata().is_ok_and(|found| found.permissions().mode() & 0o004 != 0);
     let warning = |file: &Path| {

@@ -3,6 +3,7 @@
 pub mod backup;
 pub mod check_config;
 pub mod cli;
+pub mod completions;
 #[cfg(feature = "grpc")]
 pub mod conformance;
 pub mod demo;

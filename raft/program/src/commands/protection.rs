@@ -127,7 +127,8 @@ pub fn found_in(
     files: impl IntoIterator<Item = PathBuf>,
     cluster: ClusterId,
 ) -> Option<Protection> {
-    let mut configs = files.into_iter().filter_map(|file| config::load_extended(&file, &[]).ok());
+    let mut configs =
+        files.into_iter().filter_map(|file| Some(config::load_extended(Some(&file), &[]).ok()?.0));
     configs.find(|config| config.cluster == cluster).map(Protection::from)
 }
 

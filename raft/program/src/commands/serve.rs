@@ -1,10 +1,13 @@
 //! `raft serve`: runs a node in the foreground, as a service does. Logs to stderr, and prints
-//! nothing on stdout. Must never initialize a data folder, except for a member that has lost its
-//! own ([`emptied`]) or has set its files aside ([`healing`]).
+//! nothing on stdout. Must never initialize a data folder, except for a node that forms its cluster
+//! ([`forming`]), and for a member that has lost its folder ([`emptied`]) or set it aside ([`healing`]).
 
 mod emptied;
+mod forming;
 mod healing;
 mod listed;
+mod lobby;
+mod service;
 mod standing;
 
 use std::pin::pin;
@@ -16,7 +19,7 @@ use config::{Address, Config, PASSWORD_VARIABLE};
 use console::exit::{self, Failure};
 use console::logging;
 use console::signals::{self, Hangup, Stop};
-use messages::NodeId;
+use messages::{LogPosition, NodeId};
 use servers::group::status::Leadership;
 use servers::node::start::Node;
 use servers::storage::{self, Expected, FolderDisk, Superblock};
@@ -25,7 +28,7 @@ use tokio::runtime;
 
 use super::hosting::Known;
 use super::removal::Removal;
-use super::{hosting, init, listen, member};
+use super::{check_config, hosting, init, listen, member};
 use crate::options;
 
 /// Runs the subcommand.
@@ -33,8 +36,8 @@ pub fn serve(mut options: options::Serve) -> anyhow::Result<()> {
     if let Some(parent) = options.guarded {
         guard::die_with_parent(parent)?;
     }
-    let mut config = config::load_extended(&options.config, &flags(&options))
-        .map_err(|error| Failure::new(exit::CONFIGURATION, error.to_string()))?;
+    let (mut config, loaded) =
+        check_config::load("serve", options.config.as_deref(), &flags(&options))?;
     #[cfg(feature = "grpc")]
     if let Some(address) = &options.grpc {
         listen::check_grpc(&config, address)?;
@@ -44,14 +47,15 @@ pub fn serve(mut options: options::Serve) -> anyhow::Result<()> {
     logging::start(&config.name, config.log_level, config.log_format);
     config::strangers(std::env::vars_os()).iter().for_each(|line| log::warn!("{line}"));
     warn_of_members(&config);
-    listen::readable_secrets(&options.config).iter().for_each(|line| log::warn!("{line}"));
+    let readable = listen::readable_secrets(&config, &loaded);
+    readable.iter().for_each(|line| log::warn!("{line}"));
     let mut stop = signals::take_over(Hangup::GoOn).context("cannot take signals over")?;
     if let Some(cluster) = options.join.as_ref().filter(|_| emptied::is_empty(&config.data)) {
         let more = listed::lacking(&config, cluster);
         config.members.extend(more);
     }
     loop {
-        let damage = match live(&mut options, &config, tls.as_ref(), &mut stop) {
+        let damage = match live(&mut options, &mut config, tls.as_ref(), &mut stop) {
             Ok(End::Stopped) => return Ok(()),
             Ok(End::Unwell) => None,
             Err(error) if healing::damage(&error).is_some() => Some(error),
@@ -77,14 +81,19 @@ enum End {
 /// Starts the node, and waits until it ends.
 fn live(
     options: &mut options::Serve,
-    config: &Extended,
+    config: &mut Extended,
     tls: Option<&tls::Node>,
     stop: &mut Stop,
 ) -> anyhow::Result<End> {
     if storage::is_half_aside(&config.data) {
         healing::finish(config)?;
     }
-    if config.readmit
+    if config.forms_itself {
+        let Some(cluster) = unless_stopped(stop, forming::fill(config, tls))?.transpose()? else {
+            return Ok(End::Stopped);
+        };
+        config.cluster = cluster;
+    } else if config.readmit
         && emptied::is_empty(&config.data)
         && unless_stopped(stop, emptied::make_anew(config))?.transpose()?.is_none()
     {
@@ -92,7 +101,10 @@ fn live(
     }
     let Superblock { identity, boot, .. } = superblock(config)?;
     let others = standing::ask(config);
-    listed::check(config, &identity, &others.heard)?;
+    match config.forms_itself {
+        true => forming::refuse_foreign(config, &others)?,
+        false => listed::check(config, &identity, &others.heard)?,
+    }
     if let Some(leader) = &others.leader {
         standing::refuse_twin(config, identity.node, leader)?;
     }
@@ -129,8 +141,11 @@ fn live(
     let asked = config.clone();
     removal.watch(node.mailbox().clone(), others.leader, move || standing::ask(&asked).leader);
     announce(config);
+    // A node that was removed has a log, and must not come back by itself.
+    let is_new = identity.joined && node.mailbox().status().last == LogPosition::ZERO;
+    let listed = (config.forms_itself && is_new).then(|| listed::others(config));
     if let (Some(cluster), Some(own)) =
-        (options.join.take(), config.me().map(|own| own.client.clone()))
+        (options.join.take().or(listed), config.me().map(|own| own.client.clone()))
     {
         thread::spawn(move || member::join(&cluster, &own)); // until it is one, or the process ends
     }
@@ -189,6 +204,7 @@ fn announce(config: &config::extended::Extended) {
         config.peer_listen,
         config.data.display()
     );
+    service::is_up(&format!("node {} of cluster {:016x}", config.name, config.cluster.0));
     listen::warn_if_exposed(config);
     listed::warn_if_elsewhere(config);
     if config.password.is_none() && std::env::var_os(PASSWORD_VARIABLE).is_some() {
@@ -206,7 +222,10 @@ fn wait(mut node: Node, config: &Config, stop: &mut Stop) -> anyhow::Result<End>
         let mut ended = pin!(node.ended());
         let end = tokio::select! {
             result = &mut ended => return result.map(|()| End::Stopped),
-            () = stop.requested() => End::Stopped,
+            () = stop.requested() => {
+                service::stops();
+                End::Stopped
+            }
             () = healing::due(config, &mailbox) => End::Unwell,
         };
         mailbox.stop();

@@ -14,16 +14,20 @@ use messages::Level;
 use servers::node::creation;
 use servers::storage::{self, FolderDisk, Identity, OpenError, Options};
 
-use super::standing;
+use super::{listed, standing};
 use crate::commands::init;
 
 /// Interval at which the others are asked.
 const PAUSE: Duration = Duration::from_millis(250);
 /// Maximum time to wait for their answers. With certificates and the secret, one takes five round
 /// trips, which is long between continents.
-const ANSWER: Duration = Duration::from_millis(1_500);
+pub const ANSWER: Duration = Duration::from_millis(1_500);
 /// Time after which this node gives up if nobody answers: perhaps the configuration is wrong.
 const SILENCE: Duration = Duration::from_secs(3);
+
+/// Why this node waits while others answer, and none of them leads.
+pub const NO_LEADER: &str =
+    "the others have no leader. If most disks are lost, see `raft recover --help`";
 
 /// Returns whether a folder is missing, or holds nothing of any node.
 pub fn is_empty(folder: &Path) -> bool {
@@ -32,7 +36,7 @@ pub fn is_empty(folder: &Path) -> bool {
 }
 
 /// What to do with a node whose folder is empty.
-enum Verdict {
+pub enum Verdict {
     /// The node can take part again, with this identity.
     Back(Identity),
     /// The node has to wait, for this reason.
@@ -51,7 +55,9 @@ pub async fn make_anew(config: &Config) -> anyhow::Result<()> {
         let others = standing::ask_within(config, ANSWER);
         let later = match &others.leader {
             Some(leader) => match check(config, leader) {
-                Verdict::Back(identity) => return remake(config, &identity),
+                Verdict::Back(identity) => {
+                    return remake(config, &mut FolderDisk::create(&config.data)?, &identity);
+                }
                 Verdict::Later(why) => why,
                 Verdict::Never(why) => return Err(Failure::new(exit::DATA, why).into()),
             },
@@ -65,10 +71,7 @@ pub async fn make_anew(config: &Config) -> anyhow::Result<()> {
                 }
                 "a member does not let it in; see the warning above".to_owned()
             }
-            None if !others.heard.is_empty() => {
-                "the others have no leader. If most disks are lost, see `raft recover --help`"
-                    .to_owned()
-            }
+            None if !others.heard.is_empty() => NO_LEADER.to_owned(),
             None if config.members.len() == 1 => {
                 let empty = OpenError::Empty { file: config.data.display().to_string() };
                 let text = format!("{empty}. If others have joined it, name one with --join");
@@ -89,17 +92,16 @@ pub async fn make_anew(config: &Config) -> anyhow::Result<()> {
 
 /// Returns what to do if no other member answers a node without its folder.
 fn nobody(config: &Config) -> String {
-    let others = config.members.iter().filter(|member| member.name != config.name);
-    let others: Vec<&str> = others.map(|member| &*member.client).collect();
     format!(
         "{} is empty, and none of {} answers. If the members have changed, correct `cluster.members`. A new \
          cluster gets its folders from `raft init`",
         config.data.display(),
-        others.join(", ")
+        listed::others(config)
     )
 }
 
-fn check(config: &Config, leader: &ClusterStatus) -> Verdict {
+/// Returns what to do with this node, by what the leader says of it.
+pub fn check(config: &Config, leader: &ClusterStatus) -> Verdict {
     let Config { name, data, .. } = config;
     let members = init::members(leader).unwrap_or_default();
     let Some((node, _)) = members.iter().find(|(_, member)| member.name == *name) else {
@@ -138,10 +140,10 @@ fn check(config: &Config, leader: &ClusterStatus) -> Verdict {
     })
 }
 
-fn remake(config: &Config, identity: &Identity) -> anyhow::Result<()> {
-    let mut disk = FolderDisk::create(&config.data)?;
+/// Makes the folder of a member that has lost its own.
+pub fn remake(config: &Config, disk: &mut FolderDisk, identity: &Identity) -> anyhow::Result<()> {
     let (options, seed) = (Options::default(), creation::seed());
-    creation::remake(&mut disk, identity, &options, seed, creation::present())?;
+    creation::remake(disk, identity, &options, seed, creation::present())?;
     log::warn!(
         "{} was empty: the cluster takes this node in again. It votes when it has everything",
         config.data.display()

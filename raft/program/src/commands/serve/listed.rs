@@ -23,6 +23,12 @@ pub fn lacking(config: &Config, addresses: &str) -> Vec<Member> {
     members.into_iter().map(|(_, member)| member).filter(is_new).collect()
 }
 
+/// Returns the addresses of the other members, as `--join` takes them.
+pub fn others(config: &Config) -> String {
+    let others = config.members.iter().filter(|member| member.name != config.name);
+    Vec::from_iter(others.map(|member| &*member.client)).join(", ")
+}
+
 /// Fails if the file lists other members than the first ones, though neither the folder nor those
 /// that were `heard` know of a change: somebody expects that editing the file changes them.
 pub fn check(config: &Config, identity: &Identity, heard: &[ClusterStatus]) -> anyhow::Result<()> {

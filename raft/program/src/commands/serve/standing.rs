@@ -2,6 +2,7 @@
 //! where the present members are. Must never wait long: where no other node runs yet, this one must
 //! start.
 
+use std::collections::BTreeMap;
 use std::sync::{Once, mpsc};
 use std::thread;
 use std::time::{Duration, Instant};
@@ -32,6 +33,8 @@ pub struct Others {
     pub leader: Option<ClusterStatus>,
     /// Why one of them has kept this node out, and what to do.
     pub denial: Option<String>,
+    /// For each that is of another cluster, its id.
+    pub foreign: Vec<String>,
 }
 
 impl Others {
@@ -40,6 +43,29 @@ impl Others {
     pub fn know_later(&self, node: NodeId, last: Boot) -> bool {
         let rows = self.heard.iter().filter_map(|status| row(status, node));
         rows.filter_map(start).any(|start| start > last)
+    }
+
+    /// Notes what the nodes at these addresses answer in time.
+    fn hear(&mut self, config: &Config, at: impl IntoIterator<Item = String>, limit: Duration) {
+        let answers = all_at_once(at, limit, move |address| {
+            let cluster = Cluster::new(Some(address));
+            let status = cluster.and_then(|cluster| status::ask(&mut cluster.with_timeout(limit)));
+            status.map_err(|failure| failure.to_string())
+        });
+        let id = format!("{:016x}", config.cluster.0);
+        for status in answers.into_values() {
+            match status {
+                Ok(status) if status.cluster == id => self.heard.push(status),
+                Ok(status) => self.foreign.push(status.cluster),
+                Err(why) if login::is_about_password(&why) => {
+                    let cure = "for this node, or give all nodes a cluster.secret: they need no \
+                                password then";
+                    self.denial = Some(format!("{why} {cure}"));
+                }
+                Err(why) if login::is_denial(&why) => self.denial = Some(why),
+                Err(_) => {}
+            }
+        }
     }
 }
 
@@ -50,62 +76,43 @@ pub fn ask(config: &Config) -> Others {
 
 /// Like [`ask`], for a node that cannot start without an answer.
 pub fn ask_within(config: &Config, limit: Duration) -> Others {
-    let others = config.members.iter().filter(|member| member.name != config.name);
-    let mut denial = None;
-    let mut heard =
-        statuses(config, others.map(|member| member.client.clone()).collect(), limit, &mut denial);
-    let newest = heard.iter().max_by_key(|status| (status.leader.is_some(), status.term)).cloned();
-    let is_leader = |status: &ClusterStatus| status.role == "leader";
-    let leader = newest.and_then(|newest| {
-        if is_leader(&newest) {
+    let listed = config.members.iter().filter(|member| member.name != config.name);
+    let mut others = Others::default();
+    others.hear(config, listed.map(|member| member.client.clone()), limit);
+    let newest = others.heard.iter().max_by_key(|status| (status.leader.is_some(), status.term));
+    let is_leader = |status: &&ClusterStatus| status.role == "leader";
+    others.leader = newest.cloned().and_then(|newest| {
+        if is_leader(&&newest) {
             return Some(newest);
         }
         // It may have joined since the configuration was written.
-        let found =
-            statuses(config, newest.leader_address.into_iter().collect(), limit, &mut denial);
-        heard.extend(found.clone());
-        found.into_iter().find(is_leader)
+        let before = others.heard.len();
+        others.hear(config, newest.leader_address, limit);
+        others.heard[before..].iter().find(is_leader).cloned()
     });
-    if let Some(denial) = &denial {
+    if let Some(denial) = &others.denial {
         static WARNED: Once = Once::new();
         WARNED.call_once(|| log::warn!("cannot ask another member about this node: {denial}"));
     }
-    Others { heard, leader, denial }
+    others
 }
 
-/// Returns what the nodes of this cluster at these addresses answer in time, and notes a denial.
-fn statuses(
-    config: &Config,
-    addresses: Vec<String>,
+/// Returns by address what `ask` returns within the limit.
+pub fn all_at_once<T: Send + 'static>(
+    addresses: impl IntoIterator<Item = String>,
     limit: Duration,
-    denial: &mut Option<String>,
-) -> Vec<ClusterStatus> {
+    ask: impl Fn(&str) -> T + Copy + Send + 'static,
+) -> BTreeMap<String, T> {
     let (answers, answer) = mpsc::channel();
     for address in addresses {
         let answers = answers.clone();
         // Ends by itself; an answer that comes too late is not read.
-        thread::spawn(move || {
-            let cluster = Cluster::new(Some(&address));
-            let status = cluster.and_then(|cluster| status::ask(&mut cluster.with_timeout(limit)));
-            let _ = answers.send(status.map_err(|failure| failure.to_string()));
-        });
+        thread::spawn(move || drop(answers.send((address.clone(), ask(&address)))));
     }
     drop(answers);
-    let (until, id) = (Instant::now() + limit, format!("{:016x}", config.cluster.0));
-    let mut heard = Vec::new();
-    while let Ok(status) = answer.recv_timeout(until.saturating_duration_since(Instant::now())) {
-        match status {
-            Ok(status) => heard.extend((status.cluster == id).then_some(status)),
-            Err(why) if login::is_about_password(&why) => {
-                let cure =
-                    "for this node, or give all nodes a cluster.secret: they need no password then";
-                *denial = Some(format!("{why} {cure}"));
-            }
-            Err(why) if login::is_denial(&why) => *denial = Some(why),
-            Err(_) => {}
-        }
-    }
-    heard
+    let until = Instant::now() + limit;
+    let next = || answer.recv_timeout(until.saturating_duration_since(Instant::now())).ok();
+    std::iter::from_fn(next).collect()
 }
 
 /// Returns what a node says of the one with this id.

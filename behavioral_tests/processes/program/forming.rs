@@ -1,0 +1,248 @@
+//! Nodes with the same settings and empty folders form one cluster, as `docs/forming.md` promises.
+
+use std::fs;
+use std::os::unix::net::UnixDatagram;
+use std::path::PathBuf;
+use std::process::{Command, Output};
+
+use tempfile::TempDir;
+use tls::testing::Authority;
+
+use crate::common::cluster::{CALM, await_some};
+use crate::common::{PATIENCE, Ports, Process, raft};
+use crate::program::output::{done, failed};
+
+const NAMES: [&str; 5] = ["a", "b", "c", "d", "e"];
+
+/// Ports and folders for five nodes, of which the first `listed` are in the list of members.
+struct Site {
+    ports: Ports,
+    folder: TempDir,
+    listed: usize,
+    /// With it, all ports require TLS.
+    authority: Option<Authority>,
+}
+
+impl Site {
+    fn new() -> Site {
+        let ports = Ports::claim(5).expect("free ports");
+        Site { ports, folder: tempfile::tempdir().expect("a folder"), listed: 3, authority: None }
+    }
+
+    fn address(&self, node: usize) -> String {
+        self.ports.address(node as u16).to_string()
+    }
+
+    fn members(&self, count: usize) -> String {
+        Vec::from_iter((0..count).map(|it| format!("{}={}", NAMES[it], self.address(it)))).join(",")
+    }
+
+    fn data(&self, node: usize) -> PathBuf {
+        self.folder.path().join(NAMES[node])
+    }
+
+    /// Returns a command with the variables of a node, as in its container.
+    fn raft(&self, node: usize, words: &[&str]) -> Command {
+        let mut command = raft();
+        command.args(words).envs(CALM).current_dir(self.folder.path()).envs([
+            ("RAFT_CLUSTER_MEMBERS", &*self.members(self.listed)),
+            ("RAFT_CLUSTER_SECRET", "the secret of all five nodes"),
+            ("RAFT_CLIENT_PASSWORD", "hush"),
+            ("RAFT_NAME", NAMES[node]),
+            ("RAFT_DATA", NAMES[node]),
+            ("RAFT_AT", &self.address(node)),
+        ]);
+        if let Some(authority) = &self.authority {
+            let (own, trusted) = (authority.member(NAMES[node]), authority.file());
+            command.envs([("RAFT_TLS_CLIENTS", "required"), ("RAFT_TLS_PEERS", "required")]);
+            command.envs([("RAFT_TLS_CERTIFICATE", &own), ("RAFT_TLS_KEY", &own)]);
+            command.envs([("RAFT_TLS_AUTHORITY", &trusted), ("RAFT_CACERT", &trusted)]);
+        }
+        command
+    }
+
+    fn start(&self, node: usize, more: &[(&str, &str)]) -> Process {
+        Process::start(self.raft(node, &["serve"]).envs(more.iter().copied()))
+    }
+
+    fn run(&self, node: usize, words: &[&str]) -> Output {
+        self.raft(node, words).output().expect("it runs")
+    }
+
+    /// Waits until a subcommand succeeds, and prints this.
+    fn awaits(&self, node: usize, words: &[&str], fits: impl Fn(&str) -> bool) -> String {
+        await_some(&words.join(" "), || {
+            let output = Some(self.run(node, words)).filter(|output| output.status.success())?;
+            String::from_utf8(output.stdout).ok().filter(|text| fits(text))
+        })
+    }
+
+    fn await_voters(&self, count: usize) {
+        let votes = |line: &&str| line.contains(" votes ");
+        self.awaits(0, &["member", "list"], |list| {
+            list.lines().filter(votes).count() == count && list.lines().count() == count + 1
+        });
+    }
+
+    fn await_key(&self, node: usize) {
+        self.awaits(node, &["cli", "get", "kept"], |value| value == "yes\n");
+    }
+
+    /// Starts three nodes, and writes a key. Returns them, and the id of their cluster.
+    fn found(&self) -> ([Process; 3], String) {
+        let nodes = [0, 1, 2].map(|node| self.start(node, &[]));
+        self.awaits(0, &["cli", "set", "kept", "yes"], |reply| reply == "OK\n");
+        (0..3).for_each(|node| self.await_key(node));
+        let status = self.awaits(0, &["status", "-o", "json"], |_| true);
+        let status: serde_json::Value = serde_json::from_str(&status).expect("JSON");
+        (nodes, status["cluster"].as_str().expect("an id").to_owned())
+    }
+
+    fn empty(&self, node: usize) {
+        fs::remove_dir_all(self.data(node)).expect("a folder");
+    }
+}
+
+fn logs(node: &mut Process, words: &str) {
+    node.log_where(|line| line.contains(words));
+}
+
+#[test]
+fn a_majority_waits_for_the_last_member_and_says_so() {
+    let site = Site::new();
+    let systemd = site.folder.path().join("notify");
+    let socket = UnixDatagram::bind(&systemd).expect("a socket");
+    socket.set_read_timeout(Some(PATIENCE)).expect("a socket");
+    let mut c = site.start(2, &[("NOTIFY_SOCKET", systemd.to_str().expect("text"))]);
+    let _a = site.start(0, &[]);
+    logs(
+        &mut c,
+        &format!("waits: node b does not answer ({}: connection refused)", site.address(1)),
+    );
+    failed(
+        &site.run(2, &["status"]),
+        69,
+        "LOADING c is empty, and this node waits: node b does not",
+    );
+    let told = || {
+        let mut buffer = [0; 1024];
+        let length = socket.recv(&mut buffer).expect("a notification");
+        String::from_utf8_lossy(&buffer[..length]).into_owned()
+    };
+    assert!(told().starts_with("READY=1\n"));
+
+    let _b = site.start(1, &[]);
+    logs(&mut c, "have founded a cluster");
+    site.await_voters(3);
+    while !told().contains("STATUS=node c of cluster") {}
+    c.signal(rustix::process::Signal::TERM);
+    assert_eq!((told().trim(), c.exit_code()), ("STOPPING=1", Some(0)));
+}
+
+#[test]
+fn later_and_emptied_nodes_join_and_a_removed_one_stays_out() {
+    let mut site = Site { authority: Some(Authority::default()), ..Site::new() };
+    let ([a, mut b, c], id) = site.found();
+    b.kill();
+    site.empty(1);
+    let mut b = site.start(1, &[]);
+    logs(&mut b, "this node has everything, and votes");
+
+    site.listed = 5;
+    let later = [site.start(3, &[]), site.start(4, &[("RAFT_CLUSTER_ID", &id)])];
+    site.await_voters(5);
+    site.await_key(4);
+    drop((a, b, c, later));
+    let mut nodes = [4, 3, 2, 1, 0].map(|node| site.start(node, &[]));
+    site.await_key(3);
+
+    nodes[0].kill();
+    site.awaits(0, &["member", "remove", "e", "--yes"], |_| true);
+    logs(&mut site.start(4, &[]), "it was removed while it was away");
+    site.await_voters(4);
+}
+
+#[test]
+fn nodes_whose_lists_or_secrets_differ_found_nothing() {
+    let site = Site::new();
+    let (mut a, _b) = (site.start(0, &[]), site.start(1, &[]));
+    let mut c = site.start(2, &[("RAFT_CLUSTER_MEMBERS", &site.members(4))]);
+    logs(&mut a, "node c lists the members a, b, c, d, but this node a, b, c");
+    c.kill();
+    let mut c = site.start(2, &[("RAFT_CLUSTER_SECRET", "the secret of another cluster")]);
+    logs(&mut a, "does not take this cluster.secret");
+    logs(&mut c, "does not take this cluster.secret");
+    assert!((0..3).all(|node| !site.data(node).join("superblock").exists()));
+}
+
+#[test]
+fn no_empty_cluster_is_founded_beside_data_or_with_a_pinned_id() {
+    let site = Site::new();
+    let (nodes, id) = site.found();
+    drop(nodes);
+    [0, 1].into_iter().for_each(|node| site.empty(node));
+    let (mut a, _b) = (site.start(0, &[]), site.start(1, &[]));
+    logs(&mut a, "waits: node c does not answer");
+    let mut c = site.start(2, &[]);
+    logs(&mut a, &format!("cluster {id} runs, but the others have no leader"));
+
+    c.kill();
+    site.empty(2);
+    let mut c = site.start(2, &[("RAFT_CLUSTER_ID", &id)]);
+    logs(&mut a, &format!("node c founds no new cluster, since its cluster.id is {id}"));
+    c.kill();
+    fs::write(site.data(2).join("dump.rdb"), "REDIS").expect("a file");
+    let _c = site.start(2, &[]);
+    logs(&mut a, "node c founds no new cluster, since its data folder holds \"dump.rdb\"");
+}
+
+#[test]
+fn a_foreign_or_unwritable_volume_is_refused() {
+    let (site, other) = (Site::new(), Site::new());
+    let ((_, foreign), ([_a, _b, mut c], id)) = (other.found(), site.found());
+    c.kill();
+    let with =
+        |data: PathBuf| site.raft(2, &["serve"]).env("RAFT_DATA", data).output().expect("runs");
+    let expected = format!("belongs to cluster {foreign}, but most members are of cluster {id}");
+    await_some("the others answer in time", || {
+        let mut node = site.start(2, &[("RAFT_DATA", other.data(2).to_str().expect("text"))]);
+        let line = node.log_where(|line| line.contains(" ready: ") || line.contains(&expected));
+        line.contains(&expected).then(|| assert_eq!(node.exit_code(), Some(65)))
+    });
+    failed(&with(other.data(1)), 65, "node b of cluster");
+    failed(&with("/proc/raft".into()), 73, "/proc/raft");
+}
+
+#[test]
+fn a_restored_node_is_joined_by_the_empty_ones() {
+    let site = Site::new();
+    let (nodes, _) = site.found();
+    done(&site.run(1, &["backup", "monday.raft"]));
+    drop(nodes);
+    (0..3).for_each(|node| site.empty(node));
+    let _empty = [1, 2].map(|node| site.start(node, &[]));
+    done(&site.run(0, &["restore", "monday.raft", "new", "--members", &site.members(1)]));
+    fs::rename(site.folder.path().join("new/a"), site.data(0)).expect("a folder");
+    let _a = site.start(0, &[]);
+    site.await_voters(3);
+    site.await_key(2);
+}
+
+#[test]
+fn the_password_changes_without_an_outage() {
+    let site = Site::new();
+    let ([mut a, _b, _c], _) = site.found();
+    done(&site.run(0, &["cli", "acl", "setuser", "default", ">new"]));
+    let get = |password| site.run(0, &["cli", "-a", password, "get", "kept"]);
+    assert_eq!([done(&get("hush")), done(&get("new"))], ["yes\n", "yes\n"]);
+    a.kill();
+    let _a = site.start(0, &[("RAFT_CLIENT_PASSWORD", "new")]);
+    site.awaits(0, &["cli", "-a", "new", "get", "kept"], |value| value == "yes\n");
+    failed(&get("hush"), 1, "WRONGPASS");
+}
+
+#[test]
+fn the_demonstration_takes_no_settings_of_a_node() {
+    let output = Site::new().run(0, &["demo", "-e", "set kept yes"]);
+    assert!(output.status.success(), "{output:?}");
+}

@@ -1,0 +1,72 @@
+//! The members in one line, such as `a.example, b.example, c.example`, which is the same on all
+//! nodes. A name must follow from its own entry alone, so that it stays when the list changes.
+
+use std::net::{IpAddr, UdpSocket};
+use std::time::Duration;
+
+use servers::net::names;
+
+use crate::create::PEER_PORT_OFFSET;
+use crate::document::Value;
+use crate::{Address, Member, values};
+
+/// The port for clients of an entry that names none.
+const USUAL_PORT: u16 = 7001;
+/// Maximum time to look up the address of one member.
+const LOOK_UP: Duration = Duration::from_secs(2);
+
+/// Parses the line. The error names the entry, and what was expected.
+pub(crate) fn parse(line: &str) -> Result<Vec<Member>, String> {
+    let addresses = Address::named_list_at(line, USUAL_PORT).map_err(|why| why.to_string())?;
+    let member = |address| member(address).map_err(|what| format!("'{address}': expected {what}"));
+    addresses.iter().map(member).collect()
+}
+
+fn member(address: &Address) -> Result<Member, String> {
+    let address = address.clone().callable()?;
+    let peer = address.port().checked_add(PEER_PORT_OFFSET);
+    let peer = peer.ok_or("a port up to 55535, since peers use the port + 10000")?;
+    let name = address.name().map_or_else(|| implied_name(&address), |name| Ok(name.to_owned()))?;
+    Ok(Member { name, client: address.to_string(), peer: address.with_port(peer).to_string() })
+}
+
+/// Returns the short name of the host or its IP address, with the port unless that is the usual one.
+fn implied_name(address: &Address) -> Result<String, String> {
+    let host = address.ip().map_or_else(|| short(address.host()), |ip| ip.to_string());
+    let name = match address.port() {
+        USUAL_PORT => host,
+        port => format!("{host}-{port}"),
+    };
+    values::name(&Value::Given(name)).map_err(|_| format!("NAME= before it, of {}", values::NAME))
+}
+
+fn short(host: &str) -> String {
+    host.trim().split('.').next().unwrap_or_default().to_lowercase()
+}
+
+/// Returns the name of the only member that is called as this host is, or else of the only one whose
+/// address this host has.
+pub(crate) fn on_this_host(members: &[Member]) -> Option<String> {
+    let only = |fits: &dyn Fn(&Member) -> bool| {
+        let mut fitting = members.iter().filter(|member| fits(member));
+        fitting.next().filter(|_| fitting.next().is_none()).map(|member| member.name.clone())
+    };
+    let host = short(&std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default());
+    let has_address = |member: &Member| {
+        let found = names::resolve_within(&member.client, LOOK_UP).unwrap_or_default();
+        found.iter().any(|address| UdpSocket::bind((address.ip(), 0)).is_ok())
+    };
+    only(&|member| member.name.eq_ignore_ascii_case(&host)).or_else(|| only(&has_address))
+}
+
+/// Returns where a node listens that is reached at this address: at all addresses of its host, since
+/// a name may lead elsewhere there than on other hosts, and a container's address changes.
+pub(crate) fn listening_for(reached: &str) -> String {
+    let Ok(address) = Address::read(reached) else { return reached.to_owned() };
+    match address.ip() {
+        Some(ip) if ip.is_loopback() => reached.to_owned(),
+        None if short(address.host()) == "localhost" => reached.to_owned(),
+        Some(IpAddr::V6(_)) => format!("[::]:{}", address.port()),
+        Some(IpAddr::V4(_)) | None => format!("0.0.0.0:{}", address.port()),
+    }
+}
