@@ -1,0 +1,46 @@
+image:
+  repository: localhost/raft
+  tag: ""  # the chart's version
+  pullSecrets: []
+
+# Three nodes survive the failure of one, five that of two. Remove members before you lower it.
+replicas: 3
+# The memory of each node. Data may take up to half of it.
+memory: 4Gi
+cpu: "1"
+storage:
+  size: 20Gi
+  class: ""
+
+# "required" puts each node on a host of its own. With "preferred", nodes may share one.
+spread: required
+nodeSelector: {}
+tolerations: []
+clusterDomain: cluster.local
+
+# A Secret of yours with the keys "secret" and "password". Without one, the chart draws both once.
+existingSecret: ""
+# The "cluster" of `raft status -o json`. With it, empty volumes never make a new, empty cluster.
+clusterId: ""
+# Variables of the nodes, as docs/configuration.md lists them.
+settings:
+  RAFT_CLIENT_MODE: master
+# A Secret that the pods get as files in /etc/raft, such as certificates.
+filesSecret: ""
+# The pods run no node, so that you can work on their volumes.
+maintenance: false
+
+backup:
+  schedule: ""  # such as "0 3 * * *"; empty for no backups
+  keep: 7
+  # A path of rclone, such as s3:bucket/raft. Without one, backups go to a volume of this size.
+  to: ""
+  size: 50Gi
+  # A Secret whose keys become variables, such as RCLONE_CONFIG_S3_TYPE.
+  envSecret: ""
+  rcloneImage: docker.io/rclone/rclone:1.73
+
+# Creates a PodMonitor and a PrometheusRule with these labels, for the Prometheus Operator.
+prometheus:
+  enabled: false
+  labels: {}

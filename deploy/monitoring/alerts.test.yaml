@@ -1,0 +1,87 @@
+# For `promtool test rules`. Each alert is silent for the first ten minutes, and fires when the series change.
+rule_files: [alerts.yaml]
+tests:
+  - interval: 1m
+    input_series:
+      - { series: 'up{job="raft",instance="a"}', values: 1x9 0x20 }
+    alert_rule_test:
+      - { alertname: RaftNodeDown, eval_time: 9m }
+      - alertname: RaftNodeDown
+        eval_time: 25m
+        exp_alerts:
+          - exp_labels: { job: "raft", instance: "a", severity: "warning" }
+            exp_annotations: { summary: "a does not answer. See whether it runs, and read its log." }
+  - interval: 1m
+    input_series:
+      - { series: 'etcd_server_has_leader{job="raft",instance="a"}', values: 1x9 0x20 }
+      - { series: 'etcd_server_has_leader{job="etcd",instance="e"}', values: 0x30 }
+    alert_rule_test:
+      - { alertname: RaftNoLeader, eval_time: 9m }
+      - alertname: RaftNoLeader
+        eval_time: 25m
+        exp_alerts:
+          - exp_labels: { job: "raft", instance: "a", severity: "critical" }
+            exp_annotations: { summary: "a knows no leader, and serves no requests. Run raft why-no-leader." }
+  - interval: 1m
+    input_series:
+      - { series: 'raft_survives{instance="a"}', values: 1x9 0x20 }
+      - { series: 'raft_members{instance="a"}', values: 3x30 }
+      - { series: 'raft_survives{instance="alone"}', values: 0x30 }
+      - { series: 'raft_members{instance="alone"}', values: 1x30 }
+    alert_rule_test:
+      - { alertname: RaftSurvivesNoFailure, eval_time: 9m }
+      - alertname: RaftSurvivesNoFailure
+        eval_time: 25m
+        exp_alerts:
+          - exp_labels: { instance: "a", severity: "critical" }
+            exp_annotations: { summary: "One more failure stops the cluster that a leads. Run raft status." }
+  - interval: 1m
+    input_series:
+      - { series: 'raft_disk_full{instance="a"}', values: 0x9 1x20 }
+    alert_rule_test:
+      - { alertname: RaftDiskFull, eval_time: 9m }
+      - alertname: RaftDiskFull
+        eval_time: 25m
+        exp_alerts:
+          - exp_labels: { instance: "a", severity: "critical" }
+            exp_annotations: { summary: "The disk of a is full. Writes are refused when most disks are." }
+  - interval: 1m
+    input_series:
+      - { series: 'etcd_server_leader_changes_seen_total{job="raft",instance="a"}', values: 1x9 2+1x20 }
+    alert_rule_test:
+      - { alertname: RaftFrequentElections, eval_time: 9m }
+      - alertname: RaftFrequentElections
+        eval_time: 25m
+        exp_alerts:
+          - exp_labels: { job: "raft", instance: "a", severity: "warning" }
+            exp_annotations: { summary: "a has seen many leaders. Run raft why-leader, and look at the network and the disks." }
+  - interval: 1m
+    input_series:
+      - { series: 'raft_troubles{instance="a",kind="memory"}', values: 0x9 1x20 }
+    alert_rule_test:
+      - { alertname: RaftWarning, eval_time: 9m }
+      - alertname: RaftWarning
+        eval_time: 25m
+        exp_alerts:
+          - exp_labels: { instance: "a", kind: "memory", severity: "warning" }
+            exp_annotations: { summary: "a warns of memory. Run raft status." }
+  - interval: 1m
+    input_series:
+      - { series: 'node_systemd_unit_state{instance="a",name="raft-backup.service",state="failed"}', values: 0x9 1x20 }
+    alert_rule_test:
+      - { alertname: RaftBackupFailed, eval_time: 9m }
+      - alertname: RaftBackupFailed
+        eval_time: 25m
+        exp_alerts:
+          - exp_labels: { instance: "a", name: "raft-backup.service", state: "failed", severity: "warning" }
+            exp_annotations: { summary: "The last backup on a has failed. Run journalctl -u raft-backup." }
+  - interval: 1m
+    input_series:
+      - { series: 'kube_job_failed{job_name="raft-backup-7",condition="true"}', values: 0x9 1x20 }
+    alert_rule_test:
+      - { alertname: RaftBackupJobFailed, eval_time: 9m }
+      - alertname: RaftBackupJobFailed
+        eval_time: 25m
+        exp_alerts:
+          - exp_labels: { job_name: "raft-backup-7", condition: "true", severity: "warning" }
+            exp_annotations: { summary: "The backup raft-backup-7 has failed. Read its log, and then delete the job." }

@@ -1,0 +1,52 @@
+# Alert rules for Prometheus, for nodes that it scrapes as the job "raft": docs/monitoring.md.
+groups:
+  - name: raft
+    rules:
+      - alert: RaftNodeDown
+        expr: up{job="raft"} == 0
+        for: 2m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} does not answer. See whether it runs, and read its log."
+      - alert: RaftNoLeader
+        expr: etcd_server_has_leader{job="raft"} == 0
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.instance }} knows no leader, and serves no requests. Run raft why-no-leader."
+      - alert: RaftSurvivesNoFailure
+        expr: raft_survives < 1 and raft_members > 2
+        for: 5m
+        labels: { severity: critical }
+        annotations:
+          summary: "One more failure stops the cluster that {{ $labels.instance }} leads. Run raft status."
+      - alert: RaftDiskFull
+        expr: raft_disk_full == 1
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "The disk of {{ $labels.instance }} is full. Writes are refused when most disks are."
+      - alert: RaftFrequentElections
+        expr: increase(etcd_server_leader_changes_seen_total{job="raft"}[15m]) > 8
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} has seen many leaders. Run raft why-leader, and look at the network and the disks."
+      - alert: RaftWarning
+        expr: raft_troubles > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} warns of {{ $labels.kind }}. Run raft status."
+      - alert: RaftBackupFailed
+        expr: node_systemd_unit_state{name="raft-backup.service",state="failed"} == 1
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: "The last backup on {{ $labels.instance }} has failed. Run journalctl -u raft-backup."
+      - alert: RaftBackupJobFailed
+        expr: kube_job_failed{job_name=~".*raft.*-backup-.*",condition="true"} == 1
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: "The backup {{ $labels.job_name }} has failed. Read its log, and then delete the job."

@@ -1,0 +1,63 @@
+"""The script raft-backup, with a folder and with a real S3 server."""
+
+import json
+import os
+import time
+from pathlib import Path
+
+from common import RAFT, ROOT, Site, attempt, blocks, run, until
+
+
+class Backups(Site):
+    def setUp(self):
+        super().setUp()
+        (self.folder / "raft").symlink_to(RAFT)
+        self.env = os.environ | {"PATH": f"{self.folder}:{os.environ['PATH']}", "BACKUP_KEEP": "2"}
+        self.env |= {"RAFT_CLUSTER_MEMBERS": "127.0.0.1", "RAFT_CLUSTER_SECRET": "the secret of a single node"}
+        self.env |= {"RAFT_CLIENT_PASSWORD": "hush"}
+        self.node = self.found("first")
+
+    def found(self, data):
+        node = self.start(RAFT, "serve", "--data", self.folder / data, env=self.env)
+        until("a cluster", lambda: run(RAFT, "cli", "set", "a", "1", env=self.env))
+        return node
+
+    def backup(self):
+        time.sleep(1)  # names differ by the second
+        return attempt(ROOT / "deploy/raft-backup", env=self.env)
+
+    def keeps_the_newest(self, listing):
+        done = [self.backup() for _ in range(3)]
+        self.assertEqual([it.returncode for it in done], [0, 0, 0], done)
+        kept = [Path(it.stdout.splitlines()[0]).name for it in done[1:]]
+        self.assertEqual(listing(), kept)
+
+        self.node.kill()
+        self.assertNotEqual(self.backup().returncode, 0)
+        self.assertEqual(listing(), kept)
+
+        self.found("second")
+        self.assertEqual([self.backup().returncode for _ in range(3)], [0, 0, 0])
+        self.assertEqual((len(listing()), set(kept) - set(listing())), (4, set()))
+
+    def test_a_folder(self):
+        self.env["BACKUP_TO"] = str(self.folder / "my backups")
+        self.keeps_the_newest(lambda: sorted(os.listdir(self.env["BACKUP_TO"])))
+
+    def test_s3(self):
+        (settings,) = blocks("backups.md", "ini")
+        settings = settings.replace("https://s3.example", "http://127.0.0.1:8333")
+        self.env |= dict(line.split("=", 1) for line in settings.split())
+        self.env.pop("AWS_CA_BUNDLE", None)
+        user = {"name": "me", "credentials": [{"accessKey": "my-key", "secretKey": "my-secret"}], "actions": ["Admin"]}
+        (self.folder / "s3.json").write_text(json.dumps({"identities": [user]}))
+        flags = ["-ip=127.0.0.1", "-dir=.", "-master.volumeSizeLimitMB=64", "-volume.max=16", "-s3.config=s3.json"]
+        self.start("weed", "server", "-s3", *flags, cwd=self.folder)
+        quick = ["--retries=1", "--low-level-retries=1"]
+        until("S3", lambda: attempt("rclone", "touch", "s3:my-bucket/other", *quick, env=self.env).returncode == 0)
+        self.keeps_the_newest(lambda: sorted(run("rclone", "lsf", self.env["BACKUP_TO"], env=self.env).split()))
+
+    def test_wrong_settings_are_named(self):
+        for variable, value in ("BACKUP_TO", "here"), ("BACKUP_TO", "s3://b"), ("BACKUP_KEEP", "0"):
+            refused = attempt(ROOT / "deploy/raft-backup", env=self.env | {"BACKUP_TO": "/proc/x", variable: value})
+            self.assertEqual((refused.returncode, refused.stderr.split()[1]), (2, variable))

@@ -1,0 +1,198 @@
+"""What the tests of deploy/test share: hosts on a network of their own, processes, and the manual's commands."""
+
+import itertools
+import os
+import re
+import socket
+import subprocess
+import tempfile
+import textwrap
+import threading
+import time
+import tomllib
+import unittest
+from pathlib import Path
+from urllib.error import HTTPError
+from urllib.request import ProxyHandler, build_opener
+
+ROOT = Path(__file__).resolve().parents[2]
+PACKAGES = Path(os.environ["PACKAGES"])
+RAFT = os.environ["RAFT"]
+VERSION = tomllib.loads((ROOT / "Cargo.toml").read_text())["workspace"]["package"]["version"]
+PATIENCE = 120  # seconds
+ADDRESSES = (f"198.51.100.{number}" for number in itertools.count(1))
+GATEWAY = "198.51.100.254"
+
+for proxy in [name for name in os.environ if name.lower().endswith("_proxy")]:
+    del os.environ[proxy]
+
+
+def attempt(*words, **more):
+    more.setdefault("stdin", None if "input" in more else subprocess.DEVNULL)
+    more.setdefault("timeout", 2 * PATIENCE)
+    return subprocess.run(words, check=False, capture_output=True, text=True, **more)
+
+
+def run(*words, **more):
+    """Returns the output of a command that must succeed."""
+    done = attempt(*words, **more)
+    assert done.returncode == 0, f"{words}: {done.returncode}\n{done.stdout}{done.stderr}"
+    return done.stdout
+
+
+def until(what, look):
+    """Returns the first true result of `look`. A failed command or connection counts as none."""
+    end, last = time.monotonic() + PATIENCE, None
+    while time.monotonic() < end:
+        try:
+            if found := look():
+                return found
+        except (AssertionError, OSError) as error:
+            last = error
+        time.sleep(0.2)
+    raise AssertionError(f"never: {what}; {last}")
+
+
+def get(url, timeout=5):
+    try:
+        with build_opener(ProxyHandler({})).open(url, timeout=timeout) as response:
+            return response.read().decode()
+    except HTTPError as refusal:
+        refusal.close()
+        raise
+
+
+def blocks(page, kind="console deploy"):
+    """Returns the blocks of a page. Of a console, that is its commands without their output."""
+    found = re.findall(rf"(?ms)^ *```{kind}\n(.*?)^ *```", (ROOT / "docs" / page).read_text())
+    found = [textwrap.dedent(block).replace("\\\n", "") for block in found]
+    return ["\n".join(re.findall(r"(?m)^\$ (.*)", it)) for it in found] if kind.startswith("console") else found
+
+
+def call(address, password, *words):
+    """Returns the first line of a node's reply."""
+    with socket.create_connection((address, 7001), timeout=5) as connection:
+        connection.sendall(f"AUTH {password}\r\n{' '.join(words)}\r\n".encode())
+        with connection.makefile() as replies:
+            return [replies.readline().strip() for _ in range(2)][1]
+
+
+class Site(unittest.TestCase):
+    """A folder, a network, and names for its addresses."""
+
+    def setUp(self):
+        self.assertEqual(run("ip", "route"), "", "run it by deploy/test, which gives it a network of its own")
+        self.folder = Path(self.enterContext(tempfile.TemporaryDirectory()))
+        self.names, self.hosts_file = {"localhost": "127.0.0.1"}, self.folder / "hosts"
+        self.name()
+        self.mount("--bind", self.hosts_file, "/etc/hosts")
+        self.mount("-t", "tmpfs", "tmpfs", "/run")
+        run("ip", "link", "set", "lo", "up")
+        run("ip", "link", "add", "site", "up", "type", "bridge")
+        self.addCleanup(run, "ip", "link", "delete", "site")
+        run("ip", "address", "add", f"{GATEWAY}/24", "dev", "site")
+
+    def mount(self, *words):
+        run("mount", *words)
+        self.addCleanup(run, "umount", "--lazy", words[-1])
+
+    def name(self, names=None):
+        """Changes the file in place, since containers have mounted it."""
+        self.names |= names or {}
+        with self.hosts_file.open("r+" if self.hosts_file.exists() else "w") as file:
+            file.write("".join(f"{address} {name}\n" for name, address in self.names.items()).ljust(4096, "\n"))
+
+    def plug_in(self):
+        """Returns a new address, and the path of the network namespace that has it."""
+        address = next(ADDRESSES)
+        host = "host" + address.rpartition(".")[2]
+        run("ip", "netns", "add", host)
+        run("ip", "link", "add", host, "up", "master", "site", "type", "veth", "peer", "name", "net", "netns", host)
+        for words in (f"address add {address}/24 dev net", "link set net up", "link set lo up"):
+            run("ip", "-n", host, *words.split())
+        return address, f"/run/netns/{host}"
+
+    def start(self, *words, **more):
+        """Starts a process that ends with the test."""
+        log = self.enterContext((self.folder / f"{Path(words[0]).name}.log").open("a"))
+        process = subprocess.Popen(words, stdin=subprocess.DEVNULL, stdout=log, stderr=log, **more)
+        self.addCleanup(process.wait)
+        self.addCleanup(process.kill)
+        return process
+
+    def repeat(self, step, pause):
+        """Calls `step` on a thread until the test ends, or the returned function is called."""
+        ended, errors = threading.Event(), []
+
+        def work():
+            try:
+                while not ended.wait(pause):
+                    step()
+            except Exception as error:
+                errors.append(error)
+                raise
+
+        def end():
+            ended.set()
+            thread.join()
+            self.assertEqual(errors, [])
+
+        thread = threading.Thread(target=work)
+        thread.start()
+        self.addCleanup(end)
+        return end
+
+    def write(self, addresses, password):
+        """Adds numbers to a set, at one node after the other. The returned function ends that, and checks
+        that each number is there whose write was answered."""
+        numbers, answered = itertools.count(), []
+
+        def add():
+            number, known = next(numbers), addresses()
+            try:
+                if known and call(known[number % len(known)], password, "SADD", "numbers", str(number)) == ":1":
+                    answered.append(number)
+            except OSError:
+                pass
+
+        def check():
+            end()
+            self.assertGreater(len(answered), 20)
+            for number in answered:
+                self.assertEqual(call(addresses()[0], password, "SISMEMBER", "numbers", str(number)), ":1")
+            print(f"{len(answered)} answered writes are there; ", end="", flush=True)
+
+        end = self.repeat(add, 0.02)
+        until("a first write", lambda: len(answered) > 20)
+        return check
+
+
+class Containers(Site):
+    """A site with Podman, which has the image."""
+
+    image = f"localhost/raft:{VERSION}"
+
+    def setUp(self):
+        super().setUp()
+        self.podman = ["podman", "--root", f"{self.folder}/storage", "--storage-driver", "vfs", "--runtime", "runc"]
+        self.podman += ["--cgroup-manager", "cgroupfs", "--events-backend", "none"]
+        run(*self.podman, "load", "--input", PACKAGES / f"raft-{VERSION}-image.tar")
+        self.addCleanup(run, *self.podman, "rm", "--all", "--force", "--time", "0")
+
+    def container(self, name, variables, *words):
+        """Runs a container at a new address, which it returns. `words` are further flags, image and command."""
+        address, network = self.plug_in()
+        flags = ["--name", name, "--hostname", name, "--network", f"ns:{network}", "--no-hosts", "--read-only"]
+        flags += ["--volume", f"{self.hosts_file}:/etc/hosts:ro", "--cap-drop", "ALL", "--pull", "never"]
+        flags += ["--ulimit", "nofile=1024", "--ulimit", "nproc=1024"]
+        run(*self.podman, "run", *flags, *(f"--env={key}={value}" for key, value in variables.items()), *words)
+        return address
+
+    def end_container(self, name):
+        """Stops a container, which must end well, and removes it."""
+        run(*self.podman, "stop", name)
+        self.assertEqual(run(*self.podman, "wait", name).strip(), "0", self.log(name))
+        run(*self.podman, "rm", name)
+
+    def log(self, name):
+        return attempt(*self.podman, "logs", name).stderr

@@ -1,0 +1,50 @@
+"""Containers of the image, with the settings of the Compose file."""
+
+import json
+import os
+
+from common import ROOT, Containers, attempt, run, until
+
+SETTINGS = {"RAFT_CLUSTER_SECRET": "the secret of three containers", "RAFT_CLIENT_PASSWORD": "hush"}
+
+
+class Compose(Containers):
+    def up(self, name):
+        service = self.services[name]
+        volumes = [f"--volume={volume['source']}:{volume['target']}" for volume in service["volumes"]]
+        flags = ["--detach", "--memory", service["mem_limit"], *volumes, service["image"]]
+        self.name({name: self.container(service["hostname"], service["environment"], *flags)})
+
+    def await_health(self):
+        for name, service in self.services.items():
+            check = (*self.podman, "exec", name, *service["healthcheck"]["test"][1:])
+            until(f"{name} is healthy", lambda check=check: attempt(*check).returncode == 0)
+        until("three voters", lambda: "survives 1 more" in run(*self.podman, "exec", "a", "raft", "status"))
+
+    def test_three_form_a_cluster_and_lose_nothing(self):
+        compose = ("docker-compose", "-f", ROOT / "deploy/compose.yaml", "config", "--format", "json")
+        self.assertIn("RAFT_CL", attempt(*compose).stderr)
+        self.services = json.loads(run(*compose, env=os.environ | SETTINGS))["services"]
+        self.up("c")
+        self.up("a")
+        until("c waits for a name that does not resolve", lambda: "waits: node b does not answer (b:" in self.log("c"))
+        self.up("b")
+        self.await_health()
+        self.assertIn("Uid:\t65532", run(*self.podman, "exec", "a", "cat", "/proc/1/status"))
+        info = (*self.podman, "exec", "a", "raft", "cli", "info", "memory")
+        until("the limit of the cgroup counts", lambda: f"raft_memory_of_smallest_voter:{1 << 30}" in run(*info))
+        check = self.write(lambda: [self.names[name] for name in self.services], "hush")
+
+        self.end_container("b")
+        run(*self.podman, "volume", "rm", "data-b")
+        self.up("b")
+        until("b is filled again", lambda: "this node has everything, and votes" in self.log("b"))
+
+        run(*self.podman, "rm", "--all", "--force", "--time", "0")
+        for name in "bca":
+            self.up(name)
+        self.await_health()
+        check()
+
+        foreign = attempt(*self.podman, "exec", "--env=RAFT_DATA=/usr/data", "a", "raft", "serve")
+        self.assertEqual((foreign.returncode, "Read-only file system" in foreign.stderr), (73, True), foreign.stderr)

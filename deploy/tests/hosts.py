@@ -1,0 +1,125 @@
+"""The .deb and the tarball, on fresh Debian systems that run systemd, by the commands of the manual."""
+
+import json
+import os
+import shutil
+import time
+from functools import partial
+from pathlib import Path
+from urllib.parse import urlencode
+
+from common import PACKAGES, ROOT, VERSION, Site, attempt, blocks, call, get, run, until
+
+NAMES = "abc"
+CGROUPS = Path("/sys/fs/cgroup")
+SHELL = ("env", "-i", "PATH=/usr/local/bin:/usr/bin:/usr/sbin:/bin", "bash", "-eo", "pipefail", "-c")
+PRELUDE = "cd /root; trap 'journalctl --no-pager --lines 12 --unit raft --unit raft-backup >&2' ERR"
+
+
+class Hosts(Site):
+    def boot(self, name):
+        root = self.folder / name
+        run("cp", "-a", os.environ["DEBIAN_ROOT"], root)
+        address, network = self.plug_in()
+        self.name({f"{name}.example": address, name: address})
+        (root / "etc/hostname").write_text(name)
+        binds = [f"--bind={self.folder}/home:/root", f"--bind-ro={self.hosts_file}:/etc/hosts"]
+        flags = ["--boot", "--register=no", "--keep-unit", "--resolv-conf=off", f"--network-namespace-path={network}"]
+        # Each systemd needs a cgroup of its own, in version 2 or in both of a hybrid.
+        tops = [top for top in (CGROUPS, CGROUPS / "systemd", CGROUPS / "unified") if (top / "cgroup.procs").exists()]
+        enter = ""
+        for group in (top / f"{self.folder.name}-{name}" for top in tops):
+            group.mkdir()
+            self.addCleanup(until, "it is gone", partial(run, "find", group, "-type", "d", "-delete", "-print"))
+            enter += f"echo $$ >{group}/cgroup.procs; "
+        machine = self.start("sh", "-ec", enter + 'exec systemd-nspawn "$@"', "sh", "-D", root, *binds, *flags)
+        self.addCleanup(machine.wait)
+        self.addCleanup(machine.terminate)
+        children = ("pgrep", "--parent", str(machine.pid), "--exact", "systemd")
+        self.inits[name] = until(f"{name} boots", lambda: run(*children).strip())
+        until(f"{name} is up", lambda: self.on(name, "systemctl is-active multi-user.target"))
+
+    def on(self, name, script):
+        return run("nsenter", "--all", "--target", self.inits[name], *SHELL, f"{PRELUDE}\n{script}")
+
+    def on_all(self, script):
+        return [self.on(name, script) for name in NAMES]
+
+    def prometheus(self, path, **parameters):
+        return json.loads(get(f"http://127.0.0.1:9090/api/v1/{path}?{urlencode(parameters)}"))["data"]
+
+    def test_the_package_is_well_formed(self):
+        (deb,) = PACKAGES.glob(f"raft_{VERSION}_*.deb")
+        run("lintian", "--fail-on", "error,warning", deb)
+        run("promtool", "test", "rules", ROOT / "deploy/monitoring/alerts.test.yaml")
+        run("shellcheck", *(ROOT / "deploy" / name for name in ("package", "raft-backup", "test")))
+
+    def test_from_nothing_to_production(self):
+        shutil.copytree(PACKAGES, self.folder / "home")
+        self.inits = {}
+        for name in NAMES:
+            self.boot(name)
+        settings, start, status, pin, backups = blocks("production.md")
+        login = status.splitlines()[0] + "\n"
+        (unpack,) = blocks("install.md")
+        begun = time.monotonic()
+        self.on("a", settings)
+        self.on("a", start)
+        until("a says why it waits", lambda: "node b does not" in self.on("a", "systemctl status --full raft"))
+        self.on("b", start)
+        self.on("c", "\n".join([unpack, *start.splitlines()[1:]]))
+        until("a cluster", lambda: "survives 1 more failure" in self.on("a", status))
+        self.on_all(login + pin)
+        for listed in self.on_all(backups):
+            self.assertRegex(listed, r"raft-[0-9a-f]{16}-\d{8}T\d{6}Z\.raft")
+        print(f"the commands took {time.monotonic() - begun:.0f} s; ", end="", flush=True)
+
+        self.check_installation()
+        password = self.on("a", login + "echo $RAFT_PASSWORD").strip()
+        check = self.write(lambda: [self.names[name] for name in NAMES], password)
+        self.check_monitoring()
+        for name in NAMES:
+            self.on(name, "systemctl restart raft")
+            until("it has caught up", lambda name=name: get(f"http://{name}:9001/readyz"))
+        check()
+
+        aside, restore, start_again = blocks("backups.md")
+        self.on("a", "cp /var/lib/raft-backups/*.raft monday.raft")
+        self.on_all(aside)
+        self.on("a", restore)
+        self.on_all(start_again)
+        until("the others have joined", lambda: "survives 1 more failure" in self.on("c", login + "raft status"))
+        self.assertEqual(call(self.names["c"], password, "EXISTS", "greeting", "numbers"), ":1")
+
+        self.on("b", "apt-get purge -y raft; test -f /var/lib/raft/superblock")
+        self.assertNotEqual(attempt("nsenter", "-a", "-t", self.inits["b"], "pidof", "raft").returncode, 0)
+
+    def check_installation(self):
+        self.assertIn("2", self.on("a", "raft demo -e 'incr hits' -e 'kill leader' -e 'incr hits'").split())
+        self.assertEqual(self.on("a", "stat -c '%U %a' /var/lib/raft /var/lib/raft-backups"), "raft 700\n" * 2)
+        units = "raft.service raft-backup.service raft-backup.timer"
+        self.assertEqual(self.on("a", f"systemd-analyze verify --man=no {units} 2>&1"), "")
+        self.on("a", "systemd-analyze security --threshold=20 raft.service")
+        complete = ". /usr/share/bash-completion/completions/raft; COMP_WORDS=(raft check-config --h); COMP_CWORD=2"
+        self.assertEqual(self.on("a", complete + "; _raft raft; echo $COMPREPLY"), "--help\n")
+
+    def check_monitoring(self):
+        (scraping,) = blocks("production.md", "yaml")
+        (self.folder / "prometheus.yml").write_text(
+            "global: {scrape_interval: 1s, evaluation_interval: 1s}\n" + scraping
+        )
+        shutil.copy(self.folder / "a/usr/share/raft/alerts.yaml", self.folder)
+        self.start("prometheus", "--config.file=prometheus.yml", "--storage.tsdb.path=series", cwd=self.folder)
+        for panel in json.loads((self.folder / "a/usr/share/raft/dashboard.json").read_text())["panels"]:
+            for target in panel["targets"]:
+                query = target["expr"].replace("$instance", ".*").replace("$__rate_interval", "1m")
+                until(query, lambda query=query: self.prometheus("query", query=query)["result"])
+
+        def alerts():
+            return {alert["labels"]["alertname"] for alert in self.prometheus("alerts")["alerts"]}
+
+        self.assertEqual(alerts(), set())
+        self.on("c", "systemctl stop raft")
+        until("alerts", lambda: alerts() == {"RaftNodeDown", "RaftSurvivesNoFailure", "RaftWarning"})
+        self.on("c", "systemctl start raft")
+        until("no alerts", lambda: not alerts())
