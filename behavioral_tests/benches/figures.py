@@ -29,7 +29,7 @@ def script(name: str, *words: str) -> str:
 
 def bench(options: Options, *lines: str) -> str:
     said = (f"$ raft bench {line}\n{script(options.raft, 'bench', *line.split()).strip()}" for line in lines)
-    return "```console\n" + "\n\n".join(said) + "\n```"
+    return "```console example\n" + "\n\n".join(said) + "\n```"
 
 
 def machine(options: Options) -> Iterator[str]:

@@ -7,7 +7,9 @@ use std::path::{Path, PathBuf};
 
 use config::{KEYS, Key};
 use console::exit;
+use messages::Level;
 use store::categories::Categories;
+use store::rows::Row;
 
 fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("a workspace").to_owned()
@@ -84,37 +86,54 @@ fn holds_table(name: &str, mark: &str, table: &str) {
     assert_eq!(found, table, "UPDATE_GOLDENFILES=1 cargo test --test documents writes it anew");
 }
 
-/// The words between backquotes in the first column of a page's tables.
-fn first_column(page: &str) -> BTreeSet<String> {
+/// The words between backquotes in the first column of a page's tables, or in all if that has none.
+fn commands_in_tables(page: &str) -> BTreeSet<String> {
     let rows = page.lines().filter_map(|line| line.strip_prefix("| "));
-    let cells = rows.filter_map(|row| row.split(" | ").next());
+    let cells =
+        rows.map(|row| row.split(" | ").next().filter(|it| it.contains('`')).unwrap_or(row));
     let quoted = cells.flat_map(|cell| cell.split('`').skip(1).step_by(2));
     quoted.map(|words| words.split(' ').next().unwrap_or_default().to_lowercase()).collect()
 }
 
 #[test]
 fn every_command_is_described_and_every_one_described_exists() {
-    let mut table =
-        String::from("| commands | category | they | from level |\n|---|---|---|---:|\n");
+    let mut table = String::from("| type | reads | writes |\n|---|---|---|\n");
     let categories = "string bitmap hash list set sortedset geo hyperloglog stream pubsub keyspace";
     for category in categories.split(' ') {
-        let mut rows = BTreeMap::<_, BTreeSet<_>>::new();
-        for command in store::rows::all() {
-            if command.categories().meets(Categories::named(category.as_bytes()).unwrap()) {
-                let row = (if command.is_write() { "write" } else { "read" }, command.level);
-                rows.entry(row).or_default().insert(command.name.to_uppercase());
-            }
-        }
-        for ((they, level), names) in rows {
-            table += &format!(
-                "| `{}` | {category} | {they} | {level} |\n",
-                Vec::from_iter(names).join("` `")
-            );
-        }
+        let wanted = Categories::named(category.as_bytes()).unwrap();
+        let [reads, writes] = [false, true].map(|writes| {
+            commands(|command| command.categories().meets(wanted) && command.is_write() == writes)
+        });
+        table += &format!("| {category} | {reads} | {writes} |\n");
     }
     holds_table("docs/commands.md", "commands", &table);
     let known: BTreeSet<String> = redis_server::commands().into_iter().map(str::to_owned).collect();
-    assert_eq!(first_column(&page("docs/commands.md")), known);
+    assert_eq!(commands_in_tables(&page("docs/commands.md")), known);
+}
+
+/// Lists the commands of the store that fit.
+fn commands(fits: impl Fn(&Row) -> bool) -> String {
+    let fitting = store::rows::all().filter(|command| fits(command));
+    let names = BTreeSet::from_iter(fitting.map(|it| format!("`{}`", it.name.to_uppercase())));
+    Vec::from_iter(names).join(" ")
+}
+
+#[test]
+fn only_the_page_on_upgrading_tells_users_of_levels() {
+    for level in [Level::FIRST, Level::NEWEST] {
+        let listed = commands(|command| command.level == level) + "\n";
+        holds_table("docs/upgrading.md", &format!("level {level}"), &listed);
+    }
+    let knowing = ["upgrading", "architecture", "design", "wire"].map(|name| format!("{name}.md"));
+    for page in files(".md").iter().filter(|page| !knowing.iter().any(|it| page.ends_with(it))) {
+        let prose: String =
+            fs::read_to_string(page).expect("a page").split("```").step_by(2).collect();
+        let words = Vec::from_iter(prose.split_whitespace());
+        let names_one = |pair: &&[&str]| {
+            pair[0].ends_with("level") && pair[1].starts_with(|first: char| first.is_ascii_digit())
+        };
+        assert_eq!(words.windows(2).find(names_one), None, "{}", page.display());
+    }
 }
 
 #[test]
@@ -146,9 +165,9 @@ fn every_exit_code_is_explained() {
         exit::CANNOT_CREATE,
         exit::STORAGE,
     ];
-    let operations = page("docs/operations.md");
+    let codes_page = page("docs/command-line.md");
     for code in codes {
-        assert!(operations.contains(&format!("\n| {code} | ")), "exit code {code}");
+        assert!(codes_page.contains(&format!("\n| {code} | ")), "exit code {code}");
     }
 }
 

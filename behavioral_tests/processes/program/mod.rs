@@ -11,6 +11,7 @@ mod forming;
 mod hostile;
 mod init;
 mod lost_disks;
+mod manual;
 mod members;
 mod operator;
 pub mod output;

@@ -1,4 +1,4 @@
-//! All recipes of `docs/operations.md` on one cluster with a password, users and TLS, while clients
+//! The manual's recipes for operators on one cluster with a password, users and TLS, while clients
 //! count. Each recipe has tests of its own; this one is for where they meet.
 
 mod counting;
