@@ -18,7 +18,7 @@ nodeSelector: {}
 tolerations: []
 clusterDomain: cluster.local
 
-# A Secret of yours with the keys "secret" and "password". Without one, the chart draws both once.
+# A Secret of yours with the keys "secret" and "password". Without one, the chart generates both once.
 existingSecret: ""
 # The "cluster" of `raft status -o json`. With it, empty volumes never make a new, empty cluster.
 clusterId: ""

@@ -85,3 +85,14 @@ tests:
         exp_alerts:
           - exp_labels: { job_name: "raft-backup-7", condition: "true", severity: "warning" }
             exp_annotations: { summary: "The backup raft-backup-7 has failed. Read its log, and then delete the job." }
+  - interval: 1m
+    input_series:
+      - { series: 'up{job="raft",instance="a"}', values: 1x9 stale }
+      - { series: 'up{job="raft",instance="b"}', values: 0x30 }
+    alert_rule_test:
+      - { alertname: RaftClusterDown, eval_time: 9m }
+      - alertname: RaftClusterDown
+        eval_time: 25m
+        exp_alerts:
+          - exp_labels: { severity: "critical" }
+            exp_annotations: { summary: "No node answers." }

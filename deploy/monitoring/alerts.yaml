@@ -8,6 +8,12 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} does not answer. See whether it runs, and read its log."
+      - alert: RaftClusterDown
+        expr: absent(up{job="raft"} == 1)
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "No node answers."
       - alert: RaftNoLeader
         expr: etcd_server_has_leader{job="raft"} == 0
         for: 1m

@@ -118,7 +118,7 @@ class Hosts(Site):
         def alerts():
             return {alert["labels"]["alertname"] for alert in self.prometheus("alerts")["alerts"]}
 
-        self.assertEqual(alerts(), set())
+        until("no alerts", lambda: not alerts())
         self.on("c", "systemctl stop raft")
         until("alerts", lambda: alerts() == {"RaftNodeDown", "RaftSurvivesNoFailure", "RaftWarning"})
         self.on("c", "systemctl start raft")

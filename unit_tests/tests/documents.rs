@@ -32,6 +32,9 @@ fn default_of(key: &Key) -> String {
     if key.required {
         return "must be set".into();
     }
+    if key.name == "client.sentinel" {
+        return "the address for clients, at its port + 20000".into();
+    }
     if matches!(key.name, "client.listen" | "peer.listen") {
         return "this member's address".into();
     }
@@ -99,10 +102,11 @@ fn commands_in_tables(page: &str) -> BTreeSet<String> {
 fn every_command_is_described_and_every_one_described_exists() {
     let mut table = String::from("| type | reads | writes |\n|---|---|---|\n");
     let categories = "string bitmap hash list set sortedset geo hyperloglog stream pubsub keyspace";
+    let is_write = |row: &Row| row.is_write() || row.name == "xgroup"; // its subcommands write
     for category in categories.split(' ') {
         let wanted = Categories::named(category.as_bytes()).unwrap();
         let [reads, writes] = [false, true].map(|writes| {
-            commands(|command| command.categories().meets(wanted) && command.is_write() == writes)
+            commands(|command| command.categories().meets(wanted) && is_write(command) == writes)
         });
         table += &format!("| {category} | {reads} | {writes} |\n");
     }
