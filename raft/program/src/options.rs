@@ -412,7 +412,7 @@ pub struct Inspect {
     pub times: bool,
 }
 
-/// Prints the script by which a shell completes this command line
+/// Prints completions for a shell
 #[derive(Debug, StructOpt)]
 #[structopt(
     after_help = "EXAMPLE:\n    raft completions bash > ~/.local/share/bash-completion/completions/raft"
