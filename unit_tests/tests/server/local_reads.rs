@@ -65,16 +65,15 @@ fn age_counts_from_the_question() {
     let mut bench = Bench::newest(3);
     let age = Micros(30_000);
     bench.hold(1, 3);
-    bench.submit_aged(3, age, vec![query("x")]);
-    bench.run_for(25);
-    let write = bench.submit(1, vec![command("a")]);
-    bench.run_for(10);
-    done(bench.outcome(write));
+    let first = bench.submit_aged(3, age, vec![query("x")]);
+    bench.run_for(35);
     bench.heal();
     bench.run_for(1);
+    done(bench.outcome(first));
+    bench.isolate(3);
     let read = bench.submit_aged(3, age, vec![query("x")]);
-    bench.run_for(50);
-    assert_eq!(done(bench.outcome(read)), ["x=1"]);
+    bench.run_for(3_000);
+    assert!(matches!(bench.outcome(read), Some(Outcome::NoLeader { .. })));
 }
 
 /// The leader has not added an entry since, so only its clock tells.
