@@ -386,7 +386,7 @@ pub const CASES: [Case; 13] = [
         note: "a million values of 1 KiB, with --quick 10,000; three nodes, and then redis-server \
                if it is installed. Memory: the most of the leader, of the tool for a backup, or of \
                the node that starts; without the child that Redis forks. An old node has data, but \
-               needs a whole copy. The load is SET 50 of such values, beside the same just before.",
+               needs a whole copy. The load is SET 50 of such values, beside the same alone.",
         ..PLAIN
     },
     Case {

@@ -106,7 +106,7 @@ fn named(names: [&str; 4], figures: [Option<f64>; 4]) -> impl Iterator<Item = (&
 struct Plan {
     keys: u64,
     has_load: bool,
-    /// Time for which a server rests, or is under load without other work.
+    /// Time for which a server rests, and the least for which it is under load without other work.
     span: Duration,
     file: Box<Path>,
 }
@@ -155,28 +155,30 @@ impl Plan {
             processes: Processes { servers: vec![id], aside: Vec::new() },
             keys: self.keys,
             size: SIZE,
-            time: self.span,
+            time: PATIENCE,
             warm_up: Some(Duration::ZERO),
             ..Load::default()
         };
-        let before = is_loaded.then(|| samples::sample(&load, "before")).transpose()?;
+        if is_loaded {
+            subject.settle()?;
+        }
         write(address, 1)?; // so that no earlier snapshot will do
         machine::forget_peak(id)?;
         subject.prepare(work)?;
         let mut perform = || timed(|| subject.perform(work, &self.file));
-        let figures = match before {
-            None => perform()?,
-            Some(before) => {
-                let load = Load { time: PATIENCE, ..load };
-                let ([time, memory, ..], felt) = samples::beside(&load, "meanwhile", perform)?;
-                [time, memory, Some(felt.rate / before.rate), Some(felt.p99 / before.p99)]
-            }
+        let (mut figures, felt) = if is_loaded {
+            samples::beside(&load, "meanwhile", perform).map(|(done, felt)| (done, Some(felt)))?
+        } else {
+            (perform()?, None)
         };
         if work == Work::Backup {
             std::fs::remove_file(&self.file)?;
         }
-        if is_loaded && work != Work::OldNode {
+        if let Some(felt) = felt {
+            // As long and from the same start, so that both have the snapshots that the load causes.
             subject.settle()?;
+            let alone = samples::sample(&Load { time: felt.time.max(self.span), ..load }, "alone")?;
+            (figures[2], figures[3]) = (Some(felt.rate / alone.rate), Some(felt.p99 / alone.p99));
         }
         Ok(figures)
     }
