@@ -97,6 +97,9 @@ class Hosts(Site):
     def check_installation(self):
         self.assertIn("2", self.on("a", "raft demo -e 'incr hits' -e 'kill leader' -e 'incr hits'").split())
         self.assertEqual(self.on("a", "stat -c '%U %a' /var/lib/raft /var/lib/raft-backups"), "raft 700\n" * 2)
+        notices = self.on("a", "zcat /usr/share/doc/raft/third-party-notices.gz")
+        self.assertRegex(notices, r"==== libmimalloc-sys [^=]*Microsoft Corporation")
+        self.assertIn("Lua.org, PUC-Rio", notices)
         units = "raft.service raft-backup.service raft-backup.timer"
         self.assertEqual(self.on("a", f"systemd-analyze verify --man=no {units} 2>&1"), "")
         self.on("a", "systemd-analyze security --threshold=20 raft.service")
