@@ -53,7 +53,7 @@ class Client:
         self.successes: list[float] = []
         self.errors: list[str] = []
         self.has_stayed = False
-        self.output = tempfile.TemporaryFile()
+        self.output = tempfile.TemporaryFile()  # noqa: SIM115, since it lasts as long as the process
         words = [*program, name, way, *addresses]
         self.process = subprocess.Popen(words, stdout=subprocess.PIPE, stderr=self.output, text=True)
         threading.Thread(target=self.read, daemon=True).start()

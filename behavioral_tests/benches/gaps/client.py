@@ -34,6 +34,6 @@ for number in itertools.count():
     try:
         store.set(client + way, str(number))
         print("ok" if store.get(client + way) == b"%d" % number else "wrong", flush=True)
-    except Exception as error:
+    except Exception as error:  # noqa: BLE001, since every failure counts
         print(repr(error), flush=True)
     time.sleep(0.02)
