@@ -422,6 +422,29 @@ fn a_large_file_that_is_removed_has_lost_its_name_at_once_and_all_its_room_in_th
 
 /// Filling a file costs as much writing as the log itself. So one unneeded file is kept and reused
 /// as it is; the others are removed.
+/// Otherwise the files that snapshots leave behind pile up under load until the disk is full.
+#[test]
+fn removed_files_give_up_their_room_faster_than_others_are_written() {
+    const MIB: u64 = 1 << 20;
+    let folder = tempfile::tempdir().unwrap();
+    let mut disk = FolderDisk::open(folder.path()).unwrap();
+    let mut beside = disk.another();
+    // Sparse files and overwrites, so that the test itself is no load on the disk.
+    for name in ["a", "b", "c", "d"] {
+        fs::File::create(folder.path().join(name)).unwrap().set_len(600 * MIB).unwrap();
+        beside.remove(name).unwrap();
+    }
+    disk.create("log", 0).unwrap();
+    let bytes = vec![7; MIB as usize];
+    for written in 1..=1200 {
+        disk.write_at("log", 0, &bytes).unwrap();
+        let files = fs::read_dir(folder.path()).unwrap();
+        let room: u64 = files.filter_map(|file| Some(file.ok()?.metadata().ok()?.len())).sum();
+        let most = 2400 - 2 * written + 256 + 1;
+        assert!(room <= most * MIB, "{} MiB after {written} MiB were written", room / MIB);
+    }
+}
+
 #[test]
 fn a_file_of_the_length_that_is_wanted_next_is_used_again() {
     const LENGTH: usize = 4 << 20;

@@ -224,6 +224,7 @@ impl Disk for FolderDisk {
     }
 
     fn write_at(&mut self, name: &str, offset: u64, bytes: &[u8]) -> io::Result<()> {
+        self.freeing.make_room(bytes.len() as u64);
         self.handle(name)?.write_at(offset, bytes)
     }
 
@@ -261,7 +262,7 @@ impl Disk for FolderDisk {
         // place.
         match self.has_room(length) && in_place::written_elsewhere(&gone).is_none() {
             true => self.freeing.spare_or_free(gone, length),
-            false => self.freeing.free(gone),
+            false => self.freeing.free(gone, length),
         }
     }
 

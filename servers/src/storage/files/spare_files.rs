@@ -1,12 +1,13 @@
 //! Work on large files beside the log, on threads of their own: filling the next segment with
 //! zeros, and freeing the space of files that are no longer needed, unless one can become the next
-//! segment. Must never hurry unless told to: the disk is there for the log.
+//! segment. Must never hurry unless told to, or unless the folder would grow: the disk is there for
+//! the log.
 
 use std::fs::{self, OpenOptions};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU8, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, mpsc};
+use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError, mpsc};
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
@@ -20,6 +21,11 @@ pub(in crate::storage) const HASTY_CHUNK: u64 = 1 << 20;
 /// Pause after each step, since all nodes of a machine do this at about the same time. Filling a
 /// segment takes half a second, less than the log needs to use one up.
 const REST: Duration = Duration::from_millis(1);
+/// Number of bytes to free for each byte that is written. The log leaves up to half of its files
+/// unused if its batches are large.
+const FREED_PER_WRITTEN: u64 = 2;
+/// Number of bytes by which freeing may fall behind that. Beyond it, writers wait.
+const MOST_OVERDUE: u64 = 256 << 20;
 
 /// The pace of a thread, which another thread can change.
 #[derive(Debug)]
@@ -124,9 +130,13 @@ fn fill_at(path: &Path, length: u64, pace: &Pace) -> io::Result<()> {
 /// Large files that are no longer needed. One is kept if it has the length of the log's next file:
 /// then that need not be filled, which would write as much again as the log does. The others are
 /// removed one after the other, in steps, because a file system that frees 64 MiB at once blocks
-/// all syncs for 15 ms or more. When this is dropped, the rest is removed at once.
+/// all syncs for 15 ms or more. The steps grow with what is written meanwhile, since no fixed pace
+/// keeps up with every disk and load. When this is dropped, the rest is removed at once.
 #[derive(Debug, Default)]
-pub(in crate::storage) struct Freeing(Mutex<Leftovers>);
+pub(in crate::storage) struct Freeing {
+    leftovers: Mutex<Leftovers>,
+    backlog: Arc<Backlog>,
+}
 
 #[derive(Debug, Default)]
 struct Leftovers {
@@ -139,9 +149,37 @@ struct Leftovers {
 
 #[derive(Debug)]
 struct Freer {
-    paths: mpsc::Sender<PathBuf>,
+    /// Takes the path and the length of each file.
+    files: mpsc::Sender<(PathBuf, u64)>,
     pace: Arc<Pace>,
     thread: JoinHandle<()>,
+}
+
+/// The space that has yet to be freed.
+#[derive(Debug, Default)]
+struct Backlog {
+    bytes: Mutex<Unfreed>,
+    shrunk: Condvar,
+}
+
+#[derive(Debug, Default)]
+struct Unfreed {
+    queued: u64,
+    /// The part of `queued` that has to go at once, to make up for writes.
+    overdue: u64,
+}
+
+impl Backlog {
+    fn lock(&self) -> MutexGuard<'_, Unfreed> {
+        self.bytes.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn shrink(&self, freed: u64) {
+        let mut bytes = self.lock();
+        bytes.queued = bytes.queued.saturating_sub(freed);
+        bytes.overdue = bytes.overdue.saturating_sub(freed);
+        self.shrunk.notify_all();
+    }
 }
 
 impl Freeing {
@@ -170,25 +208,37 @@ impl Freeing {
             return Ok(());
         }
         drop(leftovers);
-        self.free(path)
+        self.free(path, length)
+    }
+
+    /// Has space freed for bytes that will be written, if any is left to free. Waits if freeing
+    /// has fallen far behind.
+    pub fn make_room(&self, length: u64) {
+        let mut bytes = self.backlog.lock();
+        bytes.overdue = bytes.queued.min(bytes.overdue + FREED_PER_WRITTEN * length);
+        drop(self.backlog.shrunk.wait_while(bytes, |bytes| bytes.overdue > MOST_OVERDUE));
     }
 
     fn lock(&self) -> MutexGuard<'_, Leftovers> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.leftovers.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Queues a file for removal. Nothing may use it any more, nor need it after a crash.
     ///
     /// # Errors
     /// If the system refuses a thread and the file cannot be removed without one.
-    pub fn free(&self, path: PathBuf) -> io::Result<()> {
+    pub fn free(&self, path: PathBuf, length: u64) -> io::Result<()> {
         let Leftovers { freer, .. } = &mut *self.lock();
         if freer.is_none() {
-            *freer = Freer::start().ok();
+            *freer = Freer::start(Arc::clone(&self.backlog)).ok();
         }
-        match freer.as_ref().map(|freer| freer.paths.send(path.clone())) {
+        self.backlog.lock().queued += length;
+        match freer.as_ref().map(|freer| freer.files.send((path.clone(), length))) {
             Some(Ok(())) => Ok(()),
-            Some(Err(_)) | None => fs::remove_file(path),
+            Some(Err(_)) | None => {
+                self.backlog.shrink(length);
+                fs::remove_file(path)
+            }
         }
     }
 }
@@ -196,41 +246,46 @@ impl Freeing {
 impl Drop for Freeing {
     fn drop(&mut self) {
         let Leftovers { freer, spared, .. } =
-            std::mem::take(self.0.get_mut().unwrap_or_else(PoisonError::into_inner));
+            std::mem::take(self.leftovers.get_mut().unwrap_or_else(PoisonError::into_inner));
         if let Some((path, _)) = spared {
             drop(fs::remove_file(path)); // otherwise the next start removes it
         }
-        if let Some(Freer { paths, pace, thread }) = freer {
+        if let Some(Freer { files, pace, thread }) = freer {
             pace.set(Pace::FAST, &thread);
-            drop(paths);
+            drop(files);
             drop(thread.join()); // a panic in it was printed
         }
     }
 }
 
 impl Freer {
-    fn start() -> io::Result<Freer> {
-        let (paths, queued) = mpsc::channel::<PathBuf>();
+    fn start(backlog: Arc<Backlog>) -> io::Result<Freer> {
+        let (files, queued) = mpsc::channel::<(PathBuf, u64)>();
         let pace = Arc::new(Pace::new(Pace::GENTLE));
         let told = Arc::clone(&pace);
         let run = move || {
-            for path in queued {
-                drop(free(&path, &told)); // the next start removes what is left
+            for (path, mut length) in queued {
+                drop(shorten(&path, &mut length, &told, &backlog)); // then it goes in one step
+                drop(fs::remove_file(path)); // otherwise the next start removes it
+                backlog.shrink(length);
             }
         };
         let thread = thread::Builder::new().name("free".to_owned()).spawn(run)?;
-        Ok(Freer { paths, pace, thread })
+        Ok(Freer { files, pace, thread })
     }
 }
 
-fn free(path: &Path, pace: &Pace) -> io::Result<()> {
+/// Shortens a file until one step is left of it, and keeps `length` up to date.
+fn shorten(path: &Path, length: &mut u64, pace: &Pace, backlog: &Backlog) -> io::Result<()> {
     let file = OpenOptions::new().write(true).open(path)?;
-    let mut length = file.metadata()?.len();
-    while length > CHUNK && pace.get() == Pace::GENTLE {
-        length -= CHUNK;
-        file.set_len(length)?;
+    loop {
+        let step = backlog.lock().overdue.max(CHUNK);
+        if *length <= step || pace.get() != Pace::GENTLE {
+            return Ok(());
+        }
+        file.set_len(*length - step)?;
+        *length -= step;
+        backlog.shrink(step);
         pace.rest();
     }
-    drop(file); // otherwise removing the name would not free the space
-    fs::remove_file(path)
 }
