@@ -104,9 +104,13 @@ fn the_script_of_the_issue() {
     let column = |number: usize| rows.iter().map(move |row| row[number]).collect::<Vec<_>>();
     assert_eq!(column(0), ["1", "2", "3"]);
     assert_eq!(column(1).iter().filter(|role| **role == "leader").count(), 1, "{rows:?}");
-    for equal in [2, 3] {
-        assert!(column(equal).iter().all(|value| *value == rows[0][equal]), "{rows:?}");
-    }
+    assert!(column(2).iter().all(|term| *term == rows[0][2]), "{rows:?}");
+    // The rows need not be equal: a leader appends entries of its own, also while they are read.
+    let said = answers.iter().rev().find_map(|line| line.split_once(" have applied entry "));
+    let caught_up: u64 = said.expect("a restart says so").1.parse().expect("an index");
+    assert!(caught_up >= 4, "two terms and two counts: {answers:#?}");
+    let has_applied = |index: &&str| index.parse::<u64>().expect("an index") >= caught_up;
+    assert!(column(4).iter().all(has_applied), "{answers:#?}");
 }
 
 #[test]
