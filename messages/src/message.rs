@@ -53,7 +53,8 @@ pub struct PreVote {
     /// Position of the last entry of the sender's log.
     pub last: LogPosition,
     /// The round to repeat in the reply. Above zero if the sender asks because of a hint that its
-    /// leader is gone, and asks repeatedly; zero if its election timeout has passed.
+    /// leader is gone, and asks repeatedly; zero if its election timeout has passed. A forgetful
+    /// sender names its start instead.
     pub round: Round,
 }
 

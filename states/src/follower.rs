@@ -77,7 +77,7 @@ impl Follower {
             Message::AppendEntries(request) => self.on_append_entries(replica, from, request),
             Message::Heartbeat(heartbeat) => self.on_heartbeat(replica, from, heartbeat),
             Message::TimeoutNow => {
-                if self.leader() == Some(from) && replica.may_stand() {
+                if self.leader() == Some(from) && replica.may_stand_early() {
                     return State::Candidate(Candidate::stand(replica, true));
                 }
             }
@@ -114,7 +114,7 @@ impl Follower {
     }
 
     pub(crate) fn on_timeout(self, replica: &mut Replica) -> State {
-        if self.stands_on_hint(replica.now) && replica.may_stand() {
+        if self.stands_on_hint(replica.now) && replica.may_stand_early() {
             return PreCandidate::probe_on_hint(self, replica);
         }
         PreCandidate::probe(replica)

@@ -14,9 +14,13 @@
 //!
 //! The first leader of a new cluster has nothing to lose, and trusts all at once. Nodes without any
 //! entry elect it as usual: a majority of emptied disks cannot be told from a new cluster.
+//!
+//! A vote does not say for which log it was given, so a late one for an earlier start could elect
+//! an emptied node. Such a node therefore stands only after pre-votes that name its present start.
 
 use messages::{
-    AppendEntriesReply, AppendOutcome, Forgetful, LogIndex, LogPosition, Message, NodeId, Term,
+    AppendEntriesReply, AppendOutcome, Forgetful, LogIndex, LogPosition, Message, NodeId, Round,
+    Term,
 };
 
 use crate::{Decision, Replica};
@@ -31,6 +35,17 @@ impl Replica {
     /// entry, as it can only win among others like it.
     pub(crate) fn may_stand(&self) -> bool {
         self.is_voter() && !self.stands_back && (!self.is_forgetful() || self.is_blank())
+    }
+
+    /// Returns whether this node may stand on a hint, or because its leader hands over.
+    pub(crate) fn may_stand_early(&self) -> bool {
+        self.may_stand() && !self.is_forgetful()
+    }
+
+    /// Returns the round of pre-votes after an election timeout. That of a forgetful node names its
+    /// start, is never 0, and fits a signed integer in other languages.
+    pub(crate) fn usual_round(&self) -> Round {
+        Round(if self.is_forgetful() { (self.run() >> 1) | 1 } else { 0 })
     }
 
     /// Returns whether a vote for a candidate with this last entry might contradict what this node

@@ -26,7 +26,7 @@ impl PreCandidate {
         }
         replica.decide(Decision::Became(Role::PreCandidate, replica.term()));
         let deadline = replica.election_deadline();
-        PreCandidate::ask(replica, Round(0), deadline, None)
+        PreCandidate::ask(replica, replica.usual_round(), deadline, None)
     }
 
     /// Sends pre-votes and counts this node's own answer.
@@ -125,7 +125,8 @@ impl PreCandidate {
         if reply.proposed != replica.term().next() {
             return State::PreCandidate(self); // answers an earlier round
         }
-        let asked = self.hinted.map_or(Round(0)..=Round(0), |hinted| hinted.rounds());
+        let usual = replica.usual_round();
+        let asked = self.hinted.map_or(usual..=usual, |hinted| hinted.rounds());
         if !asked.contains(&reply.round) {
             return State::PreCandidate(self); // answers an earlier pre-candidacy
         }

@@ -5,7 +5,8 @@
 use std::collections::BTreeMap;
 
 use messages::{
-    Level, Message, NodeId, PreVote, PreVoteReply, RequestVote, RequestVoteReply, Round, Term,
+    Level, LogPosition, Message, NodeId, PreVote, PreVoteReply, RequestVote, RequestVoteReply,
+    Round, Term,
 };
 
 use crate::{Decision, Refusal, Replica, WallTime, lending, quorum};
@@ -28,7 +29,7 @@ pub(crate) fn answer_pre_vote(replica: &mut Replica, from: NodeId, request: PreV
     let PreVote { proposed, last, round } = request;
     let reply = PreVoteReply { proposed, granted: refusal.is_none(), round };
     replica.send(from, Message::PreVoteReply(reply));
-    if refusal == Some(Refusal::LogBehind) && round == Round(0) {
+    if refusal == Some(Refusal::LogBehind) && (round == Round(0) || last == LogPosition::ZERO) {
         lending::lend(replica, from, last);
     }
     refusal.is_none()

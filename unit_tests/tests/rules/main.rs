@@ -15,7 +15,7 @@ use unit_tests::{Cluster, inputs, roles};
 unit_tests::scripts!("rules":
     own_vote own_entries heartbeats silence terms who_counts hints flaps messages_before_clock
     space checks members emptied_disk emptied_disk_does_not_count older_disk new_cluster last_voter
-    two_emptied_disks
+    two_emptied_disks replies_to_a_lost_disk
     restart_after_trust long_entries
 );
 
