@@ -14,6 +14,8 @@ use crate::world::{Event, World};
 const LOOK: u64 = 200_000;
 /// Time in which a flipped bit must be healed without faults, besides the interval of checks.
 const HEALED: u64 = 20_000_000;
+/// Time in which a node that heals must come closer to the others.
+const CAUGHT_UP_SOME: u64 = 4_000_000;
 /// Time in which nodes without faults have compared their data, besides that interval.
 const COMPARED: u64 = 4_000_000;
 /// Maximum time between two batches of a client meanwhile, since all this takes long.
@@ -82,7 +84,7 @@ impl<W: Workload> World<W> {
         self.await_health()?;
         if are_right(self) {
             self.flip();
-            if !self.happen_until(self.trouble.verify_every + HEALED, are_right)? {
+            if !self.heals(are_right)? {
                 return Err("health: one node's data is wrong, and stays so".to_owned());
             }
         }
@@ -92,9 +94,22 @@ impl<W: Workload> World<W> {
 
     fn await_health(&mut self) -> Result<(), Violation> {
         let are_well = |world: &World<W>| world.nodes.iter().all(Node::has_recovered);
-        match self.happen_until(self.trouble.verify_every + HEALED, are_well)? {
+        match self.heals(are_well)? {
             true => Ok(()),
             false => Err("health: a node stays damaged or unwell".to_owned()),
         }
+    }
+
+    /// Returns whether `done` comes to hold. Time is added as long as nodes catch up, since a seed
+    /// may draw no snapshots and one entry for each round trip.
+    fn heals(&mut self, done: impl Fn(&World<W>) -> bool) -> Result<bool, Violation> {
+        let (mut longest, mut behind) = (self.trouble.verify_every + HEALED, u64::MAX);
+        while !self.happen_until(longest, &done)? {
+            if self.entries_behind() >= behind {
+                return Ok(false);
+            }
+            (longest, behind) = (CAUGHT_UP_SOME, self.entries_behind());
+        }
+        Ok(true)
     }
 }

@@ -248,7 +248,7 @@ impl<W: Workload> World<W> {
     }
 
     /// Number of entries of the longest log that nodes have not committed, summed over all nodes.
-    fn entries_behind(&self) -> u64 {
+    pub(crate) fn entries_behind(&self) -> u64 {
         let replicas = || self.nodes.iter().filter_map(Node::replica);
         let last = replicas().map(|replica| replica.log().last().index.0).max().unwrap_or(0);
         replicas().map(|replica| last - replica.commit_index().0).sum()
