@@ -230,7 +230,7 @@ impl Content {
             Content::Held(held) => 9 * held.len(),
             Content::Health(health) => {
                 let checks = health.checks.len() + health.digests.len();
-                32 * checks + 9 * health.agreed.len() + health.sentinel.len()
+                32 * checks + health.sentinel.len()
             }
             Content::Introduction(introduction) => 8 * introduction.starts.len(),
             Content::SnapshotPart(part) => part.meta.membership.size() + part.bytes.len(),

@@ -1,9 +1,7 @@
 //! What nodes tell each other to find out whether they hold the same data, and that they are there.
 //! Exists from [`Level::TENTH`](crate::Level::TENTH) on.
 
-use std::collections::BTreeSet;
-
-use crate::{LogIndex, NodeId};
+use crate::LogIndex;
 
 /// How much a check looks at.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -55,9 +53,9 @@ pub struct Health {
     pub checks: Vec<Check>,
     /// The sender's newest quick digest and its newest deep one.
     pub digests: Vec<Digest>,
-    /// The nodes that have had the same deep digest as the sender, since its start and since the
-    /// last snapshot that it received. Its digests count only against these.
-    pub agreed: BTreeSet<NodeId>,
+    /// Since its start and the last snapshot that it received, the sender has had the same deep
+    /// digest as two confirmed nodes, or as all members. Only then does it count against others.
+    pub is_confirmed: bool,
     /// What the sender has found out about itself.
     pub condition: Condition,
     /// The sender has missed the last deep check, or has had none.

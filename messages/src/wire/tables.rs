@@ -62,8 +62,8 @@ kinds! { Content {
     9 [boot, missing, kept] (Recognition(Recognition { boot, missing, kept }))
     10 [position] (Kept(position))
     11 [priority] (Offer(priority))
-    12 [checks, digests, agreed, condition, wants_check, is_checking, sentinel = String::new()]
-        (Health(Health { checks, digests, agreed, condition, wants_check, is_checking, sentinel }))
+    12 [checks, digests, is_confirmed, condition, wants_check, is_checking, sentinel = String::new()]
+        (Health(Health { checks, digests, is_confirmed, condition, wants_check, is_checking, sentinel }))
     13 [] (AskHeld)
     14 [held] (Held(held))
 } }

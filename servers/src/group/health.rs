@@ -4,7 +4,7 @@
 //! one that differs makes the leader ask for those.
 //!
 //! Must never call this node wrong unless a majority has the same other digest, nor count a node
-//! that may have its data from another one of that majority.
+//! whose data may be the copy of a wrong one.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -226,22 +226,32 @@ impl Digests {
                 Some(false) | None => {}
             }
             match deep.and_then(|own| Some((is_equal(&own)?, own.check.index))) {
-                Some((true, _)) => {
-                    self.own.agreed.insert(*node);
-                    self.differing.remove(node);
-                }
+                Some((true, _)) => drop(self.differing.remove(node)),
                 Some((false, index)) => drop(self.differing.insert(*node, index)),
                 None => {}
             }
         }
     }
 
+    /// Returns whether the last deep check shows that this node has not copied wrong data. Two
+    /// confirmed nodes do not go wrong in the same way; one may be where the copy came from.
+    fn is_confirmed(&self, id: NodeId, members: &Membership) -> bool {
+        let Some(own) = self.deep() else { return false };
+        let equal = |node: NodeId| {
+            let report = &self.peers.get(&node)?.report;
+            (answer(report, own.check)? == own.value).then_some(report)
+        };
+        let others = || members.followers(id).map(equal);
+        others().flatten().filter(|report| report.is_confirmed).count() >= 2
+            || others().all(|report| report.is_some())
+    }
+
     /// Returns the index at which a majority has shown this node to be wrong, if it has.
-    pub fn outvoted(&self, id: NodeId, members: &Membership) -> Option<LogIndex> {
+    pub fn outvoted(&self, members: &Membership) -> Option<LogIndex> {
         let own = self.deep().filter(|_| !self.differing.is_empty())?;
         let testimony = |node: NodeId| {
             let report = &self.peers.get(&node)?.report;
-            let counts = report.agreed.contains(&id) && report.condition != Condition::WrongData;
+            let counts = report.is_confirmed && report.condition != Condition::WrongData;
             answer(report, own.check).filter(|value| counts && *value != own.value)
         };
         let has_majority = |value| quorum::agrees(members, |node| testimony(node) == Some(value));
@@ -253,7 +263,14 @@ impl Digests {
     }
 
     /// Returns the report for the others if it has changed, or is to be repeated.
-    pub fn report(&mut self, now: Time, rereads: bool, members: &Membership) -> Option<Health> {
+    pub fn report(
+        &mut self,
+        id: NodeId,
+        members: &Membership,
+        rereads: bool,
+        now: Time,
+    ) -> Option<Health> {
+        self.own.is_confirmed = self.own.is_confirmed || self.is_confirmed(id, members);
         self.own.wants_check = !self.is_up_to_date && self.interval > Micros(0);
         self.own.is_checking = rereads || self.computing.is_some();
         if now >= self.next_tick {
@@ -261,7 +278,6 @@ impl Digests {
             self.peers.retain(|node, _| members.is_member(*node));
             self.differing.retain(|node, _| members.is_member(*node));
             self.suspects.retain(|node| members.is_member(*node));
-            self.own.agreed.retain(|node| members.is_member(*node));
         } else if self.own == self.told {
             return None;
         }

@@ -305,7 +305,7 @@ fn health(report: &Health) -> Tree {
     let fields = [
         List(report.checks.iter().map(check).collect()),
         List(digests.collect()),
-        List(report.agreed.iter().map(|node| Number(node.0)).collect()),
+        Bool(report.is_confirmed),
         kind(report.condition as u64 + 1, []),
         Bool(report.wants_check),
         Bool(report.is_checking),

@@ -367,7 +367,7 @@ fn health(sentinel: &str) -> Content {
     Content::Health(Health {
         checks: vec![check(300, 70_000, Depth::Quick), check(9, 300, Depth::Files)],
         digests: vec![Digest { check: check(9, 300, Depth::Deep), value: u64::MAX }],
-        agreed: [NodeId(2), NodeId(300)].into(),
+        is_confirmed: true,
         condition: Condition::WrongData,
         wants_check: true,
         is_checking: false,

@@ -4,41 +4,48 @@ use super::*;
 
 const INTERVAL: u64 = 600;
 
-/// Three nodes that hear each other at once. The first one leads.
-struct Three {
-    nodes: [Digests; 3],
+/// Nodes that hear each other at once. The first one leads.
+struct Nodes<const N: usize> {
+    nodes: [Digests; N],
     /// The quick and the deep digest of each node's state.
-    states: [(u64, u64); 3],
+    states: [(u64, u64); N],
+    /// The nodes that hear nothing and say nothing.
+    away: Vec<usize>,
     second: u64,
 }
 
+type Three = Nodes<3>;
+
 fn id(place: usize) -> NodeId {
     NodeId(place as u64)
-}
-
-fn members() -> Membership {
-    Membership::of((0..3).map(id))
 }
 
 fn started() -> Digests {
     Digests::new(Micros(INTERVAL * TICK.0), false)
 }
 
-impl Three {
-    fn agreed() -> Three {
-        let mut three =
-            Three { nodes: [(); 3].map(|()| started()), states: [(1, 1); 3], second: 0 };
-        assert!(three.outvoted_after(3).is_empty());
-        three
+impl<const N: usize> Nodes<N> {
+    fn agreed() -> Nodes<N> {
+        let nodes = [(); N].map(|()| started());
+        let mut nodes = Nodes { nodes, states: [(1, 1); N], away: Vec::new(), second: 0 };
+        assert!(nodes.outvoted_after(3).is_empty());
+        nodes
+    }
+
+    fn fill(&mut self, place: usize, from: usize) {
+        self.states[place] = self.states[from];
+        self.nodes[place].on_installed();
     }
 
     /// Lets seconds pass, each with an entry. Returns the nodes that know themselves to be wrong.
     fn outvoted_after(&mut self, seconds: u64) -> Vec<usize> {
+        let members = Membership::of((0..N).map(id));
+        let there = Vec::from_iter((0..N).filter(|place| !self.away.contains(place)));
         for _ in 0..seconds {
             self.second += 1;
             let (now, last) = (Time(self.second * TICK.0), LogIndex(self.second));
             self.nodes[0].ask(now, Term(1), Some(last));
-            for place in 0..3 {
+            for &place in &there {
                 let (node, (quick, deep)) = (&mut self.nodes[place], self.states[place]);
                 while let Some(check) = node.take(last, false, now) {
                     node.on_digest(Digest {
@@ -46,15 +53,13 @@ impl Three {
                         value: if check.is_deep() { deep } else { quick },
                     });
                 }
-                let report = node.report(now, false, &members()).expect("one each second");
-                for other in (0..3).filter(|other| *other != place) {
+                let report = node.report(id(place), &members, false, now).expect("one each second");
+                for &other in there.iter().filter(|other| **other != place) {
                     self.nodes[other].on_report(id(place), report.clone(), Term(1), now);
                 }
             }
         }
-        (0..3)
-            .filter(|place| self.nodes[*place].outvoted(id(*place), &members()).is_some())
-            .collect()
+        (0..N).filter(|place| self.nodes[*place].outvoted(&members).is_some()).collect()
     }
 }
 
@@ -98,4 +103,34 @@ fn a_node_that_starts_on_wrong_data_is_found_within_seconds() {
     let mut three = Three::agreed();
     (three.nodes[2], three.states[2]) = (started(), (1, 2));
     assert_eq!(three.outvoted_after(3), [2]);
+}
+
+#[test]
+fn a_wrong_majority_does_not_outvote_a_node_that_once_had_its_data() {
+    let mut five = Nodes::<5>::agreed();
+    (five.states[0], five.away) = ((1, 2), vec![4]);
+    (1..4).for_each(|place| five.fill(place, 0));
+    assert!(five.outvoted_after(5).is_empty());
+    five.fill(3, 4);
+    five.away.clear();
+    assert!(five.outvoted_after(5).is_empty());
+    assert_eq!(five.nodes[3].differing().len(), 3);
+}
+
+#[test]
+fn a_wrong_node_and_its_copy_are_outvoted_by_the_rest() {
+    let mut five = Nodes::<5>::agreed();
+    five.states[0] = (1, 2);
+    five.fill(1, 0);
+    assert_eq!(five.outvoted_after(5), [0, 1]);
+}
+
+#[test]
+fn a_filled_node_counts_again_although_a_member_is_away() {
+    let mut five = Nodes::<5>::agreed();
+    five.away = vec![4];
+    five.fill(1, 0);
+    assert!(five.outvoted_after(5).is_empty());
+    five.states[3] = (2, 2);
+    assert_eq!(five.outvoted_after(5), [3]);
 }

@@ -107,9 +107,8 @@ impl<M: StateMachine> Server<M> {
         while let Some(check) = self.digests.take(self.applied(), has_no_state, self.now) {
             self.take_digest(check);
         }
-        let (id, members) = (self.raft.replica.id, self.raft.replica.membership());
         if !self.is_wrong()
-            && let Some(index) = self.digests.outvoted(id, members)
+            && let Some(index) = self.digests.outvoted(self.raft.replica.membership())
         {
             error!("a majority holds other data after entry {index}: this node serves no more");
             self.digests.worsen(Condition::WrongData);
@@ -120,7 +119,8 @@ impl<M: StateMachine> Server<M> {
 
     fn report(&mut self) {
         let (id, members) = (self.raft.replica.id, self.raft.replica.membership());
-        let Some(report) = self.digests.report(self.now, self.rereading.is_busy(), members) else {
+        let Some(report) = self.digests.report(id, members, self.rereading.is_busy(), self.now)
+        else {
             return;
         };
         let report =
