@@ -14,8 +14,6 @@ use crate::world::{Event, World};
 const LOOK: u64 = 200_000;
 /// Time in which a flipped bit must be healed without faults, besides the interval of checks.
 const HEALED: u64 = 20_000_000;
-/// Time in which a node that heals must come closer to the others.
-const CAUGHT_UP_SOME: u64 = 4_000_000;
 /// Time in which nodes without faults have compared their data, besides that interval.
 const COMPARED: u64 = 4_000_000;
 /// Maximum time between two batches of a client meanwhile, since all this takes long.
@@ -100,16 +98,7 @@ impl<W: Workload> World<W> {
         }
     }
 
-    /// Returns whether `done` comes to hold. Time is added as long as nodes catch up, since a seed
-    /// may draw no snapshots and one entry for each round trip.
     fn heals(&mut self, done: impl Fn(&World<W>) -> bool) -> Result<bool, Violation> {
-        let (mut longest, mut behind) = (self.trouble.verify_every + HEALED, u64::MAX);
-        while !self.happen_until(longest, &done)? {
-            if self.entries_behind() >= behind {
-                return Ok(false);
-            }
-            (longest, behind) = (CAUGHT_UP_SOME, self.entries_behind());
-        }
-        Ok(true)
+        self.catch_up_until(self.trouble.verify_every + HEALED, done)
     }
 }

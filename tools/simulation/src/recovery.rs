@@ -19,6 +19,8 @@ use crate::world::{Event, World};
 /// Longest time until all nodes have the same log, or one more has got a snapshot, microseconds.
 /// Snapshots go to one node after the other, and a seed may draw parts of a hundred bytes.
 const SETTLE: u64 = 20_000_000;
+/// Time in which nodes that catch up must come closer to the others.
+const CAUGHT_UP_SOME: u64 = 4_000_000;
 
 /// Maximum number of election timeouts until there is a leader.
 const TIMEOUTS_TO_ELECT: u64 = 10;
@@ -127,7 +129,7 @@ impl<W: Workload> World<W> {
         // A node whose disk still hangs, or was lost, is no part of a majority yet.
         self.happen_until(self.under_way_for(), |_| false)?;
         let count = |world: &World<W>| !world.nodes.iter().any(|node| node.promises().forgets());
-        self.happen_until(SETTLE, count)?;
+        self.catch_up_until(SETTLE, count)?;
         // When all logs are equal, a vote is refused only by nodes that hear a leader.
         let at_rest = self.random.random_bool(0.5);
         if at_rest {
@@ -198,7 +200,7 @@ impl<W: Workload> World<W> {
         self.asking = false;
         let installed = |world: &World<W>| world.report.coverage.of(Mark::SnapshotInstalled);
         let (first, mut before) = (installed(self), installed(self));
-        while !self.happen_until(SETTLE, World::is_settled)? {
+        while !self.catch_up_until(SETTLE, World::is_settled)? {
             if installed(self) == before || installed(self) > first + self.nodes.len() as u64 {
                 return Err("liveness: nodes did not converge".to_string());
             }
@@ -248,7 +250,7 @@ impl<W: Workload> World<W> {
     }
 
     /// Number of entries of the longest log that nodes have not committed, summed over all nodes.
-    pub(crate) fn entries_behind(&self) -> u64 {
+    fn entries_behind(&self) -> u64 {
         let replicas = || self.nodes.iter().filter_map(Node::replica);
         let last = replicas().map(|replica| replica.log().last().index.0).max().unwrap_or(0);
         replicas().map(|replica| last - replica.commit_index().0).sum()
@@ -269,6 +271,23 @@ impl<W: Workload> World<W> {
             ));
         }
         Ok(())
+    }
+
+    /// Like [`happen_until`](Self::happen_until), but adds time as long as nodes catch up, since a
+    /// seed may draw no snapshots and one entry for each round trip.
+    pub(crate) fn catch_up_until(
+        &mut self,
+        mut longest: u64,
+        done: impl Fn(&World<W>) -> bool,
+    ) -> Result<bool, Violation> {
+        let mut behind = u64::MAX;
+        while !self.happen_until(longest, &done)? {
+            if self.entries_behind() >= behind {
+                return Ok(false);
+            }
+            (longest, behind) = (CAUGHT_UP_SOME, self.entries_behind());
+        }
+        Ok(true)
     }
 
     /// Runs until `done` holds, or for `longest` microseconds. Returns whether `done` holds.
