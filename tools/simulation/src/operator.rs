@@ -155,10 +155,7 @@ impl<W: Workload> World<W> {
                 return Err("liveness: a minute without trouble, and some do not vote".to_string());
             }
         }
-        self.asking = true;
-        for client in 0..self.trouble.clients {
-            self.schedule(self.now, Event::Ask { client });
-        }
+        self.ask_again();
         Ok(())
     }
 

@@ -21,6 +21,8 @@ use crate::world::{Event, World};
 const SETTLE: u64 = 20_000_000;
 /// Time in which nodes that catch up must come closer to the others.
 const CAUGHT_UP_SOME: u64 = 4_000_000;
+/// Number of entries by which nodes are behind when requests pause for them.
+const FAR_BEHIND: u64 = 200;
 
 /// Maximum number of election timeouts until there is a leader.
 const TIMEOUTS_TO_ELECT: u64 = 10;
@@ -274,20 +276,31 @@ impl<W: Workload> World<W> {
     }
 
     /// Like [`happen_until`](Self::happen_until), but adds time as long as nodes catch up, since a
-    /// seed may draw no snapshots and one entry for each round trip.
+    /// seed may draw no snapshots and one entry for each round trip. Requests may then come as fast
+    /// as entries travel, so they pause for nodes that are far behind.
     pub(crate) fn catch_up_until(
         &mut self,
-        mut longest: u64,
+        longest: u64,
         done: impl Fn(&World<W>) -> bool,
     ) -> Result<bool, Violation> {
-        let mut behind = u64::MAX;
-        while !self.happen_until(longest, &done)? {
-            if self.entries_behind() >= behind {
-                return Ok(false);
-            }
-            (longest, behind) = (CAUGHT_UP_SOME, self.entries_behind());
+        let (was_asking, mut behind) = (self.asking, u64::MAX);
+        let mut is_done = self.happen_until(longest, &done)?;
+        while !is_done && self.entries_behind() < behind {
+            behind = self.entries_behind();
+            self.asking &= behind < FAR_BEHIND;
+            is_done = self.happen_until(CAUGHT_UP_SOME, &done)?;
         }
-        Ok(true)
+        if was_asking && !self.asking {
+            self.ask_again();
+        }
+        Ok(is_done)
+    }
+
+    pub(crate) fn ask_again(&mut self) {
+        self.asking = true;
+        for client in 0..self.trouble.clients {
+            self.schedule(self.now, Event::Ask { client });
+        }
     }
 
     /// Runs until `done` holds, or for `longest` microseconds. Returns whether `done` holds.
