@@ -79,6 +79,8 @@ pub enum Task {
     Restore(Whole),
     /// Remove a snapshot that was received but is not needed.
     Discard(Whole),
+    /// Remove what was received of a snapshot that ends at this index or before.
+    Abandon(LogIndex),
     /// Remove files that are no longer needed, in this order.
     Remove(Vec<String>),
     /// Compute a deep digest. `SnapshotEvent::Digested` follows.

@@ -368,6 +368,7 @@ pub fn perform<D: Disk>(
             Ok(Some(SnapshotEvent::Fetched(fetch, snapshot_files.fetch(fetch.first, fetch.last))))
         }
         Task::Discard(whole) => snapshot_files.discard(&whole).map(|()| None),
+        Task::Abandon(index) => snapshot_files.abandon(index).map(|()| None),
         Task::Remove(names) => snapshot_files.remove_obsolete(&names).map(|()| None),
         Task::Digest { check, steps } => Ok(digest(check, steps, || true)),
         Task::Reread(only) => {

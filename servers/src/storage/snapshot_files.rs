@@ -389,6 +389,14 @@ impl<D: Disk> SnapshotFiles<D> {
         Ok(Stored { wanted: 0, whole: None, lost: Some(lost) })
     }
 
+    /// Drops what was received so far, unless that snapshot ends after `index`.
+    pub(crate) fn abandon(&mut self, index: LogIndex) -> Result<(), WalError> {
+        match &self.receiving {
+            Some((_, draft)) if draft.meta.position.index <= index => self.drop_received(),
+            _ => Ok(()),
+        }
+    }
+
     /// Drops what was received so far.
     fn drop_received(&mut self) -> Result<(), WalError> {
         match self.receiving.take() {

@@ -119,6 +119,8 @@ struct Up<M> {
     gate: Gate,
     rounds: storage::GroupCommit<SimulatedDisk>,
     snapshot_files: SnapshotFiles<SimulatedDisk>,
+    /// The files that were there at its start. A real folder loses the unfinished ones then.
+    found: Vec<String>,
     /// Tasks for the snapshot thread.
     tasks: VecDeque<Task>,
     /// Whether a step of the snapshot thread is scheduled.

@@ -216,6 +216,10 @@ impl<W: Workload> World<W> {
                 self.nodes.iter().filter_map(Node::server).map(Server::load).collect();
             return Err(format!("bounds: nobody asks, and there wait {loads:?}"));
         }
+        let is_tidy = |world: &World<W>| !world.nodes.iter().any(Node::has_received_file);
+        if !is_tidy(self) && !self.happen_until(SETTLE, |world| rests(world) && is_tidy(world))? {
+            return Err("storage: at rest, a node keeps a snapshot that it was sent".to_string());
+        }
         Ok(())
     }
 

@@ -379,6 +379,10 @@ impl Node {
             Task::Store { part, .. } => {
                 (part.bytes.len() as u64, part.offset.wrapping_add(part.bytes.len() as u64))
             }
+            Task::Abandon(_) => {
+                let done = snapshot_thread::perform(&mut self.snapshot_files, task);
+                return assert!(done.expect("a healthy disk").is_none());
+            }
             _ => panic!("nothing that it was sent is a snapshot, and its log is short"),
         };
         let told =

@@ -60,6 +60,7 @@ impl<M: StateMachine> Server<M> {
                 self.step(Input::SnapshotTaken(whole.meta));
             }
             SnapshotEvent::Stored { from, term, meta, stored } => {
+                self.receiving.on_stored(&meta, &stored);
                 // A part that has waited behind the last one must not make the leader begin again.
                 let wanted = self.receiving.file(&meta).map_or(stored.wanted, |whole| whole.size);
                 let reply = SnapshotPartReply { position: meta.position, wanted };
@@ -92,6 +93,7 @@ impl<M: StateMachine> Server<M> {
     pub(super) fn remove_obsolete(&mut self) {
         let is_pinned = self.replica().pins_shelved() && self.replica().space() == Space::Enough;
         self.outbox.tasks.extend(self.obsolete.release(is_pinned, self.sending.position()));
+        self.outbox.tasks.extend(self.receiving.abandon(self.raft.replica.commit_index()));
     }
 
     /// Returns whether the log has grown so much that a follower must get its snapshot soon.

@@ -1,16 +1,18 @@
 //! A snapshot on its way from a leader: its parts, then its file, then the state restored from it.
 //! The rules decide at each step whether it is still wanted.
 
-use messages::{NodeId, SnapshotMeta, SnapshotPart};
+use messages::{LogIndex, NodeId, SnapshotMeta, SnapshotPart};
 use states::Input;
 
 use super::{Replicated, Task};
-use crate::storage::snapshot_files::Whole;
+use crate::storage::snapshot_files::{Stored, Whole};
 
 /// What this node has of a leader's snapshot.
 pub(crate) struct Receiving<M> {
     /// Parts that arrived in this turn, with their senders.
     parts: Vec<(NodeId, SnapshotPart)>,
+    /// The last index of the snapshot of which only a beginning is on disk.
+    begun: Option<LogIndex>,
     /// A snapshot that was received completely. It is being restored, or waits for a decision of
     /// the rules.
     received: Option<Whole>,
@@ -19,7 +21,7 @@ pub(crate) struct Receiving<M> {
 
 impl<M> Receiving<M> {
     pub fn new() -> Receiving<M> {
-        Receiving { parts: Vec::new(), received: None, restored: None }
+        Receiving { parts: Vec::new(), begun: None, received: None, restored: None }
     }
 
     /// Keeps a part until the end of the turn. Returns the input that asks whether it is wanted.
@@ -31,6 +33,15 @@ impl<M> Receiving<M> {
 
     pub fn take_parts(&mut self) -> Vec<(NodeId, SnapshotPart)> {
         std::mem::take(&mut self.parts)
+    }
+
+    pub fn on_stored(&mut self, meta: &SnapshotMeta, stored: &Stored) {
+        self.begun = stored.whole.is_none().then_some(meta.position.index);
+    }
+
+    /// Returns the task that removes the beginning of a snapshot if the log has come as far.
+    pub fn abandon(&mut self, commit: LogIndex) -> Option<Task> {
+        self.begun.take_if(|index| *index <= commit).map(Task::Abandon)
     }
 
     /// Returns the file of this snapshot if it is complete here.

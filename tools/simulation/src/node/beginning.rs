@@ -7,7 +7,7 @@ use servers::group::server::Settings;
 use servers::machine::StateMachine;
 use servers::node::creation;
 use servers::node::turn::{self, Started};
-use servers::storage::{self, Expected, Identity, OpenError, Options, Superblock};
+use servers::storage::{self, Disk, Expected, Identity, OpenError, Options, Superblock};
 use states::random::SplitMix64;
 use states::{Config, Micros};
 
@@ -192,6 +192,7 @@ impl<M: StateMachine> Node<M> {
             server,
             gate,
             snapshot_files: wal.snapshot_files(),
+            found: self.disk.list().unwrap_or_default(),
             tasks: VecDeque::new(),
             keeping: false,
             rounds: storage::GroupCommit::new(wal),

@@ -9,6 +9,7 @@ use servers::group::server::Event;
 use servers::group::snapshots::{SnapshotEvent, Task};
 use servers::machine::StateMachine;
 use servers::node::snapshot_thread::{perform, restored};
+use servers::storage::Disk;
 use states::random::SplitMix64;
 
 use super::Node;
@@ -96,6 +97,13 @@ impl<M: StateMachine> Node<M> {
         if let Some(up) = &mut self.up {
             up.tasks.push_back(task);
         }
+    }
+
+    /// Whether its disk has a snapshot that another node has sent in this run, and that is not in
+    /// place.
+    pub fn has_received_file(&self) -> bool {
+        let is_new = |name: &String| self.up.as_ref().is_some_and(|up| !up.found.contains(name));
+        self.disk.list().iter().flatten().any(|name| name.starts_with("received-") && is_new(name))
     }
 
     /// Whether its snapshot thread has work.
