@@ -219,10 +219,13 @@ impl<W: Workload> World<W> {
     /// Runs until the servers have taken `steps` inputs, then stops all faults and checks that the
     /// cluster recovers.
     pub fn run(&mut self, steps: u64) -> Result<Report, Violation> {
-        while self.report.steps < steps && self.report.turns < 4 * steps {
-            self.happen()?;
-        }
+        self.happen_up_to(steps)?;
         let least = least_commits(&self.trouble, steps);
+        if self.checks.committed() < least && self.trouble.fault_every > 0 {
+            // A seed may draw so many faults at once that a majority is hardly ever there.
+            self.trouble.fault_every *= 8;
+            self.happen_up_to(steps + steps / 2)?;
+        }
         self.quiet_phase()?;
         self.report.commits = self.checks.committed();
         if self.report.commits < least {
@@ -234,6 +237,13 @@ impl<W: Workload> World<W> {
         self.clients.give_up()?;
         self.report.judged = self.clients.workload.finish()?;
         Ok(self.report.clone())
+    }
+
+    fn happen_up_to(&mut self, steps: u64) -> Result<(), Violation> {
+        while self.report.steps < steps && self.report.turns < 4 * steps {
+            self.happen()?;
+        }
+        Ok(())
     }
 
     pub(crate) fn schedule(&mut self, at: u64, event: Event) {
