@@ -20,8 +20,11 @@ impl Level {
     /// The level of version 0.2.0.
     pub const TENTH: Level = Level(10);
 
+    /// The level of version 0.3.0.
+    pub const ELEVENTH: Level = Level(11);
+
     /// The highest level that this program supports.
-    pub const NEWEST: Level = Level::TENTH;
+    pub const NEWEST: Level = Level::ELEVENTH;
 
     /// Another name of [`Level::NINTH`].
     pub const SECOND: Level = Level::NINTH;
