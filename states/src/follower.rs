@@ -138,9 +138,6 @@ impl Follower {
             return;
         }
         let Some(outcome) = splice(replica, from, &mut request) else { return };
-        if self.deadline.is_none() {
-            self.put_off_election(replica); // one of the new entries may have made it a voter
-        }
         if let AppendOutcome::Matched(matched) = outcome {
             replica.matched = replica.matched.max(matched);
             // Step 5: "set commitIndex = min(leaderCommit, index of last new entry)", so only what
@@ -230,6 +227,13 @@ impl Follower {
         self.hints.on_leader(replica, from);
         self.put_off_election(replica);
         true
+    }
+
+    /// Starts the election timeout of a node that was not allowed to stand so far.
+    pub(crate) fn ensure_deadline(&mut self, replica: &mut Replica) {
+        if self.deadline.is_none() {
+            self.put_off_election(replica);
+        }
     }
 
     fn put_off_election(&mut self, replica: &mut Replica) {

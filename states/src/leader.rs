@@ -114,6 +114,11 @@ impl Leader {
         self.progress.get(&follower).map(Progress::matched)
     }
 
+    /// Returns whether this follower's replies count in quorums.
+    pub(crate) fn counts(&self, follower: NodeId) -> Option<bool> {
+        self.progress.get(&follower).map(Progress::counts)
+    }
+
     /// Returns whether this follower waits for a snapshot.
     pub(crate) fn needs_snapshot(&self, follower: NodeId) -> bool {
         self.progress.get(&follower).is_some_and(Progress::needs_snapshot)

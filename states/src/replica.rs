@@ -198,9 +198,10 @@ impl Replica {
         self.slow_disk
     }
 
-    /// Keeps this node from standing for election from now on. It still votes and stores entries.
-    pub fn stand_back(&mut self) {
-        self.stands_back = true;
+    /// Keeps this node from standing for election, or lets it again. It still votes and stores
+    /// entries.
+    pub fn stand_back(&mut self, stands_back: bool) {
+        self.stands_back = stands_back;
     }
 
     /// Returns whether the disk has space for an entry with this payload.

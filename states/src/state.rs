@@ -145,6 +145,9 @@ impl State {
                 replica.compact(None);
             }
         }
+        if let State::Follower(follower) = self {
+            follower.ensure_deadline(replica);
+        }
         replica.hand_out_write();
     }
 

@@ -131,7 +131,7 @@ impl<M: StateMachine> Server<M> {
         let snapshots = Snapshots::new(newest, &settings, replica.config.pinned_bytes);
         replica.config.pinned_bytes = snapshots.log_limit();
         if settings.is_wrong {
-            replica.stand_back();
+            replica.stand_back(true);
         }
         let (heartbeat, timeout) = (replica.config.heartbeat, settings.client_timeout);
         Server {

@@ -22,6 +22,12 @@ impl State {
         self.leading()?.matched(follower)
     }
 
+    /// Returns whether a follower's replies count in quorums; `None` unless this node leads. One
+    /// that has not answered in this term counts, and matches nothing.
+    pub fn counts(&self, follower: NodeId) -> Option<bool> {
+        self.leading()?.counts(follower)
+    }
+
     /// Returns whether a follower's disk was full by its latest heartbeat reply; false unless this
     /// node leads.
     pub fn is_full(&self, follower: NodeId) -> bool {

@@ -113,7 +113,7 @@ impl<M: StateMachine> Server<M> {
             error!("a majority holds other data after entry {index}: this node serves no more");
             self.digests.worsen(Condition::WrongData);
             self.outbox.tasks.push(Task::MarkAsWrong);
-            self.raft.replica.stand_back();
+            self.raft.replica.stand_back(true);
         }
     }
 
