@@ -3,6 +3,7 @@
 use messages::{ClusterId, Entry, LogPosition, Payload, SnapshotMeta};
 use states::{HardState, WallTime};
 
+use crate::storage::format::segment::{HEAD, Head, SegmentId};
 use crate::storage::format::snapshot;
 use crate::storage::recovery::{self, Examined, Reach};
 use crate::storage::{Cut, Damage, Disk, OpenError, Superblock};
@@ -84,6 +85,22 @@ pub fn inspect_from(disk: &impl Disk, reach: Reach) -> Result<Inspection, OpenEr
     let segments = segment_reports(disk, &examined);
     let Examined { hard_state, snapshot, entries, .. } = examined;
     Ok(Inspection { superblock, hard_state, snapshot, entries, segments, verdict })
+}
+
+/// Returns the cluster that a data directory belongs to. If the superblock is damaged or missing,
+/// the intact heads of segments and snapshots tell it, provided that they agree.
+pub fn cluster_of(disk: &impl Disk) -> Option<ClusterId> {
+    if let Ok(superblock) = Superblock::read(disk) {
+        return Some(superblock.identity.cluster);
+    }
+    let mut clusters = disk.list().ok()?.into_iter().filter_map(|name| {
+        if let Some(id) = SegmentId::parse(&name) {
+            return Some(Head::decode(&disk.read_at(&name, 0, HEAD).ok()?, id).ok()?.owner.cluster);
+        }
+        snapshot::parse(&name)?;
+        Some(snapshot::Reader::open_of(disk, &name, None).ok()?.cluster())
+    });
+    clusters.next().filter(|first| clusters.all(|other| other == *first))
 }
 
 /// Returns a reader for the snapshot up to this position in a node's folder.

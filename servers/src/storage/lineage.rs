@@ -1,6 +1,7 @@
 //! The starts that a data folder knows: those of its own node, and the newest one of each other
 //! node. By them an older copy of a folder is recognized, even if the whole cluster was stopped
-//! meanwhile. Also whether the cluster was founded to reach the newest level by itself.
+//! meanwhile. Also whether the cluster was founded to reach the newest level by itself, and
+//! whether the node's data is suspect.
 
 use std::collections::BTreeMap;
 
@@ -23,6 +24,7 @@ pub struct Lineage {
     others: BTreeMap<NodeId, LastStart>,
     /// The log has recorded that its level is to rise. A snapshot does not say that.
     rises: bool,
+    is_suspect: bool,
 }
 
 /// What is known of another node.
@@ -41,6 +43,11 @@ impl Lineage {
         (!starts.is_empty()).then_some(Introduction { starts, forgotten })
     }
 
+    /// Returns the present start of the node; zero if none is known.
+    pub(in crate::storage) fn present(&self) -> Boot {
+        self.own.last().copied().unwrap_or_default()
+    }
+
     /// Adds the present start of the node.
     pub fn add(&mut self, boot: Boot) {
         self.own.push(boot);
@@ -53,7 +60,7 @@ impl Lineage {
     /// Takes for forgotten what earlier starts than the present one have promised. Returns whether
     /// that is news.
     pub fn forget(&mut self) -> bool {
-        let present = self.own.last().copied().unwrap_or_default();
+        let present = self.present();
         std::mem::replace(&mut self.forgotten, present) != present
     }
 
@@ -108,17 +115,29 @@ impl Lineage {
         self.rises
     }
 
-    /// Returns whether both know the same starts.
-    pub(in crate::storage) fn has_starts_of(&self, other: &Lineage) -> bool {
+    /// Records whether the node's data differs from that of an agreeing majority. Returns whether
+    /// that is news.
+    pub fn set_suspect(&mut self, is_suspect: bool) -> bool {
+        std::mem::replace(&mut self.is_suspect, is_suspect) != is_suspect
+    }
+
+    /// Returns whether the node's data differed from that of a majority when last compared.
+    pub fn is_suspect(&self) -> bool {
+        self.is_suspect
+    }
+
+    /// Returns whether both agree in all that must survive the loss of a slot.
+    pub(in crate::storage) fn has_promises_of(&self, other: &Lineage) -> bool {
         let start = |(node, last): (&NodeId, &LastStart)| (*node, last.boot);
         self.introduction() == other.introduction()
+            && self.is_suspect == other.is_suspect
             && self.others.iter().map(start).eq(other.others.iter().map(start))
     }
 
     /// Encodes as much as fits into `room` numbers: all own starts or nothing, and the newest
     /// starts of others.
     pub(in crate::storage) fn encode(&self, room: usize) -> Vec<u64> {
-        let Some(room) = room.checked_sub(MAX_OWN + 4) else { return Vec::new() };
+        let Some(room) = room.checked_sub(MAX_OWN + 5) else { return Vec::new() };
         let mut words = vec![self.forgotten.0, self.own.len() as u64];
         words.extend(self.own.iter().map(|boot| boot.0));
         let mut others: Vec<_> = self.others.iter().collect();
@@ -128,7 +147,7 @@ impl Lineage {
         for (node, LastStart { boot, kept }) in others {
             words.extend([node.0, boot.0, kept.term.0, kept.index.0]);
         }
-        words.push(self.rises.into());
+        words.extend([self.rises, self.is_suspect].map(u64::from));
         words
     }
 
@@ -143,6 +162,6 @@ impl Lineage {
             (node, LastStart { boot, kept })
         });
         let others = others.collect();
-        Lineage { own, forgotten, others, rises: next() == 1 }
+        Lineage { own, forgotten, others, rises: next() == 1, is_suspect: next() == 1 }
     }
 }

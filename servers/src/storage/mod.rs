@@ -39,7 +39,9 @@ pub use files::folder::{private_file, private_folder};
 pub use files::folder_disk::FolderDisk;
 pub use files::in_place::needs_room_to_overwrite;
 pub use identity::{Expected, Identity, Owner};
-pub use inspect::{Inspection, SegmentReport, Verdict, inspect, inspect_from, snapshot};
+pub use inspect::{
+    Inspection, SegmentReport, Verdict, cluster_of, inspect, inspect_from, snapshot,
+};
 pub use lineage::{LastStart, Lineage};
 pub use recovery::Reach;
 pub use superblock::Superblock;
@@ -86,8 +88,9 @@ pub fn open<D: Disk>(
     open_at(Boot(0), disk, expected, options, seed)
 }
 
-/// Opens a node's data folder. `present` stands for the time ([`Boot::at`]). `seed` must be random,
-/// and different at each start; all other random numbers here derive from it.
+/// Opens a node's data folder. `present` is a lower bound for the boot: the time ([`Boot::at`]), or
+/// the newest boot that peers report. `seed` must be random, and different at each start; all other
+/// random numbers here derive from it.
 ///
 /// The boot is counted last, so a start that fails leaves no trace.
 pub fn open_at<D: Disk>(

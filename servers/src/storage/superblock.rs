@@ -162,20 +162,17 @@ impl Superblock {
     }
 
     /// Counts a start. The boot of the result was never used before and is durable in both slots,
-    /// so that it is known even if one of them is lost later. It is at least `present`: the others
-    /// refuse boots below the newest they know, and would refuse one that an older copy of the
-    /// folder counts.
+    /// so that it is known even if one of them is lost later. Its counter is above the directory's
+    /// own and above that of `present`: the others refuse boots below the newest they know.
     pub fn next_boot(
         &self,
         disk: &mut impl Disk,
         present: Boot,
         random: u32,
     ) -> Result<Superblock, OpenError> {
-        // Unless the clock was set back, the time decides alone: a copy that starts later in the
-        // same second must be above the original, too.
-        let now = Boot(present.0 | u64::from(random & 0xFFF));
-        let boot =
-            if present > self.boot { now } else { self.boot.next(random) }.marked(self.began);
+        let floor = self.boot.max(present);
+        // If an absurd clock has exhausted the counter, the lower half rises, above the mark.
+        let boot = floor.next(random).max(Boot(floor.0.saturating_add(2))).marked(self.began);
         let mut next = Superblock { boot, ..self.clone() };
         next.lineage.add(boot);
         self.write_again(disk)?;
@@ -185,7 +182,8 @@ impl Superblock {
         Superblock::read(disk)
     }
 
-    /// Replaces the starts that a folder knows. They are durable when this returns.
+    /// Replaces the starts that a folder knows. They are durable when this returns. The boot
+    /// follows if the node has counted on while it ran.
     pub(in crate::storage) fn write_lineage(
         disk: &mut impl Disk,
         lineage: Lineage,
@@ -196,8 +194,9 @@ impl Superblock {
         })?;
         // Nobody was promised that the ends of other logs are remembered, so one slot is enough for
         // them.
-        let slots = if lineage.has_starts_of(&read.lineage) { 1 } else { 2 };
-        Superblock { lineage, ..read }.write(disk, slots)
+        let slots = if lineage.has_promises_of(&read.lineage) { 1 } else { 2 };
+        let boot = read.boot.max(lineage.present());
+        Superblock { boot, lineage, ..read }.write(disk, slots)
     }
 
     /// Makes the slot durable that this was read from, before the other one is overwritten. The

@@ -49,24 +49,56 @@ fn a_created_folder_opens_again_and_again_each_time_as_another_boot() {
     assert_eq!(counters, [1, 2, 3, 4, 5, 6, 7, 8]);
 }
 
-/// The others know the newest boot of a node. They would refuse one that an older copy of its
-/// folder counts, had the clock not gone on.
-#[test]
-fn a_copy_that_starts_later_has_a_higher_boot() {
+fn created() -> SimulatedDisk {
     let mut disk = SimulatedDisk::new();
     create(&mut disk, &identity(), &SMALL, 1).unwrap();
-    let start = |disk: &SimulatedDisk, micros: u64| {
-        let at = Boot::at(micros);
-        storage::open_at(at, disk.clone(), &expected(), &SMALL, micros).unwrap().boot
-    };
-    let older = disk.fork();
-    let boots = [5_000_000, 5_000_100, 4_000_000, 9_000_000].map(|micros| start(&disk, micros));
-    assert!(boots.is_sorted(), "{boots:?}"); // although the clock was set back once
-    assert!(start(&older, 9_000_001) > boots[3]);
-    for micros in 10_000_000..10_000_100 {
-        let older = disk.fork();
-        assert!(start(&disk, micros) < start(&older, micros + 1), "in the same second");
+    disk
+}
+
+/// Forwarded requests are numbered from the counter, so it must rise within one second, too.
+#[test]
+fn the_counter_rises_above_its_own_value_and_the_lower_bound() {
+    let disk = created();
+    let start =
+        |at: Boot| storage::open_at(at, disk.clone(), &expected(), &SMALL, at.0).unwrap().boot;
+    let clocks = [5_000_000, 5_000_100, 4_000_000, 20_000_000];
+    assert_eq!(clocks.map(|micros| counter(start(Boot::at(micros)))), [6, 7, 8, 21]);
+    let last = Boot(u64::MAX << 32);
+    assert!([last, start(last), start(Boot(0))].is_sorted_by(|one, next| one < next));
+    assert!(start(Boot(u64::MAX)) > last);
+}
+
+#[test]
+fn a_boot_counted_while_running_and_a_suspicion_survive_the_loss_of_either_slot() {
+    let disk = created();
+    let Opened { wal, mut lineage, .. } =
+        storage::open(disk.clone(), &expected(), &SMALL, 2).unwrap();
+    let mut writer = GroupCommit::new(wal);
+    lineage.add(Boot(50 << 32));
+    for is_suspect in [true, false, true] {
+        assert!(lineage.set_suspect(is_suspect) && !lineage.set_suspect(is_suspect));
+        writer.stage(Job { lineage: Some(lineage.clone()), ..Job::default() }).unwrap();
+        writer.sync().unwrap();
+        for slot in [100, 8192 + 100] {
+            let copy = disk.fork();
+            copy.crash(|| Fate::Lost);
+            copy.corrupt("superblock", slot, |bytes| bytes[0] ^= 0x40);
+            let again = storage::open(copy, &expected(), &SMALL, 3).unwrap();
+            assert_eq!((counter(again.boot), again.lineage.is_suspect()), (51, is_suspect));
+        }
     }
+}
+
+#[test]
+fn the_log_tells_the_cluster_without_the_superblock() {
+    assert_eq!(storage::cluster_of(&SimulatedDisk::new()), None);
+    let mut disk = created();
+    disk.truncate("superblock", 100);
+    assert_eq!(storage::cluster_of(&disk), Some(ClusterId(5)));
+    disk.remove("superblock").unwrap();
+    assert_eq!(storage::cluster_of(&disk), Some(ClusterId(5)));
+    Wal::create(&mut disk, Owner { cluster: ClusterId(6), node: NodeId(20) }, &SMALL, 9).unwrap();
+    assert_eq!(storage::cluster_of(&disk), None, "the heads disagree");
 }
 
 /// Another node remembers the newest start that it has met, and compares.
