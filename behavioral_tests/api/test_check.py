@@ -62,8 +62,10 @@ class Changes(unittest.TestCase):
         self.write("Cargo.toml", package.format("raft") + needs)
         self.write("src/lib.rs", "pub use inner;")
         self.write("inner/Cargo.toml", package.format("inner"))
-        self.write(RELEASED / "api.txt", self.check(INNER, "--list").stdout)
-        self.write(RELEASED / "api_additions.txt", "")
+        listed = self.check(INNER, "--list").stdout
+        for version in RELEASED:
+            self.write(version / "api.txt", listed)
+            self.write(version / "api_additions.txt", "")
 
     def write(self, name: str | Path, text: str) -> None:
         (self.root / name).parent.mkdir(parents=True, exist_ok=True)
@@ -91,9 +93,16 @@ class Changes(unittest.TestCase):
     def test_an_addition_is_listed_exactly_when_it_exists(self) -> None:
         grown = INNER.replace("Growing { pub a: u8", "Growing { pub z: u8, pub a: u8")
         self.assertIn("Growing.z is new: make it private", self.check(grown).stdout)
-        self.write(RELEASED / "api_additions.txt", "raft::inner::Growing.z\n")
+        self.write(RELEASED[-1] / "api_additions.txt", "raft::inner::Growing.z\n")
         self.assertEqual(self.check(grown).returncode, 0)
         self.assertIn("is listed as an addition, but is none", self.check(INNER).stdout)
+
+    def test_what_only_the_last_release_has_is_kept_too(self) -> None:
+        grown = INNER.replace("Growing { pub a: u8", "Growing { pub z: u8, pub a: u8")
+        self.write(RELEASED[-2] / "api_additions.txt", "raft::inner::Growing.z\n")
+        self.write(RELEASED[-1] / "api.txt", self.check(grown, "--list").stdout)
+        self.assertEqual(self.check(grown).returncode, 0)
+        self.assertEqual(self.check(grown.replace("z: u8", "z: u16")).returncode, 1)
 
 
 class Format(unittest.TestCase):

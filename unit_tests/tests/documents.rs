@@ -124,7 +124,7 @@ fn commands(fits: impl Fn(&Row) -> bool) -> String {
 
 #[test]
 fn only_the_page_on_upgrading_tells_users_of_levels() {
-    for level in [Level::FIRST, Level::NEWEST] {
+    for level in [Level::FIRST, Level::TENTH] {
         let listed = commands(|command| command.level == level) + "\n";
         holds_table("docs/upgrading.md", &format!("level {level}"), &listed);
     }

@@ -105,7 +105,8 @@ fn folders_of_released_versions_answer_as_they_did() {
         let address = ports.address(0);
         let mut node = serve(&file, address);
         check_answers(&version, address);
-        check_version_of_redis(address, "7.0.15");
+        let is_older = level(address) < Level::TENTH.0;
+        check_version_of_redis(address, if is_older { "7.0.15" } else { "7.4.7" });
         let upgraded = upgrade(address);
         assert!(upgraded.status.success(), "{}", said(&upgraded));
         assert_eq!(level(address), Level::NEWEST.0, "{}", said(&upgraded));
