@@ -25,9 +25,9 @@ use rustls::pki_types::ServerName;
 pub use credentials::check;
 pub use node::Node;
 pub use secret::draw;
-#[doc(hidden)]
-pub use stream::Foreign;
 pub use stream::{Connector, NO_TLS, Stream};
+#[doc(hidden)]
+pub use stream::{FULL, Foreign, full};
 use words::describe;
 
 /// The name in the certificate of every node, and of no client. It is never looked up.

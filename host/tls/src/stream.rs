@@ -18,6 +18,14 @@ use crate::{describe, explain, name_of, refusal};
 /// The error if a node does not answer the beginning of TLS.
 pub const NO_TLS: &str = "the server closed the connection; is its tls.clients \"off\"?";
 
+/// The reply of a server that accepts no more clients. It may come in plain text at any port.
+pub const FULL: &str = "-ERR max number of clients reached\r\n";
+
+/// Returns the error that [`FULL`] stands for.
+pub fn full() -> io::Error {
+    io::Error::new(io::ErrorKind::ResourceBusy, FULL[1..].trim_end())
+}
+
 /// Connects to nodes over TLS: by certificates, by the cluster's secret, or by the one within the
 /// other.
 #[derive(Clone, Debug, Default)]
@@ -143,6 +151,9 @@ impl Stream {
         settings: Arc<ClientConfig>,
     ) -> io::Result<Stream> {
         let mut tls = ClientConnection::new(settings, name).map_err(io::Error::other)?;
+        if let Kind::Plain(socket) = &mut self.0 {
+            send_hello(&mut tls, socket)?;
+        }
         while tls.is_handshaking() {
             tls.complete_io(&mut self)?;
         }
@@ -161,6 +172,20 @@ impl Stream {
     /// left.
     pub fn is_encrypted(&self) -> bool {
         matches!(self.0, Kind::Encrypted(_))
+    }
+}
+
+/// Begins a handshake, and fails if the answer is [`FULL`], which rustls would call invalid TLS.
+fn send_hello(tls: &mut ClientConnection, socket: &mut TcpStream) -> io::Result<()> {
+    let (mut hello, mut answer) = (Vec::new(), [0; FULL.len()]);
+    tls.write_tls(&mut hello)?;
+    socket.write_all(&hello)?;
+    loop {
+        match socket.peek(&mut answer) {
+            Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
+            Ok(_) if answer == FULL.as_bytes() => return Err(full()),
+            peeked => return peeked.map(drop),
+        }
     }
 }
 

@@ -12,6 +12,8 @@ pub mod history;
 pub mod info;
 pub mod login;
 pub mod numbered;
+#[doc(hidden)]
+pub mod probe;
 pub mod render;
 pub mod status;
 #[doc(hidden)]
@@ -72,6 +74,11 @@ impl Reply {
     pub fn is_unavailable(&self) -> bool {
         let Reply::Error(text) = self else { return false };
         Unavailable::NAMES.iter().any(|(_, named)| text.split(' ').next() == Some(named.word()))
+    }
+
+    /// Returns whether the server accepts no more clients. Redis has no error code for that.
+    fn is_full(&self) -> bool {
+        matches!(self, Reply::Error(text) if *text == tls::full().to_string())
     }
 }
 
@@ -270,6 +277,7 @@ impl Client {
             Ok(_) if self.stream.buffer().starts_with(b"-DENIED") => {
                 Err(login::denied(&self.line()?[1..]))
             }
+            Ok(_) if self.stream.buffer() == tls::FULL.as_bytes() => Err(tls::full()),
             Ok(_) => Err(invalid("unexpected bytes")),
         }
     }

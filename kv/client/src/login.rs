@@ -1,9 +1,9 @@
 //! How this process logs in to the nodes that it connects to. Until [`enable`] is called it does
 //! not, so that a password never goes to a server that the process has started for itself.
 
-use std::io;
 use std::net::TcpStream;
 use std::sync::OnceLock;
+use std::{fmt, io};
 
 use config::{PASSWORD_VARIABLE, Password, USER_VARIABLE};
 use console::exit::{self, Failure};
@@ -140,8 +140,20 @@ pub fn explained(error: &str) -> String {
     format!("{} {advice} ${variable}", text::plain(error))
 }
 
+/// The error reply by which a node has refused a connection.
+#[derive(Debug)]
+pub(crate) struct Denial(pub String);
+
+impl fmt::Display for Denial {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&explained(&self.0))
+    }
+}
+
+impl std::error::Error for Denial {}
+
 pub(crate) fn denied(error: &str) -> io::Error {
-    io::Error::new(io::ErrorKind::PermissionDenied, explained(error))
+    io::Error::new(io::ErrorKind::PermissionDenied, Denial(error.to_owned()))
 }
 
 impl Client {
@@ -160,6 +172,7 @@ impl Client {
         for words in logins() {
             match self.call(&words) {
                 Ok(Reply::Error(text)) if is_denial(&text) => result = Err(denied(&text)),
+                Ok(reply) if reply.is_full() => return Err(tls::full()),
                 Ok(_) => return Ok(()),
                 Err(CallError::NotSent(error) | CallError::Unknown(error)) => {
                     return result.and(Err(error));
