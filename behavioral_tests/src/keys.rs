@@ -2,6 +2,7 @@
 //! that a single copy of the store could have given all answers. Must never look into the store: it
 //! knows only the answers, and the order in which commands were committed.
 
+mod order;
 mod pressure;
 mod queues;
 
@@ -56,6 +57,8 @@ const PRESSING: u64 = 12;
 #[derive(Debug, Default)]
 pub struct Keys {
     history: Vec<Event<Operation>>,
+    /// For each batch of the history, the places of its operations, if it was answered.
+    places: Vec<Vec<u64>>,
     /// All commands in the order in which they were committed.
     committed: Vec<Bytes>,
     /// Answered operations: the place in that order, the command or query, and its reply.
@@ -276,6 +279,7 @@ impl Workload for Keys {
             let operation = Operation { commands, replies };
             let (process, invoked) = (exchange.client as u64, exchange.asked);
             self.history.push(Event { process, invoked, returned, operation });
+            self.places.push(exchange.places);
         }
         Ok(())
     }
@@ -297,9 +301,8 @@ impl Workload for Keys {
 
     fn finish(&mut self) -> Result<Checked, Violation> {
         self.replay()?;
-        let checked = kv::check_within(&self.history, BUDGET);
-        let operations = checked.operations as u64;
-        match checked.verdict {
+        let operations = self.history.len() as u64;
+        match self.verdict() {
             Verdict::Linearizable => Ok(Checked { good: operations, undecided: 0 }),
             Verdict::NotLinearizable(why) => Err(format!("linearizability: {why}")),
             Verdict::Unknown => Ok(Checked { good: 0, undecided: operations }),
@@ -325,9 +328,21 @@ fn read(reply: &Bytes) -> Result<Reply, Violation> {
 }
 
 impl Keys {
+    /// Tries the order of commits first: each write of unknown outcome multiplies the orders that a
+    /// search must try.
+    fn verdict(&self) -> Verdict {
+        let writes = (1..).zip(&self.committed).filter_map(|(place, encoding)| {
+            Some((place, self.drawn.get(encoding).filter(|it| it.is_write() && !is_fleeting(it))?))
+        });
+        let order = order::propose(&self.history, &self.places, writes.collect());
+        match kv::is_linearization(&self.history, &order) {
+            true => Verdict::Linearizable,
+            false => kv::check_within(&self.history, BUDGET).verdict,
+        }
+    }
+
     /// Executes the committed commands one after the other, as Redis would, and compares every
-    /// answer. That their order respects time is checked for every workload. So this alone proves
-    /// that the history is linearizable, even if the search without that order takes too long.
+    /// answer, also those of stale reads and of keys that expire.
     fn replay(&mut self) -> Result<(), Violation> {
         self.told.sort_by_key(|(place, ..)| *place);
         let mut told = self.told.iter().peekable();

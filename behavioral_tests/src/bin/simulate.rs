@@ -1,7 +1,7 @@
 //! Runs the key-value store in simulated clusters: many seeds, or a single one with its last
 //! events. Exits 1 if a seed fails, and prints the commands that repeat it and, if there is one, a
 //! smaller plan that fails as well. Also exits 1 if a large batch misses a kind of fault or a
-//! situation.
+//! situation, or if a batch leaves too many operations undecided.
 
 use std::cell::Cell;
 use std::ops::Range;
@@ -11,8 +11,8 @@ use std::time::Instant;
 use behavioral_tests::command_line;
 use behavioral_tests::keys::Keys;
 use library::simulation::{
-    Failed, FailedSeed, Failure, Kind, Named, Plan, Report, Seeds, kinds, nodes, run_traced,
-    running, shrink, take_trace,
+    Checked, Failed, FailedSeed, Failure, Kind, Named, Plan, Report, Seeds, kinds, nodes,
+    run_traced, running, shrink, take_trace,
 };
 use structopt::StructOpt;
 use structopt::clap::AppSettings;
@@ -107,6 +107,10 @@ fn simulate(seeds: &Seeds, is_alone: bool) -> ExitCode {
             print_trace(seeds);
         }
         print_report(seeds, &report, begun.elapsed().as_secs_f64());
+        if failed.is_none() && !is_alone && is_inconclusive(report.judged) {
+            println!("\nover {MAX_UNDECIDED_PERCENT} % of the operations are undecided");
+            return ExitCode::FAILURE;
+        }
     }
     let Some(failed) = failed else { return ExitCode::SUCCESS };
     println!("\n{failed}");
@@ -114,6 +118,13 @@ fn simulate(seeds: &Seeds, is_alone: bool) -> ExitCode {
         print_commands(&failed);
     }
     ExitCode::FAILURE
+}
+
+/// Share of a batch's operations that the linearizability checker may give up on.
+const MAX_UNDECIDED_PERCENT: u64 = 10;
+
+fn is_inconclusive(Checked { good, undecided }: Checked) -> bool {
+    undecided * 100 > (good + undecided) * MAX_UNDECIDED_PERCENT
 }
 
 /// Repeats a seed that has passed, and prints its last events.
@@ -199,6 +210,13 @@ mod tests {
     fn read(line: &str) -> Result<Seeds, structopt::clap::Error> {
         let words = ["simulate"].into_iter().chain(line.split_whitespace());
         Options::from_iter_safe(words).map(Options::seeds)
+    }
+
+    #[test]
+    fn a_batch_may_leave_a_tenth_undecided() {
+        let verdicts = [(0, 0), (90, 10), (89, 11)]
+            .map(|(good, undecided)| is_inconclusive(Checked { good, undecided }));
+        assert_eq!(verdicts, [false, false, true]);
     }
 
     #[test]

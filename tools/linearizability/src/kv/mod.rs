@@ -11,10 +11,12 @@ mod partition;
 mod parts;
 mod reply;
 mod semantics;
+mod witness;
 
 pub use command::{Bytes, Command};
 pub use keyspace::Keyspace;
 pub use reply::Reply;
+pub use witness::is_linearization;
 
 use std::fmt;
 

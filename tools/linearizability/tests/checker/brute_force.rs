@@ -204,6 +204,28 @@ fn small_histories_get_the_verdicts_of_brute_force() {
     assert!(bad > good / 5 && bad < good * 4 / 5, "{bad} of {good} spoilt ones were bad");
 }
 
+/// Tries every list of up to four indexes, also with gaps, repetitions and one beyond the history.
+#[test]
+fn some_proposed_order_is_accepted_exactly_if_the_history_is_good() {
+    let mut bad = 0;
+    for seed in 0..1_500 {
+        let random = &mut Random(seed);
+        let shape = Shape { operations: 3, ..shape(random) };
+        let mut history = generator::history(random, shape);
+        history.truncate(3);
+        spoil(random, &mut history);
+        let mut orders = (0..=4).flat_map(|length| {
+            (0..1 << (2 * length)).map(move |digits: usize| {
+                Vec::from_iter((0..length).map(|place| (digits >> (2 * place)) & 3))
+            })
+        });
+        let is_accepted = orders.any(|order| kv::is_linearization(&history, &order));
+        assert_eq!(is_accepted, brute_force(&history), "seed {seed}: {history:#?}");
+        bad += usize::from(!is_accepted);
+    }
+    assert!(bad > 100, "only {bad} bad ones");
+}
+
 /// Longer histories, with too many orders to try: compares the two checks of the crate.
 #[test]
 fn longer_histories_get_the_same_verdicts() {
