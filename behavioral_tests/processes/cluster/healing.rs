@@ -118,6 +118,21 @@ fn a_leader_whose_log_rots_heals() {
 }
 
 #[test]
+fn deleted_files_are_noticed_long_before_the_next_scrub() {
+    let mut cluster = filled(3, &[]);
+    let node = cluster.others(cluster.leader())[0];
+    assert!(run(&cluster, node, &["snapshot"]).status.success());
+    let data = cluster.data(node);
+    let delete = |ending| files(&data, ending).iter().try_for_each(fs::remove_file).expect("ours");
+    delete(".snap");
+    await_some("a new snapshot", || files(&data, ".snap").pop());
+    assert_nothing_aside(&cluster);
+    delete(".log");
+    cluster.log_where(node, |line| line.contains(".log is damaged"));
+    cluster.log_where(node, |line| line.contains("this node has everything, and votes"));
+}
+
+#[test]
 fn a_snapshot_that_rots_is_replaced_from_memory() {
     let mut cluster = filled(3, &[OFTEN]);
     let leader = cluster.leader();

@@ -26,7 +26,7 @@ pub(crate) struct Introductions {
     lineage: Lineage,
     /// The lineage has changed since it was last written.
     is_changed: bool,
-    /// The logs of others reach further than is written down.
+    /// This log or that of another node reaches further than is written down.
     has_news: bool,
     /// How far this node's log reaches, as each of the others was last told.
     told: BTreeMap<NodeId, LogPosition>,
@@ -56,6 +56,11 @@ impl Introductions {
     /// Notes how far the log of another node reaches.
     pub fn on_kept(&mut self, node: NodeId, kept: LogPosition) {
         self.has_news |= self.lineage.note_kept(node, kept);
+    }
+
+    /// Notes that this node's log has grown. The writer records its end with the next lineage.
+    pub fn on_written(&mut self) {
+        self.has_news = true;
     }
 
     /// Returns whether the folder remembers that the level is to rise. It does from when the record
@@ -94,9 +99,10 @@ impl Introductions {
         self.promises.push((to, Content::Introduction(introduction)));
     }
 
-    /// Returns when an introduction is to be repeated.
+    /// Returns when an introduction is to be repeated, or the ends of logs are to be written down.
     pub fn deadline(&self, replica: &Replica) -> Option<Time> {
-        self.asked.values().min().map(|at| *at + replica.config.heartbeat)
+        let repeats = self.asked.values().map(|at| *at + replica.config.heartbeat);
+        repeats.chain(self.has_news.then_some(self.next_exchange)).min()
     }
 
     /// Repeats introductions to nodes that were heard lately. The first one often comes before the
@@ -141,8 +147,7 @@ impl Introductions {
         is_news.then_some(Input::Recognized { by: from, is_older: !is_known, kept })
     }
 
-    /// Calls [`exchange_kept`](Self::exchange_kept) at intervals. Heartbeats bring enough turns for
-    /// that.
+    /// Calls [`exchange_kept`](Self::exchange_kept) at intervals.
     pub fn exchange_kept_if_due(&mut self, now: Time, raft: &Raft) {
         if now >= self.next_exchange {
             self.next_exchange = now + EXCHANGE_EVERY;

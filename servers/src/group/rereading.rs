@@ -5,6 +5,9 @@ use states::{Micros, Time};
 
 use crate::group::snapshots::Task;
 
+/// Interval at which the node checks that its files are still there.
+const PROBE_INTERVAL: Micros = Micros(1_000_000);
+
 /// The readings of all files.
 #[derive(Debug)]
 pub(crate) struct Rereading {
@@ -14,13 +17,19 @@ pub(crate) struct Rereading {
     is_under_way: bool,
     /// A person has asked for one, which must begin after that.
     is_wanted: bool,
+    next_probe: Time,
 }
 
 impl Rereading {
     /// A start has just read the files.
     pub fn new(interval: Micros, now: Time) -> Rereading {
-        let mut rereading =
-            Rereading { interval, next: None, is_under_way: true, is_wanted: false };
+        let mut rereading = Rereading {
+            interval,
+            next: None,
+            is_under_way: true,
+            is_wanted: false,
+            next_probe: now + PROBE_INTERVAL,
+        };
         rereading.on_read(None, now);
         rereading
     }
@@ -35,10 +44,17 @@ impl Rereading {
 
     pub fn task(&mut self, now: Time) -> Option<Task> {
         if self.is_under_way || !(self.is_wanted || self.next.is_some_and(|next| next <= now)) {
-            return None;
+            return self.probe(now);
         }
         (self.is_under_way, self.is_wanted) = (true, false);
         Some(Task::Reread(None))
+    }
+
+    fn probe(&mut self, now: Time) -> Option<Task> {
+        (self.interval > Micros(0) && self.next_probe <= now).then(|| {
+            self.next_probe = now + PROBE_INTERVAL;
+            Task::Probe
+        })
     }
 
     /// Notes the end of a task, which may have been for one snapshot only.

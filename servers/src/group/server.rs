@@ -362,7 +362,7 @@ impl<M: StateMachine> Server<M> {
                     self.on_envelope(from, boot, envelope);
                 }
             }
-            Event::Written(id) => self.step(Input::Written(id)),
+            Event::Written(id) => self.on_written(id),
             Event::Space(space) => self.step(Input::Space(space)),
             Event::Lost(peer) => self.step(Input::PeerLost(peer)),
             Event::Snapshot(event) => self.on_snapshot_event(event),

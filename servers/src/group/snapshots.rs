@@ -93,6 +93,8 @@ pub enum Task {
     /// Read the snapshot up to this position again, or else all files. `SnapshotEvent::Reread`
     /// follows.
     Reread(Option<LogPosition>),
+    /// Check that the files are still there. `SnapshotEvent::Probed` follows if they are not.
+    Probe,
     /// Note in the folder that its data is wrong.
     MarkAsWrong,
 }
@@ -134,6 +136,8 @@ pub enum SnapshotEvent {
     Digested(Digest),
     /// The snapshot up to this position was read again, or else all files.
     Reread(Option<LogPosition>, Found),
+    /// Files are missing or were replaced.
+    Probed(Found),
 }
 
 /// What is known of the file of the newest snapshot.

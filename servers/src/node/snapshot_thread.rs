@@ -21,6 +21,7 @@ use crate::machine::{DigestSteps, StateMachine};
 use crate::node::clock::now;
 use crate::node::held::PartRequest;
 use crate::node::pace::{Demand, FAR_BEHIND, LONGEST_GAP, Pace};
+use crate::storage::reread::Found;
 use crate::storage::snapshot_files::{SnapshotFiles, Whole};
 use crate::storage::{Disk, OpenError, WalError};
 
@@ -213,7 +214,7 @@ where
             let is_idle = self.queued.is_empty() && !self.snapshot_files.is_taking();
             let rest = Duration::from_micros(rests_until.0.saturating_sub(now().0));
             match self.incoming.recv_timeout(if is_idle { Duration::MAX } else { rest }) {
-                Ok(order @ Order::Task(Task::Fetch(_) | Task::MarkAsWrong, _)) => {
+                Ok(order @ Order::Task(Task::Fetch(_) | Task::Probe | Task::MarkAsWrong, _)) => {
                     self.carry_out(order)?;
                 }
                 Ok(order) => self.queued.push_back(order),
@@ -373,6 +374,10 @@ pub fn perform<D: Disk>(
         Task::Digest { check, steps } => Ok(digest(check, steps, || true)),
         Task::Reread(only) => {
             Ok(Some(SnapshotEvent::Reread(only, snapshot_files.rereader(|| true).read(only))))
+        }
+        Task::Probe => {
+            let found = snapshot_files.rereader(|| true).probe();
+            Ok((found != Found::default()).then_some(SnapshotEvent::Probed(found)))
         }
         Task::MarkAsWrong => snapshot_files.mark_as_wrong().map(|()| None),
         Task::Restore(_) => Ok(None), // up to the driver, which has the state machine

@@ -33,6 +33,24 @@ impl<'a, D: Disk, P: FnMut() -> bool> Batches<'a, D, P> {
         Ok(Batches { disk, id, pause, next: (HEAD as u64, head.chain), head, ahead: (0, bytes) })
     }
 
+    /// Fails if the file does not have its full length, or lacks the header of a batch at this
+    /// offset. Reads only a few bytes.
+    pub fn probe(&self, batch: Option<u64>) -> Result<(), OpenError> {
+        let (disk, id) = (self.disk, self.id);
+        let read = |at, length| {
+            disk.read_at(&id.name(), at, length).map_err(|error| failed(disk, id, error))
+        };
+        if read(self.head.length - 1, 2)?.len() != 1 {
+            return Err(damage(disk, id, 0, "the file has another length than it was made with"));
+        }
+        match batch {
+            Some(at) if Header::decode(&read(at, HEADER)?, id.salt).is_none() => {
+                Err(damage(disk, id, at, "no batch is where one was"))
+            }
+            _ => Ok(()),
+        }
+    }
+
     /// Returns the offset of the next batch in the whole log.
     pub fn offset(&self) -> u64 {
         self.head.base + self.next.0

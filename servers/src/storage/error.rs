@@ -75,8 +75,8 @@ pub struct Damage {
     pub what: &'static str,
 }
 
-/// The end of the log that was cut off at the start. It was written after the last successful sync,
-/// so no promise depends on it.
+/// The end of the log that was cut off at the start. It lies beyond every recorded sync, so it
+/// looks like a torn write.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Cut {
     /// The file.
@@ -141,7 +141,7 @@ impl fmt::Display for Cut {
         if !self.removed.is_empty() {
             write!(f, " and {}", self.removed.join(", "))?;
         }
-        write!(f, " were written after the last sync that returned, and promised to nobody")
+        write!(f, " lie beyond the last recorded sync, as after a crash during a write")
     }
 }
 
@@ -164,7 +164,8 @@ impl fmt::Display for OpenError {
             OpenError::Damaged(damage) => write!(
                 f,
                 "{damage}. Nothing was changed. Look at it with `raft inspect`. If a majority runs \
-                 without this node, move its files away and start it: it gets everything again"
+                 without this node, move its files away and start it: it gets everything again. \
+                 Otherwise `raft recover` saves what lies before the damage"
             ),
             OpenError::Unsupported { file, version, known } if version < known => write!(
                 f,

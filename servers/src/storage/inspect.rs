@@ -6,7 +6,7 @@ use states::{HardState, WallTime};
 use crate::storage::format::segment::{HEAD, Head, SegmentId};
 use crate::storage::format::snapshot;
 use crate::storage::recovery::{self, Examined, Reach};
-use crate::storage::{Cut, Damage, Disk, OpenError, Superblock};
+use crate::storage::{Cut, Damage, Disk, OpenError, Superblock, is_wrong};
 
 /// The content of a data folder.
 #[derive(Clone, Debug)]
@@ -23,9 +23,19 @@ pub struct Inspection {
     pub segments: Vec<SegmentReport>,
     /// The result that recovery would have at the next start.
     pub verdict: Verdict,
+    /// A majority was confirmed to hold other data.
+    pub is_wrong: bool,
 }
 
 impl Inspection {
+    /// Drops the entries if the snapshot before them is lost, since they cannot be applied then.
+    pub fn drop_detached_entries(&mut self) {
+        let covered = self.snapshot.as_ref().map_or(LogPosition::ZERO, |meta| meta.position);
+        if self.entries.first().is_some_and(|entry| entry.position.index != covered.index.next()) {
+            self.entries.clear();
+        }
+    }
+
     /// Returns the position of the snapshot, if there is one, and that of each entry, with what the
     /// wall clocks showed then.
     pub fn moments(&self) -> impl Iterator<Item = (LogPosition, WallTime)> {
@@ -76,7 +86,9 @@ pub fn inspect(disk: &impl Disk) -> Result<Inspection, OpenError> {
 /// Like [`inspect`]; the snapshot and the entries after it reach back as far as stated.
 pub fn inspect_from(disk: &impl Disk, reach: Reach) -> Result<Inspection, OpenError> {
     let superblock = Superblock::read(disk);
-    let examined = recovery::examine(disk, None, reach)?;
+    let recorded = superblock.as_ref().map_or(0, |superblock| superblock.synced);
+    let examined = recovery::examine(disk, cluster_of(disk), reach, recorded)?;
+    let is_wrong = is_wrong(disk)?;
     let verdict = match (&examined.damage, examined.cut(disk)) {
         (Some(damage), _) => Verdict::Damaged(damage.clone()),
         (None, Some(cut)) => Verdict::Cut(cut),
@@ -84,7 +96,7 @@ pub fn inspect_from(disk: &impl Disk, reach: Reach) -> Result<Inspection, OpenEr
     };
     let segments = segment_reports(disk, &examined);
     let Examined { hard_state, snapshot, entries, .. } = examined;
-    Ok(Inspection { superblock, hard_state, snapshot, entries, segments, verdict })
+    Ok(Inspection { superblock, hard_state, snapshot, entries, segments, verdict, is_wrong })
 }
 
 /// Returns the cluster that a data directory belongs to. If the superblock is damaged or missing,

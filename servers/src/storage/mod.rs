@@ -8,8 +8,10 @@
 //! - [`wal`]: the log, synchronous: `stage`, `sync`, `mark`; `staged`: its buffer; [`writer`]: the
 //!   thread that owns it;
 //! - [`snapshot_files`]: snapshots that are being written, received or read;
-//! - [`superblock`]: the folder's owner (`identity`), and the starts that it knows ([`Lineage`]);
-//! - `inspect`: reads the folder of a stopped node; [`reread`]: that of a running one;
+//! - [`superblock`]: the folder's owner (`identity`), the starts that it knows ([`Lineage`]), and
+//!   how far the log was synced;
+//! - `inspect`: reads the folder of a stopped node; [`reread`]: that of a running one, which
+//!   must hold what the `manifest` lists;
 //! - `fetcher`: finds entries for followers; `batches`: reads a segment for it and for `reread`;
 //! - [`backup`]: snapshots outside of any data folder.
 
@@ -22,6 +24,7 @@ pub mod format;
 mod identity;
 mod inspect;
 mod lineage;
+mod manifest;
 mod recovery;
 pub mod reread;
 pub mod snapshot_files;
@@ -100,14 +103,15 @@ pub fn open_at<D: Disk>(
     options: &Options,
     seed: u64,
 ) -> Result<Opened<D>, OpenError> {
-    let superblock = Superblock::read(&disk)?;
+    let mut superblock = Superblock::read(&disk)?;
     superblock.check(&disk, expected)?;
-    let names = disk.list().map_err(|error| WalError::new(disk.describe(""), "list", error))?;
-    let is_wrong = names.iter().any(|name| name == WRONG_DATA);
+    let is_wrong = is_wrong(&disk)?;
     let (mut wal, recovered) = Wal::open(disk, superblock.identity.owner(), options, seed)?;
     let random = format::record::mix(seed) as u32;
-    let Superblock { identity, first_level, boot, began, lineage, .. } =
-        superblock.next_boot(wal.disk(), present, random)?;
+    superblock.synced = wal.synced();
+    let superblock = superblock.next_boot(wal.disk(), present, random)?;
+    wal.manifest.lock().superblock = Some(superblock.clone());
+    let Superblock { identity, first_level, boot, began, lineage, .. } = superblock;
     let is_remade = began != Boot(0);
     Ok(Opened {
         identity,
@@ -120,6 +124,11 @@ pub fn open_at<D: Disk>(
         wal,
         recovered,
     })
+}
+
+fn is_wrong(disk: &impl Disk) -> Result<bool, WalError> {
+    let names = disk.list().map_err(|error| WalError::new(disk.describe(""), "list", error))?;
+    Ok(names.iter().any(|name| name == WRONG_DATA))
 }
 
 /// Returns whether a file of this name holds the folder's identity.

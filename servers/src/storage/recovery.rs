@@ -2,9 +2,9 @@
 //! [`Wal`](crate::storage::Wal) makes the changes.
 //!
 //! Each batch says up to where a sync had returned when it was written. So bad bytes at X are
-//! damage if any header after X, wherever it is found, says that X was synced. Otherwise no promise
-//! depends on anything from X on, and all of it is cut off. This includes whole batches, since
-//! sectors that were not synced reach the disk in any order. See "The log's tail" in
+//! damage if the superblock or any header after X, wherever it is found, says that X was synced.
+//! Otherwise they look like a torn write, and everything from X on is cut off. This includes whole
+//! batches, since sectors that were not synced reach the disk in any order. See "The log's tail" in
 //! `docs/design.md`.
 
 mod joining;

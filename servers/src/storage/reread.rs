@@ -3,7 +3,6 @@
 //! replaced, and the log grows.
 
 use std::io;
-use std::sync::{Arc, Mutex, PoisonError};
 
 use messages::{ClusterId, LogPosition};
 use rustix::io::Errno;
@@ -11,30 +10,17 @@ use rustix::io::Errno;
 use crate::storage::batches::{Batches, READ};
 use crate::storage::format::segment::SegmentId;
 use crate::storage::format::snapshot::{self, Reader};
+use crate::storage::manifest::{Manifest, SharedManifest};
 use crate::storage::recovery::segment_ids;
-use crate::storage::{Damage, Disk, OpenError, Superblock, WalError, superblock};
+use crate::storage::{Damage, Disk, OpenError, WalError, superblock};
 
 /// Longer than any file.
 const WHOLE_FILE: u64 = 1 << 60;
 
-/// How far a log is durable: the number of a segment, and an offset in the log within that one.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct Synced(Arc<Mutex<(u64, u64)>>);
-
-impl Synced {
-    pub fn set(&self, sequence: u64, offset: u64) {
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = (sequence, offset);
-    }
-
-    fn get(&self) -> (u64, u64) {
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
-
 /// The damage that was found in a folder.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Found {
-    /// The snapshots that are damaged.
+    /// The snapshots that are damaged or missing.
     pub snapshots: Vec<(LogPosition, Damage)>,
     /// Damage of the log or the superblock, which would keep the node from starting.
     pub log: Option<Damage>,
@@ -44,7 +30,7 @@ pub struct Found {
 pub struct Rereader<D, P> {
     pub(super) disk: D,
     pub(super) cluster: ClusterId,
-    pub(super) synced: Synced,
+    pub(super) manifest: SharedManifest,
     pub(super) pause: P,
 }
 
@@ -57,8 +43,67 @@ impl<D: Disk, P: FnMut() -> bool> Rereader<D, P> {
             let damage = self.file(&snapshot::name(position), Self::snapshot).err()?;
             Some((position, damage))
         };
-        let snapshots = positions.into_iter().filter_map(check).collect();
-        Found { snapshots, log: only.is_none().then(|| self.log().err()).flatten() }
+        let mut snapshots: Vec<_> = positions.into_iter().filter_map(check).collect();
+        let log = only.is_none().then(|| self.log().err()).flatten();
+        let missing = self.missing();
+        snapshots.extend(missing.snapshots);
+        Found { snapshots, log: missing.log.or(log) }
+    }
+
+    /// Checks, with a few small reads, that no file is missing and that the writer's open files
+    /// still have their names. Writes to a deleted or replaced file succeed.
+    pub fn probe(mut self) -> Found {
+        let Found { snapshots, log } = self.missing();
+        Found { snapshots, log: log.or_else(|| self.open_files().err()) }
+    }
+
+    /// Returns the files that were needed both before and after a listing that lacks them.
+    fn missing(&self) -> Found {
+        let before = self.manifest();
+        let Ok(names) = self.disk.list().or_else(|error| match error.kind() {
+            io::ErrorKind::NotFound => Ok(Vec::new()),
+            _ => Err(error),
+        }) else {
+            return Found::default();
+        };
+        let after = self.manifest();
+        let missing = |name: String| {
+            let what = "the file is missing";
+            (!names.contains(&name)).then(|| Damage {
+                file: self.disk.describe(&name),
+                offset: 0,
+                what,
+            })
+        };
+        let newest = before.snapshot.filter(|_| before.snapshot == after.snapshot);
+        let newest =
+            newest.and_then(|position| Some((position, missing(snapshot::name(position))?)));
+        let segments = before.segments.iter().filter(|id| after.segments.contains(id));
+        let superblock = before.superblock.map(|_| superblock::FILE.to_owned());
+        let log = segments.map(|id| id.name()).chain(superblock).find_map(missing);
+        Found { snapshots: Vec::from_iter(newest), log }
+    }
+
+    /// The page cache is enough while all is well, so an idle node does not read its disk.
+    fn open_files(&mut self) -> Result<(), Damage> {
+        let Manifest { segments, last_batch, .. } = self.manifest();
+        if self.superblock().is_err() {
+            self.file(superblock::FILE, |this, _| this.superblock())?;
+        }
+        let Some(&id) = segments.last() else { return Ok(()) };
+        let probe = |disk: &D| Batches::open(disk, id, || true)?.probe(last_batch);
+        if probe(&self.disk).is_err() {
+            self.file(&id.name(), |this, _| probe(&this.disk))?;
+        }
+        Ok(())
+    }
+
+    fn manifest(&self) -> Manifest {
+        self.manifest.lock().clone()
+    }
+
+    fn superblock(&self) -> Result<(), OpenError> {
+        self.manifest().superblock.map_or(Ok(()), |written| written.verify(&self.disk))
     }
 
     /// Reads a file from the disk itself, and not from the page cache. Returns `None` if it is
@@ -87,6 +132,9 @@ impl<D: Disk, P: FnMut() -> bool> Rereader<D, P> {
 
     fn snapshot(&mut self, name: &str) -> Result<(), OpenError> {
         let mut reader = Reader::open(&self.disk, name, self.cluster)?;
+        if snapshot::name(reader.meta().position) != name {
+            return Err(reader.unreadable("the file holds another snapshot"));
+        }
         let mut since_pause = 0;
         while let Some(chunk) = reader.next_chunk()? {
             since_pause += chunk.len();
@@ -102,8 +150,9 @@ impl<D: Disk, P: FnMut() -> bool> Rereader<D, P> {
 
     /// Reads the segments from the newest on: each must end where the next one begins.
     fn log(&mut self) -> Result<(), Damage> {
-        self.file(superblock::FILE, |this, _| Superblock::read(&this.disk))?;
-        let (newest, mut end) = self.synced.get();
+        self.file(superblock::FILE, |this, _| this.superblock())?;
+        let Manifest { segments, synced: mut end, .. } = self.manifest();
+        let newest = segments.last().map_or(0, |id| id.sequence);
         let ids = segment_ids(&self.disk).unwrap_or_default();
         for id in ids.into_iter().rev().filter(|id| id.sequence <= newest) {
             let base = self.file(&id.name(), |this, _| this.segment(id, end))?;
@@ -116,6 +165,7 @@ impl<D: Disk, P: FnMut() -> bool> Rereader<D, P> {
     /// Reads a segment up to the offset `end` of the log. Returns the offset at which it begins.
     fn segment(&mut self, id: SegmentId, end: u64) -> Result<u64, OpenError> {
         let mut batches = Batches::open(&self.disk, id, &mut self.pause)?;
+        batches.probe(None)?;
         while batches.offset() < end {
             batches.read()?;
         }

@@ -11,7 +11,8 @@ use crate::machine::Chunks;
 use crate::storage::fetcher::Fetcher;
 use crate::storage::files::disk::UNFINISHED;
 use crate::storage::format::snapshot::{self, Encoder, Reader};
-use crate::storage::reread::{Rereader, Synced};
+use crate::storage::manifest::SharedManifest;
+use crate::storage::reread::Rereader;
 use crate::storage::{Disk, OpenError, WRONG_DATA, WalError};
 
 /// Maximum number of bytes that are written before a sync, so that the log's own syncs never wait
@@ -94,8 +95,7 @@ pub struct SnapshotFiles<D> {
     /// Number of files begun. It makes names unique, since a snapshot may arrive again while its
     /// first file waits to be put in place.
     begun: u64,
-    /// How far the log in the same folder is durable.
-    log: Synced,
+    manifest: SharedManifest,
     fetcher: Fetcher,
 }
 
@@ -216,19 +216,28 @@ impl<D: Disk> SnapshotFiles<D> {
     /// Creates the access to the snapshots of an open folder. Unfinished files of earlier runs must
     /// have been removed.
     pub fn new(disk: D, cluster: ClusterId) -> SnapshotFiles<D> {
-        let (held, log, fetcher) = Default::default();
-        SnapshotFiles { disk, cluster, taking: None, receiving: None, held, begun: 0, log, fetcher }
+        let (held, manifest, fetcher) = Default::default();
+        SnapshotFiles {
+            disk,
+            cluster,
+            taking: None,
+            receiving: None,
+            held,
+            begun: 0,
+            manifest,
+            fetcher,
+        }
     }
 
-    pub(super) fn beside(self, log: Synced) -> SnapshotFiles<D> {
-        SnapshotFiles { log, ..self }
+    pub(super) fn beside(self, manifest: SharedManifest) -> SnapshotFiles<D> {
+        SnapshotFiles { manifest, ..self }
     }
 
     /// Returns a reader of the whole folder, for any thread. It calls `pause` between two reads,
     /// and gives up if that returns false.
     pub fn rereader<P>(&self, pause: P) -> Rereader<D, P> {
-        let (cluster, synced) = (self.cluster, self.log.clone());
-        Rereader { disk: self.disk.another(), cluster, synced, pause }
+        let (cluster, manifest) = (self.cluster, self.manifest.clone());
+        Rereader { disk: self.disk.another(), cluster, manifest, pause }
     }
 
     /// Reads the committed entry at `first` from the log, and some more of its term up to `last`.

@@ -1,11 +1,10 @@
-//! The superblock: the folder's owner, and the starts that it knows. It has two slots with
-//! checksums and the same starts. They are written one after the other, so that one of them is
-//! always whole, and one may be lost later. Must never be written before the log is known to belong
-//! to this node.
+//! The superblock: the folder's owner, the starts that it knows, and how far the log was synced. It
+//! has two slots with checksums and the same starts. They are written one after the other, so that
+//! one of them is always whole, and one may be lost later. Must never be written before the log is
+//! known to belong to this node.
 
 use std::collections::BTreeMap;
 use std::fmt;
-use std::io;
 
 use crc32c::crc32c;
 use messages::{Boot, ClusterId, Level, Membership, NodeId};
@@ -28,6 +27,9 @@ pub struct Superblock {
     pub began: Boot,
     /// The starts that the folder knows. Empty in one that only older programs have used.
     pub lineage: Lineage,
+    /// Offset in the log up to which a sync has returned; a shorter log is damaged. Unlike an index,
+    /// it never falls. Older programs write zero.
+    pub synced: u64,
     /// Number of the last write. Its lowest bit selects the slot.
     generation: u64,
 }
@@ -104,7 +106,8 @@ impl Superblock {
         let mut bytes = Vec::with_capacity(2 * SLOT);
         for generation in 0..2 {
             let (identity, lineage) = (identity.clone(), Lineage::default());
-            let superblock = Superblock { identity, first_level, boot, began, lineage, generation };
+            let superblock =
+                Superblock { identity, first_level, boot, began, lineage, synced: 0, generation };
             bytes.extend_from_slice(&superblock.encode());
         }
         // The file is renamed last, so a superblock that exists is complete.
@@ -182,21 +185,36 @@ impl Superblock {
         Superblock::read(disk)
     }
 
-    /// Replaces the starts that a folder knows. They are durable when this returns. The boot
-    /// follows if the node has counted on while it ran.
-    pub(in crate::storage) fn write_lineage(
+    /// Durably replaces the lineage and the synced offset. The boot follows if the node has counted
+    /// on while it ran.
+    pub(in crate::storage) fn update(
+        &mut self,
         disk: &mut impl Disk,
         lineage: Lineage,
+        synced: u64,
+        is_idle: bool,
     ) -> Result<(), WalError> {
-        let read = Superblock::read(disk).map_err(|error| match error {
-            OpenError::Io(error) => error,
-            other => WalError::new(disk.describe(FILE), "read", io::Error::other(other)),
-        })?;
-        // Nobody was promised that the ends of other logs are remembered, so one slot is enough for
-        // them.
-        let slots = if lineage.has_promises_of(&read.lineage) { 1 } else { 2 };
-        let boot = read.boot.max(lineage.present());
-        Superblock { boot, lineage, ..read }.write(disk, slots)
+        // Nobody was promised that the ends of logs are remembered, so entries wait for one slot
+        // only. The next update follows soon.
+        let slots = if lineage.has_promises_of(&self.lineage) && !is_idle { 1 } else { 2 };
+        self.boot = self.boot.max(lineage.present());
+        (self.lineage, self.synced) = (lineage, synced);
+        self.write(disk, slots)
+    }
+
+    /// Fails unless the file holds this superblock or a later one. One slot may be lost.
+    pub(in crate::storage) fn verify(&self, disk: &impl Disk) -> Result<(), OpenError> {
+        let file = disk.describe(FILE);
+        let bytes = disk.read(FILE).map_err(|error| WalError::new(file.clone(), "read", error))?;
+        let found = Superblock::newest(&bytes, file.clone())?;
+        let what = if bytes.len() < 2 * SLOT {
+            "the file is truncated"
+        } else if found.identity != self.identity || found.generation + 1 < self.generation {
+            "the file was replaced"
+        } else {
+            return Ok(());
+        };
+        Err(Damage { file, offset: 0, what }.into())
     }
 
     /// Makes the slot durable that this was read from, before the other one is overwritten. The
@@ -250,7 +268,11 @@ impl Superblock {
         // Older programs do not look at what follows.
         bytes.extend_from_slice(&self.began.0.to_le_bytes());
         assert!(bytes.len() <= SLOT, "the members' names fit into a superblock");
-        for word in self.lineage.encode((SLOT - bytes.len()) / 8) {
+        let mut words = self.lineage.encode(((SLOT - bytes.len()) / 8).saturating_sub(1));
+        if !words.is_empty() {
+            words.push(self.synced);
+        }
+        for word in words {
             bytes.extend_from_slice(&word.to_le_bytes());
         }
         bytes.resize(SLOT, 0);
@@ -275,12 +297,13 @@ impl Superblock {
             _ => Level(rest.next().ok_or(SlotFault::Changed)?),
         };
         let began = Boot(rest.next().unwrap_or(0));
-        let lineage = Lineage::decode(rest);
+        let lineage = Lineage::decode(&mut rest);
+        let synced = rest.next().unwrap_or(0);
         let (cluster, node) = (ClusterId(get_u64(bytes, 24)), NodeId(get_u64(bytes, 32)));
         let joined = version == VERSION_JOINED;
         let identity = Identity { cluster, node, members, joined };
         let (generation, boot) = (get_u64(bytes, 16), Boot(get_u64(bytes, 40)));
-        Ok(Superblock { identity, first_level, boot, began, lineage, generation })
+        Ok(Superblock { identity, first_level, boot, began, lineage, synced, generation })
     }
 }
 

@@ -8,6 +8,8 @@
 //! `proven ≤ synced ≤ end`: offsets in the whole log, which include the heads of segments. Later
 //! batches prove that a sync has returned up to `proven`.
 
+mod settling;
+
 use std::collections::VecDeque;
 
 use messages::{Entry, LogIndex, LogPosition, SnapshotMeta};
@@ -17,11 +19,11 @@ use crate::storage::files::disk::{Blank, is_no_space};
 use crate::storage::format::record::{self, HEADER, Header, mix};
 use crate::storage::format::segment::{HEAD, Head, SegmentId, segment_length};
 use crate::storage::format::snapshot;
+use crate::storage::manifest::SharedManifest;
 use crate::storage::recovery::{self, Examined, Reach, Segment};
-use crate::storage::reread::Synced;
 use crate::storage::snapshot_files::{InPlace, SnapshotFiles, Whole};
 use crate::storage::staged::{PAGE, Staged};
-use crate::storage::{Cut, Disk, OpenError, Owner, WalError};
+use crate::storage::{Cut, Disk, OpenError, Owner, Superblock, WalError};
 
 /// Sizes of the log's files.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -74,8 +76,9 @@ pub struct Wal<D: Disk> {
     row: VecDeque<(SegmentId, LogIndex)>,
     /// Offset up to which a sync has returned.
     synced: u64,
-    /// That offset, for those who read the log while it grows.
-    shared: Synced,
+    /// Offset in the segment of the last batch that was staged since the opening.
+    last_batch: Option<u64>,
+    pub(super) manifest: SharedManifest,
     /// Whether a batch on disk may not be proven by a later one yet.
     unproven: bool,
     /// Earlier segments with bytes that are not synced. The next `sync` syncs them, too.
@@ -146,7 +149,11 @@ impl<D: Disk> Wal<D> {
         options: &Options,
         seed: u64,
     ) -> Result<(Wal<D>, Recovered), OpenError> {
-        let mut examined = recovery::examine(&disk, Some(owner.cluster), Reach::Newest)?;
+        let recorded = match Superblock::read(&disk) {
+            Err(OpenError::Empty { .. }) => 0,
+            superblock => superblock?.synced,
+        };
+        let mut examined = recovery::examine(&disk, Some(owner.cluster), Reach::Newest, recorded)?;
         if let Some(damage) = examined.damage {
             return Err(damage.into());
         }
@@ -168,7 +175,8 @@ impl<D: Disk> Wal<D> {
             last: examined.last,
             row: std::mem::take(&mut examined.row),
             synced: examined.proven,
-            shared: Synced::default(),
+            last_batch: None,
+            manifest: SharedManifest::default(),
             unproven: true,
             left: Vec::new(),
             staged: Staged::default(),
@@ -182,59 +190,8 @@ impl<D: Disk> Wal<D> {
             wal.stage(&Write { id: WriteId(0), hard_state, reset, entries: Vec::new() })?;
             wal.sync()?;
         }
+        wal.manifest.lock().snapshot = snapshot.as_ref().map(|meta| meta.position);
         Ok((wal, Recovered { hard_state, snapshot, entries, lost, cut }))
-    }
-
-    /// Makes the disk hold what was recovered, and nothing else. After a crash in here the next
-    /// recovery finds the same, or less of what no promise depends on.
-    fn settle(&mut self, examined: &Examined) -> Result<Option<Cut>, WalError> {
-        for name in &examined.superfluous {
-            self.disk.remove(name).map_err(|error| self.error(name, "remove", error))?;
-        }
-        let name = self.segment.id.name();
-        // If a sync of zeros has failed before, old bytes may still lie below the zeros that can be
-        // read. Should they appear again, the chain does not lead to them, since it includes the
-        // number of this opening.
-        let Segment { end, length, .. } = self.segment;
-        self.zero(&name, end, padded(end + examined.trailing, length) - end)?;
-        for segment in &examined.segments {
-            self.write_again(segment)?;
-        }
-        self.disk.sync_dir().map_err(|error| self.error("", "sync", error))?;
-        self.note_synced(examined.end);
-        Ok(examined.cut(&self.disk))
-    }
-
-    fn zero(&mut self, name: &str, mut offset: u64, mut bytes: u64) -> Result<(), WalError> {
-        let zeros = vec![0; bytes.min(1 << 20) as usize];
-        while bytes > 0 {
-            let chunk = bytes.min(zeros.len() as u64);
-            self.disk
-                .write_at(name, offset, &zeros[..chunk as usize])
-                .map_err(|error| self.error(name, "write", error))?;
-            offset += chunk;
-            bytes -= chunk;
-        }
-        Ok(())
-    }
-
-    /// Writes and syncs again what no header proves. A sync of it may have failed or never have
-    /// been called; the bytes may be readable only from the page cache.
-    fn write_again(&mut self, segment: &Segment) -> Result<(), WalError> {
-        let current = segment.id == self.segment.id;
-        if segment.base + segment.end <= self.synced && !current {
-            return Ok(());
-        }
-        let name = segment.id.name();
-        let from = self.synced.saturating_sub(segment.base).min(segment.end);
-        if from < segment.end {
-            let past = padded(segment.end, segment.length);
-            let bytes = self.disk.read(&name).map_err(|error| self.error(&name, "read", error))?;
-            self.disk
-                .write_at(&name, from, &bytes[from as usize..past as usize])
-                .map_err(|error| self.error(&name, "write", error))?;
-        }
-        self.disk.sync(&name).map_err(|error| self.error(&name, "sync", error))
     }
 
     /// Returns the offset at which the log ends, including what is staged.
@@ -245,6 +202,11 @@ impl<D: Disk> Wal<D> {
     /// Returns the offset up to which the log is durable.
     pub fn synced(&self) -> u64 {
         self.synced
+    }
+
+    /// Returns whether nothing was staged since the last [`mark`](Wal::mark).
+    pub(super) fn is_idle(&self) -> bool {
+        !self.unproven
     }
 
     pub(in crate::storage) fn disk(&mut self) -> &mut D {
@@ -261,7 +223,7 @@ impl<D: Disk> Wal<D> {
 
     /// Returns a [`SnapshotFiles`] for this folder's snapshots.
     pub fn snapshot_files(&self) -> SnapshotFiles<D> {
-        SnapshotFiles::new(self.disk.another(), self.owner.cluster).beside(self.shared.clone())
+        SnapshotFiles::new(self.disk.another(), self.owner.cluster).beside(self.manifest.clone())
     }
 
     /// Stages one batch. It is durable when a later `sync` has returned. Until then a crash leaves
@@ -301,6 +263,9 @@ impl<D: Disk> Wal<D> {
         if let [older, _] = newest[..] {
             obsolete.extend(self.drop_segments(older.index));
         }
+        let mut manifest = self.manifest.lock();
+        manifest.snapshot = manifest.snapshot.max(Some(whole.meta.position));
+        manifest.segments.retain(|id| *id >= self.row[0].0);
         Ok(InPlace { whole, obsolete })
     }
 
@@ -340,7 +305,11 @@ impl<D: Disk> Wal<D> {
 
     fn note_synced(&mut self, offset: u64) {
         self.synced = offset;
-        self.shared.set(self.segment.id.sequence, offset);
+        let mut manifest = self.manifest.lock();
+        (manifest.synced, manifest.last_batch) = (offset, self.last_batch);
+        if manifest.segments.last() != Some(&self.segment.id) {
+            manifest.segments = self.row.iter().map(|(id, _)| *id).collect();
+        }
     }
 
     /// Syncs the log, then writes and syncs an empty batch that proves the last one, unless that is
@@ -386,6 +355,7 @@ impl<D: Disk> Wal<D> {
         self.staged.last(length as usize)[..HEADER].copy_from_slice(&header);
         self.chain = chain;
         self.hard_state = hard_state;
+        self.last_batch = Some(self.segment.end);
         self.segment.end += length;
         if self.staged.bytes().len() >= STAGED {
             self.write()?;

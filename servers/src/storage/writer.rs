@@ -13,7 +13,7 @@ use messages::{Envelope, NodeId};
 use states::{Space, Write, WriteId};
 
 use crate::storage::snapshot_files::{InPlace, Whole};
-use crate::storage::{Disk, Lineage, Superblock, Wal, WalError};
+use crate::storage::{Disk, Lineage, Wal, WalError};
 use crate::transport::Lane;
 
 /// The work of one turn for the disk.
@@ -23,7 +23,8 @@ pub struct Job {
     pub keep: Option<Whole>,
     /// Data that must become durable.
     pub write: Option<Write>,
-    /// The starts that the folder is to know, once the write and all earlier ones are durable.
+    /// The starts that the folder is to know, once the write and all earlier ones are durable. The
+    /// synced offset of the log is recorded with them.
     pub lineage: Option<Lineage>,
     /// Messages that may leave when all of this and all earlier jobs are durable.
     pub promises: Vec<(NodeId, Lane, Vec<Envelope>)>,
@@ -107,8 +108,21 @@ impl<D: Disk> GroupCommit<D> {
     /// Writes everything that was staged.
     pub fn write(&mut self) -> Result<(), WalError> {
         let Some(lineage) = self.lineage.take() else { return self.wal.write() };
+        self.record(Some(lineage))
+    }
+
+    /// Syncs the log, and then records its end in the superblock. In the other order, a power cut
+    /// would look like damage.
+    fn record(&mut self, lineage: Option<Lineage>) -> Result<(), WalError> {
         self.wal.sync()?;
-        Superblock::write_lineage(self.wal.disk(), lineage)
+        let Some(mut superblock) = self.wal.manifest.lock().superblock.clone() else {
+            return Ok(());
+        };
+        let lineage = lineage.unwrap_or_else(|| superblock.lineage.clone());
+        let (synced, is_idle) = (self.wal.synced(), self.wal.is_idle());
+        superblock.update(self.wal.disk(), lineage, synced, is_idle)?;
+        self.wal.manifest.lock().superblock = Some(superblock);
+        Ok(())
     }
 
     /// Makes everything that was staged durable, and returns the results that have waited for it.
@@ -135,6 +149,12 @@ impl<D: Disk> GroupCommit<D> {
             Err(_) if self.wal.is_usable() => Ok(()),
             marked => marked.map(|_| ()),
         }
+    }
+
+    /// Records the end of the log at a clean stop: from then on, any loss in it counts as damage.
+    pub fn close(&mut self) -> Result<(), WalError> {
+        self.mark()?;
+        self.record(None)
     }
 }
 
@@ -235,8 +255,8 @@ impl Writer {
         Ok(mem::take(&mut queues.done))
     }
 
-    /// Finishes all queued jobs, proves the last batch, and ends the thread. Returns the results
-    /// that were not taken yet.
+    /// Finishes all queued jobs, records the end of the log, and ends the thread. Returns the
+    /// results that were not taken yet.
     pub fn stop(mut self) -> Result<Done, WalError> {
         self.close();
         let mut queues = self.shared.lock();
@@ -316,7 +336,7 @@ impl<W: Fn()> Side<W> {
                     rounds.mark()?;
                     marked = true;
                 }
-                Next::End => return rounds.mark(),
+                Next::End => return rounds.close(),
             }
         }
     }

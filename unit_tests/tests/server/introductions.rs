@@ -6,6 +6,7 @@ use messages::{
 };
 
 use crate::cluster::{Bench, command};
+use crate::single_server::Alone;
 
 /// A node says that it remembers another one's start only when its disk does.
 #[test]
@@ -101,4 +102,16 @@ fn nodes_that_start_together_complete_their_logs_before_the_election() {
     bench.heal();
     bench.run_for(200);
     assert_eq!([2, 3].map(|node| bench.server(node).replica().log().last()), [last; 2]);
+}
+
+#[test]
+fn a_single_node_records_the_end_of_its_log_once_a_second_if_it_has_moved() {
+    let mut node = Alone::with_snapshot_bytes(1 << 30);
+    node.pass(2_000);
+    let before = node.superblock_writes;
+    node.apply(20);
+    for millis in [1_000, 5_000] {
+        node.pass(millis);
+        assert_eq!(node.superblock_writes, before + 1);
+    }
 }

@@ -11,6 +11,7 @@ mod damage;
 mod full_disk;
 mod log_format;
 mod log_on_disk;
+mod lost_files;
 mod recovery;
 mod snapshot_crashes;
 mod snapshots;

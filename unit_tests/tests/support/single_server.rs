@@ -23,6 +23,8 @@ pub struct Alone {
     events: Vec<Event>,
     tasks: Vec<Task>,
     token: u64,
+    /// Number of jobs that have written the superblock.
+    pub superblock_writes: usize,
 }
 
 impl Alone {
@@ -56,6 +58,7 @@ impl Alone {
             events: Vec::new(),
             tasks: Vec::new(),
             token: 0,
+            superblock_writes: 0,
         }
     }
 
@@ -70,6 +73,7 @@ impl Alone {
         for (_, outcome) in outbox.replies.drain(..) {
             assert!(matches!(outcome, Outcome::Done { .. }), "{outcome:?}");
         }
+        self.superblock_writes += jobs.iter().filter(|job| job.lineage.is_some()).count();
         let written = jobs.into_iter().filter_map(|job| Some(Event::Written(job.write?.id)));
         self.events.extend(written);
     }

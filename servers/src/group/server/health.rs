@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use log::error;
 use messages::health::{Check, Condition, Depth, Digest, Health};
 use messages::{Content, Level, LogIndex, LogPosition, NodeId};
-use states::{Micros, Role, Time};
+use states::{Input, Micros, Role, Time, WriteId};
 
 use super::Server;
 use crate::group::health::{NotVerified, Verified};
@@ -145,8 +145,12 @@ impl<M: StateMachine> Server<M> {
         }
     }
 
+    pub(super) fn on_written(&mut self, id: WriteId) {
+        self.introductions.on_written();
+        self.step(Input::Written(id));
+    }
+
     pub(super) fn on_reread(&mut self, only: Option<LogPosition>, found: Found) {
-        self.rereading.on_read(only, self.now);
         self.outbox.tasks.extend(self.snapshots.on_reread(only, found.snapshots));
         if let Some(damage) = found.log.filter(|_| self.condition() == Condition::Well) {
             error!("{damage}: this node could not start again");

@@ -86,7 +86,11 @@ impl<M: StateMachine> Server<M> {
             }
             SnapshotEvent::Restored => self.on_restored(),
             SnapshotEvent::Digested(digest) => self.digests.on_digest(digest),
-            SnapshotEvent::Reread(only, found) => self.on_reread(only, found),
+            SnapshotEvent::Reread(only, found) => {
+                self.rereading.on_read(only, self.now);
+                self.on_reread(only, found);
+            }
+            SnapshotEvent::Probed(found) => self.on_reread(None, found),
         }
     }
 

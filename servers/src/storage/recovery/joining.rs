@@ -12,27 +12,29 @@ pub enum Reach {
     /// To the newest snapshot, as at a start.
     Newest,
     /// To the oldest snapshot from which the log goes on, or to the first entry if that is there.
+    /// A damaged log gets its snapshot, too, so that what lies before the damage can be recovered.
     Oldest,
 }
 
 /// Reads the whole log and changes nothing. Damage is part of the result; an error only means that
 /// the log could not be read. Snapshots must belong to `cluster`, or without one to the cluster
-/// that the log names.
+/// that the log names. `recorded` is the synced offset in the superblock.
 pub(crate) fn examine(
     disk: &impl Disk,
     cluster: Option<ClusterId>,
     reach: Reach,
+    recorded: u64,
 ) -> Result<Examined, OpenError> {
     // The log reaches back to the older snapshot. Its commands are kept only as far as the newest
     // does not cover them, and it is read again if that one turns out to be damaged.
     let newest = snapshot::all(disk)?.pop().filter(|_| reach == Reach::Newest);
     if let Some(newest) = newest {
-        let log = examine_after(disk, cluster, reach, newest.index)?;
+        let log = examine_after(disk, cluster, reach, recorded, newest.index)?;
         if log.damage.is_none() && log.snapshot.as_ref().is_some_and(|it| it.position == newest) {
             return Ok(log);
         }
     }
-    examine_after(disk, cluster, reach, LogIndex(0))
+    examine_after(disk, cluster, reach, recorded, LogIndex(0))
 }
 
 /// Like [`examine`], but the entries up to `covered` lose their commands.
@@ -40,12 +42,21 @@ fn examine_after(
     disk: &impl Disk,
     cluster: Option<ClusterId>,
     reach: Reach,
+    recorded: u64,
     covered: LogIndex,
 ) -> Result<Examined, OpenError> {
     let mut log = examine_log(disk, covered)?;
     log.check_level(disk)?;
+    if let Some(last) = log.segments.last().filter(|_| recorded > log.end) {
+        let what = "the log ends here, but was synced further: its end or a later segment is lost";
+        log.damage.get_or_insert(Damage {
+            file: disk.describe(&last.id.name()),
+            offset: last.end,
+            what,
+        });
+    }
     let cluster = cluster.or(log.owner.map(|owner| owner.cluster));
-    if let Some(cluster) = cluster.filter(|_| log.damage.is_none()) {
+    if let Some(cluster) = cluster.filter(|_| log.damage.is_none() || reach == Reach::Oldest) {
         let all = snapshot::all(disk)?;
         log.snapshot = first_intact(disk, cluster, all.iter().rev(), &mut log.lost)?;
         let is_joined = log.snapshot.as_ref().is_some_and(|meta| log.holds(meta.position));
@@ -110,17 +121,17 @@ impl Examined {
         let covered = self.snapshot.as_ref().map_or(LogPosition::ZERO, |meta| meta.position);
         let damage = |position, what| {
             let file = disk.describe(&snapshot::name(position));
-            Some(Damage { file, offset: 0, what })
+            Damage { file, offset: 0, what }
         };
         if self.before.index > covered.index {
             let what = "the log begins after a snapshot that is not there";
-            self.damage = damage(self.before, what);
+            self.damage.get_or_insert(damage(self.before, what));
             return;
         }
         if covered.term > self.hard_state.term {
             // A term is durable before a snapshot of that term is put in place.
-            self.damage = damage(covered, "the snapshot is of a term above the node's");
-            return;
+            self.damage
+                .get_or_insert(damage(covered, "the snapshot is of a term above the node's"));
         }
         if self.holds(covered) {
             self.entries.drain(..(covered.index.0 - self.before.index.0) as usize);

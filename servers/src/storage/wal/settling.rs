@@ -1,0 +1,59 @@
+//! The writes with which a log is opened.
+
+use super::{Wal, padded};
+use crate::storage::recovery::{Examined, Segment};
+use crate::storage::{Cut, Disk, WalError};
+
+impl<D: Disk> Wal<D> {
+    /// Makes the disk hold what was recovered, and nothing else. After a crash in here the next
+    /// recovery finds the same, or less of what no promise depends on.
+    pub(super) fn settle(&mut self, examined: &Examined) -> Result<Option<Cut>, WalError> {
+        for name in &examined.superfluous {
+            self.disk.remove(name).map_err(|error| self.error(name, "remove", error))?;
+        }
+        let name = self.segment.id.name();
+        // If a sync of zeros has failed before, old bytes may still lie below the zeros that can be
+        // read. Should they appear again, the chain does not lead to them, since it includes the
+        // number of this opening.
+        let Segment { end, length, .. } = self.segment;
+        self.zero(&name, end, padded(end + examined.trailing, length) - end)?;
+        for segment in &examined.segments {
+            self.write_again(segment)?;
+        }
+        self.disk.sync_dir().map_err(|error| self.error("", "sync", error))?;
+        self.note_synced(examined.end);
+        Ok(examined.cut(&self.disk))
+    }
+
+    fn zero(&mut self, name: &str, mut offset: u64, mut bytes: u64) -> Result<(), WalError> {
+        let zeros = vec![0; bytes.min(1 << 20) as usize];
+        while bytes > 0 {
+            let chunk = bytes.min(zeros.len() as u64);
+            self.disk
+                .write_at(name, offset, &zeros[..chunk as usize])
+                .map_err(|error| self.error(name, "write", error))?;
+            offset += chunk;
+            bytes -= chunk;
+        }
+        Ok(())
+    }
+
+    /// Writes and syncs again what no header proves. A sync of it may have failed or never have
+    /// been called; the bytes may be readable only from the page cache.
+    fn write_again(&mut self, segment: &Segment) -> Result<(), WalError> {
+        let current = segment.id == self.segment.id;
+        if segment.base + segment.end <= self.synced && !current {
+            return Ok(());
+        }
+        let name = segment.id.name();
+        let from = self.synced.saturating_sub(segment.base).min(segment.end);
+        if from < segment.end {
+            let past = padded(segment.end, segment.length);
+            let bytes = self.disk.read(&name).map_err(|error| self.error(&name, "read", error))?;
+            self.disk
+                .write_at(&name, from, &bytes[from as usize..past as usize])
+                .map_err(|error| self.error(&name, "write", error))?;
+        }
+        self.disk.sync(&name).map_err(|error| self.error(&name, "sync", error))
+    }
+}

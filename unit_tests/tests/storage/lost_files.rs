@@ -1,0 +1,180 @@
+//! Losses that the log cannot show by itself: its end, and whole files.
+
+use std::fs;
+use std::io;
+use std::path::Path;
+
+use servers::node::creation::create;
+use servers::storage::reread::Found;
+use servers::storage::{
+    self, Disk, FolderDisk, GroupCommit, Identity, Job, OpenError, Opened, Verdict, Wal, Writer,
+};
+use simulation::{Fate, SimulatedDisk};
+
+use crate::snapshot_files::{OWNER, TINY, at, entries, keep, meta, name, take};
+
+fn identity() -> Identity {
+    let members = [(OWNER.node, "n1".to_owned())].into();
+    Identity { cluster: OWNER.cluster, node: OWNER.node, members, joined: false }
+}
+
+fn open<D: Disk>(disk: D) -> Result<Opened<D>, OpenError> {
+    storage::open(disk, &identity().expected(), &TINY, 2)
+}
+
+/// A directory with ten entries in several segments.
+fn filled<D: Disk>(mut disk: D) -> Opened<D> {
+    create(&mut disk, &identity(), &TINY, 1).unwrap();
+    let mut opened = open(disk).unwrap();
+    (1..=10).for_each(|index| opened.wal.stage(&entries(index, 1, 1)).unwrap());
+    opened.wal.sync().unwrap();
+    opened
+}
+
+fn snapshot<D: Disk>(wal: &mut Wal<D>, index: u64) {
+    let whole = take(&mut wal.snapshot_files(), &meta(at(index, 1)), vec![vec![1; 100]]);
+    keep(wal, whole);
+}
+
+fn assert_lost_tail_is_damage(disk: &SimulatedDisk) {
+    disk.crash(|| Fate::Lost);
+    let last = storage::inspect(disk).unwrap().segments.pop().unwrap().file;
+    let [zeroed, garbled, mut missing] = [(); 3].map(|()| disk.fork());
+    zeroed.corrupt(&last, 512, |bytes| bytes.fill(0));
+    garbled.corrupt(&last, 0, |bytes| bytes.fill(7));
+    missing.remove(&last).unwrap();
+    for disk in [zeroed, garbled, missing] {
+        let before = disk.contents();
+        assert!(matches!(storage::inspect(&disk).unwrap().verdict, Verdict::Damaged(_)));
+        assert!(matches!(open(disk.clone()), Err(OpenError::Damaged(_))));
+        assert_eq!(disk.contents(), before);
+    }
+}
+
+#[test]
+fn a_clean_stop_records_the_end_in_both_slots() {
+    for slot in [100, 8192 + 100] {
+        let disk = SimulatedDisk::new();
+        Writer::start(filled(disk.clone()).wal, || ()).stop().unwrap();
+        disk.corrupt("superblock", slot, |bytes| bytes[0] ^= 1);
+        assert_lost_tail_is_damage(&disk);
+    }
+}
+
+#[test]
+fn a_start_records_the_end() {
+    let disk = SimulatedDisk::new();
+    filled(disk.clone());
+    open(disk.clone()).unwrap();
+    assert_lost_tail_is_damage(&disk);
+}
+
+#[test]
+fn a_lineage_records_the_end_without_another_sync() {
+    let disk = SimulatedDisk::new();
+    let Opened { wal, lineage, .. } = filled(disk.clone());
+    let (mut writer, before) = (GroupCommit::new(wal), disk.syncs());
+    writer.stage(Job { lineage: Some(lineage), ..Job::default() }).unwrap();
+    writer.sync().unwrap();
+    assert_eq!(disk.syncs(), before + 1);
+    assert_lost_tail_is_damage(&disk);
+}
+
+/// The second write replaces entries, so the last index falls below the one that was recorded.
+#[test]
+fn neither_a_power_cut_nor_replaced_entries_are_damage() {
+    for (operations, fate) in
+        (0..16).flat_map(|n| [Fate::Lost, Fate::Torn(20)].map(|fate| (n, fate)))
+    {
+        let disk = SimulatedDisk::new();
+        let Opened { wal, lineage, .. } = filled(disk.clone());
+        let mut writer = GroupCommit::new(wal);
+        disk.fail_after(operations, io::ErrorKind::Other);
+        let jobs = [(entries(11, 1, 1), Some(lineage)), (entries(3, 2, 1), None)];
+        let written = jobs.into_iter().try_for_each(|(write, lineage)| {
+            writer.stage(Job { write: Some(write), lineage, ..Job::default() })?;
+            writer.sync().map(drop)
+        });
+        assert!(written.is_ok() || operations < 15, "the last round does everything");
+        disk.heal();
+        disk.crash(|| fate);
+        open(disk).unwrap_or_else(|error| panic!("after {operations} operations: {error}"));
+    }
+}
+
+/// Harms a file under a running writer, which writes on. Returns what a probe and a scrub find.
+fn found_after(prefix: &str, harm: fn(&Path)) -> [Found; 2] {
+    let folder = tempfile::tempdir().unwrap();
+    let Opened { mut wal, lineage, .. } = filled(FolderDisk::open(folder.path()).unwrap());
+    wal.stage(&entries(11, 1, 1)).unwrap(); // begins a segment, which has room for the mark
+    snapshot(&mut wal, 1);
+    snapshot(&mut wal, 2);
+    let files = wal.snapshot_files();
+    let names = fs::read_dir(&folder).unwrap().map(|file| file.unwrap().file_name());
+    let last = names.filter(|name| name.to_string_lossy().starts_with(prefix)).max().unwrap();
+    harm(&folder.path().join(last));
+    let mut writer = GroupCommit::new(wal);
+    writer.mark().unwrap();
+    writer.stage(Job { lineage: Some(lineage), ..Job::default() }).unwrap();
+    writer.sync().unwrap();
+    [files.rereader(|| true).probe(), files.rereader(|| true).read(None)]
+}
+
+fn delete(path: &Path) {
+    fs::remove_file(path).unwrap();
+}
+
+fn truncate(path: &Path) {
+    let file = fs::File::options().write(true).open(path).unwrap();
+    file.set_len(file.metadata().unwrap().len() - 1).unwrap();
+}
+
+fn replace_by_copy(path: &Path) {
+    let bytes = fs::read(path).unwrap();
+    delete(path);
+    fs::write(path, bytes).unwrap();
+}
+
+#[test]
+fn a_running_node_notices_lost_segments_and_superblocks() {
+    assert_eq!(found_after("0", |_| ()), [Found::default(), Found::default()]);
+    let names = |found: &Found, prefix: &str| {
+        found.log.as_ref().is_some_and(|damage| damage.file.contains(&format!("/{prefix}")))
+    };
+    for prefix in ["0", "superblock"] {
+        for found in
+            [delete, replace_by_copy].into_iter().flat_map(|harm| found_after(prefix, harm))
+        {
+            assert!(names(&found, prefix), "{prefix}: {found:?}");
+        }
+    }
+    let oldest = "0000000001";
+    assert!(found_after(oldest, delete).iter().all(|found| names(found, oldest)));
+    assert!(names(&found_after(oldest, truncate)[1], oldest));
+}
+
+#[test]
+fn a_running_node_notices_a_lost_snapshot() {
+    let by_older = |path: &Path| fs::rename(path.with_file_name(name(at(1, 1))), path).unwrap();
+    let [probed, scrubbed] = found_after("snapshot", delete);
+    let [[_, truncated], [_, replaced]] =
+        [truncate, by_older].map(|harm| found_after("snapshot", harm));
+    for Found { snapshots, log } in [probed, scrubbed, truncated, replaced] {
+        assert!(matches!(snapshots[..], [(position, _)] if position == at(2, 1)), "{snapshots:?}");
+        assert_eq!(log, None);
+    }
+}
+
+#[test]
+fn files_that_become_obsolete_during_a_scrub_are_not_missed() {
+    let disk = SimulatedDisk::new();
+    let mut wal = filled(disk.clone()).wal;
+    snapshot(&mut wal, 1);
+    let mut indexes = 8..=10;
+    let scrub = wal.snapshot_files().rereader(|| {
+        indexes.by_ref().for_each(|index| snapshot(&mut wal, index));
+        true
+    });
+    assert_eq!(scrub.read(None), Found::default());
+    assert_eq!(storage::inspect(&disk).unwrap().segments.len(), 1);
+}
