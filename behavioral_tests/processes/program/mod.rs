@@ -18,6 +18,7 @@ pub mod output;
 pub mod page;
 mod passwords;
 mod prompts;
+mod recover_doubts;
 mod recover_until;
 mod redis_conf;
 mod released;

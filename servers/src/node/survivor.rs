@@ -28,7 +28,7 @@ pub struct Survivor<M> {
 /// the folder must reach back to there.
 ///
 /// # Errors
-/// If the folder is empty or damaged.
+/// If the folder is empty, or damaged and `until` is not given.
 pub fn read<M: StateMachine>(
     disk: &impl Disk,
     machine: M,
@@ -36,14 +36,16 @@ pub fn read<M: StateMachine>(
 ) -> Result<Survivor<M>, OpenError> {
     let mut found = storage::inspect(disk)?;
     if let Some(until) = until {
-        if found.snapshot.as_ref().is_some_and(|meta| meta.position.index > until) {
+        let is_damaged = matches!(found.verdict, Verdict::Damaged(_));
+        if is_damaged || found.snapshot.as_ref().is_some_and(|meta| meta.position.index > until) {
             found = storage::inspect_from(disk, Reach::Oldest)?;
         }
+        found.drop_detached_entries();
         found.entries.retain(|entry| entry.position.index <= until);
     }
     let Inspection { superblock, snapshot, entries, verdict, .. } = found;
     let superblock = superblock?;
-    if let Verdict::Damaged(damage) = verdict {
+    if let (Verdict::Damaged(damage), None) = (verdict, until) {
         return Err(damage.into());
     }
     let mut state = (machine, Sessions::default());

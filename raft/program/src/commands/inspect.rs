@@ -116,11 +116,24 @@ fn started(superblock: &Superblock) -> String {
     }
 }
 
+/// Returns what speaks against the data of a directory.
+pub fn doubt(is_wrong: bool, is_suspect: bool) -> Option<&'static str> {
+    match (is_wrong, is_suspect) {
+        (true, _) => Some("wrong data: a majority was confirmed to hold other data"),
+        (false, true) => {
+            Some("suspect: its data differed from that of a majority, and may be wrong")
+        }
+        (false, false) => None,
+    }
+}
+
 fn heading(inspection: &Inspection) -> String {
     let mut text = String::new();
     if let Ok(superblock) = &inspection.superblock {
         text.push_str(&format!("{}, {}\n", superblock.identity, started(superblock)));
     }
+    let is_suspect = inspection.superblock.as_ref().is_ok_and(|it| it.lineage.is_suspect());
+    text.extend(doubt(inspection.is_wrong, is_suspect).map(|doubt| format!("{doubt}\n")));
     let name = |id| {
         let superblock = inspection.superblock.as_ref().ok();
         superblock.and_then(|superblock| superblock.identity.members.get(&id)).cloned()
@@ -216,8 +229,8 @@ fn conclude(inspection: Inspection) -> anyhow::Result<()> {
     match inspection.verdict {
         Verdict::Whole => print::line(WHOLE)?,
         Verdict::Cut(cut) => print::line(format_args!(
-            "whole up to {} at byte {}; {} bytes after it were promised to nobody, and the next start \
-             cuts them off",
+            "whole up to {} at byte {}; {} bytes after it lie beyond the last recorded sync, and the \
+             next start cuts them off",
             cut.file, cut.offset, cut.bytes
         ))?,
         Verdict::Damaged(damage) => return Err(Failure::new(exit::DATA, damage.to_string()).into()),

@@ -8,7 +8,7 @@ use console::exit::{self, Failure};
 use console::print;
 use messages::LogPosition;
 use servers::node::survivor;
-use servers::storage::{self, FolderDisk, Identity, OpenError, Reach};
+use servers::storage::{self, Damage, FolderDisk, Identity, OpenError, Reach, Verdict};
 use states::WallTime;
 use store::Store;
 
@@ -25,6 +25,10 @@ struct Left<'a> {
     reach: Option<[(LogPosition, WallTime); 2]>,
     /// The entry that `--until` names, if the folder has it.
     until: Option<LogPosition>,
+    /// Where its log stops being readable. The fields above describe what lies before that.
+    damage: Option<Damage>,
+    is_wrong: bool,
+    is_suspect: bool,
 }
 
 /// Runs the subcommand.
@@ -35,7 +39,7 @@ pub fn recover(options: options::Recover) -> anyhow::Result<()> {
         .map(|path| look(path, options.until).map_err(advise))
         .collect::<Result<_, _>>()?;
     // As voters compare logs: the later term first, then the longer log (paper, section 5.4.1).
-    left.sort_by_key(|node| std::cmp::Reverse(node.last));
+    left.sort_by_key(|node| (std::cmp::Reverse(node.last), node.is_suspect, node.damage.is_some()));
     let newest = &left[0];
     let cluster = newest.identity.cluster;
     if let Some(other) = left.iter().find(|node| node.identity.cluster != cluster) {
@@ -45,6 +49,13 @@ pub fn recover(options: options::Recover) -> anyhow::Result<()> {
     }
     print::text(left.iter().map(describe).collect::<String>())?;
     let chosen = choose(&left, options.until)?;
+    if chosen.is_suspect {
+        print::line(format_args!(
+            "warning: {} is suspect, so the new cluster may hold wrong data. To use another \
+             directory, leave this one out",
+            chosen.folder.display()
+        ))?;
+    }
     if options.plan {
         return Ok(print::line("nothing was changed")?);
     }
@@ -63,14 +74,30 @@ pub fn recover(options: options::Recover) -> anyhow::Result<()> {
 }
 
 fn look(folder: &Path, until: Option<Until>) -> Result<Left<'_>, OpenError> {
-    let found = storage::inspect_from(&FolderDisk::open_read_only(folder)?, Reach::Oldest)?;
+    let mut found = storage::inspect_from(&FolderDisk::open_read_only(folder)?, Reach::Oldest)?;
+    found.drop_detached_entries();
     let reach = found.moments().next().zip(found.moments().last()).map(<[_; 2]>::from);
     let until = until.and_then(|until| {
         let (kept, _) = found.moments().take_while(|each| !until.is_before(*each)).last()?;
         until.is_met_by(kept).then_some(kept)
     });
     let last = reach.map_or(LogPosition::ZERO, |[_, (last, _)]| last);
-    Ok(Left { folder, identity: found.superblock?.identity, last, reach, until })
+    let damage = match found.verdict {
+        Verdict::Damaged(damage) => Some(damage),
+        Verdict::Whole | Verdict::Cut(_) => None,
+    };
+    let superblock = found.superblock?;
+    let (is_wrong, is_suspect) = (found.is_wrong, superblock.lineage.is_suspect());
+    Ok(Left {
+        folder,
+        identity: superblock.identity,
+        last,
+        reach,
+        until,
+        damage,
+        is_wrong,
+        is_suspect,
+    })
 }
 
 /// Replaces the advice for a missing folder, which is meant for a node that starts.
@@ -89,22 +116,59 @@ fn describe(node: &Left) -> String {
         let (begun, ended) = (inspect::time(begun), inspect::time(ended));
         format!("    it reaches back from {ended} to {first}, at {begun}\n")
     });
-    format!("{folder}: node {name}, everything up to {}\n{reach}", node.last)
+    let damage =
+        node.damage.as_ref().map(|damage| format!("    it may have held more: {damage}\n"));
+    let doubt =
+        inspect::doubt(node.is_wrong, node.is_suspect).map(|doubt| format!("    {doubt}\n"));
+    let notes: String = damage.into_iter().chain(doubt).collect();
+    format!("{folder}: node {name}, everything up to {}\n{reach}{notes}", node.last)
+}
+
+/// Returns the directories that are not marked as wrong; at least one.
+fn without_wrong<'a>(left: &'a [Left<'a>]) -> anyhow::Result<Vec<&'a Left<'a>>> {
+    let (wrong, others): (Vec<_>, Vec<_>) = left.iter().partition(|node| node.is_wrong);
+    let Some(best) = others.first() else {
+        let text = format!(
+            "every directory holds wrong data; nothing was changed. Use that of another node, or \
+             restore a backup. To accept the wrong data, delete {}",
+            left[0].folder.join(storage::WRONG_DATA).display()
+        );
+        return Err(Failure::new(exit::DATA, text).into());
+    };
+    for node in wrong {
+        let loss = if node.last > best.last { ", although its log reaches further" } else { "" };
+        print::line(format_args!("{} is skipped for its wrong data{loss}", node.folder.display()))?;
+    }
+    Ok(others)
+}
+
+/// Fails if the directory is damaged: giving up acknowledged writes is the operator's decision.
+fn require_intact(node: &Left) -> Result<(), Failure> {
+    let Some(damage) = &node.damage else { return Ok(()) };
+    let advice = match node.reach {
+        Some(_) => format!("To give up what came after the damage, add --until {}", node.last),
+        None => "No entry lies before the damage: restore a backup".to_owned(),
+    };
+    Err(Failure::new(exit::DATA, format!("{damage}. Nothing was changed. {advice}")))
 }
 
 /// Returns the folder to recover, and says what that loses. The first of `left` has most.
 fn choose<'a>(left: &'a [Left<'a>], until: Option<Until>) -> anyhow::Result<&'a Left<'a>> {
+    let left = without_wrong(left)?;
     let (folder, last) = (left[0].folder.display(), left[0].last);
     if until.is_none() {
+        require_intact(left[0])?;
         print::line(format_args!(
             "{folder} has most. Gone is what only lost nodes had after {last}; its own last writes \
              may never have been answered"
         ))?;
-        return Ok(&left[0]);
+        return Ok(left[0]);
     }
-    // A log that ends before the time may lack entries up to it, unless it has most.
+    // A log that ends before the time may lack entries up to it, unless it is intact and has most.
     let is_whole = |node: &Left, kept| {
-        kept < node.last || node.last == last || matches!(until, Some(Until::Position(..)))
+        kept < node.last
+            || (node.last == last && node.damage.is_none())
+            || matches!(until, Some(Until::Position(..)))
     };
     let usable =
         left.iter().find_map(|node| Some((node, node.until.filter(|kept| is_whole(node, *kept))?)));
