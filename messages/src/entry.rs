@@ -36,6 +36,15 @@ pub enum Payload {
     /// The members from here on. In force as soon as it is in a node's log, committed or not.
     /// Exists from [`Level::NINTH`] on.
     Members(Arc<Membership>),
+    /// The earlier data directories of a member no longer count. The entry's index is the generation
+    /// of the next one. In force as soon as it is in a node's log, committed or not. Exists from
+    /// [`Level::ELEVENTH`] on.
+    Fence {
+        /// The member.
+        node: NodeId,
+        /// The member has returned with an empty directory.
+        emptied: bool,
+    },
 }
 
 /// One item of a batch.
@@ -92,7 +101,7 @@ impl Payload {
     /// Size of the commands, for limits in bytes; their encoding's overhead is not counted.
     pub fn size(&self) -> usize {
         match self {
-            Payload::NoOp | Payload::Level(_) | Payload::Clock(_) => 0,
+            Payload::NoOp | Payload::Level(_) | Payload::Clock(_) | Payload::Fence { .. } => 0,
             Payload::Members(members) => members.size(),
             Payload::Batch(items) => items.iter().map(Item::size).sum(),
         }

@@ -103,6 +103,8 @@ pub struct Forward {
     pub batch: u64,
     /// The lowest such number whose client still waits.
     pub floor: u64,
+    /// The generation of the sender's data directory.
+    pub generation: LogIndex,
 }
 
 /// One request of a client's batch.

@@ -40,6 +40,6 @@ pub use membership::{Contact, LONGEST_LEASE, Learner, Membership};
 pub use message::{
     AppendEntries, AppendEntriesReply, AppendOutcome, Forgetful, Heartbeat, HeartbeatReply,
     LentEntries, Message, PreVote, PreVoteReply, RequestVote, RequestVoteReply, SnapshotReply,
-    Trust, WrongClock,
+    Stamped, TermStart, Trust, WrongClock,
 };
-pub use snapshot::{SnapshotMeta, SnapshotPart, SnapshotPartReply};
+pub use snapshot::{Fence, SnapshotMeta, SnapshotPart, SnapshotPartReply};

@@ -43,6 +43,12 @@ pub enum Message {
     /// Entries for a node that gets no vote because it lacks them. Follows such a refusal, or
     /// answers [`AskForEntries`](Message::AskForEntries).
     LentEntries(LentEntries),
+    /// A reply from a data directory whose generation is not zero. Exists from [`Level::ELEVENTH`]
+    /// on.
+    Stamped(Stamped),
+    /// Tells a follower that its generations below this one are fenced. Exists from
+    /// [`Level::ELEVENTH`] on.
+    Fenced(LogIndex),
 }
 
 /// Asks whether a vote would be granted in the proposed term.
@@ -90,6 +96,9 @@ pub struct RequestVoteReply {
     pub wall: u64,
     /// The highest level that the voter's program supports.
     pub level: Level,
+    /// The `last` of the [`RequestVote`]; zero from older programs. The reply may reach another
+    /// process with the candidate's id, whose log the voter has not examined.
+    pub request_last: LogPosition,
 }
 
 /// Entries that follow `previous` in the leader's log.
@@ -138,13 +147,32 @@ pub struct Heartbeat {
     pub time: LogTime,
     /// The nodes whose wall clocks are wrong.
     pub wrong_clocks: Vec<WrongClock>,
+    /// Where the leader's term begins.
+    pub start: TermStart,
+}
+
+/// The first entry of a leader's term. Unlike the end of its log, it is still true when a heartbeat
+/// arrives late.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+pub struct TermStart {
+    /// The entry's index; zero if unknown.
+    pub index: LogIndex,
+    /// The entry's log time.
+    pub time: LogTime,
+    /// The entry is committed.
+    pub is_committed: bool,
 }
 
 impl Message {
+    /// Returns the reply within a [`Stamped`], and any other message as it is.
+    pub fn unstamped(&self) -> &Message {
+        if let Message::Stamped(stamped) = self { &stamped.reply } else { self }
+    }
+
     /// Returns whether this is the sign of life of a busy node, or the echo of one.
     pub fn is_sign_of_life(&self) -> bool {
         matches!(
-            self,
+            self.unstamped(),
             Message::Heartbeat(Heartbeat { round: Round(0), .. })
                 | Message::HeartbeatReply(HeartbeatReply { round: Round(0), .. })
         )
@@ -152,9 +180,15 @@ impl Message {
 }
 
 impl Heartbeat {
-    /// A heartbeat without information about clocks.
+    /// A heartbeat without information about clocks or the start of the term.
     pub fn new(round: Round, commit: LogIndex) -> Heartbeat {
-        Heartbeat { round, commit, time: LogTime(0), wrong_clocks: Vec::new() }
+        Heartbeat {
+            round,
+            commit,
+            time: LogTime(0),
+            wrong_clocks: Vec::new(),
+            start: TermStart::default(),
+        }
     }
 }
 
@@ -211,6 +245,19 @@ pub struct Forgetful {
     pub run: u64,
     /// The reply: to entries, a heartbeat or a snapshot.
     pub reply: Arc<Message>,
+    /// The node knows that its cluster is not new.
+    pub established: bool,
+    /// The node's log was empty when it started.
+    pub was_empty: bool,
+}
+
+/// A reply that counts unless the receiver's log fences its generation.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct Stamped {
+    /// The generation of the sender's data directory when it made the reply.
+    pub generation: LogIndex,
+    /// The reply: to a pre-vote, a request for a vote, entries, a heartbeat or a snapshot.
+    pub reply: Arc<Message>,
 }
 
 /// Ends the forgetfulness of a node.
@@ -218,6 +265,8 @@ pub struct Forgetful {
 pub struct Trust {
     /// The start of the node for which this is meant.
     pub run: u64,
+    /// The index of the fence that was committed for this start; zero if there is none.
+    pub generation: LogIndex,
 }
 
 /// Entries that follow `previous` in the log of a node that does not lead.
@@ -240,6 +289,7 @@ impl Message {
             | Message::AppendEntriesReply(_)
             | Message::HeartbeatReply(_)
             | Message::SnapshotReply(_)
+            | Message::Stamped(_)
             | Message::Forgetful(_)
             | Message::LentEntries(_) => true,
             Message::PreVote(_)
@@ -248,6 +298,7 @@ impl Message {
             | Message::Heartbeat(_)
             | Message::TimeoutNow
             | Message::Remind(_)
+            | Message::Fenced(_)
             | Message::Trust(_)
             | Message::AskForEntries(_) => false,
         }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use crate::{Level, LogPosition, LogTime, Membership, Term};
+use crate::{Level, LogIndex, LogPosition, LogTime, Membership, NodeId, Term};
 
 /// Description of a snapshot, the state after all entries up to a position (paper, section 7 and
 /// Figure 13).
@@ -22,6 +22,19 @@ pub struct SnapshotMeta {
     /// The wall clocks' time at the log time `time`, in microseconds since the UNIX epoch, as the
     /// log recorded it; zero if the log has no record of it.
     pub wall: u64,
+    /// The newest fence of each node that has one, oldest first.
+    pub fences: Vec<Fence>,
+}
+
+/// What a log remembers of a node's [fence entries](crate::Payload::Fence).
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub struct Fence {
+    /// The node.
+    pub node: NodeId,
+    /// The index of the newest entry, which is the lowest generation that counts.
+    pub index: LogIndex,
+    /// The log time of the newest entry for an empty directory; zero if there is none.
+    pub emptied_at: LogTime,
 }
 
 impl SnapshotMeta {

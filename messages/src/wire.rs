@@ -161,6 +161,25 @@ macro_rules! field {
     };
 }
 
+/// Writes an array of fields. Those after a semicolon are left out if all have their default values.
+macro_rules! write_fields {
+    ($out:ident, $($field:ident),+) => {{
+        encoder::array($out, [$(stringify!($field)),+].len());
+        $($field.write($out);)+
+    }};
+    ($out:ident, $($field:ident),+; $($later:ident),+) => {
+        if $(is_default($later))&&+ {
+            write_fields!($out, $($field),+)
+        } else {
+            write_fields!($out, $($field,)+ $($later),+)
+        }
+    };
+}
+
+fn is_default<T: Default + PartialEq>(value: &T) -> bool {
+    *value == T::default()
+}
+
 /// Defines the encoding of a struct: `Name [field, field = default]`. Fields after a semicolon are
 /// left out if all fields from there on have their default values.
 macro_rules! record {
@@ -208,23 +227,23 @@ macro_rules! record {
             }
         }
     };
-    ($name:ident [$($field:ident $(= $default:expr)?),+]) => {
+    ($name:ident [$($field:ident $(= $default:expr)?),+ $(; $later:ident)?]) => {
         impl Record for $name {
             const NAME: &'static str = stringify!($name);
 
             #[inline]
             fn take<'de, A: SeqAccess<'de>>(fields: &mut A, source: Source<'_>) -> Result<Self, A::Error> {
                 $(let $field = field!($name, fields, source, $field $(, $default)?);)+
-                Ok($name { $($field),+ })
+                $(let $later = field!($name, fields, source, $later, Default::default());)?
+                Ok($name { $($field,)+ $($later)? })
             }
         }
 
         impl Encode for $name {
             #[inline]
             fn write(&self, out: &mut Vec<u8>) {
-                let $name { $($field),+ } = self;
-                encoder::array(out, [$(stringify!($field)),+].len());
-                $($field.write(out);)+
+                let $name { $($field,)+ $($later)? } = self;
+                write_fields!(out, $($field),+ $(; $later)?);
             }
         }
 
@@ -240,7 +259,7 @@ macro_rules! record {
 /// tokens serve as the pattern that takes the variant apart and as the expression that builds it.
 macro_rules! kinds {
     ($name:ident {
-        $($kind:literal [$($field:ident $(= $default:expr)?),*] ($($variant:tt)+))+
+        $($kind:literal [$($field:ident $(= $default:expr)?),* $(; $($later:ident),+)?] ($($variant:tt)+))+
     }) => {
         impl Record for $name {
             const NAME: &'static str = stringify!($name);
@@ -251,6 +270,7 @@ macro_rules! kinds {
                 match kind {
                     $($kind => {
                         $(let $field = field!($name, fields, source, $field $(, $default)?);)*
+                        $($(let $later = field!($name, fields, source, $later, Default::default());)+)?
                         Ok($name::$($variant)+)
                     })+
                     _ => Err(A::Error::custom(format_args!("{UNKNOWN_KIND} {kind} of {}", Self::NAME))),
@@ -263,10 +283,8 @@ macro_rules! kinds {
             fn write(&self, out: &mut Vec<u8>) {
                 match self {
                     $($name::$($variant)+ => {
-                        let names: &[&str] = &["kind" $(, stringify!($field))*];
-                        encoder::array(out, names.len());
-                        encoder::number(out, $kind);
-                        $($field.write(out);)*
+                        let kind: u64 = $kind;
+                        write_fields!(out, kind $(, $field)* $(; $($later),+)?);
                     })+
                 }
             }
@@ -299,6 +317,7 @@ macro_rules! numbers {
 }
 
 impl Encode for u64 {
+    #[inline]
     fn write(&self, out: &mut Vec<u8>) {
         encoder::number(out, *self);
     }

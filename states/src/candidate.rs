@@ -81,11 +81,13 @@ impl Candidate {
             // Replies to earlier pre-votes or to an earlier leadership.
             Message::TimeoutNow
             | Message::Remind(_)
+            | Message::Fenced(_)
             | Message::Trust(_)
             | Message::PreVoteReply(_)
             | Message::AppendEntriesReply(_)
             | Message::HeartbeatReply(_)
             | Message::SnapshotReply(_)
+            | Message::Stamped(_)
             | Message::Forgetful(_)
             | Message::LentEntries(_) => State::Candidate(self),
         }
@@ -126,6 +128,9 @@ impl Candidate {
     ) -> State {
         if reply.request_term != replica.term() {
             return State::Candidate(self); // answers an earlier election
+        }
+        if reply.request_last > replica.log.last() {
+            return State::Candidate(self); // answers another process with this id
         }
         let lost_before = self.ballot.is_lost(replica);
         self.ballot.record(from, reply.granted, WallTime(reply.wall));

@@ -75,6 +75,25 @@ pub struct HardState {
     /// The node may have forgotten votes and entries that it had promised to keep, so it counts for
     /// no quorum until a leader trusts it again.
     pub forgetful: bool,
+    /// The cluster is known not to be new, so no empty log may win an election. Only recorded while
+    /// the node is recovering or its log is empty.
+    pub established: bool,
+    /// The index of the fence through which this data directory was admitted; zero if it needed none.
+    pub generation: LogIndex,
+    /// The node's committed entries contradict those of a leader, so it takes part in nothing.
+    pub halted: bool,
+}
+
+impl HardState {
+    /// The state of a node that has never run, like `default`.
+    pub const NEW: HardState = HardState {
+        term: Term(0),
+        voted_for: None,
+        forgetful: false,
+        established: false,
+        generation: LogIndex(0),
+        halted: false,
+    };
 }
 
 /// The role of a node.

@@ -87,9 +87,14 @@ impl Follower {
                     self.put_off_election(replica);
                 }
             }
+            Message::Fenced(fence) => {
+                if self.leader() == Some(from) {
+                    replica.on_fence(fence);
+                }
+            }
             Message::Trust(trust) => {
                 if self.leader() == Some(from) {
-                    replica.on_trust(from, trust.run);
+                    replica.on_trust(from, trust);
                     self.put_off_election(replica);
                 }
             }
@@ -108,6 +113,7 @@ impl Follower {
             | Message::AppendEntriesReply(_)
             | Message::HeartbeatReply(_)
             | Message::SnapshotReply(_)
+            | Message::Stamped(_)
             | Message::Forgetful(_) => {}
         }
         State::Follower(self)
@@ -143,6 +149,7 @@ impl Follower {
             // Step 5: "set commitIndex = min(leaderCommit, index of last new entry)", so only what
             // this message proved to match.
             replica.commit(request.commit.min(matched));
+            replica.note_caught_up(request.commit);
         }
         let reply = AppendEntriesReply { outcome };
         replica.promise(from, Message::AppendEntriesReply(reply));
@@ -243,7 +250,7 @@ impl Follower {
 
 /// Makes the log equal to the leader's up to the request's last entry, and takes the appended
 /// entries out of the request. These are steps 2 to 4 of the receiver of AppendEntries (paper,
-/// Figure 2); step 1 is `answer_older_term` in `state`. Returns `None` for a request that no
+/// Figure 2); step 1 is `answer_older_term` in `terms`. Returns `None` for a request that no
 /// correct leader sends, and for one that does not fit on the disk.
 pub(crate) fn splice(
     replica: &mut Replica,
@@ -297,6 +304,7 @@ pub(crate) fn splice(
         }
         // Step 4: "Append any new entries not already in the log".
         request.entries.drain(held..).for_each(|entry| replica.log.append(entry));
+        replica.on_fence(replica.log.fence(replica.id));
     }
     Some(AppendOutcome::Matched(matched))
 }
@@ -310,7 +318,7 @@ fn skip_covered(base: LogPosition, request: &mut AppendEntries) -> Result<(), &'
         request.previous = last.position;
     }
     if request.previous.index == base.index && request.previous.term != base.term {
-        return Err("an append contradicts what a snapshot covers");
+        return Err(Decision::TWO_PASTS);
     }
     Ok(())
 }

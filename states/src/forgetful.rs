@@ -12,18 +12,19 @@
 //! - A candidate of a later term that has its vote, and is not elected yet, lacks that entry. It
 //!   gets no vote of that quorum, and without them no majority.
 //!
-//! The first leader of a new cluster has nothing to lose, and trusts all at once. Nodes without any
-//! entry elect it as usual: a majority of emptied disks cannot be told from a new cluster.
+//! The exception is a *blank* node, which cannot tell an emptied disk from a new cluster: its ids
+//! follow from names, its log is empty, and it has seen no sign of a commit. Blank nodes elect a
+//! first leader as usual, which trusts them at once while it has committed nothing.
 //!
-//! A vote does not say for which log it was given, so a late one for an earlier start could elect
-//! an emptied node. Such a node therefore stands only after pre-votes that name its present start.
+//! An older program's vote does not say for which log it was given, so a late one could elect a
+//! blank node. Such a node therefore stands only after pre-votes that name its present start.
 
 use messages::{
     AppendEntriesReply, AppendOutcome, Forgetful, LogIndex, LogPosition, Message, NodeId, Round,
-    Term,
+    Term, Trust,
 };
 
-use crate::{Decision, Replica};
+use crate::{Decision, Replica, fencing};
 
 impl Replica {
     /// Returns whether this node may have forgotten votes and entries.
@@ -31,36 +32,53 @@ impl Replica {
         self.hard_state().forgetful
     }
 
-    /// Returns whether this node may stand for election. A forgetful one may if it never had an
-    /// entry, as it can only win among others like it.
+    /// Returns whether this node may stand for election.
     pub(crate) fn may_stand(&self) -> bool {
-        self.is_voter() && !self.stands_back && (!self.is_forgetful() || self.is_blank())
+        self.is_voter() && !self.stands_back && !self.must_follow()
+    }
+
+    /// Returns whether this node may have no other role than that of a follower. A blank one may, as
+    /// it can only win among others like it.
+    pub(crate) fn must_follow(&self) -> bool {
+        self.is_halted() || (self.is_forgetful() && !self.is_blank())
     }
 
     /// Returns whether this node may stand on a hint, or because its leader hands over.
     pub(crate) fn may_stand_early(&self) -> bool {
-        self.may_stand() && !self.is_forgetful()
+        self.may_stand() && !self.is_forgetful() && !self.may_have_promised_more(self.log.last())
     }
 
     /// Returns the round of pre-votes after an election timeout. That of a forgetful node names its
     /// start, is never 0, and fits a signed integer in other languages.
     pub(crate) fn usual_round(&self) -> Round {
-        Round(if self.is_forgetful() { (self.run() >> 1) | 1 } else { 0 })
+        Round(if self.is_forgetful() { (self.run >> 1) | 1 } else { 0 })
     }
 
     /// Returns whether a vote for a candidate with this last entry might contradict what this node
     /// has forgotten.
     pub(crate) fn may_have_promised_more(&self, last: LogPosition) -> bool {
-        self.is_forgetful() && !(self.is_blank() && last == LogPosition::ZERO)
+        let is_excluded = match last {
+            LogPosition::ZERO => !self.is_blank(),
+            _ => self.is_forgetful(),
+        };
+        is_excluded || self.may_lack_cut_tail(last)
     }
 
     fn is_blank(&self) -> bool {
-        self.log.last() == LogPosition::ZERO
+        self.log.last() == LogPosition::ZERO && !self.hard_state.established
     }
 
     /// Begins as a node that may have forgotten something. Must be called before the first turn.
-    pub fn begin_forgetful(&mut self) {
-        self.set_forgetful(true);
+    /// `may_be_new` says that nothing outside of the log shows that the cluster has existed before.
+    pub fn begin_forgetful(&mut self, may_be_new: bool) {
+        self.hard_state.forgetful = true;
+        self.hard_state.established |= !may_be_new;
+        self.was_empty = self.log.last() == LogPosition::ZERO;
+    }
+
+    /// Notes that the cluster has committed something.
+    pub(crate) fn note_established(&mut self) {
+        self.hard_state.established |= self.is_forgetful() || self.log.last() == LogPosition::ZERO;
     }
 
     /// Begins as a node that knows this entry to be committed, if it has it. So it keeps the entry
@@ -85,8 +103,10 @@ impl Replica {
 
     /// Turns this node into one that may have forgotten what it promised.
     pub(crate) fn forget(&mut self) {
+        self.hard_state.established = true;
         if !self.is_forgetful() {
-            self.set_forgetful(true);
+            self.hard_state.forgetful = true;
+            self.run = self.run.wrapping_add(1); // a late Trust for an earlier recovery is void
             self.decide(Decision::Forgetful);
         }
     }
@@ -95,14 +115,15 @@ impl Replica {
     /// start. Promises the leader to remember that. A node that remembers it from an earlier start
     /// promises it again: the first promise may have been lost, and the leader ignores it until it
     /// has one.
-    pub(crate) fn on_trust(&mut self, leader: NodeId, run: u64) {
+    pub(crate) fn on_trust(&mut self, leader: NodeId, Trust { run, generation }: Trust) {
         if self.is_forgetful() {
-            if run != self.run() {
+            if run != self.run || generation != self.log.fence(self.id) {
                 return;
             }
             if self.log.last().index > LogIndex(1) {
                 self.decide(Decision::Trusted); // no news in a new cluster
             }
+            self.hard_state.generation = generation;
             self.remember();
             // The node may have voted in this term. If so, and not for this leader, that candidate
             // has lost: another vote could not make it win, and this one makes a second leader
@@ -117,35 +138,29 @@ impl Replica {
 
     /// Ends the forgetfulness of this node.
     pub(crate) fn remember(&mut self) {
-        self.set_forgetful(false);
+        self.hard_state.forgetful = false;
+        self.was_empty = false;
     }
 
     /// Marks a reply to a leader, so that it does not count, if this node is forgetful. Programs
-    /// that do not know the mark cannot read the reply, and do not count it either.
+    /// that do not know the mark cannot read the reply, and do not count it either. Other replies
+    /// are stamped.
     pub(crate) fn marked(&self, message: Message) -> Message {
-        match message {
-            Message::AppendEntriesReply(_)
-            | Message::HeartbeatReply(_)
-            | Message::SnapshotReply(_)
-                if self.is_forgetful() =>
-            {
-                Message::Forgetful(Forgetful { run: self.run(), reply: message.into() })
-            }
-            Message::PreVote(_)
-            | Message::PreVoteReply(_)
-            | Message::RequestVote(_)
-            | Message::RequestVoteReply(_)
-            | Message::AppendEntries(_)
-            | Message::AppendEntriesReply(_)
-            | Message::Heartbeat(_)
-            | Message::HeartbeatReply(_)
-            | Message::SnapshotReply(_)
-            | Message::TimeoutNow
-            | Message::Forgetful(_)
-            | Message::Remind(_)
-            | Message::Trust(_)
-            | Message::AskForEntries(_)
-            | Message::LentEntries(_) => message,
+        if !(self.is_forgetful() && fencing::is_for_leader(&message)) {
+            return self.stamped(message);
         }
+        let (established, was_empty) = (self.hard_state.established, self.was_empty);
+        Message::Forgetful(Forgetful {
+            run: self.run,
+            reply: message.into(),
+            established,
+            was_empty,
+        })
     }
+}
+
+/// Returns whether a message, of whatever term, shows that the cluster has committed something.
+pub(crate) fn shows_commit(message: &Message) -> bool {
+    matches!(message, Message::AppendEntries(append) if append.commit > LogIndex(0))
+        || matches!(message, Message::Heartbeat(it) if it.commit > LogIndex(0) || it.start.is_committed)
 }

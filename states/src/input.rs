@@ -79,9 +79,9 @@ pub enum Input {
     Raise(RequestId, Level),
     /// Find an index at which a linearizable read may run.
     Read(RequestId),
-    /// The same for reads that had arrived at this other node when it was in this term, and not
-    /// forgetful.
-    ReadFor(RequestId, NodeId, Term),
+    /// The same for reads that had arrived at this other node when it was in this term, had this
+    /// generation, and was not forgetful.
+    ReadFor(RequestId, NodeId, Term, LogIndex),
     /// Let this voter lead, or the one that is best prepared.
     HandOver(RequestId, Option<NodeId>),
     /// Change the members to these. The version must be that of the present members, which the

@@ -6,7 +6,8 @@
 //! (rounds, and stepping down without a quorum), `reads` (the index for a read), `clock` (log
 //! time), `wall_clocks`, `space` (full disks), `levels` (members with different programs),
 //! `hand_over` (another node is to lead), `members` (changes of the members), `leases` (reads
-//! without a round), and `trust` (followers that may have forgotten what they promised).
+//! without a round), and `trust` and `readmission` (followers that may have forgotten what they
+//! promised).
 
 mod clock;
 mod commit;
@@ -17,6 +18,7 @@ mod leases;
 mod levels;
 mod members;
 mod progress;
+mod readmission;
 mod reads;
 mod replicate;
 mod space;
@@ -25,7 +27,7 @@ mod wall_clocks;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use messages::{Forgetful, Level, LogIndex, LogTime, Message, NodeId, Payload, Term};
+use messages::{Level, LogIndex, LogTime, Message, NodeId, Payload, Term};
 
 use self::clock::LogClock;
 use self::hand_over::HandOver;
@@ -44,6 +46,8 @@ pub struct Leader {
     /// Index of this term's first entry, which has no commands. No read runs before it is committed
     /// (paper, section 8).
     no_op: LogIndex,
+    /// Log time of that entry.
+    no_op_time: LogTime,
     rounds: Rounds,
     /// Nodes that asked for a pre-vote, and get a heartbeat in this turn so that they know there is
     /// a leader.
@@ -82,6 +86,7 @@ impl Leader {
         let mut leader = Leader {
             progress,
             no_op: next,
+            no_op_time: LogTime(0),
             rounds: Rounds::start(replica.now),
             reassured: BTreeSet::new(),
             reads: Reads::default(),
@@ -96,6 +101,7 @@ impl Leader {
         // "having each leader commit a blank no-op entry into the log at the start of its term"
         // (paper, section 8).
         leader.append(replica, levels::first_payload(replica));
+        leader.no_op_time = replica.log.last_time();
         leader
     }
 
@@ -154,24 +160,26 @@ impl Leader {
             | Message::Heartbeat(_)
             | Message::TimeoutNow
             | Message::Remind(_)
+            | Message::Fenced(_)
             | Message::Trust(_) => {
                 replica.decide(Decision::Impossible(from, "two leaders in one term"));
             }
             Message::AppendEntriesReply(_)
             | Message::HeartbeatReply(_)
             | Message::SnapshotReply(_) => {
-                if self.believes(from, &message) {
+                if self.believes(replica, from, &message) {
                     self.on_reply(replica, from, &message);
                 }
             }
-            Message::Forgetful(Forgetful { run, reply }) => {
-                if self.on_forgetful(replica, from, run) {
-                    self.on_reply(replica, from, &reply);
+            Message::Forgetful(marked) => {
+                if self.on_forgetful(replica, from, &marked) {
+                    self.on_reply(replica, from, &marked.reply);
                 }
             }
             // Votes that arrived after the election was won, and entries that are not needed any
             // more. A node that lacks some gets them by appends.
             Message::PreVoteReply(_)
+            | Message::Stamped(_)
             | Message::RequestVoteReply(_)
             | Message::AskForEntries(_)
             | Message::LentEntries(_) => {}

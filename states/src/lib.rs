@@ -33,6 +33,7 @@
 //!
 //! A node that may have forgotten what it promised, because its disk was lost or is an older copy,
 //! follows without counting, until it has everything that it could have promised ([`forgetful`]).
+//! From level 11 on, its earlier data directories never count again (`fencing`).
 //!
 //! # In reading order
 //!
@@ -40,14 +41,18 @@
 //! [`leader`] · `voting` (elections, for all roles) · [`replica`] (facts that do not depend on the
 //! role) · [`raft`] (both together) · [`log`] · `quorum` · [`forgetful`] · `fast_election` (after a
 //! hint that the leader is gone) · `lending` (of entries, to who lacks some for an election) ·
+//! `fencing` · `cut_tail` (elections after a torn write) · `contradiction` (of committed entries) ·
 //! [`input`], [`effects`] · [`config`], [`time`], [`random`].
 
 #![warn(clippy::wildcard_enum_match_arm)] // so that no new variant is handled by accident
 
 pub mod candidate;
 pub mod config;
+mod contradiction;
+mod cut_tail;
 pub mod effects;
 mod fast_election;
+mod fencing;
 pub mod follower;
 pub mod forgetful;
 pub mod input;

@@ -5,13 +5,14 @@
 //! Invariants: indexes have no gap from the base on; terms and log times never decrease; `base ≤
 //! shelved ≤ durable ≤ handed_out ≤ last`.
 
+mod fences;
 mod shelf;
 
 use std::collections::VecDeque;
 use std::sync::Arc;
 
 use messages::{
-    Entry, Level, LogIndex, LogPosition, LogTime, Membership, Payload, SnapshotMeta, Term,
+    Entry, Fence, Level, LogIndex, LogPosition, LogTime, Membership, Payload, SnapshotMeta, Term,
 };
 
 use self::shelf::Shelf;
@@ -38,6 +39,8 @@ pub struct Log {
     base_members: Arc<Membership>,
     /// Entries that change the members: the index, and the new members.
     members: Vec<(LogIndex, Arc<Membership>)>,
+    /// Fences, oldest first, including those that a snapshot covers.
+    fences: Vec<Fence>,
     shelf: Shelf,
     /// The entries after those of the shelf.
     entries: VecDeque<Entry>,
@@ -74,6 +77,7 @@ impl Log {
             base_level: meta.level,
             base_wall_ahead: meta.wall_ahead(),
             base_members: Arc::clone(&meta.membership),
+            fences: meta.fences.clone(),
             ..Log::default()
         }
     }
@@ -260,6 +264,9 @@ impl Log {
         if let Payload::Members(members) = &entry.payload {
             self.members.push((entry.position.index, Arc::clone(members)));
         }
+        if let Payload::Fence { node, emptied } = entry.payload {
+            self.add_fence(node, entry.position.index, emptied.then_some(entry.time));
+        }
         self.bytes += entry.size();
         self.items += items_of(&entry);
         self.entries.push_back(entry);
@@ -273,6 +280,7 @@ impl Log {
         while let Some(last) = self.entries.pop_back_if(|entry| entry.position.index > kept) {
             self.uncount(&last);
         }
+        self.fences.retain(|fence| fence.index <= kept);
         self.raised.retain(|(index, _)| *index <= kept);
         self.clocks.retain(|(index, _)| *index <= kept);
         self.members.retain(|(index, _)| *index <= kept);

@@ -67,11 +67,13 @@ impl PreCandidate {
             // Replies to an earlier candidacy or leadership. A leader that hands over asks again.
             Message::TimeoutNow
             | Message::Remind(_)
+            | Message::Fenced(_)
             | Message::Trust(_)
             | Message::RequestVoteReply(_)
             | Message::AppendEntriesReply(_)
             | Message::HeartbeatReply(_)
             | Message::SnapshotReply(_)
+            | Message::Stamped(_)
             | Message::Forgetful(_) => State::PreCandidate(self),
         }
     }
@@ -139,7 +141,7 @@ impl PreCandidate {
     }
 
     fn count(self, replica: &mut Replica) -> State {
-        if self.ballot.is_won(replica) {
+        if self.ballot.is_won(replica) && !replica.may_have_promised_more(replica.log.last()) {
             return State::Candidate(Candidate::stand(replica, false));
         }
         State::PreCandidate(self)

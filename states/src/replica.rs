@@ -9,6 +9,7 @@ use messages::{
 };
 use rand::RngExt;
 
+use crate::cut_tail::CutTail;
 use crate::random::SplitMix64;
 use crate::{
     Answer, Config, Decision, Effects, HardState, Log, Micros, RequestId, Space, Time, WallTime,
@@ -43,9 +44,15 @@ pub struct Replica {
     /// Nodes whose wall clocks are wrong, according to the leader.
     pub(crate) wrong_clocks: Vec<WrongClock>,
     pub(crate) random: SplitMix64,
-    hard_state: HardState,
-    /// Identifies this start of the node while it is forgetful.
-    run: u64,
+    pub(crate) hard_state: HardState,
+    /// Identifies this recovery of the node while it is forgetful.
+    pub(crate) run: u64,
+    /// The log was empty when the node started, and it has not been readmitted since.
+    pub(crate) was_empty: bool,
+    /// Set after a start that cut a tail off the log, until the node has caught up with a leader.
+    pub(crate) cut_tail: Option<CutTail>,
+    /// The log of the present term's leader contradicts what is committed here.
+    pub(crate) rejects_leader: bool,
     /// The newest snapshot on this node's disk.
     snapshot: Option<SnapshotMeta>,
     /// Space that the disk has for the log.
@@ -95,6 +102,9 @@ impl Replica {
             stands_back: false,
             covered: log.base().index,
             reset: None,
+            was_empty: hard_state.forgetful && log.last() == LogPosition::ZERO,
+            cut_tail: None,
+            rejects_leader: false,
             log,
             random: SplitMix64::new(seed),
             run: SplitMix64::new(!seed).random(),
@@ -148,15 +158,6 @@ impl Replica {
         self.hard_state
     }
 
-    pub(crate) fn set_forgetful(&mut self, forgetful: bool) {
-        self.hard_state.forgetful = forgetful;
-    }
-
-    /// Returns the number that identifies this start of the node while it is forgetful.
-    pub(crate) fn run(&self) -> u64 {
-        self.run
-    }
-
     /// Returns the log.
     pub fn log(&self) -> &Log {
         &self.log
@@ -207,9 +208,11 @@ impl Replica {
     /// Returns whether the disk has space for an entry with this payload.
     pub(crate) fn has_room_for(&self, payload: &Payload) -> bool {
         match payload {
-            Payload::NoOp | Payload::Level(_) | Payload::Clock(_) | Payload::Members(_) => {
-                self.space <= Space::Full
-            }
+            Payload::NoOp
+            | Payload::Level(_)
+            | Payload::Clock(_)
+            | Payload::Members(_)
+            | Payload::Fence { .. } => self.space <= Space::Full,
             Payload::Batch(_) => self.space == Space::Enough,
         }
     }
@@ -249,6 +252,7 @@ impl Replica {
         assert!(term > self.hard_state.term, "the term never falls");
         self.hard_state = HardState { term, voted_for: None, ..self.hard_state };
         self.matched = LogIndex(0);
+        self.rejects_leader = false;
         self.decide(Decision::NewTerm(term));
     }
 
@@ -308,6 +312,7 @@ impl Replica {
     fn install(&mut self, meta: SnapshotMeta) {
         assert!(meta.position.index > self.commit_index, "a snapshot only moves forward");
         self.log.reset(&meta);
+        self.on_fence(self.log.fence(self.id));
         self.commit_index = meta.position.index;
         self.matched = meta.position.index;
         self.covered = meta.position.index;

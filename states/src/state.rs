@@ -3,20 +3,17 @@
 //! never contain a rule of a single role.
 
 mod leading;
+mod terms;
 
 use messages::{
-    AppendEntriesReply, AppendOutcome, Heartbeat, HeartbeatReply, Level, LogIndex, LogPosition,
-    Message, NodeId, Payload, Round, SnapshotMeta, Term,
+    Heartbeat, HeartbeatReply, Level, LogIndex, Message, NodeId, Payload, Round, SnapshotMeta, Term,
 };
 
+use self::terms::{answer_older_term, is_unreachable, protects_leader};
 use crate::{
     Answer, Candidate, Decision, Follower, Input, Leader, PreCandidate, Refusal, Replica,
-    RequestId, Role, Space, Time, WriteId, lending, voting,
+    RequestId, Role, Space, Time, WriteId, fencing, forgetful, lending, voting,
 };
-
-/// Maximum difference between the term of a message and that of this node. Terms rise by one with
-/// each election, so no correct node is further ahead.
-const LARGEST_TERM_JUMP: u64 = 1 << 40;
 
 /// A node's role, with the facts that only this role needs.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -36,13 +33,40 @@ impl State {
     /// Creates the state in which a node starts (paper, section 5.2: "When servers start up, they
     /// begin as followers").
     pub fn new(replica: &mut Replica) -> State {
+        // A crash may have come between a snapshot and the write that it caused.
+        replica.on_fence(replica.log.fence(replica.id));
         State::Follower(Follower::new(replica))
     }
 
     /// Handles one input and returns the next state. What the server must do is in
     /// `replica.effects`.
-    pub fn step(mut self, replica: &mut Replica, input: Input) -> State {
+    pub fn step(self, replica: &mut Replica, input: Input) -> State {
+        let shows_commit = matches!(input, Input::SnapshotPart { .. })
+            || matches!(&input, Input::Message { message, .. } if forgetful::shows_commit(message));
+        let state = self.dispatch(replica, input);
+        if shows_commit {
+            replica.note_established();
+        }
+        if state.role() != Role::Follower && replica.must_follow() {
+            return state.into_follower(replica);
+        }
+        state
+    }
+
+    fn dispatch(mut self, replica: &mut Replica, input: Input) -> State {
         match input {
+            Input::Message { from, message: Message::Heartbeat(_), .. } if replica.is_halted() => {
+                replica.decide(Decision::Impossible(from, Decision::TWO_PASTS));
+                self
+            }
+            Input::Message { .. }
+            | Input::SnapshotPart { .. }
+            | Input::SnapshotRestored(_)
+            | Input::Recognized { .. }
+                if replica.is_halted() =>
+            {
+                self
+            }
             Input::Message { from, term, message } => self.on_message(replica, from, term, message),
             Input::Timeout => self.on_timeout(replica),
             Input::Written(id) => self.on_written(replica, id),
@@ -56,11 +80,15 @@ impl State {
                 self
             }
             Input::Recognized { by, is_older, kept } => {
-                let state = self.on_recognized(replica, is_older, kept);
-                if !state.hears_leader(replica) {
+                if is_older {
+                    replica.forget();
+                } else {
+                    replica.on_reminded(kept);
+                }
+                if !self.hears_leader(replica) {
                     lending::ask(replica, by);
                 }
-                state
+                self
             }
             Input::PeerLost(peer) => self.on_peer_lost(replica, peer),
             Input::SnapshotTaken(meta) => {
@@ -105,8 +133,9 @@ impl State {
                 }
                 self
             }
-            Input::ReadFor(id, follower, term) => {
+            Input::ReadFor(id, follower, term, generation) => {
                 if let State::Leader(leader) = &mut self
+                    && !replica.is_fenced(follower, generation)
                     && let Some(index) = leader.on_question(replica, follower, term)
                 {
                     replica.answer(id, Answer::ReadAt(index));
@@ -191,7 +220,7 @@ impl State {
             State::Follower(follower) if follower.leader().is_some() && !replica.is_forgetful() => {
                 let (full, level) = (replica.space != Space::Enough, Level::NEWEST);
                 let echo = HeartbeatReply { round: Round(0), full, level, wall: 0 };
-                Some(Message::HeartbeatReply(echo))
+                Some(replica.stamped(Message::HeartbeatReply(echo)))
             }
             State::Follower(_) | State::PreCandidate(_) | State::Candidate(_) => None,
         }
@@ -229,6 +258,7 @@ impl State {
             replica.decide(Decision::StrangerIgnored(from));
             return self;
         }
+        replica.compare_logs(from, &message);
         if protects_leader(&message) && self.hears_leader(replica) {
             // "If a server receives a RequestVote request within the minimum election timeout of
             // hearing from a current leader, it does not update its term or grant its vote"
@@ -247,11 +277,34 @@ impl State {
             answer_older_term(replica, from, term, message);
             return state;
         }
+        let (message, generation) = fencing::unstamp(message);
+        if generation.is_some_and(|generation| replica.is_fenced(from, generation)) {
+            // It gets no entries, so it would never find the fence in its log.
+            if let (State::Leader(_), Message::HeartbeatReply(_)) = (&state, message) {
+                replica.send(from, Message::Fenced(replica.log.fence(from)));
+            }
+            return state;
+        }
+        if state.may_follow(replica, from) && replica.rejects_message(from, &message) {
+            return state.without_leader();
+        }
         match state {
             State::Follower(follower) => follower.on_message(replica, from, message),
             State::PreCandidate(candidate) => candidate.on_message(replica, from, message),
             State::Candidate(candidate) => candidate.on_message(replica, from, message),
             State::Leader(leader) => leader.on_message(replica, from, message),
+        }
+    }
+
+    /// Returns whether no other node than this one is known to lead the present term.
+    fn may_follow(&self, replica: &Replica, node: NodeId) -> bool {
+        self.leader(replica).is_none_or(|leader| leader == node)
+    }
+
+    fn without_leader(self) -> State {
+        match self {
+            State::Follower(follower) => State::Follower(follower.into_leaderless()),
+            State::PreCandidate(_) | State::Candidate(_) | State::Leader(_) => self,
         }
     }
 
@@ -285,6 +338,9 @@ impl State {
         let state = self.adopt(replica, term);
         if term < replica.term() {
             return state; // the replies to its heartbeats tell the sender the new term
+        }
+        if state.may_follow(replica, from) && replica.rejects_snapshot(from, meta.position) {
+            return state.without_leader();
         }
         let mut follower = match state {
             State::Follower(follower) => follower,
@@ -339,24 +395,6 @@ impl State {
         }
     }
 
-    /// Learns what another node remembers of this one. If this node has forgotten something, it no
-    /// longer leads, nor stands for election.
-    fn on_recognized(self, replica: &mut Replica, is_older: bool, kept: LogPosition) -> State {
-        let was_forgetful = replica.is_forgetful();
-        if is_older {
-            replica.forget();
-        } else {
-            replica.on_reminded(kept);
-        }
-        match self {
-            State::Follower(_) => self,
-            State::PreCandidate(_) | State::Candidate(_) | State::Leader(_) => {
-                let goes_on = replica.is_forgetful() == was_forgetful;
-                if goes_on { self } else { self.into_follower(replica) }
-            }
-        }
-    }
-
     /// Handles a lost connection. This is only a hint: the peer may still be running, and may be
     /// reachable by another connection.
     fn on_peer_lost(mut self, replica: &mut Replica, peer: NodeId) -> State {
@@ -390,72 +428,5 @@ impl State {
             State::Candidate(_) => State::Follower(Follower::new(replica)),
             State::Leader(leader) => State::Follower(leader.into_follower(replica)),
         }
-    }
-}
-
-/// Returns whether a node that hears a leader refuses this message. Only a candidate that this
-/// leader has asked to stand is not refused.
-fn protects_leader(message: &Message) -> bool {
-    match message {
-        Message::PreVote(_) => true,
-        Message::RequestVote(request) => !request.handed_over,
-        Message::AppendEntries(_)
-        | Message::Heartbeat(_)
-        | Message::TimeoutNow
-        | Message::Remind(_)
-        | Message::Trust(_)
-        | Message::PreVoteReply(_)
-        | Message::RequestVoteReply(_)
-        | Message::AppendEntriesReply(_)
-        | Message::HeartbeatReply(_)
-        | Message::SnapshotReply(_)
-        | Message::Forgetful(_)
-        | Message::AskForEntries(_)
-        | Message::LentEntries(_) => false,
-    }
-}
-
-/// Returns whether this term is so far above this node's that no correct node can have reached it.
-fn is_unreachable(replica: &mut Replica, from: NodeId, term: Term) -> bool {
-    let is_unreachable = term.0.saturating_sub(replica.term().0) > LARGEST_TERM_JUMP;
-    if is_unreachable {
-        replica.decide(Decision::Impossible(from, "a term far beyond this node's"));
-    }
-    is_unreachable
-}
-
-/// Answers a request of an older term, so that its sender learns the present one. Ignores replies
-/// of an older term.
-///
-/// The sender may lead the *present* term by the time the answer arrives, so the answer must not
-/// look like one to a request of this term. Therefore it has round zero, which is before any round,
-/// or rejects index zero, where all logs match.
-fn answer_older_term(replica: &mut Replica, from: NodeId, term: Term, message: Message) {
-    match message {
-        Message::PreVote(_) | Message::RequestVote(_) => {
-            voting::refuse(replica, from, term, &message, Refusal::OldTerm);
-        }
-        Message::AppendEntries(_) => {
-            let outcome =
-                AppendOutcome::Mismatched { rejected: LogIndex(0), try_at: LogPosition::ZERO };
-            let reply = AppendEntriesReply { outcome };
-            replica.promise(from, Message::AppendEntriesReply(reply));
-        }
-        Message::Heartbeat(_) => {
-            let (round, level, wall) = (Round(0), Level::NEWEST, 0);
-            let reply = HeartbeatReply { round, full: false, level, wall };
-            replica.send(from, Message::HeartbeatReply(reply));
-        }
-        Message::TimeoutNow
-        | Message::Remind(_)
-        | Message::Trust(_)
-        | Message::PreVoteReply(_)
-        | Message::RequestVoteReply(_)
-        | Message::AppendEntriesReply(_)
-        | Message::HeartbeatReply(_)
-        | Message::SnapshotReply(_)
-        | Message::Forgetful(_)
-        | Message::AskForEntries(_)
-        | Message::LentEntries(_) => {}
     }
 }

@@ -61,7 +61,7 @@ pub(crate) fn answer_request_vote(
             replica.decide(Decision::VoteGranted(from, term));
         }
     }
-    promise_vote_reply(replica, from, term, refusal.is_none());
+    promise_vote_reply(replica, from, term, request.last, refusal.is_none());
     refusal.is_none()
 }
 
@@ -78,14 +78,20 @@ pub(crate) fn refuse(
         let PreVote { proposed, round, .. } = *request;
         let reply = PreVoteReply { proposed, granted: false, round };
         replica.send(from, Message::PreVoteReply(reply));
-    } else {
-        promise_vote_reply(replica, from, term, false);
+    } else if let Message::RequestVote(request) = request {
+        promise_vote_reply(replica, from, term, request.last, false);
     }
 }
 
-fn promise_vote_reply(replica: &mut Replica, to: NodeId, request_term: Term, granted: bool) {
-    let reply =
-        RequestVoteReply { request_term, granted, wall: replica.wall.0, level: Level::NEWEST };
+fn promise_vote_reply(
+    replica: &mut Replica,
+    to: NodeId,
+    request_term: Term,
+    request_last: LogPosition,
+    granted: bool,
+) {
+    let (wall, level) = (replica.wall.0, Level::NEWEST);
+    let reply = RequestVoteReply { request_term, granted, wall, level, request_last };
     replica.promise(to, Message::RequestVoteReply(reply));
 }
 

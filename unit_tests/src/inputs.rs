@@ -84,7 +84,13 @@ pub fn vote_reply(from: u64, term: u64, answers: u64, granted: bool) -> Input {
 
 /// Like [`vote_reply`], from a program whose newest level is `level`.
 pub fn vote_reply_at(from: u64, term: u64, answers: u64, granted: bool, level: Level) -> Input {
-    let reply = RequestVoteReply { request_term: Term(answers), granted, wall: 0, level };
+    let reply = RequestVoteReply {
+        request_term: Term(answers),
+        granted,
+        wall: 0,
+        level,
+        request_last: LogPosition::ZERO,
+    };
     message(from, term, Message::RequestVoteReply(reply))
 }
 
@@ -116,7 +122,14 @@ pub fn mismatched(from: u64, term: u64, rejected: u64, try_at: LogPosition) -> I
 /// n`voters`.
 pub fn snapshot(position: LogPosition, time: u64, voters: u64) -> SnapshotMeta {
     let membership = Membership::of((1..=voters).map(NodeId)).into();
-    SnapshotMeta { position, time: LogTime(time), membership, level: Level::FIRST, wall: 0 }
+    SnapshotMeta {
+        position,
+        time: LogTime(time),
+        membership,
+        level: Level::FIRST,
+        wall: 0,
+        fences: Vec::new(),
+    }
 }
 
 /// A part of a leader's snapshot arrived; `complete` if all of it is there.

@@ -163,7 +163,8 @@ impl Node {
         let time = log.time_at(index).expect("an entry in memory");
         let (position, level) = (LogPosition { term, index }, log.level());
         let wall = log.wall_at(index);
-        let meta = SnapshotMeta { position, time, membership, level, wall };
+        let meta =
+            SnapshotMeta { position, time, membership, level, wall, fences: log.fences_at(index) };
         self.disk.snapshot = Some(meta.clone());
         self.taken.push(meta.clone());
         meta

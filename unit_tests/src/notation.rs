@@ -56,6 +56,9 @@ pub fn message(message: &Message) -> String {
         Message::TimeoutNow => "TimeoutNow".to_owned(),
         Message::Forgetful(m) => format!("{} forgetful", self::message(&m.reply)),
         Message::Remind(m) => format!("Remind {m}"),
+        Message::Stamped(m) => format!("{} generation={}", self::message(&m.reply), m.generation),
+        Message::Fenced(fence) => format!("Fenced below {fence}"),
+        Message::Trust(m) if m.generation.0 > 0 => format!("Trust generation={}", m.generation),
         Message::Trust(_) => "Trust".to_owned(),
         Message::AskForEntries(after) => format!("AskForEntries after={after}"),
         Message::LentEntries(m) => {

@@ -34,7 +34,7 @@ impl Log {
 
     /// Returns a write of the next `entries` entries.
     pub fn batch(&mut self, entries: usize) -> Write {
-        let hard_state = HardState { term: Term(1), voted_for: None, forgetful: false };
+        let hard_state = HardState { term: Term(1), ..HardState::NEW };
         let entries = samples::entries(self.next, entries);
         self.next += entries.len() as u64;
         Write { id: WriteId(self.next), hard_state, reset: None, entries }

@@ -89,7 +89,11 @@ impl fmt::Display for Rule {
 /// The register's value that an entry sets.
 pub(crate) fn value(entry: &Entry) -> Option<u8> {
     match &entry.payload {
-        Payload::NoOp | Payload::Level(_) | Payload::Clock(_) | Payload::Members(_) => None,
+        Payload::NoOp
+        | Payload::Level(_)
+        | Payload::Clock(_)
+        | Payload::Members(_)
+        | Payload::Fence { .. } => None,
         Payload::Batch(items) => {
             items.first().and_then(Item::command).and_then(|command| command.first().copied())
         }

@@ -260,7 +260,11 @@ mod tests {
             "wrong_clocks",
             "random",
             "hard_state",
-            "run", // follows from the number of starts
+            "run",       // follows from the number of starts
+            "was_empty", // only a fence records it, and these worlds have none
+            // No tail is cut here, and no commit is contradicted.
+            "cut_tail",
+            "rejects_leader",
             // Small worlds have no snapshots, no full or slow disks and no wrong data, so these
             // never change.
             "snapshot",

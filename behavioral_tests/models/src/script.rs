@@ -107,7 +107,9 @@ pub(crate) fn arrival(parcel: &Parcel) -> String {
         Message::SnapshotReply(m) => ("snapshotted", format!("snapshot={}", m.position)),
         Message::TimeoutNow => ("timeout_now", String::new()),
         Message::Forgetful(_)
+        | Message::Stamped(_)
         | Message::Remind(_)
+        | Message::Fenced(_)
         | Message::Trust(_)
         | Message::AskForEntries(_)
         | Message::LentEntries(_) => {

@@ -84,8 +84,10 @@ pub fn to_proto(term: Term, message: Message) -> PeerMessage {
         // The others are of and for nodes whose folder was made anew, which these do not tell, or
         // for logs of a higher level.
         Message::TimeoutNow
+        | Message::Stamped(_)
         | Message::Forgetful(_)
         | Message::Remind(_)
+        | Message::Fenced(_)
         | Message::Trust(_)
         | Message::AskForEntries(_)
         | Message::LentEntries(_) => {
@@ -97,7 +99,11 @@ pub fn to_proto(term: Term, message: Message) -> PeerMessage {
 
 fn entry_to_proto(entry: Entry) -> proto::Entry {
     let commands = match &entry.payload {
-        Payload::NoOp | Payload::Level(_) | Payload::Clock(_) | Payload::Members(_) => Vec::new(),
+        Payload::NoOp
+        | Payload::Level(_)
+        | Payload::Clock(_)
+        | Payload::Members(_)
+        | Payload::Fence { .. } => Vec::new(),
         Payload::Batch(items) => items.iter().filter_map(Item::command).map(decoded).collect(),
     };
     let LogPosition { index, term } = entry.position;
@@ -135,6 +141,7 @@ pub fn from_proto(message: PeerMessage) -> Result<Option<Message>, UnknownOperat
             granted: it.granted,
             wall,
             level: Level::FIRST,
+            request_last: LogPosition::ZERO,
         }),
         Kind::AppendEntries(it) => Message::AppendEntries(AppendEntries {
             previous: position(it.previous_index, it.previous_term),

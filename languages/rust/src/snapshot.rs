@@ -75,7 +75,14 @@ impl Incoming {
     ) -> Incoming {
         let position = LogPosition { term: Term(snapshot.term), index: LogIndex(snapshot.index) };
         let (time, membership) = (LogTime(snapshot.time), membership.into());
-        let meta = SnapshotMeta { position, time, membership, level: Level::FIRST, wall: 0 };
+        let meta = SnapshotMeta {
+            position,
+            time,
+            membership,
+            level: Level::FIRST,
+            wall: 0,
+            fences: Vec::new(),
+        };
         let state = Snapshot { index: 0, term: 0, time: 0, ..snapshot };
         let file = snapshots::file(cluster, &meta, [state.encode_to_vec()].into_iter());
         Incoming { term, meta, file: file.into() }

@@ -5,10 +5,10 @@ use crate::health::{Check, Condition, Depth, Digest, Health};
 use crate::message::{
     AppendEntries, AppendEntriesReply, AppendOutcome, Forgetful, Heartbeat, HeartbeatReply,
     LentEntries, Message, PreVote, PreVoteReply, RequestVote, RequestVoteReply, SnapshotReply,
-    Trust, WrongClock,
+    Stamped, TermStart, Trust, WrongClock,
 };
 use crate::{
-    Boot, ClusterId, CommandNumber, Contact, Content, Envelope, Forward, ForwardOutcome,
+    Boot, ClusterId, CommandNumber, Contact, Content, Envelope, Fence, Forward, ForwardOutcome,
     ForwardReply, ForwardReplyAck, ForwardReplyPart, GroupId, Introduction, Item, Learner, Level,
     LogIndex, LogPosition, LogTime, Membership, NodeId, NotAppended, Operation, Origin, Payload,
     Recognition, Round, SessionId, SnapshotMeta, SnapshotPart, SnapshotPartReply, Term,
@@ -26,6 +26,7 @@ kinds! { Payload {
     3 [level] (Level(level))
     4 [wall] (Clock(wall))
     5 [members] (Members(members))
+    6 [node, emptied] (Fence { node, emptied })
 } }
 
 kinds! { Item {
@@ -43,14 +44,16 @@ record! { Learner [node, joins, replaces] }
 
 record! { Contact [node, name, peer, client] }
 
-record! { SnapshotMeta [position, time, membership, level = Level::FIRST, wall = 0] }
+record! { SnapshotMeta [position, time, membership, level = Level::FIRST, wall = 0; fences] }
+
+record! { Fence [node, index, emptied_at] }
 
 record! { Envelope [group, content] }
 
 kinds! { Content {
     1 [term, message] (Raft { term, message })
-    2 [number, leader_term, operations, first = 0, takes_parts = false, batch = 0, floor = 0]
-        (Forward(Forward { number, leader_term, operations, first, takes_parts, batch, floor }))
+    2 [number, leader_term, operations, first = 0, takes_parts = false, batch = 0, floor = 0; generation]
+        (Forward(Forward { number, leader_term, operations, first, takes_parts, batch, floor, generation }))
     3 [number, outcome] (ForwardReply(ForwardReply { number, outcome }))
     4 [term, meta, size, offset, bytes]
         (SnapshotPart(SnapshotPart { term, meta, size, offset, bytes }))
@@ -112,24 +115,29 @@ kinds! { Message {
     2 [proposed, granted, round = Round(0)]
         (PreVoteReply(PreVoteReply { proposed, granted, round }))
     3 [last] (RequestVote(RequestVote { last, handed_over: false }))
-    4 [request_term, granted, wall, level = Level::FIRST]
-        (RequestVoteReply(RequestVoteReply { request_term, granted, wall, level }))
+    4 [request_term, granted, wall, level = Level::FIRST; request_last]
+        (RequestVoteReply(RequestVoteReply { request_term, granted, wall, level, request_last }))
     5 [previous, entries, commit = LogIndex(0)]
         (AppendEntries(AppendEntries { previous, entries, commit }))
     6 [outcome] (AppendEntriesReply(AppendEntriesReply { outcome }))
-    7 [round, commit = LogIndex(0), time = LogTime(0), wrong_clocks = Vec::new()]
-        (Heartbeat(Heartbeat { round, commit, time, wrong_clocks }))
+    7 [round, commit = LogIndex(0), time = LogTime(0), wrong_clocks = Vec::new(); start]
+        (Heartbeat(Heartbeat { round, commit, time, wrong_clocks, start }))
     8 [round, full = false, level = Level::FIRST, wall = 0]
         (HeartbeatReply(HeartbeatReply { round, full, level, wall }))
     9 [position] (SnapshotReply(SnapshotReply { position }))
     10 [] (TimeoutNow)
     11 [last] (RequestVote(RequestVote { last, handed_over: true }))
-    12 [run, reply] (Forgetful(Forgetful { run, reply }))
+    12 [run, reply; established, was_empty]
+        (Forgetful(Forgetful { run, reply, established, was_empty }))
     13 [position] (Remind(position))
-    14 [run] (Trust(Trust { run }))
+    14 [run; generation] (Trust(Trust { run, generation }))
     15 [after] (AskForEntries(after))
     16 [last, previous, entries] (LentEntries(LentEntries { last, previous, entries }))
+    17 [generation, reply] (Stamped(Stamped { generation, reply }))
+    18 [fence] (Fenced(fence))
 } }
+
+record! { TermStart [index, time, is_committed] }
 
 record! { WrongClock [node, ahead, by] }
 

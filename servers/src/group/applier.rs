@@ -463,7 +463,11 @@ fn origin_of(entry: &Entry) -> Option<&Origin> {
 /// Returns the items that answer the operations of the entry's batch.
 fn items_of(entry: &Entry) -> &[Item] {
     match &entry.payload {
-        Payload::NoOp | Payload::Level(_) | Payload::Clock(_) | Payload::Members(_) => &[],
+        Payload::NoOp
+        | Payload::Level(_)
+        | Payload::Clock(_)
+        | Payload::Members(_)
+        | Payload::Fence { .. } => &[],
         Payload::Batch(items) => split_origin(items).1,
     }
 }

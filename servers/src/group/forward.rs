@@ -89,6 +89,7 @@ impl Copies {
         id: RequestId,
         (to, term, boot): (NodeId, Term, Option<Boot>),
         applied: Level,
+        generation: LogIndex,
         now: Time,
     ) -> Option<Forward> {
         if let Stage::Unplaced { avoid: Some(avoid) } = requests[id].stage
@@ -119,6 +120,7 @@ impl Copies {
             takes_parts: true,
             batch: id.0,
             floor: requests.floor(),
+            generation,
         })
     }
 

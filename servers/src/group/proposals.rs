@@ -14,8 +14,8 @@ pub fn ask(requests: &mut Requests, id: RequestId, replica: &Replica, boot: Boot
     requests.set(id, Stage::Asked);
     let request = &requests[id];
     let (leader_term, origin) = match request.requester {
-        Requester::Peer { copy, leader_term, .. } if request.operations.is_empty() => {
-            return Input::ReadFor(id, copy.node, leader_term);
+        Requester::Peer { copy, leader_term, generation, .. } if request.operations.is_empty() => {
+            return Input::ReadFor(id, copy.node, leader_term, generation);
         }
         _ if !request.writes => return Input::Read(id),
         Requester::Peer { leader_term, origin, .. } => (Some(leader_term), origin),

@@ -64,6 +64,8 @@ pub enum Requester {
         leader_term: Term,
         /// Where the batch comes from, if that node says so.
         origin: Option<Origin>,
+        /// The generation of that node's data directory.
+        generation: LogIndex,
     },
     /// Reads of this node's clients, which wait for an index at which they may run here.
     Reads,

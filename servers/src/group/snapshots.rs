@@ -341,7 +341,8 @@ impl Snapshots {
         let chunks = applier.snapshot()?;
         let membership = Arc::clone(log.membership_at(index));
         let (level, wall) = (applier.level(), log.wall_at(index));
-        let meta = SnapshotMeta { position, time, membership, level, wall };
+        let meta =
+            SnapshotMeta { position, time, membership, level, wall, fences: log.fences_at(index) };
         self.taking = Some(Taking::Begun);
         self.uncovered += logged;
         Some(Task::Take { meta, chunks })

@@ -114,6 +114,10 @@ impl Display for MessageLine<'_> {
                 write!(f, "{} forgetful", MessageLine(reply))
             }
             Message::Remind(position) => write!(f, "Remind {position}"),
+            Message::Stamped(it) => {
+                write!(f, "{} generation={}", MessageLine(&it.reply), it.generation)
+            }
+            Message::Fenced(fence) => write!(f, "Fenced below {fence}"),
             Message::Trust(_) => write!(f, "Trust"),
             Message::AskForEntries(after) => write!(f, "AskForEntries after={after}"),
             Message::LentEntries(LentEntries { last, previous, entries }) => {

@@ -78,7 +78,8 @@ pub fn create_cluster_from(
         identities.push(identity);
     }
     if let (Some(Origin { meta, chunks }), Some(first)) = (origin, identities.first()) {
-        let meta = SnapshotMeta { membership: first.membership().into(), ..meta };
+        let meta =
+            SnapshotMeta { membership: first.membership().into(), fences: Vec::new(), ..meta };
         disks.iter_mut().try_for_each(clear_interrupted)?;
         snapshot_files::put(&mut disks, cluster, &meta, chunks())?;
         for (disk, identity) in disks.iter_mut().zip(&identities) {
@@ -212,6 +213,12 @@ pub fn by_names(names: &[String], own: &str) -> Identity {
         members: sorted.iter().map(|name| (node(name), (*name).to_owned())).collect(),
         joined: false,
     }
+}
+
+/// Returns whether the ids of this identity follow from its names.
+pub(crate) fn has_hashed_ids(identity: &Identity) -> bool {
+    let names: Vec<String> = identity.members.values().cloned().collect();
+    identity.members.get(&identity.node).is_some_and(|own| by_names(&names, own) == *identity)
 }
 
 /// Returns the FNV-1a hash of the names, each ended by a zero. It must be the same on every machine

@@ -100,7 +100,7 @@ impl Observer {
     }
 
     fn time_heartbeat(&mut self, peer: NodeId, message: &Message) {
-        match message {
+        match message.unstamped() {
             _ if message.is_sign_of_life() => {}
             Message::Heartbeat(beat) if self.stand.role == Role::Leader.name() => {
                 let (link, now) = (self.links.entry(peer).or_default(), self.turn);

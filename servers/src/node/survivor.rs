@@ -66,6 +66,7 @@ pub fn read<M: StateMachine>(
         membership: Arc::clone(log.membership()),
         level: log.level(),
         wall: log.wall_at(last.index),
+        fences: log.fences_at(last.index),
     };
     Ok(Survivor { superblock, meta, state: applier.into_state() })
 }

@@ -13,6 +13,7 @@ use crate::group::server::{Event, Server, Settings};
 use crate::group::sessions::Sessions;
 use crate::group::snapshots::restore;
 use crate::machine::StateMachine;
+use crate::node::creation::has_hashed_ids;
 use crate::node::directory::Directory;
 use crate::node::gate::Gate;
 use crate::storage::{Disk, Identity, OpenError, Opened, Wal};
@@ -125,7 +126,7 @@ pub fn start<M: StateMachine, D: Disk>(
             items.iter().filter_map(Item::command).for_each(|each| replicated.0.on_recovered(each));
         }
     }
-    let is_blank = log.last() == LogPosition::ZERO && recovered.hard_state == HardState::default();
+    let is_unused = log.last() == LogPosition::ZERO && recovered.hard_state == HardState::default();
     let mut replica = Replica::recovered(
         identity.node,
         identity.membership(),
@@ -135,8 +136,11 @@ pub fn start<M: StateMachine, D: Disk>(
         recovered.snapshot,
         log,
     );
-    if is_older || (is_remade && is_blank) {
-        replica.begin_forgetful();
+    if is_older || (is_remade && is_unused) || replica.is_forgetful() {
+        replica.begin_forgetful(!is_older && has_hashed_ids(&identity));
+    }
+    if recovered.cut.is_some() {
+        replica.begin_cut(now);
     }
     lineage.committed().for_each(|position| replica.begin_committed(position));
     let settings = Settings { boot, lineage, is_wrong, ..settings };

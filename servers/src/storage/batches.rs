@@ -63,7 +63,7 @@ impl<'a, D: Disk, P: FnMut() -> bool> Batches<'a, D, P> {
             .filter(|(header, _)| (header.offset, header.chain) == (self.offset(), chain))
             .ok_or_else(|| damage(disk, id, at, "no batch is where one was"))?;
         let (records, length) = (at + HEADER as u64, header.records.length);
-        let (_, entries) = decode_records(self.peek(records, length as usize)?, header.records)
+        let (_, entries, _) = decode_records(self.peek(records, length as usize)?, header.records)
             .map_err(|_| damage(disk, id, at, "a batch is not what was written"))?;
         self.next = (records + u64::from(length), chain);
         Ok(entries)

@@ -266,7 +266,7 @@ impl Reader {
         let follows = id.sequence == sequence
             && head.base == self.log.end
             && head.chain == self.log.chain
-            && head.hard_state == self.log.hard_state
+            && head.repeats(self.log.hard_state)
             && head.last == self.log.last;
         if follows {
             Ok(())
@@ -295,19 +295,21 @@ impl Reader {
         let mut at = HEAD;
         loop {
             let rest = &bytes[at..];
-            let Some((header, chain)) = Header::decode(rest, id.salt) else {
+            let Some((mut header, chain)) = Header::decode(rest, id.salt) else {
                 return Ok((at, "no batch is where one was"));
             };
             if header.offset != head.base + at as u64 || header.chain != self.log.chain {
                 return Ok((at, "a batch does not follow the one before it"));
             }
-            let (reset, entries) = match decode_records(&rest[HEADER..], header.records) {
+            let (reset, entries, generation) = match decode_records(&rest[HEADER..], header.records)
+            {
                 Ok(records) => records,
                 Err(RecordFault::Changed) => return Ok((at, "a batch is not what was written")),
                 Err(RecordFault::Unknown) => {
                     return Err((at as u64, "it holds an entry that this version cannot read"));
                 }
             };
+            header.hard_state.generation = generation;
             self.take(&header, reset, entries).map_err(|what| (at as u64, what))?;
             at += HEADER + header.records.length as usize;
             self.log.chain = chain;

@@ -126,7 +126,7 @@ impl<D: Disk> Wal<D> {
             synced: 0,
             chain: 0,
             length: segment_length(options.first_segment, 0),
-            hard_state: HardState { term: snapshot.term, voted_for: None, forgetful: false },
+            hard_state: HardState { term: snapshot.term, ..HardState::NEW },
             last: snapshot,
             blank: Blank::Zeros,
         };
@@ -336,7 +336,7 @@ impl<D: Disk> Wal<D> {
         self.check_usable()?;
         let buffer = self.staged.tail(self.segment.end);
         buffer.extend_from_slice(&[0; HEADER]);
-        let records = record::encode_records(buffer, reset, entries);
+        let records = record::encode_records(buffer, reset, entries, hard_state.generation);
         let length = HEADER as u64 + u64::from(records.length);
         if self.segment.end + length > self.segment.length {
             let batch = self.staged.take_last(length as usize);

@@ -11,7 +11,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use messages::{Heartbeat, HeartbeatReply, Message, NodeId, Round};
+use messages::{Heartbeat, HeartbeatReply, Message, NodeId, Round, TermStart};
 
 use super::Leader;
 use super::progress::Progress;
@@ -189,11 +189,14 @@ impl Leader {
         asked.extend(self.rounds.open_if_due(replica, for_reads, replica.now));
         self.add_readers(replica, for_reads, &mut asked);
         let time = self.log_time(replica);
+        let is_committed = replica.commit_index >= self.no_op;
+        let start = TermStart { index: self.no_op, time: self.no_op_time, is_committed };
         for (peer, progress) in self.progress.iter().filter(|(peer, _)| asked.contains(peer)) {
             // A follower may commit only what it is known to hold.
             let commit = replica.commit_index.min(progress.matched());
             let wrong_clocks = replica.wrong_clocks.clone();
-            let heartbeat = Heartbeat { round: self.rounds.latest, commit, time, wrong_clocks };
+            let heartbeat =
+                Heartbeat { round: self.rounds.latest, commit, time, wrong_clocks, start };
             replica.send(*peer, Message::Heartbeat(heartbeat));
         }
         if for_reads {

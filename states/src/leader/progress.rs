@@ -9,6 +9,7 @@ use std::collections::VecDeque;
 use messages::{AppendEntries, Level, LogIndex, LogPosition, Round};
 
 use super::fetched::Fetched;
+use super::readmission::Readmission;
 use crate::{Micros, Replica, Time};
 
 /// Maximum size of the entries in a probe, in bytes. A probe finds out where the logs match, so its
@@ -26,22 +27,12 @@ pub(super) struct Progress {
     /// The highest level that the follower's program knows, and when that was last heard. `None`
     /// after a lost connection until it is heard again.
     level: Option<(Level, Time)>,
-    memory: Memory,
+    /// Set if the follower has been recovering in this term.
+    pub readmission: Option<Readmission>,
+    /// When a directory of the follower that counts was last heard, or may have been.
+    pub counted_at: Option<Time>,
     flow: Flow,
     pub fetched: Fetched,
-}
-
-/// Whether a follower keeps what it promises.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-enum Memory {
-    /// The follower has forgotten nothing.
-    Whole,
-    /// The follower may have forgotten something, and `run` identifies its present start. It counts
-    /// again when it has the entry at `from`, and that is committed without it.
-    Doubtful { run: u64, from: LogIndex },
-    /// The follower has everything again. `told` is when it was last told so; `None` once it knows,
-    /// and counts.
-    Restored { run: u64, told: Option<Time> },
 }
 
 /// How entries are sent to a follower.
@@ -86,68 +77,22 @@ impl Progress {
             echoed: Round(0),
             full: false,
             level: level.map(|level| (level, now)),
-            memory: Memory::Whole,
+            readmission: None,
+            counted_at: (next > LogIndex(1)).then_some(now),
             flow: Flow::Probe { asked: None },
             fetched: Fetched::Nothing,
         }
     }
 
-    /// Begins anew with a follower that may have forgotten something: it counts again when it has
-    /// the entry at `from`.
-    pub fn distrust(&mut self, run: u64, from: LogIndex, next: LogIndex, now: Time) {
-        let memory = Memory::Doubtful { run, from };
-        *self = Progress { memory, level: self.level, ..Progress::new(next, None, now) };
-    }
-
-    /// Returns whether it is known that this start of the follower is forgetful.
-    pub fn is_known_forgetful(&self, by: u64) -> bool {
-        match self.memory {
-            Memory::Whole => false,
-            Memory::Doubtful { run, .. } | Memory::Restored { run, .. } => run == by,
-        }
-    }
-
-    /// Handles a reply that does not say that the follower is forgetful. Returns whether it counts.
-    /// Only a promise proves that the follower will not be forgetful again after a crash.
-    pub fn on_plain_reply(&mut self, is_promise: bool) -> bool {
-        if let Memory::Restored { told, .. } = &mut self.memory {
-            told.take_if(|_| is_promise);
-        }
-        self.counts()
+    /// Begins anew with what may be another data directory of the follower.
+    pub fn restart(&mut self, replica: &Replica, readmission: Option<Readmission>) {
+        let new = Progress::new(replica.log.last().index.next(), None, replica.now);
+        *self = Progress { readmission, level: self.level, counted_at: self.counted_at, ..new };
     }
 
     /// Returns whether the follower counts in quorums.
     pub fn counts(&self) -> bool {
-        match self.memory {
-            Memory::Whole | Memory::Restored { told: None, .. } => true,
-            Memory::Doubtful { .. } | Memory::Restored { told: Some(_), .. } => false,
-        }
-    }
-
-    /// Returns whether the follower lacks something that it may have forgotten.
-    pub fn is_doubtful(&self) -> bool {
-        matches!(self.memory, Memory::Doubtful { .. })
-    }
-
-    /// Trusts the follower if it has everything again. Returns its run if it must be told now.
-    pub fn restore_trust(&mut self, replica: &Replica) -> Option<u64> {
-        let (run, is_due) = match self.memory {
-            Memory::Doubtful { run, from } => (run, from <= self.matched.min(replica.commit_index)),
-            Memory::Restored { run, told: Some(at) } => {
-                (run, replica.now >= at + replica.config.heartbeat)
-            }
-            Memory::Whole | Memory::Restored { told: None, .. } => return None,
-        };
-        is_due.then(|| {
-            self.memory = Memory::Restored { run, told: Some(replica.now) };
-            run
-        })
-    }
-
-    /// Returns whether the follower has everything up to `last`, and counts again after one more
-    /// entry.
-    pub fn waits_for_entry(&self, last: LogIndex) -> bool {
-        matches!(self.memory, Memory::Doubtful { from, .. } if from > last) && self.matched == last
+        self.readmission.as_ref().is_none_or(Readmission::is_complete)
     }
 
     /// Returns the index up to which the follower's log is known to equal the leader's, and to be

@@ -11,7 +11,11 @@ impl Leader {
     /// quorum have, too.
     pub(super) fn can_be_appended(&self, replica: &Replica, payload: &Payload) -> bool {
         let others = match payload {
-            Payload::NoOp | Payload::Level(_) | Payload::Clock(_) | Payload::Members(_) => true,
+            Payload::NoOp
+            | Payload::Level(_)
+            | Payload::Clock(_)
+            | Payload::Members(_)
+            | Payload::Fence { .. } => true,
             Payload::Batch(_) => quorum::agrees(replica.membership(), |voter| !self.is_full(voter)),
         };
         others && replica.has_room_for(payload)

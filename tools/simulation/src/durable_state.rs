@@ -231,7 +231,9 @@ impl Promises {
             | Message::Heartbeat(_)
             | Message::TimeoutNow
             | Message::Remind(_)
+            | Message::Fenced(_)
             | Message::Trust(_) => self.keeps_vote(term, from),
+            Message::Stamped(stamped) => self.keeps(from, to, term, &stamped.reply),
             Message::Forgetful(forgetful) => self.keeps(from, to, term, &forgetful.reply),
             Message::RequestVoteReply(_)
             | Message::AppendEntriesReply(_)

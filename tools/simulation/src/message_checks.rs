@@ -108,7 +108,7 @@ impl Lines {
         };
         let message = match message {
             // Its echo of a heartbeat confirms nothing.
-            Message::Forgetful(Forgetful { run, reply }) => {
+            Message::Forgetful(Forgetful { run, reply, .. }) => {
                 if office.forgetful.insert(from, *run) != Some(*run) {
                     // The leader begins anew with it.
                     let is_stranger = office.followers[from].is_stranger;
@@ -119,7 +119,7 @@ impl Lines {
                     reply => reply,
                 }
             }
-            message => message,
+            message => message.unstamped(),
         };
         match message {
             Message::HeartbeatReply(reply) => {
@@ -142,8 +142,10 @@ impl Lines {
             | Message::AppendEntries(_)
             | Message::Heartbeat(_)
             | Message::TimeoutNow
+            | Message::Stamped(_)
             | Message::Forgetful(_)
             | Message::Remind(_)
+            | Message::Fenced(_)
             | Message::Trust(_)
             | Message::AskForEntries(_)
             | Message::LentEntries(_) => {}
@@ -403,9 +405,13 @@ impl Said {
             | Message::RequestVoteReply(_)
             | Message::AppendEntriesReply(_)
             | Message::HeartbeatReply(_) => self.replies += 1,
+            Message::Stamped(stamped) => self.add(&stamped.reply),
             Message::Forgetful(forgetful) => self.add(&forgetful.reply),
             // These answer replies, or go with a heartbeat.
-            Message::Remind(_) | Message::Trust(_) | Message::AskForEntries(_) => {
+            Message::Remind(_)
+            | Message::Fenced(_)
+            | Message::Trust(_)
+            | Message::AskForEntries(_) => {
                 self.reminders += 1;
             }
             Message::LentEntries(_) => self.lent += 1,

@@ -10,7 +10,8 @@ use messages::{
     GroupId, Heartbeat, HeartbeatReply, Introduction, Item, LentEntries, Level, LogIndex,
     LogPosition, LogTime, Membership, Message, NodeId, NotAppended, Operation, Origin, Payload,
     PreVote, PreVoteReply, Recognition, RequestVote, RequestVoteReply, Round, SessionId,
-    SnapshotMeta, SnapshotPart, SnapshotPartReply, SnapshotReply, Term, Trust, WrongClock, wire,
+    SnapshotMeta, SnapshotPart, SnapshotPartReply, SnapshotReply, Stamped, Term, TermStart, Trust,
+    WrongClock, wire,
 };
 
 use super::Choices;
@@ -86,7 +87,7 @@ pub fn envelope(choices: &mut Choices, near: &Near) -> Envelope {
 pub fn message(choices: &mut Choices, near: &Near, term: Term) -> Message {
     let kind = match choices.below(32) {
         31 => 8,
-        30 => 9 + choices.below(6),
+        30 => 9 + choices.below(8),
         drawn => match drawn % 16 {
             often @ 0..8 => often / 4 + if near.leads { 2 } else { 0 },
             evenly => evenly - 8,
@@ -102,7 +103,17 @@ pub fn message(choices: &mut Choices, near: &Near, term: Term) -> Message {
             let time = LogTime(if commit.is_multiple_of(2) { near.time } else { commit });
             let wrong = WrongClock { node: NodeId(commit % 8), ahead: true, by: commit };
             let wrong_clocks = if commit % 5 == 1 { vec![wrong] } else { Vec::new() };
-            Message::Heartbeat(Heartbeat { round, commit: LogIndex(commit), time, wrong_clocks })
+            let start = match commit % 16 {
+                7 => TermStart { index: LogIndex(round.0), time, is_committed: round.0 > 1 },
+                _ => TermStart::default(),
+            };
+            Message::Heartbeat(Heartbeat {
+                round,
+                commit: LogIndex(commit),
+                time,
+                wrong_clocks,
+                start,
+            })
         }
         2 => Message::AppendEntriesReply(AppendEntriesReply { outcome: outcome(choices, near) }),
         3 => {
@@ -130,10 +141,13 @@ pub fn message(choices: &mut Choices, near: &Near, term: Term) -> Message {
         }
         9 => Message::TimeoutNow,
         10 => Message::Remind(position(choices, near.last)),
-        11 => Message::Trust(Trust { run: choices.below(2) as u64 }),
+        11 => {
+            let run = choices.below(2) as u64;
+            Message::Trust(Trust { run, generation: LogIndex(run) })
+        }
         12 => {
             let (run, reply) = (choices.below(3) as u64, message(choices, near, term).into());
-            Message::Forgetful(Forgetful { run, reply })
+            Message::Forgetful(Forgetful { run, reply, established: run > 0, was_empty: run > 1 })
         }
         13 => Message::AskForEntries(position(choices, near.last)),
         14 => {
@@ -141,12 +155,23 @@ pub fn message(choices: &mut Choices, near: &Near, term: Term) -> Message {
             let last = position(choices, near.last);
             Message::LentEntries(LentEntries { last, previous, entries })
         }
+        15 => {
+            let generation = position(choices, near.last).index;
+            Message::Stamped(Stamped { generation, reply: message(choices, near, term).into() })
+        }
+        16 => Message::Fenced(position(choices, near.last).index),
         8 => Message::SnapshotReply(SnapshotReply { position: position(choices, near.last) }),
         _ => {
             let request_term = Term(number(choices, near.term));
             let (granted, wall) = (!choices.one_in(3), number(choices, near.time));
             let level = level(wall);
-            Message::RequestVoteReply(RequestVoteReply { request_term, granted, wall, level })
+            Message::RequestVoteReply(RequestVoteReply {
+                request_term,
+                granted,
+                wall,
+                level,
+                request_last: LogPosition::ZERO,
+            })
         }
     }
 }
@@ -164,7 +189,7 @@ fn snapshot_part(choices: &mut Choices, near: &Near) -> SnapshotPart {
     let membership = Membership::of((1..=choices.below(4) as u64).map(NodeId)).into();
     let position = position(choices, covers);
     let (time, level) = (LogTime(number(choices, near.time)), Level::FIRST);
-    let meta = SnapshotMeta { position, time, membership, level, wall: time.0 };
+    let meta = SnapshotMeta { position, time, membership, level, wall: time.0, fences: Vec::new() };
     let (term, size) = (Term(number(choices, near.term)), number(choices, 20));
     let offset = number(choices, near.wanted);
     SnapshotPart { term, meta, size, offset, bytes: Bytes::copy_from_slice(choices.bytes(20)) }
@@ -208,6 +233,9 @@ fn payload(choices: &mut Choices) -> Payload {
     }
     match &items[..] {
         [Item::CloseSession(session)] => Payload::Clock(session.0),
+        [Item::Outcome { session, number }] => {
+            Payload::Fence { node: NodeId(session.0 % 8), emptied: number.0 > 1 }
+        }
         [Item::OpenSession] => Payload::Members(Arc::new(members(choices))),
         _ => Payload::Batch(items.into()),
     }
@@ -282,7 +310,16 @@ fn forward(choices: &mut Choices, near: &Near) -> Forward {
     let first = if number_ % 3 == 0 { near.copy } else { number_ };
     let takes_parts = number_ % 2 == 0;
     let (operations, batch, floor) = (operations(choices), number_ / 2, number_ / 4);
-    Forward { number: number_, leader_term, operations, first, takes_parts, batch, floor }
+    Forward {
+        number: number_,
+        leader_term,
+        operations,
+        first,
+        takes_parts,
+        batch,
+        floor,
+        generation: LogIndex(0),
+    }
 }
 
 /// A reply to a forwarded batch, sometimes sent in parts: complete, without its beginning, or

@@ -242,6 +242,11 @@ fn wrong_length(choices: &mut Choices, mut frame: Vec<u8>, marks: &mut Marks) {
     }
 }
 
+fn elements(tree: &mut Tree) -> &mut Vec<Tree> {
+    let (Tree::Fields(elements) | Tree::List(elements)) = tree else { panic!("no array") };
+    elements
+}
+
 /// A sender may leave out the commit index, with all later fields; the index is then read as zero.
 fn without_commit(envelopes: &mut [Envelope], marks: &mut Marks) {
     use messages::{LogIndex, Message};
@@ -256,27 +261,14 @@ fn without_commit(envelopes: &mut [Envelope], marks: &mut Marks) {
                 3
             }
             Message::Heartbeat(heartbeat) => {
-                *heartbeat = messages::Heartbeat {
-                    round: heartbeat.round,
-                    commit: LogIndex(0),
-                    time: messages::LogTime(0),
-                    wrong_clocks: Vec::new(),
-                };
+                *heartbeat = messages::Heartbeat::new(heartbeat.round, LogIndex(0));
                 2
             }
             _ => continue,
         };
-        let mut place = 0;
-        // `visit` comes to inner structs first, so the message is the third from the end: it, its
-        // content, its envelope.
-        let mut count = 0;
-        tree.visit(&mut |_| count += 1);
-        tree.visit(&mut |fields| {
-            place += 1;
-            if place == count - 2 {
-                fields.truncate(before);
-            }
-        });
+        let content = &mut elements(tree)[1];
+        let message = &mut elements(content)[2];
+        elements(message).truncate(before);
         marks.insert("a commit index is missing");
     }
     let read = wire::decode::<Vec<Envelope>>(&tree.encoded());

@@ -43,7 +43,6 @@ pub const TARGET: Target = Target {
         "terms fall along the entries, or pass their leader's",
         "a snapshot of a later term than its sender's",
         "a snapshot beyond the leader's log",
-        "an append contradicts what a snapshot covers",
         "log time falls along the entries",
     ],
     longest: 700,

@@ -250,8 +250,9 @@ impl Checks {
                 | Message::Heartbeat(_)
                 | Message::TimeoutNow
                 | Message::Remind(_)
+                | Message::Fenced(_)
                 | Message::Trust(_) => {
-                    let voted = HardState { term: *term, voted_for: Some(OWN), forgetful: false };
+                    let voted = HardState { term: *term, voted_for: Some(OWN), ..HardState::NEW };
                     assert_eq!(durable, voted, "it leads in a term that is not durable");
                 }
                 Message::RequestVote(_)
@@ -261,6 +262,7 @@ impl Checks {
                 Message::PreVote(_)
                 | Message::PreVoteReply(_)
                 | Message::HeartbeatReply(_)
+                | Message::Stamped(_)
                 | Message::Forgetful(_)
                 | Message::AskForEntries(_)
                 | Message::LentEntries(_) => {}

@@ -483,6 +483,7 @@ fn answer(envelope: &Envelope, wall: u64, choices: &mut Choices) -> Option<Envel
             granted,
             wall,
             level: Level::NEWEST,
+            request_last: LogPosition::ZERO,
         }),
         Message::AppendEntries(request) => {
             let last = request.previous.index.0 + request.entries.len() as u64;
@@ -499,8 +500,10 @@ fn answer(envelope: &Envelope, wall: u64, choices: &mut Choices) -> Option<Envel
         | Message::HeartbeatReply(_)
         | Message::SnapshotReply(_)
         | Message::TimeoutNow
+        | Message::Stamped(_)
         | Message::Forgetful(_)
         | Message::Remind(_)
+        | Message::Fenced(_)
         | Message::Trust(_)
         | Message::AskForEntries(_)
         | Message::LentEntries(_) => return None,

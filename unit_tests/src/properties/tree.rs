@@ -5,9 +5,9 @@ use std::collections::BTreeSet;
 
 use messages::health::{Check, Health};
 use messages::{
-    AppendOutcome, Contact, Content, Entry, Envelope, ForwardOutcome, Introduction, Item, Learner,
-    LogPosition, Membership, Message, NodeId, NotAppended, Operation, Origin, Payload, Recognition,
-    SnapshotMeta, WrongClock,
+    AppendOutcome, Contact, Content, Entry, Envelope, Fence, ForwardOutcome, Introduction, Item,
+    Learner, LogPosition, Membership, Message, NodeId, NotAppended, Operation, Origin, Payload,
+    Recognition, SnapshotMeta, TermStart, WrongClock,
 };
 
 /// A value of MessagePack.
@@ -123,6 +123,12 @@ fn kind(number: u64, fields: impl IntoIterator<Item = Tree>) -> Tree {
     Fields([Number(number)].into_iter().chain(fields).collect())
 }
 
+/// Adds fields that are written only if they are set. Later versions append to the long form.
+fn extended(short: Tree, is_set: bool, later: impl IntoIterator<Item = Tree>) -> Tree {
+    let Fields(fields) = short else { panic!("only structs and variants have fields") };
+    if is_set { Fields(fields.into_iter().chain(later).collect()) } else { List(fields) }
+}
+
 fn bytes(bytes: &[u8]) -> Tree {
     Bytes(bytes.to_vec())
 }
@@ -134,7 +140,9 @@ fn position(position: LogPosition) -> Tree {
 fn snapshot_meta(meta: &SnapshotMeta) -> Tree {
     let (time, level) = (Number(meta.time.0), Number(meta.level.0));
     let members = membership(&meta.membership);
-    Fields(vec![position(meta.position), time, members, level, Number(meta.wall)])
+    let short = Fields(vec![position(meta.position), time, members, level, Number(meta.wall)]);
+    let fence = |it: &Fence| Fields([it.node.0, it.index.0, it.emptied_at.0].map(Number).into());
+    extended(short, !meta.fences.is_empty(), [List(meta.fences.iter().map(fence).collect())])
 }
 
 fn membership(members: &Membership) -> Tree {
@@ -167,6 +175,7 @@ fn entry(entry: &Entry) -> Tree {
         Payload::Level(level) => kind(3, [Number(level.0)]),
         Payload::Clock(wall) => kind(4, [Number(*wall)]),
         Payload::Members(members) => kind(5, [membership(members)]),
+        Payload::Fence { node, emptied } => kind(6, [Number(node.0), Bool(*emptied)]),
         Payload::Batch(items) => kind(2, [List(items.iter().map(item).collect())]),
     };
     Fields(vec![position(entry.position), Number(entry.time.0), payload])
@@ -208,7 +217,9 @@ fn envelope(envelope: &Envelope) -> Tree {
             let (number, leader_term) = (Number(forward.number), Number(forward.leader_term.0));
             let (first, takes_parts) = (Number(forward.first), Bool(forward.takes_parts));
             let (batch, floor) = (Number(forward.batch), Number(forward.floor));
-            kind(2, [number, leader_term, operations, first, takes_parts, batch, floor])
+            let short =
+                kind(2, [number, leader_term, operations, first, takes_parts, batch, floor]);
+            extended(short, forward.generation.0 > 0, [Number(forward.generation.0)])
         }
         Content::ForwardReply(reply) => {
             let outcome = match &reply.outcome {
@@ -259,7 +270,8 @@ fn message(message: &Message) -> Tree {
         Message::RequestVote(m) => kind(if m.handed_over { 11 } else { 3 }, [position(m.last)]),
         Message::RequestVoteReply(m) => {
             let (answers, level) = (Number(m.request_term.0), Number(m.level.0));
-            kind(4, [answers, Bool(m.granted), Number(m.wall), level])
+            let short = kind(4, [answers, Bool(m.granted), Number(m.wall), level]);
+            extended(short, m.request_last != LogPosition::ZERO, [position(m.request_last)])
         }
         Message::AppendEntries(m) => {
             let entries = List(m.entries.iter().map(entry).collect());
@@ -279,16 +291,27 @@ fn message(message: &Message) -> Tree {
                 Fields(vec![Number(wrong.node.0), Bool(wrong.ahead), Number(wrong.by)])
             };
             let wrong_clocks = List(m.wrong_clocks.iter().map(wrong).collect());
-            kind(7, [Number(m.round.0), Number(m.commit.0), Number(m.time.0), wrong_clocks])
+            let short =
+                kind(7, [Number(m.round.0), Number(m.commit.0), Number(m.time.0), wrong_clocks]);
+            let TermStart { index, time, is_committed } = m.start;
+            let start = Fields(vec![Number(index.0), Number(time.0), Bool(is_committed)]);
+            extended(short, m.start != TermStart::default(), [start])
         }
         Message::HeartbeatReply(m) => {
             kind(8, [Number(m.round.0), Bool(m.full), Number(m.level.0), Number(m.wall)])
         }
         Message::SnapshotReply(m) => kind(9, [position(m.position)]),
         Message::TimeoutNow => kind(10, []),
-        Message::Forgetful(m) => kind(12, [Number(m.run), self::message(&m.reply)]),
+        Message::Forgetful(m) => {
+            let short = kind(12, [Number(m.run), self::message(&m.reply)]);
+            extended(short, m.established || m.was_empty, [Bool(m.established), Bool(m.was_empty)])
+        }
         Message::Remind(m) => kind(13, [position(*m)]),
-        Message::Trust(m) => kind(14, [Number(m.run)]),
+        Message::Trust(m) => {
+            extended(kind(14, [Number(m.run)]), m.generation.0 > 0, [Number(m.generation.0)])
+        }
+        Message::Stamped(m) => kind(17, [Number(m.generation.0), self::message(&m.reply)]),
+        Message::Fenced(fence) => kind(18, [Number(fence.0)]),
         Message::AskForEntries(after) => kind(15, [position(*after)]),
         Message::LentEntries(m) => {
             let entries = List(m.entries.iter().map(entry).collect());

@@ -181,7 +181,7 @@ impl WrittenLog {
         let mut next = self.last().clone();
         let state = &mut next.hard_state;
         if choices.one_in(4) || state.term == Term(0) {
-            *state = HardState { term: Term(state.term.0 + 1), voted_for: None, forgetful: false };
+            *state = HardState { term: Term(state.term.0 + 1), ..HardState::NEW };
         }
         if state.voted_for.is_none() && choices.one_in(2) {
             state.voted_for = Some(NodeId(1 + choices.below(3) as u64));

@@ -55,6 +55,9 @@ MEMBERSHIP_LEASED = (*MEMBERSHIP_CHANGING, 25_000)
 SNAPSHOT_META_WITHOUT_LEVEL = (position(70_000, 300), 1_700_000_000_000_000, MEMBERSHIP)
 SNAPSHOT_META_WITHOUT_WALL = SNAPSHOT_META_WITHOUT_LEVEL + (2,)
 SNAPSHOT_META = SNAPSHOT_META_WITHOUT_WALL + (1_700_000_000_500_000,)
+FORGETFUL = (12, 99, (8, 5, False, 3, 0))
+TRUST = (14, 99)
+VOTE = (4, 8, False, 1_700_000_000_000_000, 2)
 SNAPSHOT_PART = (4, 7, SNAPSHOT_META, 2**32, 65_536, BLOB)
 SNAPSHOT_PART_REPLY = (5, position(70_000, 300), 131_072)
 HEALTH_WITHOUT_SENTINEL = (
@@ -116,12 +119,12 @@ VALUES = {
     "message/request_vote": (3, position(5, 3)),
     "message/request_vote/handed_over": (11, position(5, 3)),
     "message/timeout_now": (10,),
-    "message/forgetful": (12, 99, (8, 5, False, 3, 0)),
+    "message/forgetful": FORGETFUL,
     "message/remind": (13, position(5, 3)),
-    "message/trust": (14, 99),
+    "message/trust": TRUST,
     "message/ask_for_entries": (15, position(5, 3)),
     "message/lent_entries": (16, position(5, 3), position(4, 2), [ENTRY_BLANK]),
-    "message/request_vote_reply": (4, 8, False, 1_700_000_000_000_000, 2),
+    "message/request_vote_reply": VOTE,
     "message/append_entries": (5, position(69_999, 299), [ENTRY_COMMAND, ENTRY_BLANK], 69_998),
     "message/append_entries/probe": (5, position(4, 2), [], 0),
     "message/append_entries_reply/matched": (6, (1, 70_000)),
@@ -154,6 +157,15 @@ VALUES = {
     "envelope/forward_reply": envelope((3, 12, (2, (2,))), group=3),
     "envelope/snapshot_part": envelope(SNAPSHOT_PART),
     "envelope/snapshot_part_reply": envelope(SNAPSHOT_PART_REPLY, group=3),
+    "payload/fence": (6, 300, True),
+    "snapshot_meta/fenced": (*SNAPSHOT_META, [(2, 300, 70_000)]),
+    "message/stamped": (17, 300, (6, (1, 70_000))),
+    "message/fenced": (18, 300),
+    "message/trust/generation": (*TRUST, 300),
+    "message/forgetful/established": (12, 99, (6, (1, 70_000)), True, False),
+    "message/request_vote_reply/last": (4, 8, True, 0, 11, position(5, 3)),
+    "message/heartbeat/start": (7, 99, 0, 0, [], (300, 70_000, True)),
+    "content/forward/generation": (*FORWARD, 300),
 }
 
 OLDER = {
@@ -172,15 +184,27 @@ OLDER = {
 }
 
 
+OMITTED = [
+    (MEMBERSHIP, (0, [], [], [], 0)),
+    (([],), (0, [], [], [], 0)),
+    (MEMBERSHIP_CHANGING, (0,)),
+    (SNAPSHOT_META, ([],)),
+    (FORWARD, (0,)),
+    (HEARTBEAT, ((0, 0, False),)),
+    (VOTE, (position(0, 0),)),
+    (FORGETFUL, (False, False)),
+    (TRUST, (0,)),
+]
+
+
 def grown(value):
     """The value with fields at the end of each struct and enum that version 1 does not have."""
     if isinstance(value, list):
         return [grown(element) for element in value]
     # As long as all later fields are empty, these are left out.
-    if value in (MEMBERSHIP, ([],)):
-        value += (0, [], [], [], 0)
-    if value == MEMBERSHIP_CHANGING:
-        value += (0,)
+    for short, defaults in OMITTED:
+        if value == short:
+            value += defaults
     if isinstance(value, tuple):
         return tuple(grown(field) for field in value) + TOMORROW
     return value

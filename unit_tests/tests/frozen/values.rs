@@ -9,12 +9,12 @@ use messages::health::{Check, Condition, Depth, Digest, Health};
 use messages::wire::{self, Decode, Encode};
 use messages::{
     AppendEntries, AppendEntriesReply, AppendOutcome, Boot, ClusterId, CommandNumber, Contact,
-    Content, DecodeError, Entry, Envelope, Forgetful, Forward, ForwardOutcome, ForwardReply,
+    Content, DecodeError, Entry, Envelope, Fence, Forgetful, Forward, ForwardOutcome, ForwardReply,
     ForwardReplyAck, ForwardReplyPart, GroupId, Heartbeat, HeartbeatReply, Introduction, Item,
     Learner, LentEntries, Level, LogIndex, LogPosition, LogTime, Membership, Message, NodeId,
     NotAppended, Operation, Origin, Payload, PreVote, PreVoteReply, Recognition, RequestVote,
     RequestVoteReply, Round, SessionId, SnapshotMeta, SnapshotPart, SnapshotPartReply,
-    SnapshotReply, Term, Trust, WrongClock,
+    SnapshotReply, Stamped, Term, TermStart, Trust, WrongClock,
 };
 
 /// A value with a frozen encoding, its type forgotten.
@@ -80,7 +80,13 @@ fn pre_vote_reply(round: u64) -> Message {
 
 fn request_vote_reply(level: Level) -> Message {
     let wall = 1_700_000_000_000_000;
-    let refused = RequestVoteReply { request_term: Term(8), granted: false, wall, level };
+    let refused = RequestVoteReply {
+        request_term: Term(8),
+        granted: false,
+        wall,
+        level,
+        request_last: LogPosition::ZERO,
+    };
     Message::RequestVoteReply(refused)
 }
 
@@ -88,7 +94,13 @@ fn heartbeat() -> Message {
     let wrong = WrongClock { node: NodeId(3), ahead: true, by: 2_000_000 };
     let (time, wrong_clocks) = (LogTime(1_700_000_000_000_000), vec![wrong]);
     let commit = LogIndex(70_000);
-    Message::Heartbeat(Heartbeat { round: Round(99), commit, time, wrong_clocks })
+    Message::Heartbeat(Heartbeat {
+        round: Round(99),
+        commit,
+        time,
+        wrong_clocks,
+        start: TermStart::default(),
+    })
 }
 
 fn raft(message: Message) -> Content {
@@ -99,7 +111,16 @@ fn forward(first: u64, takes_parts: bool) -> Content {
     let operations = vec![Operation::Command("INCR n".into()), Operation::Query("GET n".into())];
     let (batch, floor) = if takes_parts { (9, 300) } else { (0, 0) };
     let (number, leader_term) = (12, Term(7));
-    Content::Forward(Forward { number, leader_term, operations, first, takes_parts, batch, floor })
+    Content::Forward(Forward {
+        number,
+        leader_term,
+        operations,
+        first,
+        takes_parts,
+        batch,
+        floor,
+        generation: LogIndex(0),
+    })
 }
 
 fn membership<const COUNT: usize>(voters: [u64; COUNT]) -> Membership {
@@ -129,6 +150,7 @@ const WALL: u64 = 1_700_000_000_500_000;
 
 fn snapshot_meta(level: Level, wall: u64) -> SnapshotMeta {
     SnapshotMeta {
+        fences: Vec::new(),
         position: LogPosition::new(70_000, 300),
         time: LogTime(1_700_000_000_000_000),
         membership: membership([1, 2, u64::MAX]).into(),
@@ -188,6 +210,7 @@ pub fn cases() -> Vec<Case> {
     cases.extend(entry_cases());
     cases.extend(message_cases());
     cases.extend(server_cases());
+    cases.extend(fencing_cases());
     cases
 }
 
@@ -247,10 +270,10 @@ fn message_cases() -> Vec<Case> {
         case("message/forgetful", {
             let reply = HeartbeatReply { round: Round(5), full: false, level: Level(3), wall: 0 };
             let reply = Message::HeartbeatReply(reply).into();
-            Message::Forgetful(Forgetful { run: 99, reply })
+            Message::Forgetful(Forgetful { run: 99, reply, established: false, was_empty: false })
         }),
         case("message/remind", Message::Remind(LogPosition::new(5, 3))),
-        case("message/trust", Message::Trust(Trust { run: 99 })),
+        case("message/trust", Message::Trust(Trust { run: 99, generation: LogIndex(0) })),
         case("message/ask_for_entries", Message::AskForEntries(last)),
         case("message/lent_entries", {
             let (previous, entries) = (LogPosition::new(4, 2), vec![entry_no_op()]);
@@ -328,6 +351,33 @@ fn server_cases() -> Vec<Case> {
         case(
             "envelope/forward_reply",
             envelope(3, reply(ForwardOutcome::NotAppended(NotAppended::Busy))),
+        ),
+    ]
+}
+
+fn fencing_cases() -> Vec<Case> {
+    let (index, time) = (LogIndex(300), LogTime(70_000));
+    let reply = || Message::AppendEntriesReply(AppendEntriesReply { outcome: matched() }).into();
+    let fences = vec![Fence { node: NodeId(2), index, emptied_at: time }];
+    let meta = SnapshotMeta { fences, ..snapshot_meta(Level(2), 1_700_000_000_500_000) };
+    let marked = Forgetful { run: 99, reply: reply(), established: true, was_empty: false };
+    let (request_term, request_last, level) = (Term(8), LogPosition::new(5, 3), Level::ELEVENTH);
+    let vote = RequestVoteReply { request_term, granted: true, wall: 0, level, request_last };
+    let start = TermStart { index, time, is_committed: true };
+    let heartbeat = Heartbeat { start, ..Heartbeat::new(Round(99), LogIndex(0)) };
+    let Content::Forward(plain) = forward(11, true) else { unreachable!() };
+    vec![
+        case("payload/fence", Payload::Fence { node: NodeId(300), emptied: true }),
+        case("snapshot_meta/fenced", meta),
+        case("message/stamped", Message::Stamped(Stamped { generation: index, reply: reply() })),
+        case("message/fenced", Message::Fenced(index)),
+        case("message/trust/generation", Message::Trust(Trust { run: 99, generation: index })),
+        case("message/forgetful/established", Message::Forgetful(marked)),
+        case("message/request_vote_reply/last", Message::RequestVoteReply(vote)),
+        case("message/heartbeat/start", Message::Heartbeat(heartbeat)),
+        case(
+            "content/forward/generation",
+            Content::Forward(Forward { generation: index, ..plain }),
         ),
     ]
 }

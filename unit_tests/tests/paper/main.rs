@@ -15,7 +15,7 @@ use states::{HardState, Role};
 use unit_tests::{Cluster, roles};
 
 fn hard_state(term: u64, vote: Option<u64>) -> HardState {
-    HardState { term: Term(term), voted_for: vote.map(NodeId), forgetful: false }
+    HardState { term: Term(term), voted_for: vote.map(NodeId), ..HardState::NEW }
 }
 
 fn starting<'a>(with: &str, lines: &'a [String]) -> Vec<&'a str> {

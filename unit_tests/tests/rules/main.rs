@@ -3,13 +3,15 @@
 //! rules are named as in docs/design.md. The modules have the scripts of each role.
 
 mod candidate;
+mod fencing;
 mod follower;
 mod leader;
+mod lost_data;
 mod snapshots;
 mod tables;
 
-use messages::{LogIndex, Message, NodeId};
-use states::{Answer, Config, Effects, Input, Micros, RequestId, Role, Time};
+use messages::{Level, LogIndex, Message, NodeId};
+use states::{Answer, Config, Effects, Input, Micros, Replica, RequestId, Role, Time};
 use unit_tests::{Cluster, inputs, roles};
 
 unit_tests::scripts!("rules":
@@ -18,6 +20,27 @@ unit_tests::scripts!("rules":
     two_emptied_disks replies_to_a_lost_disk
     restart_after_trust long_entries
 );
+
+/// Lets a leader send this many rounds of heartbeats, with all that follows from them.
+fn beat(cluster: &mut Cluster, leader: u64, rounds: usize) {
+    for _ in 0..rounds {
+        cluster.timeout(leader);
+        cluster.settle();
+    }
+}
+
+/// Returns a cluster at this level, in which all know that n1 has committed two entries.
+fn serving(voters: u64, first_level: Level) -> Cluster {
+    let mut cluster = Cluster::with(voters, Config { first_level, ..Config::default() });
+    cluster.elect(1);
+    cluster.propose(1, 1, None);
+    beat(&mut cluster, 1, 2);
+    cluster
+}
+
+fn replica(cluster: &mut Cluster, id: u64) -> &mut Replica {
+    &mut cluster.nodes.get_mut(&NodeId(id)).expect("a node").raft.replica
+}
 
 fn read_answers(effects: &Effects) -> Vec<(RequestId, Answer)> {
     let is_read = |answer: &&(RequestId, Answer)| matches!(answer.1, Answer::ReadAt(_));

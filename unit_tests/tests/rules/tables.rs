@@ -100,6 +100,7 @@ fn elected(count: u64, last: u64, wall: u64, others: &[u64]) -> (Node, u64) {
             granted: true,
             wall: *theirs,
             level: Level::NEWEST,
+            request_last: LogPosition::ZERO,
         };
         turn(&mut node, now, wall, inputs::message(voter, 2, Message::RequestVoteReply(reply)));
     }

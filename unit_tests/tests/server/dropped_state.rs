@@ -30,7 +30,7 @@ fn answers_after(server: &mut Server<Counter>, event: Event) -> bool {
 fn no_local_read_sees_the_empty_state() {
     let (own, members) = (meta(at(5, 1)), Membership::of([1, 2, 3].map(NodeId)));
     let log = Log::recovered_after(&own, Vec::new());
-    let hard_state = HardState { term: Term(1), voted_for: None, forgetful: false };
+    let hard_state = HardState { term: Term(1), ..HardState::NEW };
     let replica =
         Replica::recovered(NodeId(1), members, Config::default(), 1, hard_state, Some(own), log);
     let settings = Settings { boot: Boot(1 << 32), vacates_from: 0, ..Settings::default() };

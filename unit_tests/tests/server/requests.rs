@@ -580,6 +580,7 @@ fn envelopes_of_another_group_are_ignored() {
         takes_parts: false,
         batch: 1,
         floor: 1,
+        generation: LogIndex(0),
     };
     let envelope = Envelope { group: GroupId(7), content: Content::Forward(forward) };
     bench.deliver(1, 1, vec![envelope]);

@@ -4,7 +4,7 @@
 use std::fs::{self, File};
 use std::sync::Arc;
 
-use messages::{ClusterId, Level, SnapshotMeta};
+use messages::{ClusterId, Fence, Level, LogIndex, LogTime, NodeId, SnapshotMeta};
 use servers::machine::one_chunk;
 use servers::node::creation::{NewNode, Origin, create_cluster_from};
 use servers::storage::backup::{self, LooseFile};
@@ -83,7 +83,8 @@ fn a_cluster_that_begins_with_a_state_has_ids_and_positions_of_its_own() {
             name: name.to_owned(),
             folder: folder.path().join(restored).join(name),
         });
-        let meta = SnapshotMeta { level: Level::NINTH, ..meta(at(5, 3)) };
+        let fences = vec![Fence { node: NodeId(2), index: LogIndex(3), emptied_at: LogTime(9) }];
+        let meta = SnapshotMeta { level: Level::NINTH, fences, ..meta(at(5, 3)) };
         let mut chunks = || one_chunk(b"state".to_vec());
         let origin = Origin { meta: meta.clone(), chunks: &mut chunks };
         let options = Options::default();
@@ -95,10 +96,7 @@ fn a_cluster_that_begins_with_a_state_has_ids_and_positions_of_its_own() {
             assert_eq!(opened.first_level, Level::NINTH);
             let Recovered { hard_state, snapshot, entries, lost, cut } = opened.recovered;
             assert_eq!((entries, lost, cut), (vec![], vec![], None));
-            assert_eq!(
-                hard_state,
-                HardState { term: at(5, 3).term, voted_for: None, forgetful: false }
-            );
+            assert_eq!(hard_state, HardState { term: at(5, 3).term, ..HardState::NEW });
             let snapshot = snapshot.expect("it begins with one");
             let mut reader = opened.wal.snapshot(snapshot.position).expect("whole");
             assert_eq!(reader.next_chunk().expect("whole"), Some(b"state".to_vec()));
@@ -111,6 +109,7 @@ fn a_cluster_that_begins_with_a_state_has_ids_and_positions_of_its_own() {
                 SnapshotMeta {
                     position: positions[0],
                     membership: membership.into(),
+                    fences: Vec::new(),
                     ..meta.clone()
                 }
             );

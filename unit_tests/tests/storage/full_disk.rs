@@ -29,7 +29,7 @@ fn job(id: u64, entries: Write) -> Job {
 }
 
 fn vote(id: u64, term: u64) -> Job {
-    let hard_state = HardState { term: Term(term), voted_for: Some(NodeId(3)), forgetful: false };
+    let hard_state = HardState { term: Term(term), voted_for: Some(NodeId(3)), ..HardState::NEW };
     job(id, write(hard_state, None, Vec::new()))
 }
 

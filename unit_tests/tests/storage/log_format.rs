@@ -24,7 +24,7 @@ fn the_bytes_are_the_documented_ones() {
     assert_eq!(crc32c(b"123456789"), 0xE306_9283); // the check value of CRC32C
     let mut fixture = Fixture::new(TINY);
     let entry = entry(1, 3, 5);
-    let hard_state = HardState { term: Term(3), voted_for: Some(NodeId(9)), forgetful: false };
+    let hard_state = HardState { term: Term(3), voted_for: Some(NodeId(9)), ..HardState::NEW };
     fixture.stage(hard_state, vec![entry.clone()]).expect("a healthy disk");
     let (name, bytes) = fixture.disk.contents().pop_first().expect("a segment");
     let salt = u64::from_str_radix(&name[11..27], 16).expect("a salt in the name");
@@ -92,7 +92,7 @@ fn a_reset_is_the_first_record_of_its_batch() {
     let position = messages::LogPosition::new(20, 3);
     let write = Write {
         id: WriteId(1),
-        hard_state: HardState { term: Term(3), voted_for: None, forgetful: false },
+        hard_state: HardState { term: Term(3), ..HardState::NEW },
         reset: Some(position),
         entries: vec![entry(21, 3, 5)],
     };

@@ -38,7 +38,7 @@ fn entry(index: u64, term: u64, bytes: usize) -> Entry {
 }
 
 fn write(id: u64, term: u64, vote: Option<u64>, entries: Vec<Entry>) -> Write {
-    let hard_state = HardState { term: Term(term), voted_for: vote.map(NodeId), forgetful: false };
+    let hard_state = HardState { term: Term(term), voted_for: vote.map(NodeId), ..HardState::NEW };
     Write { id: WriteId(id), hard_state, reset: None, entries }
 }
 
@@ -67,9 +67,26 @@ fn what_was_synced_is_read_back() {
     assert_eq!(recovered.entries, entries);
     assert_eq!(
         recovered.hard_state,
-        HardState { term: Term(1), voted_for: Some(NodeId(2)), forgetful: false }
+        HardState { term: Term(1), voted_for: Some(NodeId(2)), ..HardState::NEW }
     );
     assert_eq!(recovered.cut, None);
+}
+
+#[test]
+fn generation_and_flags_survive_in_batches_and_segment_heads() {
+    let disk = SimulatedDisk::new();
+    let mut wal = new_wal(disk.clone(), &SMALL);
+    for index in 1..=12 {
+        let mut write = write(1, 1, None, vec![entry(index, 1, 1500)]);
+        write.hard_state.generation = LogIndex(index / 3);
+        (write.hard_state.established, write.hard_state.halted) = (index > 4, index > 8);
+        wal.stage(&write).unwrap();
+        wal.sync().unwrap();
+        let (reopened, recovered) = Wal::open(disk.clone(), OWNER, &SMALL, 20 + index).unwrap();
+        assert_eq!((recovered.hard_state, recovered.cut), (write.hard_state, None));
+        assert_eq!(recovered.entries.last(), write.entries.last());
+        wal = reopened;
+    }
 }
 
 /// A follower deletes conflicting entries and all that follow them (paper, section 5.3).
@@ -540,7 +557,7 @@ fn inspecting_changes_nothing_and_tells_what_is_there() {
     assert_eq!(seen.superblock.unwrap().identity, identity);
     assert_eq!(
         seen.hard_state,
-        HardState { term: Term(3), voted_for: Some(NodeId(10)), forgetful: false }
+        HardState { term: Term(3), voted_for: Some(NodeId(10)), ..HardState::NEW }
     );
     assert_eq!(seen.entries.len(), 30);
     assert_eq!(seen.verdict, Verdict::Whole);

@@ -165,7 +165,7 @@ fn records_of_an_older_segment_are_not_mixed_into_a_batch() {
             (0..before).for_each(|_| append(fixture));
             let sizes = (before + 1..).zip([first, 400, 400]);
             let batch = sizes.map(|(index, bytes)| entry(index, term, bytes)).collect();
-            let hard_state = HardState { term: Term(4), voted_for: None, forgetful: false };
+            let hard_state = HardState { term: Term(4), ..HardState::NEW };
             fixture.stage(hard_state, batch).expect("a healthy disk");
         };
         let mut older = Fixture::new(PAGES);
@@ -277,7 +277,7 @@ fn act(fixture: &mut Fixture, random: &mut Random) -> Result<(), WalError> {
             let mut hard_state = last.hard_state;
             if random.one_in(4) {
                 let term = Term(hard_state.term.0 + 1);
-                hard_state = HardState { term, voted_for: None, forgetful: false };
+                hard_state = HardState { term, ..HardState::NEW };
             }
             if hard_state.voted_for.is_none() && random.one_in(2) {
                 hard_state.voted_for = Some(NodeId(random.below(3) as u64));

@@ -123,7 +123,7 @@ impl Witness {
                     let mut write = entries(first.index.0, first.term.0, *count);
                     let term = first.term.max(after.hard_state.term);
                     if term > after.hard_state.term {
-                        after.hard_state = HardState { term, voted_for: None, forgetful: false };
+                        after.hard_state = HardState { term, ..HardState::NEW };
                     }
                     write.hard_state = after.hard_state;
                     after.log.extend(write.entries.iter().map(|entry| entry.position));
@@ -135,7 +135,7 @@ impl Witness {
                     after.hard_state = HardState {
                         term: Term(*term),
                         voted_for: Some(NodeId(*vote)),
-                        forgetful: false,
+                        ..HardState::NEW
                     };
                     let write = write(after.hard_state, None, Vec::new());
                     self.line.push(after);
@@ -170,7 +170,7 @@ impl Witness {
                 Step::Reset(position) => {
                     let term = position.term.max(after.hard_state.term);
                     if term > after.hard_state.term {
-                        after.hard_state = HardState { term, voted_for: None, forgetful: false };
+                        after.hard_state = HardState { term, ..HardState::NEW };
                     }
                     (after.base, after.log) = (*position, Vec::new());
                     let write = write(after.hard_state, Some(*position), Vec::new());
@@ -299,7 +299,7 @@ fn power_lost_at_any_step_leaves_a_folder_that_starts() {
             assert_eq!(witness.check(&again), Ok(found.clone()), "{case}, again");
             let next = found.log.last().unwrap_or(&found.base).index.0 + 1;
             let mut more = entries(next, 9, 1);
-            more.hard_state = HardState { term: Term(9), voted_for: None, forgetful: false };
+            more.hard_state = HardState { term: Term(9), ..HardState::NEW };
             wal.stage(&more).and_then(|()| wal.sync()).expect("a healthy disk");
             disk.crash(|| Fate::Lost);
             let (_, grown) = open(&disk, 9).expect("a folder that started");

@@ -225,7 +225,7 @@ fn the_suffix_of_a_log_that_leads_up_to_the_snapshot_is_kept() {
 fn a_log_that_does_not_lead_up_to_the_snapshot_goes_and_the_vote_stays() {
     for position in [at(5, 2), at(8, 2), at(9, 2), at(30, 3), at(30, 1)] {
         let mut folder = folder(&[]);
-        let vote = HardState { term: Term(4), voted_for: Some(NodeId(2)), forgetful: false };
+        let vote = HardState { term: Term(4), voted_for: Some(NodeId(2)), ..HardState::NEW };
         folder.set(vote);
         folder.snapshot(position);
         let (mut wal, recovered) = open(&folder.disk, 5).expect("a healthy folder");
@@ -266,7 +266,7 @@ fn a_snapshot_of_a_term_above_the_nodes_is_damage_at_the_first_start() {
 fn a_reset_drops_the_log_and_what_follows_it_stays() {
     let mut folder = folder(&[2]);
     // The sender's term comes first.
-    folder.set(HardState { term: Term(3), voted_for: None, forgetful: false });
+    folder.set(HardState { term: Term(3), ..HardState::NEW });
     let whole = folder.received(at(20, 3));
     keep(&mut folder.wal, whole);
     folder.reset(at(20, 3), 3);
@@ -281,7 +281,7 @@ fn a_reset_drops_the_log_and_what_follows_it_stays() {
 #[test]
 fn segments_that_the_older_snapshot_covers_go_and_the_vote_stays() {
     let mut folder = Folder::new();
-    let vote = HardState { term: Term(1), voted_for: Some(NodeId(3)), forgetful: false };
+    let vote = HardState { term: Term(1), voted_for: Some(NodeId(3)), ..HardState::NEW };
     folder.set(vote);
     for index in 1..=40 {
         folder.append(index, 1, 1);
@@ -353,7 +353,7 @@ fn without_any_snapshot_a_log_needs_its_first_segment() {
 fn no_older_snapshot_stands_in_where_the_log_was_reset() {
     let mut folder = folder(&[2]);
     // The sender's term comes first.
-    folder.set(HardState { term: Term(3), voted_for: None, forgetful: false });
+    folder.set(HardState { term: Term(3), ..HardState::NEW });
     let whole = folder.received(at(20, 3));
     keep(&mut folder.wal, whole);
     folder.reset(at(20, 3), 3);

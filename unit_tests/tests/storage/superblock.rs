@@ -341,7 +341,7 @@ fn a_log_without_its_superblock_is_not_overwritten() {
     let owner = Owner { cluster: ClusterId(5), node: NodeId(20) };
     Wal::create(&mut disk, owner, &SMALL, 1).unwrap();
     let (mut wal, _) = Wal::open(disk.clone(), owner, &SMALL, 2).unwrap();
-    let hard_state = HardState { term: Term(1), voted_for: None, forgetful: false };
+    let hard_state = HardState { term: Term(1), ..HardState::NEW };
     let write = Write { id: WriteId(1), hard_state, reset: None, entries: vec![] };
     wal.stage(&write).unwrap();
     wal.sync().unwrap();

@@ -93,7 +93,14 @@ impl Replica {
         let position = self.log.last();
         let time = self.log.time_at(position.index).expect("an entry");
         let membership = Membership::of([NodeId(1)]).into();
-        let meta = SnapshotMeta { position, time, membership, level: Level::FIRST, wall: 0 };
+        let meta = SnapshotMeta {
+            position,
+            time,
+            membership,
+            level: Level::FIRST,
+            wall: 0,
+            fences: Vec::new(),
+        };
         let mut snapshot_files = SnapshotFiles::new(SimulatedDisk::new(), ClusterId(7));
         let chunks = self.applier.snapshot().expect("no entry is half applied");
         snapshot_files.take(&meta, chunks).expect("a healthy disk");

@@ -345,6 +345,7 @@ fn a_log_remembers_what_it_said_of_clocks() {
         membership: Membership::default().into(),
         level: Level::NINTH,
         wall,
+        fences: Vec::new(),
     };
     let entry = |index, payload| Entry {
         position: messages::LogPosition::new(index, 1),

@@ -566,6 +566,7 @@ impl Bench {
             takes_parts: false,
             batch: number,
             floor: 0,
+            generation: LogIndex(0),
         };
         let content = Content::Forward(forward);
         self.deliver(from, to, vec![Envelope { group: GroupId(0), content }]);

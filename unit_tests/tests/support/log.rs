@@ -154,7 +154,7 @@ fn used_segment(options: &Options) -> Vec<u8> {
     Wal::create(&mut disk, OWNER, options, 99).expect("a healthy disk");
     let (mut wal, _) = Wal::open(disk.clone(), OWNER, options, 100).expect("an empty log");
     for index in 1.. {
-        let hard_state = HardState { term: Term(1), voted_for: None, forgetful: false };
+        let hard_state = HardState { term: Term(1), ..HardState::NEW };
         let entries = vec![entry(index, 1, 100)];
         wal.stage(&Write { id: WriteId(index), hard_state, reset: None, entries }).expect("room");
         wal.sync().expect("a healthy disk");

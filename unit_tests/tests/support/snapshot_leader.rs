@@ -50,7 +50,7 @@ impl Leading {
         let meta = meta(Leading::snapshot());
         let membership = Membership::of([1, 2, 3].map(NodeId));
         let log = Log::recovered_after(&meta, Vec::new());
-        let hard_state = HardState { term: Term(1), voted_for: None, forgetful: false };
+        let hard_state = HardState { term: Term(1), ..HardState::NEW };
         let config = Config::default();
         let replica =
             Replica::recovered(NodeId(1), membership, config, 1, hard_state, Some(meta), log);
@@ -196,6 +196,7 @@ fn answer(node: NodeId, term: Term, message: Message) -> Message {
                 granted,
                 wall: 0,
                 level,
+                request_last: LogPosition::ZERO,
             })
         }
         Message::Heartbeat(heartbeat) => {

@@ -27,7 +27,7 @@ pub fn at(index: u64, term: u64) -> LogPosition {
 pub fn meta(position: LogPosition) -> SnapshotMeta {
     let membership = Membership::of([1, 2, 3].map(NodeId)).into();
     let time = LogTime(position.index.0 * 1000);
-    SnapshotMeta { position, time, membership, level: Level::FIRST, wall: 0 }
+    SnapshotMeta { position, time, membership, level: Level::FIRST, wall: 0, fences: Vec::new() }
 }
 
 /// The file name of the snapshot up to `position`.
@@ -43,7 +43,7 @@ pub fn entries(first: u64, term: u64, count: u64) -> Write {
         payload: Payload::Batch([Item::Command(Bytes::from(vec![b'x'; 200]))].into()),
     };
     let entries = (first..first + count).map(entry).collect();
-    write(HardState { term: Term(term), voted_for: None, forgetful: false }, None, entries)
+    write(HardState { term: Term(term), ..HardState::NEW }, None, entries)
 }
 
 pub fn write(hard_state: HardState, reset: Option<LogPosition>, entries: Vec<Entry>) -> Write {
@@ -190,7 +190,7 @@ impl Kept {
     /// Raises the term, which clears the vote; keeps both if the term is not higher.
     fn max_term(&self, term: u64) -> HardState {
         if Term(term) > self.0.term {
-            HardState { term: Term(term), voted_for: None, forgetful: false }
+            HardState { term: Term(term), ..HardState::NEW }
         } else {
             self.0
         }

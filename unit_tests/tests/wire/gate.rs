@@ -26,7 +26,7 @@ fn receiver() -> Gate {
 fn envelopes() -> Vec<Envelope> {
     let wrong = WrongClock { node: NodeId(3), ahead: true, by: 2_000_000 };
     let (time, wrong_clocks) = (LogTime(1_700_000_000_000_000), vec![wrong]);
-    let heartbeat = Heartbeat { round: Round(99), commit: LogIndex(70_000), time, wrong_clocks };
+    let heartbeat = Heartbeat { time, wrong_clocks, ..Heartbeat::new(Round(99), LogIndex(70_000)) };
     let content = Content::Raft { term: Term(7), message: Message::Heartbeat(heartbeat) };
     vec![Envelope { group: GroupId(0), content }]
 }

@@ -306,6 +306,7 @@ fn forward_of(bytes: usize) -> Envelope {
             takes_parts: true,
             batch: 1,
             floor: 1,
+            generation: LogIndex(0),
         }),
     )
 }

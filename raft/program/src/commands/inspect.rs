@@ -164,6 +164,9 @@ fn line(entry: &Entry, term: &mut Term) -> String {
         Payload::NoOp => "(the time)".into(),
         Payload::Level(level) if begins => format!("(start of the term, at level {level})"),
         Payload::Level(level) => format!("(level {level})"),
+        Payload::Fence { node, .. } => {
+            format!("(fences the earlier data directories of {:016x})", node.0)
+        }
         Payload::Clock(_) => "(what wall clocks show)".into(),
         Payload::Members(members) => format!("({})", members.describe(|id| name(members, id))),
         Payload::Batch(items) => {

@@ -88,7 +88,7 @@ fn of_redis(files: Files, options: &options::Restore) -> anyhow::Result<(Content
         None => "\nno users: Redis keeps them and its password elsewhere; see --users".to_owned(),
     };
     let (time, level, membership) = (LogTime(now), Level::NEWEST, Default::default());
-    let meta = SnapshotMeta { position, time, membership, level, wall: now };
+    let meta = SnapshotMeta { position, time, membership, level, wall: now, fences: Vec::new() };
     let content = Content::new(ClusterId(0), meta, (store, Sessions::default()));
     Ok((content, format!("{described}\n{summary}").trim_end().to_owned()))
 }

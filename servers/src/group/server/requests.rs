@@ -78,7 +78,8 @@ impl<M: StateMachine> Server<M> {
         if !self.replica().membership().is_member(from) || !self.peers.admit(from, boot, &forward) {
             return;
         }
-        let Forward { number, leader_term, operations, first, batch, floor, .. } = forward;
+        let Forward { number, leader_term, operations, first, batch, floor, generation, .. } =
+            forward;
         let first = if first == 0 { number } else { first };
         let origin = (batch > 0).then_some(Origin { node: from, boot, number: batch, floor });
         let copy = PeerCopy { node: from, number, first };
@@ -87,7 +88,7 @@ impl<M: StateMachine> Server<M> {
             return;
         }
         let expires = self.now + self.settings.client_timeout;
-        let requester = Requester::Peer { copy, leader_term, origin };
+        let requester = Requester::Peer { copy, leader_term, origin, generation };
         let request = Request::new(requester, operations, self.now, expires);
         if self.answers.is_full() || self.requests.add(request).is_none() {
             self.reply_to_peer(copy, ForwardOutcome::NotAppended(NotAppended::Busy));
@@ -147,7 +148,10 @@ impl<M: StateMachine> Server<M> {
 
     fn forward(&mut self, id: RequestId, leader: NodeId, term: Term) {
         let (to, level) = ((leader, term, self.peers.boot(leader)), self.applier.level());
-        if let Some(copy) = self.copies.hand_out(&mut self.requests, id, to, level, self.now) {
+        let generation = self.replica().generation();
+        if let Some(copy) =
+            self.copies.hand_out(&mut self.requests, id, to, level, generation, self.now)
+        {
             self.send(leader, Content::Forward(copy));
         }
     }

@@ -80,6 +80,7 @@ pub(super) fn kind_of(message: &Message) -> Option<(&'static str, bool)> {
             let is_matched = matches!(reply.outcome, AppendOutcome::Matched(_));
             (verdict(is_matched, "append-yes", "append-no"), true)
         }
+        Message::Stamped(stamped) => return kind_of(&stamped.reply),
         Message::Forgetful(Forgetful { reply, .. }) => return kind_of(reply),
         _ => return None,
     })

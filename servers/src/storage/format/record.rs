@@ -10,9 +10,11 @@
 //!   32 run    u64: random, one for each opening of the log
 //!   40 term   u64 · 48 voted for u64 · 56 length of the records u32 · 60 their number u32
 //!   64 CRC32C of the records' heads · 68 flags u32 (bit 0: there is a vote, bit 1: a reset,
-//!   bit 2: the node may have forgotten something)
+//!   bit 2: the node may have forgotten something, bit 3: its cluster is established,
+//!   bit 4: it is halted, bit 5: there is a generation)
 //! records, one for each entry: length u32 · CRC32C u32 · the entry · zeros up to a multiple of 8;
-//!   with a reset the first of them is a position instead: the log begins after it
+//!   with a reset the first of them is a position instead: the log begins after it;
+//!   a generation other than zero, which needs level 11, is one more record at the end
 //! ```
 //!
 //! The header has a checksum over the heads of the records, and each head has one over its entry.
@@ -20,7 +22,7 @@
 
 use crc32c::{crc32c, crc32c_append};
 use messages::wire::{decode, decode_entry, encode, encode_entry};
-use messages::{Entry, LogPosition, NodeId, Term};
+use messages::{Entry, LogIndex, LogPosition, NodeId, Term};
 use states::HardState;
 
 /// Size of a batch's header, in bytes.
@@ -33,6 +35,9 @@ const RECORD_HEAD: usize = 8;
 const HAS_VOTE: u32 = 1;
 const HAS_RESET: u32 = 2;
 const IS_FORGETFUL: u32 = 4;
+const IS_ESTABLISHED: u32 = 8;
+const IS_HALTED: u32 = 16;
+const HAS_GENERATION: u32 = 32;
 
 /// The decoded header of a batch.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -41,6 +46,7 @@ pub(crate) struct Header {
     pub(crate) synced: u64,
     pub(crate) chain: u64,
     pub(crate) run: u64,
+    /// Without the generation, which is among the records.
     pub(crate) hard_state: HardState,
     pub(crate) records: Records,
 }
@@ -50,10 +56,12 @@ pub(crate) struct Header {
 pub(crate) struct Records {
     /// Size of all records, in bytes.
     pub(crate) length: u32,
-    /// Number of records: one for each entry, and one for a reset.
+    /// Number of records: one for each entry, for a reset, and for a generation.
     pub(crate) count: u32,
     /// Whether the first record is a reset.
     pub(crate) resets: bool,
+    /// Whether the last record is a generation.
+    pub(crate) has_generation: bool,
     /// CRC32C of the records' heads.
     pub(crate) checksum: u32,
 }
@@ -73,8 +81,9 @@ impl Header {
         put_u32(&mut bytes, 56, self.records.length);
         put_u32(&mut bytes, 60, self.records.count);
         put_u32(&mut bytes, 64, self.records.checksum);
-        let reset = if self.records.resets { HAS_RESET } else { 0 };
-        put_u32(&mut bytes, 68, flags | reset);
+        let reset = flag(self.records.resets, HAS_RESET);
+        let generation = flag(self.records.has_generation, HAS_GENERATION);
+        put_u32(&mut bytes, 68, flags | reset | generation);
         let checksum = salted(salt, &bytes[8..]);
         put_u32(&mut bytes, 4, checksum);
         let chain = chain_after(&bytes);
@@ -108,17 +117,19 @@ impl Header {
                 count: get_u32(bytes, 60),
                 checksum: get_u32(bytes, 64),
                 resets: get_u32(bytes, 68) & HAS_RESET != 0,
+                has_generation: get_u32(bytes, 68) & HAS_GENERATION != 0,
             },
         };
         Some((header, chain_after(bytes)))
     }
 }
 
-/// Appends the records of a reset and of entries to `buffer`.
+/// Appends the records of a reset, of entries and of a generation to `buffer`.
 pub(crate) fn encode_records(
     buffer: &mut Vec<u8>,
     reset: Option<LogPosition>,
     entries: &[Entry],
+    generation: LogIndex,
 ) -> Records {
     let start = buffer.len();
     let mut checksum = 0;
@@ -128,12 +139,17 @@ pub(crate) fn encode_records(
     for entry in entries {
         checksum = encode_record(buffer, checksum, |bytes| encode_entry(entry, bytes));
     }
-    let count = entries.len() + usize::from(reset.is_some());
+    let has_generation = generation > LogIndex(0);
+    if has_generation {
+        checksum = encode_record(buffer, checksum, |bytes| encode(&generation, bytes));
+    }
+    let count = entries.len() + usize::from(reset.is_some()) + usize::from(has_generation);
     Records {
         length: u32::try_from(buffer.len() - start).expect("a batch is below 4 GiB"),
         count: u32::try_from(count).expect("a batch has below 2^32 entries"),
         checksum,
         resets: reset.is_some(),
+        has_generation,
     }
 }
 
@@ -161,12 +177,12 @@ pub(crate) enum RecordFault {
     Unknown,
 }
 
-/// Decodes the records that follow a header: a reset, and entries. `bytes` may be longer or shorter
-/// than the records.
+/// Decodes the records that follow a header: a reset, entries, and the generation. `bytes` may be
+/// longer or shorter than the records.
 pub(crate) fn decode_records(
     bytes: &[u8],
     records: Records,
-) -> Result<(Option<LogPosition>, Vec<Entry>), RecordFault> {
+) -> Result<(Option<LogPosition>, Vec<Entry>, LogIndex), RecordFault> {
     let bytes = bytes.get(..records.length as usize).ok_or(RecordFault::Changed)?;
     let mut encoded = split_records(bytes, records).ok_or(RecordFault::Changed)?.into_iter();
     let mut reset = None;
@@ -174,8 +190,13 @@ pub(crate) fn decode_records(
         let position = encoded.next().ok_or(RecordFault::Unknown)?;
         reset = Some(decode(position).map_err(|_| RecordFault::Unknown)?);
     }
+    let mut generation = LogIndex(0);
+    if records.has_generation {
+        let number = encoded.next_back().ok_or(RecordFault::Unknown)?;
+        generation = decode(number).map_err(|_| RecordFault::Unknown)?;
+    }
     let entries = encoded.map(|entry| decode_entry(entry).map_err(|_| RecordFault::Unknown));
-    Ok((reset, entries.collect::<Result<_, _>>()?))
+    Ok((reset, entries.collect::<Result<_, _>>()?, generation))
 }
 
 /// Verifies all checksums, and returns the encoded entries.
@@ -210,17 +231,31 @@ fn chain_after(header: &[u8; HEADER]) -> u64 {
     (0..HEADER).step_by(8).fold(0, |chain, at| mix(chain ^ get_u64(header, at)))
 }
 
-/// Encodes all but the term: the vote as a number, and flags. They share a field with others, which
-/// have bit 1.
+/// Encodes all but term and generation: the vote as a number, and flags. They share a field with
+/// others, which have bits 1 and 5.
 pub(crate) fn encode_vote(state: HardState) -> (u64, u32) {
     let (vote, has_vote) = state.voted_for.map_or((0, 0), |node| (node.0, HAS_VOTE));
-    (vote, has_vote | if state.forgetful { IS_FORGETFUL } else { 0 })
+    let flags = flag(state.forgetful, IS_FORGETFUL)
+        | flag(state.established, IS_ESTABLISHED)
+        | flag(state.halted, IS_HALTED);
+    (vote, has_vote | flags)
+}
+
+fn flag(is_set: bool, bit: u32) -> u32 {
+    if is_set { bit } else { 0 }
 }
 
 /// Decodes what [`encode_vote`] has encoded.
 pub(crate) fn read_hard_state(term: Term, vote: u64, flags: u32) -> HardState {
     let voted_for = (flags & HAS_VOTE != 0).then_some(NodeId(vote));
-    HardState { term, voted_for, forgetful: flags & IS_FORGETFUL != 0 }
+    HardState {
+        term,
+        voted_for,
+        forgetful: flags & IS_FORGETFUL != 0,
+        established: flags & IS_ESTABLISHED != 0,
+        generation: LogIndex(0),
+        halted: flags & IS_HALTED != 0,
+    }
 }
 
 pub(crate) fn put_u32(bytes: &mut [u8], at: usize, number: u32) {
@@ -257,7 +292,7 @@ mod tests {
     fn records_are_the_same_wherever_they_lie_in_a_buffer() {
         let after = |unused: usize| {
             let mut buffer = vec![0; unused];
-            let records = encode_records(&mut buffer, Some(LogPosition::ZERO), &[]);
+            let records = encode_records(&mut buffer, Some(LogPosition::ZERO), &[], LogIndex(0));
             (records, buffer.split_off(unused))
         };
         for unused in 1..ALIGNMENT {

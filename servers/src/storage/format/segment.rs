@@ -80,6 +80,12 @@ impl SegmentId {
 }
 
 impl Head {
+    /// Returns whether the head repeats this state. After a downgrade, it lacks the flags that
+    /// programs before 0.3.0 do not know.
+    pub(crate) fn repeats(&self, state: HardState) -> bool {
+        [state, HardState { established: false, halted: false, ..state }].contains(&self.hard_state)
+    }
+
     /// Encodes the head.
     pub(crate) fn encode(&self, id: SegmentId) -> [u8; HEAD] {
         let mut bytes = [0; HEAD];
@@ -100,6 +106,7 @@ impl Head {
             vote,
             self.last.term.0,
             self.last.index.0,
+            self.hard_state.generation.0,
         ];
         for (place, number) in numbers.into_iter().enumerate() {
             put_u64(&mut bytes, 16 + 8 * place, number);
@@ -129,7 +136,10 @@ impl Head {
             synced: number(4),
             chain: number(5),
             length: number(6),
-            hard_state: read_hard_state(Term(number(7)), number(8), get_u32(bytes, 12)),
+            hard_state: HardState {
+                generation: LogIndex(number(11)),
+                ..read_hard_state(Term(number(7)), number(8), get_u32(bytes, 12))
+            },
             last: LogPosition { term: Term(number(9)), index: LogIndex(number(10)) },
             blank: match get_u32(bytes, 12) & HAS_LEFTOVERS {
                 0 => Blank::Zeros,

@@ -97,7 +97,11 @@ impl Examined {
     fn check_level(&self, disk: &impl Disk) -> Result<(), OpenError> {
         let levels = self.entries.iter().filter_map(|entry| match entry.payload {
             Payload::Level(level) => Some(level),
-            Payload::NoOp | Payload::Batch(_) | Payload::Clock(_) | Payload::Members(_) => None,
+            Payload::NoOp
+            | Payload::Batch(_)
+            | Payload::Clock(_)
+            | Payload::Members(_)
+            | Payload::Fence { .. } => None,
         });
         match levels.max().filter(|level| *level > Level::NEWEST) {
             Some(level) => Err(OpenError::Outdated { file: disk.describe(""), level }),

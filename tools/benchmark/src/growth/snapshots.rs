@@ -48,7 +48,11 @@ pub fn restart(bed: &mut Bed<'_>, entries: u64) -> anyhow::Result<()> {
     let disk = FolderDisk::open_read_only(&bed.hosted.cluster.data(bed.follower))?;
     let log = storage::inspect(&disk)?;
     let writes = log.entries.iter().map(|entry| match &entry.payload {
-        Payload::NoOp | Payload::Level(_) | Payload::Clock(_) | Payload::Members(_) => 0,
+        Payload::NoOp
+        | Payload::Level(_)
+        | Payload::Clock(_)
+        | Payload::Members(_)
+        | Payload::Fence { .. } => 0,
         Payload::Batch(items) => split_origin(items).1.len(),
     });
     let (writes, count) = (writes.sum::<usize>(), log.entries.len());

@@ -56,7 +56,7 @@ fn grow(entries: u64) -> Grown {
     Grown { disk, ledger, boot, places }
 }
 
-const STATE: HardState = HardState { term: Term(1), voted_for: None, forgetful: false };
+const STATE: HardState = HardState { term: Term(1), ..HardState::NEW };
 
 /// An entry that fills some sectors.
 fn long(index: u64) -> Entry {

@@ -10,7 +10,7 @@ use super::*;
 use crate::durable_state::{Change, Promises};
 
 fn batch(term: u64, vote: Option<NodeId>, entries: &[Entry]) -> Write {
-    let hard_state = HardState { term: Term(term), voted_for: vote, forgetful: false };
+    let hard_state = HardState { term: Term(term), voted_for: vote, ..HardState::NEW };
     Write { id: WriteId(1), hard_state, reset: None, entries: entries.to_vec() }
 }
 
@@ -21,7 +21,13 @@ fn found(hard_state: HardState, entries: &[Entry]) -> Recovered {
 
 fn vote(term: u64) -> Content {
     let (request_term, level) = (Term(term), Level::NEWEST);
-    let reply = RequestVoteReply { request_term, granted: true, wall: 0, level };
+    let reply = RequestVoteReply {
+        request_term,
+        granted: true,
+        wall: 0,
+        level,
+        request_last: LogPosition::ZERO,
+    };
     Content::Raft { term: Term(term), message: Message::RequestVoteReply(reply) }
 }
 
@@ -64,7 +70,7 @@ fn a_restart_finds_what_was_durable_and_no_batch_in_part() {
     let first = [entry(1, 1, 10)];
     let second = [entry(2, 1, 20), entry(3, 1, 30)];
     let all = [&first[..], &second[..]].concat();
-    let state = HardState { term: Term(1), voted_for: None, forgetful: false };
+    let state = HardState { term: Term(1), ..HardState::NEW };
     let written = || {
         let mut promises = Promises::default();
         promises.on_staged(&batch(1, None, &first));
@@ -77,7 +83,7 @@ fn a_restart_finds_what_was_durable_and_no_batch_in_part() {
     assert_eq!(recover(state, &all), Ok(()));
     refuses(recover(state, &all[..2]), "forgot");
     refuses(recover(state, &[]), "forgot");
-    let voted = HardState { term: Term(1), voted_for: Some(B), forgetful: false };
+    let voted = HardState { term: Term(1), voted_for: Some(B), ..HardState::NEW };
     refuses(recover(voted, &first), "forgot");
     let other = [entry(1, 1, 11)];
     refuses(recover(state, &other), "forgot");
@@ -86,14 +92,14 @@ fn a_restart_finds_what_was_durable_and_no_batch_in_part() {
 #[test]
 fn a_disk_at_rest_holds_what_it_owes() {
     let entries = [entry(1, 1, 10), entry(2, 1, 20)];
-    let state = HardState { term: Term(1), voted_for: None, forgetful: false };
+    let state = HardState { term: Term(1), ..HardState::NEW };
     let mut promises = Promises::default();
     promises.on_staged(&batch(1, None, &entries));
     assert!(!promises.is_kept_by(&found(state, &entries)), "no sync has returned");
     promises.on_synced();
     assert!(promises.is_kept_by(&found(state, &entries)));
     assert!(!promises.is_kept_by(&found(state, &entries[..1])));
-    let voted = HardState { term: Term(1), voted_for: Some(B), forgetful: false };
+    let voted = HardState { term: Term(1), voted_for: Some(B), ..HardState::NEW };
     assert!(!promises.is_kept_by(&found(voted, &entries)));
 }
 

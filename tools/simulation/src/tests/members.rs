@@ -52,6 +52,7 @@ fn a_snapshot_has_the_members_at_its_position() {
             membership: Arc::new(members.clone()),
             level: Level::FIRST,
             wall: 0,
+            fences: Vec::new(),
         };
         stated.on_snapshot(&meta, |_| Some(Term(2)))
     };
