@@ -46,6 +46,7 @@ pub enum Content {
     /// [`Level::NINTH`](crate::Level::NINTH) on, like the answer.
     Introduction(Introduction),
     /// Answers an introduction, when the present start of the other node is remembered durably.
+    /// Also answers a frame that was dropped because a later start is known, and silent.
     Recognition(Recognition),
     /// The sender's log is committed, and durable on its disk, up to here. Exists from
     /// [`Level::NINTH`](crate::Level::NINTH) on.
@@ -232,7 +233,7 @@ impl Content {
             Content::Held(held) => 9 * held.len(),
             Content::Health(health) => {
                 let checks = health.checks.len() + health.digests.len();
-                32 * checks + health.sentinel.len()
+                32 * checks + health.sentinel.len() + 9 * health.heard.len()
             }
             Content::Introduction(introduction) => 8 * introduction.starts.len(),
             Content::SnapshotPart(part) => part.meta.membership.size() + part.bytes.len(),

@@ -1,7 +1,7 @@
 //! What nodes tell each other to find out whether they hold the same data, and that they are there.
 //! Exists from [`Level::TENTH`](crate::Level::TENTH) on.
 
-use crate::LogIndex;
+use crate::{LogIndex, NodeId};
 
 /// How much a check looks at.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -65,6 +65,8 @@ pub struct Health {
     /// Where the sender answers clients of Redis Sentinel: `host:port`, `off`, or empty for the
     /// usual port beside its address for clients.
     pub sentinel: String,
+    /// The other voters that the sender hears; empty from programs before 0.3.0.
+    pub heard: Vec<NodeId>,
 }
 
 impl Check {

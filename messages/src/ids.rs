@@ -67,6 +67,8 @@ number! {
 
 /// In seconds.
 const HOUR: u64 = 3_600;
+/// The latest time that a boot follows, in 2097. An absurd clock must leave room to count on.
+const LAST_SECOND: u64 = 0xF000_0000;
 
 impl Boot {
     /// The boot after this one, with a fresh random part.
@@ -77,7 +79,7 @@ impl Boot {
     /// The boot of a node that starts at this moment, in microseconds since the UNIX epoch: the
     /// seconds, what is left, and room for twelve random bits.
     pub fn at(now: u64) -> Boot {
-        Boot(((now / 1_000_000) << 32) | ((now % 1_000_000) << 12))
+        Boot(((now / 1_000_000).min(LAST_SECOND) << 32) | ((now % 1_000_000) << 12))
     }
 
     /// This boot with a mark, its lowest bit, if the node's folder was found empty within an hour
@@ -91,8 +93,9 @@ impl Boot {
     /// Returns how many seconds before `now` a node started whose folder was found empty within an
     /// hour before that, if it was within an hour again.
     pub fn emptied_before(self, now: Boot) -> Option<u64> {
-        let ago = now.seconds_since(self).filter(|ago| *ago < HOUR);
-        ago.filter(|_| self.0 & 1 == 1)
+        // Starts in quick succession count ahead of the clock.
+        let is_near = (now.0 >> 32).abs_diff(self.0 >> 32) < HOUR;
+        (is_near && self.0 & 1 == 1).then(|| now.seconds_since(self).unwrap_or(0))
     }
 
     fn seconds_since(self, earlier: Boot) -> Option<u64> {

@@ -4,12 +4,14 @@
 //! - [`machine`]: the state machine that a user provides;
 //! - [`group`]: one Raft group: server, requests, sessions and snapshots. Synchronous, so that the
 //!   simulator runs the same code on virtual time;
+//! - [`lifecycle`]: when a node bootstraps, joins, starts, and quarantines its files;
 //! - [`node`]: one process: threads, timers, the queue for requests, and warnings;
 //! - [`storage`]: the log, snapshots and the node's identity on disk;
 //! - [`transport`]: frames between nodes;
 //! - [`net`]: names, addresses and ports, for peers and clients.
 
 pub mod group;
+pub mod lifecycle;
 pub mod net;
 pub mod node;
 pub mod storage;

@@ -15,6 +15,8 @@ pub mod numbered;
 #[doc(hidden)]
 pub mod probe;
 pub mod render;
+#[doc(hidden)]
+pub mod report;
 pub mod status;
 #[doc(hidden)]
 pub mod url;

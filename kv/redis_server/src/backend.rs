@@ -18,6 +18,12 @@ pub trait Backend: 'static {
     /// Returns the node's status at this moment.
     fn status(&self) -> Status;
 
+    /// Returns why the cluster cannot rely on this node, for `/readyz`.
+    #[doc(hidden)]
+    fn why_not_ready(&self) -> Option<String> {
+        None
+    }
+
     /// Returns the status of the node and its cluster in JSON, for `RAFT.STATUS`, whose reply is
     /// nil for `None`.
     fn describe(&self, server: &RedisServer, files: Option<Files>) -> Option<String> {

@@ -81,15 +81,16 @@ impl<B: Backend> Http<B> {
         }
     }
 
-    async fn why_not_ready(&self) -> Option<&'static str> {
-        // The question for the users is the one linearizable read that needs no rights.
+    async fn why_not_ready(&self) -> Option<String> {
+        // The question for the users is the one linearizable read that needs no rights. It also
+        // tells a follower how far it has to catch up.
         let read =
             users::ask_if_led(&self.server.guard, &*self.backend, (self.server.settings.clock)());
-        match timeout(READY_WITHIN, read).await {
-            _ if self.server.stopping.get() => Some("the node is stopping"),
-            Ok(true) => None,
-            _ if self.backend.status().leader.is_none() => Some("no leader is known"),
-            _ => Some("a read was not answered in time"),
+        let is_answered = timeout(READY_WITHIN, read).await == Ok(true);
+        if self.server.stopping.get() {
+            return Some("the node is stopping".to_owned());
         }
+        let unanswered = (!is_answered).then(|| "a read was not answered in time".to_owned());
+        self.backend.why_not_ready().or(unanswered)
     }
 }

@@ -7,7 +7,7 @@ use std::slice::Iter;
 use bytes::Bytes;
 use config::Unavailable;
 use messages::LogPosition;
-use servers::group::api::Outcome;
+use servers::group::api::{OTHER_CLUSTER, Outcome};
 use store::reply::{self, parse_decimal};
 use store::scope;
 
@@ -74,6 +74,13 @@ impl<'a> Replies<'a> {
                 let text = format!(
                     "{word} this node's data differs from a majority's; not applied, safe to repeat \
                      at another"
+                );
+                reply::error(out, &text);
+            }
+            _ if self.outcome == Some(&OTHER_CLUSTER) => {
+                let word = self.unavailable.word();
+                let text = format!(
+                    "{word} a listed host belongs to another cluster; not applied. See `raft status`"
                 );
                 reply::error(out, &text);
             }

@@ -248,6 +248,12 @@ impl RedisServer {
         self.memory.limits(self.held.get())
     }
 
+    /// Returns how many bytes of data a new member must be able to hold.
+    #[doc(hidden)]
+    pub fn needed_capacity(&self) -> u64 {
+        self.memory.needed_capacity()
+    }
+
     /// Disconnects the clients that hold most, until all but one fit into their memory together. So
     /// a single client can have the longest request or reply.
     fn shed(&self) {

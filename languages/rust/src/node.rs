@@ -72,6 +72,7 @@ pub fn start(
     let node = NodeSettings {
         folder: data.clone(),
         is_older: false,
+        above: creation::present(),
         configured: Default::default(),
         expected: identity.expected(),
         log: Options::default(),

@@ -65,8 +65,8 @@ kinds! { Content {
     9 [boot, missing, kept] (Recognition(Recognition { boot, missing, kept }))
     10 [position] (Kept(position))
     11 [priority] (Offer(priority))
-    12 [checks, digests, is_confirmed, condition, wants_check, is_checking, sentinel = String::new()]
-        (Health(Health { checks, digests, is_confirmed, condition, wants_check, is_checking, sentinel }))
+    12 [checks, digests, is_confirmed, condition, wants_check, is_checking, sentinel = String::new(); heard]
+        (Health(Health { checks, digests, is_confirmed, condition, wants_check, is_checking, sentinel, heard }))
     13 [] (AskHeld)
     14 [held] (Held(held))
 } }

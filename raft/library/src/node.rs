@@ -11,6 +11,7 @@ use messages::{Level, LogPosition, Operation};
 use servers::group::api::{ANY_AGE, Batch, NoSnapshot, Outcome, Snapshot, Status};
 use servers::group::levels::NotRaised;
 use servers::group::status::Leadership;
+use servers::lifecycle::directory::prepare_hashed;
 use servers::machine::StateMachine;
 use servers::node::clock::now;
 use servers::node::creation;
@@ -290,12 +291,12 @@ where
     M: StateMachine + 'static,
 {
     let log = Options::default();
-    let seed = servers::node::creation::seed();
-    creation::remake_if_empty(&config.data, identity, &log, seed).map_err(StartError::Storage)?;
+    let start = prepare_hashed(&config.data, identity, &log).map_err(StartError::Storage)?;
     let usual = servers::group::server::Settings::default();
     let settings = NodeSettings {
         folder: config.data,
-        is_older: false,
+        is_older: start.is_rolled_back,
+        above: start.above,
         configured: Default::default(),
         expected: identity.expected(),
         log,

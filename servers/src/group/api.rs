@@ -33,8 +33,14 @@ pub struct Batch {
 /// The staleness of queries that this node answers from its own state, however old it is.
 pub const ANY_AGE: Micros = Micros(u64::MAX);
 
-/// The outcome of every batch at a node whose data a majority has shown to be wrong.
+/// The outcome of every batch at a node whose data differs from a majority's.
 pub const WRONG_DATA: Outcome = Outcome::NoLeader { waited: 0, heard: 0, members: 0 };
+
+/// The outcome of every batch at a node that is no member.
+pub const NO_MEMBER: Outcome = Outcome::NoLeader { waited: 0, heard: 1, members: 0 };
+
+/// The outcome of every batch at a node that must not serve beside another cluster.
+pub const OTHER_CLUSTER: Outcome = Outcome::NoLeader { waited: 0, heard: 2, members: 0 };
 
 /// Result of a batch.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -133,10 +139,10 @@ pub struct Status {
     pub space: Space,
     /// The newest snapshot in place.
     pub snapshot: Option<Snapshot>,
-    /// Whether the leader's own disk keeps up with its log; `None` on other nodes.
+    /// Whether the leader itself is healthy, like a peer that replicates; `None` on other nodes.
     pub replicates: Option<bool>,
     /// Number of further nodes that may fail before writes stop; negative if writes have stopped.
-    /// Counts as alive the nodes that are heard and replicate. `None` on nodes that do not lead.
+    /// Counts only the nodes that replicate. `None` on nodes that do not lead.
     pub survives: Option<i64>,
     /// The other members. Much is known of them only while this node leads.
     pub peers: Vec<PeerStatus>,
@@ -153,6 +159,14 @@ pub struct Status {
     /// Nodes whose wall clocks differ by more than a second from the median of all, according to
     /// the leader.
     pub wrong_clocks: Vec<WrongClock>,
+}
+
+impl Status {
+    /// Returns whether this node leads, and knows a member to be healthy.
+    pub(crate) fn is_healthy(&self, node: NodeId) -> bool {
+        let peer = || self.peers.iter().find(|peer| peer.id == node)?.replicates;
+        (if node == self.id { self.replicates } else { peer() }) == Some(true)
+    }
 }
 
 /// Used amount of something, and its limit.
@@ -204,7 +218,8 @@ pub struct PeerStatus {
     pub boot: Option<Boot>,
     /// Number of frames from the peer since this node's start.
     pub frames: u64,
-    /// Whether the peer has all but the newest entries on its disk; `None` unless this node leads.
+    /// Whether the peer is healthy: it is heard, counts, has passed its checks, and has all but the
+    /// newest entries on its disk. `None` unless this node leads.
     pub replicates: Option<bool>,
     /// Microseconds by which the peer's wall clock is ahead of the median of all; `None` unless
     /// this node leads.

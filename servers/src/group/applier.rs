@@ -152,8 +152,8 @@ impl<M: StateMachine> Applier<M> {
 
     /// Lets the clients of this node know their results from the log, whichever leader appended
     /// them.
-    pub fn of_node(self, node: NodeId, boot: Boot) -> Applier<M> {
-        Applier { own: Some((node, boot)), ..self }
+    pub fn set_node(&mut self, node: NodeId, boot: Boot) {
+        self.own = Some((node, boot));
     }
 
     /// Returns state machine and sessions.

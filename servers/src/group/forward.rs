@@ -21,6 +21,7 @@ use states::{Micros, RequestId, Time};
 use crate::group::api::Outcome;
 use crate::group::proposals::refused;
 use crate::group::requests::{Avoid, ForwardedCopy, Request, Requester, Requests, Stage};
+use crate::storage::format::record::mix;
 
 /// Number of heartbeat intervals without a reply after which a forwarded read is sent again. A
 /// batch that enters the log waits twice as long, and twice as long again after each copy, so that
@@ -37,8 +38,7 @@ const LONG: usize = 64 << 10;
 /// The copies that this node has sent and that may still be answered.
 #[derive(Debug)]
 pub struct Copies {
-    /// Number of the next copy. It rises with each copy and from boot to boot, so that a reply to a
-    /// copy of an earlier boot never matches one of this boot.
+    /// Number of the next copy.
     next: u64,
     out: BTreeMap<u64, Out>,
     /// Size of the batches in `out`.
@@ -65,10 +65,11 @@ pub enum Replied {
 }
 
 impl Copies {
-    /// Creates an empty collection. The boot's counter leaves room for 2³² copies in each boot.
+    /// Creates an empty collection. Replies name only the number of a copy, so the numbers begin at a
+    /// hash of the whole boot: two copies of a data directory count the same starts.
     pub fn new(boot: Boot, heartbeat: Micros, client_timeout: Micros) -> Copies {
         Copies {
-            next: ((boot.0 >> 32) << 32) + 1,
+            next: (mix(boot.0) >> 2) + 1,
             out: BTreeMap::new(),
             bytes: 0,
             heartbeat,

@@ -3,8 +3,8 @@
 //! that far, and tells all others. Each node judges only itself, and only by deep digests: a quick
 //! one that differs makes the leader ask for those.
 //!
-//! Must never call this node wrong unless a majority has the same other digest, nor count a node
-//! whose data may be the copy of a wrong one.
+//! A node that differs from an agreeing majority is suspect, and serves nobody. Must never call it
+//! wrong, which gives up its files, by nodes whose data may be the copy of a wrong one.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -53,8 +53,10 @@ pub(crate) struct Digests {
     interval: Micros,
     /// What this node tells the others.
     own: Health,
+    /// A majority has had another digest, and none has had the same since.
+    is_suspect: bool,
     /// What it told them last.
-    told: Health,
+    told: Option<Health>,
     next_tick: Time,
     peers: BTreeMap<NodeId, Peer>,
     /// The term in which the checks below were heard.
@@ -80,13 +82,23 @@ pub(crate) struct Digests {
 }
 
 impl Digests {
-    pub fn new(interval: Micros, is_wrong: bool) -> Digests {
+    pub fn new(interval: Micros, is_wrong: bool, is_suspect: bool) -> Digests {
         let condition = if is_wrong { Condition::WrongData } else { Condition::Well };
-        Digests { interval, own: Health { condition, ..Health::default() }, ..Digests::default() }
+        let own = Health { condition, ..Health::default() };
+        Digests { interval, own, is_suspect, ..Digests::default() }
     }
 
     pub fn condition(&self) -> Condition {
         self.own.condition
+    }
+
+    pub fn is_suspect(&self) -> bool {
+        self.is_suspect
+    }
+
+    /// Has the next report sent even if nothing has changed.
+    pub fn repeat_report(&mut self) {
+        self.told = None;
     }
 
     pub fn worsen(&mut self, condition: Condition) {
@@ -109,7 +121,7 @@ impl Digests {
         *self = Digests {
             own: Health { condition: self.own.condition, ..Health::default() },
             peers,
-            ..Digests::new(self.interval, false)
+            ..Digests::new(self.interval, false, self.is_suspect)
         };
     }
 
@@ -246,12 +258,38 @@ impl Digests {
             || others().all(|report| report.is_some())
     }
 
+    /// Updates whether this node is suspect. Returns whether that has changed.
+    pub fn review_suspicion(&mut self, id: NodeId, members: &Membership) -> bool {
+        let agrees = |own: Digest, node| {
+            let report = self.peers.get(&node).map(|peer| &peer.report);
+            node == id || report.and_then(|report| answer(report, own.check)) == Some(own.value)
+        };
+        let changes = match self.is_suspect {
+            true => self.deep().is_some_and(|own| quorum::agrees(members, |it| agrees(own, it))),
+            false => self.contradicted(members, |_| true).is_some(),
+        };
+        if changes {
+            self.is_suspect = !self.is_suspect;
+            self.repeat_report();
+        }
+        changes
+    }
+
     /// Returns the index at which a majority has shown this node to be wrong, if it has.
     pub fn outvoted(&self, members: &Membership) -> Option<LogIndex> {
+        self.contradicted(members, |report| report.is_confirmed)
+    }
+
+    /// Returns the index at which a majority of credible nodes has one other digest, if it has.
+    fn contradicted(
+        &self,
+        members: &Membership,
+        is_credible: fn(&Health) -> bool,
+    ) -> Option<LogIndex> {
         let own = self.deep().filter(|_| !self.differing.is_empty())?;
         let testimony = |node: NodeId| {
             let report = &self.peers.get(&node)?.report;
-            let counts = report.is_confirmed && report.condition != Condition::WrongData;
+            let counts = is_credible(report) && report.condition != Condition::WrongData;
             answer(report, own.check).filter(|value| counts && *value != own.value)
         };
         let has_majority = |value| quorum::agrees(members, |node| testimony(node) == Some(value));
@@ -278,10 +316,10 @@ impl Digests {
             self.peers.retain(|node, _| members.is_member(*node));
             self.differing.retain(|node, _| members.is_member(*node));
             self.suspects.retain(|node| members.is_member(*node));
-        } else if self.own == self.told {
+        } else if self.told.as_ref() == Some(&self.own) {
             return None;
         }
-        self.told.clone_from(&self.own);
+        self.told = Some(self.own.clone());
         Some(self.own.clone())
     }
 

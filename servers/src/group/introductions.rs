@@ -42,10 +42,40 @@ pub(crate) struct Introductions {
     promises: Vec<(NodeId, Content)>,
 }
 
+/// Returns whether all members know introductions. An empty log has no level yet, but its directory
+/// has a first one, or was created to join, which needs level 9 as well.
+pub(crate) fn are_understood(replica: &Replica) -> bool {
+    replica.log().level().max(replica.config.first_level) >= Level::NINTH
+        || replica.membership().voters.is_empty()
+}
+
 impl Introductions {
     pub fn new(boot: Boot, lineage: Lineage, replica: &Replica) -> Introductions {
-        let is_strict = lineage.introduction().is_some() && replica.log().level() >= Level::NINTH;
+        let is_strict = lineage.introduction().is_some() && are_understood(replica);
         Introductions { boot, lineage, is_strict, ..Introductions::default() }
+    }
+
+    /// Begins anew for the next incarnation of a running node.
+    pub fn restart(&mut self, boot: Boot, replica: &Replica) {
+        let mut lineage = std::mem::take(&mut self.lineage);
+        lineage.add(boot);
+        lineage.forget();
+        *self = Introductions { is_changed: true, ..Introductions::new(boot, lineage, replica) };
+    }
+
+    /// Returns whether a node has answered this one's introduction, if it has any.
+    pub fn is_known_to(&self, node: NodeId) -> bool {
+        self.known_to.contains_key(&node) || self.lineage.introduction().is_none()
+    }
+
+    /// Returns the newest incarnation of another node that the directory knows.
+    pub fn remembered(&self, node: NodeId) -> Option<Boot> {
+        Some(self.lineage.of(node).boot).filter(|boot| *boot != Boot(0))
+    }
+
+    /// Has the directory remember whether its data is suspect.
+    pub fn set_suspect(&mut self, is_suspect: bool) {
+        self.is_changed |= self.lineage.set_suspect(is_suspect);
     }
 
     /// Returns whether a node may be listened to.
@@ -89,7 +119,7 @@ impl Introductions {
     /// Tells a node that was heard of this start, until it remembers that.
     pub fn introduce(&mut self, to: NodeId, its_boot: Boot, now: Time, replica: &Replica) {
         if self.known_to.get(&to) == Some(&its_boot)
-            || replica.log().level() < Level::NINTH
+            || !(self.is_strict || are_understood(replica))
             || self.asked.get(&to).is_some_and(|at| now < *at + replica.config.heartbeat)
         {
             return;

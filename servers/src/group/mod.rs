@@ -15,7 +15,8 @@
 //!   another node is to lead;
 //! - [`snapshots`]: when to take one, receiving and sending;
 //! - [`health`]: whether this node holds the same data as the others; `rereading`: when its files
-//!   are read again; `holders`: how many nodes have an entry;
+//!   are read again; `holders`: how many nodes have an entry; [`vitals`]: which members are
+//!   healthy; [`report`]: what the lifecycle is told;
 //! - [`outbox`]: the work that a turn leaves to the driver; `peers`: what frames told about the
 //!   other nodes; `introductions`: nodes remember each other's starts; [`status`]: the server's
 //!   view of itself and its peers; [`trace`]: a log line for each input and message.
@@ -36,6 +37,7 @@ mod peers;
 mod preference;
 mod proposals;
 mod read_index;
+pub mod report;
 pub mod requests;
 mod rereading;
 pub mod server;
@@ -44,5 +46,6 @@ mod settings;
 mod slow_disk;
 pub mod snapshots;
 pub mod trace;
+pub mod vitals;
 
 pub use server::status;

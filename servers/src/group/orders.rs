@@ -133,6 +133,13 @@ impl Orders {
         number
     }
 
+    /// Refuses an order without asking the rules. Returns its number.
+    pub fn refuse(&mut self, why: NotDone) -> u64 {
+        self.done.push((self.next, Err(why)));
+        self.next += 1;
+        self.next - 1
+    }
+
     /// Returns the results since the last call, each with the number of its order.
     pub fn take_results(&mut self) -> Vec<(u64, Result<Done, NotDone>)> {
         std::mem::take(&mut self.done)

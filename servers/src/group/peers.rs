@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use messages::health::{Condition, Health};
 use messages::{Boot, Forward, NodeId};
-use states::Time;
+use states::{Micros, Time};
 
 /// What is known about the other nodes.
 #[derive(Debug, Default)]
@@ -20,8 +20,10 @@ struct Peer {
     frames: u64,
     /// The newest copy of a batch that this node has accepted from it.
     copy: Option<AdmittedCopy>,
-    /// What it has last reported: its condition, and where it answers as a sentinel.
-    report: Option<(Condition, String)>,
+    /// What it has last reported, and in which boot.
+    report: Option<(Boot, Health)>,
+    /// When an older boot of it may next be told of this one.
+    reminds_at: Time,
 }
 
 #[derive(Debug)]
@@ -34,7 +36,7 @@ struct AdmittedCopy {
 impl Peers {
     /// Notes a frame of a peer. Returns whether it is the first one of a newer boot.
     pub fn note(&mut self, peer: NodeId, boot: Boot, now: Time) -> bool {
-        let new = Peer { heard: now, boot, frames: 0, copy: None, report: None };
+        let new = Peer { heard: now, boot, frames: 0, copy: None, report: None, reminds_at: now };
         let peer = self.0.entry(peer).or_insert(new);
         peer.heard = now;
         peer.frames += 1;
@@ -44,14 +46,27 @@ impl Peers {
     /// Remembers what a peer reports of itself.
     pub fn note_report(&mut self, peer: NodeId, report: &Health) {
         if let Some(peer) = self.0.get_mut(&peer) {
-            peer.report = Some((report.condition, report.sentinel.clone()));
+            peer.report = Some((peer.boot, report.clone()));
         }
     }
 
     /// Returns the condition that a peer has last reported, and where it answers as a sentinel.
     pub fn report(&self, peer: NodeId) -> Option<(Condition, &str)> {
-        let (condition, sentinel) = self.0.get(&peer)?.report.as_ref()?;
-        Some((*condition, sentinel))
+        let (_, report) = self.0.get(&peer)?.report.as_ref()?;
+        Some((report.condition, &report.sentinel))
+    }
+
+    /// Returns the last report of a peer, unless it has restarted since.
+    pub fn present_report(&self, peer: NodeId) -> Option<&Health> {
+        let peer = self.0.get(&peer)?;
+        peer.report.as_ref().filter(|(boot, _)| *boot == peer.boot).map(|(_, report)| report)
+    }
+
+    /// Returns a peer's newest boot, at most once in each interval.
+    pub fn remind(&mut self, peer: NodeId, now: Time, interval: Micros) -> Option<Boot> {
+        let peer = self.0.get_mut(&peer).filter(|peer| now >= peer.reminds_at)?;
+        peer.reminds_at = now + interval;
+        Some(peer.boot)
     }
 
     /// Returns whether a copy of a batch is new, that is, from the newest boot of its sender and

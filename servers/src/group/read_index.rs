@@ -55,6 +55,11 @@ impl Questions {
         self.answered = self.answered.max(Some((asked, index)));
     }
 
+    /// Returns the leader's commit index in its last answer.
+    pub fn last_index(&self) -> Option<LogIndex> {
+        self.answered.map(|(_, index)| index)
+    }
+
     /// Ends a question. Returns the reads that still wait for it.
     pub fn close(&mut self, requests: &Requests, question: RequestId) -> Vec<RequestId> {
         let mut reads = self.open.remove(&question).unwrap_or_default();

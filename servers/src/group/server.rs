@@ -6,24 +6,27 @@
 //! protocol: elections, votes and commitment are up to the state.
 
 mod busy;
+mod events;
 mod hand_over;
 mod health;
+mod incarnation;
 mod memory;
 mod requests;
 mod snapshots;
 pub mod status;
+mod vitals;
 
-use messages::health::Condition;
-use messages::{Boot, Content, Envelope, Level, LogTime, Message, NodeId, Term};
-use states::{Effects, Input, Raft, Replica, Role, Space, Time, WallTime, WriteId};
+use messages::{Content, Level, LogTime, NodeId, Term};
+use states::{Effects, Input, Raft, Replica, Role, Time, WallTime};
 
+pub use self::events::Event;
 use crate::group::answers::Answers;
-use crate::group::api::{Batch, Outcome, Token};
+use crate::group::api::Outcome;
 use crate::group::applier::Applier;
 use crate::group::due::{NO_OP, NoOps};
 use crate::group::forward::Copies;
 use crate::group::health::Digests;
-use crate::group::holders::{self, Holders};
+use crate::group::holders::Holders;
 use crate::group::introductions::Introductions;
 use crate::group::levels;
 use crate::group::orders::{Done, NotDone, ORDER, Order, Orders};
@@ -36,40 +39,10 @@ use crate::group::requests::{Requests, Stage};
 use crate::group::rereading::Rereading;
 pub use crate::group::settings::Settings;
 use crate::group::slow_disk::SlowDisk;
-use crate::group::snapshots::{
-    Obsolete, Receiving, Replicated, Sending, SnapshotEvent, Snapshots, Task,
-};
+use crate::group::snapshots::{Obsolete, Receiving, Replicated, Sending, Snapshots, Task};
 use crate::group::trace;
+use crate::group::vitals::{Integrity, Warmup, Watermark};
 use crate::machine::StateMachine;
-
-/// An input to a server.
-#[derive(Debug)]
-pub enum Event {
-    /// A client's batch. Its outcome is added to the outbox under the token.
-    Batch {
-        /// The driver's identifier of the batch.
-        token: Token,
-        /// The batch.
-        batch: Batch,
-    },
-    /// The content of a frame that the gate has admitted.
-    Envelopes {
-        /// The sender.
-        from: NodeId,
-        /// The sender's boot; never older than one seen before.
-        boot: Boot,
-        /// The messages in the frame.
-        envelopes: Vec<Envelope>,
-    },
-    /// This write and all earlier ones are durable.
-    Written(WriteId),
-    /// The disk space for the log has changed.
-    Space(Space),
-    /// The connection to this node was lost. Everything that arrived over it was passed in before.
-    Lost(NodeId),
-    /// Result of work on snapshots.
-    Snapshot(SnapshotEvent),
-}
 
 /// One group's replica on one node: rules, state machine and waiting requests.
 pub struct Server<M> {
@@ -93,6 +66,8 @@ pub struct Server<M> {
     preference: Preference,
     digests: Digests,
     rereading: Rereading,
+    watermark: Watermark,
+    warmup: Warmup,
     outbox: Outbox,
     /// The nodes compare their data.
     compares: bool,
@@ -130,16 +105,16 @@ impl<M: StateMachine> Server<M> {
         let newest = replica.snapshot().map(|meta| (meta.clone(), snapshot_size));
         let snapshots = Snapshots::new(newest, &settings, replica.config.pinned_bytes);
         replica.config.pinned_bytes = snapshots.log_limit();
-        if settings.is_wrong {
-            replica.stand_back(true);
-        }
+        let is_suspect = settings.lineage.is_suspect();
+        replica.stand_back(settings.is_wrong || is_suspect);
         let (heartbeat, timeout) = (replica.config.heartbeat, settings.client_timeout);
+        let mut applier = Applier::new(replicated, replica.snapshot());
+        applier.set_node(replica.id, settings.boot);
         Server {
             requests: Requests::new(settings.waiting_bytes),
             copies: Copies::new(settings.boot, heartbeat, timeout),
             questions: Questions::default(),
-            applier: Applier::new(replicated, replica.snapshot())
-                .of_node(replica.id, settings.boot),
+            applier,
             snapshots,
             sending: Sending::new(settings.snapshot_part, settings.snapshot_rate),
             obsolete: Obsolete::default(),
@@ -148,8 +123,10 @@ impl<M: StateMachine> Server<M> {
             peers: Peers::default(),
             holders: Holders::default(),
             introductions: Introductions::new(settings.boot, settings.lineage.clone(), &replica),
-            digests: Digests::new(settings.verify_every, settings.is_wrong),
+            digests: Digests::new(settings.verify_every, settings.is_wrong, is_suspect),
             rereading: Rereading::new(settings.verify_every, now),
+            watermark: Watermark::default(),
+            warmup: Warmup::default(),
             compares: false,
             resigns_at: now,
             outbox: Outbox::default(),
@@ -187,6 +164,7 @@ impl<M: StateMachine> Server<M> {
         if self.state().deadline().is_some_and(|deadline| deadline <= self.now) {
             self.step(Input::Timeout);
         }
+        self.exceed_logged_incarnation();
         self.end_vacancy();
         self.rise();
         self.wake_requests();
@@ -201,8 +179,9 @@ impl<M: StateMachine> Server<M> {
             self.order(Order::HandOver(None));
         }
         self.step_orders();
-        let is_fit =
-            !self.retiring && self.condition() == Condition::Well && !self.slow_disk.is_in_doubt();
+        let is_fit = !self.retiring
+            && self.integrity() == Integrity::Intact
+            && !self.slow_disk.is_in_doubt();
         if let Some(leader) = self.preference.offer(self.now, &self.raft, is_fit) {
             self.send(leader, Content::Offer(self.settings.priority));
         }
@@ -254,6 +233,7 @@ impl<M: StateMachine> Server<M> {
         self.orders.settle(self.now, self.applier.applied(), self.applier.level(), &self.raft);
         self.send_answers();
         self.look_after_health();
+        self.update_vitals();
         let log = self.raft.replica.log();
         self.outbox.tasks.extend(self.snapshots.take_if_due(self.now, log, &mut self.applier));
     }
@@ -302,6 +282,11 @@ impl<M: StateMachine> Server<M> {
 
     /// Gives an order. Returns its number, under which [`Server::finished_orders`] has the result.
     pub fn order(&mut self, order: Order) -> u64 {
+        if let Order::Change(wanted) = &order
+            && let Some(voter) = self.obstacle_to(wanted)
+        {
+            return self.orders.refuse(NotDone::Lags(voter));
+        }
         self.orders.add(order, self.now + self.settings.client_timeout)
     }
 
@@ -345,77 +330,6 @@ impl<M: StateMachine> Server<M> {
     pub fn abandon(&mut self) {
         for id in self.requests.of_clients() {
             self.time_out(id);
-        }
-    }
-
-    fn on_event(&mut self, event: Event) {
-        match event {
-            Event::Batch { token, batch } => self.on_batch(token, batch),
-            Event::Envelopes { from, boot, envelopes } => {
-                // Also of a node that is no member yet: it may lead, and have an entry that makes
-                // it one.
-                if self.peers.note(from, boot, self.now) {
-                    self.step(Input::PeerLost(from)); // its former process is gone
-                }
-                self.introductions.introduce(from, boot, self.now, &self.raft.replica);
-                for envelope in envelopes {
-                    self.on_envelope(from, boot, envelope);
-                }
-            }
-            Event::Written(id) => self.on_written(id),
-            Event::Space(space) => self.step(Input::Space(space)),
-            Event::Lost(peer) => self.step(Input::PeerLost(peer)),
-            Event::Snapshot(event) => self.on_snapshot_event(event),
-        }
-    }
-
-    fn on_envelope(&mut self, from: NodeId, boot: Boot, envelope: Envelope) {
-        if envelope.group != self.settings.group {
-            return;
-        }
-        match envelope.content {
-            Content::Introduction(told) => self.introductions.on_introduction(from, boot, &told),
-            Content::Recognition(told) => {
-                let input = self.introductions.on_recognition(from, boot, told);
-                self.step(input);
-            }
-            Content::Kept(kept) => self.introductions.on_kept(from, kept),
-            Content::Health(report) => self.on_report(from, report),
-            Content::Raft { .. } | Content::SnapshotPart(_) if !self.listens_to(from) => {}
-            Content::Raft { message: Message::AppendEntries(_), .. } if self.is_flooded() => {}
-            Content::Raft { term, message } => {
-                if message.is_sign_of_life() && term == self.replica().term() {
-                    self.on_busy(from);
-                }
-                self.step(Input::Message { from, term, message });
-            }
-            Content::Offer(priority) => self.on_offer(from, priority),
-            Content::AskHeld => {
-                if let Some(held) = holders::held(&self.raft, &self.peers, self.now) {
-                    self.send(from, Content::Held(held));
-                }
-            }
-            Content::Held(held) => self.holders.on_held(held, self.now),
-            Content::Forward(forward) => self.on_forward(from, boot, forward),
-            Content::ForwardReply(reply) => self.on_forward_reply(from, boot, reply),
-            Content::ForwardReplyPart(part) => {
-                let (ack, complete) = self.copies.on_part(&mut self.requests, from, part, self.now);
-                self.send(from, Content::ForwardReplyAck(ack));
-                if let Some(reply) = complete {
-                    self.on_forward_reply(from, boot, reply);
-                }
-            }
-            Content::ForwardReplyAck(ack) => self.answers.on_taken(from, ack, self.now),
-            Content::SnapshotPart(part) => {
-                let input = self.receiving.on_part(from, part);
-                self.step(input);
-            }
-            Content::SnapshotPartReply(reply) => {
-                if self.sending.is_thrown_away(from, reply) {
-                    self.snapshots.doubt();
-                }
-                self.sending.on_reply(from, reply, self.now);
-            }
         }
     }
 

@@ -30,7 +30,7 @@ mod slots;
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 
-use messages::{CommandNumber, LogPosition, LogTime, Origin, SessionId, Term};
+use messages::{Boot, CommandNumber, LogPosition, LogTime, NodeId, Origin, SessionId, Term};
 use states::Micros;
 
 pub use self::answer::Answer;
@@ -156,6 +156,11 @@ impl Sessions {
     /// Returns whether a batch takes effect. It does not if another copy of it has done so before.
     pub fn admit(&mut self, origin: &Origin) -> bool {
         self.origins.admit(origin)
+    }
+
+    /// Returns the newest incarnation of a node whose writes were applied.
+    pub(crate) fn newest_boot(&self, node: NodeId) -> Option<Boot> {
+        self.origins.newest_boot(node)
     }
 
     /// Opens the session `id` and appends the answer.

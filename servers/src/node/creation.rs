@@ -171,7 +171,7 @@ pub fn clear(disk: &mut impl Disk) -> io::Result<()> {
 }
 
 /// Removes the files of an interrupted creation. Fails if there are others of a node.
-pub(super) fn clear_interrupted(disk: &mut impl Disk) -> Result<(), OpenError> {
+pub(crate) fn clear_interrupted(disk: &mut impl Disk) -> Result<(), OpenError> {
     let list = disk.list();
     let names = list.map_err(|error| WalError::new(disk.describe(""), "list", error))?;
     for name in names.iter().filter(|name| storage::is_ours(name)) {
@@ -235,20 +235,6 @@ pub fn seed() -> u64 {
     rand::rng().next_u64()
 }
 
-/// Makes sure that the folder is this node's, and creates its content if there is none: then the
-/// node may have been a member before, see [`remake`]. `seed` must be random.
-///
-/// # Errors
-/// `Foreign` if the folder belongs to another node or cluster.
-pub fn remake_if_empty(
-    folder: &Path,
-    identity: &Identity,
-    options: &Options,
-    seed: u64,
-) -> Result<(), OpenError> {
-    own(folder, identity, |disk| remake(disk, identity, options, seed, present()))
-}
-
 /// Makes sure that the folder is this node's, and creates its content if there is none, as for a
 /// node that never was a member. `seed` must be random.
 ///
@@ -260,17 +246,9 @@ pub fn create_if_new(
     options: &Options,
     seed: u64,
 ) -> Result<(), OpenError> {
-    own(folder, identity, |disk| create(disk, identity, options, seed))
-}
-
-fn own(
-    folder: &Path,
-    identity: &Identity,
-    fill: impl FnOnce(&mut FolderDisk) -> Result<(), OpenError>,
-) -> Result<(), OpenError> {
     let mut disk = FolderDisk::create(folder)?;
     match Superblock::read(&disk) {
-        Err(OpenError::Empty { .. }) => fill(&mut disk),
+        Err(OpenError::Empty { .. }) => create(&mut disk, identity, options, seed),
         Err(other) => Err(other),
         Ok(superblock) => superblock.check(&disk, &identity.expected()),
     }

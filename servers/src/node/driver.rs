@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use log::{Level, debug, info, log, warn};
-use messages::{Boot, Envelope, Membership, NodeId};
+use messages::{Envelope, Membership, NodeId};
 use states::Time;
 
 use crate::group::api::Status;
@@ -52,8 +52,6 @@ pub struct Parts<M> {
     pub stand_in: StandIn,
     /// The gate that checks frames.
     pub gate: Gate,
-    /// This run of the data folder, for the headers of frames.
-    pub boot: Boot,
     /// The writer thread. Wakes the mailbox when it has news.
     pub writer: Writer,
     /// The snapshot thread. Wakes the mailbox when it has news.
@@ -131,7 +129,7 @@ impl<M: StateMachine + 'static> Driver<M> {
         self.end();
         let done = self.parts.writer.stop()?;
         let transport = &mut self.parts.stand_in.lock().transport;
-        let sender = (&self.parts.gate, self.parts.boot, &self.parts.mailbox);
+        let sender = (&self.parts.gate, self.parts.server.boot(), &self.parts.mailbox);
         send_all(transport.as_mut(), sender, &done.promises);
         transport.flush();
         Ok(())
@@ -172,7 +170,7 @@ impl<M: StateMachine + 'static> Driver<M> {
 
     /// Runs one turn of the server with everything that has arrived.
     fn turn(&mut self) -> Result<(), WalError> {
-        let Parts { server, stand_in, gate, boot, writer, mailbox, snapshot_thread, .. } =
+        let Parts { server, stand_in, gate, writer, mailbox, snapshot_thread, .. } =
             &mut self.parts;
         if stand_in.begin_turn() {
             server.note_busy(now());
@@ -184,7 +182,7 @@ impl<M: StateMachine + 'static> Driver<M> {
             }
         }
         let (waiting, lookout) = (&mut self.waiting, &mut self.lookout);
-        let boot = *boot;
+        let boot = server.boot();
         let mut edges =
             RealEdges { stand_in, gate, boot, writer, mailbox, waiting, lookout, drained: false };
         turn::take(server, &mut edges, &mut self.events)?;
@@ -214,14 +212,14 @@ impl<M: StateMachine + 'static> Driver<M> {
     /// Applies committed entries. Between two steps, promises leave that the disk has released
     /// meanwhile: a leader waits for them.
     fn apply(&mut self) -> Result<(), WalError> {
-        let Parts { server, stand_in, gate, boot, writer, mailbox, .. } = &mut self.parts;
+        let Parts { server, stand_in, gate, writer, mailbox, .. } = &mut self.parts;
         let begun = server.has_entries_to_apply().then(now);
         server.apply();
         for _ in 1..APPLIED_A_TURN {
             if !server.has_more_to_apply() || server.has_done_enough() {
                 break;
             }
-            let sender = (&*gate, *boot, &*mailbox);
+            let sender = (&*gate, server.boot(), &*mailbox);
             release(writer, stand_in.lock().transport.as_mut(), sender, &mut self.events)?;
             server.apply();
         }
@@ -233,10 +231,11 @@ impl<M: StateMachine + 'static> Driver<M> {
 
     /// Gives the stand-in the sign of life, if that has changed.
     fn brief_stand_in(&mut self) {
-        let Parts { server, stand_in, gate, boot, .. } = &self.parts;
+        let Parts { server, stand_in, gate, .. } = &self.parts;
         let sign = (server.sign_of_life(), server.leadership().leader);
         if sign != self.sign {
-            let sealed = |to| Some((to, gate.seal(*boot, to, Lane::Control, &[sign.0.clone()?])));
+            let sealed =
+                |to| Some((to, gate.seal(server.boot(), to, Lane::Control, &[sign.0.clone()?])));
             stand_in.lock().signs = server.watchers().into_iter().filter_map(sealed).collect();
             self.sign = sign;
         }
@@ -263,14 +262,15 @@ impl<M: StateMachine + 'static> Driver<M> {
 
     /// Does what the turn left to be done, beginning with what others wait for.
     fn deliver(&mut self) {
-        let Parts { server, stand_in, gate, boot, writer, snapshot_thread, mailbox, .. } =
+        let Parts { server, stand_in, gate, writer, snapshot_thread, mailbox, .. } =
             &mut self.parts;
         server.outbox().decisions.iter().for_each(|it| mailbox.observer().on_decision(it));
         for task in std::mem::take(&mut server.outbox().tasks) {
             snapshot_thread.submit(task, || server.fresh());
         }
         let sends = server.outbox().sends.take();
-        let stayed = send_all(stand_in.lock().transport.as_mut(), (gate, *boot, mailbox), &sends);
+        let stayed =
+            send_all(stand_in.lock().transport.as_mut(), (gate, server.boot(), mailbox), &sends);
         for (to, _, envelopes) in stayed {
             server.not_sent(*to, envelopes);
         }
@@ -312,7 +312,7 @@ impl<M: StateMachine + 'static> Driver<M> {
             self.parts.mailbox.publish_presence(presence);
         }
         self.parts.mailbox.observer().after_turn(&self.parts.server);
-        self.parts.mailbox.publish(status, leadership);
+        self.parts.mailbox.publish(status, self.parts.server.self_check(), leadership);
         if leadership != self.leadership {
             (self.parts.on_leadership)(leadership);
             self.log_change(leadership);

@@ -58,6 +58,7 @@ impl Edges for RealEdges<'_> {
                 self.mailbox.observer().on_frame(false, from, &envelopes);
                 events.push(Event::Envelopes { from, boot, envelopes });
             }
+            events.extend(self.gate.take_outdated());
         }
         Ok(())
     }

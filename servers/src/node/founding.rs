@@ -64,6 +64,7 @@ pub enum Step {
 pub struct Founder {
     offer: Offer,
     pinned: Option<ClusterId>,
+    id_for_joining: NodeId,
 }
 
 /// Returns whether a folder holds nothing of a node, or only the beginnings of a founding.
@@ -139,12 +140,18 @@ impl Founder {
         };
         let (name, ticket) = (name.to_owned(), kept.unwrap_or(NodeId(random)));
         let offer = Offer { name, members, level: Level::NEWEST, ticket, seen: None, objection };
-        Ok(Founder { offer, pinned })
+        Ok(Founder { offer, pinned, id_for_joining: NodeId(!random) })
     }
 
     /// Returns what this node answers until the next round has ended.
     pub fn offer(&self) -> &Offer {
         &self.offer
+    }
+
+    /// Returns the id under which this node joins a running cluster. It is not the ticket, which a
+    /// member that was removed may have had.
+    pub fn id_for_joining(&self) -> NodeId {
+        self.id_for_joining
     }
 
     /// Ends a round. The answers are by the names of the other members, each of which must have been

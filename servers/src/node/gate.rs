@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 use messages::{Boot, ClusterId, DecodeError, Envelope, NodeId, frame};
 
+use crate::group::server::Event;
 use crate::node::directory::Directory;
 use crate::transport::Lane;
 
@@ -22,6 +23,8 @@ pub struct Gate {
     refused: Refused,
     /// Refusals since they were last taken.
     refusals: BTreeSet<Refusal>,
+    /// The sender and boot of the last frame that was dropped for its boot.
+    outdated: Option<(NodeId, Boot)>,
 }
 
 /// Reason why a frame was dropped, with what the frame said about itself if that helps people to
@@ -122,6 +125,7 @@ impl Gate {
             directory: Directory::default(),
             refused: Refused::default(),
             refusals: BTreeSet::new(),
+            outdated: None,
         }
     }
 
@@ -138,6 +142,11 @@ impl Gate {
                 None
             }
         }
+    }
+
+    /// Returns the event for the server if a frame was dropped for its boot since the last call.
+    pub fn take_outdated(&mut self) -> Option<Event> {
+        self.outdated.take().map(|(from, boot)| Event::Outdated(from, boot))
     }
 
     /// Encodes a frame from this node for the gate of `to`.
@@ -183,6 +192,7 @@ impl Gate {
     fn remember(&mut self, from: NodeId, boot: Boot) -> Result<(), Refusal> {
         let newest = self.directory.note_boot(from, boot).ok_or(Refusal::TooManySenders)?;
         if boot < newest {
+            self.outdated = Some((from, boot));
             return Err(Refusal::OlderBoot(from));
         }
         Ok(())

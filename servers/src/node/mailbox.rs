@@ -14,6 +14,7 @@ use crate::group::health::{NotVerified, Verified};
 use crate::group::levels::NotRaised;
 use crate::group::orders::{Done, NotDone, Order};
 use crate::group::status::Leadership;
+use crate::group::vitals::SelfCheck;
 use crate::node::admin::AdminRequest;
 use crate::node::clock::now;
 use crate::node::held::{HeldSnapshot, PartRequest};
@@ -35,7 +36,7 @@ struct Shared {
     queue: Mutex<Queue>,
     /// Wakes the server when there is something new.
     news: Notify,
-    status: Mutex<Status>,
+    status: Mutex<(Status, SelfCheck)>,
     /// Wakes those who wait for the next status.
     turns: Notify,
     history: Mutex<History>,
@@ -56,11 +57,11 @@ struct Queue {
 
 impl Mailbox {
     /// Creates the mailbox of a server with this status.
-    pub fn new(status: Status, leadership: Leadership) -> Mailbox {
+    pub fn new(status: Status, check: SelfCheck, leadership: Leadership) -> Mailbox {
         let shared = Shared {
             queue: Mutex::default(),
             news: Notify::new(),
-            status: Mutex::new(status),
+            status: Mutex::new((status, check)),
             turns: Notify::new(),
             history: Mutex::default(),
             observer: Mutex::default(),
@@ -85,6 +86,11 @@ impl Mailbox {
 
     /// Returns the node's status after its last turn.
     pub fn status(&self) -> Status {
+        lock(&self.shared.status).0.clone()
+    }
+
+    /// Returns the status, and what else the node knew after the same turn.
+    pub fn checked_status(&self) -> (Status, SelfCheck) {
         lock(&self.shared.status).clone()
     }
 
@@ -93,7 +99,7 @@ impl Mailbox {
     pub async fn applied_beyond(&self, index: LogIndex, until: Time) {
         loop {
             let turn = self.shared.turns.notified();
-            if lock(&self.shared.status).applied_index > index
+            if lock(&self.shared.status).0.applied_index > index
                 || now() >= until
                 || self.is_stopping()
             {
@@ -257,8 +263,8 @@ impl Mailbox {
     }
 
     /// Publishes the server's status. Only for the server.
-    pub fn publish(&self, status: Status, leadership: Leadership) {
-        *lock(&self.shared.status) = status;
+    pub fn publish(&self, status: Status, check: SelfCheck, leadership: Leadership) {
+        *lock(&self.shared.status) = (status, check);
         self.shared.turns.notify_waiters();
         self.shared
             .leadership

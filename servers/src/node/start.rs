@@ -27,7 +27,7 @@ use crate::node::ending::LAST_REPLIES_LIMIT;
 use crate::node::mailbox::Mailbox;
 use crate::node::snapshot_thread::SnapshotThread;
 use crate::node::stand_in::{Pulse, StandIn};
-use crate::node::{creation, turn};
+use crate::node::turn;
 use crate::storage::{self, Expected, FolderDisk, Identity, Opened, WalError, Writer};
 use crate::transport::{self, Network};
 
@@ -43,6 +43,8 @@ pub struct NodeSettings {
     /// The folder is an older copy, as the other members know a later start of the node. Then the
     /// node votes for nobody until it has everything.
     pub is_older: bool,
+    /// The node's incarnation must be above this one.
+    pub above: Boot,
     /// The layout of the log on disk.
     pub log: storage::Options,
     /// The connections to other nodes.
@@ -252,9 +254,8 @@ where
     let _entered = runtime.enter(); // creating sockets requires a runtime
     let disk = FolderDisk::open(&settings.folder).map_err(StartError::Storage)?;
     let seed = rand::rng().next_u64();
-    let opened =
-        storage::open_at(creation::present(), disk, &settings.expected, &settings.log, seed)
-            .map_err(StartError::Storage)?;
+    let opened = storage::open_at(settings.above, disk, &settings.expected, &settings.log, seed)
+        .map_err(StartError::Storage)?;
     let opened = Opened { is_older: settings.is_older, ..opened };
     run((&runtime, pulse), settings, opened, machine, serve, started)
 }
@@ -315,7 +316,7 @@ where
         }
         None => info!("starts with term {term} and {entries} entries"),
     }
-    let mailbox = Mailbox::new(server.status(), server.leadership());
+    let mailbox = Mailbox::new(server.status(), server.self_check(), server.leadership());
     let (waker, other_waker) = (mailbox.clone(), mailbox.clone());
     let snapshot_thread = SnapshotThread::start(wal.snapshot_files(), move || other_waker.wake());
     let (mut stand_in, heartbeat) =
@@ -325,7 +326,6 @@ where
         server,
         stand_in,
         gate,
-        boot,
         writer: Writer::start(wal, move || waker.wake()),
         snapshot_thread: snapshot_thread.map_err(StartError::System)?,
         mailbox: mailbox.clone(),

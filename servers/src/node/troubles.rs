@@ -26,6 +26,7 @@ use self::pace::Pace;
 use crate::group::api::Status;
 use crate::group::server::Server;
 use crate::group::status::survives;
+use crate::group::vitals::Integrity;
 use crate::machine::StateMachine;
 use crate::node::directory::Directory;
 use crate::node::gate::{Gate, Refusal};
@@ -75,6 +76,8 @@ pub struct Facts {
     pub disk_round: Option<u64>,
     /// What this node and those that it hears have found out about themselves.
     pub conditions: BTreeMap<NodeId, Condition>,
+    /// The finer verdict of this node on itself.
+    pub integrity: Integrity,
     /// The nodes whose data differed from this one's when last compared, and at which index.
     pub differing: BTreeMap<NodeId, LogIndex>,
 }
@@ -150,6 +153,7 @@ impl Facts {
             refused: gate.take_refusals(),
             disk_round: writer.round(),
             conditions: server.conditions(),
+            integrity: server.integrity(),
             differing: server.differing().clone(),
         }
     }
@@ -248,11 +252,13 @@ impl Troubles {
 
     /// Adds the known problems, and what follows from them, to a status.
     pub fn complete(&self, status: &mut Status) {
-        status.replicates = self.pace.keeps_up(status.id);
+        // A full disk or a one-way link shows here before the log does.
+        let lags = |node| self.pace.keeps_up(node) == Some(false);
+        status.replicates = status.replicates.map(|is_healthy| is_healthy && !lags(status.id));
         for peer in &mut status.peers {
-            peer.replicates = self.pace.keeps_up(peer.id);
+            peer.replicates = peer.replicates.map(|is_healthy| is_healthy && !lags(peer.id));
         }
-        status.survives = survives(status, Micros(self.election.0 * 3 / 2));
+        status.survives = survives(status);
         status.troubles = Arc::clone(&self.present);
     }
 

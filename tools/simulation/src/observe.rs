@@ -210,7 +210,11 @@ impl<W: Workload> World<W> {
                     }
                     seen.lines.on_snapshot(kept.whole.meta.position.index);
                 }
-                Event::Written(_) | Event::Space(_) | Event::Lost(_) | Event::Snapshot(_) => {}
+                Event::Outdated(..)
+                | Event::Written(_)
+                | Event::Space(_)
+                | Event::Lost(_)
+                | Event::Snapshot(_) => {}
             }
         }
         for peer in self.nodes[node].lost() {

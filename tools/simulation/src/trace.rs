@@ -49,6 +49,7 @@ pub(crate) fn describe_mailbox<M: StateMachine>(node: &Node<M>) -> Vec<String> {
     let Some(replica) = node.replica() else { return Vec::new() };
     let name = format!("n{}@{} {}", node.id, replica.term(), node.role());
     let lines = |event: &server::Event| match event {
+        server::Event::Outdated(from, _) => vec![format!("{name} ← outdated frame of n{from}")],
         server::Event::Batch { batch, .. } => {
             vec![format!("{name} ← client {}", describe_operations(&batch.operations))]
         }

@@ -68,7 +68,11 @@ impl Turned {
                 Event::Batch { token, batch } => {
                     turned.asked.push((*token, batch.operations.len()));
                 }
-                Event::Written(_) | Event::Space(_) | Event::Lost(_) | Event::Snapshot(_) => {}
+                Event::Written(_)
+                | Event::Space(_)
+                | Event::Outdated(..)
+                | Event::Lost(_)
+                | Event::Snapshot(_) => {}
             }
         }
         turned

@@ -166,6 +166,7 @@ VALUES = {
     "message/request_vote_reply/last": (4, 8, True, 0, 11, position(5, 3)),
     "message/heartbeat/start": (7, 99, 0, 0, [], (300, 70_000, True)),
     "content/forward/generation": (*FORWARD, 300),
+    "content/health/heard": (12, [], [], False, (1,), False, False, b"", [2, 300]),
 }
 
 OLDER = {
@@ -194,6 +195,7 @@ OMITTED = [
     (VOTE, (position(0, 0),)),
     (FORGETFUL, (False, False)),
     (TRUST, (0,)),
+    *((VALUES[f"content/health{kind}"], ([],)) for kind in ("", "/well", "/damaged_log")),
 ]
 
 

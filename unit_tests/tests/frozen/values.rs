@@ -421,6 +421,7 @@ fn health(sentinel: &str) -> Content {
         condition: Condition::WrongData,
         wants_check: true,
         is_checking: false,
+        heard: Vec::new(),
         sentinel: sentinel.to_owned(),
     })
 }

@@ -61,6 +61,7 @@ impl Cluster {
         NodeSettings {
             folder: self.folder.path().join(number.to_string()),
             is_older: false,
+            above: Boot(0),
             configured: Default::default(),
             expected: Expected { cluster, name: number.to_string() },
             log: storage::Options::default(),
@@ -467,7 +468,7 @@ fn the_clock_is_read_after_what_waits_was_gathered() {
         now(),
         wall(),
     );
-    let mailbox = Mailbox::new(server.status(), server.leadership());
+    let mailbox = Mailbox::new(server.status(), server.self_check(), server.leadership());
     let content = Content::Raft {
         term: Term(1),
         message: Message::RequestVote(RequestVote { last: LogPosition::ZERO, handed_over: false }),
@@ -490,7 +491,6 @@ fn the_clock_is_read_after_what_waits_was_gathered() {
             Pulse::default(),
         ),
         gate: Gate::new(cluster, own),
-        boot: opened.boot,
         writer: Writer::start(opened.wal, move || waker.wake()),
         snapshot_thread,
         mailbox,

@@ -94,7 +94,6 @@ pub fn query(text: &str) -> Operation {
 
 struct Node {
     server: Server<History>,
-    boot: Boot,
     running: bool,
     inbox: Vec<Event>,
     jobs: Vec<Job>,
@@ -208,7 +207,6 @@ impl Bench {
             let server = bench.start(id, count, boot, hard_state, entries.clone());
             let node = Node {
                 server,
-                boot,
                 running: true,
                 inbox: Vec::new(),
                 jobs: Vec::new(),
@@ -440,13 +438,26 @@ impl Bench {
 
     /// Kills the process of a node and restarts it from its disk.
     pub fn restart(&mut self, id: u64) {
+        self.restart_as(id, self.server(id).boot().next(17));
+    }
+
+    /// Empties the disk of a node, for its next start.
+    pub fn erase(&mut self, id: u64) {
+        let node = self.nodes.get_mut(&id).unwrap();
+        (node.hard_state, node.entries) = Default::default();
+    }
+
+    pub fn tell(&mut self, id: u64, event: Event) {
+        self.nodes.get_mut(&id).unwrap().inbox.push(event);
+    }
+
+    pub fn restart_as(&mut self, id: u64, boot: Boot) {
         self.stop(id);
         let count = self.nodes.len() as u64;
         let node = &self.nodes[&id];
-        let (boot, hard_state) = (node.boot.next(17), node.hard_state);
-        let server = self.start(id, count, boot, hard_state, node.entries.clone());
+        let server = self.start(id, count, boot, node.hard_state, node.entries.clone());
         let node = self.nodes.get_mut(&id).unwrap();
-        (node.server, node.boot, node.running) = (server, boot, true);
+        (node.server, node.running) = (server, true);
     }
 
     /// Restarts a node with this priority.
@@ -525,7 +536,7 @@ impl Bench {
             passes
         });
         if self.holding.contains(&(from, to)) {
-            let boot = self.nodes[&from].boot;
+            let boot = self.server(from).boot();
             self.held.push((to, Event::Envelopes { from: NodeId(from), boot, envelopes }));
         } else if !self.cut.contains(&(from, to)) {
             if self.duplicating {
@@ -537,7 +548,7 @@ impl Bench {
 
     /// Delivers a frame to a server. The sender need not exist.
     pub fn deliver(&mut self, from: u64, to: u64, envelopes: Vec<Envelope>) {
-        let boot = self.nodes.get(&from).map_or(Boot(1), |node| node.boot);
+        let boot = self.nodes.get(&from).map_or(Boot(1), |node| node.server.boot());
         self.deliver_of(boot, from, to, envelopes);
     }
 

@@ -49,6 +49,13 @@ impl Memory {
         self.seen.borrow().clone()
     }
 
+    /// Returns how many bytes of data a new member must be able to hold: the present data, but
+    /// at most nine tenths of what the smallest voter can, since hosts of one kind differ a little.
+    pub fn needed_capacity(&self) -> u64 {
+        let Gauge { used, capacity, .. } = &*self.seen.borrow();
+        capacity.smallest().map_or(0, |(_, host)| (host.safe_limit() / 10 * 9).min(*used))
+    }
+
     /// Makes the reads of a batch count for nothing in eviction, except those of `TOUCH`. Only a
     /// cluster of level 10 has a policy, so all its nodes know such queries.
     pub fn leave_untouched(&self, batch: &mut Batch) {

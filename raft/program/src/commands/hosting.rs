@@ -14,11 +14,12 @@ use anyhow::Context;
 use client::status::{Name, Names};
 use config::extended::Extended;
 use config::{Config, OFF, Transport};
-use messages::NodeId;
+use messages::{Contact, NodeId};
 use redis_server::http::Http;
 use redis_server::sentinel::Sentinel;
 use redis_server::{Access, RedisServer};
 use rustix::net::sockopt;
+use servers::lifecycle::{Standing, Start};
 use servers::machine::{StateMachine, headroom};
 use servers::net::listen::Claimed;
 use servers::node::addresses::Configured;
@@ -32,9 +33,9 @@ use states::Micros;
 use store::Store;
 use store::capacity::{Host, Policy, Setting};
 use store::users::mirror::Mirror;
+use tokio::sync::watch;
 
 use self::clients::Clients;
-use super::removal::Removal;
 use super::{listen, protection};
 
 /// Time without data from a client after which the system checks whether it is still there. Redis
@@ -49,17 +50,6 @@ const LARGE_SNAPSHOT: u64 = 8 << 20;
 /// Interval at which a stopping node checks whether the last clients have their replies.
 const LAST_CLIENTS: Duration = Duration::from_millis(2);
 
-/// What the other members say of a node before it starts.
-#[derive(Debug, Default)]
-pub struct Known {
-    /// Addresses of members that the data folder and the configuration do not both name.
-    pub more: Vec<(NodeId, String)>,
-    /// They know a later start of the node than its folder.
-    pub is_older: bool,
-    /// They have removed the node, now or later.
-    pub removal: Removal,
-}
-
 /// Returns the sizes of the log's files.
 pub fn log_options(config: &Config) -> Options {
     let default = Options::default();
@@ -72,14 +62,13 @@ pub fn log_options(config: &Config) -> Options {
 /// store.
 pub fn start<M: StateMachine + 'static>(
     config: Extended,
-    identity: &Identity,
-    known: Known,
+    start: &Start,
+    standing: watch::Receiver<Standing>,
     tls: Option<&tls::Node>,
     machine: impl FnOnce(Store) -> M,
     on_leadership: OnLeadership,
 ) -> anyhow::Result<Node> {
-    let available = crate::allowance::memory(nodes_on_this_machine(&config));
-    let config = &config.fitted(available);
+    let (config, identity) = (&fitted(config), &start.identity);
     headroom::watch(config.memory, crate::allowance::resident);
     let users = Mirror::default();
     let store = Store::mirrored(users.clone());
@@ -100,21 +89,28 @@ pub fn start<M: StateMachine + 'static>(
     let names = names(config, identity);
     let (data, segment, rate) = (config.data.clone(), config.segment, config.snapshot_rate);
     let (host, patience, mode) = (host(config), config.client_timeout, config.mode);
-    let removal = known.removal;
     let (locks, own_tls) = (protection::locks(config), tls.cloned());
     let serve = move |mailbox: Mailbox| {
         let server = RedisServer::new(server).on_host(host).with_events(events, patience);
         let server = Rc::new(server.with_unique_ids().appearing(mode, mailbox.presence()));
         let (tls, recorder) = (own_tls, RefCell::default());
         let clients =
-            Clients { mailbox, server, names, data, segment, rate, removal, locks, tls, recorder };
+            Clients { mailbox, server, names, data, segment, rate, standing, locks, tls, recorder };
         serve_clients(listener, sentinel, http, clients)
     };
-    let mut settings = node_settings(config, tls, on_leadership);
-    settings.network = settings.network.with_members(known.more);
-    settings.is_older = known.is_older;
+    let mut settings = node_settings(config, start, tls, on_leadership);
     settings.sentinel = Some(told);
     Ok(Node::start(settings, machine, serve)?)
+}
+
+/// Returns how many bytes of data the node's memory allows.
+pub fn capacity(config: &Extended) -> u64 {
+    host(&fitted(config.clone())).safe_limit()
+}
+
+fn fitted(config: Extended) -> Extended {
+    let available = crate::allowance::memory(nodes_on_this_machine(&config));
+    config.fitted(available)
 }
 
 fn nodes_on_this_machine(config: &Config) -> u64 {
@@ -132,6 +128,7 @@ fn host(config: &Extended) -> Host {
 
 fn node_settings(
     config: &Extended,
+    start: &Start,
     tls: Option<&tls::Node>,
     on_leadership: OnLeadership,
 ) -> NodeSettings {
@@ -149,12 +146,16 @@ fn node_settings(
         let config::Member { name, client, peer } = member.clone();
         (name, Configured { peer, client })
     };
+    let is_listed =
+        |member: &Contact| members(config, &start.identity).any(|(id, _)| id == member.node);
+    let unlisted = start.members.iter().filter(|member| !is_listed(member));
     NodeSettings {
         folder: config.data.clone(),
         expected: Expected { cluster: config.cluster, name: config.name.clone() },
-        is_older: false,
+        is_older: start.is_rolled_back,
+        above: start.above,
         log: log_options(config),
-        network,
+        network: network.with_members(unlisted.map(|it| (it.node, it.peer.clone())).collect()),
         configured: config.members.iter().map(configured).collect(),
         config: config.rules(),
         client_timeout: Micros::from(config.client_timeout),
@@ -173,7 +174,7 @@ fn node_settings(
 }
 
 /// Returns each configured member with its id.
-fn members<'a>(
+pub fn members<'a>(
     config: &'a Config,
     identity: &'a Identity,
 ) -> impl Iterator<Item = (NodeId, config::Member)> + 'a {

@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 
 use client::cluster::Cluster;
 use client::login;
+use client::report::id;
 use client::status::{self, ClusterStatus, MemberStatus};
 use config::create::{Created, Existing, Protection, create_joining_protected, create_protected};
 use config::{Address, Member};
@@ -96,11 +97,6 @@ pub fn members(status: &ClusterStatus) -> Option<Vec<(NodeId, Member)>> {
         Some((NodeId(id(&member.id)?), Member { name, client, peer: member.peer.clone()? }))
     };
     status.members.iter().map(member).collect()
-}
-
-/// Parses the id of a cluster or a node, as a status has it.
-pub fn id(text: &str) -> Option<u64> {
-    u64::from_str_radix(text, 16).ok()
 }
 
 /// Returns the paths, the last of which is a folder, and the members' addresses. If paths come

@@ -5,9 +5,6 @@ mod moving;
 mod plan;
 mod watch;
 
-use std::thread;
-use std::time::Duration;
-
 use client::cluster::Cluster;
 use client::status::{self, ClusterStatus, MemberStatus};
 use comfy_table::{Table, presets};
@@ -19,9 +16,6 @@ use self::moving::Move;
 use self::plan::Plan;
 use super::{leading, protection};
 use crate::options::{Change, Member, MemberList};
-
-/// Interval at which a node asks to be added.
-const ASK_AGAIN: Duration = Duration::from_millis(500);
 
 /// Runs the subcommand.
 pub fn member(options: Member) -> anyhow::Result<()> {
@@ -95,21 +89,9 @@ fn named<'a>(status: &'a ClusterStatus, name: &str) -> Result<&'a MemberStatus, 
     })
 }
 
-/// Has the node at this address added to a cluster, as soon as the leader does that, unless it is a
-/// member.
-pub fn join(cluster: &str, own: &str) {
-    let change = Change { at: Some(cluster.to_owned()), plan: false, yes: true };
-    let mut told = String::new();
-    while let Err(error) = ask_to_join(&change, own) {
-        if error.to_string() != told {
-            told = error.to_string();
-            log::warn!("not a member yet, and asks again: {told}");
-        }
-        thread::sleep(ASK_AGAIN);
-    }
-}
-
-fn ask_to_join(change: &Change, own: &str) -> anyhow::Result<()> {
+/// Asks a cluster to add the node at the address `own`, unless that is a member.
+pub fn join(cluster: String, own: &str) -> anyhow::Result<()> {
+    let change = &Change { at: Some(cluster), plan: false, yes: true };
     let (new, (status, _)) = (Newcomer::ask(change, own)?, begin(change, |_| {})?);
     if !status.members.iter().any(|member| member.id == new.member.id) {
         leading::call(&status, &new.order(&status, true, None)?)?;

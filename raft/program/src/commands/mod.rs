@@ -17,7 +17,6 @@ mod listen;
 pub mod member;
 mod protection;
 pub mod recover;
-mod removal;
 pub mod restore;
 pub mod run;
 mod screen;

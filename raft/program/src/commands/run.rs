@@ -25,15 +25,18 @@ use console::outlet::Outlet;
 use console::signals::{self, Hangup, Stop};
 use console::{logging, units};
 use servers::group::api::Status;
+use servers::lifecycle::Standing;
+use servers::lifecycle::directory::prepare_hashed;
 use servers::node::creation;
 use servers::node::mailbox::Mailbox;
 use servers::node::start::Node;
 use servers::storage::Identity;
 use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
 use tokio::sync::oneshot;
+use tokio::sync::watch;
 
 use self::watched::{Change, Watched};
-use super::hosting::{self, Known};
+use super::hosting::{self};
 use crate::options::{self, Protocol};
 
 /// Maximum time to wait at the end until the last lines are read.
@@ -51,8 +54,8 @@ pub fn run(options: options::Run) -> anyhow::Result<()> {
     let identity = creation::demonstration(&ports, options.port);
     let config = config(&options, transport, &identity);
     let log = hosting::log_options(&config);
-    // Initializes a new folder, and refuses that of another node. The node opens the folder again.
-    drop(folder::open(&config.data, &identity, &log, options.fresh, rand::random())?);
+    folder::claim(&config.data, &identity, options.fresh)?;
+    let start = prepare_hashed(&config.data, &identity, &log)?;
     logging::start(&config.name, config.log_level, config.log_format);
     let stop = signals::take_over(Hangup::Stop).context("cannot wait for signals")?;
     let (sender, changes) = unbounded_channel();
@@ -63,8 +66,8 @@ pub fn run(options: options::Run) -> anyhow::Result<()> {
     extended.rises = true;
     let node = hosting::start(
         extended,
-        &identity,
-        Known::default(),
+        &start,
+        watch::channel(Standing::default()).1,
         None,
         machine,
         Box::new(on_leadership),

@@ -21,7 +21,7 @@ fn id(place: usize) -> NodeId {
 }
 
 fn started() -> Digests {
-    Digests::new(Micros(INTERVAL * TICK.0), false)
+    Digests::new(Micros(INTERVAL * TICK.0), false, false)
 }
 
 impl<const N: usize> Nodes<N> {
@@ -58,8 +58,15 @@ impl<const N: usize> Nodes<N> {
                     self.nodes[other].on_report(id(place), report.clone(), Term(1), now);
                 }
             }
+            for &place in &there {
+                self.nodes[place].review_suspicion(id(place), &members);
+            }
         }
         (0..N).filter(|place| self.nodes[*place].outvoted(&members).is_some()).collect()
+    }
+
+    fn suspects(&self) -> Vec<usize> {
+        (0..N).filter(|place| self.nodes[*place].is_suspect()).collect()
     }
 }
 
@@ -82,6 +89,19 @@ fn three_different_digests_outvote_nobody() {
     three.states = [(1, 1), (2, 2), (3, 3)];
     assert!(three.outvoted_after(5).is_empty());
     assert_eq!(three.nodes[0].differing().len(), 2);
+    assert!(three.suspects().is_empty());
+}
+
+#[test]
+fn an_unconfirmed_majority_suspends_a_node_until_it_agrees_again() {
+    let mut three = Three::agreed();
+    (three.states[2], three.nodes[1]) = ((1, 2), started());
+    assert!(three.outvoted_after(5).is_empty());
+    assert_eq!(three.suspects(), [2]);
+    three.fill(2, 0);
+    assert_eq!(three.suspects(), [2], "a snapshot is no proof");
+    three.outvoted_after(5);
+    assert!(three.suspects().is_empty());
 }
 
 #[test]

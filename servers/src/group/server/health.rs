@@ -9,9 +9,11 @@ use messages::{Content, Level, LogIndex, LogPosition, NodeId};
 use states::{Input, Micros, Role, Time, WriteId};
 
 use super::Server;
+use super::incarnation::REPORT_GAP;
 use crate::group::health::{NotVerified, Verified};
 use crate::group::orders::Order;
 use crate::group::snapshots::Task;
+use crate::group::vitals::Integrity;
 use crate::machine::StateMachine;
 use crate::storage::reread::Found;
 
@@ -33,7 +35,10 @@ impl<M: StateMachine> Server<M> {
     /// node that has reported does so once a second.
     pub(crate) fn report_of(&self, node: NodeId) -> Option<(Condition, &str)> {
         if node == self.replica().id {
-            return Some((self.condition(), self.settings.sentinel.as_deref().unwrap_or_default()));
+            return Some((
+                self.told_condition(),
+                self.settings.sentinel.as_deref().unwrap_or_default(),
+            ));
         }
         self.peers.report(node)
     }
@@ -74,8 +79,30 @@ impl<M: StateMachine> Server<M> {
         self.digests.verified(self.replica().id, self.replica().membership(), asked, self.now)
     }
 
+    /// Returns what this node has found out about its data and files.
+    pub fn integrity(&self) -> Integrity {
+        match self.condition() {
+            _ if self.replica().is_halted() => Integrity::Diverged,
+            Condition::WrongData => Integrity::WrongData,
+            // It may have the only right data, so it keeps even a damaged log.
+            _ if self.digests.is_suspect() => Integrity::Suspect,
+            Condition::DamagedLog => Integrity::DamagedLog,
+            Condition::Well => Integrity::Intact,
+        }
+    }
+
+    /// Returns whether this node's data must reach no client and no other node.
     pub(super) fn is_wrong(&self) -> bool {
-        self.condition() == Condition::WrongData
+        !matches!(self.integrity(), Integrity::Intact | Integrity::DamagedLog)
+    }
+
+    /// Returns the condition that others are told. Released programs know no finer ones.
+    fn told_condition(&self) -> Condition {
+        if self.is_wrong() { Condition::WrongData } else { self.condition() }
+    }
+
+    pub(super) fn exchanges_reports(&self) -> bool {
+        self.compares || (self.applier.level() >= Level::TENTH && self.settings.sentinel.is_some())
     }
 
     /// Does what is due after entries were applied.
@@ -88,7 +115,7 @@ impl<M: StateMachine> Server<M> {
         if self.compares {
             self.compare();
         }
-        if self.compares || (has_level && self.settings.sentinel.is_some()) {
+        if self.exchanges_reports() {
             self.report();
         }
         self.outbox.tasks.extend(self.rereading.task(self.now));
@@ -107,14 +134,18 @@ impl<M: StateMachine> Server<M> {
         while let Some(check) = self.digests.take(self.applied(), has_no_state, self.now) {
             self.take_digest(check);
         }
-        if !self.is_wrong()
+        if self.condition() != Condition::WrongData
             && let Some(index) = self.digests.outvoted(self.raft.replica.membership())
         {
             error!("a majority holds other data after entry {index}: this node serves no more");
             self.digests.worsen(Condition::WrongData);
             self.outbox.tasks.push(Task::MarkAsWrong);
-            self.raft.replica.stand_back(true);
         }
+        let replica = &self.raft.replica;
+        if self.digests.review_suspicion(replica.id, replica.membership()) {
+            self.introductions.set_suspect(self.digests.is_suspect());
+        }
+        self.raft.replica.stand_back(self.is_wrong());
     }
 
     fn report(&mut self) {
@@ -123,8 +154,12 @@ impl<M: StateMachine> Server<M> {
         else {
             return;
         };
-        let report =
-            Health { sentinel: self.settings.sentinel.clone().unwrap_or_default(), ..report };
+        let report = Health {
+            condition: self.told_condition(),
+            heard: members.others(id).filter(|voter| self.hears(*voter, REPORT_GAP)).collect(),
+            sentinel: self.settings.sentinel.clone().unwrap_or_default(),
+            ..report
+        };
         let leads = self.state().role() == Role::Leader;
         // An older program would drop the heartbeat in the same frame.
         let understands =

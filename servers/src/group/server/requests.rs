@@ -9,7 +9,7 @@ use messages::{
 use states::{Answer, RequestId, Role, Time};
 
 use super::Server;
-use crate::group::api::{Batch, Outcome, Token, WRONG_DATA};
+use crate::group::api::{Batch, NO_MEMBER, Outcome, Token, WRONG_DATA};
 use crate::group::applier::{AsOf, Finished};
 use crate::group::forward::Replied;
 use crate::group::proposals::{ask, refused, timed_out};
@@ -36,8 +36,7 @@ impl<M: StateMachine> Server<M> {
         let replica = self.replica();
         let is_led = self.state().leader(replica).is_some();
         if (stale.is_some() || !is_led) && !replica.membership().is_member(replica.id) {
-            let outcome = Outcome::NoLeader { waited: 0, heard: 1, members: 0 };
-            return self.outbox.replies.push((token, outcome));
+            return self.outbox.replies.push((token, NO_MEMBER));
         }
         let expires = arrived + self.settings.client_timeout;
         let request = Request::new(Requester::Client(token), operations, arrived, expires);

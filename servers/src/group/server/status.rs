@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use messages::{LogIndex, NodeId, Term};
 pub use states::quorum::more_failures;
-use states::{Micros, Replica, Role, State, Time, quorum};
+use states::{Replica, Role, State, Time, quorum};
 
 use super::Server;
 use crate::group::api::{Filled, PeerStatus, Snapshot, Status, Usage};
@@ -43,20 +43,10 @@ pub struct Load {
 }
 
 /// Returns the number of further voters that may fail before writes stop, negative if writes have
-/// stopped, or `None` if the node does not lead. A voter counts as failed if it was not heard for
-/// `silence` or does not keep up.
-pub fn survives(status: &Status, silence: Micros) -> Option<i64> {
-    if status.role != Role::Leader {
-        return None;
-    }
-    let keeps_up = |replicates: Option<bool>| replicates != Some(false);
-    let is_well = |voter: NodeId| match status.peers.iter().find(|peer| peer.id == voter) {
-        Some(peer) => {
-            peer.heard_ago.is_some_and(|ago| ago < silence.0) && keeps_up(peer.replicates)
-        }
-        None => keeps_up(status.replicates),
-    };
-    Some(quorum::spare(&status.membership, is_well))
+/// stopped, or `None` if the node does not lead. Only healthy voters count.
+pub fn survives(status: &Status) -> Option<i64> {
+    let leads = status.role == Role::Leader;
+    leads.then(|| quorum::spare(&status.membership, |voter| status.is_healthy(voter)))
 }
 
 impl<M: StateMachine> Server<M> {
@@ -121,9 +111,9 @@ impl<M: StateMachine> Server<M> {
             matched: state.matched(id),
             heard_ago: self.peers.heard(id).map(|heard| (self.now - heard).0),
             level: state.level_of(id),
-            boot: self.peers.boot(id),
+            boot: self.peers.boot(id).max(self.introductions.remembered(id)),
             frames: self.peers.frames(id),
-            replicates: None,
+            replicates: self.is_healthy(id),
             clock_ahead: state.clock_ahead(id),
             snapshot: self.sending.progress(id),
         };
@@ -142,7 +132,7 @@ impl<M: StateMachine> Server<M> {
             log_bytes: log.bytes(),
             space: replica.space(),
             snapshot: self.snapshot(),
-            replicates: None,
+            replicates: self.is_healthy(replica.id),
             survives: None,
             peers: members.followers(replica.id).map(peer_status).collect(),
             membership: Arc::clone(members),

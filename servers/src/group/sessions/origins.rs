@@ -82,6 +82,10 @@ impl Origins {
         start.note(origin.number)
     }
 
+    pub fn newest_boot(&self, node: NodeId) -> Option<Boot> {
+        self.0.get(&node).map(|start| start.boot)
+    }
+
     /// Appends the table to a chunk.
     pub fn write(&self, chunk: &mut Vec<u8>) {
         for (node, start) in &self.0 {

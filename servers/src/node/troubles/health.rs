@@ -6,11 +6,17 @@ use states::Micros;
 
 use super::checks::View;
 use super::episodes::Finding;
+use crate::group::vitals::Integrity;
 
 /// Kind of the problem of a node that a majority has shown to be wrong.
 pub const WRONG_DATA: &str = "wrong-data";
 /// Kind of the problem of a node whose log on disk is damaged.
 pub const DAMAGED_LOG: &str = "damaged-log";
+
+const SUSPECT: &str = "it serves no client until it agrees with them again, and keeps its files, since \
+                       they may have copied wrong data. See \"A suspect node\" in docs/healing.md";
+const DIVERGED: &str = "the cluster has lost answered writes that this node has, so it takes no part \
+                        and keeps its files. See \"A diverged node\" in docs/healing.md";
 
 /// Time in which one of two nodes that differ has found out that it is the wrong one.
 const UNDECIDED: Micros = Micros(2_000_000);
@@ -21,13 +27,27 @@ pub(super) fn unwell(view: &View<'_>) -> Vec<Finding> {
         let about = Some(*node).filter(|node| *node != view.status.id);
         let who = about.map_or_else(|| "this node".to_owned(), |node| view.directory.node(node));
         let (kind, what, why) = match condition {
+            _ if about.is_none() && view.facts.integrity == Integrity::Suspect => {
+                ("suspect-data", "other data than a majority", SUSPECT)
+            }
+            _ if about.is_none() && view.facts.integrity == Integrity::Diverged => {
+                ("diverged", "committed entries that its leader lacks", DIVERGED)
+            }
             Condition::Well => return None,
-            Condition::DamagedLog => (DAMAGED_LOG, "a damaged log", "it could not start again"),
-            Condition::WrongData => (WRONG_DATA, "wrong data", "it serves no client"),
+            Condition::DamagedLog => (
+                DAMAGED_LOG,
+                "a damaged log",
+                "it could not start again; its own log tells whether it heals by itself",
+            ),
+            Condition::WrongData => (
+                WRONG_DATA,
+                "wrong data",
+                "it serves no client; its own log tells whether it heals by itself",
+            ),
         };
         Some(Finding {
             what: format!("{who} has had {what}"),
-            why: format!("{why}; its own log tells whether it heals by itself"),
+            why: why.to_owned(),
             over: format!("{who} reports {what} no more"),
             ..Finding::new(kind, about, Micros(0))
         })
@@ -54,6 +74,7 @@ pub(super) fn undecided(view: &View<'_>) -> Vec<Finding> {
     };
     differing
         .filter(|(node, _)| is_right(*node) && is_right(&view.status.id))
+        .filter(|_| view.facts.integrity != Integrity::Suspect)
         .map(finding)
         .collect()
 }

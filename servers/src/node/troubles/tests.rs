@@ -114,7 +114,9 @@ impl Scene {
         for peer in &mut self.status.peers {
             let since = self.silent_since.get(&peer.id);
             peer.heard_ago = Some(since.map_or(0, |since| self.now.0 - since.0));
+            peer.replicates = peer.matched.map(|_| since.is_none());
         }
+        self.status.replicates = (self.status.role == Role::Leader).then_some(true);
         self.decisions.iter().for_each(|decision| self.troubles.note(decision));
         self.troubles.look(self.now, &mut self.status, &self.facts, &self.directory)
     }

@@ -11,16 +11,19 @@ use config::limits::{self, Files, Limit};
 use messages::{Level, LogIndex, LogPosition};
 use page::{Recorder, Sight};
 use redis_server::{Backend, RedisServer};
-use servers::group::api::{Batch, Filled, NoSnapshot, Outcome, Snapshot, Status};
+use servers::group::api::{
+    Batch, Filled, NO_MEMBER, NoSnapshot, OTHER_CLUSTER, Outcome, Snapshot, Status, Trouble,
+};
 use servers::group::health::{NotVerified, Verified};
 use servers::group::levels::NotRaised;
 use servers::group::orders::{Done, NotDone, Order};
+use servers::lifecycle::{Service, Standing, Warning};
 use servers::node::clock;
 use servers::node::held::HeldSnapshot;
 use servers::node::mailbox::Mailbox;
+use tokio::sync::watch;
 
 use crate::commands::protection::{self, Locks};
-use crate::commands::removal::Removal;
 
 /// Maximum time to determine the size of the node's files.
 const FILES_LIMIT: Duration = Duration::from_millis(100);
@@ -37,13 +40,22 @@ pub struct Clients {
     pub segment: u64,
     /// Maximum number of bytes a second that a client reads of a snapshot; 0 for none.
     pub rate: u64,
-    pub removal: Removal,
+    pub standing: watch::Receiver<Standing>,
     pub locks: Locks,
     pub tls: Option<tls::Node>,
     pub recorder: RefCell<Recorder>,
 }
 
 impl Clients {
+    /// Waits until the lifecycle has decided whether the node serves, or the node stops.
+    async fn decided_service(&self) -> Service {
+        let mut standing = self.standing.clone();
+        tokio::select! {
+            Ok(decided) = standing.wait_for(|it| it.service != Service::Pending) => decided.service,
+            () = self.mailbox.stopping() => Service::Pending,
+        }
+    }
+
     fn ends(&self) -> Vec<tls::expiry::End> {
         self.tls.as_ref().map(tls::Node::ends).unwrap_or_default()
     }
@@ -85,21 +97,40 @@ impl Clients {
 
 impl Backend for Clients {
     async fn submit(&self, batch: Batch) -> Outcome {
-        if self.removal.holds(&self.mailbox) {
-            return Outcome::NoLeader { waited: 0, heard: 1, members: 0 };
+        let mut service = self.standing.borrow().service;
+        if service == Service::Pending {
+            service = Box::pin(self.decided_service()).await;
         }
-        self.mailbox.submit(batch).await
+        match service {
+            Service::Open => self.mailbox.submit(batch).await,
+            Service::Pending => Outcome::Stopped,
+            Service::Removed => NO_MEMBER,
+            Service::OtherCluster => OTHER_CLUSTER,
+        }
+    }
+
+    fn why_not_ready(&self) -> Option<String> {
+        let Standing { service, warning } = self.standing.borrow().clone();
+        let refusal = warning.filter(|_| service != Service::Open).map(|warning| warning.text);
+        refusal.or_else(|| Some(self.mailbox.checked_status().1.readiness.err()?.to_string()))
     }
 
     fn status(&self) -> Status {
         let mut status = self.mailbox.status();
-        if self.removal.holds(&self.mailbox) {
-            status.troubles = [Removal::trouble(&status)].into();
+        let Standing { service, warning } = self.standing.borrow().clone();
+        if service == Service::Removed {
+            status.troubles = [].into(); // it has no leader to miss
         }
+        let warning = warning.map(|Warning { kind, since, text }| Trouble {
+            kind,
+            about: None,
+            lasts: (clock::now() - since).0,
+            text,
+        });
         let server = &self.server;
         let own =
             [server.memory_trouble(), server.link_trouble(), tls::expiry::trouble(&self.ends())];
-        for trouble in own.into_iter().flatten() {
+        for trouble in own.into_iter().chain([warning]).flatten() {
             status.troubles = status.troubles.iter().cloned().chain([trouble]).collect();
         }
         status
@@ -108,7 +139,9 @@ impl Backend for Clients {
     fn describe(&self, server: &RedisServer, files: Option<Files>) -> Option<String> {
         let status = self.status();
         let limits = self.limits(&status, files);
-        let json = status::status_json(&status, &self.names, limits);
+        let named = ClusterStatus { limits, ..status::cluster_status(&status, &self.names) };
+        let (_, check) = self.mailbox.checked_status();
+        let json = client::report::write(named, &status, &check, server.needed_capacity());
         Some(protection::add_locks(&json, &self.locks, server.is_locked_by_users()))
     }
 

@@ -11,7 +11,7 @@ use console::exit::{self, Failure};
 pub struct Plan {
     before: Vec<String>,
     after: Vec<String>,
-    /// Voters that the leader does not hear, or that do not take its entries.
+    /// Voters that the leader does not know to be healthy.
     silent: Vec<String>,
     version: u64,
 }
@@ -21,7 +21,7 @@ impl Plan {
     pub fn new(status: &ClusterStatus, edit: impl FnOnce(&mut Vec<String>)) -> Plan {
         let before = names(status, |member| member.voter);
         let is_silent = |member: &MemberStatus| {
-            member.role.as_deref() == Some("silent") || member.replicates == Some(false)
+            member.role.as_deref() == Some("silent") || member.replicates != Some(true)
         };
         let silent = names(status, |member| member.voter && is_silent(member));
         let mut after = before.clone();

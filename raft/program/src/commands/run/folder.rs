@@ -1,4 +1,4 @@
-//! The data folder of `raft run`: initialized at the first start, refused if it belongs to other
+//! The data folder of `raft run`: emptied on request, and refused if it belongs to other
 //! ports. Without `--fresh`, must never remove data, also if the folder's identity is lost. Must
 //! never remove anything while another process uses the folder.
 
@@ -7,17 +7,10 @@ use std::path::Path;
 use anyhow::Context;
 use console::exit::{self, Failure};
 use servers::node::creation;
-use servers::storage::{FolderDisk, Identity, OpenError, Options, Superblock};
+use servers::storage::{FolderDisk, Identity, OpenError, Superblock};
 
-/// Opens the folder for this identity, and initializes it if it is empty. If `fresh` is true,
-/// empties the folder of any `raft run` first. `seed` must be random.
-pub fn open(
-    folder: &Path,
-    identity: &Identity,
-    options: &Options,
-    fresh: bool,
-    seed: u64,
-) -> anyhow::Result<FolderDisk> {
+/// Refuses the folder of another node. If `fresh` is true, empties that of any `raft run`.
+pub fn claim(folder: &Path, identity: &Identity, fresh: bool) -> anyhow::Result<()> {
     let mut disk = FolderDisk::create(folder)?;
     let found = match Superblock::read(&disk) {
         Ok(superblock) => Some(superblock.identity),
@@ -27,15 +20,10 @@ pub fn open(
     match &found {
         Some(found) if !is_demonstration(found) => Err(no_demonstration(folder, found).into()),
         Some(found) if !fresh && found != identity => Err(foreign(folder, found, identity).into()),
-        Some(_) if !fresh => Ok(disk),
-        _ => {
-            if fresh {
-                creation::clear(&mut disk)
-                    .with_context(|| format!("cannot empty {}", folder.display()))?;
-            }
-            creation::remake(&mut disk, identity, options, seed, creation::present())?;
-            Ok(disk)
+        _ if fresh => {
+            creation::clear(&mut disk).with_context(|| format!("cannot empty {}", folder.display()))
         }
+        _ => Ok(()),
     }
 }
 

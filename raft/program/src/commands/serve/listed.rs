@@ -1,20 +1,22 @@
-//! What `cluster.members` may list: the first members, or those of any later time. The log alone
-//! says who is a member. Must never refuse a list that may be right.
+//! The list in `cluster.members`, which may have the first members or those of any later time. The
+//! log alone says who is a member.
 
-use std::collections::BTreeSet;
 use std::net::SocketAddr;
 
 use client::cluster::Cluster;
-use client::status::{self, ClusterStatus};
+use client::status;
 use config::{Config, Member};
-use console::exit::{self, Failure};
-use messages::Payload;
-use servers::storage::{self, FolderDisk, Identity};
+use servers::storage;
 
 use crate::commands::init;
 
-/// Returns the members that the cluster at these addresses has, and the file lacks.
+/// Returns the members that the cluster at these addresses has, and the file lacks. A node that
+/// still has its files knows them from its log.
 pub fn lacking(config: &Config, addresses: &str) -> Vec<Member> {
+    let mut files = config.data.read_dir().into_iter().flatten().flatten();
+    if files.any(|file| storage::is_ours(&file.file_name().to_string_lossy())) {
+        return Vec::new();
+    }
     let status = Cluster::new(Some(addresses)).and_then(|mut cluster| status::ask(&mut cluster));
     let status = status.inspect_err(|failure| log::warn!("--join: {failure}")).ok();
     let ours = status.filter(|status| status.cluster == format!("{:016x}", config.cluster.0));
@@ -29,25 +31,6 @@ pub fn others(config: &Config) -> String {
     Vec::from_iter(others.map(|member| &*member.client)).join(", ")
 }
 
-/// Fails if the file lists other members than the first ones, though neither the folder nor those
-/// that were `heard` know of a change: somebody expects that editing the file changes them.
-pub fn check(config: &Config, identity: &Identity, heard: &[ClusterStatus]) -> anyhow::Result<()> {
-    let listed: BTreeSet<&str> = config.members.iter().map(|member| &*member.name).collect();
-    let first: BTreeSet<&str> = identity.members.values().map(String::as_str).collect();
-    let knows_change = |status: &ClusterStatus| status.members_version.is_some_and(|n| n > 0);
-    if listed == first || identity.joined || heard.iter().any(knows_change) || has_change(config)? {
-        return Ok(());
-    }
-    let list = |names: BTreeSet<&str>| Vec::from_iter(names).join(", ");
-    let text = format!(
-        "{} was created with the members {}, but the configuration names {}; expected the same",
-        config.data.display(),
-        list(first),
-        list(listed)
-    );
-    Err(Failure::new(exit::DATA, text).into())
-}
-
 /// Warns if the node listens for others elsewhere than its entry says, as after half an edit. Names
 /// are not looked up, so they count as right.
 pub fn warn_if_elsewhere(config: &Config) {
@@ -60,12 +43,4 @@ pub fn warn_if_elsewhere(config: &Config) {
              forwarded, no node reaches this one. Look at client.listen, too"
         );
     }
-}
-
-/// Returns whether the folder holds a change of the members, or is too damaged to tell.
-fn has_change(config: &Config) -> anyhow::Result<bool> {
-    let found = storage::inspect(&FolderDisk::open(&config.data)?)?;
-    Ok(matches!(found.verdict, storage::Verdict::Damaged(_))
-        || found.snapshot.is_some_and(|meta| meta.membership.version > 0)
-        || found.entries.iter().any(|entry| matches!(entry.payload, Payload::Members(_))))
 }

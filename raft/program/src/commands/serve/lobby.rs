@@ -87,10 +87,15 @@ impl Drop for Joined {
 
 impl Lobby {
     /// Begins to answer, on a thread of its own.
-    pub fn open(config: &Config, tls: Option<&tls::Node>, offer: &Offer) -> anyhow::Result<Lobby> {
+    pub fn open(
+        config: &Config,
+        tls: Option<&tls::Node>,
+        offer: &Offer,
+        why: &str,
+    ) -> anyhow::Result<Lobby> {
         let claimed = listen::for_clients(&config.client_listen, |_| Ok(()))?;
         let encryption = tls.and_then(tls::Node::for_clients).context("there is no secret")?;
-        let (replies, shown) = watch::channel(Replies::new(offer, "this node has no cluster yet"));
+        let (replies, shown) = watch::channel(Replies::new(offer, why));
         let runtime = runtime::Builder::new_current_thread().enable_all().build()?;
         let thread = thread::Builder::new().name("lobby".to_owned()).spawn(move || {
             if let Err(error) = runtime.block_on(serve(claimed, encryption, shown)) {

@@ -1,0 +1,137 @@
+//! The lifecycle's typed [`Report`] within the reply to `RAFT.STATUS`. What the released fields do
+//! not say is under the key `lifecycle`; for programs without it, it is derived from those fields.
+
+use std::collections::BTreeMap;
+
+use messages::{Boot, ClusterId, Contact, Level, NodeId, Term};
+use serde::{Deserialize, Serialize};
+use servers::group::api::Status;
+use servers::group::vitals::{Integrity, SelfCheck};
+use servers::lifecycle::{PeerReport, Report};
+use servers::node::troubles::health::{DAMAGED_LOG, WRONG_DATA};
+use states::Micros;
+
+use crate::status::{ClusterStatus, MemberStatus};
+
+#[derive(Serialize, Deserialize)]
+struct Reply {
+    #[serde(flatten)]
+    status: ClusterStatus,
+    lifecycle: Option<Extension>,
+}
+
+#[derive(Default, Serialize, Deserialize)]
+struct Extension {
+    #[serde(with = "IntegrityName")]
+    integrity: Integrity,
+    recovering: bool,
+    /// By the ids of members.
+    emptied_ago_ms: BTreeMap<String, u64>,
+    needed_capacity: u64,
+}
+
+#[derive(Serialize, Deserialize)]
+#[serde(remote = "Integrity", rename_all = "kebab-case")]
+enum IntegrityName {
+    Intact,
+    Suspect,
+    DamagedLog,
+    WrongData,
+    Diverged,
+}
+
+/// Returns the reply to `RAFT.STATUS`.
+pub fn write(
+    named: ClusterStatus,
+    status: &Status,
+    check: &SelfCheck,
+    needed_capacity: u64,
+) -> String {
+    let in_ms = |(node, ago): (&NodeId, &Micros)| (format!("{:016x}", node.0), ago.0 / 1_000);
+    let lifecycle = Some(Extension {
+        integrity: check.integrity,
+        recovering: status.forgetful,
+        emptied_ago_ms: check.emptied_ago.iter().map(in_ms).collect(),
+        needed_capacity,
+    });
+    serde_json::to_string(&Reply { status: named, lifecycle }).expect("strings and numbers only")
+}
+
+/// Reads the reply of any version to `RAFT.STATUS`.
+pub fn read(json: &[u8]) -> Option<Report> {
+    let Reply { status, lifecycle } = serde_json::from_slice(json).ok()?;
+    let rows = status.members.iter().map(|row| Some((NodeId(id(&row.id)?), row)));
+    let rows: BTreeMap<NodeId, &MemberStatus> = rows.collect::<Option<_>>()?;
+    let named = |name: &str| rows.iter().find(|(_, row)| row.name == name).map(|(node, _)| *node);
+    let nodes = |fits: &dyn Fn(&MemberStatus) -> bool| {
+        rows.iter().filter(|(_, row)| fits(row)).map(|(node, _)| *node).collect()
+    };
+    // A node that was removed has no row of its own.
+    let node = named(&status.node).unwrap_or_default();
+    let own = rows.get(&node);
+    // Older leaders say that every follower replicates for the first two seconds of a term.
+    let commit = own.and_then(|own| own.commit).unwrap_or(0).max(1);
+    let healthy = nodes(&|row| {
+        row.replicates == Some(true) && (lifecycle.is_some() || row.matched >= Some(commit))
+    });
+    let extension = lifecycle.unwrap_or_else(|| Extension::of_older(&status));
+    let emptied = extension.emptied_ago_ms.iter();
+    Some(Report {
+        cluster: ClusterId(id(&status.cluster)?),
+        node,
+        term: Term(status.term),
+        leader: status.leader.as_deref().and_then(named),
+        level: status.level.map_or(Level::FIRST, Level),
+        supported: own.and_then(|own| own.level).map_or(Level::FIRST, Level),
+        integrity: extension.integrity,
+        is_recovering: extension.recovering,
+        members: rows.iter().map(|(node, row)| contact(*node, row)).collect(),
+        voters: nodes(&|row| row.voter),
+        members_version: status.members_version.unwrap_or(0),
+        is_changing: status.changing,
+        healthy,
+        peers: rows
+            .iter()
+            .filter(|(id, _)| **id != node)
+            .map(|(id, row)| (*id, peer(row)))
+            .collect(),
+        emptied_ago: emptied
+            .filter_map(|(node, ms)| Some((NodeId(id(node)?), span(*ms))))
+            .collect(),
+        needed_capacity: extension.needed_capacity,
+    })
+}
+
+/// Parses an id or a boot, as a status has it.
+pub fn id(text: &str) -> Option<u64> {
+    u64::from_str_radix(text, 16).ok()
+}
+
+impl Extension {
+    fn of_older(status: &ClusterStatus) -> Extension {
+        let mut own = status.troubles.iter().filter(|trouble| trouble.about.is_none());
+        let integrity = own.find_map(|trouble| match trouble.kind.as_str() {
+            WRONG_DATA => Some(Integrity::WrongData),
+            DAMAGED_LOG => Some(Integrity::DamagedLog),
+            _ => None,
+        });
+        Extension { integrity: integrity.unwrap_or_default(), ..Extension::default() }
+    }
+}
+
+fn contact(node: NodeId, row: &MemberStatus) -> Contact {
+    let peer = row.peer.clone().unwrap_or_default();
+    Contact { node, name: row.name.clone(), peer, client: row.address.clone() }
+}
+
+fn peer(row: &MemberStatus) -> PeerReport {
+    PeerReport {
+        boot: row.boot.as_deref().and_then(id).map(Boot),
+        heard_ago: row.lag_ms.map(span),
+        frames: row.frames.unwrap_or(0),
+    }
+}
+
+fn span(milliseconds: u64) -> Micros {
+    Micros(milliseconds.saturating_mul(1_000))
+}

@@ -1,0 +1,112 @@
+//! The inputs of a server, and which table or rule handles each.
+
+use messages::{Boot, Content, Envelope, Message, NodeId};
+use states::{Input, Space, WriteId};
+
+use super::Server;
+use crate::group::api::{Batch, Token};
+use crate::group::holders;
+use crate::group::snapshots::SnapshotEvent;
+use crate::machine::StateMachine;
+
+/// An input to a server.
+#[derive(Debug)]
+pub enum Event {
+    /// A client's batch. Its outcome is added to the outbox under the token.
+    Batch {
+        /// The driver's identifier of the batch.
+        token: Token,
+        /// The batch.
+        batch: Batch,
+    },
+    /// The content of a frame that the gate has admitted.
+    Envelopes {
+        /// The sender.
+        from: NodeId,
+        /// The sender's boot; never older than one seen before.
+        boot: Boot,
+        /// The messages in the frame.
+        envelopes: Vec<Envelope>,
+    },
+    /// The gate has dropped a frame of this node and boot, since it knows a later boot.
+    Outdated(NodeId, Boot),
+    /// This write and all earlier ones are durable.
+    Written(WriteId),
+    /// The disk space for the log has changed.
+    Space(Space),
+    /// The connection to this node was lost. Everything that arrived over it was passed in before.
+    Lost(NodeId),
+    /// Result of work on snapshots.
+    Snapshot(SnapshotEvent),
+}
+
+impl<M: StateMachine> Server<M> {
+    pub(super) fn on_event(&mut self, event: Event) {
+        match event {
+            Event::Batch { token, batch } => self.on_batch(token, batch),
+            Event::Envelopes { from, boot, envelopes } => {
+                // Also of a node that is no member yet: it may lead, and have an entry that makes
+                // it one.
+                if self.peers.note(from, boot, self.now) {
+                    self.step(Input::PeerLost(from)); // its former process is gone
+                }
+                self.introductions.introduce(from, boot, self.now, &self.raft.replica);
+                for envelope in envelopes {
+                    self.on_envelope(from, boot, envelope);
+                }
+            }
+            Event::Written(id) => self.on_written(id),
+            Event::Outdated(from, boot) => self.on_outdated(from, boot),
+            Event::Space(space) => self.step(Input::Space(space)),
+            Event::Lost(peer) => self.step(Input::PeerLost(peer)),
+            Event::Snapshot(event) => self.on_snapshot_event(event),
+        }
+    }
+
+    fn on_envelope(&mut self, from: NodeId, boot: Boot, envelope: Envelope) {
+        if envelope.group != self.settings.group {
+            return;
+        }
+        match envelope.content {
+            Content::Introduction(told) => self.introductions.on_introduction(from, boot, &told),
+            Content::Recognition(told) => self.on_recognition(from, boot, told),
+            Content::Kept(kept) => self.introductions.on_kept(from, kept),
+            Content::Health(report) => self.on_report(from, report),
+            Content::Raft { .. } | Content::SnapshotPart(_) if !self.listens_to(from) => {}
+            Content::Raft { message: Message::AppendEntries(_), .. } if self.is_flooded() => {}
+            Content::Raft { term, message } => {
+                if message.is_sign_of_life() && term == self.replica().term() {
+                    self.on_busy(from);
+                }
+                self.step(Input::Message { from, term, message });
+            }
+            Content::Offer(priority) => self.on_offer(from, priority),
+            Content::AskHeld => {
+                if let Some(held) = holders::held(&self.raft, &self.peers, self.now) {
+                    self.send(from, Content::Held(held));
+                }
+            }
+            Content::Held(held) => self.holders.on_held(held, self.now),
+            Content::Forward(forward) => self.on_forward(from, boot, forward),
+            Content::ForwardReply(reply) => self.on_forward_reply(from, boot, reply),
+            Content::ForwardReplyPart(part) => {
+                let (ack, complete) = self.copies.on_part(&mut self.requests, from, part, self.now);
+                self.send(from, Content::ForwardReplyAck(ack));
+                if let Some(reply) = complete {
+                    self.on_forward_reply(from, boot, reply);
+                }
+            }
+            Content::ForwardReplyAck(ack) => self.answers.on_taken(from, ack, self.now),
+            Content::SnapshotPart(part) => {
+                let input = self.receiving.on_part(from, part);
+                self.step(input);
+            }
+            Content::SnapshotPartReply(reply) => {
+                if self.sending.is_thrown_away(from, reply) {
+                    self.snapshots.doubt();
+                }
+                self.sending.on_reply(from, reply, self.now);
+            }
+        }
+    }
+}

@@ -1,0 +1,114 @@
+//! Gathers the [vitals](crate::group::vitals) of this node and, at a leader, of all members.
+
+use messages::health::Condition;
+use messages::{Level, Membership, NodeId};
+use states::{Micros, Role, quorum};
+
+use super::Server;
+use crate::group::vitals::{Integrity, SelfCheck, Unhealthy, Vitals, Warmup};
+use crate::machine::StateMachine;
+
+impl<M: StateMachine> Server<M> {
+    /// Returns what this node knows besides its status.
+    pub fn self_check(&self) -> SelfCheck {
+        let replica = self.replica();
+        let emptied_ago = replica.membership().all().filter_map(|node| {
+            Some((node, Micros(self.log_time?.0.saturating_sub(replica.log().emptied_at(node)?.0))))
+        });
+        let connected = self.warmup.is_connected.then_some(()).ok_or(Unhealthy::Unconnected);
+        SelfCheck {
+            integrity: self.integrity(),
+            readiness: self.own_vitals(self.warmup.has_caught_up).health().and(connected),
+            emptied_ago: emptied_ago.collect(),
+        }
+    }
+
+    fn own_vitals(&self, is_current: bool) -> Vitals {
+        let replica = self.replica();
+        Vitals {
+            is_intact: self.integrity() == Integrity::Intact,
+            counts: !replica.is_forgetful() && replica.membership().is_member(replica.id),
+            is_led: self.state().leader(replica).is_some(),
+            is_current,
+        }
+    }
+
+    /// Returns whether a member is healthy, or `None` if this node does not lead.
+    pub(super) fn is_healthy(&self, node: NodeId) -> Option<bool> {
+        let (state, replica) = (self.state(), self.replica());
+        let vitals = if node == replica.id && state.role() == Role::Leader {
+            self.own_vitals(self.watermark.is_reached_by(replica.log().durable()))
+        } else {
+            let condition = self.peers.present_report(node).map(|report| report.condition);
+            Vitals {
+                counts: state.counts(node)?,
+                is_intact: !self.exchanges_reports() || condition == Some(Condition::Well),
+                is_led: self.hears(node, Micros(0)),
+                is_current: self.watermark.is_reached_by(state.matched(node)?),
+            }
+        };
+        Some(vitals.health().is_ok())
+    }
+
+    /// Returns whether a node was heard within the longest election timeout plus `slack`.
+    pub(super) fn hears(&self, node: NodeId, slack: Micros) -> bool {
+        let silence = Micros(self.replica().config.election.0 * 3 / 2);
+        self.peers.heard(node).is_some_and(|at| self.now < at + silence + slack)
+    }
+
+    /// Returns an unhealthy voter if a change would leave the healthy ones without a majority. A
+    /// change that is invalid for other reasons is left to the rules.
+    pub(super) fn obstacle_to(&self, wanted: &Membership) -> Option<NodeId> {
+        let present = self.replica().membership();
+        let is_healthy = |voter| self.is_healthy(voter) == Some(true);
+        let is_blocked = self.has_committed_as_leader()
+            && !present.is_joint()
+            && wanted.version == present.version
+            && wanted.voters != present.voters
+            && !quorum::is_majority(&wanted.voters, is_healthy);
+        wanted.voters.iter().copied().find(|voter| is_blocked && !is_healthy(*voter))
+    }
+
+    fn has_committed_as_leader(&self) -> bool {
+        let replica = self.replica();
+        self.state().role() == Role::Leader
+            && replica.log().term_at(replica.commit_index()) == Some(replica.term())
+    }
+
+    pub(super) fn update_vitals(&mut self) {
+        if self.state().role() == Role::Leader {
+            self.watermark.advance(self.now, &self.raft.replica);
+        }
+        let Warmup { has_caught_up, is_connected } = self.warmup;
+        let has_state = !self.replica().is_forgetful() && !self.is_vacant();
+        self.warmup = Warmup {
+            has_caught_up: has_state && (has_caught_up || self.has_caught_up()),
+            is_connected: is_connected || self.is_connected(),
+        };
+    }
+
+    /// Returns whether this node has applied a commit index of its leader. Heartbeats tell only the
+    /// part that a follower has, so it needs the index of a linearizable read. Level 1 has no such
+    /// reads; there an entry of the present term has to do.
+    fn has_caught_up(&self) -> bool {
+        let (replica, applied) = (self.replica(), self.applied());
+        if self.state().role() != Role::Leader && self.applier.level() >= Level::NINTH {
+            return self.questions.last_index().is_some_and(|index| index <= applied);
+        }
+        applied >= replica.commit_index() && replica.log().term_at(applied) == Some(replica.term())
+    }
+
+    /// Returns whether frames have gone both ways between this node and each voter that the leader
+    /// hears.
+    fn is_connected(&self) -> bool {
+        let replica = self.replica();
+        let Some(leader) = self.state().leader(replica) else { return false };
+        if leader == replica.id || !self.exchanges_reports() {
+            return self.warmup.has_caught_up || self.has_caught_up();
+        }
+        self.peers.present_report(leader).is_some_and(|report| {
+            let mut others = report.heard.iter().filter(|voter| **voter != replica.id);
+            others.all(|voter| self.introductions.is_known_to(*voter))
+        })
+    }
+}

@@ -1,0 +1,133 @@
+//! The one definition of a healthy member, for readiness, the number of failures that a cluster
+//! survives, quarantine, and membership changes. Must never assume anything: unknown means no.
+
+use std::collections::BTreeMap;
+use std::fmt;
+
+use messages::{LogIndex, NodeId, Term};
+use states::{Micros, Replica, Time};
+
+/// Time that a member has at least to store an entry after others have committed it.
+const GRACE: Micros = Micros(1_000_000);
+
+/// What is known of a member, by its leader or by itself.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Vitals {
+    /// Its data and files have passed their checks.
+    pub is_intact: bool,
+    /// It is a member, and not recovering.
+    pub counts: bool,
+    /// It is in contact with the leader.
+    pub is_led: bool,
+    /// It has what the leader has committed.
+    pub is_current: bool,
+}
+
+/// Reason why a member is not healthy, or not ready.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Unhealthy {
+    /// Its data or files have failed a check.
+    NotIntact,
+    /// It is recovering, or no member.
+    Uncounted,
+    /// It has no contact with a leader.
+    Leaderless,
+    /// It lacks committed entries.
+    Behind,
+    /// It has not exchanged frames with a voter that the leader hears, so these two could not elect
+    /// the next leader.
+    Unconnected,
+}
+
+impl Vitals {
+    pub fn health(self) -> Result<(), Unhealthy> {
+        match self {
+            Vitals { is_intact: false, .. } => Err(Unhealthy::NotIntact),
+            Vitals { is_led: false, .. } => Err(Unhealthy::Leaderless),
+            Vitals { counts: false, .. } => Err(Unhealthy::Uncounted),
+            Vitals { is_current: false, .. } => Err(Unhealthy::Behind),
+            Vitals { .. } => Ok(()),
+        }
+    }
+}
+
+impl fmt::Display for Unhealthy {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Unhealthy::NotIntact => "the node's data or files have failed a check",
+            Unhealthy::Uncounted => "the node is recovering, or is no member",
+            Unhealthy::Leaderless => "no leader is known",
+            Unhealthy::Behind => "the node has not caught up",
+            Unhealthy::Unconnected => "the node is not yet connected with all running voters",
+        })
+    }
+}
+
+/// What a node has found out about its data and files.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Integrity {
+    /// Nothing is known against them.
+    #[default]
+    Intact,
+    /// A majority holds other data, but may have copied it from one wrong node.
+    Suspect,
+    /// Its log on disk is damaged, so it could not start again.
+    DamagedLog,
+    /// A confirmed majority holds other data.
+    WrongData,
+    /// It holds committed entries that its leader lacks, and may have the only true copy.
+    Diverged,
+}
+
+impl Integrity {
+    /// Returns whether the node should replace its files by those of the others.
+    pub fn needs_quarantine(self) -> bool {
+        matches!(self, Integrity::DamagedLog | Integrity::WrongData)
+    }
+}
+
+/// What a node knows besides its [`Status`](crate::group::api::Status), whose fields are fixed.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct SelfCheck {
+    /// What it has found out about its data and files.
+    pub integrity: Integrity,
+    /// Whether the cluster can rely on it while another node restarts.
+    pub readiness: Result<(), Unhealthy>,
+    /// From a leader at level 11, how long ago members have returned with an empty directory, in
+    /// log time.
+    pub emptied_ago: BTreeMap<NodeId, Micros>,
+}
+
+/// How much of its log a leader expects of healthy members. Under load, the slowest follower always
+/// lacks the newest committed entries, so this trails the commit index.
+#[derive(Debug, Default)]
+pub(crate) struct Watermark {
+    term: Term,
+    due: LogIndex,
+    next: (Time, LogIndex),
+}
+
+impl Watermark {
+    /// Follows a leader's turn. Its first entry is due at once, since it does not know the commit
+    /// index of its predecessor.
+    pub fn advance(&mut self, now: Time, replica: &Replica) {
+        if std::mem::replace(&mut self.term, replica.term()) != self.term {
+            self.due = replica.log().last().index;
+            self.next = (now + GRACE, self.due);
+        } else if now >= self.next.0 {
+            self.due = self.due.max(self.next.1);
+            self.next = (now + GRACE, replica.commit_index());
+        }
+    }
+
+    pub fn is_reached_by(&self, held: LogIndex) -> bool {
+        held >= self.due
+    }
+}
+
+/// What a node must have achieved once since it started or recovered, to be ready.
+#[derive(Debug, Default)]
+pub(crate) struct Warmup {
+    pub has_caught_up: bool,
+    pub is_connected: bool,
+}

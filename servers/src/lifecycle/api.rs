@@ -1,0 +1,256 @@
+//! What a driver tells the lifecycle, and what it is told to do.
+
+use std::collections::BTreeSet;
+
+use messages::{Boot, ClusterId, Contact, Level, NodeId};
+use states::{Micros, Time};
+
+pub use crate::group::report::{PeerReport, Report};
+use crate::node::founding::{Founder, Offer};
+use crate::storage::{Identity, OpenError};
+
+/// A disk that is lost twice within an hour needs a person.
+pub const REPLACEMENT_INTERVAL: Micros = Micros(3_600_000_000);
+
+/// The configuration of a node, as far as its lifecycle depends on it.
+#[derive(Clone, Debug)]
+pub struct Settings {
+    /// The node's name.
+    pub name: String,
+    /// The path of its data directory, for messages.
+    pub directory: String,
+    /// The other hosts in its list of members.
+    pub others: Vec<Host>,
+    /// Where its identity comes from.
+    pub origin: Origin,
+    /// A member may replace a lost or damaged directory by itself.
+    pub readmits: bool,
+    /// It does so at most once in this time; usually [`REPLACEMENT_INTERVAL`].
+    pub replacement_interval: Micros,
+    /// The operator has told the node to ask for membership.
+    pub joins: bool,
+    /// The amount of data that fits into its memory, in bytes.
+    pub capacity: u64,
+    /// The heartbeat interval.
+    pub heartbeat: Micros,
+    /// The election timeout.
+    pub election: Micros,
+}
+
+impl Settings {
+    /// Returns the names of all listed hosts.
+    pub(super) fn names(&self) -> BTreeSet<&str> {
+        self.others.iter().map(|host| &*host.name).chain([&*self.name]).collect()
+    }
+}
+
+/// An entry in the list of members.
+#[derive(Clone, Debug)]
+pub struct Host {
+    /// The name of its node.
+    pub name: String,
+    /// Where it answers [`Action::Ask`]; in a [`Contact`], that is `client`.
+    pub address: String,
+}
+
+impl Host {
+    /// Returns the member in a report that has this host's name or address.
+    pub(super) fn member_in(&self, report: &Report) -> Option<NodeId> {
+        let is_it = |member: &&Contact| member.name == self.name || member.client == self.address;
+        report.members.iter().find(is_it).map(|member| member.node)
+    }
+}
+
+/// Where the identity of a node comes from.
+#[derive(Clone, Debug)]
+pub enum Origin {
+    /// Empty nodes bootstrap a cluster, or join one. With a pinned id they only join that one.
+    Bootstrap(Option<ClusterId>),
+    /// `raft init` has created the directories of this cluster.
+    Created(ClusterId),
+    /// The ids are hashes of the members' names, so nobody is asked.
+    Hashed(Identity),
+}
+
+impl Origin {
+    /// Returns the cluster that the configuration names.
+    pub fn pinned(&self) -> Option<ClusterId> {
+        match self {
+            Origin::Bootstrap(pinned) => *pinned,
+            Origin::Created(cluster) => Some(*cluster),
+            Origin::Hashed(identity) => Some(identity.cluster),
+        }
+    }
+}
+
+/// An input to the lifecycle.
+#[derive(Debug)]
+pub enum Fact {
+    /// What [`Action::Inspect`] has found, or the damage by which [`Action::Start`] has failed.
+    Directory(Directory),
+    /// The result of [`Action::Ask`]. It may come late, or never.
+    Answer {
+        /// The round of the question.
+        round: u64,
+        /// The address that was asked.
+        address: String,
+        /// The result.
+        answer: Answer,
+    },
+    /// The result of [`Action::Join`].
+    Joined(Result<(), String>),
+    /// The deadline has passed. If the node runs, this has the report that others would get now.
+    Tick(Option<Report>),
+}
+
+/// The state of a data directory.
+#[derive(Debug)]
+pub enum Directory {
+    /// It holds nothing of a node. With [`Origin::Bootstrap`], it has a ticket.
+    Empty(Option<Founder>),
+    /// It belongs to this node. Damage to the log shows only when the node starts.
+    Intact(Found),
+    /// The node cannot start on it.
+    Damaged {
+        /// The cluster that its files still name.
+        cluster: Option<ClusterId>,
+        /// The damage.
+        error: OpenError,
+    },
+    /// A crash has interrupted [`Action::Quarantine`].
+    HalfQuarantined,
+}
+
+/// What an intact directory says of its node.
+#[derive(Clone, Debug)]
+pub struct Found {
+    /// The node.
+    pub identity: Identity,
+    /// The level that the cluster had at least when the directory was created.
+    pub level: Level,
+    /// The last incarnation.
+    pub boot: Boot,
+    /// The directory has replaced a lost one.
+    pub is_replacement: bool,
+    /// The configuration lists other members than the first ones, and the log has no change.
+    pub contradicts_list: bool,
+}
+
+/// What has come of asking a host.
+#[derive(Clone, Debug)]
+pub enum Answer {
+    /// A node runs there, of any cluster.
+    Report(Report),
+    /// A node with an empty directory waits there.
+    Empty(Offer),
+    /// Its port has no connection left.
+    Busy,
+    /// It has refused this node's credentials, for this reason.
+    Denied(String),
+    /// The host has refused the connection, so no node runs there.
+    Down,
+    /// Nothing is known, for this reason.
+    Silent(String),
+}
+
+/// Something that a driver has to do.
+#[derive(Debug)]
+pub enum Action {
+    /// Report the state of the directory, by [`inspect`](super::directory::inspect).
+    Inspect,
+    /// Ask a host for its [`Answer`], without waiting for it.
+    Ask {
+        /// The round, for [`Fact::Answer`].
+        round: u64,
+        /// The host's address.
+        address: String,
+        /// The time after which the answer is of no use.
+        timeout: Micros,
+    },
+    /// Until the directory is created, answer nodes with this offer and clients with this text.
+    Offer(Offer, String),
+    /// Fill the empty directory, by [`create`](super::directory::create).
+    Create(Creation),
+    /// Start the node.
+    Start(Start),
+    /// Ask the leader once to add this node, without waiting for the result.
+    Join,
+    /// Show this to clients and operators from now on.
+    Publish(Standing),
+    /// Stop the node, and wait until it has released its directory.
+    Stop,
+    /// Move the node's files into a subdirectory.
+    Quarantine,
+    /// Log a line.
+    Log(log::Level, String),
+    /// End the process.
+    Exit(Exit),
+}
+
+/// A directory that is to be created.
+#[derive(Clone, Debug)]
+pub struct Creation {
+    /// The node.
+    pub identity: Identity,
+    /// The level that the cluster has at least.
+    pub level: Level,
+    /// If the node may have been a member before, a lower bound for its incarnations. It then starts
+    /// as a recovering node.
+    pub replaces: Option<Boot>,
+}
+
+/// How a node is to start.
+#[derive(Clone, Debug)]
+pub struct Start {
+    /// The node.
+    pub identity: Identity,
+    /// Its incarnation must be above this one, and above those that its directory knows.
+    pub above: Boot,
+    /// The directory is an older copy, so the node starts as a recovering one.
+    pub is_rolled_back: bool,
+    /// The present members, if a leader has answered.
+    pub members: Vec<Contact>,
+}
+
+/// What a running node has learnt of its place among the listed hosts.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Standing {
+    /// Whether it serves clients.
+    pub service: Service,
+    /// Its gravest problem.
+    pub warning: Option<Warning>,
+}
+
+/// Whether a running node serves clients.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Service {
+    /// It does.
+    #[default]
+    Open,
+    /// Requests wait for one round, which may find another cluster.
+    Pending,
+    /// It was removed while it was down or cut off, so its log does not say so.
+    Removed,
+    /// A listed host belongs to another cluster, which may serve the same clients.
+    OtherCluster,
+}
+
+/// A lasting problem.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Warning {
+    /// Its kind, as `docs/troubleshooting.md` lists them.
+    pub kind: &'static str,
+    /// When it was first published.
+    pub since: Time,
+    /// The description.
+    pub text: String,
+}
+
+/// Reason why a process ends.
+#[derive(Debug)]
+pub enum Exit {
+    /// The directory cannot be opened, and is not replaced.
+    Storage(OpenError),
+    /// The directory does not fit the cluster.
+    Refused(String),
+}

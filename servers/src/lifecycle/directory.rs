@@ -1,0 +1,123 @@
+//! The lifecycle's operations on a data directory, for real and simulated disks. Must never decide
+//! anything.
+
+use std::path::Path;
+
+use messages::{Boot, Payload};
+use states::Config;
+
+use super::{
+    Action, Creation, Directory, Exit, Fact, Found, Lifecycle, Origin, REPLACEMENT_INTERVAL,
+    Settings, Start,
+};
+use crate::node::founding::{self, Founder};
+use crate::node::{clock, creation};
+use crate::storage::{
+    self, Disk, Expected, FolderDisk, Identity, OpenError, Options, Superblock, Wal,
+};
+
+/// Performs [`Action::Inspect`]. An empty directory that may bootstrap gets a ticket from `random`.
+///
+/// # Errors
+/// If the disk fails, or the directory belongs to another node or a newer program.
+pub fn inspect(
+    disk: &mut impl Disk,
+    settings: &Settings,
+    random: u64,
+) -> Result<Directory, OpenError> {
+    if let Origin::Bootstrap(pinned) = settings.origin {
+        if founding::is_empty(disk)? {
+            let names = settings.names().into_iter().map(str::to_owned).collect();
+            let founder = Founder::open(disk, (&settings.name, names), pinned, random)?;
+            return Ok(Directory::Empty(Some(founder)));
+        }
+        founding::void_ticket(disk)?;
+    }
+    let superblock = match (Superblock::read(disk), &settings.origin) {
+        (Ok(superblock), _) => superblock,
+        (Err(OpenError::Empty { .. }), Origin::Hashed(_)) => return Ok(Directory::Empty(None)),
+        (Err(OpenError::Empty { .. }), Origin::Created(_)) if is_unused(disk) => {
+            return Ok(Directory::Empty(None));
+        }
+        (Err(error @ (OpenError::Empty { .. } | OpenError::Damaged(_))), _) => {
+            return Ok(Directory::Damaged { cluster: storage::cluster_of(disk), error });
+        }
+        (Err(error), _) => return Err(error),
+    };
+    let cluster = settings.origin.pinned().unwrap_or(superblock.identity.cluster);
+    superblock.check(disk, &Expected { cluster, name: settings.name.clone() })?;
+    let Superblock { identity, first_level: level, boot, began, .. } = superblock;
+    let contradicts_list = matches!(settings.origin, Origin::Created(_))
+        && !identity.joined
+        && settings.names() != identity.members.values().map(String::as_str).collect()
+        && !may_have_changed_members(disk)?;
+    let is_replacement = began != Boot(0);
+    Ok(Directory::Intact(Found { identity, level, boot, is_replacement, contradicts_list }))
+}
+
+/// Returns whether a directory holds at most the files of an interrupted creation.
+fn is_unused(disk: &impl Disk) -> bool {
+    let is_unused = |name: &String| storage::is_unused(disk, name).unwrap_or(false);
+    disk.list().is_ok_and(|names| names.iter().filter(|name| storage::is_ours(name)).all(is_unused))
+}
+
+fn may_have_changed_members(disk: &impl Disk) -> Result<bool, OpenError> {
+    let found = storage::inspect(disk)?;
+    Ok(matches!(found.verdict, storage::Verdict::Damaged(_))
+        || found.snapshot.is_some_and(|meta| meta.membership.version > 0)
+        || found.entries.iter().any(|entry| matches!(entry.payload, Payload::Members(_))))
+}
+
+/// Performs [`Action::Create`]. The superblock comes last, so a directory with an identity always
+/// has a log. `seed` must be random.
+///
+/// # Errors
+/// If the disk fails, or the directory holds files of a node.
+pub fn create(
+    disk: &mut impl Disk,
+    Creation { identity, level, replaces }: &Creation,
+    options: &Options,
+    seed: u64,
+) -> Result<(), OpenError> {
+    creation::clear_interrupted(disk)?;
+    Wal::create(disk, identity.owner(), options, seed)?;
+    Superblock::create(disk, identity, *level, replaces.unwrap_or_default())
+}
+
+/// Drives the lifecycle of a node with [hashed ids](Origin::Hashed) up to its start. Such a node
+/// asks nobody, and returns damage to its caller, who owns the only state machine.
+///
+/// # Errors
+/// If the directory is damaged, in use, or belongs to another node.
+pub fn prepare_hashed(
+    path: &Path,
+    identity: &Identity,
+    options: &Options,
+) -> Result<Start, OpenError> {
+    let Config { heartbeat, election, .. } = Config::default();
+    let mut lifecycle = Lifecycle::new(Settings {
+        name: identity.name().to_owned(),
+        directory: path.display().to_string(),
+        others: Vec::new(),
+        origin: Origin::Hashed(identity.clone()),
+        readmits: false,
+        replacement_interval: REPLACEMENT_INTERVAL,
+        joins: false,
+        capacity: u64::MAX,
+        heartbeat,
+        election,
+    });
+    let mut disk = FolderDisk::create(path)?;
+    loop {
+        let found = inspect(&mut disk, lifecycle.settings(), creation::seed())?;
+        for action in lifecycle.step((clock::now(), clock::wall()), Fact::Directory(found)) {
+            match action {
+                Action::Create(new) => create(&mut disk, &new, options, creation::seed())?,
+                Action::Start(start) => return Ok(start),
+                Action::Exit(Exit::Storage(error)) => return Err(error),
+                Action::Inspect | Action::Publish(_) => {}
+                other => unreachable!("{other:?} needs other hosts"),
+            }
+        }
+    }
+}

@@ -1,0 +1,200 @@
+//! A node with an empty directory bootstraps a cluster, joins one, or returns as the member that it
+//! was. Must never take the place of a member that the leader still hears, nor undo a removal.
+
+use log::Level::{Info, Warn};
+use messages::{Boot, Contact, Level, NodeId};
+use states::Micros;
+
+use super::round::Round;
+use super::{Action, Answer, Context, Creation, Exit, Origin, Phase, Report};
+use crate::node::founding::{self, Founder, Step};
+use crate::storage::{Identity, OpenError};
+
+/// How far a replacement's incarnations begin above all known ones: 1,024 starts. Peers listen to
+/// the highest incarnation, so the old host does not displace the new one by restarting unseen.
+const HEAD_START: u64 = 1024 << 32;
+
+enum Verdict {
+    /// Create the directory, and log this.
+    Create(Creation, Action),
+    Wait(String),
+    Refuse(String),
+}
+
+pub(super) fn enter(context: &mut Context, founder: Option<Founder>) -> Phase {
+    match (&context.settings.origin, &founder) {
+        (Origin::Hashed(identity), _) => {
+            let (identity, level) = (identity.clone(), Level::FIRST);
+            let replaces = Some(context.clock_bound(level).max(Boot(HEAD_START)));
+            return context.change_directory(Action::Create(Creation {
+                identity,
+                level,
+                replaces,
+            }));
+        }
+        (_, Some(founder)) => {
+            let text = "this node has no cluster yet".to_owned();
+            context.actions.push(Action::Offer(founder.offer().clone(), text));
+        }
+        (_, None) if !context.settings.readmits => {
+            return context.exit(Exit::Storage(missing(context)));
+        }
+        (_, None) => {}
+    }
+    Phase::Empty(founder)
+}
+
+pub(super) fn decide(
+    context: &mut Context,
+    mut founder: Option<&mut Founder>,
+    round: Round,
+) -> Option<Phase> {
+    let verdict = match &mut founder {
+        Some(founder) => bootstrap(context, founder, round),
+        None => come_back(context, &round),
+    };
+    match verdict {
+        Verdict::Create(creation, log) => {
+            context.actions.push(log);
+            Some(context.change_directory(Action::Create(creation)))
+        }
+        Verdict::Refuse(why) => Some(context.exit(Exit::Refused(why))),
+        Verdict::Wait(why) => {
+            let why =
+                format!("{} is empty, and this node waits: {why}", context.settings.directory);
+            let offer = founder.map(|founder| Action::Offer(founder.offer().clone(), why.clone()));
+            context.actions.extend(offer);
+            context.wait(why);
+            None
+        }
+    }
+}
+
+fn bootstrap(context: &mut Context, founder: &mut Founder, mut round: Round) -> Verdict {
+    let answers = context.settings.others.iter().filter_map(|host| {
+        let silence = |why: &str| founding::Answer::Silence(format!("{}: {why}", host.address));
+        let answer = match round.answer(&host.address)? {
+            Answer::Report(report) => founding::Answer::Member(report.cluster, report.names()),
+            Answer::Empty(offer) => founding::Answer::Empty(offer.clone()),
+            Answer::Busy => silence("it has no free connection"),
+            Answer::Down => silence("connection refused"),
+            Answer::Denied(why) | Answer::Silent(why) => silence(why),
+        };
+        Some((host.name.clone(), answer))
+    });
+    let cluster = match founder.decide(&answers.collect()) {
+        Step::Wait(why) => return Verdict::Wait(why),
+        Step::Join(cluster) => cluster,
+        Step::Found(identity) => {
+            let text =
+                format!("all members were empty, and have founded a cluster: this is {identity}");
+            let creation = Creation { identity, level: Level::NEWEST, replaces: None };
+            return Verdict::Create(creation, Action::Log(Info, text));
+        }
+    };
+    round.cluster = Some(cluster);
+    let Some(leader) = round.leader() else {
+        return Verdict::Wait(format!(
+            "cluster {:016x} runs, but {}",
+            cluster.0,
+            round.why_no_leader()
+        ));
+    };
+    match leader.named(&context.settings.name) {
+        Some(member) => replace(context, &round, leader, member.node),
+        None => join(context, leader, founder.id_for_joining()),
+    }
+}
+
+/// Decides for a node whose directory `raft init` had created.
+fn come_back(context: &mut Context, round: &Round) -> Verdict {
+    let settings = &context.settings;
+    let why = match round.leader().map(|leader| (leader, leader.named(&settings.name))) {
+        Some((leader, Some(member))) => return replace(context, round, leader, member.node),
+        Some((_, None)) => format!(
+            "node {} is no member of the cluster any more; make a new one with `raft init --join`",
+            settings.name
+        ),
+        None if settings.others.is_empty() => {
+            let missing = missing(context);
+            return Verdict::Refuse(format!(
+                "{missing}. If others have joined it, name one with --join"
+            ));
+        }
+        None if !context.is_alone() => return Verdict::Wait(round.why_no_leader().to_owned()),
+        None if let Some(denial) = round.denial() => {
+            format!("the others keep this node out: {denial}")
+        }
+        None => format!(
+            "none of {} answers. If the members have changed, correct `cluster.members`. A new \
+             cluster gets its folders from `raft init`",
+            Vec::from_iter(settings.others.iter().map(|host| &*host.address)).join(", ")
+        ),
+    };
+    Verdict::Refuse(format!("{} is empty, and {why}", settings.directory))
+}
+
+fn join(context: &Context, leader: &Report, node: NodeId) -> Verdict {
+    let settings = &context.settings;
+    if context.was_member {
+        let why = "it was removed from the cluster. Stop it for good, or restart it to join again";
+        return Verdict::Wait(why.to_owned());
+    }
+    if leader.needed_capacity > settings.capacity {
+        return Verdict::Wait(format!(
+            "its memory allows only {} MiB of data, and the cluster holds more. Give it more memory",
+            settings.capacity >> 20
+        ));
+    }
+    let mut members = leader.names();
+    members.insert(node, settings.name.clone());
+    let identity = Identity { cluster: leader.cluster, node, members, joined: true };
+    let text = format!("this node is new, and asks to join cluster {:016x}", leader.cluster.0);
+    let creation = Creation { identity, level: leader.level, replaces: None };
+    Verdict::Create(creation, Action::Log(Info, text))
+}
+
+/// Decides whether this directory takes the place of the one that a member has lost.
+fn replace(context: &mut Context, round: &Round, leader: &Report, node: NodeId) -> Verdict {
+    context.was_member = true;
+    let settings = &context.settings;
+    let (name, directory) = (&settings.name, &settings.directory);
+    if !settings.readmits {
+        return Verdict::Refuse(format!(
+            "{directory} is empty though this node is a member, and cluster.readmit is off"
+        ));
+    }
+    if leader.supported < Level::NINTH {
+        return Verdict::Wait("the leader runs an older version".to_owned());
+    }
+    if leader.has_heard(node, Micros(settings.election.0 * 3 / 2)) {
+        return Verdict::Wait(format!("until just now, another process has run as node {name}"));
+    }
+    if context.was_just_replaced(round, leader, node) {
+        let why = "its folder was empty within the last hour, too. Look at the disk; after an hour \
+                   this node is taken in again";
+        return Verdict::Wait(why.to_owned());
+    }
+    // Until the members change, no entry of the log states them.
+    let joined = leader.members_version > 0;
+    let is_listed = |member: &Contact| {
+        member.node == node || settings.others.iter().any(|host| host.name == member.name)
+    };
+    let known = leader.members.iter().filter(|member| !joined || is_listed(member));
+    let members = known.map(|member| (member.node, member.name.clone())).collect();
+    let identity = Identity { cluster: leader.cluster, node, members, joined };
+    let newest = round.newest_boot(node);
+    let above = match context.clock_bound(leader.level) {
+        Boot(0) => Boot(newest.0.saturating_add(HEAD_START)),
+        clock => clock.max(newest),
+    };
+    let text = format!(
+        "{directory} was empty: the cluster takes this node in again. It votes when it has everything"
+    );
+    let creation = Creation { identity, level: leader.level, replaces: Some(above) };
+    Verdict::Create(creation, Action::Log(Warn, text))
+}
+
+fn missing(context: &Context) -> OpenError {
+    OpenError::Empty { file: context.settings.directory.clone() }
+}

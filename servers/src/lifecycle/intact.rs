@@ -1,0 +1,145 @@
+//! The checks before a node starts on an intact directory: is it of this cluster, is it an older
+//! copy, and does another process run as this node? Must never wait long for silent hosts, since
+//! the first node of a stopped cluster has to start.
+
+use std::collections::BTreeSet;
+
+use log::Level::Warn;
+use messages::{Level, Term};
+use states::{Micros, Time};
+
+use super::round::Round;
+use super::running::Running;
+use super::{Action, Context, Exit, Found, Origin, Phase, Start};
+
+/// Number of heartbeat intervals within which a leader hears a running follower.
+const HEARTBEATS: u64 = 3;
+/// Time for which a twin must be heard if it does not answer itself. On a slow network, the frames
+/// of a process that has exited arrive for seconds.
+const BACKLOG: Micros = Micros(20_000_000);
+
+#[derive(Debug)]
+pub(super) struct Intact {
+    found: Found,
+    twin: Option<Twin>,
+}
+
+/// Frames under this node's id that a leader has just received.
+#[derive(Debug)]
+struct Twin {
+    since: Time,
+    address: String,
+    term: Term,
+    frames: u64,
+}
+
+impl Intact {
+    pub fn new(context: &mut Context, found: Found) -> Intact {
+        context.cluster = Some(found.identity.cluster);
+        context.was_member |= !found.identity.joined || found.is_replacement;
+        Intact { found, twin: None }
+    }
+
+    pub fn ask(&self, context: &mut Context) {
+        context.ask_listed(context.timeout().min(Micros(2 * context.settings.election.0)));
+        if let Some(twin) = &self.twin {
+            context.ask(twin.address.clone());
+        }
+    }
+
+    pub fn has_heard_enough(&self, round: &Round) -> bool {
+        round.leader().is_some()
+            && self.twin.as_ref().is_none_or(|twin| round.answer(&twin.address).is_some())
+    }
+
+    pub fn decide(&mut self, context: &mut Context, round: &Round) -> Option<Phase> {
+        let pause = Micros(HEARTBEATS * context.settings.heartbeat.0);
+        self.twin = self.watch_twin(context.now, round, pause);
+        let refusal = match context.settings.origin {
+            Origin::Bootstrap(_) => self.refuse_foreign(context, round),
+            Origin::Created(_) | Origin::Hashed(_) => self.refuse_list(context, round),
+        };
+        if let Some(why) = refusal.or_else(|| self.refuse_twin(context, round)) {
+            return Some(context.exit(Exit::Refused(why)));
+        }
+        if self.twin.is_some() {
+            context.wake_in(pause);
+            return None;
+        }
+        Some(self.start(context, round))
+    }
+
+    fn start(&self, context: &mut Context, round: &Round) -> Phase {
+        let Found { identity, level, boot, .. } = self.found.clone();
+        let newest = round.newest_boot(identity.node);
+        let is_rolled_back = newest > boot;
+        if is_rolled_back {
+            let text = format!(
+                "{} is older than what this node had when it last ran: it votes for nobody until it \
+                 has everything from a leader",
+                context.settings.directory
+            );
+            context.actions.push(Action::Log(Warn, text));
+        }
+        let level = round.reports().map(|report| report.level).fold(level, Level::max);
+        let above = newest.max(context.clock_bound(level));
+        let members = round.leader().map(|leader| leader.members.clone()).unwrap_or_default();
+        let running = Running::new(context, &identity, round);
+        context.actions.push(Action::Start(Start { identity, above, is_rolled_back, members }));
+        Phase::Running(running)
+    }
+
+    /// Returns the suspected twin, as long as one leader keeps receiving new frames from it.
+    fn watch_twin(&self, now: Time, round: &Round, within: Micros) -> Option<Twin> {
+        let node = self.found.identity.node;
+        let leader = round.leader().filter(|leader| leader.has_heard(node, within))?;
+        let (term, frames) = (leader.term, leader.peers.get(&node)?.frames);
+        let since = match &self.twin {
+            Some(twin) if twin.term != term || twin.frames >= frames => return None,
+            Some(twin) => twin.since,
+            None => now,
+        };
+        Some(Twin { since, address: leader.member(node)?.client.clone(), term, frames })
+    }
+
+    fn refuse_twin(&self, context: &Context, round: &Round) -> Option<String> {
+        let node = self.found.identity.node;
+        let address = match round.reports().find(|report| report.node == node) {
+            Some(twin) => &twin.member(node)?.client,
+            None => &self.twin.as_ref().filter(|twin| context.now >= twin.since + BACKLOG)?.address,
+        };
+        Some(format!(
+            "node {} of this cluster runs already, and clients reach it at {address}: {} is a copy of \
+             its folder. It runs on; make a new node for this host with `raft init --join`",
+            context.settings.name, context.settings.directory
+        ))
+    }
+
+    /// Refuses the directory if most listed hosts are of one other cluster.
+    fn refuse_foreign(&self, context: &Context, round: &Round) -> Option<String> {
+        let others = &context.settings.others;
+        let foreign = || others.iter().filter_map(|host| round.foreign(&host.address));
+        let theirs = foreign()
+            .find(|id| 2 * foreign().filter(|other| other == id).count() > others.len() + 1)?;
+        Some(format!(
+            "{} belongs to cluster {:016x}, but most members are of cluster {:016x}; give this node \
+             its own volume, or an empty one",
+            context.settings.directory, self.found.identity.cluster.0, theirs.0
+        ))
+    }
+
+    /// Refuses a list that somebody has edited in the belief that this changes the members.
+    fn refuse_list(&self, context: &Context, round: &Round) -> Option<String> {
+        if !self.found.contradicts_list || round.reports().any(|report| report.members_version > 0)
+        {
+            return None;
+        }
+        let list = |names: BTreeSet<&str>| Vec::from_iter(names).join(", ");
+        Some(format!(
+            "{} was created with the members {}, but the configuration names {}; expected the same",
+            context.settings.directory,
+            list(self.found.identity.members.values().map(String::as_str).collect()),
+            list(context.settings.names())
+        ))
+    }
+}

@@ -1,0 +1,87 @@
+//! A node with wrong data or a damaged log quarantines its files, and comes back like one that has
+//! lost its disk. Must never do so unless a quorum of healthy voters goes on without it.
+//!
+//! A running node reports its damage before it asks the others, and one that cannot start answers
+//! nobody. So of two damaged nodes, at least one does not rely on the other.
+
+use log::Level::Error;
+use messages::{ClusterId, NodeId};
+use states::quorum;
+
+use super::round::Round;
+use super::{Action, Context, Exit, Phase};
+use crate::storage::OpenError;
+
+/// Reason why a node keeps its files.
+pub(super) enum Blocker {
+    /// Waiting does not help.
+    Permanent(&'static str),
+    Temporary(String),
+}
+
+/// Handles a directory on which the node cannot start.
+pub(super) fn enter(context: &mut Context, cluster: Option<ClusterId>, error: OpenError) -> Phase {
+    context.cluster = context.cluster.or(cluster);
+    let is_ours = context.cluster.is_some_and(|own| cluster.is_none_or(|found| found == own));
+    if !is_ours || !context.settings.readmits || context.settings.others.is_empty() {
+        return context.exit(Exit::Storage(error));
+    }
+    context.actions.push(Action::Log(Error, format!("{error}: this node cannot start")));
+    Phase::Damaged(error)
+}
+
+pub(super) fn decide(context: &mut Context, error: &OpenError, round: &Round) -> Option<Phase> {
+    match blocker(context, round) {
+        None => {
+            context.was_member = true;
+            Some(context.change_directory(Action::Quarantine))
+        }
+        Some(blocker @ Blocker::Temporary(_)) if !context.is_alone() => {
+            explain(context, &blocker);
+            None
+        }
+        Some(_) => Some(context.exit(Exit::Storage(error.clone()))),
+    }
+}
+
+/// Returns why the node must keep its files, by the answers of one round.
+pub(super) fn blocker(context: &Context, round: &Round) -> Option<Blocker> {
+    if !context.settings.readmits {
+        return Some(Blocker::Permanent("cluster.readmit is off"));
+    }
+    let Some(leader) = round.leader() else {
+        return Some(Blocker::Temporary(round.why_no_leader().to_owned()));
+    };
+    let Some(own) = leader.named(&context.settings.name) else {
+        return Some(Blocker::Permanent("it is no member"));
+    };
+    // The leader knows who holds its log; only the voter itself knows its condition without delay.
+    let is_healthy = |voter: NodeId| {
+        let report = round.reports().find(|report| report.node == voter);
+        voter != own.node
+            && leader.healthy.contains(&voter)
+            && report.is_some_and(|report| report.term == leader.term && report.is_sound())
+    };
+    let why = if !quorum::is_majority(&leader.voters, is_healthy) {
+        let healthy = leader.voters.iter().filter(|voter| is_healthy(**voter)).count();
+        format!("of {} voters, only {healthy} besides it are well and keep up", leader.voters.len())
+    } else if leader.is_changing {
+        "the members are being changed".to_owned()
+    } else if context.was_just_replaced(round, leader, own.node) {
+        "it began anew within the last hour, too. Look at its disk and its memory".to_owned()
+    } else {
+        return None;
+    };
+    Some(Blocker::Temporary(why))
+}
+
+pub(super) fn explain(context: &mut Context, blocker: &Blocker) {
+    let why = match blocker {
+        Blocker::Permanent(why) => why,
+        Blocker::Temporary(why) => why.as_str(),
+    };
+    context.wait(format!(
+        "this node keeps its files for now: {why}. If that lasts, a person must decide which copy \
+         counts; see \"When a node cannot heal\" in docs/healing.md"
+    ));
+}

@@ -1,0 +1,188 @@
+//! One round of questions to the other nodes. Must never use an answer to an earlier round, nor
+//! take silence for evidence.
+
+use std::collections::BTreeMap;
+
+use log::Level::Warn;
+use messages::{Boot, ClusterId, Contact, Level, NodeId};
+use states::{Micros, Time};
+
+use super::{Action, Answer, Context, Report};
+
+/// Bounds of the time for an answer. With TLS and the secret, one takes five round trips.
+const TIMEOUTS: (Micros, Micros) = (Micros(1_500_000), Micros(10_000_000));
+
+/// The questions of a round, and the answers so far.
+#[derive(Debug)]
+pub(super) struct Round {
+    /// The cluster whose reports count; all do while it is unknown.
+    pub cluster: Option<ClusterId>,
+    /// The report of this node, if it runs, from before the questions were sent.
+    pub own: Option<Report>,
+    answers: BTreeMap<String, Option<Answer>>,
+    /// Members that are not listed are asked, too.
+    asks_members: bool,
+    timeout: Micros,
+    deadline: Time,
+}
+
+impl Round {
+    pub fn deadline(&self) -> Time {
+        self.deadline
+    }
+
+    pub fn is_over(&self, now: Time) -> bool {
+        now >= self.deadline || self.answers.values().all(Option::is_some)
+    }
+
+    pub fn answer(&self, address: &str) -> Option<&Answer> {
+        self.answers.get(address)?.as_ref()
+    }
+
+    pub fn answers(&self) -> impl Iterator<Item = &Answer> {
+        self.answers.values().flatten()
+    }
+
+    /// Returns the reports of this node's cluster.
+    pub fn reports(&self) -> impl Iterator<Item = &Report> {
+        let reports = self.answers().filter_map(|answer| match answer {
+            Answer::Report(report) if self.is_ours(report) => Some(report),
+            _ => None,
+        });
+        reports.chain(&self.own)
+    }
+
+    /// Returns the cluster of a host, if that is another one.
+    pub fn foreign(&self, address: &str) -> Option<ClusterId> {
+        match self.answer(address)? {
+            Answer::Report(report) if !self.is_ours(report) => Some(report.cluster),
+            _ => None,
+        }
+    }
+
+    fn is_ours(&self, report: &Report) -> bool {
+        self.cluster.is_none_or(|cluster| cluster == report.cluster)
+    }
+
+    /// Returns the leader's report, unless another node follows a later leader.
+    pub fn leader(&self) -> Option<&Report> {
+        let led = self.reports().filter(|report| report.leader.is_some());
+        led.max_by_key(|report| (report.term, report.leads())).filter(|report| report.leads())
+    }
+
+    /// Returns why no leader has answered.
+    pub fn why_no_leader(&self) -> &'static str {
+        if self.answers().any(|answer| matches!(answer, Answer::Busy)) {
+            "a member has no free connection; see client.max_clients"
+        } else if self.denial().is_some() {
+            "a member does not let it in; see the warning above"
+        } else if self.reports().any(|report| report.leader.is_some()) {
+            "the leader does not answer"
+        } else if self.reports().next().is_some() {
+            "the others have no leader. If most disks are lost, see `raft recover --help`"
+        } else {
+            "no other member answers"
+        }
+    }
+
+    pub fn denial(&self) -> Option<&str> {
+        self.answers().find_map(|answer| match answer {
+            Answer::Denied(why) => Some(why.as_str()),
+            _ => None,
+        })
+    }
+
+    /// Returns the newest incarnation of a node that anybody knows.
+    pub fn newest_boot(&self, node: NodeId) -> Boot {
+        self.reports().filter_map(|report| report.peers.get(&node)?.boot).max().unwrap_or_default()
+    }
+}
+
+impl Context {
+    /// Returns the time for the answers of a round.
+    pub(super) fn timeout(&self) -> Micros {
+        Micros(2 * self.settings.election.0).clamp(TIMEOUTS.0, TIMEOUTS.1)
+    }
+
+    /// Begins a round without questions.
+    pub(super) fn begin_round(&mut self, timeout: Micros, asks_members: bool) {
+        self.rounds += 1;
+        let (cluster, answers, deadline) = (self.cluster, BTreeMap::new(), self.now);
+        self.round = Some(Round { cluster, own: None, answers, asks_members, timeout, deadline });
+    }
+
+    /// Begins a round that asks the listed hosts, and then the other members that they name.
+    pub(super) fn ask_listed(&mut self, timeout: Micros) {
+        self.begin_round(timeout, true);
+        for host in self.settings.others.clone() {
+            self.ask(host.address);
+        }
+    }
+
+    /// Adds a question to the round, unless it has that one.
+    pub(super) fn ask(&mut self, address: String) {
+        let is_new = |round: &&mut Round| !round.answers.contains_key(&address);
+        let Some(round) = self.round.as_mut().filter(is_new) else { return };
+        round.answers.insert(address.clone(), None);
+        round.deadline = self.now + round.timeout;
+        self.actions.push(Action::Ask { round: self.rounds, address, timeout: round.timeout });
+    }
+
+    /// Adds this node's report to the round.
+    pub(super) fn add_own(&mut self, own: Report) {
+        self.ask_members(&own);
+        if let Some(round) = &mut self.round {
+            round.own = Some(own);
+        }
+    }
+
+    /// Asks those in a report that have joined or moved since the list was written.
+    fn ask_members(&mut self, report: &Report) {
+        if !self.round.as_ref().is_some_and(|round| round.asks_members) {
+            return;
+        }
+        // A leader under this node's name is another process, unless this node runs.
+        let is_other = |member: &&Contact| {
+            member.node != report.node
+                && (member.name != self.settings.name || Some(member.node) == report.leader)
+        };
+        for member in Vec::from_iter(report.members.iter().filter(is_other)) {
+            self.ask(member.client.clone());
+        }
+    }
+
+    pub(super) fn on_answer(&mut self, address: String, answer: Answer) {
+        let Some(round) = &self.round else { return };
+        match &answer {
+            Answer::Report(report) if round.is_ours(report) => {
+                self.answered = self.now;
+                self.ask_members(report);
+            }
+            Answer::Busy => self.answered = self.now,
+            Answer::Denied(why) if !std::mem::replace(&mut self.has_logged_denial, true) => {
+                let text = format!("cannot ask another member about this node: {why}");
+                self.actions.push(Action::Log(Warn, text));
+            }
+            _ => {}
+        }
+        if let Some(round) = &mut self.round {
+            round.answers.insert(address, Some(answer));
+        }
+    }
+
+    /// Returns the clock as a lower bound for incarnations. Below level 11, peers may run programs that
+    /// drop the frames of an older incarnation without telling it which one to exceed.
+    pub(super) fn clock_bound(&self, level: Level) -> Boot {
+        if level < Level::ELEVENTH { Boot::at(self.wall.0) } else { Boot(0) }
+    }
+
+    /// Returns whether a member has come back with an empty directory too recently to do so again.
+    pub(super) fn was_just_replaced(&self, round: &Round, leader: &Report, node: NodeId) -> bool {
+        let by_clock = round.newest_boot(node).emptied_before(Boot::at(self.wall.0));
+        let ago = match leader.level < Level::ELEVENTH {
+            true => by_clock.map(|seconds| Micros(seconds * 1_000_000)),
+            false => leader.emptied_ago.get(&node).copied(),
+        };
+        ago.is_some_and(|ago| ago < self.settings.replacement_interval)
+    }
+}

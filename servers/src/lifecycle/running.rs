@@ -1,0 +1,212 @@
+//! What a running node finds out by asking: whether it was removed, whether a listed host belongs
+//! to another cluster, and whether it may quarantine its files. A healthy member whose list is
+//! right asks nobody.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use log::Level::Warn;
+use messages::ClusterId;
+use states::{Micros, Time};
+
+use super::round::Round;
+use super::{
+    Action, Answer, Context, Host, Origin, Phase, Report, Service, Standing, Warning, quarantine,
+};
+use crate::storage::Identity;
+
+/// Interval at which the node looks at its own report.
+const POLL_INTERVAL: Micros = Micros(500_000);
+/// Interval at which a node without a leader asks whether it is still a member.
+const REMOVAL_INTERVAL: Micros = Micros(5_000_000);
+/// Time that listed hosts have to join before the node warns of them.
+const JOIN_GRACE: Micros = Micros(10_000_000);
+
+const REMOVED: &str = "this node is no member of the cluster: it was removed while it was away; stop \
+                       it, and delete its file and its data folder";
+
+#[derive(Debug)]
+pub(super) struct Running {
+    /// When the node first reported.
+    started: Option<Time>,
+    joining: Joining,
+    /// The report of the last leader that answered, while this node follows none.
+    leader: Option<Report>,
+    next_removal_check: Time,
+    /// The names of the listed hosts that have been members while this process ran. The list is
+    /// read only once, so it cannot follow a removal.
+    seen_members: BTreeSet<String>,
+    /// The listed hosts that have answered for another cluster, by name. A partition does not end
+    /// that, or both sides would serve.
+    foreign: BTreeMap<String, ClusterId>,
+    /// A round has ended that began when this node answered others. So of two clusters that start
+    /// at the same time, at least one finds the other.
+    has_asked: bool,
+    standing: Standing,
+}
+
+#[derive(Debug, PartialEq)]
+enum Joining {
+    No,
+    Due,
+    Asked,
+}
+
+impl Running {
+    pub fn new(context: &mut Context, identity: &Identity, round: &Round) -> Running {
+        let is_pinned = context.settings.origin.pinned().is_some();
+        let leader = round.leader().cloned();
+        let is_member = leader.as_ref().is_none_or(|leader| leader.member(identity.node).is_some());
+        let service = if is_pinned && is_member { Service::Open } else { Service::Pending };
+        let standing = Standing { service, warning: None };
+        context.actions.push(Action::Publish(standing.clone()));
+        Running {
+            started: None,
+            joining: Joining::No,
+            leader,
+            next_removal_check: context.now + REMOVAL_INTERVAL,
+            seen_members: BTreeSet::new(),
+            foreign: BTreeMap::new(),
+            has_asked: false,
+            standing,
+        }
+    }
+
+    pub fn on_tick(&mut self, context: &mut Context, own: Report) {
+        self.join(context, &own);
+        self.started.get_or_insert(context.now);
+        self.publish(context, &own);
+        let checks_removal = own.leader.is_none() && context.now >= self.next_removal_check;
+        if checks_removal || own.integrity.needs_quarantine() {
+            self.next_removal_check = context.now + REMOVAL_INTERVAL;
+            context.ask_listed(context.timeout());
+        } else {
+            context.begin_round(context.timeout(), false);
+            for host in context.settings.others.clone() {
+                if host.member_in(&own).is_none() || !has_precedence(context, &own) {
+                    context.ask(host.address);
+                }
+            }
+        }
+        context.add_own(own);
+    }
+
+    fn join(&mut self, context: &mut Context, own: &Report) {
+        // A node that was removed has a log, which names voters, and must not come back by itself.
+        let is_new = matches!(context.settings.origin, Origin::Bootstrap(_))
+            && !context.was_member
+            && own.voters.is_empty();
+        if self.started.is_none() && (std::mem::take(&mut context.settings.joins) || is_new) {
+            self.joining = Joining::Due;
+        }
+        let is_member = own.member(own.node).is_some();
+        context.was_member |= is_member;
+        if is_member && own.leader.is_some() {
+            self.joining = Joining::No;
+        } else if self.joining == Joining::Due {
+            self.joining = Joining::Asked;
+            context.actions.push(Action::Join);
+        }
+    }
+
+    pub fn on_joined(&mut self, context: &mut Context, result: Result<(), String>) {
+        match result {
+            Err(why) if self.joining == Joining::Asked => {
+                self.joining = Joining::Due;
+                context.wait(format!("not a member yet, and asks again: {why}"));
+            }
+            Ok(()) | Err(_) => self.joining = Joining::No,
+        }
+    }
+
+    pub fn decide(&mut self, context: &mut Context, round: &Round) -> Option<Phase> {
+        context.wake_in(POLL_INTERVAL);
+        let own = round.own.as_ref()?;
+        self.has_asked = true;
+        self.leader = round.leader().cloned().or(self.leader.take());
+        for Host { name, address } in &context.settings.others {
+            match (round.foreign(address), round.answer(address)) {
+                (Some(cluster), _) => self.foreign.insert(name.clone(), cluster),
+                (_, Some(Answer::Report(_) | Answer::Empty(_) | Answer::Down)) => {
+                    self.foreign.remove(name)
+                }
+                (_, Some(Answer::Busy | Answer::Denied(_) | Answer::Silent(_)) | None) => None,
+            };
+        }
+        self.publish(context, own);
+        if !own.integrity.needs_quarantine() {
+            return None;
+        }
+        if let Some(blocker) = quarantine::blocker(context, round) {
+            quarantine::explain(context, &blocker);
+            return None;
+        }
+        context.actions.push(Action::Stop);
+        Some(context.change_directory(Action::Quarantine))
+    }
+
+    /// Publishes the standing if it has changed, and logs a new warning.
+    fn publish(&mut self, context: &mut Context, own: &Report) {
+        self.leader.take_if(|_| own.leader.is_some());
+        let members = context.settings.others.iter().filter(|host| host.member_in(own).is_some());
+        self.seen_members.extend(members.map(|it| it.name.clone()));
+        let (service, problem) = self.assess(context, own);
+        let warning = problem.map(|(kind, text)| {
+            let known = self.standing.warning.as_ref().filter(|known| known.text == text);
+            if known.is_none() {
+                context.actions.push(Action::Log(Warn, text.clone()));
+            }
+            Warning { kind, since: known.map_or(context.now, |known| known.since), text }
+        });
+        let standing = Standing { service, warning };
+        if standing != self.standing {
+            self.standing = standing.clone();
+            context.actions.push(Action::Publish(standing));
+        }
+    }
+
+    /// Returns whether the node serves, and the kind and text of its gravest problem.
+    fn assess(&self, context: &Context, own: &Report) -> (Service, Option<(&'static str, String)>) {
+        let is_member = own.member(own.node).is_some();
+        let has_removed = |leader: &Report| {
+            leader.members_version > own.members_version && leader.member(own.node).is_none()
+        };
+        if is_member && self.leader.as_ref().is_some_and(has_removed) {
+            return (Service::Removed, Some(("no-member", REMOVED.to_owned())));
+        }
+        let serves = has_precedence(context, own);
+        let others = || context.settings.others.iter();
+        let mut asked = others().filter(|host| !serves || host.member_in(own).is_none());
+        if let Some((name, cluster)) = asked.find_map(|it| self.foreign.get_key_value(&it.name)) {
+            let text = format!(
+                "listed host {name} belongs to cluster {:016x}, and this node to {:016x}{}. Stop the \
+                 nodes of the wrong cluster, and empty their data directories",
+                cluster.0,
+                own.cluster.0,
+                if serves { "" } else { ", so it serves no client" }
+            );
+            let service = if serves { Service::Open } else { Service::OtherCluster };
+            return (service, Some(("other-cluster", text)));
+        }
+        let names = others().map(|host| host.name.as_str());
+        let absent = Vec::from_iter(names.filter(|name| !self.seen_members.contains(*name)));
+        let is_late = self.started.is_some_and(|started| context.now >= started + JOIN_GRACE);
+        let problem = (is_member && is_late && !absent.is_empty()).then(|| {
+            let text = format!(
+                "cluster.members lists hosts that are not members, and so hold no copy of the data: \
+                 {}. Their logs say why they have not joined; if they were removed, correct the list",
+                absent.join(", ")
+            );
+            ("listed-no-member", text)
+        });
+        (if serves || self.has_asked { Service::Open } else { Service::Pending }, problem)
+    }
+}
+
+/// Returns whether this node may serve beside another cluster from its list: an operator has pinned
+/// its id, or its voters are most of the list.
+fn has_precedence(context: &Context, own: &Report) -> bool {
+    let settings = &context.settings;
+    let listed = settings.others.iter().filter_map(|host| host.member_in(own)).chain([own.node]);
+    let voters = listed.filter(|node| own.voters.contains(node)).count();
+    settings.origin.pinned().is_some() || 2 * voters > settings.others.len() + 1
+}

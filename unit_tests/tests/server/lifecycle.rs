@@ -1,0 +1,348 @@
+//! The decisions of a node's lifecycle, by what the other hosts answer.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use messages::{Boot, ClusterId, Contact, Level, NodeId, Term};
+use servers::group::vitals::Integrity;
+use servers::lifecycle::*;
+use servers::storage::{Damage, Identity};
+use simulation::SimulatedDisk;
+use states::{Micros, Time, WallTime};
+
+const CLUSTER: ClusterId = ClusterId(7);
+const A: NodeId = NodeId(1);
+const B: NodeId = NodeId(2);
+const C: NodeId = NodeId(3);
+const NAMES: [(NodeId, &str); 3] = [(A, "a"), (B, "b"), (C, "c")];
+const BOOT: Boot = Boot(5 << 32);
+const WALL: u64 = 1_800_000_000_000_000;
+
+/// The process of node c, and what hosts answer it. A host's address is its name.
+struct Scene {
+    lifecycle: Lifecycle,
+    now: Time,
+    answers: BTreeMap<&'static str, Answer>,
+    own: Report,
+    actions: Vec<Action>,
+}
+
+/// The report of a node in a healthy cluster that node a leads.
+fn report(node: NodeId) -> Report {
+    let contact = |(node, name): (NodeId, &str)| Contact {
+        node,
+        name: name.into(),
+        peer: name.into(),
+        client: name.into(),
+    };
+    Report {
+        cluster: CLUSTER,
+        node,
+        term: Term(2),
+        leader: Some(A),
+        level: Level::NEWEST,
+        supported: Level::NEWEST,
+        integrity: Integrity::Intact,
+        is_recovering: false,
+        members: NAMES.map(contact).into(),
+        voters: [A, B, C].into(),
+        members_version: 0,
+        is_changing: false,
+        healthy: [A, B, C].into(),
+        peers: [(C, PeerReport { boot: Some(BOOT), ..PeerReport::default() })].into(),
+        emptied_ago: BTreeMap::new(),
+        needed_capacity: 0,
+    }
+}
+
+fn remove(report: &mut Report, node: NodeId) {
+    report.members.retain(|member| member.node != node);
+    report.voters.remove(&node);
+    report.members_version += 2;
+}
+
+impl Scene {
+    fn new(origin: Origin) -> Scene {
+        let lifecycle = Lifecycle::new(Settings {
+            name: "c".into(),
+            directory: "data".into(),
+            others: ["a", "b"].map(|it| Host { name: it.into(), address: it.into() }).into(),
+            origin,
+            readmits: true,
+            replacement_interval: REPLACEMENT_INTERVAL,
+            joins: false,
+            capacity: 100 << 20,
+            heartbeat: Micros(50_000),
+            election: Micros(1_500_000),
+        });
+        let answers = [("a", Answer::Report(report(A))), ("b", Answer::Report(report(B)))].into();
+        Scene { lifecycle, now: Time(0), answers, own: report(C), actions: Vec::new() }
+    }
+
+    fn created() -> Scene {
+        Scene::new(Origin::Created(CLUSTER))
+    }
+
+    fn at(&mut self, host: &str) -> &mut Report {
+        let Some(Answer::Report(report)) = self.answers.get_mut(host) else { panic!("{host}") };
+        report
+    }
+
+    fn tell(&mut self, fact: Fact) {
+        let mut facts = VecDeque::from([fact]);
+        while let Some(fact) = facts.pop_front() {
+            for action in self.lifecycle.step((self.now, WallTime(WALL + self.now.0)), fact) {
+                if let Action::Ask { round, address, .. } = &action
+                    && let Some(answer) = self.answers.get(&**address).cloned()
+                {
+                    facts.push_back(Fact::Answer {
+                        round: *round,
+                        address: address.clone(),
+                        answer,
+                    });
+                }
+                self.actions.push(action);
+            }
+        }
+    }
+
+    fn pass(&mut self, seconds: u64) {
+        let end = self.now + Micros(seconds * 1_000_000);
+        while let Some(deadline) = self.lifecycle.deadline().filter(|at| *at <= end) {
+            self.now = deadline;
+            self.tell(Fact::Tick(Some(self.own.clone())));
+        }
+        self.now = end;
+    }
+
+    fn finds_empty(&mut self) {
+        let found = directory::inspect(&mut SimulatedDisk::new(), self.lifecycle.settings(), 9);
+        self.tell(Fact::Directory(found.unwrap()));
+    }
+
+    fn finds_intact(&mut self) {
+        let members = NAMES.map(|(node, name)| (node, name.to_owned())).into();
+        let identity = Identity { cluster: CLUSTER, node: C, members, joined: false };
+        let (level, boot) = (Level::NINTH, BOOT);
+        let found = Found { identity, level, boot, is_replacement: false, contradicts_list: false };
+        self.tell(Fact::Directory(Directory::Intact(found)));
+    }
+
+    fn finds_damaged(&mut self, cluster: ClusterId) {
+        let error = Damage { file: "superblock".into(), offset: 0, what: "garbage" }.into();
+        self.tell(Fact::Directory(Directory::Damaged { cluster: Some(cluster), error }));
+    }
+
+    fn has_logged(&self, words: &str) -> bool {
+        self.actions.iter().any(|it| matches!(it, Action::Log(_, line) if line.contains(words)))
+    }
+}
+
+/// Returns a part of the last action that matches a pattern.
+macro_rules! last {
+    ($scene:expr, $pattern:pat => $part:expr) => {
+        $scene
+            .actions
+            .iter()
+            .rev()
+            .find_map(|it| if let $pattern = it { Some($part) } else { None })
+    };
+}
+
+fn has_quarantined(scene: &Scene) -> bool {
+    last!(scene, Action::Quarantine => ()).is_some()
+}
+
+fn has_exited(scene: &Scene) -> bool {
+    last!(scene, Action::Exit(_) => ()).is_some()
+}
+
+fn creation(scene: &Scene) -> Option<&Creation> {
+    last!(scene, Action::Create(creation) => creation)
+}
+
+fn standing(scene: &Scene) -> (Service, Option<&str>) {
+    last!(scene, Action::Publish(it) => (it.service, it.warning.as_ref().map(|it| it.kind)))
+        .unwrap()
+}
+
+#[test]
+fn files_are_quarantined_only_beside_a_quorum_that_is_known_to_be_healthy() {
+    let blockers: [fn(&mut Scene); 9] = [
+        |scene| drop(scene.answers.remove("b")),
+        |scene| drop(scene.answers.insert("b", Answer::Busy)),
+        |scene| scene.at("b").integrity = Integrity::DamagedLog,
+        |scene| scene.at("b").is_recovering = true,
+        |scene| scene.at("b").term = Term(1),
+        |scene| scene.at("a").healthy = [A, C].into(),
+        |scene| scene.at("a").leader = None,
+        |scene| scene.at("a").is_changing = true,
+        |scene| scene.at("a").emptied_ago = [(C, Micros(60_000_000))].into(),
+    ];
+    for (number, block) in blockers.into_iter().enumerate() {
+        for runs in [false, true] {
+            let mut scene = Scene::created();
+            block(&mut scene);
+            scene.own.integrity = Integrity::DamagedLog;
+            if runs {
+                scene.finds_intact()
+            } else {
+                scene.finds_damaged(CLUSTER)
+            }
+            scene.pass(30);
+            assert!(!has_quarantined(&scene) && scene.has_logged("keeps its files"), "{number}");
+            scene.answers = Scene::created().answers;
+            scene.pass(4);
+            assert!(has_quarantined(&scene), "{number}");
+        }
+    }
+}
+
+#[test]
+fn a_node_that_may_have_the_only_true_copy_keeps_its_files() {
+    for integrity in [Integrity::Suspect, Integrity::Diverged] {
+        let mut scene = Scene::created();
+        scene.own.integrity = integrity;
+        scene.finds_intact();
+        scene.pass(30);
+        assert!(!has_quarantined(&scene));
+    }
+}
+
+#[test]
+fn a_damaged_directory_is_replaced_only_in_its_own_cluster() {
+    for origin in [Origin::Bootstrap(None), Origin::Created(CLUSTER)] {
+        for (cluster, heals) in [(CLUSTER, true), (ClusterId(8), false)] {
+            let mut scene = Scene::new(origin.clone());
+            scene.finds_damaged(cluster);
+            scene.pass(30);
+            assert_eq!((has_quarantined(&scene), has_exited(&scene)), (heals, !heals));
+        }
+    }
+}
+
+#[test]
+fn slow_answers_count_within_their_round_and_not_after_it() {
+    for (seconds, counts) in [(2, true), (4, false)] {
+        let mut scene = Scene::created();
+        let answers = std::mem::take(&mut scene.answers);
+        scene.finds_damaged(CLUSTER);
+        scene.pass(seconds);
+        for (address, answer) in answers {
+            scene.tell(Fact::Answer { round: 1, address: address.into(), answer });
+        }
+        assert_eq!(has_quarantined(&scene), counts);
+    }
+}
+
+#[test]
+fn a_node_waits_for_busy_members() {
+    let mut scene = Scene::created();
+    scene.answers.values_mut().for_each(|answer| *answer = Answer::Busy);
+    scene.finds_empty();
+    scene.pass(60);
+    assert!(!has_exited(&scene) && scene.has_logged("client.max_clients"));
+}
+
+#[test]
+fn a_replacement_waits_until_the_member_is_silent_and_exceeds_it_whatever_the_clock_says() {
+    for level in [Level::TENTH, Level::NEWEST] {
+        let mut scene = Scene::created();
+        let tomorrow = Some(Boot::at(WALL + 86_400_000_000));
+        scene.at("b").peers.insert(C, PeerReport { boot: tomorrow, ..PeerReport::default() });
+        scene.at("a").peers.entry(C).or_default().heard_ago = Some(Micros(0));
+        scene.at("a").level = level;
+        scene.finds_empty();
+        scene.pass(10);
+        assert!(creation(&scene).is_none());
+        scene.at("a").peers.clear();
+        scene.pass(1);
+        assert!(creation(&scene).unwrap().replaces >= tomorrow);
+    }
+}
+
+#[test]
+fn the_clock_bounds_incarnations_only_below_level_11() {
+    for (level, above) in [(Level::TENTH, Boot::at(WALL)), (Level::ELEVENTH, BOOT)] {
+        let mut scene = Scene::created();
+        scene.answers.remove("b");
+        scene.at("a").level = level;
+        scene.finds_intact();
+        assert_eq!(last!(scene, Action::Start(start) => start.above), Some(above));
+    }
+}
+
+#[test]
+fn a_process_that_has_waited_as_a_member_does_not_undo_its_removal() {
+    let mut scene = Scene::new(Origin::Bootstrap(None));
+    scene.at("a").emptied_ago.insert(C, Micros(0));
+    scene.finds_empty();
+    remove(scene.at("a"), C);
+    scene.pass(30);
+    assert!(creation(&scene).is_none() && scene.has_logged("it was removed"));
+}
+
+#[test]
+fn a_new_node_joins_only_if_the_data_fits() {
+    let mut scene = Scene::new(Origin::Bootstrap(None));
+    remove(scene.at("a"), C);
+    scene.at("a").needed_capacity = 101 << 20;
+    scene.finds_empty();
+    scene.pass(30);
+    assert!(creation(&scene).is_none() && scene.has_logged("allows only 100 MiB"));
+    scene.at("a").needed_capacity = 99 << 20;
+    scene.pass(1);
+    assert!(creation(&scene).unwrap().identity.joined);
+}
+
+/// Node c alone, as after a restore, while the other listed hosts are down.
+fn restored(pinned: Option<ClusterId>) -> Scene {
+    let mut scene = Scene::new(Origin::Bootstrap(pinned));
+    [A, B].into_iter().for_each(|node| remove(&mut scene.own, node));
+    scene.own.leader = Some(C);
+    scene.answers.values_mut().for_each(|answer| *answer = Answer::Down);
+    scene.finds_intact();
+    scene
+}
+
+fn foreign() -> Answer {
+    Answer::Report(Report { cluster: ClusterId(8), ..report(A) })
+}
+
+#[test]
+fn a_minority_of_the_list_never_serves_beside_another_cluster() {
+    let mut scene = restored(None);
+    scene.answers.insert("a", foreign()); // it has started at the same moment
+    scene.pass(1);
+    scene.answers.remove("a"); // a partition
+    scene.pass(30);
+    assert_eq!(standing(&scene), (Service::OtherCluster, Some("other-cluster")));
+    assert_eq!(last!(scene, Action::Publish(Standing { service: Service::Open, .. }) => ()), None);
+    scene.answers.insert("a", Answer::Down);
+    scene.pass(5);
+    assert_eq!(standing(&scene), (Service::Open, Some("listed-no-member")));
+    scene.own = report(C);
+    scene.pass(1);
+    assert_eq!(standing(&scene), (Service::Open, None));
+}
+
+#[test]
+fn a_pinned_id_or_most_of_the_list_serves_beside_another_cluster_and_warns() {
+    let mut most = restored(None);
+    most.own = report(C);
+    remove(&mut most.own, A);
+    for mut scene in [restored(Some(CLUSTER)), most] {
+        scene.answers.insert("a", foreign());
+        scene.pass(1);
+        assert_eq!(standing(&scene), (Service::Open, Some("other-cluster")));
+    }
+}
+
+#[test]
+fn a_healthy_member_asks_nobody() {
+    let mut scene = Scene::new(Origin::Bootstrap(None));
+    scene.finds_intact();
+    scene.actions.clear();
+    scene.pass(60);
+    assert_eq!(standing(&scene), (Service::Open, None));
+    assert_eq!(last!(scene, Action::Ask { .. } => ()), None);
+}

@@ -1,0 +1,70 @@
+//! Which members count as healthy, and when a node is ready.
+
+use messages::{Membership, NodeId};
+use servers::group::orders::{NotDone, Order};
+use servers::group::status::survives;
+use servers::group::vitals::Unhealthy;
+
+use crate::cluster::{Bench, command, query};
+
+fn survived(bench: &Bench, leader: u64) -> Option<i64> {
+    survives(&bench.server(leader).status())
+}
+
+/// Three nodes, of which the third answers heartbeats but has not stored the last write.
+fn with_a_lagging_node() -> Bench {
+    let mut bench = Bench::newest(3);
+    assert_eq!(survived(&bench, 1), Some(1));
+    bench.slow_disks(&[3]);
+    bench.submit(1, vec![command("a")]);
+    bench.run_for(2_500);
+    bench
+}
+
+#[test]
+fn a_new_leader_counts_no_member_before_that_has_its_log() {
+    let mut bench = with_a_lagging_node();
+    assert_eq!(survived(&bench, 1), Some(0));
+    bench.server_mut(1).order(Order::HandOver(Some(NodeId(2))));
+    bench.run_for(100);
+    assert_eq!(survived(&bench, 2), Some(0));
+    bench.slow_disks(&[]);
+    bench.run_for(100);
+    assert_eq!(survived(&bench, 2), Some(1));
+}
+
+#[test]
+fn a_silent_member_is_not_healthy_although_it_has_everything() {
+    let mut bench = Bench::newest(3);
+    bench.isolate(3);
+    bench.run_for(500);
+    assert_eq!(survived(&bench, 1), Some(0));
+}
+
+#[test]
+fn a_membership_change_must_leave_a_healthy_majority() {
+    let mut bench = with_a_lagging_node();
+    let number =
+        bench.server_mut(1).order(Order::Change(Membership::of([1, 3].map(NodeId)).into()));
+    bench.run_for(1);
+    assert_eq!(bench.server_mut(1).finished_orders(), [(number, Err(NotDone::Lags(NodeId(3))))]);
+}
+
+#[test]
+fn a_node_is_ready_when_it_counts_and_has_applied_its_leaders_commit_index() {
+    let mut bench = Bench::newest(3);
+    let readiness = |bench: &Bench| bench.server(3).self_check().readiness;
+    bench.erase(3);
+    bench.restart(3);
+    assert_eq!(readiness(&bench), Err(Unhealthy::Leaderless));
+    bench.slow_disks(&[2]);
+    bench.submit(1, vec![command("a")]);
+    bench.run_for(500);
+    assert_eq!(readiness(&bench), Err(Unhealthy::Uncounted));
+    bench.slow_disks(&[]);
+    bench.run_for(500);
+    assert_eq!(readiness(&bench), Err(Unhealthy::Behind));
+    bench.submit(3, vec![query("a")]);
+    bench.run_for(1);
+    assert_eq!(readiness(&bench), Ok(()));
+}
