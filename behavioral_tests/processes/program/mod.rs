@@ -8,6 +8,7 @@ mod command_line;
 mod demo;
 pub mod encryption;
 mod forming;
+mod full_ports;
 mod hostile;
 mod init;
 mod lost_disks;

@@ -35,12 +35,13 @@ use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt, ReadBuf};
 
 use crate::backend::Backend;
 use crate::fetch::{NOTHING_FETCHED, users};
+use crate::place::{LITTLE, Place};
 use crate::prefetch;
 use crate::protocol::{Protocol, ProtocolError};
 use crate::replies::{Asked, Replies};
+use crate::server::RedisServer;
 use crate::server::access::{Ask, PROTECTED};
 use crate::server::roster::{Client, Holding};
-use crate::server::{LITTLE, Place, RedisServer};
 use crate::state::ConnectionState;
 use admission::Told;
 use ahead::Ahead;
@@ -131,6 +132,7 @@ impl<B: Backend> Connection<B> {
 
     /// Serves the client until either side closes the connection.
     pub async fn serve(&mut self) -> io::Result<()> {
+        self.requests.admission.is_reserved = self.place.is_reserved();
         if self.stream.knows_secret() {
             self.state.login.log_in_as_node();
         } else if self.place.server.guard.shuts_out(self.state.login.client) {

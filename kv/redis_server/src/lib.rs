@@ -28,6 +28,7 @@ pub mod http;
 mod listener;
 mod once;
 pub mod parser;
+mod place;
 mod prefetch;
 mod protocol;
 pub mod replies;

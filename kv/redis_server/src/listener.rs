@@ -4,13 +4,15 @@ use std::rc::Rc;
 
 use servers::net::listen::Listeners;
 use tokio::net::TcpStream;
+use tokio::time::timeout;
 
 use crate::backend::Backend;
 use crate::connection::Connection;
 use crate::fetch::{chores, errands, users};
+use crate::place::Place;
 use crate::prefetch::Prefetching;
 use crate::server::roster::Client;
-use crate::server::{ACCEPT_PAUSE, RedisServer};
+use crate::server::{ACCEPT_PAUSE, RedisServer, reserve};
 
 /// Accepts clients until the server stops. Must run where local tasks can be spawned.
 pub async fn serve<B: Backend>(
@@ -58,23 +60,32 @@ pub async fn serve<B: Backend>(
 fn welcome<B: Backend>(stream: TcpStream, server: &Rc<RedisServer>, backend: &Rc<B>) {
     // All replies of a batch leave together, so Nagle's algorithm could only delay them.
     let _ = stream.set_nodelay(true);
-    match server.admit() {
-        Some(place) => {
-            let now = (server.settings.clock)();
-            let listed = Rc::new(Client::new(place.id, &stream, &server.guard, now));
-            let (client, backend) = (Rc::clone(&listed), Rc::clone(backend));
-            let future = async move {
-                if let Some(socket) = place.server.secure(stream).await {
-                    // An error on the socket concerns only this client, which is gone.
-                    let _ = Connection::new(socket, place, client, backend).serve().await;
-                }
-            };
-            let task = tokio::task::spawn_local(Prefetching { future });
-            server.roster.add(listed, task.abort_handle());
-        }
-        None => {
-            server.count_refused();
-            let _ = stream.try_write(b"-ERR max number of clients reached\r\n");
-        }
+    let Some(place) = server.admit().or_else(|| server.admit_to_reserve()) else {
+        return turn_away(&stream);
+    };
+    let now = (server.settings.clock)();
+    let listed = Rc::new(Client::new(place.id, &stream, &server.guard, now));
+    let (client, backend) = (Rc::clone(&listed), Rc::clone(backend));
+    let task = if place.is_reserved() {
+        tokio::task::spawn_local(async move {
+            match timeout(reserve::FIRST_BYTE, stream.peek(&mut [0])).await {
+                Ok(_) => _ = timeout(reserve::LIFETIME, talk(stream, place, client, backend)).await,
+                Err(_) => turn_away(&stream),
+            }
+        })
+    } else {
+        tokio::task::spawn_local(Prefetching { future: talk(stream, place, client, backend) })
+    };
+    server.roster.add(listed, task.abort_handle());
+}
+
+async fn talk<B: Backend>(stream: TcpStream, place: Place, client: Rc<Client>, backend: Rc<B>) {
+    if let Some(socket) = place.server.secure(stream).await {
+        // An error on the socket concerns only this client, which is gone.
+        let _ = Connection::new(socket, place, client, backend).serve().await;
     }
+}
+
+fn turn_away(stream: &TcpStream) {
+    let _ = stream.try_write(reserve::FULL);
 }

@@ -24,9 +24,10 @@ use tokio::time::Instant;
 
 use crate::backend::Backend;
 use crate::parser::{Parser, Progress};
+use crate::place::Place;
 use crate::protocol::{Protocol, redis_version};
 use crate::server::topology::{Topology, redis_id};
-use crate::server::{ACCEPT_PAUSE, Place, RedisServer};
+use crate::server::{ACCEPT_PAUSE, RedisServer};
 use channels::Channels;
 use descriptions::Description;
 use failover::Credentials;

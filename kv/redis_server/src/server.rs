@@ -11,6 +11,7 @@ pub mod login;
 mod memory;
 pub mod process;
 pub mod replicas;
+pub mod reserve;
 pub mod roster;
 mod saves;
 pub mod settings;
@@ -37,7 +38,6 @@ use store::capacity::Host;
 use store::events::Events;
 use tokio::net::TcpStream;
 use tokio::sync::{Notify, watch};
-use tokio::task::AbortHandle;
 use tokio::time::Instant;
 
 use access::Guard;
@@ -56,9 +56,6 @@ use topology::Topology;
 
 /// Maximum number of bytes of one read. All connections share one buffer of this size.
 const READ: usize = 64 << 10;
-
-/// Bytes that a connection may hold without a look at the others.
-pub const LITTLE: usize = 16 << 10;
 
 /// Pause after a connection could not be accepted, for example because no file descriptor is free.
 pub const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
@@ -93,7 +90,8 @@ pub struct RedisServer {
     pub(crate) pause: Cell<Option<Pause>>,
     /// Wakes the connections that a pause or `WAIT` holds up.
     pub(crate) release: Notify,
-    connected: Cell<usize>,
+    pub(crate) connected: Cell<usize>,
+    pub(crate) reserve: reserve::Reserve,
     pub(crate) waiting: Cell<usize>,
     pub(crate) unsent: Cell<usize>,
     /// Size of the requests and replies that all connections hold, in bytes.
@@ -102,7 +100,7 @@ pub struct RedisServer {
     pub(crate) link: link::Seen,
     /// `None` if the server does not get the events of its node's store.
     pub(crate) listeners: Option<Listeners>,
-    last_id: Cell<u64>,
+    pub(crate) last_id: Cell<u64>,
     refused: Cell<u64>,
     pub(crate) strangers: Strangers,
     /// Time of the last warning about a refused handshake.
@@ -150,6 +148,7 @@ impl RedisServer {
             release: Notify::new(),
             settings,
             connected: Cell::new(0),
+            reserve: reserve::Reserve::default(),
             waiting: Cell::new(0),
             unsent: Cell::new(0),
             held: Cell::new(0),
@@ -252,27 +251,6 @@ impl RedisServer {
     #[doc(hidden)]
     pub fn needed_capacity(&self) -> u64 {
         self.memory.needed_capacity()
-    }
-
-    /// Disconnects the clients that hold most, until all but one fit into their memory together. So
-    /// a single client can have the longest request or reply.
-    fn shed(&self) {
-        let mut clients = self.roster.all();
-        clients.sort_by_key(|client| (!client.no_evict.get(), client.holding.get().bytes()));
-        let mut held: usize = clients.iter().map(|client| client.holding.get().bytes()).sum();
-        while let Some(largest) = clients.pop() {
-            let bytes = largest.holding.get().bytes();
-            held -= bytes;
-            if held <= self.memory.for_clients() {
-                return;
-            }
-            log::warn!(
-                "disconnected {}, which held {bytes} bytes: the clients' buffers are full",
-                largest.address
-            );
-            self.count_refused();
-            self.roster.remove(largest.id).inspect(AbortHandle::abort);
-        }
     }
 
     /// Returns a node's name and addresses: as the log states them, or as configured.
@@ -433,44 +411,5 @@ impl RedisServer {
 
     pub(crate) fn count_refused(&self) {
         self.refused.set(self.refused.get() + 1);
-    }
-
-    /// Returns a place for one more client, or `None` if there are too many.
-    pub(crate) fn admit(self: &Rc<Self>) -> Option<Place> {
-        if self.connected.get() >= self.settings.max_clients {
-            self.statistics.borrow_mut().rejected_connections += 1;
-            return None;
-        }
-        self.statistics.borrow_mut().connections += 1;
-        self.connected.set(self.connected.get() + 1);
-        self.last_id.set(self.last_id.get() + 1);
-        Some(Place { server: Rc::clone(self), id: self.last_id.get(), held: Cell::new(0) })
-    }
-}
-
-/// One connection's place among `max_clients`. Free again when dropped.
-pub struct Place {
-    pub server: Rc<RedisServer>,
-    pub id: u64,
-    held: Cell<usize>,
-}
-
-impl Place {
-    /// Notes how many bytes of requests and replies the connection holds.
-    pub fn hold(&self, bytes: usize) {
-        let (server, before) = (&self.server, self.held.replace(bytes));
-        server.held.update(|all| all + bytes - before);
-        if bytes > before.max(LITTLE) && server.held.get() - bytes > server.memory.for_clients() {
-            server.shed();
-        }
-    }
-}
-
-impl Drop for Place {
-    fn drop(&mut self) {
-        self.hold(0);
-        self.server.leave_hub(self.id);
-        self.server.roster.remove(self.id);
-        self.server.connected.set(self.server.connected.get() - 1);
     }
 }

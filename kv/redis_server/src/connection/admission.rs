@@ -16,6 +16,7 @@ use crate::fetch::Fetch;
 use crate::once::Once;
 use crate::server::access::{self, Ask};
 use crate::server::login::Login;
+use crate::server::reserve;
 use crate::slot::{Slot, classify};
 
 /// What the cluster has said about its users since a request arrived.
@@ -38,6 +39,8 @@ pub struct Admission {
     pub reads_locally: bool,
     /// Whether the client has subscriptions in RESP2.
     pub only_listens: bool,
+    /// Whether the connection is one of the [`reserve`].
+    pub is_reserved: bool,
 }
 
 fn refusal_for_subscribers(slot: Slot) -> Option<Vec<u8>> {
@@ -61,6 +64,7 @@ impl Admission {
         let (command, _) = stored::resolve(Arguments::again(request), Level::NEWEST).ok()?;
         let is_usual = transactions.passes_on(command)
             && !(command.changes_users() || command.may_wait() || self.only_listens)
+            && !self.is_reserved
             && self.login.is_unrestricted();
         is_usual.then_some(command)
     }
@@ -76,6 +80,11 @@ impl Admission {
     ) -> Result<Slot, Ask> {
         let (login, request) = (&self.login, &bytes[begin..]);
         let mut slot = classify(request);
+        if self.is_reserved && !slot.name().is_some_and(reserve::allows) {
+            bytes.splice(begin.., reserve::FULL.iter().copied());
+            // Over TLS, members begin with a `PING`, and go on after this error.
+            return Ok(Slot::Denied { ends: slot.name() != Some("ping"), name: slot.name() });
+        }
         if matches!(slot, Slot::Invalid) && login.is_stranger() {
             // If it were routed, a malformed `SELECT` would have the `AUTH` after it refused.
             return Ok(transactions.queue(request, slot));

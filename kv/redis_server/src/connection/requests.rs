@@ -87,7 +87,12 @@ impl Pipeline {
             holds: Holds::Nothing,
             full: false,
             broken: None,
-            admission: Admission { login, reads_locally: false, only_listens: false },
+            admission: Admission {
+                login,
+                reads_locally: false,
+                only_listens: false,
+                is_reserved: false,
+            },
             parked: None,
             transactions: Transactions::new(max_request, level),
         }

@@ -1,0 +1,45 @@
+//! The connections beyond `max_clients`, through which members still reach a full node. Without a
+//! secret, only its requests tell a member from an application.
+
+use std::cell::Cell;
+use std::rc::Rc;
+use std::time::Duration;
+
+/// The reply to a client for which there is no room.
+pub const FULL: &[u8] = b"-ERR max number of clients reached\r\n";
+/// Maximum number of reserved connections.
+const CONNECTIONS: usize = 32;
+/// Maximum time until the first byte. Members send at once, unlike the connections of a pool.
+pub const FIRST_BYTE: Duration = Duration::from_millis(500);
+/// Maximum time that a reserved connection stays open.
+pub const LIFETIME: Duration = Duration::from_secs(10);
+
+/// Counts the reserved connections.
+#[derive(Default)]
+pub struct Reserve(Rc<Cell<usize>>);
+
+/// One reserved connection. Free again when dropped.
+pub struct Reserved(Rc<Cell<usize>>);
+
+impl Reserve {
+    pub fn take(&self) -> Option<Reserved> {
+        (self.0.get() < CONNECTIONS).then(|| {
+            self.0.update(|taken| taken + 1);
+            Reserved(Rc::clone(&self.0))
+        })
+    }
+}
+
+impl Drop for Reserved {
+    fn drop(&mut self) {
+        self.0.update(|taken| taken - 1);
+    }
+}
+
+/// Returns whether a reserved connection may send this command.
+pub fn allows(command: &str) -> bool {
+    matches!(
+        command.split('|').next(),
+        Some("auth" | "raft.status" | "raft.history" | "raft.member")
+    )
+}
