@@ -1,6 +1,7 @@
 //! Clusters of real processes: forwarding, snapshots, warnings, what applications see, chaos.
 
 mod applications;
+mod catching_up;
 mod chaos;
 mod counts;
 mod durability;

@@ -2,7 +2,7 @@
 
 use client::Reply;
 
-use crate::common::cluster::{Cluster, await_some, bulk, ok};
+use crate::common::cluster::{Cluster, ask, await_some, bulk, ok};
 
 fn list(reply: Reply) -> Vec<Reply> {
     let Reply::Array(list) = reply else { panic!("no list: {reply:?}") };
@@ -99,4 +99,28 @@ fn all_slots_have_a_master_whoever_is_killed() {
         text(cluster.ask(last, &["CLUSTER", "INFO"])).contains("cluster_state:fail").then_some(())
     });
     assert_eq!(owners(&cluster, last)[1..], [cluster.address(last)], "clients are sent elsewhere");
+}
+
+#[test]
+fn readonly_hides_no_write_from_the_clients_of_a_former_master() {
+    let mut cluster = Cluster::start_new(3, &[("RAFT_CLIENT_MODE", "cluster")]);
+    let former = cluster.leader();
+    let connect = || {
+        let mut client = cluster.client(former);
+        assert_eq!(ask(&mut client, &["READONLY"]), ok());
+        client
+    };
+    let mut of_master = connect();
+    assert!(matches!(cluster.ask(former, &["RAFT.TRANSFER"]), Reply::Bulk(_)));
+    let (mut writer, mut reader) = (connect(), connect());
+    for value in (0..100).map(|number| number.to_string()) {
+        assert_eq!(ask(&mut writer, &["SET", "a", &value]), ok());
+        assert_eq!(ask(&mut reader, &["GET", "a"]), bulk(&value));
+    }
+    cluster.caught_up();
+    cluster.kill_at_once(&cluster.others(former));
+    for client in [&mut of_master, &mut writer] {
+        assert!(client.call(&["GET", "a"]).expect("a reply").is_unavailable());
+    }
+    assert_eq!(ask(&mut reader, &["GET", "a"]), bulk("99"), "a replica's reader goes on");
 }

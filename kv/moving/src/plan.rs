@@ -77,8 +77,15 @@ pub fn plan(order: Order) -> anyhow::Result<()> {
 
 impl Plan<'_> {
     fn cluster(&mut self, ours: &Ours) -> anyhow::Result<()> {
-        let level = talk::info(&mut self.node, "raft")?.number("raft_level");
-        let Some(level) = level else {
+        let info = talk::info(&mut self.node, "raft")?;
+        if info.number("raft_recovering") == Some(1) || info.number("raft_applied_index") == Some(0)
+        {
+            bail!(
+                "{} has not caught up with a leader; name another node with --at",
+                self.node.address()
+            );
+        }
+        let Some(level) = info.number("raft_level") else {
             bail!("{} is no node of raft; --at names the cluster", self.node.address());
         };
         if level < Level::TENTH.0 {

@@ -14,6 +14,7 @@ mod routing;
 pub mod rules;
 mod sharing;
 mod slow;
+mod staleness;
 mod tracking;
 mod transactions;
 mod waiting;
@@ -27,7 +28,7 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use messages::{Level, Operation};
-use servers::group::api::{ANY_AGE, Batch, Outcome};
+use servers::group::api::{Batch, Outcome};
 use servers::net::socket::Socket;
 use states::Time;
 use store::{reply, scope};
@@ -165,8 +166,8 @@ impl<B: Backend> Connection<B> {
                 Box::pin(self.sit_out_pause()).await?;
             }
             monitors::show(&server, &self.state.client, &self.requests);
-            let is_for_hub = self.requests.for_the_hub().is_some();
-            let batch = if is_for_hub { None } else { self.requests.batch(self.state.reads_stale) };
+            let (is_for_hub, stale) = (self.requests.for_the_hub().is_some(), self.staleness());
+            let batch = if is_for_hub { None } else { self.requests.batch(stale) };
             let outcome = match batch {
                 None if is_for_hub => Some(Box::pin(self.ask_hub()).await?),
                 Some(batch) if self.surely_fits(&batch) => {
@@ -194,7 +195,7 @@ impl<B: Backend> Connection<B> {
                 let fetched = Box::pin(self.fetch()).await?;
                 self.compose(outcome.as_ref(), &fetched);
             }
-            self.requests.admission.reads_locally = self.state.reads_stale == Some(ANY_AGE);
+            self.requests.admission.reads_locally = self.surely_reads_locally();
             self.requests.admission.only_listens = self.state.only_listens();
             self.requests.clear();
             let last = self.requests.is_empty() && self.requests.broken.is_some();
@@ -354,7 +355,7 @@ impl<B: Backend> Connection<B> {
             }
         };
         if writes {
-            self.state.written = None;
+            (self.state.written, self.state.expects_master) = (None, true);
         }
         match answer {
             Outcome::Done { position: Some(position), .. } if writes => {

@@ -15,6 +15,7 @@ use servers::group::api::{ANY_AGE, NoSnapshot, Outcome, Snapshot};
 use servers::group::health::{NotVerified, Verified};
 use servers::group::levels::NotRaised;
 use store::arguments::Arguments;
+use store::upkeep::Gauge;
 
 use crate::backend::Backend;
 use crate::replies;
@@ -66,7 +67,11 @@ pub struct Fetched {
     pub level: Option<Result<Level, NotRaised>>,
     pub verified: Option<Result<Verified, NotVerified>>,
     pub order: Option<orders::Result>,
+    /// The cluster's parameters, if a leader has confirmed them.
+    pub gauge: Option<Gauge>,
     pub new_limit: Option<Outcome>,
+    /// Whether the cluster's level is too low for a new limit.
+    pub lacks_level: bool,
     pub backup: Option<Begun>,
     pub part: Option<Part>,
     /// The error says why the write could not be placed in the log.
@@ -96,10 +101,10 @@ impl Fetched {
         }
         if needs.contains(&Fetch::Keyspace) {
             fetched.keyspace = keyspace(backend, server).await;
-            memory::look(false, server, backend).await;
+            memory::look(server, backend).await;
         }
         if needs.contains(&Fetch::Limit) {
-            memory::look(true, server, backend).await;
+            fetched.gauge = memory::current(server, backend).await;
         }
         if needs.contains(&Fetch::Leader) {
             server.await_election(|| backend.status()).await;
@@ -130,6 +135,9 @@ impl Fetched {
         let order = orders::order(name, arguments, &backend.status(), server);
         self.order = Some(match order {
             Ok(order) => backend.order(order).await.map_err(Refused::NotDone),
+            Err(_) if !server.has_data(|| backend.status()) => {
+                Err(Refused::Wrong(server.not_caught_up()))
+            }
             Err(error) => Err(Refused::Wrong(error)),
         });
     }

@@ -107,6 +107,8 @@ pub struct RedisServer {
     warned: Cell<Option<Time>>,
     /// Time since which no leader is known; `None` while one is known.
     leaderless: Cell<Option<Time>>,
+    /// Whether the node was seen to [have data](RedisServer::has_data).
+    had_data: Cell<bool>,
     /// Wakes those who wait for a leader.
     elected: Notify,
     /// Until when they wait. Set by the first who finds no leader, so that a node that stays
@@ -160,6 +162,7 @@ impl RedisServer {
             strangers: Strangers::default(),
             warned: Cell::new(None),
             leaderless: Cell::new(None),
+            had_data: Cell::new(false),
             elected: Notify::new(),
             waits_until: Cell::new(None),
             stopping: Cell::new(false),
@@ -322,6 +325,22 @@ impl RedisServer {
     ) -> impl Iterator<Item = &'a PeerStatus> {
         let silence = Micros::from(self.settings.silent_after);
         peers.iter().filter(move |peer| peer.heard_ago.is_some_and(|ago| Micros(ago) < silence))
+    }
+
+    /// Returns whether this node's state is the cluster's, however old. While it is empty or being
+    /// refilled, no reply about the cluster may rest on it.
+    pub(crate) fn has_data(&self, status: impl FnOnce() -> Status) -> bool {
+        if !self.had_data.get() {
+            let Status { forgetful, applied_index, .. } = status();
+            self.had_data.set(!forgetful && applied_index.0 > 0);
+        }
+        self.had_data.get()
+    }
+
+    /// Returns the error for a request that this node cannot judge by its own state.
+    pub(crate) fn not_caught_up(&self) -> String {
+        let word = self.settings.unavailable.word();
+        format!("{word} this node has not caught up with a leader; not applied, safe to repeat")
     }
 
     pub(crate) fn is_led(&self) -> bool {

@@ -5,7 +5,7 @@ use std::rc::Rc;
 use config::limits::Files;
 use messages::{LogIndex, LogPosition};
 use servers::group::api::{ANY_AGE, Status};
-use states::Micros;
+use states::{Micros, Role};
 use store::arguments::Arguments;
 use store::export::Target;
 use store::{databases, reply};
@@ -32,6 +32,8 @@ pub struct ConnectionState {
     pub protocol: Protocol,
     /// Reads may be answered from this node's own state if it is at most so old.
     pub reads_stale: Option<Micros>,
+    /// Whether the client has written, or has used `READONLY` while this node led.
+    pub expects_master: bool,
     /// Whether the connection closes after its replies are sent.
     pub ends: bool,
     /// Position of the last write in the log, if this node knows it.
@@ -118,6 +120,7 @@ impl ConnectionState {
             replying: Replying::On,
             protocol: Protocol::Resp2,
             reads_stale: None,
+            expects_master: false,
             ends: false,
             position: None,
             written: None,
@@ -179,6 +182,7 @@ impl ConnectionState {
 
     pub fn readonly(&mut self, call: Call) {
         self.reads_stale = Some(ANY_AGE);
+        self.expects_master |= (call.node.status)().role == Role::Leader;
         reply::ok(call.out);
     }
 

@@ -3,11 +3,12 @@
 use std::io::{Read, Write};
 use std::time::{Duration, Instant};
 
+use messages::Level;
 use store::rows;
 
 use crate::examples::DATA;
 use crate::redis::{ANSWERED_AS_IN_7_4, Redis};
-use crate::resp_server::{Client, Random, open, open_upgraded, pipeline, request};
+use crate::resp_server::{Client, Random, open_at, open_upgraded, pipeline, request};
 use crate::waiting::next;
 
 /// A client that writes, and one that hears all channels.
@@ -212,7 +213,7 @@ fn many_patterns_and_many_events_end_only_those_who_listen_for_keys() {
 
 #[test]
 fn below_level_10_they_can_only_be_left_off() {
-    let server = open(|_| {});
+    let server = open_at(Level::NINTH, |_| {});
     let mut client = server.connect();
     assert_eq!(client.text("config set notify-keyspace-events "), "+OK\r\n");
     assert!(client.text("config set notify-keyspace-events KEA").contains("raft upgrade"));

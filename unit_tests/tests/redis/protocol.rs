@@ -3,11 +3,11 @@
 use std::io::{Read, Write};
 use std::time::{Duration, Instant};
 
-use messages::LogPosition;
+use messages::{Level, LogPosition};
 use servers::group::api::{NoSnapshot, Outcome, Snapshot};
 use states::Time;
 
-use crate::resp_server::{Open, clock, open, pipeline, request};
+use crate::resp_server::{Open, clock, open, open_at, pipeline, request};
 
 /// The replies to a pipeline, with `|` for each end of a line.
 fn replies(
@@ -548,7 +548,7 @@ fn long_requests_and_strings_need_their_level() {
 
 #[test]
 fn a_fixed_parameter_can_be_set_only_to_its_value() {
-    let server = open(|_| {});
+    let server = open_at(Level::NINTH, |_| {});
     let mut client = server.connect();
     assert_eq!(client.call("config set maxmemory-policy NOEVICTION"), b"+OK\r\n");
     assert!(client.call("config set maxmemory-policy allkeys-lru").starts_with(b"-ERR"));

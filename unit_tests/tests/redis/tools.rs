@@ -3,10 +3,11 @@
 use std::net::TcpStream;
 use std::time::Duration;
 
+use messages::Level;
 use states::Micros;
 
 use crate::redis::Redis;
-use crate::resp_server::{Client, Open, clock, open, pipeline};
+use crate::resp_server::{Client, Open, clock, open, open_at, pipeline};
 use crate::users::{talk, with_ann};
 
 /// Checks that the reply to a request has all these parts. A blank stands for a line end.
@@ -179,7 +180,7 @@ fn requests_without_replies_are_executed() {
 
 #[test]
 fn parameters_are_set_for_the_node_wholly_or_not_at_all() {
-    let server = open(|_| {});
+    let server = open_at(Level::NINTH, |_| {});
     talk(
         &mut server.connect(),
         "config set hash-max-ziplist-value 1kb => +OK

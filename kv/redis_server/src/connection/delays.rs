@@ -76,7 +76,8 @@ impl<B: Backend> Connection<B> {
             },
         };
         let members = backend.status().membership;
-        let majority = if members.is_joint() { 1 } else { members.voters.len() / 2 + 1 };
+        let is_unsure = members.is_joint() || !server.has_data(|| backend.status());
+        let majority = if is_unsure { 1 } else { members.voters.len() / 2 + 1 };
         let (mut nap, end) =
             (FIRST_NAP, (wanted.timeout > Micros(0)).then(|| begin + wanted.timeout));
         loop {

@@ -31,10 +31,10 @@ impl<B: Backend> Connection<B> {
         if command.is_order() {
             fetched.carry_out(command.name, arguments, server, backend).await;
         } else if let Kind::Fetch(Fetch::NewLimit) = command.kind
-            && let Some(commands) =
-                parameters::for_the_log(server, arguments, backend.status().level)
+            && let Some(commands) = parameters::for_the_log(server, arguments)
         {
-            fetched.new_limit = Some(memory::set(commands, server, backend).await);
+            fetched.new_limit = memory::set(commands, server, backend).await;
+            fetched.lacks_level = fetched.new_limit.is_none();
         }
         Ok(fetched)
     }

@@ -261,14 +261,16 @@ impl Pipeline {
 
     /// Returns the information that the node must fetch for the batch, transactions included.
     pub fn needs(&self) -> Vec<Fetch> {
-        let slots = self.slots().chain(self.executed().flat_map(Transaction::queued));
         let needs = |(slot, _)| match slot {
             Slot::Own(Command { kind: commands::Kind::Fetch(fetch), .. }) => Some(*fetch),
             // The node catches up for that, and so tells of no earlier change.
             Slot::Own(Command { name: "client|tracking", .. }) => Some(Fetch::Limit),
             _ => None,
         };
-        slots.filter_map(needs).collect()
+        let queued = self.executed().flat_map(Transaction::queued).filter_map(needs);
+        // A transaction can set a parameter of the cluster only to the value that it has.
+        let queued = queued.map(|need| if need == Fetch::NewLimit { Fetch::Limit } else { need });
+        self.slots().filter_map(needs).chain(queued).collect()
     }
 
     /// Returns whether the batch changes users, which only its last request can.

@@ -8,7 +8,9 @@ use bytes::Bytes;
 use messages::{Level, Operation};
 use servers::group::api::{ANY_AGE, Batch, Outcome, Status};
 use states::{Micros, Role};
+use store::arguments;
 use store::capacity::Capacity;
+use store::scope::{self, Scope};
 use store::upkeep::{self, Gauge};
 
 use crate::backend::Backend;
@@ -42,29 +44,50 @@ pub async fn ask(
     }
 }
 
-/// Looks how full the store is: after this node has caught up with the leader if `afresh` and it
-/// knows one, else as far as it has applied the log.
-pub async fn look(afresh: bool, server: &RedisServer, backend: &impl Backend) {
-    let can_ask = |status: Status| status.leader.is_some() && status.level >= Level::TENTH;
-    let stale = (!afresh || !can_ask(backend.status())).then_some(ANY_AGE);
-    let reply = ask(upkeep::GAUGE, stale, server, backend).await;
+/// Looks how full the store is, as far as this node has applied the log.
+pub async fn look(server: &RedisServer, backend: &impl Backend) {
+    let reply = ask(upkeep::GAUGE, Some(ANY_AGE), server, backend).await;
     if let Some(gauge) = reply.and_then(|reply| Gauge::decode(&reply)) {
         server.link.note(&gauge.link, (server.settings.clock)());
         server.memory.note(gauge, (server.settings.clock)());
     }
 }
 
-/// Changes the limit, or other parameters of the whole cluster, in one entry.
-pub async fn set(commands: Vec<Vec<u8>>, server: &RedisServer, backend: &impl Backend) -> Outcome {
+/// Reads the gauge linearizably. Returns `None` if no leader is known, or it does not answer.
+pub async fn current(server: &RedisServer, backend: &impl Backend) -> Option<Gauge> {
+    backend.status().leader?;
+    let reply = ask(upkeep::GAUGE, None, server, backend).await?;
+    // A leader whose program is below level 10 does not know the query, and has nothing set.
+    Some(Gauge::decode(&reply).unwrap_or_default())
+}
+
+/// Changes the limit, or other parameters of the whole cluster, in one entry. Returns `None` if the
+/// cluster is below level 10. Asks the leader for that, since this node may only be behind.
+pub async fn set(
+    commands: Vec<Vec<u8>>,
+    server: &RedisServer,
+    backend: &impl Backend,
+) -> Option<Outcome> {
+    if backend.status().level < Level::TENTH {
+        let scope = Scope { level: Level::TENTH, ..Scope::default() };
+        let question = scope.around(&arguments::encode([&b"dbsize"[..]]));
+        match submit(Operation::Query(question.into()), None, server, backend).await {
+            Outcome::Done { replies, .. } if scope::is_unknown(&replies[0]) => return None,
+            Outcome::Done { .. } => {}
+            unanswered => return Some(unanswered),
+        }
+    }
     let operations = commands.into_iter().map(|each| Operation::Command(each.into())).collect();
-    backend.submit(Batch { arrived: (server.settings.clock)(), operations, stale: None }).await
+    Some(
+        backend.submit(Batch { arrived: (server.settings.clock)(), operations, stale: None }).await,
+    )
 }
 
 /// Does all that until the server stops. Must run where local tasks can be spawned.
 pub async fn keep_memory_limit<B: Backend>(server: Rc<RedisServer>, backend: Rc<B>) {
     let (server, backend) = (&*server, &*backend);
     while !server.stopping.get() {
-        look(false, server, backend).await;
+        look(server, backend).await;
         let (status, Gauge { capacity, .. }) = (backend.status(), server.memory.gauge());
         let follows_reads = capacity.policy().follows_reads();
         if status.level >= Level::TENTH && status.leader.is_some() {

@@ -209,6 +209,7 @@ fn raft(node: &Node, status: &Status, text: &mut String) -> std::fmt::Result {
     write!(text, "raft_role:{role}\r\n")?;
     write!(text, "raft_term:{}\r\n", status.term)?;
     write!(text, "raft_level:{}\r\n", status.level)?;
+    write!(text, "raft_recovering:{}\r\n", u8::from(status.forgetful))?;
     write!(text, "raft_wrong_clocks:{}\r\n", status.wrong_clocks.len())?;
     write!(text, "raft_leader:{}\r\n", leader.as_ref().map_or("", |leader| &leader.name))?;
     write!(

@@ -5,13 +5,14 @@ use std::collections::BTreeMap;
 
 use config::extended::ClientMode;
 use console::units;
-use messages::Level;
 use store::arguments::Arguments;
 use store::capacity::{Policy, Setting};
 use store::events::keys::Classes;
 use store::telling::Telling;
+use store::upkeep::Gauge;
 use store::{glob, reply, upkeep};
 
+use crate::fetch::Fetched;
 use crate::protocol::{MAX_PATTERNS, PATTERNS_TOO_LONG};
 use crate::replies::{Asked, Replies};
 use crate::server::RedisServer;
@@ -108,9 +109,14 @@ pub(crate) fn config_get(state: &mut ConnectionState, call: Call) {
     if call.arguments.size() > MAX_PATTERNS {
         return reply::error(call.out, PATTERNS_TOO_LONG);
     }
-    let mut all = all(&server.settings);
-    all.extend(of_memory(server.memory.gauge().capacity.setting));
-    all.extend(of_telling(server.memory.gauge().telling));
+    let confirmed = call.node.fetched.gauge.clone();
+    let is_known = confirmed.is_some() || server.has_data(call.node.status);
+    let Gauge { capacity, telling, .. } = confirmed.unwrap_or_else(|| server.memory.gauge());
+    let of_cluster = [of_memory(capacity.setting), of_telling(telling)].concat();
+    if !is_known && !matching(&of_cluster, call.arguments.clone()).is_empty() {
+        return reply::error(call.out, &server.not_caught_up());
+    }
+    let mut all = [all(&server.settings), of_cluster].concat();
     all.extend(Parameter::all().map(|(name, each)| (name, server.adjustable.text(each))));
     if server.mode == ClientMode::Cluster {
         all.push(("cluster-enabled", "yes".to_owned())); // the last value of a name counts
@@ -130,20 +136,24 @@ pub(crate) fn config_set(_: &mut ConnectionState, call: Call) {
         Ok(changes) => changes,
         Err(text) => return reply::error(call.out, &text),
     };
-    let (in_force, told) = (server.memory.gauge().capacity.setting, server.memory.gauge().telling);
+    let Fetched { gauge, new_limit, lacks_level, .. } = call.node.fetched;
+    let (in_force, told) =
+        gauge.as_ref().map(|it| (it.capacity.setting, it.telling)).unwrap_or_default();
     let changed = [
         ("the memory limit", of_memory(of_cluster.or(in_force)) != of_memory(in_force)),
         ("what is told of keys", of_telling(telling.or(told)) != of_telling(told)),
     ];
-    if let Some(outcome) = &call.node.fetched.new_limit {
+    if let Some(outcome) = new_limit {
         let mut replies = Replies::with(Some(outcome), server.settings.unavailable);
         match replies.next(Asked { name: "config", writes: true }, call.out) {
             Some(error) if error.starts_with(b"-") => return call.out.extend_from_slice(error),
             Some(_) => {}
             None => return,
         }
+    } else if gauge.is_none() && !lacks_level && (of_cluster, telling) != Default::default() {
+        return reply::error(call.out, &server.not_caught_up());
     } else if let Some((what, _)) = changed.iter().find(|(_, differs)| *differs) {
-        let why = match (call.node.status)().level < Level::TENTH {
+        let why = match lacks_level {
             true => "needs level 10: run `raft upgrade`",
             false => "cannot be changed inside MULTI",
         };
@@ -153,18 +163,12 @@ pub(crate) fn config_set(_: &mut ConnectionState, call: Call) {
     reply::ok(call.out);
 }
 
-/// Returns the commands by which a valid `CONFIG SET` changes the whole cluster, if its level allows
-/// that.
-pub(crate) fn for_the_log(
-    server: &RedisServer,
-    words: Arguments,
-    level: Level,
-) -> Option<Vec<Vec<u8>>> {
+/// Returns the commands by which a valid `CONFIG SET` changes the whole cluster.
+pub(crate) fn for_the_log(server: &RedisServer, words: Arguments) -> Option<Vec<Vec<u8>>> {
     let Changes { of_cluster, telling, .. } = changes(&server.settings, words).ok()?;
     let limit = (of_cluster != Setting::default()).then(|| upkeep::set(of_cluster));
     let telling = (telling != Telling::default()).then(|| telling.command());
-    Some(Vec::from_iter(telling.into_iter().chain(limit)))
-        .filter(|all| !all.is_empty() && level >= Level::TENTH)
+    Some(Vec::from_iter(telling.into_iter().chain(limit))).filter(|all| !all.is_empty())
 }
 
 #[derive(Default)]

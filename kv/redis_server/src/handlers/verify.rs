@@ -27,6 +27,7 @@ pub fn verify(_: &mut ConnectionState, call: Call) {
                 None => format!("{unavailable} no leader; nothing was compared"),
             }
         }
+        Err(NotVerified::Unsupported) if !server.has_data(call.node.status) => server.not_caught_up(),
         Err(NotVerified::Unsupported) => {
             "ERR nodes compare their data from level 10 on, unless storage.verify is 0; see `raft upgrade`".into()
         }

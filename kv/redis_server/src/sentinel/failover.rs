@@ -75,6 +75,9 @@ pub async fn carry_out(
     mut leadership: watch::Receiver<Leadership>,
     out: &mut Vec<u8>,
 ) {
+    if !server.has_data(|| backend.status()) {
+        return reply::error(out, &server.not_caught_up());
+    }
     let status = backend.status();
     if status.leader != Some(status.id) && status.level < Level::TENTH {
         return reply::error(out, "ERR ask the leader's sentinel, or run `raft upgrade`");

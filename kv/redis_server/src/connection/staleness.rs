@@ -1,0 +1,35 @@
+//! Decides whether a connection that has asked for local reads gets them.
+
+use config::extended::ClientMode;
+use servers::group::api::ANY_AGE;
+use states::{Micros, Role};
+
+use super::Connection;
+use crate::backend::Backend;
+
+impl<B: Backend> Connection<B> {
+    /// Returns how old the reads of the next batch may be; `None` if they are linearizable.
+    #[inline]
+    pub(super) fn staleness(&mut self) -> Option<Micros> {
+        let age = self.state.reads_stale?;
+        let (server, status) = (&self.place.server, || self.backend.status());
+        if age == ANY_AGE && server.mode == ClientMode::Cluster {
+            // A master of Redis Cluster ignores `READONLY`, so some clients send it to every node.
+            // No `MOVED` tells them here that their master has become a replica.
+            self.state.expects_master = self.state.expects_master || status().role == Role::Leader;
+            if self.state.expects_master || server.is_led() {
+                return None;
+            }
+        }
+        server.has_data(status).then_some(age)
+    }
+
+    /// Returns whether the next reads are local, whatever happens until then.
+    #[inline]
+    pub(super) fn surely_reads_locally(&self) -> bool {
+        let server = &self.place.server;
+        self.state.reads_stale == Some(ANY_AGE)
+            && server.mode != ClientMode::Cluster
+            && server.has_data(|| self.backend.status())
+    }
+}
