@@ -205,3 +205,30 @@ fn small_nodes_live_through_requests_at_the_borders_and_restarts() {
     println!("{count} requests; {digests:?}");
     assert!(digests.iter().all(|each| *each == digests[0]), "{digests:?}");
 }
+
+#[test]
+fn a_small_node_lowers_the_limit_only_when_the_data_fit() {
+    let settings = [("RAFT_MEMORY", "2GiB"), ("RAFT_MAXMEMORY_POLICY", "allkeys-random")];
+    let mut cluster = Cluster::create(&builder(3, &settings).room(1));
+    cluster.start_all();
+    await_limit(&cluster, 2, 1024 * MIB);
+    for key in 0..20 {
+        cluster.ask(2, &["setrange", &key.to_string(), "1000000", "x"]);
+    }
+    cluster.kill(1);
+    fs::remove_dir_all(cluster.data(1)).unwrap();
+    cluster.set(1, "RAFT_MEMORY", "128MiB");
+    cluster.start(1);
+    cluster.log_where(1, |line| line.contains("has everything, and votes"));
+    let added = cluster.join().expect("a node with the settings of the first");
+    let add = ["member", "add", &cluster.address(added), "--yes", "--at", &cluster.address(2)];
+    assert!(raft().args(add).output().unwrap().status.success());
+    let warns = |node| cluster.status(node)["troubles"].to_string().contains("small-node");
+    await_some("both warnings", || (warns(1) && warns(added)).then_some(()));
+    assert_eq!(cluster.ask(2, &["dbsize"]), Reply::Integer(20));
+    assert_eq!(cluster.info(2).number("maxmemory"), 1024 * MIB);
+
+    cluster.ask(2, &["flushall"]);
+    await_limit(&cluster, 2, 16 * MIB);
+    await_some("no warning", || (!warns(1) && !warns(added)).then_some(()));
+}

@@ -238,6 +238,12 @@ impl RedisServer {
         self.memory.trouble((self.settings.clock)())
     }
 
+    /// Returns the warning of a node that is too small for the data.
+    #[doc(hidden)]
+    pub fn shortfall_trouble(&self) -> Option<Trouble> {
+        self.memory.shortfall_trouble((self.settings.clock)())
+    }
+
     /// Returns the warning of an open link.
     #[doc(hidden)]
     pub fn link_trouble(&self) -> Option<Trouble> {

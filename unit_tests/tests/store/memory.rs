@@ -71,6 +71,26 @@ fn without_a_setting_the_smallest_voter_decides() {
 }
 
 #[test]
+fn only_an_edited_configuration_may_take_the_limit_below_the_data() {
+    let (mut node, voter, new) = (Node::new(), NodeId(1), NodeId(2));
+    node.tell(voter.0, 2048 * MIB, Setting::default());
+    for (id, memory, maxmemory, used, shortfall) in [
+        (new, 256, None, 48, None),
+        (new, 256, None, 49, Some(48)),
+        (voter, 256, None, 49, Some(48)),
+        (new, 2048, None, 1025, None),
+        (new, 2048, Some(10), 49, Some(10)),
+        (voter, 256, Some(10), 49, Some(10)),
+        (voter, 2048, Some(10), 49, None),
+    ] {
+        let configured = Setting { bytes: maxmemory.map(|size| size * MIB), policy: None };
+        let host = Host { memory: memory * MIB, configured };
+        let found = node.gauge().capacity.shortfall(id, host, used * MIB);
+        assert_eq!(found.map(|size| size / MIB), shortfall, "{id} {host:?} {used}");
+    }
+}
+
+#[test]
 fn an_upgrade_leaves_room_above_what_is_there() {
     let mut node = Node::new();
     node.run("setrange|old|16000000|x");

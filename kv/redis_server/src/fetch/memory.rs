@@ -89,9 +89,12 @@ pub async fn keep_memory_limit<B: Backend>(server: Rc<RedisServer>, backend: Rc<
     while !server.stopping.get() {
         look(server, backend).await;
         let (status, Gauge { capacity, .. }) = (backend.status(), server.memory.gauge());
+        server.memory.note_shortfall(status.id, (server.settings.clock)());
         let follows_reads = capacity.policy().follows_reads();
         if status.level >= Level::TENTH && status.leader.is_some() {
-            let mut commands = Vec::from_iter(news(server, &status, &capacity).map(Bytes::from));
+            let news =
+                own_news(server, backend, &status).await.or_else(|| departure(&status, &capacity));
+            let mut commands = Vec::from_iter(news.map(Bytes::from));
             if follows_reads {
                 commands.extend(ask(upkeep::READS, Some(ANY_AGE), server, backend).await);
             }
@@ -105,13 +108,27 @@ pub async fn keep_memory_limit<B: Backend>(server: Rc<RedisServer>, backend: Rc<
     }
 }
 
-/// Returns the command that corrects what the log says of this node, or, at the leader, of one that
-/// is no voter any more.
-fn news(server: &RedisServer, status: &Status, capacity: &Capacity) -> Option<Vec<u8>> {
-    let (members, own) = (&status.membership, server.memory.host);
-    if members.is_voter(status.id) && capacity.hosts.get(&status.id).copied() != own {
-        return Some(upkeep::tell(status.id, own));
-    }
-    let gone = capacity.hosts.keys().find(|node| !members.is_voter(**node))?;
+/// Returns the command that corrects what the log says of this voter, unless that would take the
+/// limit below the size of the data.
+async fn own_news(
+    server: &RedisServer,
+    backend: &impl Backend,
+    status: &Status,
+) -> Option<Vec<u8>> {
+    let (node, own) = (status.id, server.memory.host);
+    let is_due = |Gauge { capacity, used, .. }| {
+        capacity.hosts.get(&node).copied() != own
+            && own.is_none_or(|host| capacity.shortfall(node, host, used).is_none())
+    };
+    // A node that catches up holds only a part of the data.
+    let tells = status.membership.is_voter(node)
+        && is_due(server.memory.gauge())
+        && is_due(current(server, backend).await?);
+    tells.then(|| upkeep::tell(node, own))
+}
+
+/// At the leader, returns the command that forgets the memory of a node that is no voter any more.
+fn departure(status: &Status, capacity: &Capacity) -> Option<Vec<u8>> {
+    let gone = capacity.hosts.keys().find(|node| !status.membership.is_voter(**node))?;
     (status.role == Role::Leader).then(|| upkeep::tell(*gone, None))
 }

@@ -1,11 +1,11 @@
 //! What a node knows of the cluster's memory limit, and what it tells people of it.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 
 use config::limits::Limit;
 use console::units::rounded_size;
 use log::{info, warn};
-use messages::Operation;
+use messages::{NodeId, Operation};
 use servers::group::api::{Batch, Trouble};
 use states::Time;
 use store::arguments::Arguments;
@@ -31,6 +31,8 @@ pub struct Memory {
     seen: RefCell<Gauge>,
     /// Since when the store is nearly full.
     tight_since: RefCell<Option<Time>>,
+    /// Since when this node is too small for the data, and the limit that it allows.
+    shortfall: Cell<Option<(Time, u64)>>,
 }
 
 impl Memory {
@@ -109,6 +111,31 @@ impl Memory {
             rounded_size(limit)
         );
         Some(Trouble { kind: "memory", about: None, lasts: (now - since).0, text })
+    }
+
+    /// Notes whether this node is too small for the data, and logs a change.
+    pub fn note_shortfall(&self, node: NodeId, now: Time) {
+        let Gauge { used, capacity, .. } = &*self.seen.borrow();
+        let allowed = self.host.and_then(|host| capacity.shortfall(node, host, *used));
+        let since = self.shortfall.get().map(|(since, _)| since);
+        self.shortfall.set(allowed.map(|allowed| (since.unwrap_or(now), allowed)));
+        match (since, self.shortfall_trouble(now)) {
+            (None, Some(trouble)) => warn!("{}", trouble.text),
+            (Some(_), None) => info!("this node no longer conflicts with the memory limit"),
+            _ => {}
+        }
+    }
+
+    /// Returns the warning of a node that is too small for the data.
+    pub fn shortfall_trouble(&self, now: Time) -> Option<Trouble> {
+        let (since, allowed) = self.shortfall.get()?;
+        let [allowed, used] = [allowed, self.seen.borrow().used].map(rounded_size);
+        let text = format!(
+            "this node is too small for the data: its memory or storage.maxmemory allows {allowed}, \
+             and they take {used}. The cluster keeps its limit, so this node may run out of memory: \
+             give it more, delete keys, or lower maxmemory with CONFIG SET"
+        );
+        Some(Trouble { kind: "small-node", about: None, lasts: (now - since).0, text })
     }
 
     /// Returns the rows for `raft status`, if the clients' buffers hold so many bytes.

@@ -128,8 +128,12 @@ impl Backend for Clients {
             text,
         });
         let server = &self.server;
-        let own =
-            [server.memory_trouble(), server.link_trouble(), tls::expiry::trouble(&self.ends())];
+        let own = [
+            server.memory_trouble(),
+            server.shortfall_trouble(),
+            server.link_trouble(),
+            tls::expiry::trouble(&self.ends()),
+        ];
         for trouble in own.into_iter().chain([warning]).flatten() {
             status.troubles = status.troubles.iter().cloned().chain([trouble]).collect();
         }
