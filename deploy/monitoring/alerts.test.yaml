@@ -28,6 +28,10 @@ tests:
       - { series: 'raft_members{instance="a"}', values: 3x30 }
       - { series: 'raft_survives{instance="alone"}', values: 0x30 }
       - { series: 'raft_members{instance="alone"}', values: 1x30 }
+      - { series: 'raft_members_listed{instance="alone"}', values: 1x30 }
+      - { series: 'raft_survives{instance="restored"}', values: 0x30 }
+      - { series: 'raft_members{instance="restored"}', values: 1x30 }
+      - { series: 'raft_members_listed{instance="restored"}', values: 1x9 3x20 }
     alert_rule_test:
       - { alertname: RaftSurvivesNoFailure, eval_time: 9m }
       - alertname: RaftSurvivesNoFailure
@@ -35,6 +39,33 @@ tests:
         exp_alerts:
           - exp_labels: { instance: "a", severity: "critical" }
             exp_annotations: { summary: "One more failure stops the cluster that a leads. Run raft status." }
+          - exp_labels: { instance: "restored", severity: "critical" }
+            exp_annotations: { summary: "One more failure stops the cluster that restored leads. Run raft status." }
+  - interval: 1m
+    input_series:
+      - { series: 'raft_troubles{instance="a",kind="other-cluster"}', values: 0x9 1x20 }
+      - { series: 'raft_troubles{instance="a",kind="diverged"}', values: 0x9 1x20 }
+      - { series: 'raft_troubles{instance="a",kind="suspect-data"}', values: 0x9 1x20 }
+      - { series: 'raft_troubles{instance="a",kind="wrong-data"}', values: 0x9 1x20 }
+      - { series: 'raft_troubles{instance="a",kind="listed-no-member"}', values: 0x9 1x20 }
+    alert_rule_test:
+      - { alertname: RaftDataConflict, eval_time: 9m }
+      - alertname: RaftDataConflict
+        eval_time: 25m
+        exp_alerts:
+          - exp_labels: { instance: "a", kind: "other-cluster", severity: "critical" }
+            exp_annotations: { summary: "a reports other-cluster: hosts hold conflicting data. Run raft status." }
+          - exp_labels: { instance: "a", kind: "diverged", severity: "critical" }
+            exp_annotations: { summary: "a reports diverged: hosts hold conflicting data. Run raft status." }
+          - exp_labels: { instance: "a", kind: "suspect-data", severity: "critical" }
+            exp_annotations: { summary: "a reports suspect-data: hosts hold conflicting data. Run raft status." }
+          - exp_labels: { instance: "a", kind: "wrong-data", severity: "critical" }
+            exp_annotations: { summary: "a reports wrong-data: hosts hold conflicting data. Run raft status." }
+      - alertname: RaftWarning
+        eval_time: 25m
+        exp_alerts:
+          - exp_labels: { instance: "a", kind: "listed-no-member", severity: "warning" }
+            exp_annotations: { summary: "a warns of listed-no-member. Run raft status." }
   - interval: 1m
     input_series:
       - { series: 'raft_disk_full{instance="a"}', values: 0x9 1x20 }

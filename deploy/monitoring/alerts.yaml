@@ -21,11 +21,17 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} knows no leader, and serves no requests. Run raft why-no-leader."
       - alert: RaftSurvivesNoFailure
-        expr: raft_survives < 1 and raft_members > 2
+        expr: raft_survives < 1 and (raft_members > 2 or raft_members_listed > raft_members)
         for: 5m
         labels: { severity: critical }
         annotations:
           summary: "One more failure stops the cluster that {{ $labels.instance }} leads. Run raft status."
+      - alert: RaftDataConflict
+        expr: raft_troubles{kind=~"other-cluster|diverged|suspect-data|wrong-data"} > 0
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.instance }} reports {{ $labels.kind }}: hosts hold conflicting data. Run raft status."
       - alert: RaftDiskFull
         expr: raft_disk_full == 1
         for: 1m
@@ -39,7 +45,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has seen many leaders. Run raft why-leader, and look at the network and the disks."
       - alert: RaftWarning
-        expr: raft_troubles > 0
+        expr: raft_troubles{kind!~"other-cluster|diverged|suspect-data|wrong-data"} > 0
         for: 5m
         labels: { severity: warning }
         annotations:

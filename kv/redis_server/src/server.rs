@@ -71,6 +71,8 @@ const WARNING_PAUSE: Micros = Micros(60_000_000);
 pub struct RedisServer {
     pub(crate) settings: Settings,
     pub(crate) mode: ClientMode,
+    /// Number of hosts that the configuration lists, members or not.
+    pub(crate) listed: usize,
     /// Empty if the node does not tell it.
     pub(crate) presence: watch::Receiver<Presence>,
     pub(crate) guard: Rc<Guard>,
@@ -131,6 +133,7 @@ impl RedisServer {
         RedisServer {
             guard: Rc::new(Guard::new(&settings.access)),
             mode: ClientMode::default(),
+            listed: settings.members.len(),
             presence: watch::channel(Presence::new()).1,
             started: (settings.clock)(),
             started_at: (settings.wall)(),
@@ -177,6 +180,13 @@ impl RedisServer {
     pub fn on_host(mut self, host: Host) -> RedisServer {
         self.memory.host = Some(host);
         self
+    }
+
+    /// Tells the server how many hosts the configuration lists.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_listed(self, listed: usize) -> RedisServer {
+        RedisServer { listed, ..self }
     }
 
     /// Numbers the clients from a random million on. So an id that `CLIENT TRACKING` gets as

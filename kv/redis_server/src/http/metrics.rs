@@ -64,6 +64,7 @@ fn members(page: &mut Page, server: &RedisServer, status: &Status) {
     let labels = [("node", &*name(status.id)), ("version", env!("CARGO_PKG_VERSION"))];
     page.gauge("raft_node_info", "The node's name and version.").sample("", &labels, 1);
     page.gauge("raft_members", "Members of the cluster.").is(status.membership.all().count());
+    page.gauge("raft_members_listed", "Hosts in this node's cluster.members.").is(server.listed);
     if let Some(survives) = status.survives {
         page.gauge("raft_survives", "Further nodes that may fail.").is(survives);
     }

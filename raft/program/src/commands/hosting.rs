@@ -90,9 +90,11 @@ pub fn start<M: StateMachine + 'static>(
     let (data, segment, rate) = (config.data.clone(), config.segment, config.snapshot_rate);
     let (host, patience, mode) = (host(config), config.client_timeout, config.mode);
     let (locks, own_tls) = (protection::locks(config), tls.cloned());
+    let listed = config.members.len();
     let serve = move |mailbox: Mailbox| {
         let server = RedisServer::new(server).on_host(host).with_events(events, patience);
-        let server = Rc::new(server.with_unique_ids().appearing(mode, mailbox.presence()));
+        let server = server.with_listed(listed).with_unique_ids();
+        let server = Rc::new(server.appearing(mode, mailbox.presence()));
         let (tls, recorder) = (own_tls, RefCell::default());
         let clients =
             Clients { mailbox, server, names, data, segment, rate, standing, locks, tls, recorder };
