@@ -37,5 +37,6 @@ fn each_change_of_the_leader_has_its_reason() {
         let said = says(&cluster, "why-no-leader");
         said.contains("1 of 3 voters answer, and a leader needs the votes of 2").then_some(())
     });
+    assert!(says(&cluster, "why-no-leader").contains("raft recover"));
     failed(&run(&["why-leader", "--at", &cluster.address(left)]), 69, "no leader");
 }

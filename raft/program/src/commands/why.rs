@@ -3,11 +3,13 @@
 
 mod sentences;
 
+use std::collections::BTreeSet;
 use std::thread;
 use std::time::Duration;
 
 use client::cluster::Cluster;
-use client::history::Account;
+use client::history::{Account, What};
+use client::info::Info;
 use client::status::{self, ClusterStatus, TroubleStatus};
 use client::{Client, Reply};
 use console::exit::{self, Failure};
@@ -21,7 +23,7 @@ const PATIENCE: Duration = Duration::from_secs(1);
 
 /// Runs `raft why-leader`.
 pub fn leader(options: options::Why) -> anyhow::Result<()> {
-    let (status, accounts) = ask(options.at.as_deref())?;
+    let Answers { status, accounts, .. } = ask(options.at.as_deref())?;
     let Some(lines) = why_leader(&accounts, &status) else {
         return Err(Failure::new(exit::UNAVAILABLE, "no leader; see `raft why-no-leader`").into());
     };
@@ -31,32 +33,45 @@ pub fn leader(options: options::Why) -> anyhow::Result<()> {
 
 /// Runs `raft why-no-leader`.
 pub fn no_leader(options: options::Why) -> anyhow::Result<()> {
-    let (status, accounts) = ask(options.at.as_deref())?;
+    let Answers { status, accounts, recovering } = ask(options.at.as_deref())?;
     if let Some(leader) = &status.leader {
         return Ok(print::line(format!("node {leader} leads, in term {}", status.term))?);
     }
-    why_no_leader(&accounts, &status).iter().try_for_each(print::line)?;
+    why_no_leader(&accounts, &status, &recovering).iter().try_for_each(print::line)?;
     Ok(())
 }
 
 /// Tells why the cluster of the node at this address has its leader, or why it has none.
 pub fn explain(address: &str) -> anyhow::Result<String> {
-    let (status, accounts) = ask(Some(address))?;
-    let lines = why_leader(&accounts, &status).unwrap_or_else(|| why_no_leader(&accounts, &status));
+    let Answers { status, accounts, recovering } = ask(Some(address))?;
+    let lines = why_leader(&accounts, &status)
+        .unwrap_or_else(|| why_no_leader(&accounts, &status, &recovering));
     Ok(lines.join("\n"))
 }
 
-/// Asks all members. Returns the status of one that knows the leader, if any does, with the
-/// troubles of all, and what each that answers remembers.
-fn ask(at: Option<&str>) -> anyhow::Result<(ClusterStatus, Vec<Account>)> {
+/// What the members answer.
+struct Answers {
+    /// The status of one that knows the leader, if any does, with the warnings of all.
+    status: ClusterStatus,
+    accounts: Vec<Account>,
+    /// The names of those that do not vote until a leader has refilled them.
+    recovering: BTreeSet<String>,
+}
+
+fn ask(at: Option<&str>) -> anyhow::Result<Answers> {
     let first = status::ask(&mut Cluster::new(at)?)?;
-    let answers: Vec<Option<(ClusterStatus, Account)>> = thread::scope(|scope| {
+    let answers: Vec<_> = thread::scope(|scope| {
         let asked: Vec<_> =
             first.members.iter().map(|member| scope.spawn(|| ask_one(&member.address))).collect();
         asked.into_iter().map(|thread| thread.join().ok().flatten()).collect()
     });
-    let ours = answers.into_iter().flatten().filter(|(status, _)| status.cluster == first.cluster);
-    let (mut statuses, accounts): (Vec<ClusterStatus>, Vec<Account>) = ours.unzip();
+    let ours = answers.into_iter().flatten().filter(|(status, ..)| status.cluster == first.cluster);
+    let (mut statuses, mut accounts, mut recovering) = (Vec::new(), Vec::new(), BTreeSet::new());
+    for (status, account, is_recovering) in ours {
+        recovering.extend(is_recovering.then(|| status.node.clone()));
+        statuses.push(status);
+        accounts.push(account);
+    }
     if !statuses.iter().any(|status| status.node == first.node) {
         statuses.push(first);
     }
@@ -64,15 +79,24 @@ fn ask(at: Option<&str>) -> anyhow::Result<(ClusterStatus, Vec<Account>)> {
         statuses.iter().flat_map(|status| status.troubles.clone()).collect();
     // What an old leader says is over when another one has been elected.
     let newest = statuses.into_iter().max_by_key(|status| (status.term, status.leader.is_some()));
-    Ok((ClusterStatus { troubles, ..newest.expect("at least the first") }, accounts))
+    let status = ClusterStatus { troubles, ..newest.expect("at least the first") };
+    Ok(Answers { status, accounts, recovering })
 }
 
-fn ask_one(address: &str) -> Option<(ClusterStatus, Account)> {
+/// Returns a node's status and history, and whether it is recovering.
+fn ask_one(address: &str) -> Option<(ClusterStatus, Account, bool)> {
     let mut client = Client::connect(address, PATIENCE).ok()?;
     let mut json = |command: &str| match client.call(&[command]).ok()? {
         Reply::Bulk(json) => Some(json),
         _ => None,
     };
-    let status = serde_json::from_slice(&json("RAFT.STATUS")?).ok()?;
-    Some((status, serde_json::from_slice(&json("RAFT.HISTORY")?).ok()?))
+    let status: ClusterStatus = serde_json::from_slice(&json("RAFT.STATUS")?).ok()?;
+    let account: Account = serde_json::from_slice(&json("RAFT.HISTORY")?).ok()?;
+    let info = Info::ask(&mut client, "raft").ok().flatten();
+    let is_recovering = match info.and_then(|info| info.number("raft_recovering")) {
+        Some(flag) => flag == 1,
+        // Before 0.3.0, only the history tells.
+        None => account.events.last().is_some_and(|past| past.what == What::Forgetful),
+    };
+    Some((status, account, is_recovering))
 }

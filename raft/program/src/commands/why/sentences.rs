@@ -7,6 +7,8 @@ use client::status::{ClusterStatus, TroubleStatus};
 use console::text;
 use jiff::Timestamp;
 
+const START_OR_RECOVER: &str = "start the voters that do not answer; if their data is lost for good, see `raft recover --help`";
+
 /// Tells why the present leader leads. Returns `None` if there is none.
 pub fn why_leader(accounts: &[Account], status: &ClusterStatus) -> Option<Vec<String>> {
     let leader = status.leader.as_deref()?;
@@ -75,16 +77,19 @@ fn end_of(old: &str, began: u64, accounts: &[Account], status: &ClusterStatus) -
 }
 
 /// Tells why there is no leader.
-pub fn why_no_leader(accounts: &[Account], status: &ClusterStatus) -> Vec<String> {
-    let voters = status.members.iter().filter(|member| member.voter).count();
+pub fn why_no_leader(
+    accounts: &[Account],
+    status: &ClusterStatus,
+    recovering: &BTreeSet<String>,
+) -> Vec<String> {
+    let names = || status.members.iter().filter(|one| one.voter).map(|one| &*one.name);
+    let voters = names().count();
     let majority = voters / 2 + 1;
     let answering: BTreeSet<&str> = accounts.iter().map(|account| &*account.node).collect();
-    let answers =
-        status.members.iter().filter(|one| one.voter && answering.contains(&*one.name)).count();
+    let answers = names().filter(|name| answering.contains(name)).count();
     let newest = events(accounts).map(|(_, past)| past.term).max().unwrap_or_default();
     let late = || events(accounts).filter(|(_, past)| past.term + 1 >= newest);
-    let forgetful: BTreeSet<&str> =
-        late().filter(|(_, past)| past.what == What::Forgetful).map(|(node, _)| node).collect();
+    let forgetful: BTreeSet<&str> = names().filter(|name| recovering.contains(*name)).collect();
     let mut lines = Vec::new();
     if answers < majority + forgetful.len() {
         lines.push(format!(
@@ -105,7 +110,21 @@ pub fn why_no_leader(accounts: &[Account], status: &ClusterStatus) -> Vec<String
     let says =
         |each: &TroubleStatus| format!("node {} says: {}", each.node, text::plain(&each.text));
     lines.extend(status.troubles.iter().map(says));
-    let cut_off = missed(&answering, status);
+    // Before the first term, empty nodes may still elect each other, and nothing can be recovered.
+    let lost = if status.term > 0 { forgetful.clone() } else { BTreeSet::new() };
+    if voters - lost.len() < majority && !lost.is_empty() {
+        lines.push(
+            "too few voters have intact data, so waiting will not help: put their current data \
+             directories back, or stop all nodes and see `raft recover --help`"
+                .to_owned(),
+        );
+        return lines;
+    }
+    if answers < majority + lost.len() {
+        lines.push(START_OR_RECOVER.to_owned());
+    }
+    // A recovering node asks for no votes, so the others miss it on a working network, too.
+    let cut_off = missed(&(&answering - &lost), status);
     if !cut_off.is_empty() {
         lines.push(format!(
             "clients reach {}, but not all nodes do: look at firewalls, at peer.listen and at the \
@@ -244,13 +263,33 @@ mod tests {
     }
 
     #[test]
+    fn recovery_is_advised_only_without_a_majority_of_intact_voters() {
+        let (accounts, mut status) =
+            (["1", "2", "3"].map(|node| account(node, &[])), status(None, 4));
+        let [node, kind, text] = ["2", "no-leader", "no leader; node 3: silent"].map(str::to_owned);
+        status.troubles.push(TroubleStatus { node, kind, about: None, lasts_ms: 0, text });
+        for (recovering, advice) in
+            [(&[][..], [true, false]), (&["3"], [false, false]), (&["2", "3"], [false, true])]
+        {
+            let recovering = recovering.iter().map(|name| name.to_string()).collect();
+            let said = why_no_leader(&accounts, &status, &recovering).join("\n");
+            assert_eq!(
+                ["firewalls", "raft recover"].map(|word| said.contains(word)),
+                advice,
+                "{said}"
+            );
+        }
+    }
+
+    #[test]
     fn without_a_majority_the_missing_nodes_are_named() {
         let accounts = [account("2", &[(4, What::LogBehind, Some("1"))])];
         assert_eq!(
-            why_no_leader(&accounts, &status(None, 4)),
+            why_no_leader(&accounts, &status(None, 4), &BTreeSet::new()),
             [
                 "1 of 3 voters answer, and a leader needs the votes of 2",
                 "nodes 1 and 3 do not answer now",
+                START_OR_RECOVER,
                 "node 2 did not vote for node 1, which lacks entries that it has",
             ]
         );
