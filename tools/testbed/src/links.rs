@@ -16,6 +16,7 @@
 //! forward bytes arrive later, in order and at the same rate; a throttle limits their rate. Neither
 //! affects the backward direction.
 
+mod callers;
 mod connection;
 
 use std::collections::BTreeMap;
@@ -27,6 +28,8 @@ use std::time::Duration;
 
 use tokio::runtime;
 use tokio::sync::{oneshot, watch};
+
+use callers::Callers;
 
 /// Time to wait after a connection could not be accepted, for example because no descriptors are
 /// left.
@@ -68,6 +71,7 @@ pub struct Condition {
 #[derive(Debug)]
 pub struct Links {
     ends: BTreeMap<(usize, usize), End>,
+    callers: Callers,
     stop: Option<oneshot::Sender<()>>,
     thread: Option<JoinHandle<()>>,
 }
@@ -82,7 +86,7 @@ struct End {
 impl Links {
     /// Returns an empty set of links, for nodes that talk to each other directly.
     pub fn none() -> Links {
-        Links { ends: BTreeMap::new(), stop: None, thread: None }
+        Links { ends: BTreeMap::new(), callers: Callers::default(), stop: None, thread: None }
     }
 
     /// Listens for each link on a port of 127.0.0.1 that the system chooses, and serves all links
@@ -95,16 +99,23 @@ impl Links {
     /// If a link is given twice.
     pub fn start(links: Vec<Link>) -> io::Result<Links> {
         let mut ends = BTreeMap::new();
-        let mut proxies = Vec::new();
+        let mut listeners = Vec::new();
         for link in links {
             let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?;
             listener.set_nonblocking(true)?;
-            let (condition, follow) = watch::channel(Condition::default());
+            let condition = watch::Sender::new(Condition::default());
             let end = End { address: listener.local_addr()?, condition };
             let twice = ends.insert((link.from, link.to), end);
             assert!(twice.is_none(), "the link is given twice: {link:?}");
-            proxies.push(Proxy { listener, target: link.target, condition: follow });
+            listeners.push((listener, link));
         }
+        let callers = Callers::default();
+        let proxies = Vec::from_iter(listeners.into_iter().map(|(listener, link)| {
+            let inward = ends.iter().filter(|((_, to), _)| *to == link.to);
+            let conditions =
+                inward.map(|((from, _), end)| (*from, end.condition.subscribe())).collect();
+            (listener, Proxy { link, conditions, callers: callers.clone() })
+        }));
         let (stop, stopped) = oneshot::channel();
         let (ready, started) = mpsc::channel();
         let thread = thread::Builder::new().name("links".into()).spawn(move || {
@@ -114,7 +125,7 @@ impl Links {
             }
         })?;
         started.recv().map_err(io::Error::other)??;
-        Ok(Links { ends, stop: Some(stop), thread: Some(thread) })
+        Ok(Links { ends, callers, stop: Some(stop), thread: Some(thread) })
     }
 
     /// Starts the links between all nodes `1..=targets.len()`; `targets` are the addresses at which
@@ -136,6 +147,13 @@ impl Links {
     /// If there is no such link. The same holds for the methods below that take a link.
     pub fn address(&self, from: usize, to: usize) -> SocketAddr {
         self.end(from, to).address
+    }
+
+    /// Names the process of a node. Its connections then suffer the faults of its own links, even
+    /// if it calls the proxies of another node.
+    #[doc(hidden)]
+    pub fn note_process(&self, node: usize, pid: u32) {
+        self.callers.note(node, pid);
     }
 
     /// Returns all links, as (from, to).
@@ -212,23 +230,25 @@ impl Drop for Links {
     }
 }
 
-/// The listener of one link.
+/// What the listener of one link knows.
+#[derive(Clone)]
 struct Proxy {
-    listener: TcpListener,
-    target: SocketAddr,
-    condition: watch::Receiver<Condition>,
+    link: Link,
+    /// Those of all links to the same node, by the node that they come from.
+    conditions: BTreeMap<usize, watch::Receiver<Condition>>,
+    callers: Callers,
 }
 
 /// Serves all proxies until the sender of `stopped` is dropped. The runtime then ends and closes
 /// every connection.
 async fn serve(
-    proxies: Vec<Proxy>,
+    proxies: Vec<(TcpListener, Proxy)>,
     ready: mpsc::Sender<io::Result<()>>,
     stopped: oneshot::Receiver<()>,
 ) {
-    for Proxy { listener, target, condition } in proxies {
+    for (listener, proxy) in proxies {
         match tokio::net::TcpListener::from_std(listener) {
-            Ok(listener) => drop(tokio::spawn(accept(listener, target, condition))),
+            Ok(listener) => drop(tokio::spawn(accept(listener, proxy))),
             Err(error) => return drop(ready.send(Err(error))),
         }
     }
@@ -237,15 +257,17 @@ async fn serve(
 }
 
 /// Accepts the connections of one link.
-async fn accept(
-    listener: tokio::net::TcpListener,
-    target: SocketAddr,
-    condition: watch::Receiver<Condition>,
-) {
+async fn accept(listener: tokio::net::TcpListener, proxy: Proxy) {
     loop {
         match listener.accept().await {
             Ok((opened, _)) => {
-                tokio::spawn(connection::serve(opened, target, condition.clone()));
+                let Proxy { link, conditions, callers } = proxy.clone();
+                tokio::spawn(async move {
+                    let of_caller =
+                        callers.of(&opened).await.and_then(|from| conditions.get(&from));
+                    let condition = of_caller.unwrap_or(&conditions[&link.from]).clone();
+                    connection::serve(opened, link.target, condition).await;
+                });
             }
             Err(_) => tokio::time::sleep(PAUSE).await,
         }

@@ -242,3 +242,16 @@ fn faults_are_of_one_direction_alone() {
     assert_eq!(links.condition(1, 2).cut, Some(Cut::Silent));
     assert_eq!(links.condition(2, 1), Condition::default());
 }
+
+#[test]
+fn a_known_process_has_its_own_link_at_the_proxy_of_another_node() {
+    let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).expect("a port");
+    let links =
+        Links::between_all(&[listener.local_addr().expect("an address"); 3]).expect("ports");
+    links.note_process(3, std::process::id());
+    links.cut(1, 2, Cut::Refused);
+    let pair = Pair { links, listener };
+    let (mut near, _far) = pair.connect();
+    pair.links.cut(3, 2, Cut::Refused);
+    assert_eq!(near.read(&mut [0]).expect("its end"), 0);
+}
