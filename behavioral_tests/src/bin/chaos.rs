@@ -1,8 +1,9 @@
 //! Causes real faults in a real cluster while clients record what they see: nodes are killed,
-//! paused, restarted and cut off, links are slow, disks fail or become full, and clocks jump. Exits
-//! 1 if the history is not linearizable, a node ended without a reason, too few operations were
-//! acknowledged, or the cluster does not recover; the folder is then kept. `--seed` repeats which
-//! faults are drawn, not their effects. Builds `raft` first, or takes `--raft PATH`.
+//! paused, restarted, cut off and replaced, links are slow, disks fail, fill up or are lost, files
+//! are damaged, and clocks jump. Exits 1 if the history is not linearizable, a node ended without a
+//! reason, too few operations were acknowledged, or the cluster does not recover; the folder is then
+//! kept. `--seed` repeats which faults are drawn, not their effects. Builds `raft` first, or takes
+//! `--raft PATH`.
 
 use std::collections::BTreeSet;
 use std::env;

@@ -1,6 +1,9 @@
 //! A cluster that records which faults each node has. If a node ends and no fault explains it, that
 //! is an error, and so is every panic.
 
+mod losses;
+
+use std::fs;
 use std::os::unix::process::ExitStatusExt;
 use std::path::PathBuf;
 use std::process::ExitStatus;
@@ -8,7 +11,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, bail, ensure};
-use console::exit::STORAGE;
+use console::exit::{self, STORAGE};
 use rustix::process::Signal;
 use testbed::faults::Victims;
 use testbed::history::History;
@@ -17,7 +20,7 @@ use testbed::load::{Load, Mix, Plan};
 use testbed::{Builder, Cluster};
 
 use super::clock::Clock;
-use super::kinds::{CLOCKS, DISK_FAILS, DISK_FULL, DISK_SLOW};
+use super::kinds::{CLOCKS, DISK_FAILS, DISK_FULL, DISK_SLOW, LOSSES};
 use super::small_disk::SmallDisk;
 use super::strace::{Strace, Syncs};
 
@@ -46,6 +49,7 @@ pub struct FaultyCluster {
     conditions: Vec<Condition>,
     ends: Ends,
     drawn: usize,
+    losses: losses::Losses,
     history: Arc<History>,
 }
 
@@ -69,6 +73,8 @@ pub struct Ends {
     pub stopped: u64,
     /// Kept running though the disk was full.
     pub full: u64,
+    /// Voted again after a lost disk, damage or a replacement.
+    pub refilled: u64,
 }
 
 impl FaultyCluster {
@@ -88,11 +94,27 @@ impl FaultyCluster {
         let mut cluster = cluster.create()?;
         for node in &mut cluster.nodes {
             node.log = folder.join(format!("n{}.stderr", node.number));
+            // A leader writes its own address into the log, where it must not bypass the proxies.
+            let mut config =
+                config::read(&node.config, &fs::read_to_string(&node.config)?, |_| None, &[])?
+                    .config;
+            let other = node.number % config.members.len() + 1;
+            config.members[node.number - 1].peer =
+                cluster.links.address(other, node.number).to_string();
+            fs::write(&node.config, config::template(&config))?;
         }
         let conditions = cluster.nodes.iter().map(|_| Condition::default()).collect();
         let (ends, history) = (Ends::default(), Arc::clone(history));
-        let mut faulty =
-            FaultyCluster { cluster, folder, further, conditions, ends, drawn: 0, history };
+        let mut faulty = FaultyCluster {
+            cluster,
+            folder,
+            further,
+            conditions,
+            ends,
+            drawn: 0,
+            losses: Default::default(),
+            history,
+        };
         (1..=faulty.nodes()).try_for_each(|node| faulty.start_node(node))?;
         faulty.cluster.set_lease(lease)?;
         Ok(faulty)
@@ -119,7 +141,9 @@ impl FaultyCluster {
     fn start_node(&mut self, node: usize) -> Result<()> {
         let condition = self.condition(node);
         (condition.may_fail, condition.started) = (false, Some(Instant::now()));
-        self.cluster.start_node(node)
+        self.cluster.start_node(node)?;
+        self.cluster.node(node).pid().inspect(|pid| self.links().note_process(node, *pid));
+        Ok(())
     }
 
     /// Counts the end of a node. Fails if no fault or signal explains it.
@@ -135,9 +159,14 @@ impl FaultyCluster {
         let failed = *may_fail && status.code() == Some(i32::from(STORAGE));
         self.ends.stopped += u64::from(stopped);
         self.ends.storage += u64::from(failed);
-        let explained = killed || stopped || failed;
+        let explained = killed || stopped || failed || self.has_given_up(node, status);
         ensure!(explained, "no fault explains: {}", self.cluster.node(node).describe_end(status));
         Ok(())
+    }
+
+    /// A node without usable data exits if no other member answers it.
+    fn has_given_up(&self, node: usize, status: ExitStatus) -> bool {
+        self.losses.affects(node) && status.code() == Some(exit::DATA.into())
     }
 
     /// Stops a node with SIGTERM and checks how it ends. Does nothing if it does not run.
@@ -313,6 +342,15 @@ impl Victims for FaultyCluster {
         self.further.clone()
     }
 
+    fn allows(&self, name: &'static str, node: Option<usize>) -> bool {
+        match node {
+            _ if self.losses.needs_calm() => false,
+            Some(node) if name == DISK_FULL => !self.losses.affects(node), // it moves the directory
+            Some(node) if LOSSES.contains(&name) => self.can_lose(name, node),
+            _ => true,
+        }
+    }
+
     fn begin(&mut self, name: &'static str, node: usize) -> Result<()> {
         self.check()?;
         match name {
@@ -324,6 +362,7 @@ impl Victims for FaultyCluster {
             }
             DISK_FULL => self.move_to_small_disk(node),
             CLOCKS => self.jump(node),
+            _ if LOSSES.contains(&name) => self.lose(name, node),
             _ => bail!("no fault has the name {name}"),
         }
     }
@@ -351,6 +390,7 @@ impl Victims for FaultyCluster {
                 self.restart_gently(node)
             }
             CLOCKS => Ok(()),
+            _ if LOSSES.contains(&name) => self.restart(node),
             _ => bail!("no fault has the name {name}"),
         }
     }
@@ -363,8 +403,11 @@ impl Victims for FaultyCluster {
         for node in 1..=self.nodes() {
             if let Some(status) = self.cluster.node(node).exited() {
                 self.check_exit(node, status, Expected::Running)?;
+                if self.has_given_up(node, status) {
+                    self.start_node(node)?;
+                }
             }
         }
-        Ok(())
+        self.repair()
     }
 }

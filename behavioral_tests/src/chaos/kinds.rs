@@ -12,9 +12,18 @@ pub const DISK_SLOW: &str = "disk slow";
 pub const DISK_FULL: &str = "disk full";
 /// The wall clock of a node jumps.
 pub const CLOCKS: &str = "clocks";
+/// The data directory of a node is deleted: the node must return by itself.
+pub const DISK_LOST: &str = "disk lost";
+/// A file of a node is corrupted, truncated or deleted: the node must heal by itself.
+pub const DAMAGE: &str = "damage";
+/// A member is removed, and a new node with its name and addresses is added.
+pub const MEMBERS: &str = "members";
 
+/// The faults after which a node has to be refilled.
+pub const LOSSES: [&str; 3] = [DISK_LOST, DAMAGE, MEMBERS];
 /// All faults that only real processes have.
-pub const FURTHER: [&str; 4] = [DISK_FAILS, DISK_SLOW, DISK_FULL, CLOCKS];
+pub const FURTHER: [&str; 7] =
+    [DISK_FAILS, DISK_SLOW, DISK_FULL, CLOCKS, DISK_LOST, DAMAGE, MEMBERS];
 
 /// Returns all kinds of faults, those of links and processes first.
 pub fn all() -> Vec<&'static str> {

@@ -1,12 +1,13 @@
 //! Runs a cluster of real processes under real faults, and checks what its clients saw.
 //!
 //! - `cluster`: the nodes, their faults, and how each may end;
-//! - `strace`, `small_disk`, [`clock`]: faults of disks and clocks;
+//! - `strace`, `small_disk`, `damage`, [`clock`]: faults of disks and clocks;
 //! - [`kinds`], [`needs`]: the names of faults, and what they need of the machine;
 //! - `report`: the result of a run; `record`: its history as a text file.
 
 pub mod clock;
 mod cluster;
+mod damage;
 pub mod kinds;
 pub mod needs;
 mod record;
@@ -138,12 +139,17 @@ fn harm(plan: &Plan, cluster: &mut FaultyCluster, faults: &mut Faults) -> Result
     harmed
 }
 
-/// Waits until each node has accepted a write. Returns how long that took.
+/// Waits until every loss is repaired, and then until each node has accepted a write. Returns how
+/// long the latter took.
 fn await_return(
     addresses: &[String],
     cluster: &mut FaultyCluster,
     history: &Arc<History>,
 ) -> Result<Duration> {
+    while cluster.has_loss() {
+        cluster.check()?;
+        thread::sleep(PAUSE);
+    }
     let start = Instant::now();
     for (address, number) in addresses.iter().zip(1..) {
         while !takes_write(history, address) {

@@ -60,10 +60,13 @@ impl SmallDisk {
     }
 }
 
-/// Copies all files of a data folder, which has no subfolders.
+/// Copies the files of a data directory, except those in quarantine.
 fn copy(from: &Path, to: &Path) -> Result<()> {
     for file in fs::read_dir(from)? {
         let file = file?;
+        if file.file_type()?.is_dir() {
+            continue;
+        }
         let copied = fs::copy(file.path(), to.join(file.file_name()));
         copied.with_context(|| format!("cannot copy {}", file.path().display()))?;
     }

@@ -20,11 +20,11 @@ use rand::{RngExt, SeedableRng};
 
 use super::links::Links;
 use begun::Begun;
-use draw::{Facts, Fault, Sort};
+use draw::{Deed, Facts, Fault, Sort};
 
 pub use draw::{KINDS, between};
 
-/// Maximum number of draws to find a fault whose kind is not excluded. After that, the next round
+/// Maximum number of draws to find a fault whose kind is not excluded. After that, a later round
 /// tries again.
 const DRAWS: usize = 20;
 /// Time between two rounds, which look for faults to begin or heal and for nodes that have failed.
@@ -62,6 +62,13 @@ pub trait Victims {
     /// Returns the names of further faults that this cluster offers.
     fn further(&self) -> Vec<&'static str> {
         Vec::new()
+    }
+
+    /// Returns whether a kind of fault can begin now. `node` is the target of a further fault.
+    #[doc(hidden)]
+    fn allows(&self, name: &'static str, node: Option<usize>) -> bool {
+        let _ = (name, node);
+        true
     }
 
     /// Begins one of the further faults on a node.
@@ -163,7 +170,10 @@ impl Faults {
                         *quiet = Instant::now() + self.draw_quiet();
                     }
                     Some(at) => begun[at].go_on(victims)?,
-                    None if *quiet <= Instant::now() => self.begin(*sort, victims, begun, say)?,
+                    None if *quiet <= Instant::now() => {
+                        *quiet = Instant::now() + self.pace.quiet.start; // in case none can begin
+                        self.begin(*sort, victims, begun, say)?;
+                    }
                     None => {}
                 }
             }
@@ -193,7 +203,11 @@ impl Faults {
         let (nodes, leader, further) = (victims.nodes(), victims.leader(), victims.further());
         let facts = Facts { nodes, leader, further };
         let mut draws = (0..DRAWS).filter_map(|_| draw::draw(&mut self.random, sort, &facts));
-        draws.find(|fault| !self.without.contains(fault.kind))
+        draws.find(|fault| match fault.deed {
+            _ if self.without.contains(fault.kind) => false,
+            Deed::Further(name, node) => victims.allows(name, Some(node)),
+            _ => victims.allows(fault.kind, None),
+        })
     }
 
     fn draw_quiet(&mut self) -> Duration {
