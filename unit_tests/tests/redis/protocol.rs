@@ -547,7 +547,7 @@ fn long_requests_and_strings_need_their_level() {
 }
 
 #[test]
-fn a_fixed_parameter_can_be_set_only_to_its_value() {
+fn below_level_10_the_policy_can_be_set_only_to_its_value() {
     let server = open_at(Level::NINTH, |_| {});
     let mut client = server.connect();
     assert_eq!(client.call("config set maxmemory-policy NOEVICTION"), b"+OK\r\n");
