@@ -105,4 +105,6 @@ fn a_log_that_has_lost_its_end_is_recovered_only_on_request() {
     follow_advice("one: 2 keys");
     fs::remove_file(segment).unwrap();
     follow_advice("one: 1 key");
+    fs::remove_file(damaged.join("superblock")).unwrap();
+    follow_advice("one: 1 key");
 }

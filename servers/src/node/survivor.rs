@@ -4,7 +4,7 @@
 
 use std::sync::Arc;
 
-use messages::{LogIndex, SnapshotMeta};
+use messages::{ClusterId, LogIndex, SnapshotMeta};
 use states::Log;
 
 use crate::group::applier::Applier;
@@ -12,12 +12,10 @@ use crate::group::requests::Requests;
 use crate::group::sessions::Sessions;
 use crate::group::snapshots::{Replicated, restore};
 use crate::machine::StateMachine;
-use crate::storage::{self, Disk, Inspection, OpenError, Reach, Superblock, Verdict};
+use crate::storage::{self, Disk, Inspection, OpenError, Reach, Verdict};
 
 /// What a stopped node holds.
 pub struct Survivor<M> {
-    /// The folder's owner, and its level at the beginning.
-    pub superblock: Superblock,
     /// What the state covers.
     pub meta: SnapshotMeta,
     /// State machine and sessions after the last entry.
@@ -28,9 +26,10 @@ pub struct Survivor<M> {
 /// the folder must reach back to there.
 ///
 /// # Errors
-/// If the folder is empty, or damaged and `until` is not given.
+/// If the folder cannot be read, or its log is damaged and `until` is not given.
 pub fn read<M: StateMachine>(
     disk: &impl Disk,
+    cluster: ClusterId,
     machine: M,
     until: Option<LogIndex>,
 ) -> Result<Survivor<M>, OpenError> {
@@ -43,8 +42,7 @@ pub fn read<M: StateMachine>(
         found.drop_detached_entries();
         found.entries.retain(|entry| entry.position.index <= until);
     }
-    let Inspection { superblock, snapshot, entries, verdict, .. } = found;
-    let superblock = superblock?;
+    let Inspection { snapshot, entries, verdict, .. } = found;
     if let (Verdict::Damaged(damage), None) = (verdict, until) {
         return Err(damage.into());
     }
@@ -52,7 +50,6 @@ pub fn read<M: StateMachine>(
     let log = match &snapshot {
         None => Log::recovered(entries),
         Some(meta) => {
-            let cluster = superblock.identity.cluster;
             restore(&mut storage::snapshot(disk, cluster, meta.position)?, &mut state)?;
             Log::recovered_after(meta, entries)
         }
@@ -68,5 +65,5 @@ pub fn read<M: StateMachine>(
         wall: log.wall_at(last.index),
         fences: log.fences_at(last.index),
     };
-    Ok(Survivor { superblock, meta, state: applier.into_state() })
+    Ok(Survivor { meta, state: applier.into_state() })
 }

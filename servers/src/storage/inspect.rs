@@ -28,6 +28,11 @@ pub struct Inspection {
 }
 
 impl Inspection {
+    /// Returns whether the node's data differed from that of a majority when last compared.
+    pub fn is_suspect(&self) -> bool {
+        self.superblock.as_ref().is_ok_and(|superblock| superblock.lineage.is_suspect())
+    }
+
     /// Drops the entries if the snapshot before them is lost, since they cannot be applied then.
     pub fn drop_detached_entries(&mut self) {
         let covered = self.snapshot.as_ref().map_or(LogPosition::ZERO, |meta| meta.position);

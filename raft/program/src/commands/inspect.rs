@@ -117,13 +117,15 @@ fn started(superblock: &Superblock) -> String {
 }
 
 /// Returns what speaks against the data of a directory.
-pub fn doubt(is_wrong: bool, is_suspect: bool) -> Option<&'static str> {
-    match (is_wrong, is_suspect) {
-        (true, _) => Some("wrong data: a majority was confirmed to hold other data"),
-        (false, true) => {
-            Some("suspect: its data differed from that of a majority, and may be wrong")
-        }
-        (false, false) => None,
+pub fn doubt(inspection: &Inspection) -> Option<&'static str> {
+    if inspection.is_wrong {
+        Some("wrong data: a majority was confirmed to hold other data")
+    } else if inspection.hard_state.halted {
+        Some("diverged: it holds committed entries that its leader lacked, perhaps the only copy")
+    } else if inspection.is_suspect() {
+        Some("suspect: its data differed from that of a majority, and may be wrong")
+    } else {
+        None
     }
 }
 
@@ -132,8 +134,7 @@ fn heading(inspection: &Inspection) -> String {
     if let Ok(superblock) = &inspection.superblock {
         text.push_str(&format!("{}, {}\n", superblock.identity, started(superblock)));
     }
-    let is_suspect = inspection.superblock.as_ref().is_ok_and(|it| it.lineage.is_suspect());
-    text.extend(doubt(inspection.is_wrong, is_suspect).map(|doubt| format!("{doubt}\n")));
+    text.extend(doubt(inspection).map(|doubt| format!("{doubt}\n")));
     let name = |id| {
         let superblock = inspection.superblock.as_ref().ok();
         superblock.and_then(|superblock| superblock.identity.members.get(&id)).cloned()

@@ -6,9 +6,9 @@ use std::path::Path;
 
 use console::exit::{self, Failure};
 use console::print;
-use messages::LogPosition;
+use messages::{ClusterId, LogPosition};
 use servers::node::survivor;
-use servers::storage::{self, Damage, FolderDisk, Identity, OpenError, Reach, Verdict};
+use servers::storage::{self, Damage, FolderDisk, OpenError, Reach, Verdict};
 use states::WallTime;
 use store::Store;
 
@@ -19,16 +19,18 @@ use crate::options::{self, Until};
 /// A folder of the old cluster.
 struct Left<'a> {
     folder: &'a Path,
-    identity: Identity,
+    cluster: ClusterId,
+    name: String,
     last: LogPosition,
     /// The earliest and the latest entry up to which it can be recovered, with their times.
     reach: Option<[(LogPosition, WallTime); 2]>,
     /// The entry that `--until` names, if the folder has it.
     until: Option<LogPosition>,
-    /// Where its log stops being readable. The fields above describe what lies before that.
+    /// Damage of its log or superblock. The fields above describe what is still readable.
     damage: Option<Damage>,
     is_wrong: bool,
     is_suspect: bool,
+    doubt: Option<&'static str>,
 }
 
 /// Runs the subcommand.
@@ -41,8 +43,8 @@ pub fn recover(options: options::Recover) -> anyhow::Result<()> {
     // As voters compare logs: the later term first, then the longer log (paper, section 5.4.1).
     left.sort_by_key(|node| (std::cmp::Reverse(node.last), node.is_suspect, node.damage.is_some()));
     let newest = &left[0];
-    let cluster = newest.identity.cluster;
-    if let Some(other) = left.iter().find(|node| node.identity.cluster != cluster) {
+    let cluster = newest.cluster;
+    if let Some(other) = left.iter().find(|node| node.cluster != cluster) {
         let (one, two) = (newest.folder.display(), other.folder.display());
         let text = format!("{one} and {two} belong to different clusters; nothing was changed");
         return Err(Failure::new(exit::DATA, text).into());
@@ -67,14 +69,16 @@ pub fn recover(options: options::Recover) -> anyhow::Result<()> {
     let former = protection::found_in(files, cluster);
     let protection = protection::of_new_cluster(&options.protection, former)?;
     let disk = FolderDisk::open_read_only(chosen.folder)?;
-    let found = survivor::read(&disk, Store::new(), chosen.until.map(|until| until.index))?;
+    let found =
+        survivor::read(&disk, cluster, Store::new(), chosen.until.map(|until| until.index))?;
     let content = Content::new(cluster, found.meta, found.state);
     let done = format!("recovered {}: {}", chosen.folder.display(), content.describe());
     restore::begin(content, &done, &folder, &members, transport, &protection)
 }
 
 fn look(folder: &Path, until: Option<Until>) -> Result<Left<'_>, OpenError> {
-    let mut found = storage::inspect_from(&FolderDisk::open_read_only(folder)?, Reach::Oldest)?;
+    let disk = FolderDisk::open_read_only(folder)?;
+    let mut found = storage::inspect_from(&disk, Reach::Oldest)?;
     found.drop_detached_entries();
     let reach = found.moments().next().zip(found.moments().last()).map(<[_; 2]>::from);
     let until = until.and_then(|until| {
@@ -82,22 +86,22 @@ fn look(folder: &Path, until: Option<Until>) -> Result<Left<'_>, OpenError> {
         until.is_met_by(kept).then_some(kept)
     });
     let last = reach.map_or(LogPosition::ZERO, |[_, (last, _)]| last);
+    let (is_wrong, is_suspect, doubt) =
+        (found.is_wrong, found.is_suspect(), inspect::doubt(&found));
+    let name = found.superblock.as_ref().map_or("?", |it| it.identity.name()).to_owned();
+    // Without the superblock, nothing shows whether the log has lost its end.
+    let (cluster, lost_superblock) = match (found.superblock, storage::cluster_of(&disk)) {
+        (Err(OpenError::Damaged(damage)), Some(cluster)) => (cluster, Some(damage)),
+        (Err(OpenError::Empty { file }), Some(cluster)) => {
+            (cluster, Some(Damage { file, offset: 0, what: "the file is missing" }))
+        }
+        (superblock, _) => (superblock?.identity.cluster, None),
+    };
     let damage = match found.verdict {
         Verdict::Damaged(damage) => Some(damage),
-        Verdict::Whole | Verdict::Cut(_) => None,
+        Verdict::Whole | Verdict::Cut(_) => lost_superblock,
     };
-    let superblock = found.superblock?;
-    let (is_wrong, is_suspect) = (found.is_wrong, superblock.lineage.is_suspect());
-    Ok(Left {
-        folder,
-        identity: superblock.identity,
-        last,
-        reach,
-        until,
-        damage,
-        is_wrong,
-        is_suspect,
-    })
+    Ok(Left { folder, cluster, name, last, reach, until, damage, is_wrong, is_suspect, doubt })
 }
 
 /// Replaces the advice for a missing folder, which is meant for a node that starts.
@@ -111,15 +115,14 @@ fn advise(error: OpenError) -> Failure {
 }
 
 fn describe(node: &Left) -> String {
-    let (folder, name) = (node.folder.display(), node.identity.name());
+    let (folder, name) = (node.folder.display(), &node.name);
     let reach = node.reach.map_or_else(String::new, |[(first, begun), (_, ended)]| {
         let (begun, ended) = (inspect::time(begun), inspect::time(ended));
         format!("    it reaches back from {ended} to {first}, at {begun}\n")
     });
     let damage =
         node.damage.as_ref().map(|damage| format!("    it may have held more: {damage}\n"));
-    let doubt =
-        inspect::doubt(node.is_wrong, node.is_suspect).map(|doubt| format!("    {doubt}\n"));
+    let doubt = node.doubt.map(|doubt| format!("    {doubt}\n"));
     let notes: String = damage.into_iter().chain(doubt).collect();
     format!("{folder}: node {name}, everything up to {}\n{reach}{notes}", node.last)
 }
@@ -146,7 +149,7 @@ fn without_wrong<'a>(left: &'a [Left<'a>]) -> anyhow::Result<Vec<&'a Left<'a>>> 
 fn require_intact(node: &Left) -> Result<(), Failure> {
     let Some(damage) = &node.damage else { return Ok(()) };
     let advice = match node.reach {
-        Some(_) => format!("To give up what came after the damage, add --until {}", node.last),
+        Some(_) => format!("To give up any later entries, add --until {}", node.last),
         None => "No entry lies before the damage: restore a backup".to_owned(),
     };
     Err(Failure::new(exit::DATA, format!("{damage}. Nothing was changed. {advice}")))
