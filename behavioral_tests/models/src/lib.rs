@@ -58,11 +58,13 @@
 //! · `requests` · `checks` · `quorums` · [`marks`] · `quiet` (recovery without further faults) ·
 //! `prelude` (preludes) · [`explore`] · [`script`] (writes a path as a golden script).
 //!
-//! There are no settings for snapshots.
+//! There are no settings for snapshots. Replaced data directories need longer paths, and have a
+//! model with larger steps: [`directories`].
 
 pub mod action;
 mod checks;
 mod digest;
+pub mod directories;
 mod explore;
 pub mod marks;
 mod node;

@@ -152,7 +152,11 @@ impl Workspace {
 
 /// Returns the package of a test target.
 pub fn package_of(target: &str) -> &'static str {
-    if target == "processes" { "raft" } else { "unit_tests" }
+    match target {
+        "processes" => "raft",
+        "directories" => "models",
+        _ => "unit_tests",
+    }
 }
 
 /// Copies what cargo has built in the original workspace, unless the copy was built before: cargo

@@ -49,6 +49,7 @@ fn every_test_that_must_find_a_defect_exists() {
         let (modules, short) = name.rsplit_once("::").unwrap_or(("", name));
         let folder = match target.as_str() {
             "processes" => root().join("behavioral_tests/processes"),
+            "directories" => root().join("behavioral_tests/models/tests/directories"),
             _ => root().join("unit_tests/tests").join(target),
         };
         let is_function = texts(&folder).iter().any(|text| text.contains(&format!("fn {short}(")));

@@ -114,8 +114,11 @@ impl Leader {
     /// quorum without it answer. A fence that cannot be committed would only shut out a directory
     /// that may return. Safety does not depend on this.
     fn may_fence(&self, replica: &Replica, node: NodeId) -> bool {
-        let answers =
-            |peer| self.hears(replica, peer) && self.level_of(peer) >= Some(replica.log.level());
+        let answers = |peer| {
+            self.progress.get(&peer).and_then(Progress::level).is_some_and(|(level, at)| {
+                level >= replica.log.level() && replica.now <= at + replica.config.election
+            })
+        };
         let counts = |peer| self.progress.get(&peer).is_some_and(Progress::counts);
         let counted_at = self.progress[&node].counted_at;
         replica.membership().is_member(node)

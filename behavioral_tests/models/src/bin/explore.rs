@@ -4,7 +4,9 @@
 
 use std::process::ExitCode;
 use std::sync::LazyLock;
+use std::time::Instant;
 
+use models::directories::{SCENARIOS, Scenario};
 use models::{Explored, Limits, RULES, SETTINGS, Setting};
 use structopt::StructOpt;
 use structopt::clap::AppSettings;
@@ -24,12 +26,12 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 )]
 struct Options {
     /// Explores only this world
-    #[structopt(long, value_name = "NAME", parse(try_from_str = setting))]
-    config: Option<&'static Setting>,
-    /// Maximum number of actions from the beginning
+    #[structopt(long, value_name = "NAME", parse(try_from_str = name))]
+    config: Option<String>,
+    /// Maximum number of actions from the beginning; not for D0 and on
     #[structopt(long, value_name = "N")]
     depth: Option<usize>,
-    /// Maximum number of states, repeats included [default: the world's own bound]
+    /// Maximum number of states, repeats included; not for D0 and on [default: the world's own bound]
     #[structopt(long, value_name = "N")]
     states: Option<usize>,
     /// Number of threads
@@ -38,22 +40,24 @@ struct Options {
 }
 
 static WORLDS: LazyLock<String> = LazyLock::new(|| {
-    let world = |one: &Setting| format!("\n    {:<3} {}", one.name, one.about);
-    let worlds: String = SETTINGS.iter().map(world).collect();
+    let world = |(name, about)| format!("\n    {name:<3} {about}");
+    let scenarios = SCENARIOS.iter().map(|one| (one.name, one.about));
+    let worlds: String =
+        SETTINGS.iter().map(|one| (one.name, one.about)).chain(scenarios).map(world).collect();
     format!("WORLDS:{worlds}\n\nEXAMPLE:\n    explore --config M2 --threads 4")
 });
 
-fn setting(name: &str) -> Result<&'static Setting, String> {
-    Setting::named(name).ok_or_else(|| format!("no world is '{name}'; --help names all"))
+fn name(name: &str) -> Result<String, String> {
+    let exists = Setting::named(name).is_some() || Scenario::named(name).is_some();
+    exists.then(|| name.to_owned()).ok_or_else(|| format!("no world is '{name}'; --help names all"))
 }
 
 fn main() -> ExitCode {
     let options: Options = command_line::read();
     print_panics();
     println!("checked: {}", RULES.map(|rule| rule.to_string()).join(" · "));
-    let settings =
-        SETTINGS.iter().filter(|one| options.config.is_none_or(|only| only.name == one.name));
-    for setting in settings {
+    let is_chosen = |name| options.config.as_deref().is_none_or(|only| only == name);
+    for setting in SETTINGS.iter().filter(|one| is_chosen(one.name)) {
         let states = options.states.unwrap_or(setting.states);
         let limits = Limits { depth: options.depth, states, threads: options.threads };
         println!("\n{}: {}", setting.name, setting.about);
@@ -62,6 +66,17 @@ fn main() -> ExitCode {
         let is_cut_short = options.depth.is_some() || options.states.is_some();
         if explored.broken.is_some() || !(is_cut_short || explored.missing().is_empty()) {
             return ExitCode::FAILURE;
+        }
+    }
+    for scenario in SCENARIOS.iter().filter(|one| is_chosen(one.name)) {
+        println!("\n{}: {}", scenario.name, scenario.about);
+        let begun = Instant::now();
+        match scenario.explore(options.threads) {
+            Ok(states) => println!("explored: all {states} states, {:.1?}", begun.elapsed()),
+            Err(why) => {
+                println!("broken: {why}");
+                return ExitCode::FAILURE;
+            }
         }
     }
     if options.config.is_none() {

@@ -1,0 +1,348 @@
+//! A state of the model, its actions and its checks. Processes are named by their places.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use messages::{
+    Level, LogIndex, LogPosition, Membership, Message, NodeId, PreVote, PreVoteReply, Stamped, Term,
+};
+use states::{Input, RequestId, Role, Time};
+
+use super::Scenario;
+use super::process::Process;
+use crate::action::GIVES_UP;
+use crate::node::Outgoing;
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(super) enum Action {
+    /// The second process takes its queue from the first, and they answer each other.
+    Exchange(usize, usize),
+    /// The second process takes its queue from the first, and its replies are delayed.
+    Delay(usize, usize),
+    Lose(usize, usize),
+    Arrive {
+        reply: usize,
+        at: usize,
+    },
+    Restart(usize),
+    Campaign(usize),
+    Write(usize),
+    Change(usize),
+    RollBack(usize),
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Hash)]
+enum Life {
+    Unborn,
+    Running,
+    Stopped,
+}
+
+#[derive(Clone, Debug, PartialEq, Hash)]
+pub(super) struct Cluster {
+    processes: Vec<Arc<Process>>,
+    lives: Vec<Life>,
+    /// Requests by sender and receiver, oldest first.
+    queues: BTreeMap<(usize, usize), Vec<Arc<Outgoing>>>,
+    /// Replies with their senders.
+    delayed: Vec<(usize, Arc<Outgoing>)>,
+    /// What is left of the scenario's bounds.
+    campaigns: usize,
+    writes: u8,
+    faults: u8,
+    leaders: BTreeMap<Term, usize>,
+    /// Committed entries, each with the term in which it was committed first.
+    committed: Vec<(LogPosition, Term)>,
+    pub broken: Option<&'static str>,
+}
+
+impl Cluster {
+    pub fn new(scenario: &Scenario) -> Cluster {
+        let process = |(place, id)| {
+            let life = if scenario.is_replacement(place) { Life::Unborn } else { Life::Running };
+            (Arc::new(Process::new(scenario, place, id)), life)
+        };
+        let (processes, lives) = scenario.ids().enumerate().map(process).unzip();
+        let mut cluster = Cluster {
+            processes,
+            lives,
+            queues: BTreeMap::new(),
+            delayed: Vec::new(),
+            campaigns: scenario.candidates.len() + 1,
+            writes: scenario.writes,
+            faults: scenario.faults,
+            leaders: BTreeMap::new(),
+            committed: Vec::new(),
+            broken: None,
+        };
+        cluster.perform(scenario, Action::Campaign(0));
+        if !scenario.is_new {
+            let followers = 1..scenario.voters as usize;
+            for follower in followers.clone().chain(followers) {
+                cluster.perform(scenario, Action::Exchange(0, follower));
+            }
+        }
+        scenario.prelude.iter().for_each(|action| cluster.perform(scenario, *action));
+        cluster
+    }
+
+    pub fn is_within(&self, scenario: &Scenario) -> bool {
+        self.processes.iter().all(|it| it.replica().log().last().index.0 <= scenario.entries)
+    }
+
+    pub fn has_readmitted(&self, scenario: &Scenario) -> bool {
+        let mut replacements =
+            self.processes[scenario.voters as usize..].iter().map(|it| it.replica());
+        let second = self.leaders.keys().nth(1);
+        replacements.any(|it| !it.is_forgetful() && Some(&it.term()) == second)
+    }
+
+    pub fn possible(&self, scenario: &Scenario, actions: &mut Vec<Action>) {
+        let is_decided =
+            self.campaigns == 0 && self.processes.iter().all(|it| it.role() != Role::Candidate);
+        if is_decided && !scenario.outlasts_elections {
+            return;
+        }
+        let candidates = scenario.candidates.get(scenario.candidates.len() - self.campaigns);
+        for place in self.running() {
+            let (process, replica) = (&self.processes[place], self.processes[place].replica());
+            for other in (0..self.lives.len()).filter(|other| self.id(*other) != replica.id) {
+                self.possible_between(scenario, place, other, actions);
+            }
+            let replies = self.delayed.iter().enumerate().filter(|(_, (_, it))| it.0 == replica.id);
+            actions.extend(replies.map(|(reply, _)| Action::Arrive { reply, at: place }));
+            actions.extend((self.faults > 0).then_some(Action::Restart(place)));
+            if candidates.is_some_and(|ids| ids.contains(&replica.id.0))
+                && process.raft.state().deadline().is_some()
+            {
+                actions.push(Action::Campaign(place));
+            }
+            if process.role() == Role::Leader {
+                let members = replica.membership();
+                let may_change = !scenario.next_voters.is_empty() && members.version == 0;
+                let may_roll_back = members.is_joint() && process.clock == Time(0);
+                actions.extend((self.writes > 0).then_some(Action::Write(place)));
+                actions.extend(may_change.then_some(Action::Change(place)));
+                actions.extend(may_roll_back.then_some(Action::RollBack(place)));
+            }
+        }
+    }
+
+    fn possible_between(
+        &self,
+        scenario: &Scenario,
+        from: usize,
+        to: usize,
+        actions: &mut Vec<Action>,
+    ) {
+        let (sender, receiver) = (&self.processes[from], &self.processes[to]);
+        let leads =
+            sender.role() == Role::Leader && sender.replica().term() >= receiver.replica().term();
+        let is_queued = self.queues.contains_key(&(from, to));
+        match self.lives[to] {
+            Life::Stopped => {}
+            // Replacements of one id are alike until they start.
+            Life::Unborn
+                if self.lives[to - 1] == Life::Unborn && self.id(to - 1) == self.id(to) => {}
+            // A blank node that meets no commit cannot be told from a node of a new cluster.
+            Life::Unborn if scenario.hashed_ids => {
+                let shows_commit = leads && sender.replica().commit_index() > LogIndex(0);
+                actions.extend(shows_commit.then_some(Action::Exchange(from, to)));
+            }
+            Life::Unborn | Life::Running if leads || is_queued => {
+                actions.push(Action::Exchange(from, to));
+                actions.extend((self.faults > 0).then_some(Action::Delay(from, to)));
+                actions.extend((self.faults > 0 && is_queued).then_some(Action::Lose(from, to)));
+            }
+            Life::Unborn | Life::Running => {}
+        }
+    }
+
+    pub fn perform(&mut self, scenario: &Scenario, action: Action) {
+        match action {
+            Action::Exchange(from, to) => {
+                self.start(scenario, to);
+                self.exchange(from, to);
+            }
+            Action::Delay(from, to) => {
+                self.faults -= 1;
+                self.start(scenario, to);
+                for reply in [self.beat(from, to), self.deliver(from, to)].concat() {
+                    self.delayed.push((to, Arc::new(reply)));
+                }
+            }
+            Action::Lose(from, to) => {
+                self.faults -= 1;
+                self.queues.remove(&(from, to));
+            }
+            Action::Arrive { reply, at } => {
+                let (from, reply) = &self.delayed[reply];
+                self.step(at, self.input(*from, reply));
+            }
+            Action::Restart(place) => {
+                self.faults -= 1;
+                self.processes[place] = Arc::new(self.processes[place].restarted());
+            }
+            Action::Campaign(place) => self.campaign(place),
+            Action::Write(place) => {
+                self.writes -= 1;
+                self.step(place, Input::NoOp(RequestId(0)));
+            }
+            Action::Change(place) => {
+                let wanted = Membership::of(scenario.next_voters.iter().copied().map(NodeId));
+                self.step(place, Input::Change(RequestId(0), wanted.into()));
+            }
+            Action::RollBack(place) => {
+                self.process(place).clock = Time(0) + GIVES_UP;
+                let sent = self.process(place).idle();
+                self.post(place, sent, None);
+            }
+        }
+        self.drop_obsolete();
+        // Only those that the action has changed are not shared with the previous state.
+        self.processes.iter_mut().filter_map(Arc::get_mut).for_each(Process::seal);
+        self.broken = self.check().err();
+    }
+
+    fn start(&mut self, scenario: &Scenario, place: usize) {
+        if self.lives[place] == Life::Unborn && scenario.level < Level::ELEVENTH {
+            for old in 0..place {
+                if self.id(old) == self.id(place) {
+                    self.lives[old] = Life::Stopped;
+                }
+            }
+        }
+        self.lives[place] = Life::Running;
+    }
+
+    fn exchange(&mut self, from: usize, to: usize) {
+        let role = self.processes[from].role();
+        let mut replies = [self.beat(from, to), self.deliver(from, to)].concat();
+        while !replies.is_empty() {
+            for reply in replies {
+                let input = self.input(to, &reply);
+                let sent = self.process(from).turn(input);
+                self.post(from, sent, Some(to));
+            }
+            if self.processes[from].role() != role {
+                return;
+            }
+            replies = self.deliver(from, to);
+        }
+    }
+
+    /// Delivers a heartbeat if the sender leads. Returns the replies.
+    fn beat(&mut self, from: usize, to: usize) -> Vec<Outgoing> {
+        let sender = &self.processes[from];
+        let Some(message) = sender.heartbeat.clone() else { return Vec::new() };
+        let input = Input::Message { from: self.id(from), term: sender.replica().term(), message };
+        self.process(to).turn(input)
+    }
+
+    /// Delivers a queue. Returns the replies.
+    fn deliver(&mut self, from: usize, to: usize) -> Vec<Outgoing> {
+        let mut replies = Vec::new();
+        for request in self.queues.remove(&(from, to)).unwrap_or_default() {
+            let input = self.input(from, &request);
+            replies.extend(self.process(to).turn(input));
+        }
+        replies
+    }
+
+    /// Lets a process stand for election. What it had queued before is lost.
+    fn campaign(&mut self, place: usize) {
+        self.campaigns -= 1;
+        self.queues.retain(|(from, _), _| *from != place);
+        let process = self.process(place);
+        if process.role() == Role::Leader {
+            process.turn(Input::Timeout); // it steps down
+        }
+        for (from, term, request) in process.turn(Input::Timeout) {
+            let Message::PreVote(PreVote { proposed, round, .. }) = request else { continue };
+            let reply = Message::PreVoteReply(PreVoteReply { proposed, granted: true, round });
+            let stamped = Stamped { generation: LogIndex(u64::MAX), reply: reply.into() };
+            self.step(place, Input::Message { from, term, message: Message::Stamped(stamped) });
+        }
+    }
+
+    fn step(&mut self, place: usize, input: Input) {
+        let sent = self.process(place).turn(input);
+        self.post(place, sent, None);
+    }
+
+    /// Queues requests. Those for the id of a `partner` in an exchange reach no other process.
+    fn post(&mut self, from: usize, sent: Vec<Outgoing>, partner: Option<usize>) {
+        for request in sent.into_iter().map(Arc::new) {
+            // A leader reaches a replacement by its next heartbeat, but a candidate asks only once.
+            let waits = matches!(request.2, Message::RequestVote(_));
+            let partner = partner.filter(|partner| self.id(*partner) == request.0);
+            for to in partner.map_or(0..self.lives.len(), |partner| partner..partner + 1) {
+                if self.id(to) == request.0 && (waits || self.lives[to] == Life::Running) {
+                    let queue = self.queues.entry((from, to)).or_default();
+                    queue.retain(|earlier| *earlier != request);
+                    queue.push(Arc::clone(&request));
+                }
+            }
+        }
+    }
+
+    fn drop_obsolete(&mut self) {
+        let Cluster { processes, lives, queues, delayed, .. } = self;
+        let reaches = |from: usize, to: usize, (id, term, _): &Outgoing| {
+            let replica = processes[to].replica();
+            ![lives[from], lives[to]].contains(&Life::Stopped)
+                && replica.id == *id
+                && replica.term() <= *term
+        };
+        queues.retain(|(from, to), queue| {
+            queue.retain(|request| reaches(*from, *to, request));
+            !queue.is_empty()
+        });
+        delayed.retain(|(from, reply)| (0..lives.len()).any(|to| reaches(*from, to, reply)));
+    }
+
+    fn check(&mut self) -> Result<(), &'static str> {
+        for process in &self.processes {
+            let replica = process.replica();
+            for (at, entry) in process.entries().take(replica.commit_index().0 as usize).enumerate()
+            {
+                match self.committed.get(at) {
+                    None => self.committed.push((entry.position, replica.term())),
+                    Some((position, _)) if *position == entry.position => {}
+                    Some(_) => return Err("two commits disagree"),
+                }
+            }
+            if process.is_contradicted {
+                return Err("a leader's log is rejected");
+            }
+        }
+        for (place, leader) in
+            self.processes.iter().enumerate().filter(|(_, it)| it.role() == Role::Leader)
+        {
+            let (term, log) = (leader.replica().term(), leader.replica().log());
+            if *self.leaders.entry(term).or_insert(place) != place {
+                return Err("two leaders in one term");
+            }
+            if self.committed.iter().any(|(entry, since)| *since < term && !log.holds(*entry)) {
+                return Err("a leader lacks a committed entry");
+            }
+        }
+        Ok(())
+    }
+
+    fn input(&self, from: usize, (_, term, message): &Outgoing) -> Input {
+        Input::Message { from: self.id(from), term: *term, message: message.clone() }
+    }
+
+    fn running(&self) -> impl Iterator<Item = usize> {
+        (0..self.lives.len()).filter(|place| self.lives[*place] == Life::Running)
+    }
+
+    fn id(&self, place: usize) -> NodeId {
+        self.processes[place].replica().id
+    }
+
+    fn process(&mut self, place: usize) -> &mut Process {
+        Arc::make_mut(&mut self.processes[place])
+    }
+}
