@@ -12,7 +12,9 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Result, bail, ensure};
 use console::exit::{self, STORAGE};
+use messages::NodeId;
 use rustix::process::Signal;
+use servers::storage::{FolderDisk, Superblock};
 use testbed::faults::Victims;
 use testbed::history::History;
 use testbed::links::Links;
@@ -115,7 +117,7 @@ impl FaultyCluster {
             losses: Default::default(),
             history,
         };
-        (1..=faulty.nodes()).try_for_each(|node| faulty.start_node(node))?;
+        (1..=faulty.nodes()).try_for_each(|node| faulty.start_new(node).map(drop))?;
         faulty.cluster.set_lease(lease)?;
         Ok(faulty)
     }
@@ -141,9 +143,14 @@ impl FaultyCluster {
     fn start_node(&mut self, node: usize) -> Result<()> {
         let condition = self.condition(node);
         (condition.may_fail, condition.started) = (false, Some(Instant::now()));
-        self.cluster.start_node(node)?;
-        self.cluster.node(node).pid().inspect(|pid| self.links().note_process(node, *pid));
-        Ok(())
+        self.cluster.start_node(node)
+    }
+
+    /// Starts a node for the first time, and returns its id.
+    fn start_new(&mut self, node: usize) -> Result<NodeId> {
+        let id = Superblock::read(&FolderDisk::open(&self.cluster.data(node))?)?.identity.node;
+        self.links().identify(node, id);
+        self.start_node(node).map(|()| id)
     }
 
     /// Counts the end of a node. Fails if no fault or signal explains it.

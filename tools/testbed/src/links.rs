@@ -26,6 +26,7 @@ use std::sync::mpsc;
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
+use messages::NodeId;
 use tokio::runtime;
 use tokio::sync::{oneshot, watch};
 
@@ -149,11 +150,11 @@ impl Links {
         self.end(from, to).address
     }
 
-    /// Names the process of a node. Its connections then suffer the faults of its own links, even
+    /// Tells the id of a node. Its connections then suffer the faults of its own links, even
     /// if it calls the proxies of another node.
     #[doc(hidden)]
-    pub fn note_process(&self, node: usize, pid: u32) {
-        self.callers.note(node, pid);
+    pub fn identify(&self, node: usize, id: NodeId) {
+        self.callers.known().insert(id, node);
     }
 
     /// Returns all links, as (from, to).

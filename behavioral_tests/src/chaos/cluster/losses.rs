@@ -10,7 +10,6 @@ use anyhow::{Result, ensure};
 use client::info::Info;
 use client::status::ClusterStatus;
 use client::{Client, Reply, probe};
-use servers::storage::{FolderDisk, Superblock};
 use testbed::faults::Victims;
 
 use super::FaultyCluster;
@@ -70,8 +69,10 @@ impl FaultyCluster {
 
     /// Returns whether a node can suffer this kind of loss now.
     pub(super) fn can_lose(&self, kind: &str, node: usize) -> bool {
-        self.losses.present.is_none()
-            && (kind == MEMBERS || !self.losses.readmitted.contains(&node))
+        let Losses { present, readmitted, .. } = &self.losses;
+        present.is_none()
+            // A new id lets a readmitted node lose its data again.
+            && (readmitted.is_empty() || readmitted.contains(&node) == (kind == MEMBERS))
             // Only a node that has opened its log records the end of it when it stops.
             && (kind != DAMAGE || self.number(node, "raft_recovering") == Some(0))
     }
@@ -165,10 +166,8 @@ impl FaultyCluster {
         self.kill(&[node])?;
         fs::remove_dir_all(&data)?;
         fs::rename(created, &data)?;
-        let id = Superblock::read(&FolderDisk::open(&data)?)?.identity.node;
         self.losses.readmitted.remove(&node);
-        self.start_node(node)?;
-        Ok(Stage::Joining(format!("{:016x}", id.0)))
+        Ok(Stage::Joining(format!("{:016x}", self.start_new(node)?.0)))
     }
 
     fn status_of_leader(&mut self) -> Option<(usize, ClusterStatus)> {

@@ -244,14 +244,17 @@ fn faults_are_of_one_direction_alone() {
 }
 
 #[test]
-fn a_known_process_has_its_own_link_at_the_proxy_of_another_node() {
+fn an_identified_node_has_its_own_link_at_the_proxy_of_another_node() {
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).expect("a port");
     let links =
         Links::between_all(&[listener.local_addr().expect("an address"); 3]).expect("ports");
-    links.note_process(3, std::process::id());
+    links.identify(3, NodeId(33));
     links.cut(1, 2, Cut::Refused);
     let pair = Pair { links, listener };
-    let (mut near, _far) = pair.connect();
+    let mut near = pair.open();
+    near.write_all(&33_u64.to_le_bytes()).expect("it is open");
+    let mut far = accept(&pair.listener);
+    far.read_exact(&mut [0; 8]).expect("it passes");
     pair.links.cut(3, 2, Cut::Refused);
     assert_eq!(near.read(&mut [0]).expect("its end"), 0);
 }
