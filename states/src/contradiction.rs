@@ -6,7 +6,7 @@
 //! rejects the leader of this term, which may just be deposed: a node can know of a commit without
 //! knowing the term in which it happened ([`Replica::begin_committed`]).
 
-use messages::{LogIndex, LogPosition, Message, NodeId, TermStart};
+use messages::{Level, LogIndex, LogPosition, Message, NodeId, TermStart};
 
 use crate::{Decision, Replica};
 
@@ -38,7 +38,9 @@ impl Replica {
 
     /// Examines a snapshot of the present term's leader. Returns whether that leader is rejected.
     pub(crate) fn rejects_snapshot(&mut self, from: NodeId, position: LogPosition) -> bool {
-        if self.contradicts(position) {
+        // The protocol for other languages, which has no levels, skips such a snapshot unexamined.
+        let is_skipped = self.log.level() == Level::FIRST && position.index <= self.commit_index;
+        if !is_skipped && self.contradicts(position) {
             self.reject_leader(true);
         }
         self.report_if_rejected(from)

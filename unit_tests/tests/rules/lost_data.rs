@@ -130,6 +130,13 @@ fn a_node_halts_if_its_leader_has_committed_another_history() {
 }
 
 #[test]
+fn at_the_first_level_a_snapshot_of_a_committed_index_is_skipped() {
+    let mut cluster = serving(3, Level::FIRST);
+    assert!(is_answered(&mut cluster, inputs::part(1, 2, inputs::snapshot(at(1, 2), 0, 3), true)));
+    assert_eq!(cluster.node(2).log(), [at(1, 1), at(2, 1)]);
+}
+
+#[test]
 fn a_late_heartbeat_halts_nobody() {
     let mut cluster = serving(3, Level::ELEVENTH);
     let (_, _, late) = cluster.timeout(1).sends.remove(0);
