@@ -342,6 +342,10 @@ fn server_cases() -> Vec<Case> {
         case("content/health", health("a.example:26379")),
         case("content/health/well", checking(Condition::Well)),
         case("content/health/damaged_log", checking(Condition::DamagedLog)),
+        case("content/health/heard", {
+            let heard = vec![NodeId(2), NodeId(300)];
+            Content::Health(Health { heard, ..Health::default() })
+        }),
         case("content/ask_held", Content::AskHeld),
         case("content/held", Content::Held(vec![LogIndex(70_000), LogIndex(300)])),
         case("envelope/raft", envelope(0, raft(pre_vote(99)))),
