@@ -10,7 +10,7 @@ use std::collections::{HashMap, HashSet};
 
 use bytes::Bytes;
 use library::simulation::{
-    Answer, Chance, Checked, Exchange, Inside, Request, Violation, Workload,
+    Answer, Chance, Checked, Exchange, Inside, Profile, Request, Violation, Workload,
 };
 use linearizability::kv::{self, Command, Keyspace, Operation, Reply};
 use linearizability::{Event, Verdict};
@@ -56,6 +56,7 @@ const PRESSING: u64 = 12;
 /// The requests of clients, and everything that the clients saw.
 #[derive(Debug, Default)]
 pub struct Keys {
+    profile: Option<Profile>,
     history: Vec<Event<Operation>>,
     /// For each batch of the history, the places of its operations, if it was answered.
     places: Vec<Vec<u64>>,
@@ -83,6 +84,12 @@ pub struct Keys {
 }
 
 impl Keys {
+    /// The workload for the seeds of a profile, or for ordinary ones. Profiles have neither a memory
+    /// limit nor queues, to keep their seeds cheap.
+    pub fn new(profile: Option<Profile>) -> Keys {
+        Keys { profile, has_limit: profile.map(|_| false), ..Keys::default() }
+    }
+
     fn key(&self, chance: &mut Chance) -> Vec<u8> {
         chance.one_of(&PAIRS[self.pair]).as_bytes().to_vec()
     }
@@ -222,6 +229,10 @@ impl Workload for Keys {
         Store::new()
     }
 
+    fn profile(&self) -> Option<Profile> {
+        self.profile
+    }
+
     fn begin_batch(&mut self, chance: &mut Chance) {
         self.has_limit.get_or_insert_with(|| chance.percent(50));
         self.pair = chance.below(PAIRS.len() as u64) as usize;
@@ -292,7 +303,11 @@ impl Workload for Keys {
     }
 
     fn inside(&mut self, inside: Inside<'_, Store>) -> Result<Vec<(u64, Batch)>, Violation> {
-        if self.has_limit == Some(false) { self.queues.on_turn(inside) } else { Ok(Vec::new()) }
+        if self.has_limit == Some(false) && self.profile.is_none() {
+            self.queues.on_turn(inside)
+        } else {
+            Ok(Vec::new())
+        }
     }
 
     fn on_own_outcome(&mut self, tag: u64, outcome: Outcome) -> Result<(), Violation> {

@@ -44,6 +44,9 @@ struct Options {
     /// Number of seeds that the simulator must pass first, without a defect
     #[structopt(long, value_name = "N", default_value = "40")]
     healthy_seeds: u64,
+    /// Counts how many of the 100 seeds from this one on find each defect of a profile; fails below 5
+    #[structopt(long, value_name = "SEED", conflicts_with_all = &["build", "list"])]
+    hits: Option<u32>,
     /// Builds `raft` with this defect, and prints its path last
     #[structopt(long, value_name = "NAME", group = "task")]
     build: Option<String>,
@@ -85,6 +88,9 @@ fn perform(options: Options) -> Result<bool> {
         list(&root, &all).map(|()| true)
     } else if let Some(name) = options.build {
         build(&root, all, name).map(|()| true)
+    } else if let Some(first) = options.hits {
+        let chosen = options.selection().of(all)?;
+        run::measure(&Workspace::copy(&root)?, &chosen, first)
     } else {
         seed(&root, all, options.healthy_seeds, &options.selection())
     }

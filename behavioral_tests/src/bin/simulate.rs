@@ -5,14 +5,14 @@
 
 use std::cell::Cell;
 use std::ops::Range;
-use std::process::{Command, ExitCode, Stdio};
+use std::process::{Command, ExitCode};
 use std::time::Instant;
 
 use behavioral_tests::command_line;
 use behavioral_tests::keys::Keys;
 use library::simulation::{
-    Checked, Failed, FailedSeed, Failure, Kind, Named, Plan, Report, Seeds, kinds, nodes,
-    run_traced, running, shrink, take_trace,
+    Checked, Failed, FailedSeed, Failure, Kind, Named, Plan, Profile, Report, Seeds, Tally, kinds,
+    nodes, run_traced, running, shrink, take_trace,
 };
 use structopt::StructOpt;
 use structopt::clap::AppSettings;
@@ -23,13 +23,14 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 /// The value of a single option. The alias is needed, as structopt reads `Vec` as an option that
 /// takes several values.
 type Kinds = Vec<Kind>;
+type Profiles = Vec<Profile>;
 
 /// Runs the key-value store in simulated clusters, each of which follows from its seed
 #[derive(Debug, StructOpt)]
 #[structopt(
     name = "simulate",
     setting = AppSettings::DisableVersion,
-    after_help = "EXAMPLES:\n    simulate --seeds 1..301\n    simulate --seed 17 --steps 4000 --without loss,crash"
+    after_help = "EXAMPLES:\n    simulate --seeds 1..301\n    simulate --profile all --seeds 1..21\n    simulate --seed 17 --steps 4000 --without loss,crash"
 )]
 struct Options {
     /// Range of seeds, without its end [default: 1..101]
@@ -38,9 +39,12 @@ struct Options {
     /// Runs a single seed and prints its last events
     #[structopt(long, value_name = "N", parse(try_from_str = seed))]
     seed: Option<u64>,
-    /// Number of inputs for the servers of each cluster
-    #[structopt(long, value_name = "N", default_value = "20000")]
-    steps: u64,
+    /// Runs the seeds with each of these profiles, or with `all`
+    #[structopt(long, value_name = "NAME,...", parse(try_from_str = profiles))]
+    profile: Option<Profiles>,
+    /// Number of inputs for the servers of each cluster [default: 20000, with a profile 5000]
+    #[structopt(long, value_name = "N")]
+    steps: Option<u64>,
     /// Number of nodes in each cluster [default: drawn from the seed]
     #[structopt(long, value_name = "N", parse(try_from_str = nodes))]
     nodes: Option<usize>,
@@ -50,9 +54,12 @@ struct Options {
     /// Number of seeds that run at the same time [default: the number of cores]
     #[structopt(long, value_name = "N")]
     threads: Option<usize>,
-    /// Does not look for a smaller plan when a seed fails
+    /// Does not look for a smaller plan when a seed fails, nor print the events of one that passes
     #[structopt(long)]
     brief: bool,
+    /// Goes on after a seed has failed, and prints only the violations and their number
+    #[structopt(long)]
+    count: bool,
 }
 
 impl Options {
@@ -60,7 +67,7 @@ impl Options {
         let alone = self.seed.map(|seed| seed..seed + 1);
         let usual = Seeds::new(alone.or(self.seeds).unwrap_or(1..101));
         Seeds {
-            steps: self.steps,
+            steps: self.steps.or(self.profile.map(|_| Profile::STEPS)).unwrap_or(usual.steps),
             without: self.without.unwrap_or_default(),
             nodes: self.nodes,
             threads: self.threads.unwrap_or(usual.threads),
@@ -68,6 +75,14 @@ impl Options {
             ..usual
         }
     }
+}
+
+fn profiles(names: &str) -> Result<Profiles, String> {
+    let profile = |name| {
+        let known = Vec::from_iter(Profile::ALL.iter().map(|profile| profile.name())).join(", ");
+        Profile::by_name(name).ok_or_else(|| format!("'{name}': expected all, or some of {known}"))
+    };
+    if names == "all" { Ok(Profile::ALL.into()) } else { names.split(',').map(profile).collect() }
 }
 
 fn range(text: &str) -> Result<Range<u64>, String> {
@@ -85,17 +100,32 @@ fn seed(text: &str) -> Result<u64, String> {
 
 fn main() -> ExitCode {
     let options: Options = command_line::read();
-    let is_alone = options.seed.is_some();
-    simulate(&options.seeds(), is_alone)
+    let (is_alone, counts) = (options.seed.is_some(), options.count);
+    let profiles = options.profile.clone();
+    let seeds = options.seeds();
+    let mut passes = true;
+    for profile in profiles.map_or(vec![None], |all| all.into_iter().map(Some).collect()) {
+        profile.inspect(|profile| println!("{:<12}{}", "profile", profile.name()));
+        passes &= if counts { count(&seeds, profile) } else { simulate(&seeds, profile, is_alone) };
+    }
+    if passes { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+}
+
+/// Prints the violation of each seed that fails. Returns whether all passed.
+fn count(seeds: &Seeds, profile: Option<Profile>) -> bool {
+    let violations = seeds.range.clone().filter_map(|seed| run_alone(&seeds.plan(seed), profile));
+    let failed = violations.inspect(|violation| println!("{violation}")).count();
+    println!("{failed} of {} seeds failed", seeds.range.end - seeds.range.start);
+    failed == 0
 }
 
 /// Runs the seeds and prints the result. If `is_alone`, prints the last events of the only seed,
-/// too.
-fn simulate(seeds: &Seeds, is_alone: bool) -> ExitCode {
+/// too. Returns whether all passed.
+fn simulate(seeds: &Seeds, profile: Option<Profile>, is_alone: bool) -> bool {
     let shrinking = seeds.shrinking;
-    std::panic::set_hook(Box::new(move |panic| on_panic(&panic.to_string(), shrinking)));
+    std::panic::set_hook(Box::new(move |panic| on_panic(&panic.to_string(), profile, shrinking)));
     let begun = Instant::now();
-    let (report, failed) = match seeds.run(Keys::default) {
+    let (report, failed) = match seeds.run(|| Keys::new(profile)) {
         Ok(report) => (Some(report), None),
         Err(Failed::Missed(names, report)) => {
             (Some((*report).clone()), Some(Failed::Missed(names, report)))
@@ -103,21 +133,21 @@ fn simulate(seeds: &Seeds, is_alone: bool) -> ExitCode {
         Err(failed) => (None, Some(failed)),
     };
     if let Some(report) = report {
-        if is_alone {
-            print_trace(seeds);
+        if is_alone && shrinking {
+            print_trace(seeds, profile);
         }
         print_report(seeds, &report, begun.elapsed().as_secs_f64());
         if failed.is_none() && !is_alone && is_inconclusive(report.judged) {
             println!("\nover {MAX_UNDECIDED_PERCENT} % of the operations are undecided");
-            return ExitCode::FAILURE;
+            return false;
         }
     }
-    let Some(failed) = failed else { return ExitCode::SUCCESS };
+    let Some(failed) = failed else { return true };
     println!("\n{failed}");
     if let Failed::Seed(failed) = failed {
-        print_commands(&failed);
+        print_commands(&failed, profile);
     }
-    ExitCode::FAILURE
+    false
 }
 
 /// Share of a batch's operations that the linearizability checker may give up on.
@@ -128,18 +158,23 @@ fn is_inconclusive(Checked { good, undecided }: Checked) -> bool {
 }
 
 /// Repeats a seed that has passed, and prints its last events.
-fn print_trace(seeds: &Seeds) {
+fn print_trace(seeds: &Seeds, profile: Option<Profile>) {
     let plan = seeds.plan(seeds.range.start);
-    if run_traced(Keys::default(), &plan).is_ok() {
+    if run_traced(Keys::new(profile), &plan).is_ok() {
         take_trace().iter().for_each(|line| println!("{line}"));
     }
 }
 
-fn print_commands(failed: &FailedSeed) {
+/// The options that repeat a plan.
+fn options_of(plan: &Plan, profile: Option<Profile>) -> String {
+    profile.map_or(plan.to_string(), |profile| format!("--profile {} {plan}", profile.name()))
+}
+
+fn print_commands(failed: &FailedSeed, profile: Option<Profile>) {
     let command = "cargo run --release -p behavioral_tests --bin simulate --";
-    println!("\nrepeat:  {command} {}", failed.plan);
+    println!("\nrepeat:  {command} {}", options_of(&failed.plan, profile));
     if failed.smaller != failed.plan {
-        println!("smaller: {command} {}", failed.smaller);
+        println!("smaller: {command} {}", options_of(&failed.smaller, profile));
     }
 }
 
@@ -151,32 +186,35 @@ thread_local! {
 /// Reports a failed assertion of the program as a failed seed. As panics end the process in a
 /// release, the plan is repeated before that with a trace, on another thread, and smaller plans run
 /// in processes of their own.
-fn on_panic(panic: &str, shrinking: bool) {
+fn on_panic(panic: &str, profile: Option<Profile>, shrinking: bool) {
     let Some(plan) = REPEATED.take() else {
         let Some(plan) = running() else { return eprintln!("{panic}") };
         let repeated = plan.clone();
         let again = std::thread::spawn(move || {
             REPEATED.set(Some(repeated.clone()));
-            run_traced(Keys::default(), &repeated).is_ok()
+            run_traced(Keys::new(profile), &repeated).is_ok()
         });
         drop(again.join());
         return eprintln!("{plan} did not fail again: {panic}");
     };
-    let failure = Failure::untold(format!("assert: {panic}"), Keys::default(), &plan);
-    let smaller = if shrinking { shrink(&plan, fails_alone) } else { plan.clone() };
+    let failure = Failure::untold(format!("assert: {panic}"), Keys::new(profile), &plan);
+    let fails = |plan: &Plan| run_alone(plan, profile).is_some();
+    let smaller = if shrinking { shrink(&plan, fails) } else { plan.clone() };
     let failed = FailedSeed { plan, failure, smaller };
     println!("\n{failed}");
-    print_commands(&failed);
+    print_commands(&failed, profile);
     std::process::exit(1);
 }
 
-/// Runs a plan in a process of its own. Returns whether it fails.
-fn fails_alone(plan: &Plan) -> bool {
+/// Runs a plan in a process of its own. Returns the line with its violation, if it fails.
+fn run_alone(plan: &Plan, profile: Option<Profile>) -> Option<String> {
     let program = std::env::current_exe().expect("the program's own path");
     let mut command = Command::new(program);
-    command.args(plan.to_string().split_whitespace()).arg("--brief");
-    let status = command.stdout(Stdio::null()).stderr(Stdio::null()).status();
-    status.expect("the program starts").code() == Some(1)
+    command.args(options_of(plan, profile).split_whitespace()).arg("--brief");
+    let output = command.output().expect("the program starts");
+    let text = String::from_utf8_lossy(&output.stdout);
+    let line = text.lines().find(|line| line.starts_with("seed ")).map(str::to_owned);
+    (!output.status.success()).then(|| line.unwrap_or(format!("{plan}: {}", output.status)))
 }
 
 fn print_report(seeds: &Seeds, report: &Report, seconds: f64) {
@@ -195,12 +233,18 @@ fn print_report(seeds: &Seeds, report: &Report, seconds: f64) {
     count("checked", report.judged.good);
     count("undecided", report.judged.undecided);
     line("digest", format!("{:016x}", report.digest));
-    println!("\nfaults");
-    report.faults.iter().for_each(|(kind, count)| println!("  {count:>9}  {}", kind.name()));
-    println!("\nstarts on damaged disks");
-    report.damaged.iter().for_each(|(verdict, count)| println!("  {count:>9}  {}", verdict.name()));
-    println!("\nsituations");
-    report.coverage.iter().for_each(|(mark, count)| println!("  {count:>9}  {}", mark.name()));
+    print_tally("faults", &report.faults);
+    print_tally("starts on damaged disks", &report.damaged);
+    print_tally("situations", &report.coverage);
+    println!();
+}
+
+fn print_tally<K: Named>(title: &str, tally: &Tally<K>) {
+    println!("\n{title}");
+    let rows = tally.iter().map(|(value, count)| (value.name(), count));
+    for (name, count) in rows.chain(tally.extra().clone()).filter(|(_, count)| *count > 0) {
+        println!("  {count:>9}  {name}");
+    }
 }
 
 #[cfg(test)]
@@ -246,6 +290,7 @@ mod tests {
             "--seed 18446744073709551615",
             "--seed 1 --seeds 1..3",
             "--nodes 8",
+            "--profile weather",
             "--without weather",
             "--without loss crash",
         ] {

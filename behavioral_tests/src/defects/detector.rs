@@ -4,12 +4,14 @@
 use std::collections::BTreeSet;
 use std::fmt;
 use std::fs::{self, File};
+use std::ops::Range;
 use std::path::Path;
 use std::process::{Command, Stdio};
 use std::str::FromStr;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
+use library::simulation::{Named, Profile};
 
 use super::verdict::{self, Ended, Verdict};
 use super::workspace::{Workspace, package_of};
@@ -23,10 +25,12 @@ const LOOK: Duration = Duration::from_millis(5);
 /// The test or simulation that must find a defect.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Detector {
-    /// `simulate within N seeds`: seeds 1 to N of the simulator.
+    /// `simulate [PROFILE] within N seeds`: seeds 1 to N of the simulator.
     Simulate {
         /// Number of seeds.
         seeds: u64,
+        /// Their profile.
+        profile: Option<Profile>,
     },
     /// `cargo test -p PACKAGE --test TARGET NAME`: where random search misses the defect.
     Test {
@@ -43,9 +47,11 @@ impl FromStr for Detector {
     fn from_str(text: &str) -> Result<Detector> {
         let words: Vec<&str> = text.split_whitespace().collect();
         match words[..] {
-            ["simulate", "within", seeds, "seeds"] => {
+            ["simulate", ref profile @ .., "within", seeds, "seeds"] if profile.len() <= 1 => {
+                let named =
+                    |name: &&str| Profile::by_name(name).context(format!("{name} is no profile"));
                 let seeds = seeds.parse().with_context(|| format!("{seeds} is no number"))?;
-                Ok(Detector::Simulate { seeds })
+                Ok(Detector::Simulate { seeds, profile: profile.first().map(named).transpose()? })
             }
             ["cargo", "test", "-p", package, "--test", target, name]
                 if package == package_of(target) =>
@@ -53,7 +59,7 @@ impl FromStr for Detector {
                 Ok(Detector::Test { target: target.to_owned(), name: name.to_owned() })
             }
             _ => bail!(
-                "{text:?} is neither `simulate within N seeds` nor \
+                "{text:?} is neither `simulate [PROFILE] within N seeds` nor \
                  `cargo test -p PACKAGE --test TARGET NAME`"
             ),
         }
@@ -63,7 +69,12 @@ impl FromStr for Detector {
 impl fmt::Display for Detector {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Detector::Simulate { seeds } => write!(f, "simulate within {seeds} seeds"),
+            Detector::Simulate { seeds, profile: None } => {
+                write!(f, "simulate within {seeds} seeds")
+            }
+            Detector::Simulate { seeds, profile: Some(profile) } => {
+                write!(f, "simulate {} within {seeds} seeds", profile.name())
+            }
             Detector::Test { target, name } => {
                 write!(f, "cargo test -p {} --test {target} {name}", package_of(target))
             }
@@ -80,9 +91,8 @@ impl Detector {
     pub fn run(&self, workspace: &Workspace, output: &str) -> Result<Verdict> {
         let output = workspace.output(output)?;
         match self {
-            Detector::Simulate { seeds } => {
-                let mut command = Command::new(workspace.simulator()?);
-                command.args(["--brief", "--seeds"]).arg(format!("1..{}", seeds + 1));
+            Detector::Simulate { seeds, profile } => {
+                let command = simulation(workspace, *profile, &(1..seeds + 1))?;
                 Ok(verdict::of_simulation(&end_of(command, &output)?))
             }
             Detector::Test { target, name } => {
@@ -94,6 +104,36 @@ impl Detector {
             }
         }
     }
+}
+
+/// Builds the copy as it is, and returns how many of these seeds show a violation.
+///
+/// # Errors
+/// If the copy does not compile, or the simulator itself fails.
+pub fn hits(
+    workspace: &Workspace,
+    profile: Option<Profile>,
+    seeds: &Range<u64>,
+    output: &str,
+) -> Result<usize> {
+    let mut command = simulation(workspace, profile, seeds)?;
+    command.arg("--count");
+    let ended = end_of(command, &workspace.output(output)?)?;
+    if let Verdict::Broken(why) = verdict::of_simulation(&ended) {
+        bail!(why);
+    }
+    Ok(ended.output.lines().filter_map(verdict::failed_seed).count())
+}
+
+fn simulation(
+    workspace: &Workspace,
+    profile: Option<Profile>,
+    seeds: &Range<u64>,
+) -> Result<Command> {
+    let mut command = Command::new(workspace.simulator()?);
+    command.args(["--brief", "--seeds", &format!("{seeds:?}")]);
+    command.args(profile.iter().flat_map(|profile| ["--profile", profile.name()]));
+    Ok(command)
 }
 
 /// Runs a command until it ends or [`LIMIT`] has passed.

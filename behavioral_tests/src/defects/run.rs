@@ -5,10 +5,15 @@ use std::collections::BTreeSet;
 use std::time::Instant;
 
 use anyhow::{Result, ensure};
+use library::simulation::Named;
 
+use super::detector::hits;
 use super::verdict::Verdict;
 use super::workspace::Workspace;
 use super::{Defect, Detector};
+
+/// Minimum number of hits in 100 seeds for a defect that a profile must find.
+const MIN_HITS: usize = 5;
 
 /// Number of defects by result.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -27,13 +32,12 @@ pub struct Tally {
 /// # Errors
 /// If a detector does not pass.
 pub fn check_healthy(workspace: &Workspace, defects: &[Defect], seeds: u64) -> Result<()> {
-    let simulation = Detector::Simulate { seeds };
+    let simulation = Detector::Simulate { seeds, profile: None };
     let of_defect = |defect: &Defect| match &defect.detector {
-        Detector::Simulate { .. } => simulation.clone(),
+        Detector::Simulate { profile, .. } => Detector::Simulate { seeds, profile: *profile },
         test @ Detector::Test { .. } => test.clone(),
     };
-    let detectors: BTreeSet<Detector> =
-        defects.iter().map(of_defect).chain([simulation.clone()]).collect();
+    let detectors: BTreeSet<Detector> = defects.iter().map(of_defect).chain([simulation]).collect();
     let target = |detector: &Detector| match detector {
         Detector::Simulate { .. } => None,
         Detector::Test { target, .. } => Some(target.clone()),
@@ -81,6 +85,37 @@ pub fn run(workspace: &Workspace, defects: &[Defect]) -> Tally {
         }
     }
     tally
+}
+
+/// Prints, for each defect that a profile must find, how many of the 100 seeds from `first` on do.
+/// Returns whether all have enough hits.
+///
+/// # Errors
+/// If those seeds fail without a defect, or a patch or the simulator is broken.
+pub fn measure(workspace: &Workspace, defects: &[Defect], first: u32) -> Result<bool> {
+    let seeds = u64::from(first)..u64::from(first) + 100;
+    let measured = defects.iter().filter_map(|defect| match defect.detector {
+        Detector::Simulate { profile, .. } => Some((defect, profile?)),
+        Detector::Test { .. } => None,
+    });
+    let profiles = BTreeSet::from_iter(measured.clone().map(|(_, profile)| profile));
+    ensure!(!profiles.is_empty(), "no profile must find any of these defects");
+    for profile in profiles {
+        let failed = hits(workspace, Some(profile), &seeds, "without-a-defect")?;
+        ensure!(failed == 0, "without any defect, {failed} seeds of {} fail", profile.name());
+    }
+    println!("{:<38} {:<12} hits in seeds {seeds:?}", "defect", "profile");
+    let mut suffice = true;
+    for (defect, profile) in measured {
+        let found = workspace
+            .seed(defect)
+            .and_then(|()| hits(workspace, Some(profile), &seeds, &defect.name));
+        workspace.mend(defect)?;
+        let found = found?;
+        println!("{:<38} {:<12} {found}", defect.name, profile.name());
+        suffice &= found >= MIN_HITS;
+    }
+    Ok(suffice)
 }
 
 fn seeded(workspace: &Workspace, defect: &Defect) -> Result<Verdict> {

@@ -54,7 +54,7 @@ pub fn of_simulation(ended: &Ended) -> Verdict {
 }
 
 /// Parses the seed and the violation from a line like `seed 17: stale: …`.
-fn failed_seed(line: &str) -> Option<(u64, &str)> {
+pub(super) fn failed_seed(line: &str) -> Option<(u64, &str)> {
     let (seed, what) = line.strip_prefix("seed ")?.split_once(": ")?;
     Some((seed.parse().ok()?, what))
 }

@@ -89,7 +89,7 @@ fn a_defect_is_read_from_its_file() {
     let defect = Defect::parse("term", GOOD).unwrap();
     assert_eq!(defect.summary, "The term is not kept. Over two lines.");
     assert_eq!(defect.rule, "paper, Figure 2");
-    assert_eq!(defect.detector, Detector::Simulate { seeds: 50 });
+    assert_eq!(defect.detector, Detector::Simulate { seeds: 50, profile: None });
     assert_eq!(defect.files().collect::<Vec<_>>(), ["states/src/one.rs"]);
     let test: Detector = "cargo test -p unit_tests --test paper figure_7".parse().unwrap();
     let expected = Detector::Test { target: "paper".to_owned(), name: "figure_7".to_owned() };
@@ -106,6 +106,7 @@ fn an_incomplete_file_is_refused() {
         ("Rule: paper, Figure 2\n", "", "no line `Rule: …`"),
         ("Found by: simulate within 50 seeds\n", "", "no line `Found by: …`"),
         ("simulate within 50 seeds", "simulate within ten seeds", "ten is no number"),
+        ("simulate within", "simulate weather within", "weather is no profile"),
         ("simulate within 50 seeds", "reading", "is neither"),
         ("Rule: paper", "Rule: paper\nRule: paper", "two lines `Rule:`"),
         ("seeds\n", "seeds\nBudget: 3\n", "what is \"Budget: 3\"?"),

@@ -1,7 +1,7 @@
 //! Runs a few seeds of the simulator with `cargo test`. The program `simulate` runs any number.
 
 use behavioral_tests::keys::Keys;
-use library::simulation::{BATCH, Failed, Kind, Mark, Plan, Report, Seeds};
+use library::simulation::{BATCH, Failed, Kind, Mark, Named, Plan, Profile, Report, Seeds};
 
 /// Number of inputs that the servers of each seed take.
 const STEPS: u64 = 8_000;
@@ -22,6 +22,16 @@ fn a_dozen_seeds_hold() {
     assert!(total.faults.of(Kind::Pause) > 0, "{total:?}");
     assert!(total.judged.good > 1_000, "{total:?}");
     assert!(total.outcomes.done > 1_000, "{total:?}");
+}
+
+#[test]
+fn two_seeds_of_each_profile_hold() {
+    for profile in Profile::ALL {
+        let seeds = Seeds { steps: Profile::STEPS, ..Seeds::new(1..3) };
+        let total = seeds.run(|| Keys::new(Some(*profile)));
+        let total = total.unwrap_or_else(|failed| panic!("{failed}--profile {}", profile.name()));
+        assert!(!total.faults.extra().is_empty(), "{profile:?}: {total:?}");
+    }
 }
 
 #[test]

@@ -53,6 +53,8 @@
 
 pub use simulation::checks::Violation;
 pub use simulation::coverage::{BATCH, Mark, NOT_YET};
+#[doc(hidden)]
+pub use simulation::profiles::Profile;
 pub use simulation::seeds::{Failed, FailedSeed, STEPS, Seeds, kinds, nodes, running};
 pub use simulation::settings::Kind;
 pub use simulation::shrink::shrink;

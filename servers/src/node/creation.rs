@@ -135,21 +135,6 @@ pub fn create_at(
     Superblock::create(disk, identity, level, Boot(0))
 }
 
-/// Makes an empty folder this node's while the node starts. The node may have been a member before
-/// the folder was emptied. So it begins as one that may have forgotten what it promised, and
-/// `began` must be above all its earlier boots; see [`present`].
-pub fn remake(
-    disk: &mut impl Disk,
-    identity: &Identity,
-    options: &Options,
-    seed: u64,
-    began: Boot,
-) -> Result<(), OpenError> {
-    clear_interrupted(disk)?;
-    Wal::create(disk, identity.owner(), options, seed)?;
-    Superblock::create(disk, identity, Level::FIRST, began)
-}
-
 /// Returns the boot that stands for the present moment.
 pub fn present() -> Boot {
     Boot::at(clock::wall().0)

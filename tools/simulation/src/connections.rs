@@ -3,7 +3,7 @@
 
 use messages::LONGEST_LEASE;
 use rand::RngExt;
-use servers::transport::Change;
+use servers::transport::{Change, Lane};
 
 use crate::checks::Violation;
 use crate::coverage::Mark;
@@ -30,6 +30,7 @@ impl<W: Workload> World<W> {
     pub(crate) fn close_connections(&mut self, node: usize) {
         for peer in 0..self.nodes.len() {
             if !self.nodes[peer].is_up()
+                || self.route(peer, self.member(node)) != Some(node)
                 || self.network.is_cut((node, peer))
                 || !self.happens(self.trouble.told)
             {
@@ -47,9 +48,15 @@ impl<W: Workload> World<W> {
 
     /// A node has started: the others soon learn that they are connected with it.
     pub(crate) fn open_connections(&mut self, node: usize) {
-        for peer in (0..self.nodes.len()).filter(|peer| *peer != node) {
+        for peer in 0..self.nodes.len() {
+            if self.member(peer) == self.member(node) {
+                continue;
+            }
             let at = self.now + self.random.random_range(1_000..100_000);
             self.tell(at, peer, Change::Found(self.nodes[node].id));
+            if self.trouble.scenario.profile.is_some() && self.nodes[peer].is_up() {
+                self.tell(at, node, Change::Found(self.nodes[peer].id));
+            }
         }
     }
 
@@ -102,11 +109,22 @@ impl<W: Workload> World<W> {
         self.schedule(at, Event::Connection { node, run, change });
     }
 
-    /// A node learns that a connection was lost or made.
-    pub(crate) fn on_connection(&mut self, node: usize, run: u32, change: Change) {
-        if self.nodes[node].take_connection(run, change) {
-            self.note(|| format!("n{}: {change:?}", self.nodes[node].id));
-            self.wake(node);
+    /// A node learns that a connection was lost or made. With a profile it greets the peer, like
+    /// the real driver; ordinary seeds stand for lost greetings.
+    pub(crate) fn on_connection(
+        &mut self,
+        node: usize,
+        run: u32,
+        change: Change,
+    ) -> Result<(), Violation> {
+        if !self.nodes[node].take_connection(run, change) {
+            return Ok(());
+        }
+        self.note(|| format!("n{}: {change:?}", self.nodes[node].id));
+        self.wake(node);
+        match (change, self.trouble.scenario.profile) {
+            (Change::Found(peer), Some(_)) => self.send(node, (peer, Lane::Control, Vec::new())),
+            _ => Ok(()),
         }
     }
 

@@ -214,13 +214,18 @@ pub(crate) const RETIRED: Mark = Mark::ReadInherited;
 /// Situations that need a missing feature, and that feature: none at present.
 pub const NOT_YET: [(&str, &str); 0] = [];
 
+/// A seed committed too little until its faults were thinned out.
+pub(crate) const THINNED: &str = "faults thinned out";
+/// A seed ended without a majority of intact voters, so only its safety was checked.
+pub(crate) const STRANDED: &str = "no intact majority at the end";
+
 /// Number of seeds from which on a batch must reach every mark.
 pub const BATCH: u64 = 300;
 
 /// Minimum number of committed entries; a seed with fewer has tested nothing. Without faults every
 /// client gets its answers; with them, one client may wait for seconds again and again.
 pub fn least_commits(trouble: &Trouble, steps: u64) -> u64 {
-    let calm = trouble.fault_every == 0 && trouble.loss == 0;
+    let calm = trouble.fault_every == 0 && trouble.loss == 0 && trouble.scenario.profile.is_none();
     steps / 1_000 * if calm { trouble.clients as u64 } else { 1 }
 }
 

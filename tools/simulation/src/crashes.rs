@@ -1,6 +1,7 @@
 //! Crashes, pauses and restarts of simulated nodes.
 
 use rand::RngExt;
+use servers::lifecycle::Start;
 use servers::transport::Lane;
 
 use crate::checks::Violation;
@@ -23,7 +24,11 @@ impl<W: Workload> World<W> {
 
     /// The node's process ends. What it wrote stays in the host's memory.
     pub(crate) fn kill(&mut self, node: usize) -> Result<(), Violation> {
+        let had_process = self.nodes[node].process.take().is_some();
         if !self.nodes[node].is_up() {
+            if had_process {
+                self.schedule_restart(node);
+            }
             return Ok(());
         }
         self.note(|| format!("n{} crashes", self.nodes[node].id));
@@ -46,7 +51,7 @@ impl<W: Workload> World<W> {
         Ok(())
     }
 
-    fn schedule_restart(&mut self, node: usize) {
+    pub(crate) fn schedule_restart(&mut self, node: usize) {
         let at = self.now + self.random.random_range(1_000..1_000_000);
         self.schedule(at, Event::Restart { node });
     }
@@ -58,7 +63,7 @@ impl<W: Workload> World<W> {
         node: usize,
         ends: u64,
     ) -> Result<(), Violation> {
-        if !self.nodes[node].is_up() {
+        if self.nodes[node].process.is_none() {
             return Ok(());
         }
         match kind {
@@ -72,22 +77,26 @@ impl<W: Workload> World<W> {
     }
 
     pub(crate) fn restart(&mut self, node: usize) -> Result<(), Violation> {
-        if self.nodes[node].is_up() {
-            return Ok(());
-        }
-        if self.nodes[node].is_rotten() {
-            self.schedule_restart(node);
+        if self.nodes[node].process.is_some() {
             return Ok(());
         }
         self.try_damage(node)?;
+        if let Some(verdict) = self.nodes[node].damage(&self.cluster, &mut self.thief)? {
+            self.note(|| format!("the files of n{} are damaged: {verdict:?}", self.nodes[node].id));
+            self.report.damaged.add(verdict);
+        }
+        self.launch(node)
+    }
+
+    /// Starts the server of a process.
+    pub(crate) fn start(&mut self, node: usize, start: &Start) -> Result<Beginning, Violation> {
         let dies = self.happens(self.trouble.crash_in_start);
         if dies {
             self.nodes[node].fail_disk(self.random.random_range(0..12));
         }
         let seed = self.random.random();
         let machine = self.clients.workload.machine();
-        let begun =
-            self.nodes[node].start(&self.cluster, &self.trouble, machine, seed, self.now)?;
+        let begun = self.nodes[node].start(start, &self.trouble, machine, seed, self.now)?;
         match begun {
             Beginning::Started { cut, snapshot } => {
                 self.note(|| format!("n{} starts, cut a tail off: {cut}", self.nodes[node].id));
@@ -108,16 +117,13 @@ impl<W: Workload> World<W> {
                 self.open_connections(node);
                 self.recall_frames(node);
             }
-            Beginning::Failed(error) => {
-                self.note(|| format!("n{} does not start: {error}", self.nodes[node].id));
-                if dies {
-                    self.report.faults.add(Kind::CrashInStart);
-                    self.nodes[node].lose_power(&mut self.random);
-                }
-                self.schedule_restart(node);
+            Beginning::Failed(_) if dies => {
+                self.report.faults.add(Kind::CrashInStart);
+                self.nodes[node].lose_power(&mut self.random);
             }
+            Beginning::Failed(_) | Beginning::Damaged(_) => {}
         }
-        Ok(())
+        Ok(begun)
     }
 
     /// Before a node starts, checks in some cases how it would start on a damaged disk.
@@ -169,6 +175,7 @@ impl<W: Workload> World<W> {
             return Ok(());
         }
         self.note_resume(node);
+        self.resume_lifecycle(node)?;
         let undone = self.nodes[node].take_undone();
         self.perform(node, undone, None)?;
         if let Some(run) = self.nodes[node].sync_waits() {

@@ -1,6 +1,7 @@
 //! Checks how a node starts on a disk that was damaged while the node was down. Only a copy of the
 //! disk is damaged, and the node itself then starts on the original: so logs of real runs meet
-//! every kind of damage, and no quorum is lost.
+//! every kind of damage, and no quorum is lost. In the profile `damage`, nodes do start on the
+//! damaged disks (`node/directory.rs`).
 //!
 //! Two losses are accepted, since a single disk cannot tell them from a crash. Batches that no
 //! later one proves may be cut off as a torn tail, and with the newest segment all that lies in it.
@@ -126,8 +127,18 @@ impl Trial<'_> {
 
 const SUPERBLOCK: &str = "superblock";
 
+/// Overwrites the last sectors that the log has written. Returns where.
+pub(crate) fn damage_tail(disk: &SimulatedDisk, random: &mut SplitMix64) -> Vec<Extent> {
+    let newest = storage::inspect(disk).ok().and_then(|mut found| found.segments.pop());
+    let Some(newest) = newest else { return Vec::new() };
+    let (end, byte) =
+        ((newest.used as usize).div_ceil(SECTOR), [0, 0xAA][random.random_range(0..2)]);
+    let sectors = end.saturating_sub(random.random_range(1..9))..end;
+    sectors.map(|it| disk.corrupt_sector(&newest.file, it, |bytes| bytes.fill(byte))).collect()
+}
+
 /// Damages the disk. Returns where.
-fn damage(disk: &SimulatedDisk, kind: Kind, random: &mut SplitMix64) -> Vec<Extent> {
+pub(crate) fn damage(disk: &SimulatedDisk, kind: Kind, random: &mut SplitMix64) -> Vec<Extent> {
     let used = disk.used();
     let mut draw = || {
         let (name, used) = &used[random.random_range(0..used.len())];

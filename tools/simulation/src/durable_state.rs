@@ -15,8 +15,11 @@ use states::{HardState, Write};
 
 use crate::checks::{Violation, payload_hash};
 
+/// Time within which a running node records a sync outside its log, in microseconds.
+const RECORDED_WITHIN: u64 = 1_200_000;
+
 /// Term, vote and log of one node, as durable.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub struct Promises {
     durable: Kept,
     /// Batches that are written and not synced, oldest first.
@@ -25,6 +28,9 @@ pub struct Promises {
     lost: Vec<HardState>,
     /// The disk has been lost, and no leader has trusted the node since.
     forgets: bool,
+    /// For each sync that may not be recorded yet: when the server learnt of it, and the term and
+    /// the end of the log before it.
+    recent: VecDeque<(Option<u64>, (Term, LogPosition))>,
 }
 
 /// Term, vote and log on a disk.
@@ -37,7 +43,7 @@ pub struct Kept {
     log: Vec<(Term, u64)>,
 }
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 struct Batch {
     hard_state: HardState,
     reset: Option<LogPosition>,
@@ -55,6 +61,12 @@ pub struct Change {
 }
 
 impl Kept {
+    fn end(&self) -> (Term, LogPosition) {
+        let term = self.log.last().map_or(self.base.term, |(term, _)| *term);
+        let index = LogIndex(self.base.index.0 + self.log.len() as u64);
+        (self.hard_state.term, LogPosition { term, index })
+    }
+
     fn take(&mut self, batch: Batch, change: &mut Change) {
         self.hard_state = batch.hard_state;
         let position = |(index, term)| LogPosition { term, index: LogIndex(index) };
@@ -111,18 +123,56 @@ impl Promises {
     /// A sync has returned that covers all staged batches.
     pub fn on_synced(&mut self) -> Change {
         let mut change = Change::default();
-        for batch in self.staged.drain(..) {
-            self.forgets &= batch.hard_state.forgetful;
-            self.durable.take(batch, &mut change);
+        while let Some(batch) = self.staged.pop_front() {
+            self.recent.push_back((None, self.durable.end()));
+            self.take(batch, &mut change);
         }
         change
+    }
+
+    fn take(&mut self, batch: Batch, change: &mut Change) {
+        self.forgets &= batch.hard_state.forgetful || !self.durable.hard_state.forgetful;
+        self.durable.take(batch, change);
+    }
+
+    /// The node has taken a turn. Only if it is at rest has it written all that it meant to.
+    pub fn on_turn(&mut self, clock: u64, is_at_rest: bool) {
+        let new = self.recent.iter_mut().rev().take_while(|(at, _)| at.is_none());
+        new.for_each(|(at, _)| *at = Some(clock));
+        let is_recorded = |at: u64| is_at_rest && at + RECORDED_WITHIN < clock;
+        while self.recent.pop_front_if(|(at, _)| at.is_some_and(is_recorded)).is_some() {}
+    }
+
+    /// The node has shut down in order, so all its syncs must be recorded.
+    pub fn on_closed(&mut self) {
+        self.recent.clear();
+    }
+
+    /// Whether a start has found all but the syncs that need not be recorded yet.
+    pub fn lacks_only_recent(&self, recovered: &Recovered) -> bool {
+        let (term, last) = kept(recovered).end();
+        self.recent.iter().any(|(_, before)| before.0 <= term && before.1 <= last)
+    }
+
+    /// The other directory of this member is gone. It may have been the one that counted, by the
+    /// member's newest fence.
+    pub fn on_twin_lost(&mut self, twin: Promises, fenced: LogIndex) {
+        let state = twin.durable.hard_state;
+        let own = self.durable.hard_state;
+        self.forgets |= own.forgetful || own.generation < fenced;
+        self.lost.extend(twin.lost.into_iter().chain([state]));
+    }
+
+    /// Whether the node has forgotten something, and its disk does not say so.
+    pub fn is_unaware(&self) -> bool {
+        self.forgets && !self.durable.hard_state.forgetful
     }
 
     /// The node gets another disk: an empty one, or an older copy of its own.
     pub fn on_lost(&mut self, durable: Kept) {
         let lost = std::mem::take(self);
         let votes = lost.lost.into_iter().chain([lost.durable.hard_state]).collect();
-        *self = Promises { durable, lost: votes, forgets: true, staged: VecDeque::new() };
+        *self = Promises { durable, lost: votes, forgets: true, ..Promises::default() };
     }
 
     /// What the disk holds.
@@ -298,10 +348,10 @@ impl Promises {
                     break;
                 }
             }
-            self.forgets &= batch.hard_state.forgetful;
-            self.durable.take(batch, &mut change);
+            self.take(batch, &mut change);
         }
         self.staged.clear();
+        self.recent.clear();
         Ok(change)
     }
 }

@@ -81,7 +81,7 @@ impl<W: Workload> World<W> {
     }
 
     /// Cuts links in the shape that `kind` names.
-    fn partition(&mut self, kind: Kind, victim: usize, ends: u64) {
+    pub(crate) fn partition(&mut self, kind: Kind, victim: usize, ends: u64) {
         let mut shape = kind;
         while [Kind::OneWay, Kind::Flapping].contains(&shape) {
             let shapes = [Kind::Halves, Kind::Isolated, Kind::Patchy, Kind::OneWay];

@@ -1,6 +1,5 @@
 //! Bits that flip in the memory or the files of running nodes. The nodes must find that out, and
-//! must call no node unwell that is not. One that is unwell loses its disk once the others can do
-//! without it, as when the program sets its files aside.
+//! must call no node unwell that is not.
 
 use rand::RngExt;
 
@@ -10,8 +9,6 @@ use crate::settings::Kind;
 use crate::workload::Workload;
 use crate::world::{Event, World};
 
-/// Interval at which nodes that are unwell look whether they may heal.
-const LOOK: u64 = 200_000;
 /// Time in which a flipped bit must be healed without faults, besides the interval of checks.
 const HEALED: u64 = 20_000_000;
 /// Time in which nodes without faults have compared their data, besides that interval.
@@ -21,19 +18,17 @@ const SELDOM: u64 = 1_000_000;
 
 impl<W: Workload> World<W> {
     pub(crate) fn has_flips(&self) -> bool {
-        self.trouble.flip_every > 0 && self.nodes.len() >= 3
+        let scenario = &self.trouble.scenario;
+        let checks =
+            scenario.profile.is_some() && scenario.asks_peers && self.trouble.verify_every > 0;
+        (self.trouble.flip_every > 0 || checks) && self.nodes.len() >= 3
     }
 
-    pub(crate) fn schedule_flips(&mut self) {
-        if self.has_flips() {
-            self.schedule_flip();
-            self.schedule(self.now + LOOK, Event::Cure);
+    pub(crate) fn schedule_flip(&mut self) {
+        if self.trouble.flip_every > 0 && self.has_flips() {
+            let at = self.now + self.thief.random_range(1..2 * self.trouble.flip_every);
+            self.schedule(at, Event::Flip);
         }
-    }
-
-    fn schedule_flip(&mut self) {
-        let at = self.now + self.thief.random_range(1..2 * self.trouble.flip_every);
-        self.schedule(at, Event::Flip);
     }
 
     pub(crate) fn on_flip(&mut self) {
@@ -43,10 +38,14 @@ impl<W: Workload> World<W> {
         }
     }
 
-    /// Flips a bit at some node. Like lost disks, files rot at one node at a time.
     fn flip(&mut self) {
         let node = self.thief.random_range(0..self.nodes.len());
-        let place = match self.thief.random_bool(0.5) && self.may_lose_disk(node) {
+        let in_files = self.thief.random_bool(0.5) && self.is_dispensable(node);
+        self.flip_at(node, in_files);
+    }
+
+    pub(crate) fn flip_at(&mut self, node: usize, in_files: bool) {
+        let place = match in_files {
             true => self.nodes[node].rot(&mut self.thief),
             false => self.nodes[node].flip(self.thief.random_range(1..u64::MAX)),
         };
@@ -56,29 +55,24 @@ impl<W: Workload> World<W> {
         }
     }
 
-    pub(crate) fn on_cure(&mut self) -> Result<(), Violation> {
-        self.schedule(self.now + LOOK, Event::Cure);
-        for node in 0..self.nodes.len() {
-            if self.nodes[node].is_unwell() && self.others_suffice(node) {
-                self.end_until(Kind::Kill, node, self.now + LOOK)?;
-                self.note(|| format!("n{} sets its files aside", self.nodes[node].id));
-                self.nodes[node].lose_disk(&self.cluster);
-            }
-        }
-        Ok(())
-    }
-
     /// Without faults, all that has flipped on disks is found and healed. Then one more bit flips:
     /// if all nodes were right before, they must be so again.
     pub(crate) fn heal_flips(&mut self) -> Result<(), Violation> {
-        self.flipping = false;
         let think = std::mem::replace(&mut self.trouble.think, SELDOM);
         let are_right = |world: &World<W>| world.nodes.iter().all(Node::is_right);
         // A node that has healed may show another to be wrong.
         for _ in 0..self.nodes.len() / 2 + 1 {
             self.await_health()?;
             self.happen_until(self.trouble.verify_every + COMPARED, |_| false)?;
+            self.replace_suspects()?;
+            if are_right(self) && self.trouble.scenario.profile.is_some() {
+                self.trouble.think = think;
+                return Ok(());
+            }
         }
+        self.await_health()?;
+        self.happen_until(self.trouble.verify_every + COMPARED, |_| false)?;
+        self.replace_suspects()?;
         self.await_health()?;
         if are_right(self) {
             self.flip();
@@ -90,11 +84,46 @@ impl<W: Workload> World<W> {
         self.await_health()
     }
 
+    /// Checks that a majority with the right data stops all others. Those that it cannot prove
+    /// wrong are then emptied by a person.
+    fn replace_suspects(&mut self) -> Result<(), Violation> {
+        let have_stopped = |world: &World<W>| {
+            let serves = |it: &Node<_>| it.has_recovered() && !it.has_right_data();
+            let right = world.members_that(Node::is_right).count_ones() as usize;
+            2 * right <= world.nodes.len() || !world.nodes.iter().any(serves)
+        };
+        if !self.heals(have_stopped)? {
+            return Err("health: a node differs from an agreeing majority, and serves".to_owned());
+        }
+        for node in 0..self.nodes.len() {
+            if self.nodes[node].is_suspect() && self.report.faults.of(Kind::BitFlip) > 0 {
+                self.report.coverage.add_extra("suspect node emptied by a person");
+                self.empty_disk(node, self.now)?;
+            }
+        }
+        Ok(())
+    }
+
     fn await_health(&mut self) -> Result<(), Violation> {
-        let are_well = |world: &World<W>| world.nodes.iter().all(Node::has_recovered);
+        let are_well =
+            |world: &World<W>| world.nodes.iter().all(|it| it.has_recovered() || it.is_suspect());
+        if self.heals(are_well)? {
+            return Ok(());
+        }
+        // A node calls its log damaged until it restarts, even if the segment is gone by now.
+        for node in 0..self.nodes.len() {
+            let others = self.members_that(Node::has_recovered).count_ones() as usize;
+            if self.nodes[node].is_intact()
+                && self.nodes[node].is_unwell()
+                && 2 * others <= self.nodes.len()
+            {
+                self.report.coverage.add_extra("node with outdated damage restarted by a person");
+                self.kill(node)?;
+            }
+        }
         match self.heals(are_well)? {
             true => Ok(()),
-            false => Err("health: a node stays damaged or unwell".to_owned()),
+            false => Err("liveness: a node stays damaged or unwell".to_owned()),
         }
     }
 

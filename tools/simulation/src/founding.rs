@@ -1,24 +1,28 @@
 //! Empty nodes found a cluster while processes and disks fail, answers are late or come from the
-//! wrong node, and lists differ. The rules and the folders are those of production. A cluster that
+//! wrong node, and lists differ. Lifecycles and directories are those of production. A cluster that
 //! runs is a stand-in, which takes nodes in while most of its founders' places are filled.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::io::ErrorKind;
 
-use messages::{Boot, ClusterId, Level, NodeId};
+use messages::{ClusterId, Contact, Level, NodeId, Term};
 use rand::RngExt;
-use servers::node::creation;
-use servers::node::founding::{self, Answer, Founder, Step};
+use servers::group::vitals::Integrity;
+use servers::lifecycle::{
+    self, Action, Answer, Fact, Host, Lifecycle, Origin, Settings, directory,
+};
+use servers::node::founding::Offer;
 use servers::storage::{self, Disk, Identity, OpenError, Options, Superblock};
 use states::random::SplitMix64;
+use states::{Config, Micros, Time, WallTime};
 
 use crate::checks::Violation;
 use crate::{Fate, SimulatedDisk};
 
 /// Number of events before the faults stop.
-const EVENTS: usize = 1_500;
+const EVENTS: usize = 3_000;
 /// Number of rounds after that within which all must be members.
-const CALM_ROUNDS: usize = 6;
+const CALM_ROUNDS: usize = 20;
 const OPTIONS: Options = Options { first_segment: 16 << 10, segment: 16 << 10 };
 
 /// What has happened in a run.
@@ -36,8 +40,18 @@ pub struct Report {
 enum Process {
     #[default]
     Down,
-    Asking(Founder, BTreeMap<String, Answer>),
+    Asking(Box<Asking>),
     Member(Identity),
+}
+
+/// A process whose node has not started yet.
+struct Asking {
+    lifecycle: Lifecycle,
+    now: Time,
+    offer: Option<Offer>,
+    actions: VecDeque<Action>,
+    /// Facts on their way to the lifecycle.
+    facts: VecDeque<Fact>,
 }
 
 #[derive(Default)]
@@ -72,7 +86,7 @@ pub fn run(seed: u64) -> Result<Report, Violation> {
     let (faults, loses_disks) = (world.random.random_range(1..15), world.random.random_bool(0.7));
     for _ in 0..EVENTS {
         let node = world.random.random_range(0..world.nodes.len());
-        match world.random.random_range(0..100) < faults {
+        match world.random.random_range(0..200) < faults {
             true => world.fault(node, loses_disks),
             false => world.step(node, true)?,
         }
@@ -92,97 +106,153 @@ impl World {
         (0..self.nodes.len()).filter(|other| Some(*other) != lacks).collect()
     }
 
-    /// Lets a node start, get one answer, or end its round.
+    /// Lets a node start, perform one action, or learn some facts.
     fn step(&mut self, node: usize, has_faults: bool) -> Result<(), Violation> {
-        let listed = self.list(node);
-        let outcome = match &self.nodes[node].process {
-            Process::Member(_) => Ok(()),
-            Process::Down => self.start(node),
-            Process::Asking(_, answers) => {
-                let is_open =
-                    |other: &usize| *other != node && !answers.contains_key(&name(*other));
-                match listed.into_iter().find(is_open) {
-                    Some(other) => {
-                        self.ask(node, other, has_faults);
-                        Ok(())
-                    }
-                    // Meanwhile, the answers grow old.
-                    None if has_faults && self.random.random_bool(0.7) => Ok(()),
-                    None => self.decide(node)?,
-                }
+        let process = match &mut self.nodes[node].process {
+            Process::Member(_) => return Ok(()),
+            Process::Down => {
+                self.launch(node);
+                return Ok(());
             }
+            Process::Asking(process) => process,
         };
-        if outcome.is_err() {
-            self.crash(node);
+        // Meanwhile, the answers grow old.
+        if process.actions.is_empty() && has_faults && self.random.random_bool(0.7) {
+            return Ok(());
+        }
+        while process.actions.is_empty() {
+            let fact = process.facts.pop_front().unwrap_or_else(|| {
+                process.now = process.lifecycle.deadline().expect("it waits for something");
+                Fact::Tick(None)
+            });
+            process.actions.extend(process.lifecycle.step((process.now, WallTime(0)), fact));
+        }
+        match process.actions.pop_front().expect("there is one") {
+            Action::Create(new)
+                if new.replaces.is_none() && self.have_run.contains(&new.identity.node) =>
+            {
+                return Err(format!(
+                    "founding: {} begins again, and forgets its promises",
+                    new.identity
+                ));
+            }
+            action @ (Action::Exit(_) | Action::Quarantine) => {
+                return Err(format!(
+                    "founding: nothing is damaged, and n{node} decides {action:?}"
+                ));
+            }
+            action => self.perform(node, action, has_faults).unwrap_or_else(|_| self.crash(node)),
         }
         Ok(())
     }
 
-    fn start(&mut self, number: usize) -> Result<(), OpenError> {
-        let members = self.list(number).into_iter().map(name).collect();
-        let node = &mut self.nodes[number];
-        node.process = if founding::is_empty(&node.disk)? {
-            let (own, random) = ((&*name(number), members), self.random.random());
-            Process::Asking(
-                Founder::open(&mut node.disk, own, node.pinned, random)?,
-                BTreeMap::new(),
-            )
-        } else {
-            founding::void_ticket(&mut node.disk)?;
-            let Superblock { identity, .. } = Superblock::read(&node.disk)?;
-            self.have_run.insert(identity.node);
-            node.holds = Some(identity.cluster);
-            Process::Member(identity)
+    fn launch(&mut self, node: usize) {
+        let others = self.list(node).into_iter().filter(|other| *other != node);
+        let Config { heartbeat, election, .. } = Config::default();
+        let lifecycle = Lifecycle::new(Settings {
+            name: name(node),
+            directory: name(node),
+            others: others.map(|other| Host { name: name(other), address: name(other) }).collect(),
+            origin: Origin::Bootstrap(self.nodes[node].pinned),
+            readmits: true,
+            joins: false,
+            capacity: u64::MAX,
+            replacement_interval: Micros(0),
+            heartbeat,
+            election,
+        });
+        let (actions, facts) = ([Action::Inspect].into(), VecDeque::new());
+        let process = Asking { lifecycle, now: Time(0), offer: None, actions, facts };
+        self.nodes[node].process = Process::Asking(Box::new(process));
+    }
+
+    fn perform(
+        &mut self,
+        number: usize,
+        action: Action,
+        has_faults: bool,
+    ) -> Result<(), OpenError> {
+        let answer = match &action {
+            Action::Ask { address, .. } => self.answer(address, has_faults),
+            _ => None,
         };
+        let (node, seed) = (&mut self.nodes[number], self.random.random());
+        let Process::Asking(process) = &mut node.process else { return Ok(()) };
+        match action {
+            Action::Inspect => {
+                let found = directory::inspect(&mut node.disk, process.lifecycle.settings(), seed)?;
+                process.facts.push_front(Fact::Directory(found));
+            }
+            Action::Ask { round, address, .. } => {
+                process.facts.extend(answer.map(|answer| Fact::Answer { round, address, answer }));
+            }
+            Action::Offer(offer, _) => process.offer = Some(offer),
+            Action::Create(new) => {
+                process.offer = None;
+                self.report.joined += usize::from(new.replaces.is_some());
+                directory::create(&mut node.disk, &new, &OPTIONS, seed)?;
+                node.holds = Some(new.identity.cluster);
+            }
+            Action::Start(start) => {
+                self.have_run.insert(start.identity.node);
+                node.holds = Some(start.identity.cluster);
+                node.process = Process::Member(start.identity);
+            }
+            _ => {}
+        }
         Ok(())
     }
 
-    fn ask(&mut self, node: usize, other: usize, has_faults: bool) {
-        let is_misled = has_faults && self.random.random_bool(0.03);
-        let reached = if is_misled { self.random.random_range(0..self.nodes.len()) } else { other };
-        let answer = match &self.nodes[reached].process {
-            _ if has_faults && self.random.random_bool(0.05) => Answer::Silence("lost".to_owned()),
-            Process::Down => Answer::Silence("down".to_owned()),
-            Process::Asking(founder, _) => Answer::Empty(founder.offer().clone()),
-            Process::Member(it) => Answer::Member(it.cluster, it.members.clone()),
+    /// The answer from an address, unless it is lost.
+    fn answer(&mut self, address: &str, has_faults: bool) -> Option<Answer> {
+        let reached = match has_faults && self.random.random_bool(0.03) {
+            true => self.random.random_range(0..self.nodes.len()),
+            false => (0..self.nodes.len()).find(|node| name(*node) == address)?,
         };
-        if let Process::Asking(_, answers) = &mut self.nodes[node].process {
-            answers.insert(name(other), answer);
+        match &self.nodes[reached].process {
+            _ if has_faults && self.random.random_bool(0.05) => None,
+            Process::Down => Some(Answer::Down),
+            Process::Asking(it) => Some(it.offer.clone().map_or(Answer::Down, Answer::Empty)),
+            Process::Member(it) => Some(Answer::Report(self.report_of(it))),
         }
     }
 
-    /// Ends a round. The inner error is that of the disk.
-    fn decide(&mut self, number: usize) -> Result<Result<(), OpenError>, Violation> {
-        let Process::Asking(founder, answers) = &mut self.nodes[number].process else {
-            return Ok(Ok(()));
+    fn report_of(&self, own: &Identity) -> lifecycle::Report {
+        let contact = |(node, name): (&NodeId, &String)| Contact {
+            node: *node,
+            name: name.clone(),
+            client: name.clone(),
+            peer: name.clone(),
         };
-        let (step, seed) = (founder.decide(&std::mem::take(answers)), self.random.random());
-        let mut disk = self.nodes[number].disk.clone();
-        let filled = match step {
-            Step::Found(identity) if self.have_run.contains(&identity.node) => {
-                return Err(format!("founding: {identity} begins again, and forgets its promises"));
-            }
-            Step::Found(it) => creation::create_at(Level::NEWEST, &mut disk, &it, &OPTIONS, seed),
-            Step::Join(cluster) if let Some(it) = self.taken_in(number, cluster) => {
-                self.report.joined += 1;
-                creation::remake(&mut disk, &it, &OPTIONS, seed, Boot(1))
-            }
-            Step::Join(_) | Step::Wait(_) => return Ok(Ok(())),
-        };
-        self.nodes[number].process = Process::Down;
-        Ok(filled)
+        lifecycle::Report {
+            cluster: own.cluster,
+            node: own.node,
+            term: Term(1),
+            leader: self.leader(own.cluster, None),
+            level: Level::NEWEST,
+            supported: Level::NEWEST,
+            integrity: Integrity::Intact,
+            is_recovering: false,
+            members: own.members.iter().map(contact).collect(),
+            voters: own.members.keys().copied().collect(),
+            members_version: 0,
+            is_changing: false,
+            healthy: BTreeSet::new(),
+            peers: BTreeMap::new(),
+            emptied_ago: BTreeMap::new(),
+            needed_capacity: 0,
+        }
     }
 
-    /// Returns the identity that a cluster gives a node, if it could have a leader without it.
-    fn taken_in(&self, number: usize, cluster: ClusterId) -> Option<Identity> {
-        let others = self.nodes.iter().enumerate().filter(|(other, _)| *other != number);
+    /// The leader of a cluster, if most of its members run without this node.
+    fn leader(&self, cluster: ClusterId, without: Option<usize>) -> Option<NodeId> {
+        let others = self.nodes.iter().enumerate().filter(|(other, _)| Some(*other) != without);
         let running = others.filter_map(|(_, node)| match &node.process {
             Process::Member(it) if it.cluster == cluster => Some(it),
             Process::Member(_) | Process::Asking(..) | Process::Down => None,
         });
         let running = Vec::from_iter(running);
-        let any = running.first().filter(|any| 2 * running.len() > any.members.len())?;
-        Some(Identity { node: any.member(&name(number))?, ..(*any).clone() })
+        running.first().filter(|any| 2 * running.len() > any.members.len()).map(|it| it.node)
     }
 
     fn fault(&mut self, number: usize, loses_disks: bool) {
@@ -202,7 +272,7 @@ impl World {
             21 if holds.is_some() && self.random.random_bool(0.2) => {
                 self.nodes[number].pinned = holds
             }
-            22 if loses_disks && holds.and_then(|it| self.taken_in(number, it)).is_some() => {
+            22 if loses_disks && holds.and_then(|it| self.leader(it, Some(number))).is_some() => {
                 self.set_aside(number);
             }
             23.. if loses_disks => {

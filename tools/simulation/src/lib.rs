@@ -10,9 +10,10 @@
 //! In reading order:
 //!
 //! - what a user supplies: [`workload`]
-//! - what a seed draws: [`settings`]
+//! - what a seed draws: [`settings`], [`profiles`]
 //! - what happens: [`world`], `turns`, `crashes`, `connections`, `faults`, `lost_disks`,
-//!   `operator`, `recovery`, `figure8`
+//!   `operator`, `scenarios`, `twins`, `lifecycle`, `recovery`, `figure8`
+//! - what is avoided or excused: `guards`
 //! - who takes part: `node`, `network`, `clients`, `inside`, `numbered`, [`disk`], [`witness`]
 //! - what is checked: [`checks`], [`stated`], [`durable_state`], [`node_checks`],
 //!   [`message_checks`], [`stickiness`], `once`, `ledger`, [`damage`]; `observe` feeds these
@@ -36,8 +37,10 @@ mod figure8;
 mod flips;
 #[doc(hidden)]
 pub mod founding;
+mod guards;
 mod inside;
 mod ledger;
+mod lifecycle;
 mod lost_disks;
 pub mod message_checks;
 mod network;
@@ -46,7 +49,9 @@ pub mod node_checks;
 mod observe;
 mod once;
 mod operator;
+pub mod profiles;
 mod recovery;
+mod scenarios;
 pub mod seeds;
 pub mod settings;
 pub mod shrink;
@@ -55,6 +60,7 @@ pub mod stickiness;
 pub mod tally;
 pub mod trace;
 mod turns;
+mod twins;
 pub mod witness;
 pub mod workload;
 pub mod world;

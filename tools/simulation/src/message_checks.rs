@@ -56,8 +56,6 @@ struct Office {
     since: u64,
     reads: u64,
     followers: Vec<Follower>,
-    /// The runs in which followers were forgetful, by their places.
-    forgetful: BTreeMap<usize, u64>,
 }
 
 /// Appends to one follower.
@@ -65,6 +63,8 @@ struct Office {
 struct Follower {
     /// Whether the leader had nothing to do with this node when its last turn ended.
     is_stranger: bool,
+    /// Whether its last reply said that it is recovering.
+    is_recovering: bool,
     matched: LogIndex,
     /// Index of the last entry sent.
     sent_to: Option<LogIndex>,
@@ -106,19 +106,18 @@ impl Lines {
         let Some(office) = self.office.as_mut().filter(|office| office.term == term) else {
             return;
         };
+        // The leader may begin anew with a recovering node, and when its old directory returns.
+        let follower = &mut office.followers[from];
+        let is_recovering = matches!(message, Message::Forgetful(_));
+        if std::mem::replace(&mut follower.is_recovering, is_recovering) || is_recovering {
+            (follower.matched, follower.news) = (LogIndex(0), true);
+        }
         let message = match message {
             // Its echo of a heartbeat confirms nothing.
-            Message::Forgetful(Forgetful { run, reply, .. }) => {
-                if office.forgetful.insert(from, *run) != Some(*run) {
-                    // The leader begins anew with it.
-                    let is_stranger = office.followers[from].is_stranger;
-                    office.followers[from] = Follower { is_stranger, ..Follower::default() };
-                }
-                match &**reply {
-                    Message::HeartbeatReply(_) => return,
-                    reply => reply,
-                }
-            }
+            Message::Forgetful(Forgetful { reply, .. }) => match &**reply {
+                Message::HeartbeatReply(_) => return,
+                reply => reply,
+            },
             message => message.unstamped(),
         };
         match message {
@@ -199,7 +198,6 @@ impl Lines {
             since: clock,
             reads: waiting(),
             followers: (0..nodes).map(|_| Follower::default()).collect(),
-            forgetful: BTreeMap::new(),
         });
     }
 
@@ -224,7 +222,6 @@ impl Lines {
         let Some(office) = &mut self.office else { return };
         if !is_follower || office.followers[place].is_stranger {
             office.followers[place] = Follower { is_stranger: !is_follower, ..Follower::default() };
-            office.forgetful.remove(&place);
         }
     }
 

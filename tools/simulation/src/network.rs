@@ -18,7 +18,10 @@ const REMEMBERED: usize = 64;
 
 /// All links of a cluster.
 pub struct Network {
+    /// Number of hosts that there are links for: the members, and an old twin.
     nodes: usize,
+    /// Number of hosts at present.
+    hosts: usize,
     links: Vec<Link>,
     partitions: Vec<Partition>,
     next_partition: u64,
@@ -89,7 +92,8 @@ pub enum Handed {
 
 impl Network {
     /// Links between all nodes. If `uneven`, some are slower or lose more than others.
-    pub fn new(nodes: usize, uneven: bool, random: &mut SplitMix64) -> Network {
+    pub fn new(hosts: usize, uneven: bool, random: &mut SplitMix64) -> Network {
+        let nodes = hosts + 1;
         let mut percent =
             || if uneven { [10, 50, 100, 400][random.random_range(0..4)] } else { 100 };
         let links = (0..nodes * nodes)
@@ -97,11 +101,16 @@ impl Network {
             .collect();
         Network {
             nodes,
+            hosts,
             links,
             partitions: Vec::new(),
             next_partition: 0,
             remembered: VecDeque::new(),
         }
+    }
+
+    pub fn set_hosts(&mut self, hosts: usize) {
+        self.hosts = hosts;
     }
 
     fn link(&mut self, (from, to): LinkId) -> &mut Link {
@@ -110,7 +119,7 @@ impl Network {
 
     /// All links between two different nodes.
     pub fn all(&self) -> impl Iterator<Item = LinkId> + use<> {
-        let nodes = self.nodes;
+        let nodes = self.hosts;
         let from = move |from| (0..nodes).map(move |to| (from, to));
         (0..nodes).flat_map(from).filter(|(from, to)| from != to)
     }

@@ -2,6 +2,7 @@
 //! Of these only the disk survives a crash; what else a `Node` keeps is for the checks.
 
 mod beginning;
+mod directory;
 mod edges;
 mod health;
 mod media;
@@ -9,7 +10,7 @@ mod media;
 use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
-use messages::{Boot, ClusterId, Envelope, LogIndex, Membership, NodeId};
+use messages::{Boot, ClusterId, Envelope, LogIndex, NodeId};
 use rand::RngExt;
 use servers::group::api::{Batch, Outcome, Token};
 use servers::group::orders::Order;
@@ -17,6 +18,7 @@ use servers::group::outbox::{Job, Parcel};
 use servers::group::server::{Event, Server};
 use servers::group::snapshots::Task;
 use servers::machine::StateMachine;
+use servers::node::creation;
 use servers::node::gate::{Gate, Refused};
 use servers::node::turn::{self, Moment};
 use servers::storage::snapshot_files::SnapshotFiles;
@@ -28,8 +30,9 @@ use states::{Decision, Micros, Replica, Role, Time};
 use self::edges::{SimulatedEdges, moment};
 use crate::checks::Violation;
 use crate::disk::SimulatedDisk;
-use crate::durable_state::{self, Kept, Promises};
+use crate::durable_state::{self, Promises};
 use crate::ledger::Ledger;
+use crate::lifecycle::Process;
 use crate::turns::Effect;
 use crate::witness::Witness;
 
@@ -38,38 +41,42 @@ pub use self::beginning::Beginning;
 /// A cluster's id and members.
 pub struct Cluster {
     id: ClusterId,
-    membership: Membership,
+    names: BTreeMap<NodeId, String>,
 }
 
 impl Cluster {
     /// Draws the ids of the cluster and of its nodes.
     pub fn draw(random: &mut SplitMix64, nodes: usize) -> Cluster {
-        let mut voters = std::collections::BTreeSet::new();
-        while voters.len() < nodes {
-            voters.insert(NodeId(random.random_range(1..1_000)));
+        let mut names = BTreeMap::new();
+        while names.len() < nodes {
+            let id = NodeId(random.random_range(1..1_000));
+            names.insert(id, id.to_string());
         }
-        Cluster { id: ClusterId(random.random()), membership: Membership::of(voters) }
+        Cluster { id: ClusterId(random.random()), names }
+    }
+
+    /// The cluster whose ids are hashes of these names.
+    pub fn hashed(self) -> Cluster {
+        let names = Vec::from_iter(self.names.into_values());
+        let identity = creation::by_names(&names, &names[0]);
+        Cluster { id: identity.cluster, names: identity.members }
+    }
+
+    /// The name of a node, which is also its address.
+    pub fn name(&self, id: NodeId) -> String {
+        self.names[&id].clone()
     }
 
     pub fn ids(&self) -> impl Iterator<Item = NodeId> {
-        self.membership.voters.iter().copied()
+        self.names.keys().copied()
     }
-}
-
-/// A copy of a disk that was made while its node ran.
-struct OlderDisk {
-    disk: SimulatedDisk,
-    held: Kept,
-    /// The newest start that it knows.
-    boot: Boot,
-    /// The end of its log.
-    last: messages::LogIndex,
 }
 
 /// A node, running or not.
 pub struct Node<M> {
     /// Its name in traces.
     pub id: NodeId,
+    pub process: Option<Process>,
     disk: SimulatedDisk,
     /// Number of times that it was started.
     run: u32,
@@ -78,11 +85,13 @@ pub struct Node<M> {
     /// Changes of what is durable since the last `take_change`.
     change: durable_state::Change,
     /// An older copy of its disk.
-    older: Option<OlderDisk>,
+    older: Option<directory::OlderDisk>,
+    /// If its disk is an older copy: the hosts that can tell, one bit each.
+    witnesses: Option<u32>,
     /// The batches written to its log; kept only if its disk is to be damaged.
     ledger: Option<Ledger>,
     flips: health::Flips,
-    /// Its newest boot so far.
+    /// The boot with which its present directory last started.
     boot: Boot,
     /// How much faster its clock runs than the world's, in ten-thousandths.
     drift: u32,
@@ -114,7 +123,6 @@ struct Pause {
 
 /// A running node: everything that a crash loses.
 struct Up<M> {
-    boot: Boot,
     server: Server<Witness<M>>,
     gate: Gate,
     rounds: storage::GroupCommit<SimulatedDisk>,
@@ -183,7 +191,7 @@ impl<M: StateMachine> Node<M> {
     }
 
     /// The world's time at which its clock shows `time`.
-    fn world_time(&self, time: Time) -> u64 {
+    pub fn world_time(&self, time: Time) -> u64 {
         self.behind + time.0.saturating_mul(10_000) / (10_000 + u64::from(self.drift))
     }
 
@@ -193,7 +201,7 @@ impl<M: StateMachine> Node<M> {
         self.world_time(Time(then)).saturating_sub(self.behind)
     }
 
-    fn moment(&self, now: u64) -> Moment {
+    pub fn moment(&self, now: u64) -> Moment {
         moment(self.clock(now), self.wall)
     }
 
@@ -245,6 +253,12 @@ impl<M: StateMachine> Node<M> {
         self.wall = random.random_range(-3_600_000_000..3_600_000_000);
     }
 
+    /// Corrects its wall clock, or sets it wrong by up to a day.
+    pub fn toggle_wall(&mut self, random: &mut SplitMix64) {
+        const DAY: i64 = 86_400_000_000;
+        self.wall = if self.wall == 0 { random.random_range(-DAY..DAY) } else { 0 };
+    }
+
     /// Gives its server an order. Nobody waits for the result.
     pub fn order(&mut self, order: Order) {
         if let Some(up) = &mut self.up {
@@ -262,6 +276,7 @@ impl<M: StateMachine> Node<M> {
         let Some(up) = &mut self.up else { return Ok(false) };
         let refused = up.gate.refused().total();
         let Some((from, boot, envelopes)) = up.gate.admit(&Bytes::copy_from_slice(frame)) else {
+            up.mailbox.extend(up.gate.take_outdated());
             return match up.gate.refused().total() - refused {
                 1 => Ok(false),
                 _ => Err(format!("gate: {} refused a frame and did not count it", self.id)),
@@ -386,6 +401,7 @@ impl<M: StateMachine> Node<M> {
         let committed = up.server.replica().commit_index();
         let committed_before = std::mem::replace(&mut up.committed, committed);
         let role = up.server.state().role();
+        self.promises.on_turn(clock, self.is_at_rest() && jobs.is_empty() && !self.disk_fails());
         self.check_health()?;
         Ok(Some(TurnEnd {
             inputs,
@@ -421,6 +437,10 @@ impl<M: StateMachine> Node<M> {
         self.up.as_ref().map(|up| &up.server)
     }
 
+    pub fn server_mut(&mut self) -> Option<&mut Server<Witness<M>>> {
+        self.up.as_mut().map(|up| &mut up.server)
+    }
+
     /// Changes of what is durable since the last call.
     pub fn take_change(&mut self) -> durable_state::Change {
         std::mem::take(&mut self.change)
@@ -445,12 +465,16 @@ impl<M: StateMachine> Node<M> {
 
     /// Its newest boot.
     pub fn boot(&self) -> Boot {
-        self.boot
+        self.server().map_or(self.boot, Server::boot)
     }
 
     /// How often it was started.
     pub fn run(&self) -> u32 {
         self.run
+    }
+
+    pub fn is_paused(&self) -> bool {
+        self.paused.is_some()
     }
 
     /// Whether it takes turns.
@@ -496,7 +520,7 @@ impl<M: StateMachine> Node<M> {
             self.promises.on_sent(self.id, to, &envelope.content)?;
         }
         let up = self.up.as_ref().expect("only a node that runs sends");
-        Ok(up.gate.seal(up.boot, to, lane, envelopes))
+        Ok(up.gate.seal(up.server.boot(), to, lane, envelopes))
     }
 
     /// Last index, term, applied index and digest of the state machine, on which all nodes must
@@ -516,7 +540,7 @@ impl<M: StateMachine> Node<M> {
             Some(up) => {
                 let status = up.server.status();
                 format!(
-                    "{} {:?} term={} leader={:?} last={} durable={} commit={} applied={}{}",
+                    "{} {:?} term={} leader={:?} last={} durable={} commit={} applied={} {:?}{}{}",
                     self.id,
                     status.role,
                     status.term,
@@ -525,6 +549,8 @@ impl<M: StateMachine> Node<M> {
                     status.durable,
                     status.commit_index,
                     status.applied_index,
+                    up.server.integrity(),
+                    if status.forgetful { " recovering" } else { "" },
                     if self.paused.is_some() { " paused" } else { "" }
                 )
             }

@@ -114,7 +114,10 @@ impl Seat {
                 return Err(format!("leader append-only: {} wrote {position} again", view.id));
             }
             // These are appended at the end of a turn, when what it has committed counts no more.
-            let is_late = matches!(entry.payload, Payload::Members(_) | Payload::NoOp);
+            let is_late = matches!(
+                entry.payload,
+                Payload::Members(_) | Payload::NoOp | Payload::Fence { .. }
+            );
             let bytes = office.open + entry.payload.size();
             if office.open > 0 && bytes > config.uncommitted_bytes && !is_late {
                 return Err(format!(

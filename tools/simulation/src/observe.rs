@@ -19,8 +19,9 @@ use states::{Log, Role};
 use crate::checks::{Progress, Violation};
 use crate::client_sessions::is_of_session;
 use crate::coverage::Mark;
+use crate::durable_state::Promises;
 use crate::message_checks::{Lines, Said, check_turn};
-use crate::node::TurnEnd;
+use crate::node::{Node, TurnEnd};
 use crate::node_checks::{Seat, View, check_in_flight, check_load};
 use crate::stated::Voters;
 use crate::stickiness::Hearing;
@@ -30,6 +31,8 @@ use crate::world::World;
 
 /// A node that lacks more committed entries than this counts as far behind.
 const FAR: u64 = 40;
+/// Among the holders of an entry, the bit of an old twin is this far above that of its member.
+const OLD_TWINS: usize = 16;
 
 /// Observations of a cluster so far.
 pub struct Observed {
@@ -65,10 +68,12 @@ struct Seen {
     /// The term in which its log last did not match an append.
     mismatched: Option<Term>,
     far_behind: bool,
+    /// Whether it has acknowledged a write.
+    has_written: bool,
     /// Numbers of the first commands of batches that it has forwarded to leaders.
     forwarded: BTreeSet<u64>,
     /// Number of the newest batch that each other node has forwarded to it.
-    copies: BTreeMap<NodeId, u64>,
+    copies: BTreeMap<(NodeId, Boot), u64>,
     /// Whether a snapshot has replaced its log while it did not vote.
     learnt: bool,
     /// When its last pause ended, if it has led without a new election since.
@@ -81,13 +86,21 @@ struct Seen {
 impl Observed {
     pub fn new(nodes: usize, clients: usize) -> Observed {
         Observed {
-            nodes: (0..nodes).map(|_| Seen::default()).collect(),
+            nodes: (0..=nodes).map(|_| Seen::default()).collect(),
             candidates: BTreeMap::new(),
             successor: None,
             placed: Vec::new(),
             asked: vec![(0, false); clients],
             largest: 0,
         }
+    }
+
+    pub fn move_host(&mut self, from: usize, to: usize) {
+        self.nodes[to] = std::mem::take(&mut self.nodes[from]);
+    }
+
+    pub fn has_written(&self, node: usize) -> bool {
+        self.nodes[node].has_written
     }
 
     pub fn on_ask(&mut self, client: usize, now: u64, operations: &[Operation], stale: bool) {
@@ -117,7 +130,7 @@ impl<W: Workload> World<W> {
         }
         let seen = &mut self.observed.nodes[node];
         let run = self.nodes[node].run();
-        seen.lines.begin(run, self.nodes.len());
+        seen.lines.begin(run, self.trouble.nodes);
         let clock = self.nodes[node].clock(self.now);
         if let Some(replica) = self.nodes[node].replica() {
             seen.hearing.begin(replica.term(), clock, replica.config.election.0);
@@ -161,8 +174,7 @@ impl<W: Workload> World<W> {
                                 if forward.operations.is_empty() {
                                     questions.push((place, forward.leader_term, forward.number));
                                 }
-                                // The numbers of a node also rise from boot to boot.
-                                let newest = seen.copies.entry(*from).or_default();
+                                let newest = seen.copies.entry((*from, *boot)).or_default();
                                 if forward.number == *newest {
                                     self.report.coverage.add(Mark::CopyTwice);
                                 }
@@ -226,10 +238,16 @@ impl<W: Workload> World<W> {
             self.stated.voters(replica.log(), committed).0.present
         });
         for (from, term, number) in questions {
-            let sent = self.observed.nodes[from].lines.copied(number).unwrap_or_default();
+            let sent = self.copied(from, number).unwrap_or_default();
             self.observed.nodes[node].lines.on_question(from, term, sent);
         }
-        self.observed.nodes[node].lines.settle(node, self.now, voters);
+        let member = self.member(node);
+        self.observed.nodes[node].lines.settle(member, self.now, voters);
+    }
+
+    /// When a member forwarded the read with this number.
+    fn copied(&self, member: usize, number: u64) -> Option<u64> {
+        self.hosts(member).find_map(|host| self.observed.nodes[host].lines.copied(number))
     }
 
     /// Checks a node after its turn, before the effects of that turn are performed.
@@ -272,7 +290,10 @@ impl<W: Workload> World<W> {
                 let committed = |index| self.checks.committed_term(index);
                 let (voters, before) = self.stated.voters(log, committed);
                 let is_new = written().flat_map(|write| &write.entries).any(states_members);
-                let decide = |nodes| voters.decide(nodes) || is_new && before.decide(nodes);
+                let decide = |disks: u32| {
+                    let nodes = disks | disks >> OLD_TWINS;
+                    voters.decide(nodes) || is_new && before.decide(nodes)
+                };
                 self.checks.on_leader_commit((view.id, term), log, to, decide)?;
                 if view.log.durable() < to {
                     coverage.add(Mark::CommittedBeforeOwnDisk);
@@ -344,7 +365,8 @@ impl<W: Workload> World<W> {
     fn check_traffic(&mut self, node: usize, turn: &TurnEnd) -> Result<(), Violation> {
         let Some(server) = self.nodes[node].server() else { return Ok(()) };
         let replica = server.replica();
-        let (id, term, nodes) = (replica.id, replica.term(), self.nodes.len());
+        let (id, term, nodes) = (replica.id, replica.term(), self.trouble.nodes);
+        let member = self.member(node);
         let heartbeat = replica.config.heartbeat.0;
         let clock = self.nodes[node].clock(self.now);
         let leads = turn.role == Role::Leader;
@@ -355,13 +377,13 @@ impl<W: Workload> World<W> {
             // A sole voter confirms itself, and may answer reads in the turn of its election.
             let committed = |index| self.checks.committed_term(index);
             seen.lines.settle(
-                node,
+                member,
                 self.now,
                 self.stated.voters(replica.log(), committed).0.present,
             );
         }
         if leads {
-            for (place, other) in self.nodes.iter().enumerate() {
+            for (place, other) in self.nodes[..nodes].iter().enumerate() {
                 seen.lines.on_follower(place, server.state().matched(other.id).is_some());
             }
         }
@@ -373,18 +395,19 @@ impl<W: Workload> World<W> {
                 match &envelope.content {
                     Content::Raft { term: sent, message } => {
                         seen.said[place].add(message);
-                        match message {
+                        match message.unstamped() {
                             Message::PreVoteReply(reply) if reply.granted && !seen.led_before => {
                                 seen.hearing.on_pre_vote_granted(id, term)?;
                             }
                             Message::Heartbeat(beat) if leads && *sent == term => {
                                 let commit = beat.commit;
                                 let held = self.checks.committed_term(commit);
-                                let holds = self.nodes[place].promises().term_at(commit);
-                                let covered = self.nodes[place].promises().covers(commit);
                                 // A leader may not have heard yet that a disk was lost.
-                                let forgets = self.nodes[place].promises().forgets();
-                                if held.is_none() || (held != holds && !covered && !forgets) {
+                                let holds = |it: &Promises| {
+                                    it.term_at(commit) == held || it.covers(commit) || it.forgets()
+                                };
+                                let hosts = self.nodes.iter().filter(|host| host.id == *to);
+                                if held.is_none() || !hosts.map(Node::promises).any(holds) {
                                     return Err(format!(
                                         "commit: {id} tells {to} to commit {commit}, which it lacks"
                                     ));
@@ -469,7 +492,7 @@ impl<W: Workload> World<W> {
                 if matches!(reply.outcome, ForwardOutcome::NotAppended(_)) {
                     continue;
                 }
-                if let Some(asked) = self.observed.nodes[origin].lines.copied(reply.number) {
+                if let Some(asked) = self.copied(origin, reply.number) {
                     self.observed.nodes[node].lines.on_read_answered(asked, longest_lease)?;
                 }
             }

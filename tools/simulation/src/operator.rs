@@ -54,7 +54,7 @@ impl<W: Workload> World<W> {
     }
 
     /// Asks a leader to hand over to a random node, or to any.
-    fn hand_over(&mut self) {
+    pub(crate) fn hand_over(&mut self) {
         let named = self.operator.random_bool(0.5);
         let place = self.operator.random_range(0..self.nodes.len());
         let to = named.then_some(self.nodes[place].id);
@@ -62,10 +62,9 @@ impl<W: Workload> World<W> {
     }
 
     /// Asks a leader for a random change of the members.
-    fn change_members(&mut self) {
-        // The next voters might lack a majority that has the log. If the leader then fails before
-        // it takes the change back, nobody can ever lead (docs/disaster-recovery.md).
-        if self.nodes.iter().any(|node| node.promises().forgets()) {
+    pub(crate) fn change_members(&mut self) {
+        // The next voters might lack an intact majority, which would leave little to test.
+        if self.trouble.scenario.profile.is_none() && !self.nodes.iter().all(Node::is_intact) {
             return;
         }
         let Some(members) = self.members() else { return };

@@ -23,6 +23,8 @@ const SETTLE: u64 = 20_000_000;
 const CAUGHT_UP_SOME: u64 = 4_000_000;
 /// Number of entries by which nodes are behind when requests pause for them.
 const FAR_BEHIND: u64 = 200;
+/// Size of an append that holds about one entry, in bytes.
+const ONE_ENTRY: usize = 200;
 
 /// Maximum number of election timeouts until there is a leader.
 const TIMEOUTS_TO_ELECT: u64 = 10;
@@ -38,11 +40,11 @@ const FRAMES_PER_ENTRY: u64 = 4;
 impl<W: Workload> World<W> {
     /// Liveness: when faults have stopped, a leader is elected, requests are answered, and all
     /// nodes come to hold and apply the same log. Some clusters first go through one more scenario.
-    pub(crate) fn quiet_phase(&mut self) -> Result<(), Violation> {
-        self.end_trouble()?;
+    fn quiet_phase(&mut self) -> Result<(), Violation> {
         self.call_all_back()?;
         match (self.nodes.len(), self.random.random_range(0..10)) {
             _ if self.has_flips() => self.heal_flips()?,
+            _ if self.trouble.scenario.profile.is_some() => {}
             (3.., 0..3) => self.serve_past_a_cut()?,
             (3..5, 3..5) => self.play_figure_8()?,
             (3.., 5..8) => self.play_flaps()?,
@@ -61,18 +63,63 @@ impl<W: Workload> World<W> {
             return Err("liveness: eight quiet seconds, and clients were not answered".to_string());
         }
         self.check_frames(begun, before, behind)?;
+        self.write_through_each()?;
         self.settle()?;
         self.check_disks()
+    }
+
+    /// A node may vote and replicate, and still be unable to get its clients' writes applied.
+    fn write_through_each(&mut self) -> Result<(), Violation> {
+        for node in 0..self.nodes.len() {
+            self.asked = vec![node];
+            let serves = |world: &World<W>| world.observed.has_written(node);
+            if !serves(self) && !self.catch_up_until(SETTLE, serves)? {
+                return Err(format!("liveness: no write succeeds through {}", self.nodes[node].id));
+            }
+        }
+        Ok(())
     }
 
     fn requests_ended(&self) -> u64 {
         self.clients.outcomes.total() + self.own_outcomes
     }
 
-    fn end_trouble(&mut self) -> Result<(), Violation> {
+    /// Checks that the cluster recovers. Returns false if no intact majority is left for that.
+    pub(crate) fn recovers(&mut self) -> Result<bool, Violation> {
+        if self.stays_stranded()? {
+            return Ok(false);
+        }
+        match self.quiet_phase() {
+            // Corrupt memory may be found only now.
+            Err(violation) if violation.starts_with("liveness") && self.is_stranded() => Ok(false),
+            result => result.map(|()| true),
+        }
+    }
+
+    /// Whether no intact majority is left, even after what is under way has ended.
+    fn stays_stranded(&mut self) -> Result<bool, Violation> {
+        let are_back = |world: &World<W>| world.nodes.iter().all(|it| it.is_intact() && it.is_up());
+        if are_back(self) {
+            return Ok(false);
+        }
+        self.happen_until(self.under_way_for() + CAUGHT_UP_SOME, are_back)?;
+        Ok(self.is_stranded())
+    }
+
+    pub(crate) fn end_trouble(&mut self) -> Result<(), Violation> {
         self.trouble = self.trouble.calm();
+        self.flipping = false;
+        self.end_twins()?;
+        let is_planned =
+            |event: &Event| matches!(event, Event::Shutdown { .. } | Event::Unthrottle { .. });
+        while self.events.values().any(is_planned) {
+            self.happen()?;
+        }
         self.mend_links();
         for node in 0..self.nodes.len() {
+            if self.nodes[node].witnesses() == Some(0) {
+                self.empty_disk(node, self.now)?;
+            }
             self.nodes[node].mend_disk();
             self.resume(node)?;
             self.begin_sync(node)?; // checks for disk space
@@ -280,18 +327,19 @@ impl<W: Workload> World<W> {
     }
 
     /// Like [`happen_until`](Self::happen_until), but adds time as long as nodes catch up, since a
-    /// seed may draw no snapshots and one entry for each round trip. Requests may then come as fast
-    /// as entries travel, so they pause for nodes that are far behind.
+    /// seed may draw no snapshots and one entry for each round trip. Only then may requests come as
+    /// fast as entries travel, so only then do they pause for nodes that are far behind.
     pub(crate) fn catch_up_until(
         &mut self,
         longest: u64,
         done: impl Fn(&World<W>) -> bool,
     ) -> Result<bool, Violation> {
         let (was_asking, mut behind) = (self.asking, u64::MAX);
+        let is_narrow = self.trouble.window == 1 && self.trouble.append_bytes <= ONE_ENTRY;
         let mut is_done = self.happen_until(longest, &done)?;
         while !is_done && self.entries_behind() < behind {
             behind = self.entries_behind();
-            self.asking &= behind < FAR_BEHIND;
+            self.asking &= behind < FAR_BEHIND || !is_narrow;
             is_done = self.happen_until(CAUGHT_UP_SOME, &done)?;
         }
         if was_asking && !self.asking {

@@ -11,7 +11,8 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread;
 
-use crate::coverage::{BATCH, OF_TIME, RETIRED};
+use crate::coverage::{BATCH, OF_TIME, RETIRED, STRANDED, THINNED};
+use crate::profiles::Profile;
 use crate::settings::Kind;
 use crate::shrink::shrink;
 use crate::tally::Named;
@@ -19,6 +20,9 @@ use crate::{Failure, Plan, Report, Workload, run, run_traced};
 
 /// Default number of inputs that the servers of a seed take.
 pub const STEPS: u64 = 20_000;
+
+/// Number of seeds from which on a batch must reach all faults and triggers of its profile.
+const PROFILE_BATCH: u64 = 100;
 
 /// Possible sizes of a simulated cluster.
 const NODES: RangeInclusive<usize> = 1..=7;
@@ -113,7 +117,30 @@ impl Seeds {
             };
             return Err(Failed::Seed(Box::new(FailedSeed { plan, failure: *failure, smaller })));
         }
-        self.check_coverage(total.into_inner().expect("no panic under it"))
+        let total = total.into_inner().expect("no panic under it");
+        match workload().profile() {
+            None => self.check_coverage(total),
+            Some(profile) => self.check_profile(profile, total),
+        }
+    }
+
+    fn count(&self) -> u64 {
+        self.range.end.saturating_sub(self.range.start)
+    }
+
+    /// Whether more than this percentage of the seeds came into a situation.
+    fn exceeds(&self, total: &Report, situation: &str, percent: u64) -> bool {
+        total.coverage.extra().get(situation).is_some_and(|it| 100 * it > percent * self.count())
+    }
+
+    fn check_profile(&self, profile: Profile, total: Report) -> Result<Report, Failed> {
+        let missed = profile.required().filter(|name| !total.faults.extra().contains_key(name));
+        let stranded = self.exceeds(&total, STRANDED, 70).then_some("30 % of seeds that recover");
+        let missed = Vec::from_iter(missed.chain(stranded));
+        if self.count() < PROFILE_BATCH || self.nodes.is_some() || missed.is_empty() {
+            return Ok(total);
+        }
+        Err(Failed::Missed(missed, Box::new(total)))
     }
 
     /// Runs one plan; a panic is a failure like any other, unless panics end the process.
@@ -141,13 +168,17 @@ impl Seeds {
     /// # Errors
     /// The faults and situations that never came up.
     pub fn check_coverage(&self, total: Report) -> Result<Report, Failed> {
-        let seeds = self.range.end.saturating_sub(self.range.start);
         let timeless = OF_TIME.iter().all(|mark| total.coverage.of(*mark) == 0);
         let asked = |name: &&str| !timeless || OF_TIME.iter().all(|mark| mark.name() != *name);
         let situations =
             total.coverage.missed().filter(asked).filter(|name| *name != RETIRED.name());
-        let missed: Vec<_> = situations.chain(total.faults.missed()).collect();
-        let is_whole = seeds >= BATCH && self.without.is_empty() && self.nodes.is_none();
+        let excused = [
+            self.exceeds(&total, THINNED, 1).then_some("99 % of seeds with all their faults"),
+            self.exceeds(&total, STRANDED, 5).then_some("95 % of seeds that recover"),
+        ];
+        let missed = situations.chain(total.faults.missed()).chain(excused.into_iter().flatten());
+        let missed = Vec::from_iter(missed);
+        let is_whole = self.count() >= BATCH && self.without.is_empty() && self.nodes.is_none();
         if !is_whole || missed.is_empty() {
             return Ok(total);
         }

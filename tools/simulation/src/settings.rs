@@ -8,6 +8,7 @@ use servers::group::sessions::Limits;
 use states::Micros;
 use states::random::SplitMix64;
 
+use crate::profiles::Scenario;
 use crate::tally::named;
 
 named! {
@@ -261,6 +262,8 @@ pub struct Trouble {
     pub resident_bytes: usize,
     /// Size of a received snapshot from which the old state goes before it is restored, in bytes.
     pub vacates_from: u64,
+    /// How nodes are deployed, and what a profile adds.
+    pub scenario: Scenario,
 }
 
 impl Trouble {
@@ -343,6 +346,7 @@ impl Trouble {
             pinned_bytes: 0,
             resident_bytes: usize::MAX,
             vacates_from: u64::MAX,
+            scenario: Scenario::default(),
         }
     }
 
@@ -366,8 +370,8 @@ impl Trouble {
         }
     }
 
-    /// Draws whether nodes check their data, and whether bits flip. A node that is unwell heals
-    /// only while the others are a majority, so then the members stay as they are.
+    /// Draws whether nodes check their data, and whether bits flip. Flips meet membership changes
+    /// and older copies in the profile `mixed`.
     pub fn draw_health(&mut self, random: &mut SplitMix64) {
         if self.damage > 0 || !random.random_bool(0.3) {
             return;
@@ -394,6 +398,15 @@ impl Trouble {
         let mut random = SplitMix64::new(random.clone().random());
         self.resident_bytes = [0, 1_000, usize::MAX][random.random_range(0..3)];
         self.vacates_from = [0, u64::MAX][random.random_range(0..2)];
+    }
+
+    /// Draws how processes ask each other. Where no data is lost, they start at once, as with the
+    /// library.
+    pub fn draw_questions(&mut self, random: &mut SplitMix64) {
+        let scenario = &mut self.scenario;
+        let loses_data = scenario.profile.is_some() || self.empty_every + self.flip_every > 0;
+        scenario.asks_peers = loses_data && !scenario.has_hashed_ids;
+        scenario.unreliable_answers = [0, 300, 1_500][random.random_range(0..3)];
     }
 
     /// The same settings without one kind of fault.
@@ -465,13 +478,19 @@ impl Trouble {
             order_every: 0,
             empty_every: 0,
             older_disks: false,
-            think: 20_000,
+            think: if self.scenario.profile.is_some() { self.think } else { 20_000 },
             crash_in_turn: 0,
             crash_in_sync: 0,
             crash_in_staging: 0,
             crash_in_start: 0,
             pause_at_clock: 0,
             pause_in_turn: 0,
+            scenario: Scenario {
+                faults: Vec::new(),
+                triggers: Vec::new(),
+                unreliable_answers: 0,
+                ..self.scenario
+            },
             ..self.clone()
         }
     }

@@ -1,5 +1,6 @@
 //! Counts by kind, for example of faults that happened or situations that came up.
 
+use std::collections::BTreeMap;
 use std::marker::PhantomData;
 
 /// An enum whose values can be listed and have names.
@@ -41,12 +42,14 @@ pub(crate) use named;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Tally<K> {
     counts: Vec<u64>,
+    /// Counts of things for which the released enum has no value.
+    extra: BTreeMap<&'static str, u64>,
     kind: PhantomData<K>,
 }
 
 impl<K: Named> Default for Tally<K> {
     fn default() -> Tally<K> {
-        Tally { counts: vec![0; K::ALL.len()], kind: PhantomData }
+        Tally { counts: vec![0; K::ALL.len()], extra: BTreeMap::new(), kind: PhantomData }
     }
 }
 
@@ -66,6 +69,19 @@ impl<K: Named> Tally<K> {
         for (count, more) in self.counts.iter_mut().zip(&other.counts) {
             *count += more;
         }
+        for (name, more) in &other.extra {
+            *self.extra.entry(name).or_default() += more;
+        }
+    }
+
+    pub(crate) fn add_extra(&mut self, name: &'static str) {
+        *self.extra.entry(name).or_default() += 1;
+    }
+
+    /// What was counted by name alone.
+    #[doc(hidden)]
+    pub fn extra(&self) -> &BTreeMap<&'static str, u64> {
+        &self.extra
     }
 
     /// Each value with its count.

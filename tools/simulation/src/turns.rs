@@ -60,6 +60,7 @@ impl<W: Workload> World<W> {
         self.report.turns += 1;
         self.report.steps += turn.inputs;
         self.check(node, &turn)?;
+        self.pull_triggers(node, &turn);
         let pauses = self.happens(self.trouble.pause_in_turn);
         let interruption = if pauses { Kind::PauseInTurn } else { Kind::CrashInTurn };
         let interrupted = pauses || self.happens(self.trouble.crash_in_turn);

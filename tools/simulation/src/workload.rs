@@ -10,6 +10,7 @@ use states::Time;
 
 use crate::chance::Chance;
 use crate::checks::Violation;
+use crate::profiles::Profile;
 use crate::witness::Witness;
 
 /// A state machine, the requests of its clients, and further checks of their answers. For every
@@ -47,6 +48,12 @@ pub trait Workload {
     /// command at place one, and each later one at the next place.
     fn on_commit(&mut self, command: Bytes) {
         drop(command);
+    }
+
+    /// The profile that its seeds run with.
+    #[doc(hidden)]
+    fn profile(&self) -> Option<Profile> {
+        None
     }
 
     /// A node has had a turn. Returns batches that the node itself submits, each with a tag.

@@ -7,6 +7,7 @@ use messages::{Content, NodeId};
 use rand::RngExt;
 use servers::group::api::Batch;
 use servers::group::outbox::Parcel;
+use servers::lifecycle::Answer;
 use servers::transport::{Change, Lane};
 use states::Time;
 use states::random::SplitMix64;
@@ -14,8 +15,9 @@ use states::random::SplitMix64;
 use crate::Plan;
 use crate::checks::{Checks, Violation};
 use crate::clients::{AGE, Asked, Clients, Floor, Outcomes};
-use crate::coverage::{Coverage, least_commits};
+use crate::coverage::{Coverage, STRANDED, THINNED, least_commits};
 use crate::damage::Verdict;
+use crate::lifecycle::Question;
 use crate::network::{self, Handed, LinkId, Network};
 use crate::node::{Cluster, Node};
 use crate::observe::Observed;
@@ -23,6 +25,7 @@ use crate::settings::{Kind, Trouble};
 use crate::stated::Stated;
 use crate::tally::Tally;
 use crate::trace;
+use crate::twins::Twins;
 use crate::workload::{Checked, Workload};
 
 /// Something that happens at a moment of virtual time.
@@ -37,7 +40,6 @@ pub(crate) enum Event {
     CutOff { is_deaf: bool },
     EmptyDisk,
     Flip,
-    Cure,
     Heal { partition: u64 },
     Flap { partition: u64 },
     Unstick { link: LinkId },
@@ -46,6 +48,34 @@ pub(crate) enum Event {
     StandIn { node: usize },
     Free { node: usize },
     Keep { node: usize, run: u32 },
+    Inject { near: Option<usize> },
+    Shutdown { node: usize, run: u32, deadline: u64 },
+    Unthrottle { node: usize },
+    EndTwins,
+    Tick { process: u64 },
+    Question { node: usize, question: Question },
+    Answer { question: Question, answer: Box<Answer>, is_sound: bool },
+}
+
+impl Event {
+    /// The host at which it happens.
+    pub(crate) fn host(&mut self) -> Option<&mut usize> {
+        match self {
+            Event::Frame { to: node, .. }
+            | Event::Connection { node, .. }
+            | Event::Turn { node, .. }
+            | Event::Sync { node, .. }
+            | Event::Restart { node }
+            | Event::Resume { node }
+            | Event::StandIn { node }
+            | Event::Free { node }
+            | Event::Keep { node, .. }
+            | Event::Question { node, .. }
+            | Event::Shutdown { node, .. }
+            | Event::Unthrottle { node } => Some(node),
+            _ => None,
+        }
+    }
 }
 
 /// Statistics of a run.
@@ -106,11 +136,12 @@ pub struct World<W: Workload> {
     pub(crate) random: SplitMix64,
     /// Draws what people order.
     pub(crate) operator: SplitMix64,
-    /// Draws when disks are lost, and which.
+    /// Draws when disks are lost, and the faults of a profile.
     pub(crate) thief: SplitMix64,
     pub(crate) trouble: Trouble,
     pub(crate) cluster: Cluster,
     pub(crate) nodes: Vec<Node<W::Machine>>,
+    pub(crate) twins: Option<Twins>,
     pub(crate) network: Network,
     pub(crate) clients: Clients<W>,
     /// The batches under way that nodes have submitted themselves, and how many have ended.
@@ -143,10 +174,15 @@ impl<W: Workload> World<W> {
         drawn.draw_lost_disks(&mut thief);
         drawn.draw_leases(&mut SplitMix64::new(plan.seed.rotate_left(48)));
         drawn.draw_health(&mut SplitMix64::new(plan.seed.rotate_left(8)));
+        match workload.profile() {
+            Some(profile) => drawn = profile.apply(&drawn, &mut thief),
+            None => drawn.draw_snapshots(&mut SplitMix64::new(!plan.seed)),
+        }
+        drawn.draw_questions(&mut SplitMix64::new(plan.seed.rotate_left(24)));
         let mut trouble = plan.without.iter().fold(drawn, |trouble, kind| trouble.without(*kind));
         trouble.nodes = plan.nodes.unwrap_or(trouble.nodes);
-        trouble.draw_snapshots(&mut SplitMix64::new(!plan.seed));
         let cluster = Cluster::draw(&mut random, trouble.nodes);
+        let cluster = if trouble.scenario.has_hashed_ids { cluster.hashed() } else { cluster };
         let nodes = cluster
             .ids()
             .map(|id| {
@@ -168,6 +204,7 @@ impl<W: Workload> World<W> {
             trouble,
             cluster,
             nodes,
+            twins: None,
             network,
             clients,
             own_batches: BTreeMap::new(),
@@ -183,7 +220,13 @@ impl<W: Workload> World<W> {
             traced,
         };
         for node in 0..world.nodes.len() {
-            let at = world.now + world.random.random_range(0..100_000);
+            let is_late = node == 0 && world.trouble.scenario.starts_late;
+            let at = world.now
+                + world.random.random_range(if is_late {
+                    1_000_000..5_000_000
+                } else {
+                    0..100_000
+                });
             world.schedule(at, Event::Restart { node });
         }
         for client in 0..world.trouble.clients {
@@ -193,7 +236,8 @@ impl<W: Workload> World<W> {
         world.schedule_fault();
         world.schedule_order();
         world.schedule_lost_disk();
-        world.schedule_flips();
+        world.schedule_flip();
+        world.schedule_injection();
         world.note_size();
         for kind in world.trouble.lasting() {
             world.report.faults.add(kind);
@@ -221,17 +265,23 @@ impl<W: Workload> World<W> {
     pub fn run(&mut self, steps: u64) -> Result<Report, Violation> {
         self.happen_up_to(steps)?;
         let least = least_commits(&self.trouble, steps);
-        if self.checks.committed() < least && self.trouble.fault_every > 0 {
+        if self.checks.committed() < least && self.trouble.fault_every > 0 && !self.is_stranded() {
             // A seed may draw so many faults at once that a majority is hardly ever there.
             self.trouble.fault_every *= 8;
+            self.report.coverage.add_extra(THINNED);
             self.happen_up_to(steps + steps / 2)?;
         }
-        self.quiet_phase()?;
-        self.report.commits = self.checks.committed();
-        if self.report.commits < least {
-            let commits = self.report.commits;
-            return Err(format!("vacuous: {commits} committed entries, {least} at least"));
+        self.end_trouble()?;
+        if !self.recovers()? {
+            self.report.coverage.add_extra(STRANDED);
+            (0..self.trouble.clients).try_for_each(|client| self.clients.lose(client))?;
+        } else {
+            let commits = self.checks.committed();
+            if commits < least {
+                return Err(format!("vacuous: {commits} committed entries, {least} at least"));
+            }
         }
+        self.report.commits = self.checks.committed();
         self.report.elections = self.checks.elections() as u64;
         self.report.outcomes = self.clients.outcomes;
         self.clients.give_up()?;
@@ -240,7 +290,13 @@ impl<W: Workload> World<W> {
     }
 
     fn happen_up_to(&mut self, steps: u64) -> Result<(), Violation> {
-        while self.report.steps < steps && self.report.turns < 4 * steps {
+        // Without a leader, nodes that have lost their disks never start, and take no steps.
+        let asks = self.trouble.scenario.asks_peers;
+        let may_start = |node: &Node<_>| node.is_up() || node.is_intact() || !asks;
+        while self.report.steps < steps
+            && self.report.turns < 4 * steps
+            && self.nodes.iter().any(may_start)
+        {
             self.happen()?;
         }
         Ok(())
@@ -258,8 +314,9 @@ impl<W: Workload> World<W> {
         };
         self.now = self.now.max(at);
         match event {
+            Event::Frame { to, .. } if to >= self.nodes.len() => {}
             Event::Frame { to, frame, corrupt } => self.on_frame(to, &frame, corrupt)?,
-            Event::Connection { node, run, change } => self.on_connection(node, run, change),
+            Event::Connection { node, run, change } => self.on_connection(node, run, change)?,
             Event::Turn { node, run } => self.on_turn(node, run)?,
             Event::Sync { node, run } => self.on_sync(node, run)?,
             Event::Ask { client } => self.on_ask(client),
@@ -268,7 +325,6 @@ impl<W: Workload> World<W> {
             Event::CutOff { is_deaf } => self.cut_leader_off(is_deaf),
             Event::EmptyDisk => self.on_lost_disk()?,
             Event::Flip => self.on_flip(),
-            Event::Cure => self.on_cure()?,
             Event::Heal { partition } => self.network.heal(partition),
             Event::Flap { partition } => self.on_flap(partition),
             Event::Unstick { link } => self.on_unstick(link),
@@ -280,6 +336,15 @@ impl<W: Workload> World<W> {
                 self.begin_sync(node)?;
             }
             Event::Keep { node, run } => self.on_keep(node, run)?,
+            Event::Inject { near } => self.on_injection(near)?,
+            Event::Shutdown { node, run, deadline } => self.on_shutdown(node, run, deadline)?,
+            Event::Unthrottle { node } => self.throttle(node, false),
+            Event::EndTwins => self.end_twins()?,
+            Event::Tick { process } => self.on_tick(process)?,
+            Event::Question { node, question } => self.on_question(node, question),
+            Event::Answer { question, answer, is_sound } => {
+                self.on_answer(question, *answer, is_sound)?
+            }
         }
         Ok(())
     }
@@ -302,6 +367,9 @@ impl<W: Workload> World<W> {
             self.wake(to);
         } else {
             self.note_refusal(to, &refused);
+            if self.nodes[to].refused().older_boot > refused.older_boot {
+                self.wake(to);
+            }
         }
         Ok(())
     }
@@ -322,7 +390,10 @@ impl<W: Workload> World<W> {
         from: usize,
         (to, lane, envelopes): Parcel,
     ) -> Result<(), Violation> {
-        let Some(target) = self.cluster.place(to) else { return Ok(()) };
+        let target = self.cluster.place(to).and_then(|member| self.route(from, member));
+        let Some(target) = target.filter(|to| !self.lacks_witness((from, *to))) else {
+            return Ok(());
+        };
         let parts = |envelope: &messages::Envelope| {
             matches!(
                 envelope.content,

@@ -2,27 +2,29 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use messages::{Boot, Entry, Level, LogPosition, NodeId};
+use messages::{Boot, Contact, Entry, LogPosition, NodeId};
 use servers::group::server::Settings;
+use servers::lifecycle::{self, Creation, Directory, Host, Origin, Report, Start, directory};
 use servers::machine::StateMachine;
 use servers::node::creation;
 use servers::node::turn::{self, Started};
-use servers::storage::{self, Disk, Expected, Identity, OpenError, Options, Superblock};
+use servers::storage::{self, Disk, Expected, Identity, OpenError, Opened, Options};
 use states::random::SplitMix64;
 use states::{Config, Micros};
 
 use super::health::Flips;
-use super::{Cluster, Node, OlderDisk, Up};
+use super::{Cluster, Node, Up};
 use crate::checks::Violation;
 use crate::damage::{Trial, Verdict};
 use crate::disk::SimulatedDisk;
-use crate::durable_state::{Change, Kept, Promises};
+use crate::durable_state::{Change, Promises};
 use crate::ledger::Ledger;
+use crate::profiles::Fault;
 use crate::settings::{Kind, Trouble};
 use crate::witness::Witness;
 
 /// Small segments, so that runs cross many of them.
-const OPTIONS: Options = Options { first_segment: 16 << 10, segment: 64 << 10 };
+pub(super) const OPTIONS: Options = Options { first_segment: 16 << 10, segment: 64 << 10 };
 
 /// Result of a start.
 #[derive(Debug)]
@@ -32,6 +34,8 @@ pub enum Beginning {
     Started { cut: bool, snapshot: bool },
     /// The disk failed, as the simulator had planned.
     Failed(String),
+    /// Its files are damaged, as the simulator had planned.
+    Damaged(Box<Directory>),
 }
 
 fn config(trouble: &Trouble) -> Config {
@@ -48,30 +52,45 @@ fn config(trouble: &Trouble) -> Config {
 }
 
 fn identity(cluster: &Cluster, node: NodeId) -> Identity {
-    let members = cluster.ids().map(|id| (id, id.to_string())).collect();
-    Identity { cluster: cluster.id, node, members, joined: false }
+    Identity { cluster: cluster.id, node, members: cluster.names.clone(), joined: false }
+}
+
+/// The disk that a node is deployed with. With hashed ids, it is empty.
+pub(super) fn initial_disk(cluster: &Cluster, trouble: &Trouble, id: NodeId) -> SimulatedDisk {
+    let mut disk = SimulatedDisk::new();
+    if !trouble.scenario.has_hashed_ids {
+        creation::create_at(trouble.first_level, &mut disk, &identity(cluster, id), &OPTIONS, id.0)
+            .expect("a healthy disk");
+    }
+    disk
 }
 
 impl<M: StateMachine> Node<M> {
     /// Creates a node, with its initial files and not yet started.
     pub fn found(cluster: &Cluster, trouble: &Trouble, id: NodeId, drift: u32) -> Node<M> {
-        let mut disk = SimulatedDisk::new();
-        let identity = identity(cluster, id);
-        let created =
-            creation::create_at(trouble.first_level, &mut disk, &identity, &OPTIONS, id.0);
-        created.expect("a healthy disk");
-        let watched = trouble.damage > 0;
-        if watched {
+        let disk = initial_disk(cluster, trouble, id);
+        if trouble.damage > 0 || trouble.scenario.faults.contains(&Fault::Corrupt) {
             disk.watch();
         }
+        let mut node = Node::on(disk, id, drift);
+        node.ledger = (trouble.damage > 0).then(Ledger::default);
+        if trouble.scenario.has_hashed_ids {
+            node.lose_disk(); // it cannot tell its first start from that
+        }
+        node
+    }
+
+    pub(super) fn on(disk: SimulatedDisk, id: NodeId, drift: u32) -> Node<M> {
         Node {
             id,
+            process: None,
             disk,
             run: 0,
             promises: Promises::default(),
             change: Change::default(),
             older: None,
-            ledger: watched.then(Ledger::default),
+            witnesses: None,
+            ledger: None,
             flips: Flips::default(),
             boot: Boot(0),
             drift,
@@ -86,74 +105,89 @@ impl<M: StateMachine> Node<M> {
         }
     }
 
-    /// Gives the node, which must not run, an empty disk instead of its own.
-    pub fn lose_disk(&mut self, cluster: &Cluster) {
-        self.disk = SimulatedDisk::new();
-        self.flips = Flips::default();
-        self.promises.on_lost(Kept::default());
-        self.change = Change::default();
-        self.older = None;
-        self.boot = Boot(((self.boot.0 >> 32) + 1) << 32);
-        let identity = identity(cluster, self.id);
-        creation::remake(&mut self.disk, &identity, &OPTIONS, self.boot.0, self.boot)
-            .expect("a healthy disk");
+    /// The configuration of its processes.
+    pub fn configuration(&self, cluster: &Cluster, trouble: &Trouble) -> lifecycle::Settings {
+        let asks = trouble.scenario.asks_peers;
+        let host = |id| Host { name: cluster.name(id), address: cluster.name(id) };
+        let Config { heartbeat, election, .. } = config(trouble);
+        lifecycle::Settings {
+            name: cluster.name(self.id),
+            directory: "its directory".to_owned(),
+            others: cluster.ids().filter(|id| asks && *id != self.id).map(host).collect(),
+            origin: match asks {
+                true => Origin::Created(cluster.id),
+                false => Origin::Hashed(identity(cluster, self.id)),
+            },
+            readmits: asks,
+            joins: false,
+            capacity: u64::MAX,
+            replacement_interval: Micros(0),
+            heartbeat,
+            election,
+        }
     }
 
-    /// Gives the node, which must not run, an older copy of its disk.
-    pub fn take_older_disk(&mut self) {
-        let OlderDisk { disk, held, .. } = self.older.take().expect("there is one");
-        self.disk = disk;
-        self.promises.on_lost(held);
-        self.change = Change::default();
+    /// What it answers to the lifecycles of others, if it runs.
+    pub fn report(&self, cluster: &Cluster) -> Option<Report> {
+        let contact = |node| {
+            let name = cluster.name(node);
+            Contact { node, client: name.clone(), peer: name.clone(), name }
+        };
+        let (server, contacts) = (self.server()?, Vec::from_iter(cluster.ids().map(contact)));
+        Some(Report::new(cluster.id, &server.status(), server.self_check(), &contacts))
     }
 
-    /// Whether there is an older copy of its disk, and another node, whose disk is this, can tell.
-    pub fn has_older_disk_for(&self, other: &Node<M>) -> bool {
-        let Some(older) = &self.older else { return false };
-        Superblock::read(&other.disk).is_ok_and(|superblock| {
-            let known = superblock.lineage.of(self.id);
-            known.boot == self.boot && (known.boot != older.boot || known.kept.index > older.last)
-        })
+    /// Looks at its directory, which may be called damaged only if it is.
+    pub fn inspect(&mut self, settings: &lifecycle::Settings) -> Result<Directory, Violation> {
+        match directory::inspect(&mut self.disk, settings, 0) {
+            Ok(found @ Directory::Damaged { .. }) if self.is_rotten() => Ok(found),
+            Ok(Directory::Damaged { error, .. }) | Err(error) => {
+                Err(format!("node {} cannot start: {error}", self.id))
+            }
+            Ok(found) => Ok(found),
+        }
     }
 
-    /// Copies the disk while nothing is being written, unless there is a copy, or a node that
-    /// starts with it would ask nobody.
-    pub fn copy_disk(&mut self) {
-        let Some(up) = self.up.as_ref().filter(|_| self.older.is_none()) else { return };
-        let (replica, log) = (up.server.replica(), up.server.replica().log());
-        let is_alone = replica.membership().others(self.id).next().is_none();
-        let rests = !up.syncing && up.queued.is_empty() && up.undone.is_empty();
-        if rests && log.level() >= Level::NINTH && !is_alone && !self.promises.forgets() {
-            let (disk, held) = (self.disk.fork(), self.promises.durable());
-            self.older = Some(OlderDisk { disk, held, boot: self.boot, last: log.last().index });
+    /// Fills its empty directory. The inner error is a failure that the simulator had planned.
+    pub fn create(&mut self, new: &Creation, seed: u64) -> Result<Result<(), String>, Violation> {
+        if self.is_rotten() {
+            self.lose_disk(); // the damage has left nothing of it
+        }
+        match directory::create(&mut self.disk, new, &OPTIONS, seed) {
+            Err(error) if !self.disk_fails() => {
+                Err(format!("node {} cannot start: {error}", self.id))
+            }
+            created => Ok(created.map_err(|error| error.to_string())),
         }
     }
 
     /// Starts the node, and checks that it finds on its disk what must be there.
     pub fn start(
         &mut self,
-        cluster: &Cluster,
+        start: &Start,
         trouble: &Trouble,
         machine: M,
         seed: u64,
         now: u64,
     ) -> Result<Beginning, Violation> {
         self.run += 1;
-        let expected = self.expected(cluster);
-        // Only a disk that does not know the last boot needs a clock to count on.
-        let counted = if self.promises.forgets() { (self.boot.0 >> 32) + 1 } else { 0 };
-        let present = Boot(counted << 32);
-        let opened = match storage::open_at(present, self.disk.clone(), &expected, &OPTIONS, seed) {
-            Ok(opened) => opened,
-            Err(OpenError::Io(error)) if self.disk_fails() => {
-                self.disk.heal();
-                self.disk_fails = false;
+        let expected = start.identity.expected();
+        self.spare_last_writes(&expected);
+        let opened = storage::open_at(start.above, self.disk.clone(), &expected, &OPTIONS, seed);
+        let may_fail = self.disk_fails();
+        self.disk.heal();
+        self.disk_fails = false;
+        let opened = match opened {
+            Ok(opened) => Opened { is_older: start.is_rolled_back, ..opened },
+            Err(OpenError::Io(error)) if may_fail => {
                 return Ok(Beginning::Failed(error.to_string()));
+            }
+            Err(error @ OpenError::Damaged(_)) if self.is_rotten() => {
+                let cluster = Some(expected.cluster);
+                return Ok(Beginning::Damaged(Box::new(Directory::Damaged { cluster, error })));
             }
             Err(error) => return Err(format!("node {} cannot start: {error}", self.id)),
         };
-        self.disk.heal();
-        self.disk_fails = false;
         let recovered = &opened.recovered;
         self.change = self.promises.on_recovered(self.id, recovered)?;
         if let Some(ledger) = &mut self.ledger {
@@ -164,7 +198,7 @@ impl<M: StateMachine> Node<M> {
             return Err(format!("boot: {} starts as {} after {}", self.id, opened.boot, self.boot));
         }
         self.boot = opened.boot;
-        if !recovered.lost.is_empty() {
+        if !recovered.lost.is_empty() && !self.flips.in_files {
             return Err(format!("storage: {} lost {:?}", self.id, recovered.lost));
         }
         let (cut, snapshot) = (recovered.cut.is_some(), recovered.snapshot.is_some());
@@ -179,16 +213,17 @@ impl<M: StateMachine> Node<M> {
             snapshot_part: trouble.snapshot_part,
             reply_part: trouble.snapshot_part as usize,
             verify_every: Micros(trouble.verify_every),
+            rises: trouble.scenario.has_hashed_ids,
+            priority: if trouble.scenario.has_priorities { self.id.0 % 3 } else { 0 },
             ..Settings::default()
         };
         let machine = Witness::new(machine);
         let moment = self.moment(now);
         let started = turn::start(opened, settings, config(trouble), seed, machine, moment);
-        let Started { server, gate, boot, wal, .. } =
+        let Started { server, gate, wal, .. } =
             started.map_err(|error| format!("node {} cannot start: {error}", self.id))?;
         let committed = server.replica().commit_index();
         self.up = Some(Up {
-            boot,
             server,
             gate,
             snapshot_files: wal.snapshot_files(),
@@ -230,8 +265,8 @@ impl<M: StateMachine> Node<M> {
         Ok((base, recovered.entries))
     }
 
-    fn expected(&self, cluster: &Cluster) -> Expected {
-        Expected { cluster: cluster.id, name: self.id.to_string() }
+    pub(super) fn expected(&self, cluster: &Cluster) -> Expected {
+        Expected { cluster: cluster.id, name: cluster.name(self.id) }
     }
 
     /// Damages a copy of the disk and starts on that. Returns `None` if the node has no ledger, or

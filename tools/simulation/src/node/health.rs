@@ -1,14 +1,15 @@
 //! What has flipped at a simulated node, and whether the node is right about that.
 
 use messages::Term;
-use messages::health::Condition;
 use rand::RngExt;
+use servers::group::vitals::Integrity;
 use servers::machine::StateMachine;
-use servers::storage::{self, Disk};
+use servers::storage::{self, Disk, Expected};
 use states::Role;
 use states::random::SplitMix64;
 
 use super::Node;
+use super::beginning::OPTIONS;
 use crate::checks::Violation;
 
 /// The bits that have flipped at a node since it got its disk.
@@ -17,9 +18,15 @@ pub(super) struct Flips {
     /// Its state machine has differed at some time.
     in_memory: bool,
     /// Its log has been damaged at some time.
-    in_log: bool,
-    /// The file that is damaged now, with the offset and the wrong byte.
-    rotten: Option<(String, u64, u8)>,
+    pub(super) in_log: bool,
+    /// Any of its files has.
+    pub(super) in_files: bool,
+    /// Its files are to be damaged before its next start.
+    pub(super) is_planned: bool,
+    /// That damage keeps it from starting.
+    pub(super) is_unreadable: bool,
+    /// The file that is damaged now, with the offset, the wrong byte and its flipped bit.
+    rotten: Option<(String, u64, u8, u8)>,
     /// Its term when it first knew, in this run, that its data is wrong.
     wrong_in: Option<(u32, Term)>,
 }
@@ -34,7 +41,12 @@ impl<M: StateMachine> Node<M> {
 
     /// Flips a bit of its log or of a snapshot, if all is synced. Returns the place.
     pub fn rot(&mut self, random: &mut SplitMix64) -> Option<String> {
-        if self.disk.unsynced() > 0 || self.disk_fails() || self.is_rotten() {
+        if !self.is_up()
+            || self.flips.is_planned
+            || self.disk.unsynced() > 0
+            || self.disk_fails()
+            || self.is_rotten()
+        {
             return None;
         }
         let segments = storage::inspect(&self.disk).ok()?.segments;
@@ -45,20 +57,43 @@ impl<M: StateMachine> Node<M> {
         files.push((segment.file.clone(), segment.used));
         let (name, length) = files.swap_remove(random.random_range(0..files.len()));
         let offset = random.random_range(0..length);
-        let byte = self.disk.flip(&name, offset, 1 << random.random_range(0..8));
+        let bit = 1 << random.random_range(0..8);
+        let byte = self.disk.flip(&name, offset, bit);
+        self.flips.in_files = true;
         self.flips.in_log |= name.ends_with(".log");
-        self.flips.rotten = Some((name.clone(), offset, byte));
+        self.flips.rotten = Some((name.clone(), offset, byte, bit));
         Some(format!("byte {offset} of {name}"))
     }
 
-    /// Whether a file of it is damaged, or may be so again after a crash. It then does not start.
-    pub fn is_rotten(&self) -> bool {
-        self.flips.rotten.is_some()
+    /// Flips the bit back if it only takes the last writes before a crash. That looks like a torn
+    /// write, and is outside the promise.
+    pub(super) fn spare_last_writes(&mut self, expected: &Expected) {
+        let Some((name, offset, _, bit)) = &self.flips.rotten else { return };
+        if let Ok(opened) = storage::open(self.disk.fork(), expected, &OPTIONS, 1)
+            && self.promises.clone().on_recovered(self.id, &opened.recovered).is_err()
+            && self.promises.lacks_only_recent(&opened.recovered)
+        {
+            self.disk.flip(name, *offset, *bit);
+            self.flips.rotten = None;
+        }
     }
 
-    /// Whether it waits to set its files aside.
+    /// Whether a file of it is damaged, or may be so again after a crash.
+    pub fn is_rotten(&self) -> bool {
+        self.flips.rotten.is_some() || self.flips.is_unreadable
+    }
+
+    /// Whether no fault has taken its files, damaged them or stopped its service, or it has recovered from that.
+    pub fn is_intact(&self) -> bool {
+        !self.promises.forgets()
+            && !self.is_rotten()
+            && !self.flips.is_planned
+            && !(self.flips.in_memory && self.is_unwell())
+    }
+
+    /// Whether it knows something against its data or its files.
     pub fn is_unwell(&self) -> bool {
-        self.server().map_or(self.is_rotten(), |server| server.condition() != Condition::Well)
+        self.server().map_or(self.is_rotten(), |server| server.integrity() != Integrity::Intact)
     }
 
     /// Whether it runs, has whole files, and votes.
@@ -66,25 +101,39 @@ impl<M: StateMachine> Node<M> {
         self.is_up() && !self.is_unwell() && !self.is_rotten() && !self.promises.forgets()
     }
 
+    /// Whether it runs, and nothing has flipped in its memory.
+    pub fn has_right_data(&self) -> bool {
+        self.server().is_some_and(|it| it.machine().flipped() == 0)
+    }
+
+    /// Whether it differs from a majority that cannot prove it wrong.
+    pub fn is_suspect(&self) -> bool {
+        self.server().is_some_and(|it| it.integrity() == Integrity::Suspect)
+    }
+
     /// Whether it has recovered, and nothing has flipped in its memory.
     pub fn is_right(&self) -> bool {
-        self.has_recovered() && self.server().is_some_and(|it| it.machine().flipped() == 0)
+        self.has_recovered() && self.has_right_data()
     }
 
     /// Checks, at the end of a turn, what the node holds of itself, and that it acts on that.
     pub(super) fn check_health(&mut self) -> Result<(), Violation> {
         let (Some(up), flips) = (&mut self.up, &mut self.flips) else { return Ok(()) };
         flips.in_memory |= up.server.machine().flipped() > 0;
-        flips.rotten.take_if(|(name, offset, byte)| {
+        flips.rotten.take_if(|(name, offset, byte, _)| {
             let is_there = self.disk.read_at(name, *offset, 1).is_ok_and(|read| read == [*byte]);
             !is_there && self.disk.unsynced() == 0
         });
         let (term, role) = (up.server.replica().term(), up.server.state().role());
-        let fault = match up.server.condition() {
-            Condition::DamagedLog if !flips.in_log => "takes its whole log for damaged",
-            Condition::Well | Condition::DamagedLog => return Ok(()),
-            Condition::WrongData if !flips.in_memory => "takes its right data for wrong",
-            Condition::WrongData => {
+        let fault = match up.server.integrity() {
+            Integrity::Diverged => "halts, since a leader contradicts what it has committed",
+            Integrity::DamagedLog if !flips.in_log => "takes its whole log for damaged",
+            Integrity::Intact | Integrity::DamagedLog => {
+                flips.wrong_in = None;
+                return Ok(());
+            }
+            Integrity::WrongData if !flips.in_memory => "takes its right data for wrong",
+            Integrity::WrongData | Integrity::Suspect => {
                 flips.wrong_in.take_if(|(run, _)| *run != self.run);
                 let (_, then) = *flips.wrong_in.get_or_insert((self.run, term));
                 // An election may have been under way.

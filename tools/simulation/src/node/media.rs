@@ -166,6 +166,20 @@ impl<M: StateMachine> Node<M> {
         self.up.as_ref().map_or(0, |up| up.queued.len())
     }
 
+    /// Whether it runs, and nothing is being written.
+    pub fn is_at_rest(&self) -> bool {
+        self.up
+            .as_ref()
+            .is_some_and(|up| !up.syncing && up.queued.is_empty() && up.undone.is_empty())
+    }
+
+    /// Closes the log at the end of a shutdown.
+    pub fn close(&mut self) -> Result<(), Violation> {
+        let Some(up) = &mut self.up else { return Ok(()) };
+        self.promises.on_closed();
+        up.rounds.close().map_err(|error| error.to_string())
+    }
+
     /// Whether its writer waits for disk space.
     pub fn is_stalled(&self) -> bool {
         self.up.as_ref().is_some_and(|up| up.stalled)

@@ -8,7 +8,7 @@ use servers::group::api::Outcome;
 use servers::group::snapshots::Task;
 use servers::node::gate::Refused;
 
-use super::Seen;
+use super::{OLD_TWINS, Seen};
 use crate::checks::Violation;
 use crate::coverage::Mark;
 use crate::turns::Effect;
@@ -17,15 +17,25 @@ use crate::world::World;
 
 impl<W: Workload> World<W> {
     /// Checks an acknowledgement that leaves: the sender's disk must hold the same entry as the
-    /// leader that it is for.
+    /// leader that it is for. An older copy must be recognized before it promises anything.
     pub(crate) fn check_promise(
         &mut self,
         (from, to): (usize, usize),
         content: &Content,
     ) -> Result<(), Violation> {
-        let Content::Raft { term, message: Message::AppendEntriesReply(reply) } = content else {
-            return Ok(());
+        let Content::Raft { term, message } = content else { return Ok(()) };
+        let counts = match message.unstamped() {
+            Message::RequestVoteReply(reply) => reply.granted,
+            Message::AppendEntriesReply(reply) => {
+                matches!(reply.outcome, AppendOutcome::Matched(_))
+            }
+            _ => false,
         };
+        if counts && self.nodes[from].witnesses().is_some() {
+            let id = self.nodes[from].id;
+            return Err(format!("promise: an older copy of {id} counts at a witness: {message:?}"));
+        }
+        let Message::AppendEntriesReply(reply) = message.unstamped() else { return Ok(()) };
         let AppendOutcome::Matched(index) = reply.outcome else { return Ok(()) };
         let seen = &mut self.observed.nodes[from];
         if seen.mismatched == Some(*term) {
@@ -72,7 +82,8 @@ impl<W: Workload> World<W> {
     /// Notes what has become durable on a node's disk.
     pub(crate) fn note_durable(&mut self, node: usize) {
         let change = self.nodes[node].take_change();
-        let nodes = self.nodes.len();
+        let nodes = self.trouble.nodes;
+        let node = if node < nodes { node } else { self.member(node) + OLD_TWINS };
         for replaced in self.checks.on_replaced(node, nodes, &change.replaced) {
             self.note(|| format!("{replaced} was durable on a majority, and is replaced"));
             self.report.coverage.add(Mark::Figure8);
@@ -141,6 +152,7 @@ impl<W: Workload> World<W> {
             Outcome::Done { .. } => {
                 let Some(asked) = self.clients.asked(client) else { return };
                 let commands = asked.operations.iter().filter(|each| each.is_command()).count();
+                self.observed.nodes[node].has_written |= commands > 0;
                 if commands > 1 && commands < asked.operations.len() {
                     coverage.add(Mark::MixedBatch);
                 }

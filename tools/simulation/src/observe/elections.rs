@@ -43,9 +43,9 @@ impl<W: Workload> World<W> {
                     self.observed.nodes[node].learnt = true;
                 }
                 Decision::Became(Role::Leader, elected) if *elected == term => {
-                    let nodes = self.nodes.iter().enumerate();
-                    let votes = nodes.filter(|(_, each)| each.promises().elects(term, id));
-                    let votes = votes.fold(0, |votes, (place, _)| votes | 1 << place);
+                    let votes = self.nodes.iter().filter(|each| each.promises().elects(term, id));
+                    let votes = votes.filter_map(|each| self.cluster.place(each.id));
+                    let votes = votes.fold(0, |votes, place| votes | 1 << place);
                     let committed = |index| self.checks.committed_term(index);
                     if !self.stated.voters(log, committed).0.decide(votes) {
                         return Err(format!("election safety: {id} leads {term} without votes"));

@@ -1,0 +1,74 @@
+//! Every situation that the simulator avoids or excuses because of lost data. A guard may excuse
+//! liveness. It may protect safety only in a case that `docs/guarantees.md` puts outside the
+//! promise. Guards know everything, so they must never take a decision for a node.
+
+use messages::Level;
+
+use crate::network::LinkId;
+use crate::node::Node;
+use crate::profiles::Fault;
+use crate::workload::Workload;
+use crate::world::World;
+
+impl<W: Workload> World<W> {
+    /// The members for which something holds, one bit each.
+    pub(crate) fn members_that(&self, holds: impl Fn(&Node<W::Machine>) -> bool) -> u32 {
+        let members = (0..self.trouble.nodes).filter(|node| holds(&self.nodes[*node]));
+        members.fold(0, |members, node| members | 1 << node)
+    }
+
+    pub(crate) fn may_inject(&self, fault: Fault, node: usize) -> bool {
+        let may_lose = || {
+            (self.trouble.scenario.is_reckless || self.is_dispensable(node))
+                && !self.risks_blank_majority(node)
+        };
+        match fault {
+            // Liveness: the library returns damage to its caller, and quarantines nothing.
+            Fault::Corrupt | Fault::Rot | Fault::Flip if !self.trouble.scenario.asks_peers => false,
+            Fault::Empty | Fault::Corrupt | Fault::Rot => may_lose(),
+            Fault::Replace => self.twins.is_none() && self.has_fences() && may_lose(),
+            // With hashed ids, the initial directory is an empty one.
+            Fault::Redeploy if self.trouble.scenario.has_hashed_ids => false,
+            // Safety: below the ninth level, nodes are no witnesses of each other.
+            Fault::Redeploy => self.trouble.first_level >= Level::NINTH && may_lose(),
+            Fault::RollBack => may_lose(),
+            _ => true,
+        }
+    }
+
+    /// Safety: below level 11, the old host must stay off after a replacement.
+    fn has_fences(&self) -> bool {
+        let mut servers = self.nodes.iter().filter_map(Node::server);
+        servers.any(|server| server.status().level >= Level::ELEVENTH)
+    }
+
+    /// Safety: with hashed ids, a majority of empty nodes looks like a new cluster.
+    fn risks_blank_majority(&self, node: usize) -> bool {
+        let filled = self.members_that(|it| it.is_intact() && !it.promises().is_blank());
+        let blank = self.trouble.nodes - (filled & !(1 << node)).count_ones() as usize;
+        self.trouble.scenario.has_hashed_ids && 2 * blank > self.trouble.nodes
+    }
+
+    /// Safety: a copy that meets no witness looks like a late start. So until it is recognized, it
+    /// exchanges frames only with nodes whose disks can tell.
+    pub(crate) fn lacks_witness(&self, (from, to): LinkId) -> bool {
+        self.nodes[from].deceives(to) || self.nodes[to].deceives(from)
+    }
+
+    /// Liveness: whether the other intact members are a majority by the logs of all running nodes.
+    /// Most seeds lose only such disks, or they would soon have nothing left to test.
+    pub(crate) fn is_dispensable(&self, node: usize) -> bool {
+        let others = self.members_that(Node::is_intact) & !(1 << node);
+        let mut logs = self.nodes.iter().filter_map(Node::replica).map(|replica| replica.log());
+        self.nodes[node].is_up() && logs.all(|log| self.voters_of(log).0.decide(others))
+    }
+
+    /// Liveness: whether faults have left no majority of intact voters, by the newest intact log.
+    /// The cluster must then wait for a person.
+    pub(crate) fn is_stranded(&self) -> bool {
+        let intact = self.members_that(Node::is_intact);
+        let replicas = self.nodes.iter().filter(|it| it.is_intact()).filter_map(Node::replica);
+        let newest = replicas.map(|replica| replica.log()).max_by_key(|log| log.last());
+        newest.map_or(intact == 0, |log| !self.voters_of(log).0.decide(intact))
+    }
+}

@@ -1,0 +1,152 @@
+//! What happens to a simulated node's data directory as a whole: it is lost, copied, put back, or
+//! damaged before a start.
+
+use messages::{Boot, Level, LogIndex};
+use rand::RngExt;
+use servers::machine::StateMachine;
+use servers::storage::{self, Superblock};
+use states::random::SplitMix64;
+
+use super::beginning::{OPTIONS, initial_disk};
+use super::health::Flips;
+use super::{Cluster, Node};
+use crate::checks::Violation;
+use crate::damage::{self, Verdict};
+use crate::disk::SimulatedDisk;
+use crate::durable_state::{Change, Kept};
+use crate::settings::{DAMAGES, Trouble};
+
+/// More starts than an old twin has, so that the runs of twins differ.
+const RUNS_APART: u32 = 1_000;
+
+/// An older copy of a node's disk.
+pub(super) struct OlderDisk {
+    disk: SimulatedDisk,
+    held: Kept,
+    /// The newest incarnation that it knows.
+    boot: Boot,
+    /// The end of its log.
+    last: LogIndex,
+}
+
+impl<M: StateMachine> Node<M> {
+    /// Gives the node, which must not run, an empty disk instead of its own.
+    pub fn lose_disk(&mut self) {
+        self.swap_disk(SimulatedDisk::new(), Kept::default(), Boot(0));
+    }
+
+    /// Gives the node, which must not run, the copy of its disk.
+    pub fn take_older_disk(&mut self, witnesses: u32) {
+        let OlderDisk { disk, held, boot, .. } = self.older.take().expect("there is one");
+        self.swap_disk(disk, held, boot);
+        self.witnesses = Some(witnesses);
+    }
+
+    fn swap_disk(&mut self, disk: SimulatedDisk, held: Kept, boot: Boot) {
+        (self.disk, self.boot, self.older, self.witnesses) = (disk, boot, None, None);
+        (self.flips, self.change) = (Flips::default(), Change::default());
+        self.promises.on_lost(held);
+    }
+
+    /// An empty host under this node's name.
+    pub fn replacement(&self) -> Node<M> {
+        let mut new = Node::on(SimulatedDisk::new(), self.id, self.drift);
+        new.run = self.run + RUNS_APART;
+        new.lose_disk();
+        new
+    }
+
+    /// The host that this one has replaced is gone for good.
+    pub fn outlive(&mut self, old: Node<M>, fenced: LogIndex) {
+        self.promises.on_twin_lost(old.promises, fenced);
+    }
+
+    pub fn has_copy(&self) -> bool {
+        self.older.is_some()
+    }
+
+    /// Whether there is a copy of its disk, and the disk of another node can tell that it is older.
+    pub fn has_older_disk_for(&self, other: &Node<M>) -> bool {
+        let Some(older) = &self.older else { return false };
+        let durable = other.disk.fork();
+        durable.crash(|| crate::Fate::Lost);
+        Superblock::read(&durable).is_ok_and(|superblock| {
+            let known = superblock.lineage.of(self.id);
+            known.boot > older.boot || known.kept.index > older.last
+        })
+    }
+
+    /// Whether it has an older copy without knowing that, and this host cannot tell.
+    pub fn deceives(&self, host: usize) -> bool {
+        self.witnesses().is_some_and(|witnesses| witnesses >> host & 1 == 0)
+    }
+
+    /// If it has an older copy without knowing that: the hosts that can tell.
+    pub fn witnesses(&self) -> Option<u32> {
+        self.witnesses.filter(|_| self.promises.is_unaware())
+    }
+
+    pub fn lose_witness(&mut self, host: usize) {
+        self.witnesses = self.witnesses.map(|witnesses| witnesses & !(1 << host));
+    }
+
+    /// Copies the disk while nothing is being written, unless there is a copy, or a node that
+    /// starts with it would ask no witness.
+    pub fn copy_disk(&mut self) {
+        let Some(replica) = self.replica().filter(|_| self.older.is_none()) else { return };
+        let (log, members) = (replica.log(), replica.membership());
+        let asks = log.level() >= Level::NINTH && members.others(self.id).next().is_some();
+        if self.is_at_rest() && asks && self.is_intact() {
+            let (disk, held) = (self.disk.fork(), self.promises.durable());
+            self.older = Some(OlderDisk { disk, held, boot: self.boot(), last: log.last().index });
+        }
+    }
+
+    /// Makes the directory with which the node was created its copy.
+    pub fn copy_initial_disk(&mut self, cluster: &Cluster, trouble: &Trouble) {
+        let disk = initial_disk(cluster, trouble, self.id);
+        self.older =
+            Some(OlderDisk { disk, held: Kept::default(), boot: Boot(0), last: LogIndex(0) });
+    }
+
+    /// Has its files damaged before its next start.
+    pub fn plan_damage(&mut self) {
+        self.flips.is_planned = self.is_up() && !self.is_rotten();
+    }
+
+    /// Does the planned damage. Damage that only takes the last writes before a crash is left out:
+    /// it looks like a torn write, and is outside the promise.
+    pub fn damage(
+        &mut self,
+        cluster: &Cluster,
+        random: &mut SplitMix64,
+    ) -> Result<Option<Verdict>, Violation> {
+        if !std::mem::take(&mut self.flips.is_planned) {
+            return Ok(None);
+        }
+        let disk = self.disk.fork();
+        let places = match DAMAGES.get(random.random_range(0..DAMAGES.len() + 2)) {
+            Some(kind) => damage::damage(&disk, *kind, random),
+            None => damage::damage_tail(&disk, random),
+        };
+        let verdict = match storage::open(disk.fork(), &self.expected(cluster), &OPTIONS, 1) {
+            Err(_) => Verdict::Refused,
+            Ok(it) if self.promises.clone().on_recovered(self.id, &it.recovered).is_ok() => {
+                Verdict::Survived
+            }
+            Ok(it) if self.promises.lacks_only_recent(&it.recovered) => {
+                return Ok(Some(Verdict::TailCut));
+            }
+            Ok(_) => {
+                let id = self.id;
+                return Err(format!(
+                    "damage: {id} starts without what it promised, after {places:?}"
+                ));
+            }
+        };
+        self.disk = disk;
+        (self.flips.in_files, self.flips.in_log) = (true, true);
+        self.flips.is_unreadable = verdict == Verdict::Refused;
+        Ok(Some(verdict))
+    }
+}

@@ -1,0 +1,245 @@
+//! Profiles force a few features and faults on together, and most others off. Ordinary seeds draw
+//! each of them independently, so they reach such combinations too rarely.
+
+use messages::Level;
+use rand::RngExt;
+use states::random::SplitMix64;
+
+use crate::settings::{FAULTS, Trouble};
+use crate::tally::{Named, named};
+
+named! {
+    /// A combination of features and faults.
+    Profile {
+        /// A node is replaced while its old process runs, and partitions move.
+        Twins = "twins",
+        /// Several nodes are empty at once, and snapshots are slow.
+        EmptyNodes = "empty-nodes",
+        /// Nodes start on damaged logs and snapshots.
+        Damage = "damage",
+        /// Nodes restart within a second while their forwarded requests are under way.
+        Restarts = "restarts",
+        /// Initial data directories and older copies are deployed again.
+        Copies = "copies",
+        /// Files rot while other nodes are refilled and leaders change.
+        Quarantine = "quarantine",
+        /// Nodes start with wrong wall clocks, and lose their disks.
+        Clocks = "clocks",
+        /// Memory is corrupted while other nodes restart.
+        Divergence = "divergence",
+        /// Disks are lost during membership changes.
+        Membership = "membership",
+        /// Disks are lost while the level is raised.
+        Upgrade = "upgrade",
+        /// Nodes with hashed ids raise the level by themselves, and lose disks.
+        HashedIds = "hashed-ids",
+        /// Nodes with priorities shut down, are throttled, and lose disks.
+        Priorities = "priorities",
+        /// The faults of two other profiles together.
+        Mixed = "mixed",
+    }
+}
+
+named! {
+    /// A fault that a profile injects at one node.
+    Fault {
+        /// The process is killed, and starts again at once.
+        Restart = "immediate restart",
+        /// The host loses power for a while.
+        Crash = "outage",
+        /// All hosts lose power.
+        Blackout = "blackout",
+        /// The process shuts down in order.
+        Shutdown = "shutdown",
+        /// The node is cut off.
+        Isolate = "isolation",
+        /// The network splits in two, between the twins if there are any.
+        Split = "split",
+        /// The data directory is lost.
+        Empty = "lost directory",
+        /// An empty host takes the name of a node that keeps running.
+        Replace = "replacement of a running node",
+        /// The directory with which the node was created is deployed again.
+        Redeploy = "initial directory deployed again",
+        /// The directory is copied, or its copy is put back.
+        RollBack = "copied directory",
+        /// The node ends, and its files are damaged before it starts.
+        Corrupt = "start on damaged files",
+        /// A bit flips in the files of the running node.
+        Rot = "rotten file",
+        /// A bit flips in its memory.
+        Flip = "corrupt memory",
+        /// The node restarts with a wrong wall clock, or with a corrected one.
+        WrongClock = "start with another clock",
+        /// The node applies nothing for a while.
+        Throttle = "throttling",
+        /// A leadership transfer is requested.
+        Transfer = "leadership transfer",
+        /// A membership change is requested.
+        Change = "membership change",
+        /// The leader is asked to raise the level.
+        Raise = "upgrade",
+    }
+}
+
+named! {
+    /// An event that a fault may follow within moments.
+    Trigger {
+        /// A node has won an election.
+        Elected = "after an election",
+        /// A node has installed a snapshot.
+        Installed = "after a snapshot was installed",
+        /// A node has forwarded a request.
+        Forwarded = "after a request was forwarded",
+        /// A leader has learnt that a follower is recovering.
+        Distrusted = "after a recovery began",
+        /// A node counts again.
+        Readmitted = "after a readmission",
+        /// A leader has begun to change the voters.
+        Changing = "during a membership change",
+        /// A leader has appended a higher level.
+        Raising = "during an upgrade",
+    }
+}
+
+/// How the nodes of a seed are deployed, and what its profile adds.
+#[derive(Clone, Debug, Default)]
+pub struct Scenario {
+    /// The profile.
+    pub profile: Option<Profile>,
+    /// The faults, each as often as it is listed.
+    pub faults: Vec<Fault>,
+    /// The events that faults follow.
+    pub triggers: Vec<Trigger>,
+    /// Average time between two faults that follow no event, in microseconds.
+    pub interval: u64,
+    /// Whether disks are lost even if no intact majority remains.
+    pub is_reckless: bool,
+    /// Whether one node starts seconds after the others.
+    pub starts_late: bool,
+    /// Whether nodes create their own directories, as with the library.
+    pub has_hashed_ids: bool,
+    /// Whether nodes have different priorities.
+    pub has_priorities: bool,
+    /// Whether a process asks the others before it starts, as with `raft serve`.
+    pub asks_peers: bool,
+    /// Chance that such a question or its answer is lost, and that it is late, out of 10,000.
+    pub unreliable_answers: u32,
+}
+
+impl Profile {
+    /// Default number of inputs that the servers of a seed take.
+    pub const STEPS: u64 = 5_000;
+
+    fn faults(self) -> &'static [Fault] {
+        use Fault::*;
+        match self {
+            Profile::Twins => {
+                &[Replace, Replace, Replace, Split, Split, Split, Split, Restart, Transfer]
+            }
+            Profile::EmptyNodes => &[Empty, Empty, Crash, Isolate],
+            Profile::Damage => &[Corrupt, Corrupt, Corrupt, Crash, Blackout, Isolate],
+            Profile::Restarts => &[Restart, Restart, Restart, Shutdown],
+            Profile::Copies => &[Redeploy, Redeploy, RollBack, RollBack, Isolate, Split, Blackout],
+            Profile::Quarantine => &[Rot, Rot, Empty, Transfer, Transfer],
+            Profile::Clocks => &[WrongClock, WrongClock, Empty, Empty, Blackout],
+            Profile::Divergence => &[Flip, Restart, Shutdown, Transfer],
+            Profile::Membership => &[Change, Change, Change, Empty, Replace, Split, Crash],
+            Profile::Upgrade => &[Raise, Empty, Empty, Crash, Isolate],
+            Profile::HashedIds => &[Empty, Crash, Restart, Isolate],
+            Profile::Priorities => &[Shutdown, Shutdown, Throttle, Empty, Isolate, Transfer],
+            Profile::Mixed => &[],
+        }
+    }
+
+    fn triggers(self) -> &'static [Trigger] {
+        use Trigger::*;
+        match self {
+            Profile::Twins | Profile::Clocks => &[Readmitted, Elected],
+            Profile::EmptyNodes | Profile::Quarantine => &[Distrusted, Installed, Elected],
+            Profile::Damage | Profile::Copies | Profile::Divergence => &[Elected, Installed],
+            Profile::Restarts => &[Forwarded],
+            Profile::Priorities => &[Forwarded, Elected],
+            Profile::Membership => &[Changing, Distrusted, Readmitted],
+            Profile::Upgrade | Profile::HashedIds => &[Raising, Distrusted, Elected],
+            Profile::Mixed => &[],
+        }
+    }
+
+    /// The names of the faults and triggers that a batch of seeds must reach.
+    pub(crate) fn required(self) -> impl Iterator<Item = &'static str> {
+        let triggers = self.triggers().iter().map(|trigger| trigger.name());
+        self.faults().iter().map(|fault| fault.name()).chain(triggers)
+    }
+
+    /// Turns the settings that a seed has drawn into those of this profile.
+    pub(crate) fn apply(self, drawn: &Trouble, random: &mut SplitMix64) -> Trouble {
+        let mut trouble = Trouble {
+            nodes: [3, 3, 3, 4, 5, 5][random.random_range(0..6)],
+            first_level: Level::NEWEST,
+            clients: random.random_range(2..5),
+            batch: drawn.batch.min(3),
+            think: 200_000,
+            loss: drawn.loss / 4,
+            duplication: drawn.duplication / 4,
+            stragglers: drawn.stragglers,
+            earlier_boots: drawn.earlier_boots,
+            reorder: drawn.reorder,
+            crash_in_start: drawn.crash_in_start / 2,
+            weights: [0; FAULTS.len()],
+            damage: 0,
+            changes: false,
+            verify_every: 0,
+            flip_every: 0,
+            fault_length: random.random_range(500_000..3_000_000),
+            election: 300_000,
+            scenario: Scenario {
+                profile: Some(self),
+                interval: random.random_range(300_000..1_800_000),
+                is_reckless: random.random_bool(0.15),
+                ..Scenario::default()
+            },
+            ..drawn.calm()
+        };
+        trouble.draw_snapshots(random);
+        self.force(&mut trouble, random);
+        trouble
+    }
+
+    fn force(self, trouble: &mut Trouble, random: &mut SplitMix64) {
+        let scenario = &mut trouble.scenario;
+        scenario.faults.extend(self.faults());
+        scenario.triggers.extend(self.triggers());
+        match self {
+            Profile::EmptyNodes | Profile::Quarantine => {
+                scenario.is_reckless = random.random_bool(0.6);
+                scenario.starts_late = self == Profile::EmptyNodes && random.random_bool(0.6);
+                (trouble.snapshot_bytes, trouble.kept_bytes) = (1_000, 0);
+                (trouble.snapshot_rate, trouble.snapshot_part) = (2_000, 500);
+                trouble.pinned_bytes = 1 << 20;
+            }
+            Profile::Restarts => {
+                scenario.has_hashed_ids |= random.random_bool(0.7);
+                (trouble.clients, trouble.stale) = (6, 0);
+                (trouble.sync, trouble.earlier_boots) = (60_000, 5_000);
+            }
+            Profile::Upgrade => {
+                let levels = [Level::FIRST, Level::NINTH, Level::TENTH];
+                trouble.first_level = levels[random.random_range(0..levels.len())];
+            }
+            Profile::Divergence => scenario.interval *= 2,
+            Profile::Clocks if random.random_bool(0.6) => trouble.first_level = Level::TENTH,
+            Profile::HashedIds => scenario.has_hashed_ids = true,
+            Profile::Priorities => scenario.has_priorities = true,
+            Profile::Mixed => {
+                for _ in 0..2 {
+                    Profile::ALL[random.random_range(0..self.place())].force(trouble, random);
+                }
+            }
+            _ => {}
+        }
+        if self.faults().iter().any(|it| matches!(it, Fault::Rot | Fault::Flip | Fault::Corrupt)) {
+            trouble.verify_every = 1_000_000;
+        }
+    }
+}

@@ -1,0 +1,164 @@
+//! Injects the faults of a profile, at random moments and right after events whose windows last
+//! only milliseconds. Must never follow a fixed schedule.
+
+use messages::Content;
+use rand::RngExt;
+use servers::group::orders::Order;
+use states::{Decision, Role};
+
+use crate::checks::Violation;
+use crate::node::TurnEnd;
+use crate::profiles::{Fault, Trigger};
+use crate::settings::Kind;
+use crate::tally::Named;
+use crate::workload::Workload;
+use crate::world::{Event, World};
+
+/// Interval at which a shutdown goes on.
+const SHUTDOWN_POLL: u64 = 10_000;
+/// Time after which a shutdown abandons the requests under way.
+const SHUTDOWN_TIMEOUT: u64 = 3_500_000;
+
+impl<W: Workload> World<W> {
+    pub(crate) fn schedule_injection(&mut self) {
+        if !self.trouble.scenario.faults.is_empty() {
+            let at = self.now + self.thief.random_range(1..2 * self.trouble.scenario.interval);
+            self.schedule(at, Event::Inject { near: None });
+        }
+    }
+
+    /// Lets faults follow some of the events of a turn.
+    pub(crate) fn pull_triggers(&mut self, node: usize, turn: &TurnEnd) {
+        let mut sent = turn.sends.iter().flat_map(|(_, _, envelopes)| envelopes);
+        let forwards = sent.any(|envelope| matches!(envelope.content, Content::Forward(_)));
+        let decided = turn.decisions.iter().filter_map(|decision| match decision {
+            Decision::Became(Role::Leader, _) => Some(Trigger::Elected),
+            Decision::Installed(_) => Some(Trigger::Installed),
+            Decision::Distrusts(_) => Some(Trigger::Distrusted),
+            Decision::Trusted => Some(Trigger::Readmitted),
+            Decision::ChangesVoters(_) => Some(Trigger::Changing),
+            Decision::Raises(_) => Some(Trigger::Raising),
+            _ => None,
+        });
+        for trigger in decided.chain(forwards.then_some(Trigger::Forwarded)) {
+            let chance = if trigger == Trigger::Forwarded { 0.05 } else { 0.5 };
+            if self.trouble.scenario.triggers.contains(&trigger) && self.thief.random_bool(chance) {
+                self.report.faults.add_extra(trigger.name());
+                let longest = [100, 5_000, 50_000][self.thief.random_range(0..3)];
+                let at = self.now + self.thief.random_range(0..longest);
+                self.schedule(at, Event::Inject { near: Some(self.member(node)) });
+            }
+        }
+    }
+
+    /// Injects a fault. `near` is the node whose event it follows.
+    pub(crate) fn on_injection(&mut self, near: Option<usize>) -> Result<(), Violation> {
+        let faults = &self.trouble.scenario.faults;
+        if faults.is_empty() {
+            return Ok(());
+        }
+        let fault = faults[self.thief.random_range(0..faults.len())];
+        if near.is_none() {
+            self.schedule_injection();
+        }
+        let any = self.thief.random_range(0..self.trouble.nodes);
+        let node = near.filter(|_| self.thief.random_bool(0.6)).unwrap_or(any);
+        if self.may_inject(fault, node) {
+            self.report.faults.add_extra(fault.name());
+            self.note(|| format!("fault at n{}: {}", self.nodes[node].id, fault.name()));
+            self.inject(fault, node)?;
+        }
+        Ok(())
+    }
+
+    fn inject(&mut self, fault: Fault, node: usize) -> Result<(), Violation> {
+        let soon = self.now + self.thief.random_range(1_000..20_000);
+        let ends = self.now + self.thief.random_range(10_000..self.trouble.fault_length);
+        let back = if self.thief.random_bool(0.5) { soon } else { ends };
+        match fault {
+            Fault::Restart => self.end_until(Kind::Kill, node, soon)?,
+            Fault::Crash => self.end_until(Kind::Crash, node, ends)?,
+            Fault::Blackout => self.black_out(soon)?,
+            Fault::Shutdown => self.shut_down(node),
+            Fault::Isolate => self.partition(Kind::Isolated, node, ends),
+            Fault::Split => self.split(node, ends),
+            Fault::Empty => self.empty_disk(node, back)?,
+            Fault::Replace => self.replace(node),
+            Fault::Redeploy => {
+                self.nodes[node].copy_initial_disk(&self.cluster, &self.trouble);
+                self.put_older_disk_back(node, back)?;
+            }
+            Fault::RollBack if self.nodes[node].has_copy() => {
+                self.put_older_disk_back(node, back)?;
+            }
+            Fault::RollBack => self.nodes.iter_mut().for_each(|node| node.copy_disk()),
+            Fault::Corrupt => {
+                self.nodes[node].plan_damage();
+                match self.thief.random_bool(0.5) {
+                    true => self.shut_down(node),
+                    false => self.end_until(Kind::Crash, node, back)?,
+                }
+            }
+            Fault::Rot | Fault::Flip => self.flip_at(node, fault == Fault::Rot),
+            Fault::WrongClock => {
+                self.nodes[node].toggle_wall(&mut self.thief);
+                self.end_until(Kind::Kill, node, back)?;
+            }
+            Fault::Throttle => {
+                self.throttle(node, true);
+                self.schedule(ends, Event::Unthrottle { node });
+            }
+            Fault::Transfer => self.hand_over(),
+            Fault::Change => self.change_members(),
+            Fault::Raise => self.order(Order::RaiseLevel),
+        }
+        Ok(())
+    }
+
+    /// Crashes all nodes. They start again one by one, from `ends` on.
+    pub(crate) fn black_out(&mut self, ends: u64) -> Result<(), Violation> {
+        (0..self.nodes.len()).try_for_each(|node| {
+            let later = self.thief.random_range(0..self.trouble.fault_length);
+            self.end_until(Kind::Crash, node, ends + later)
+        })
+    }
+
+    pub(crate) fn throttle(&mut self, node: usize, is_throttled: bool) {
+        if let Some(server) = self.nodes[node].server_mut() {
+            server.brake(is_throttled);
+            self.wake(node);
+        }
+    }
+
+    fn shut_down(&mut self, node: usize) {
+        let run = self.nodes[node].run();
+        let Some(server) = self.nodes[node].server_mut() else { return };
+        server.retire();
+        self.wake(node);
+        let deadline = self.now + SHUTDOWN_TIMEOUT;
+        self.schedule(self.now + SHUTDOWN_POLL, Event::Shutdown { node, run, deadline });
+    }
+
+    /// Takes the next step of a shutdown, in the order of the real driver.
+    pub(crate) fn on_shutdown(
+        &mut self,
+        node: usize,
+        run: u32,
+        deadline: u64,
+    ) -> Result<(), Violation> {
+        let own = &mut self.nodes[node];
+        let is_same = own.run() == run;
+        let Some(server) = own.server_mut().filter(|_| is_same) else { return Ok(()) };
+        server.stop();
+        if self.now >= deadline {
+            server.abandon();
+        }
+        if (server.is_idle() || self.now >= deadline) && own.waiting() == 0 && own.is_at_rest() {
+            own.close()?;
+            return self.kill(node);
+        }
+        self.wake(node);
+        self.schedule(self.now + SHUTDOWN_POLL, Event::Shutdown { node, run, deadline });
+        Ok(())
+    }
+}
