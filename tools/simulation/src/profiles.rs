@@ -87,6 +87,8 @@ named! {
     Trigger {
         /// A node has won an election.
         Elected = "after an election",
+        /// A leader has found that a follower needs a snapshot.
+        Lagging = "after a snapshot was needed",
         /// A node has installed a snapshot.
         Installed = "after a snapshot was installed",
         /// A node has forwarded a request.
@@ -156,7 +158,7 @@ impl Profile {
         use Trigger::*;
         match self {
             Profile::Twins | Profile::Clocks => &[Readmitted, Elected],
-            Profile::EmptyNodes | Profile::Quarantine => &[Distrusted, Installed, Elected],
+            Profile::EmptyNodes | Profile::Quarantine => &[Distrusted, Lagging, Installed, Elected],
             Profile::Damage | Profile::Copies | Profile::Divergence => &[Elected, Installed],
             Profile::Restarts => &[Forwarded],
             Profile::Priorities => &[Forwarded, Elected],
@@ -212,10 +214,14 @@ impl Profile {
         scenario.triggers.extend(self.triggers());
         match self {
             Profile::EmptyNodes | Profile::Quarantine => {
-                scenario.is_reckless = random.random_bool(0.6);
-                scenario.starts_late = self == Profile::EmptyNodes && random.random_bool(0.6);
+                scenario.is_reckless =
+                    random.random_bool(if self == Profile::Quarantine { 0.6 } else { 0.3 });
+                if random.random_bool(0.5) {
+                    trouble.nodes = 3;
+                }
+                scenario.starts_late = self == Profile::EmptyNodes && random.random_bool(0.9);
                 (trouble.snapshot_bytes, trouble.kept_bytes) = (1_000, 0);
-                (trouble.snapshot_rate, trouble.snapshot_part) = (2_000, 500);
+                (trouble.snapshot_rate, trouble.snapshot_part) = (1_000, 200);
                 trouble.pinned_bytes = 1 << 20;
             }
             Profile::Restarts => {

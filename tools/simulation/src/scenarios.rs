@@ -14,6 +14,8 @@ use crate::tally::Named;
 use crate::workload::Workload;
 use crate::world::{Event, World};
 
+/// The time at which a late node starts at the earliest.
+pub(crate) const LATE_START: u64 = 4_000_000;
 /// Interval at which a shutdown goes on.
 const SHUTDOWN_POLL: u64 = 10_000;
 /// Time after which a shutdown abandons the requests under way.
@@ -33,6 +35,7 @@ impl<W: Workload> World<W> {
         let forwards = sent.any(|envelope| matches!(envelope.content, Content::Forward(_)));
         let decided = turn.decisions.iter().filter_map(|decision| match decision {
             Decision::Became(Role::Leader, _) => Some(Trigger::Elected),
+            Decision::NeedsSnapshot(_) => Some(Trigger::Lagging),
             Decision::Installed(_) => Some(Trigger::Installed),
             Decision::Distrusts(_) => Some(Trigger::Distrusted),
             Decision::Trusted => Some(Trigger::Readmitted),
@@ -63,7 +66,9 @@ impl<W: Workload> World<W> {
         }
         let any = self.thief.random_range(0..self.trouble.nodes);
         let node = near.filter(|_| self.thief.random_bool(0.6)).unwrap_or(any);
-        if self.may_inject(fault, node) {
+        // A late node should find a log that has been compacted.
+        let is_early = self.trouble.scenario.starts_late && self.now < LATE_START;
+        if !is_early && self.may_inject(fault, node) {
             self.report.faults.add_extra(fault.name());
             self.note(|| format!("fault at n{}: {}", self.nodes[node].id, fault.name()));
             self.inject(fault, node)?;

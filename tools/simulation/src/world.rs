@@ -21,6 +21,7 @@ use crate::lifecycle::Question;
 use crate::network::{self, Handed, LinkId, Network};
 use crate::node::{Cluster, Node};
 use crate::observe::Observed;
+use crate::scenarios::LATE_START;
 use crate::settings::{Kind, Trouble};
 use crate::stated::Stated;
 use crate::tally::Tally;
@@ -221,12 +222,10 @@ impl<W: Workload> World<W> {
         };
         for node in 0..world.nodes.len() {
             let is_late = node == 0 && world.trouble.scenario.starts_late;
-            let at = world.now
-                + world.random.random_range(if is_late {
-                    1_000_000..5_000_000
-                } else {
-                    0..100_000
-                });
+            let at = match is_late {
+                true => LATE_START + world.random.random_range(0..3_000_000),
+                false => world.now + world.random.random_range(0..100_000),
+            };
             world.schedule(at, Event::Restart { node });
         }
         for client in 0..world.trouble.clients {
