@@ -25,6 +25,8 @@ impl<W: Workload> World<W> {
         match fault {
             // Liveness: the library returns damage to its caller, and quarantines nothing.
             Fault::Corrupt | Fault::Rot | Fault::Flip if !self.trouble.scenario.asks_peers => false,
+            // Safety: below the tenth level, nodes do not compare their data.
+            Fault::Flip => self.trouble.first_level >= Level::TENTH,
             Fault::Empty | Fault::Corrupt | Fault::Rot => may_lose(),
             Fault::Replace => self.twins.is_none() && self.has_fences() && may_lose(),
             // With hashed ids, the initial directory is an empty one.
