@@ -233,6 +233,7 @@ impl Profile {
                 let levels = [Level::FIRST, Level::NINTH, Level::TENTH];
                 trouble.first_level = levels[random.random_range(0..levels.len())];
             }
+            Profile::Twins => trouble.fault_length = 3_000_000,
             Profile::Divergence => scenario.interval *= 2,
             Profile::Clocks if random.random_bool(0.6) => trouble.first_level = Level::TENTH,
             Profile::HashedIds => scenario.has_hashed_ids = true,

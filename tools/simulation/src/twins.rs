@@ -57,7 +57,7 @@ impl<W: Workload> World<W> {
         let (stale, are_both_heard) = (self.draw_stale(member), self.thief.random_bool(0.2));
         self.twins = Some(Twins { member, stale, are_both_heard });
         self.schedule(self.now + 1, Event::Restart { node: member });
-        let ends = self.now + self.thief.random_range(2_000_000..10_000_000);
+        let ends = self.now + self.thief.random_range(3_000_000..7_000_000);
         self.schedule(ends, Event::EndTwins);
     }
 
@@ -76,6 +76,10 @@ impl<W: Workload> World<W> {
         let Some(twins) = &mut self.twins else {
             return self.partition(Kind::Halves, victim, ends);
         };
+        // An early split mostly just keeps the new twin from being admitted.
+        if !self.nodes[twins.member].is_intact() && self.thief.random_bool(0.7) {
+            return;
+        }
         if self.thief.random_bool(0.2) {
             twins.stale = self.thief.random();
         }
