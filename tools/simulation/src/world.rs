@@ -29,6 +29,9 @@ use crate::trace;
 use crate::twins::Twins;
 use crate::workload::{Checked, Workload};
 
+/// A seed that commits too little keeps all its faults for up to this many times its steps.
+const MAX_EXTENSION: u64 = 4;
+
 /// Something that happens at a moment of virtual time.
 pub(crate) enum Event {
     Frame { to: usize, frame: Vec<u8>, corrupt: bool },
@@ -264,11 +267,21 @@ impl<W: Workload> World<W> {
     pub fn run(&mut self, steps: u64) -> Result<Report, Violation> {
         self.happen_up_to(steps)?;
         let least = least_commits(&self.trouble, steps);
-        if self.checks.committed() < least && self.trouble.fault_every > 0 && !self.is_stranded() {
+        let is_starved = |world: &World<W>| {
+            world.checks.committed() < least
+                && world.trouble.fault_every > 0
+                && !world.is_stranded()
+        };
+        for times in 2..=MAX_EXTENSION {
+            if is_starved(self) {
+                self.happen_up_to(times * steps)?;
+            }
+        }
+        if is_starved(self) {
             // A seed may draw so many faults at once that a majority is hardly ever there.
             self.trouble.fault_every *= 8;
             self.report.coverage.add_extra(THINNED);
-            self.happen_up_to(steps + steps / 2)?;
+            self.happen_up_to(MAX_EXTENSION * steps + steps / 2)?;
         }
         self.end_trouble()?;
         if !self.recovers()? {
