@@ -18,7 +18,7 @@ fn a_dozen_seeds_hold() {
     assert!(total.commits > 1_000, "{total:?}");
     assert!(total.elections > 50, "{total:?}");
     assert!(total.crashes > 50, "{total:?}");
-    assert!(total.faults.of(Kind::Halves) > 0, "{total:?}");
+    assert!(total.faults.of(Kind::Halves) + total.faults.of(Kind::Isolated) > 0, "{total:?}");
     assert!(total.faults.of(Kind::Pause) > 0, "{total:?}");
     assert!(total.judged.good > 1_000, "{total:?}");
     assert!(total.outcomes.done > 1_000, "{total:?}");

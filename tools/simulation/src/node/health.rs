@@ -85,10 +85,8 @@ impl<M: StateMachine> Node<M> {
 
     /// Whether no fault has taken its files, damaged them or stopped its service, or it has recovered from that.
     pub fn is_intact(&self) -> bool {
-        !self.promises.forgets()
-            && !self.is_rotten()
-            && !self.flips.is_planned
-            && !(self.flips.in_memory && self.is_unwell())
+        let is_stopped = self.flips.in_memory && self.is_unwell();
+        !(self.promises.forgets() || self.is_rotten() || self.flips.is_planned || is_stopped)
     }
 
     /// Whether it knows something against its data or its files.
