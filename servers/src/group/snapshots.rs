@@ -337,6 +337,10 @@ impl Snapshots {
         if newest > position || (newest == position && !is_damaged) {
             return None;
         }
+        // A node that has joined does not know the founders, and others may install its snapshot.
+        if log.membership_at(index).voters.is_empty() && !is_damaged {
+            return None;
+        }
         let logged = applier.logged();
         let chunks = applier.snapshot()?;
         let membership = Arc::clone(log.membership_at(index));
