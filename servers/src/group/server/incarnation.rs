@@ -24,7 +24,12 @@ impl<M: StateMachine> Server<M> {
     /// Tells a peer whose frame was dropped which incarnation it has to exceed, if that is silent.
     pub(super) fn on_outdated(&mut self, from: NodeId, boot: Boot) {
         let replica = &self.raft.replica;
+        // A replaced process that counts on displaces its replacement. Without a leader, silence says
+        // little, and neither could be readmitted.
+        let may_displace =
+            replica.log().fence(from).0 == 0 || self.state().leader(replica).is_some();
         if introductions::are_understood(replica)
+            && may_displace
             && !self.hears(from, REPORT_GAP)
             && let Some(missing) = self.peers.remind(from, self.now, replica.config.heartbeat)
         {
