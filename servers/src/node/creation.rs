@@ -6,7 +6,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use messages::{Boot, ClusterId, Level, LogIndex, LogPosition, NodeId, SnapshotMeta};
+use messages::{Boot, ClusterId, Level, LogIndex, LogPosition, LogTime, Membership, NodeId};
 use rand::Rng;
 
 use crate::machine::Chunks;
@@ -30,6 +30,37 @@ pub struct Origin<'a> {
     pub meta: SnapshotMeta,
     /// Returns the chunks of the state.
     pub chunks: &'a mut dyn FnMut() -> Box<dyn Chunks>,
+}
+
+/// A [`messages::SnapshotMeta`] without the fences, which concern only the old members. Its name and
+/// fields are released API.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[expect(missing_docs, reason = "as in the other type")]
+pub struct SnapshotMeta {
+    pub position: LogPosition,
+    pub time: LogTime,
+    pub membership: Arc<Membership>,
+    pub level: Level,
+    pub wall: u64,
+}
+
+impl SnapshotMeta {
+    /// Drops the fences.
+    #[doc(hidden)]
+    pub fn of(meta: &messages::SnapshotMeta) -> SnapshotMeta {
+        let messages::SnapshotMeta { position, time, level, wall, .. } = *meta;
+        SnapshotMeta { position, time, membership: Arc::clone(&meta.membership), level, wall }
+    }
+
+    /// See [`messages::SnapshotMeta::wall_ahead`].
+    pub fn wall_ahead(&self) -> i64 {
+        self.for_members(Arc::clone(&self.membership)).wall_ahead()
+    }
+
+    fn for_members(&self, membership: Arc<Membership>) -> messages::SnapshotMeta {
+        let SnapshotMeta { position, time, level, wall, .. } = *self;
+        messages::SnapshotMeta { position, time, membership, level, wall, fences: Vec::new() }
+    }
 }
 
 /// Minimum number of positions between a backup and the cluster that begins with it; up to as many
@@ -78,8 +109,7 @@ pub fn create_cluster_from(
         identities.push(identity);
     }
     if let (Some(Origin { meta, chunks }), Some(first)) = (origin, identities.first()) {
-        let meta =
-            SnapshotMeta { membership: first.membership().into(), fences: Vec::new(), ..meta };
+        let meta = meta.for_members(first.membership().into());
         disks.iter_mut().try_for_each(clear_interrupted)?;
         snapshot_files::put(&mut disks, cluster, &meta, chunks())?;
         for (disk, identity) in disks.iter_mut().zip(&identities) {

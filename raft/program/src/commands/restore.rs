@@ -14,7 +14,7 @@ use console::{logging, print};
 use messages::{ClusterId, Level, LogIndex, LogPosition, LogTime, SnapshotMeta, Term};
 use moving::files::Files;
 use servers::group::sessions::Sessions;
-use servers::node::creation::Origin;
+use servers::node::creation::{self, Origin};
 
 use super::backup::content::{Content, Keys, spool, unchanged};
 use super::{init, listen, protection};
@@ -113,7 +113,8 @@ pub fn begin(
     }
     let mut progress = Progress::default();
     progress.begin("writing the data of the nodes");
-    let origin = Origin { meta: content.meta.clone(), chunks: &mut || content.chunks() };
+    let meta = creation::SnapshotMeta::of(&content.meta);
+    let origin = Origin { meta, chunks: &mut || content.chunks() };
     let cluster = create_protected(Some(origin), folder, members, transport, protection)?;
     drop(progress);
     std::mem::forget(content); // to free millions of keys one by one would take seconds
