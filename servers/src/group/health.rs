@@ -275,9 +275,11 @@ impl Digests {
         changes
     }
 
-    /// Returns the index at which a majority has shown this node to be wrong, if it has.
+    /// Returns the index at which a majority has shown this node to be wrong, if it has. A sole
+    /// voter is no more likely to be right than its learner.
     pub fn outvoted(&self, members: &Membership) -> Option<LogIndex> {
-        self.contradicted(members, |report| report.is_confirmed)
+        let index = self.contradicted(members, |report| report.is_confirmed);
+        index.filter(|_| members.voters.len() > 1)
     }
 
     /// Returns the index at which a majority of credible nodes has one other digest, if it has.

@@ -93,6 +93,15 @@ fn three_different_digests_outvote_nobody() {
 }
 
 #[test]
+fn a_sole_voter_outvotes_nobody() {
+    let mut two = Nodes::<2>::agreed();
+    two.states[0] = (2, 2);
+    two.outvoted_after(5);
+    assert_eq!(two.nodes[1].differing().len(), 1);
+    assert_eq!(two.nodes[1].outvoted(&Membership::of([id(0)])), None);
+}
+
+#[test]
 fn an_unconfirmed_majority_suspends_a_node_until_it_agrees_again() {
     let mut three = Three::agreed();
     (three.states[2], three.nodes[1]) = ((1, 2), started());
