@@ -123,4 +123,10 @@ fn readonly_hides_no_write_from_the_clients_of_a_former_master() {
         assert!(client.call(&["GET", "a"]).expect("a reply").is_unavailable());
     }
     assert_eq!(ask(&mut reader, &["GET", "a"]), bulk("99"), "a replica's reader goes on");
+
+    cluster.kill(former);
+    cluster.start(former);
+    let mut reconnected = cluster.client(former);
+    assert_eq!(ask(&mut reconnected, &["READONLY"]), ok());
+    assert!(reconnected.call(&["GET", "a"]).expect("a reply").is_unavailable());
 }

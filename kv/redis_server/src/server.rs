@@ -109,6 +109,8 @@ pub struct RedisServer {
     warned: Cell<Option<Time>>,
     /// Time since which no leader is known; `None` while one is known.
     leaderless: Cell<Option<Time>>,
+    /// The last known leader was another node.
+    pub(crate) is_replica: Cell<bool>,
     /// Whether the node was seen to [have data](RedisServer::has_data).
     had_data: Cell<bool>,
     /// Wakes those who wait for a leader.
@@ -165,6 +167,7 @@ impl RedisServer {
             strangers: Strangers::default(),
             warned: Cell::new(None),
             leaderless: Cell::new(None),
+            is_replica: Cell::new(false),
             had_data: Cell::new(false),
             elected: Notify::new(),
             waits_until: Cell::new(None),
@@ -361,6 +364,12 @@ impl RedisServer {
 
     pub(crate) fn is_led(&self) -> bool {
         self.leaderless.get().is_none()
+    }
+
+    /// Records whether the leader is another node.
+    #[doc(hidden)]
+    pub fn set_replica(&self, is_replica: bool) {
+        self.is_replica.set(is_replica);
     }
 
     /// Records whether a leader is known.

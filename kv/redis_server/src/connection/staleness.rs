@@ -17,7 +17,7 @@ impl<B: Backend> Connection<B> {
             // A master of Redis Cluster ignores `READONLY`, so some clients send it to every node.
             // No `MOVED` tells them here that their master has become a replica.
             self.state.expects_master = self.state.expects_master || status().role == Role::Leader;
-            if self.state.expects_master || server.is_led() {
+            if self.state.expects_master || server.is_led() || !server.is_replica.get() {
                 return None;
             }
         }

@@ -29,7 +29,7 @@ use servers::node::mailbox::Mailbox;
 use servers::node::start::{Node, NodeSettings};
 use servers::storage::{self, Expected, Identity, Options};
 use servers::transport;
-use states::Micros;
+use states::{Micros, Role};
 use store::Store;
 use store::capacity::{Host, Policy, Setting};
 use store::users::mirror::Mirror;
@@ -299,7 +299,11 @@ async fn tell_of_leaders(mailbox: &Mailbox, server: &RedisServer) {
     let mut leadership = mailbox.leadership();
     let following = async {
         loop {
-            server.set_led(leadership.borrow_and_update().leader.is_some());
+            let now = *leadership.borrow_and_update();
+            server.set_led(now.leader.is_some());
+            if now.leader.is_some() {
+                server.set_replica(now.role != Role::Leader);
+            }
             if leadership.changed().await.is_err() {
                 return;
             }
