@@ -229,6 +229,31 @@ fn a_restored_node_is_joined_by_the_empty_ones() {
 }
 
 #[test]
+fn hosts_that_have_restored_one_backup_do_not_serve_side_by_side() {
+    let site = Site::new();
+    let (nodes, _) = site.found();
+    done(&site.run(1, &["backup", "monday.raft"]));
+    drop(nodes);
+    let mut restored = [0, 1].map(|node| {
+        let (new, own) = (format!("new{node}"), format!("{}={}", NAMES[node], site.address(node)));
+        site.empty(node);
+        done(&site.run(node, &["restore", "monday.raft", &new, "--members", &own]));
+        let directory = site.folder.path().join(new).join(NAMES[node]);
+        fs::rename(directory, site.data(node)).expect("a folder");
+        site.start(node, &[])
+    });
+    for (node, process) in restored.iter_mut().enumerate() {
+        logs(process, "so it serves no client");
+        assert!(!site.run(node, &["cli", "set", "lock", "mine", "nx"]).status.success());
+    }
+    restored[1].kill();
+    site.empty(1);
+    let _b = site.start(1, &[]);
+    site.await_voters(2);
+    site.await_key(1);
+}
+
+#[test]
 fn the_password_changes_without_an_outage() {
     let site = Site::new();
     let ([mut a, _b, _c], _) = site.found();

@@ -14,10 +14,12 @@ use bytes::Bytes;
 use messages::Operation;
 use prost::Message;
 use servers::group::api::{Batch, Outcome};
+use servers::lifecycle::Standing;
 use servers::machine::StateMachine;
 use servers::node::{clock, mailbox::Mailbox};
 use store::arguments::encode;
 use store::transactions;
+use tokio::sync::watch;
 use tokio_stream::{Stream, StreamExt};
 use tonic::transport::Server;
 use tonic::transport::server::TcpIncoming;
@@ -45,6 +47,7 @@ const ATTEMPTS: usize = 100;
 #[derive(Clone)]
 pub struct StoreClients {
     mailbox: Mailbox,
+    standing: watch::Receiver<Standing>,
     address: String,
 }
 
@@ -52,13 +55,17 @@ pub struct StoreClients {
 ///
 /// # Errors
 /// If the address cannot be listened at.
-pub fn start(address: &str, mailbox: Mailbox) -> anyhow::Result<()> {
+pub fn start(
+    address: &str,
+    mailbox: Mailbox,
+    standing: watch::Receiver<Standing>,
+) -> anyhow::Result<()> {
     let listener = TcpListener::bind(address);
     let listener =
         listener.with_context(|| format!("cannot listen for gRPC clients at {address}"))?;
     listener.set_nonblocking(true)?;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    let service = StoreClients { mailbox: mailbox.clone(), address: address.to_owned() };
+    let service = StoreClients { mailbox: mailbox.clone(), standing, address: address.to_owned() };
     let serving = async move {
         let listener = tokio::net::TcpListener::from_std(listener).expect("in a runtime");
         let service = ClientsServer::new(service).max_decoding_message_size(LONGEST_MESSAGE);
@@ -77,7 +84,7 @@ pub fn start(address: &str, mailbox: Mailbox) -> anyhow::Result<()> {
 impl StoreClients {
     async fn submit(&self, operations: Vec<Operation>) -> Result<Vec<Bytes>, Status> {
         let batch = Batch { arrived: clock::now(), operations, stale: None };
-        match self.mailbox.submit(batch).await {
+        match self.mailbox.submit_if_serving(&self.standing, batch).await {
             Outcome::Done { replies, .. } => {
                 let is_denial =
                     |reply: &Bytes| reply.starts_with(b"-NOAUTH") || reply.starts_with(b"-NOPERM");

@@ -33,6 +33,7 @@ pub mod observer;
 pub mod pace;
 mod polling;
 pub mod presence;
+mod serving;
 pub mod snapshot_thread;
 pub mod stand_in;
 pub mod start;

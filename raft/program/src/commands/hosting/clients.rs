@@ -11,9 +11,7 @@ use config::limits::{self, Files, Limit};
 use messages::{Level, LogIndex, LogPosition};
 use page::{Recorder, Sight};
 use redis_server::{Backend, RedisServer};
-use servers::group::api::{
-    Batch, Filled, NO_MEMBER, NoSnapshot, OTHER_CLUSTER, Outcome, Snapshot, Status, Trouble,
-};
+use servers::group::api::{Batch, Filled, NoSnapshot, Outcome, Snapshot, Status, Trouble};
 use servers::group::health::{NotVerified, Verified};
 use servers::group::levels::NotRaised;
 use servers::group::orders::{Done, NotDone, Order};
@@ -47,15 +45,6 @@ pub struct Clients {
 }
 
 impl Clients {
-    /// Waits until the lifecycle has decided whether the node serves, or the node stops.
-    async fn decided_service(&self) -> Service {
-        let mut standing = self.standing.clone();
-        tokio::select! {
-            Ok(decided) = standing.wait_for(|it| it.service != Service::Pending) => decided.service,
-            () = self.mailbox.stopping() => Service::Pending,
-        }
-    }
-
     fn ends(&self) -> Vec<tls::expiry::End> {
         self.tls.as_ref().map(tls::Node::ends).unwrap_or_default()
     }
@@ -97,16 +86,7 @@ impl Clients {
 
 impl Backend for Clients {
     async fn submit(&self, batch: Batch) -> Outcome {
-        let mut service = self.standing.borrow().service;
-        if service == Service::Pending {
-            service = Box::pin(self.decided_service()).await;
-        }
-        match service {
-            Service::Open => self.mailbox.submit(batch).await,
-            Service::Pending => Outcome::Stopped,
-            Service::Removed => NO_MEMBER,
-            Service::OtherCluster => OTHER_CLUSTER,
-        }
+        self.mailbox.submit_if_serving(&self.standing, batch).await
     }
 
     fn why_not_ready(&self) -> Option<String> {

@@ -191,7 +191,7 @@ impl Driver {
         };
         #[cfg(feature = "grpc")]
         if let Some(address) = &self.options.grpc {
-            grpc::store_clients::start(address, node.mailbox().clone())?;
+            grpc::store_clients::start(address, node.mailbox().clone(), self.standing.subscribe())?;
         }
         self.node = Some(node);
         super::announce(&self.config);

@@ -1,0 +1,34 @@
+//! Keeps the requests of clients from a node that its lifecycle does not allow to serve.
+
+use tokio::sync::watch;
+
+use crate::group::api::{Batch, NO_MEMBER, OTHER_CLUSTER, Outcome};
+use crate::lifecycle::{Service, Standing};
+use crate::node::mailbox::Mailbox;
+
+impl Mailbox {
+    /// Submits a client's batch, or refuses it, as soon as the node knows whether it serves.
+    pub async fn submit_if_serving(
+        &self,
+        standing: &watch::Receiver<Standing>,
+        batch: Batch,
+    ) -> Outcome {
+        let mut service = standing.borrow().service;
+        if service == Service::Pending {
+            service = Box::pin(self.decided_service(standing.clone())).await;
+        }
+        match service {
+            Service::Open => self.submit(batch).await,
+            Service::Pending => Outcome::Stopped,
+            Service::Removed => NO_MEMBER,
+            Service::OtherCluster => OTHER_CLUSTER,
+        }
+    }
+
+    async fn decided_service(&self, mut standing: watch::Receiver<Standing>) -> Service {
+        tokio::select! {
+            Ok(decided) = standing.wait_for(|it| it.service != Service::Pending) => decided.service,
+            () = self.stopping() => Service::Pending,
+        }
+    }
+}
