@@ -59,6 +59,8 @@ pub enum Input {
         /// This node's log reached at least up to here, and all of that was committed.
         kept: LogPosition,
     },
+    /// Another node holds committed entries, so the cluster is not new.
+    Established,
     /// The connection to this peer was lost, or its process was restarted. All its earlier messages
     /// have been passed in. This is only a hint: the peer may still be running.
     PeerLost(NodeId),

@@ -41,7 +41,7 @@ impl State {
     /// Handles one input and returns the next state. What the server must do is in
     /// `replica.effects`.
     pub fn step(self, replica: &mut Replica, input: Input) -> State {
-        let shows_commit = matches!(input, Input::SnapshotPart { .. })
+        let shows_commit = matches!(input, Input::Established | Input::SnapshotPart { .. })
             || matches!(&input, Input::Message { message, .. } if forgetful::shows_commit(message));
         let state = self.dispatch(replica, input);
         if shows_commit {
@@ -90,6 +90,7 @@ impl State {
                 }
                 self
             }
+            Input::Established => self,
             Input::PeerLost(peer) => self.on_peer_lost(replica, peer),
             Input::SnapshotTaken(meta) => {
                 replica.on_snapshot_taken(meta);
@@ -362,6 +363,11 @@ impl State {
             State::Follower(follower) => follower.on_snapshot_restored(replica, meta),
             // A leader has every committed entry (paper, section 5.4).
             State::Leader(_) => {}
+            // The snapshot may fence a directory whose vote it has counted.
+            State::Candidate(_) if !meta.fences.is_empty() => {
+                replica.on_restored(meta);
+                return self.into_follower(replica);
+            }
             State::PreCandidate(_) | State::Candidate(_) => replica.on_restored(meta),
         }
         self

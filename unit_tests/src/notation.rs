@@ -111,6 +111,7 @@ pub fn input(input: &Input) -> String {
         Input::Space(Space::Enough) => "space".to_owned(),
         Input::Space(Space::Full) => "disk full".to_owned(),
         Input::Space(Space::Exhausted) => "disk exhausted".to_owned(),
+        Input::Established => "told of a commit".to_owned(),
         Input::Recognized { is_older: true, .. } => "known by a later start".to_owned(),
         Input::Recognized { kept, .. } => format!("known to have kept {kept}"),
         Input::PeerLost(peer) => format!("lost {}", node(*peer)),

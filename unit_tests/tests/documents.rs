@@ -128,7 +128,8 @@ fn only_the_page_on_upgrading_tells_users_of_levels() {
         let listed = commands(|command| command.level == level) + "\n";
         holds_table("docs/upgrading.md", &format!("level {level}"), &listed);
     }
-    let knowing = ["upgrading", "architecture", "design", "wire"].map(|name| format!("{name}.md"));
+    let knowing =
+        ["upgrading", "architecture", "design", "wire", "testing"].map(|name| format!("{name}.md"));
     for page in files(".md").iter().filter(|page| !knowing.iter().any(|it| page.ends_with(it))) {
         let prose: String =
             fs::read_to_string(page).expect("a page").split("```").step_by(2).collect();

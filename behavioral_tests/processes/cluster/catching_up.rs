@@ -5,6 +5,7 @@ use std::fs;
 use client::Reply;
 
 use crate::common::cluster::{Cluster, ask, await_some, bulk, ok};
+use crate::common::{Ports, http};
 
 #[test]
 fn an_empty_node_forwards_or_refuses() {
@@ -23,6 +24,8 @@ fn an_empty_node_forwards_or_refuses() {
     cluster.ask(leader, &["RAFT.SNAPSHOT"]);
     cluster.kill(node);
     fs::remove_dir_all(cluster.data(node)).unwrap();
+    let ports = Ports::claim(1).expect("a free port");
+    cluster.set(node, "RAFT_HTTP_LISTEN", ports.address(0).to_string());
     cluster.start(node);
     await_some("a leader", || cluster.info(node).leader());
 
@@ -37,6 +40,7 @@ fn an_empty_node_forwards_or_refuses() {
     }
     ask(client, &["READONLY"]);
     assert_eq!(ask(client, &["DBSIZE"]), Reply::Integer(100));
+    assert_eq!(http::get(ports.address(0), "/readyz").0, 503, "though reads through it succeed");
 
     cluster.kill_at_once(&cluster.others(node));
     assert_eq!(cluster.info(node).number("raft_recovering"), 1);

@@ -214,9 +214,9 @@ fn a_node_keeps_answered_writes_from_a_leader_that_a_copy_has_elected() {
     fill(&cluster, 20..21);
     cluster.start(complete);
     cluster.log_where(complete, |line| line.contains("answered writes that this node has"));
-    let mut client = cluster.client(complete);
-    assert_eq!(ask(&mut client, &["READONLY"]), ok());
-    assert_eq!(ask(&mut client, &["GET", "key19"]), bulk("19"));
+    assert!(cluster.client(complete).call(&["GET", "key19"]).expect("a reply").is_unavailable());
+    cluster.kill(complete);
+    assert!(cluster.entries(complete).iter().any(|entry| entry.contains("key19")));
 }
 
 /// A second process for a node, with another folder and other ports.

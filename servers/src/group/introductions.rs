@@ -78,6 +78,11 @@ impl Introductions {
         self.is_changed |= self.lineage.set_suspect(is_suspect);
     }
 
+    /// Has the directory remember the applied level.
+    pub fn note_level(&mut self, level: Level) {
+        self.has_news |= self.lineage.note_level(level);
+    }
+
     /// Returns whether a node may be listened to.
     pub fn admits(&self, node: NodeId) -> bool {
         !self.is_strict || self.known_to.contains_key(&node)
@@ -149,9 +154,16 @@ impl Introductions {
         }
     }
 
-    /// Remembers the start of another node, unless its folder is an older copy.
-    pub fn on_introduction(&mut self, from: NodeId, boot: Boot, told: &Introduction) {
-        let missing = self.lineage.missing(from, told);
+    /// Remembers the start of another node, unless its folder is an older copy. It learns of a
+    /// higher incarnation only if it may exceed that.
+    pub fn on_introduction(
+        &mut self,
+        from: NodeId,
+        boot: Boot,
+        told: &Introduction,
+        may_exceed: bool,
+    ) {
+        let missing = self.lineage.missing(from, told).map(|it| if may_exceed { it } else { boot });
         if missing.is_none() {
             self.is_changed |= self.lineage.remember(from, boot);
         }
@@ -170,7 +182,9 @@ impl Introductions {
         let is_known = missing == Boot(0);
         if is_known {
             self.known_to.insert(from, its);
-            self.told.remove(&from); // it may have been down
+            // It may have been down. If it is empty, it must learn of commits before it votes.
+            self.told.remove(&from);
+            self.next_exchange = Time(0);
         }
         // A node that was forgetful in this start has told that, or will.
         let is_news = !self.lineage.is_forgetful();

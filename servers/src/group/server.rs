@@ -88,6 +88,9 @@ pub struct Server<M> {
     stopping: bool,
     /// See [`Server::brake`].
     is_braked: bool,
+    /// The start has cut a tail off the log. The wait for its other holders begins with the first
+    /// turn, since loading a snapshot may take longer than that wait.
+    pub(crate) has_cut_tail: bool,
     now: Time,
 }
 
@@ -144,6 +147,7 @@ impl<M: StateMachine> Server<M> {
             retiring: false,
             stopping: false,
             is_braked: false,
+            has_cut_tail: false,
             now,
         }
     }
@@ -155,6 +159,9 @@ impl<M: StateMachine> Server<M> {
     pub fn receive(&mut self, now: Time, wall: WallTime, events: impl IntoIterator<Item = Event>) {
         self.now = self.now.max(now);
         self.raft.replica.shelve(self.applier.applied(), self.settings.resident_bytes);
+        if std::mem::take(&mut self.has_cut_tail) {
+            self.raft.replica.begin_cut(self.now);
+        }
         self.raft.begin(self.now, wall);
         self.reads_left = self.settings.apply_budget;
         self.applier.begin_turn();
@@ -185,6 +192,7 @@ impl<M: StateMachine> Server<M> {
         if let Some(leader) = self.preference.offer(self.now, &self.raft, is_fit) {
             self.send(leader, Content::Offer(self.settings.priority));
         }
+        self.introductions.note_level(self.applier.level());
         self.introductions.repeat(self.now, &self.raft.replica, &self.peers);
         self.introductions.exchange_kept_if_due(self.now, &self.raft);
         let effects = self.raft.finish();

@@ -43,6 +43,7 @@ impl Display for InputLine<'_> {
             Input::Change(_, wanted) => write!(f, "change the members to {wanted:?}"),
             Input::SlowDisk(is_slow) => write!(f, "slow disk: {is_slow}"),
             Input::Space(space) => write!(f, "space for the log: {space:?}"),
+            Input::Established => f.write_str("told of a commit"),
             Input::Recognized { is_older: true, .. } => f.write_str("known by a later start"),
             Input::Recognized { kept, .. } => write!(f, "known to have kept {kept}"),
             Input::Fetched(fetch, all) => {

@@ -126,12 +126,14 @@ pub enum Directory {
 pub struct Found {
     /// The node.
     pub identity: Identity,
-    /// The level that the cluster had at least when the directory was created.
+    /// The level that the cluster has at least.
     pub level: Level,
     /// The last incarnation.
     pub boot: Boot,
     /// The directory has replaced a lost one.
     pub is_replacement: bool,
+    /// It disagrees with other nodes, and may have the only right data.
+    pub is_suspect: bool,
     /// The configuration lists other members than the first ones, and the log has no change.
     pub contradicts_list: bool,
 }

@@ -46,13 +46,22 @@ pub fn inspect(
     };
     let cluster = settings.origin.pinned().unwrap_or(superblock.identity.cluster);
     superblock.check(disk, &Expected { cluster, name: settings.name.clone() })?;
-    let Superblock { identity, first_level: level, boot, began, .. } = superblock;
+    let Superblock { identity, first_level, boot, began, lineage, .. } = superblock;
+    let level = first_level.max(lineage.level());
+    let is_suspect = lineage.is_suspect() && !storage::is_wrong(disk)?;
     let contradicts_list = matches!(settings.origin, Origin::Created(_))
         && !identity.joined
         && settings.names() != identity.members.values().map(String::as_str).collect()
         && !may_have_changed_members(disk)?;
     let is_replacement = began != Boot(0);
-    Ok(Directory::Intact(Found { identity, level, boot, is_replacement, contradicts_list }))
+    Ok(Directory::Intact(Found {
+        identity,
+        level,
+        boot,
+        is_replacement,
+        is_suspect,
+        contradicts_list,
+    }))
 }
 
 /// Returns whether a directory holds at most the files of an interrupted creation.

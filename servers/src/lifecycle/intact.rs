@@ -37,6 +37,7 @@ impl Intact {
     pub fn new(context: &mut Context, found: Found) -> Intact {
         context.cluster = Some(found.identity.cluster);
         context.was_member |= !found.identity.joined || found.is_replacement;
+        context.is_suspect = found.is_suspect;
         Intact { found, twin: None }
     }
 
@@ -82,7 +83,9 @@ impl Intact {
             context.actions.push(Action::Log(Warn, text));
         }
         let level = round.reports().map(|report| report.level).fold(level, Level::max);
-        let above = newest.max(context.clock_bound(level));
+        // A replaced host would displace its replacement, and without a leader neither counts again.
+        let may_displace = level < Level::ELEVENTH || round.leader().is_some();
+        let above = if may_displace { newest.max(context.clock_bound(level)) } else { boot };
         let members = round.leader().map(|leader| leader.members.clone()).unwrap_or_default();
         let running = Running::new(context, &identity, round);
         context.actions.push(Action::Start(Start { identity, above, is_rolled_back, members }));

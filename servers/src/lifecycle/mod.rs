@@ -50,6 +50,7 @@ pub struct Lifecycle {
 }
 
 #[derive(Debug)]
+#[expect(clippy::large_enum_variant, reason = "a process has one phase")]
 enum Phase {
     Inspecting,
     Empty(Option<Founder>),
@@ -67,6 +68,8 @@ struct Context {
     cluster: Option<ClusterId>,
     /// This process has seen itself as a member, and so never joins as a new one.
     was_member: bool,
+    /// See [`Found::is_suspect`].
+    is_suspect: bool,
     now: Time,
     wall: WallTime,
     round: Option<Round>,
@@ -88,6 +91,7 @@ impl Lifecycle {
             cluster: settings.origin.pinned(),
             settings,
             was_member: false,
+            is_suspect: false,
             now: Time(0),
             wall: WallTime(0),
             round: None,
@@ -137,6 +141,9 @@ impl Lifecycle {
         let phase = match directory {
             Directory::Empty(founder) => empty::enter(context, founder),
             Directory::Intact(found) => Phase::Intact(Intact::new(context, found)),
+            Directory::Damaged { error, .. } if context.is_suspect => {
+                context.exit(Exit::Storage(error))
+            }
             Directory::Damaged { cluster, error } => quarantine::enter(context, cluster, error),
             Directory::HalfQuarantined => context.change_directory(Action::Quarantine),
         };

@@ -139,12 +139,10 @@ pub fn start<M: StateMachine, D: Disk>(
     if is_older || (is_remade && is_unused) || replica.is_forgetful() {
         replica.begin_forgetful(!is_older && has_hashed_ids(&identity));
     }
-    if recovered.cut.is_some() {
-        replica.begin_cut(now);
-    }
     lineage.committed().for_each(|position| replica.begin_committed(position));
     let settings = Settings { boot, lineage, is_wrong, ..settings };
-    let server = Server::new(settings, replica, replicated, size, now, wall);
+    let mut server = Server::new(settings, replica, replicated, size, now, wall);
+    server.has_cut_tail = recovered.cut.is_some();
     let mut gate = Gate::new(identity.cluster, identity.node);
     gate.directory = Directory::of(identity.members.clone());
     Ok(Started { server, gate, boot, wal, identity })

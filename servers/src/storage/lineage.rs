@@ -1,11 +1,11 @@
 //! The starts that a data folder knows: those of its own node, and the newest one of each other
 //! node. By them an older copy of a folder is recognized, even if the whole cluster was stopped
-//! meanwhile. Also whether the cluster was founded to reach the newest level by itself, and
-//! whether the node's data is suspect.
+//! meanwhile. Also whether the cluster was founded to reach the newest level by itself, which
+//! level it has reached, and whether the node's data is suspect.
 
 use std::collections::BTreeMap;
 
-use messages::{Boot, Introduction, LogIndex, LogPosition, NodeId, Term};
+use messages::{Boot, Introduction, Level, LogIndex, LogPosition, NodeId, Term};
 
 /// Maximum number of the node's own starts that are kept. Another node that has met none of them
 /// since is out of date itself.
@@ -25,6 +25,8 @@ pub struct Lineage {
     /// The log has recorded that its level is to rise. A snapshot does not say that.
     rises: bool,
     is_suspect: bool,
+    /// The highest level that the node has applied; 0 if unknown.
+    level: u64,
 }
 
 /// What is known of another node.
@@ -115,6 +117,18 @@ impl Lineage {
         self.rises
     }
 
+    /// Remembers an applied level. Returns whether that is news.
+    pub(crate) fn note_level(&mut self, Level(level): Level) -> bool {
+        let is_news = level > self.level;
+        self.level = self.level.max(level);
+        is_news
+    }
+
+    /// Returns the level that the cluster has at least, without reading the log.
+    pub(crate) fn level(&self) -> Level {
+        Level(self.level)
+    }
+
     /// Records whether the node's data differs from that of an agreeing majority. Returns whether
     /// that is news.
     pub fn set_suspect(&mut self, is_suspect: bool) -> bool {
@@ -137,7 +151,7 @@ impl Lineage {
     /// Encodes as much as fits into `room` numbers: all own starts or nothing, and the newest
     /// starts of others.
     pub(in crate::storage) fn encode(&self, room: usize) -> Vec<u64> {
-        let Some(room) = room.checked_sub(MAX_OWN + 5) else { return Vec::new() };
+        let Some(room) = room.checked_sub(MAX_OWN + 6) else { return Vec::new() };
         let mut words = vec![self.forgotten.0, self.own.len() as u64];
         words.extend(self.own.iter().map(|boot| boot.0));
         let mut others: Vec<_> = self.others.iter().collect();
@@ -147,7 +161,7 @@ impl Lineage {
         for (node, LastStart { boot, kept }) in others {
             words.extend([node.0, boot.0, kept.term.0, kept.index.0]);
         }
-        words.extend([self.rises, self.is_suspect].map(u64::from));
+        words.extend([self.rises.into(), self.is_suspect.into(), self.level]);
         words
     }
 
@@ -162,6 +176,13 @@ impl Lineage {
             (node, LastStart { boot, kept })
         });
         let others = others.collect();
-        Lineage { own, forgotten, others, rises: next() == 1, is_suspect: next() == 1 }
+        Lineage {
+            own,
+            forgotten,
+            others,
+            rises: next() == 1,
+            is_suspect: next() == 1,
+            level: next(),
+        }
     }
 }

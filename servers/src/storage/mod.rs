@@ -126,7 +126,7 @@ pub fn open_at<D: Disk>(
     })
 }
 
-fn is_wrong(disk: &impl Disk) -> Result<bool, WalError> {
+pub(crate) fn is_wrong(disk: &impl Disk) -> Result<bool, WalError> {
     let names = disk.list().map_err(|error| WalError::new(disk.describe(""), "list", error))?;
     Ok(names.iter().any(|name| name == WRONG_DATA))
 }

@@ -1,6 +1,6 @@
 //! Empty logs, cut tails, and leaders that contradict committed entries.
 
-use messages::{Heartbeat, Level, LogIndex, LogTime, Message, Round, TermStart};
+use messages::{Fence, Heartbeat, Level, LogIndex, LogTime, Message, NodeId, Round, TermStart};
 use states::{Input, Micros, Role};
 use unit_tests::Cluster;
 use unit_tests::inputs::{self, at};
@@ -83,7 +83,7 @@ fn a_node_with_a_cut_tail_waits_for_five_election_timeouts_at_most() {
 fn a_cut_tail_delays_no_failover_once_the_node_has_caught_up() {
     let mut cluster = serving(3, Level::ELEVENTH);
     restart_cut(&mut cluster);
-    cluster.input(1, Input::PeerLost(messages::NodeId(2)));
+    cluster.input(1, Input::PeerLost(NodeId(2)));
     beat(&mut cluster, 1, 1);
     cluster.crash(1);
     assert!(wins(&mut cluster, 3));
@@ -156,4 +156,16 @@ fn a_deposed_leader_halts_nobody() {
     assert!(!is_answered(&mut cluster, heartbeat(2, 2, 0, false)));
     assert!(!is_answered(&mut cluster, inputs::append(1, 2, at(1, 1), &[2], 1)));
     assert!(is_answered(&mut cluster, inputs::append(3, 3, at(2, 1), &[3], 3)));
+}
+
+#[test]
+fn a_candidate_that_installs_a_fence_drops_its_votes() {
+    let mut cluster = Cluster::new(3);
+    cluster.timeout(1);
+    cluster.input(1, inputs::pre_vote_reply(2, 0, 1, true));
+    assert_eq!(cluster.node(1).role(), Role::Candidate);
+    let mut meta = inputs::snapshot(at(5, 1), 0, 3);
+    meta.fences.push(Fence { node: NodeId(3), index: LogIndex(4), emptied_at: LogTime(0) });
+    cluster.input(1, Input::SnapshotRestored(meta));
+    assert_eq!(cluster.node(1).role(), Role::Follower);
 }

@@ -1,8 +1,9 @@
 //! A node that starts with a number which an earlier incarnation has used or exceeded.
 
-use messages::{Boot, ForwardOutcome, NodeId};
+use messages::{Boot, Content, Envelope, ForwardOutcome, GroupId, NodeId};
 use servers::group::api::Outcome;
 use servers::group::server::Event;
+use unit_tests::inputs::at;
 
 use crate::cluster::{Bench, command};
 
@@ -31,7 +32,8 @@ fn writes_take_effect_although_the_log_knows_a_higher_incarnation() {
     let mut bench = Bench::newest(3);
     for (boot, text) in [(AHEAD, "a"), (Boot(2 << 32), "b")] {
         bench.restart_as(2, boot);
-        bench.run_for(1_000);
+        [1, 3].into_iter().for_each(|other| bench.restart(other));
+        bench.run_for(3_000);
         let token = bench.submit(2, vec![command(text)]);
         bench.run_for(100);
         assert!(matches!(bench.outcome(token), Some(Outcome::Done { .. })), "{text}");
@@ -40,7 +42,7 @@ fn writes_take_effect_although_the_log_knows_a_higher_incarnation() {
 }
 
 #[test]
-fn a_node_whose_frames_are_dropped_exceeds_only_a_silent_incarnation_and_recovers() {
+fn a_node_whose_frames_are_dropped_recovers_at_once_and_exceeds_only_a_silent_incarnation() {
     let mut bench = Bench::newest(3);
     let own = bench.server(2).boot();
     bench.cut(2, 1);
@@ -50,7 +52,7 @@ fn a_node_whose_frames_are_dropped_exceeds_only_a_silent_incarnation_and_recover
         bench.tell(1, Event::Outdated(NodeId(2), own));
         bench.run_for(1);
         let server = bench.server(2);
-        assert_eq!((server.boot() > AHEAD, server.status().forgetful), (exceeds, exceeds));
+        assert_eq!((server.boot() > AHEAD, server.status().forgetful), (exceeds, true));
     }
 }
 
@@ -61,4 +63,36 @@ fn a_directory_without_entries_listens_only_to_nodes_that_have_recognized_it() {
     bench.erase(2);
     bench.restart(2);
     assert!(!bench.server(2).listens_to(NodeId(3)));
+}
+
+#[test]
+fn a_replaced_host_displaces_its_replacement_only_beside_a_leader() {
+    for is_led in [true, false] {
+        let mut bench = Bench::newest(3);
+        for known in [AHEAD, Boot(2 * AHEAD.0)] {
+            let is_fenced = known > AHEAD;
+            if is_fenced && !is_led {
+                bench.stop(1);
+            }
+            bench.cut(2, 3);
+            bench.cut(3, 2);
+            bench.deliver_of(known, 2, 3, vec![]);
+            bench.run_for(3_000);
+            bench.heal();
+            bench.tell(3, Event::Outdated(NodeId(2), bench.server(2).boot()));
+            bench.run_for(2_000);
+            assert_eq!(bench.server(2).boot() > known, is_led || !is_fenced);
+        }
+    }
+}
+
+#[test]
+fn empty_nodes_that_are_told_of_a_commit_elect_nobody() {
+    for (kept, elects) in [(at(0, 0), true), (at(5, 1), false)] {
+        let mut bench = Bench::new(3);
+        bench.stop(3);
+        bench.deliver(3, 2, vec![Envelope { group: GroupId(0), content: Content::Kept(kept) }]);
+        bench.run_for(3_000);
+        assert_eq!(bench.server(1).leadership().leader.is_some(), elects);
+    }
 }

@@ -123,7 +123,15 @@ impl Scene {
         let members = NAMES.map(|(node, name)| (node, name.to_owned())).into();
         let identity = Identity { cluster: CLUSTER, node: C, members, joined: false };
         let (level, boot) = (Level::NINTH, BOOT);
-        let found = Found { identity, level, boot, is_replacement: false, contradicts_list: false };
+        let is_suspect = self.own.integrity == Integrity::Suspect;
+        let found = Found {
+            identity,
+            level,
+            boot,
+            is_replacement: false,
+            is_suspect,
+            contradicts_list: false,
+        };
         self.tell(Fact::Directory(Directory::Intact(found)));
     }
 
@@ -205,6 +213,32 @@ fn a_node_that_may_have_the_only_true_copy_keeps_its_files() {
         scene.finds_intact();
         scene.pass(30);
         assert!(!has_quarantined(&scene));
+    }
+}
+
+#[test]
+fn a_suspect_directory_is_kept_even_if_its_log_is_damaged() {
+    for (integrity, heals) in [(Integrity::Intact, true), (Integrity::Suspect, false)] {
+        let mut scene = Scene::created();
+        scene.own.integrity = integrity;
+        scene.finds_intact();
+        scene.finds_damaged(CLUSTER);
+        assert_eq!((has_quarantined(&scene), has_exited(&scene)), (heals, !heals));
+    }
+}
+
+#[test]
+fn an_outdated_directory_displaces_a_newer_one_only_beside_a_leader() {
+    let newer = Boot(2_000 << 32);
+    for (leader, above) in [(Some(A), newer), (None, BOOT)] {
+        let mut scene = Scene::created();
+        scene.at("a").peers.entry(C).or_default().boot = Some(newer);
+        scene.at("a").leader = leader;
+        scene.finds_intact();
+        assert_eq!(
+            last!(scene, Action::Start(it) => (it.above, it.is_rolled_back)),
+            Some((above, true))
+        );
     }
 }
 

@@ -1,6 +1,6 @@
 //! The inputs of a server, and which table or rule handles each.
 
-use messages::{Boot, Content, Envelope, Message, NodeId};
+use messages::{Boot, Content, Envelope, LogPosition, Message, NodeId};
 use states::{Input, Space, WriteId};
 
 use super::Server;
@@ -68,9 +68,16 @@ impl<M: StateMachine> Server<M> {
             return;
         }
         match envelope.content {
-            Content::Introduction(told) => self.introductions.on_introduction(from, boot, &told),
+            Content::Introduction(told) => {
+                self.introductions.on_introduction(from, boot, &told, self.may_displace(from));
+            }
             Content::Recognition(told) => self.on_recognition(from, boot, told),
-            Content::Kept(kept) => self.introductions.on_kept(from, kept),
+            Content::Kept(kept) => {
+                self.introductions.on_kept(from, kept);
+                let is_news =
+                    kept != LogPosition::ZERO && self.replica().log().last() == LogPosition::ZERO;
+                self.step(is_news.then_some(Input::Established));
+            }
             Content::Health(report) => self.on_report(from, report),
             Content::Raft { .. } | Content::SnapshotPart(_) if !self.listens_to(from) => {}
             Content::Raft { message: Message::AppendEntries(_), .. } if self.is_flooded() => {}

@@ -115,6 +115,9 @@ impl<M: StateMachine> Server<M> {
         if self.compares {
             self.compare();
         }
+        if self.replica().is_halted() {
+            self.introductions.set_suspect(true); // known even if the log is damaged later
+        }
         if self.exchanges_reports() {
             self.report();
         }

@@ -21,21 +21,24 @@ impl<M: StateMachine> Server<M> {
         self.settings.boot
     }
 
-    /// Tells a peer whose frame was dropped which incarnation it has to exceed, if that is silent.
+    /// Tells a peer whose frame was dropped that it is behind, so that it stops counting at once. It
+    /// learns which incarnation to exceed only when that one is silent.
     pub(super) fn on_outdated(&mut self, from: NodeId, boot: Boot) {
+        let may_exceed = self.may_displace(from) && !self.hears(from, REPORT_GAP);
         let replica = &self.raft.replica;
-        // A replaced process that counts on displaces its replacement. Without a leader, silence says
-        // little, and neither could be readmitted.
-        let may_displace =
-            replica.log().fence(from).0 == 0 || self.state().leader(replica).is_some();
         if introductions::are_understood(replica)
-            && may_displace
-            && !self.hears(from, REPORT_GAP)
-            && let Some(missing) = self.peers.remind(from, self.now, replica.config.heartbeat)
+            && let Some(newest) = self.peers.remind(from, self.now, replica.config.heartbeat)
         {
-            let kept = LogPosition::ZERO;
+            let (missing, kept) = (if may_exceed { newest } else { boot }, LogPosition::ZERO);
             self.send(from, Content::Recognition(Recognition { boot, missing, kept }));
         }
+    }
+
+    /// Returns whether an outdated process may take the place of this member's newest one. It may be
+    /// the replaced host; without a leader, neither of the two would count again.
+    pub(super) fn may_displace(&self, node: NodeId) -> bool {
+        let replica = self.replica();
+        replica.log().fence(node).0 == 0 || self.state().leader(replica).is_some()
     }
 
     pub(super) fn on_recognition(&mut self, from: NodeId, its: Boot, told: Recognition) {
