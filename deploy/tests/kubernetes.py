@@ -124,7 +124,7 @@ class Chart(Containers):
         run("kubectl", "apply", "--dry-run=server", "--warnings-as-errors", "-f", "-", input=rendered)
         self.assertIn("alert: RaftNoLeader", run("helm", "template", "r", chart, "--set", "prometheus.enabled=true"))
 
-        for tag in VERSION, "0.2.1":
+        for tag in VERSION, "0.3.1":
             run(*self.podman, "tag", self.image, f"registry.example/raft:{tag}")
         self.running = {}
         self.repeat(self.be_the_kubelet, 0.3)
