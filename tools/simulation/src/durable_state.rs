@@ -28,6 +28,8 @@ pub struct Promises {
     lost: Vec<HardState>,
     /// The disk has been lost, and no leader has trusted the node since.
     forgets: bool,
+    /// The end of the log of a twin that is gone, which a leader may still take for this one's.
+    pub twin_held: LogIndex,
     /// For each sync that may not be recorded yet: when the server learnt of it, and the term and
     /// the end of the log before it.
     recent: VecDeque<(Option<u64>, (Term, LogPosition))>,
@@ -61,6 +63,11 @@ pub struct Change {
 }
 
 impl Kept {
+    /// The generation of the directory.
+    pub fn generation(&self) -> LogIndex {
+        self.hard_state.generation
+    }
+
     fn end(&self) -> (Term, LogPosition) {
         let term = self.log.last().map_or(self.base.term, |(term, _)| *term);
         let index = LogIndex(self.base.index.0 + self.log.len() as u64);
@@ -159,6 +166,7 @@ impl Promises {
     pub fn on_twin_lost(&mut self, twin: Promises, fenced: LogIndex) {
         let state = twin.durable.hard_state;
         let own = self.durable.hard_state;
+        self.twin_held = twin.twin_held.max(twin.durable.end().1.index);
         self.forgets |= own.forgetful || own.generation < fenced;
         self.lost.extend(twin.lost.into_iter().chain([state]));
     }

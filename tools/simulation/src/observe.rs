@@ -404,7 +404,10 @@ impl<W: Workload> World<W> {
                                 let held = self.checks.committed_term(commit);
                                 // A leader may not have heard yet that a disk was lost.
                                 let holds = |it: &Promises| {
-                                    it.term_at(commit) == held || it.covers(commit) || it.forgets()
+                                    it.term_at(commit) == held
+                                        || it.covers(commit)
+                                        || it.forgets()
+                                        || commit <= it.twin_held
                                 };
                                 let hosts = self.nodes.iter().filter(|host| host.id == *to);
                                 if held.is_none() || !hosts.map(Node::promises).any(holds) {

@@ -74,7 +74,9 @@ impl Once {
         if origin.boot > known.boot {
             *known = Batches { boot: origin.boot, ..Batches::default() };
         }
-        known.floor = known.floor.max(origin.floor);
+        if origin.boot == known.boot {
+            known.floor = known.floor.max(origin.floor);
+        }
         let is_old = origin.boot < known.boot || origin.number < known.floor;
         let is_repeated = !is_old && !known.seen.insert(origin.number);
         self.note(is_repeated, Mark::HandedOn);
