@@ -70,6 +70,8 @@ pub struct Introduction {
     pub starts: Vec<Boot>,
     /// What starts before this one have promised is taken for forgotten, so they need not be known.
     pub forgotten: Boot,
+    /// The directory's generation. Starts of earlier ones need not be known either.
+    pub generation: LogIndex,
 }
 
 /// What a node remembers of another one that has introduced itself.
@@ -82,6 +84,10 @@ pub struct Recognition {
     pub missing: Boot,
     /// The other node's log reached at least up to here, and all of that was committed.
     pub kept: LogPosition,
+    /// The generation of `missing`. A later one has lost nothing with that start.
+    pub generation: LogIndex,
+    /// The lowest generation that may continue above `missing`.
+    pub fence: LogIndex,
 }
 
 /// One client connection's batch, forwarded to the leader by the node that received it.

@@ -61,8 +61,9 @@ kinds! { Content {
     6 [number, size, offset, bytes]
         (ForwardReplyPart(ForwardReplyPart { number, size, offset, bytes }))
     7 [number, taken] (ForwardReplyAck(ForwardReplyAck { number, taken }))
-    8 [starts, forgotten] (Introduction(Introduction { starts, forgotten }))
-    9 [boot, missing, kept] (Recognition(Recognition { boot, missing, kept }))
+    8 [starts, forgotten; generation] (Introduction(Introduction { starts, forgotten, generation }))
+    9 [boot, missing, kept; generation, fence]
+        (Recognition(Recognition { boot, missing, kept, generation, fence }))
     10 [position] (Kept(position))
     11 [priority] (Offer(priority))
     12 [checks, digests, is_confirmed, condition, wants_check, is_checking, sentinel = String::new(); heard]

@@ -8,11 +8,11 @@
 
 use std::collections::BTreeMap;
 
-use messages::{Boot, Content, Introduction, Level, LogPosition, NodeId, Recognition};
+use messages::{Boot, Content, Introduction, Level, LogIndex, LogPosition, NodeId, Recognition};
 use states::{Config, Input, Micros, Raft, Replica, Time};
 
 use crate::group::peers::Peers;
-use crate::storage::Lineage;
+use crate::storage::{LastStart, Lineage};
 
 /// Interval at which a node tells how far its log reaches, and writes down what the others have
 /// told. That costs a sync, for which entries wait.
@@ -59,7 +59,9 @@ impl Introductions {
     pub fn restart(&mut self, boot: Boot, replica: &Replica) {
         let mut lineage = std::mem::take(&mut self.lineage);
         lineage.add(boot);
-        lineage.forget();
+        if replica.is_forgetful() {
+            lineage.forget();
+        }
         *self = Introductions { is_changed: true, ..Introductions::new(boot, lineage, replica) };
     }
 
@@ -71,6 +73,11 @@ impl Introductions {
     /// Returns the newest incarnation of another node that the directory knows.
     pub fn remembered(&self, node: NodeId) -> Option<Boot> {
         Some(self.lineage.of(node).boot).filter(|boot| *boot != Boot(0))
+    }
+
+    /// Returns the generation of another node's incarnation, if that was the last to introduce itself.
+    pub fn generation_of(&self, node: NodeId, boot: Boot) -> Option<LogIndex> {
+        Some(self.lineage.of(node)).filter(|last| last.boot == boot).map(|last| last.generation)
     }
 
     /// Has the directory remember whether its data is suspect.
@@ -130,6 +137,7 @@ impl Introductions {
             return;
         }
         let Some(introduction) = self.lineage.introduction() else { return };
+        let introduction = Introduction { generation: replica.generation(), ..introduction };
         self.asked.insert(to, now);
         self.promises.push((to, Content::Introduction(introduction)));
     }
@@ -154,33 +162,39 @@ impl Introductions {
         }
     }
 
-    /// Remembers the start of another node, unless its folder is an older copy. It learns of a
-    /// higher incarnation only if it may exceed that.
+    /// Remembers the start of another node, unless its folder is an older copy. `fence` is
+    /// that of the [`Recognition`].
     pub fn on_introduction(
         &mut self,
         from: NodeId,
         boot: Boot,
         told: &Introduction,
-        may_exceed: bool,
+        fence: LogIndex,
     ) {
-        let missing = self.lineage.missing(from, told).map(|it| if may_exceed { it } else { boot });
+        let missing = self.lineage.missing(from, told);
         if missing.is_none() {
-            self.is_changed |= self.lineage.remember(from, boot);
+            self.is_changed |= self.lineage.remember(from, boot, told.generation);
         }
-        let kept = self.lineage.of(from).kept;
-        let recognition = Recognition { boot, missing: missing.unwrap_or_default(), kept };
+        let LastStart { generation, kept, .. } = self.lineage.of(from);
+        let recognition =
+            Recognition { boot, missing: missing.unwrap_or_default(), kept, generation, fence };
         self.promises.push((from, Content::Recognition(recognition)));
     }
 
     /// Learns what another node remembers of this one. The node is forgetful if its folder lacks
     /// something.
-    pub fn on_recognition(&mut self, from: NodeId, its: Boot, told: Recognition) -> Option<Input> {
-        let Recognition { boot, missing, kept } = told;
+    pub fn on_recognition(
+        &mut self,
+        from: NodeId,
+        its: Boot,
+        told: Recognition,
+        is_older: bool,
+    ) -> Option<Input> {
+        let Recognition { boot, missing, kept, .. } = told;
         if boot != self.boot {
             return None;
         }
-        let is_known = missing == Boot(0);
-        if is_known {
+        if missing == Boot(0) {
             self.known_to.insert(from, its);
             // It may have been down. If it is empty, it must learn of commits before it votes.
             self.told.remove(&from);
@@ -188,7 +202,7 @@ impl Introductions {
         }
         // A node that was forgetful in this start has told that, or will.
         let is_news = !self.lineage.is_forgetful();
-        is_news.then_some(Input::Recognized { by: from, is_older: !is_known, kept })
+        is_news.then_some(Input::Recognized { by: from, is_older, kept })
     }
 
     /// Calls [`exchange_kept`](Self::exchange_kept) at intervals.

@@ -8,6 +8,7 @@ use log::Level::Warn;
 use messages::{Level, Term};
 use states::{Micros, Time};
 
+use super::empty::HEAD_START;
 use super::round::Round;
 use super::running::Running;
 use super::{Action, Context, Exit, Found, Origin, Phase, Start};
@@ -83,8 +84,10 @@ impl Intact {
             context.actions.push(Action::Log(Warn, text));
         }
         let level = round.reports().map(|report| report.level).fold(level, Level::max);
+        let is_replaced =
+            level >= Level::ELEVENTH && newest.0.saturating_sub(boot.0) > HEAD_START / 2;
         // A replaced host would displace its replacement, and without a leader neither counts again.
-        let may_displace = level < Level::ELEVENTH || round.leader().is_some();
+        let may_displace = !is_replaced || round.leader().is_some();
         let above = if may_displace { newest.max(context.clock_bound(level)) } else { boot };
         let members = round.leader().map(|leader| leader.members.clone()).unwrap_or_default();
         let running = Running::new(context, &identity, round);

@@ -10,7 +10,7 @@ use messages::{Boot, Introduction, Level, LogIndex, LogPosition, NodeId, Term};
 /// Maximum number of the node's own starts that are kept. Another node that has met none of them
 /// since is out of date itself.
 const MAX_OWN: usize = 32;
-/// Maximum number of other nodes that are remembered. Those that have not started for longest are
+/// Maximum number of other nodes that are remembered. Those that have been gone for longest are
 /// forgotten first.
 const MAX_OTHERS: usize = 64;
 
@@ -34,15 +34,23 @@ pub struct Lineage {
 pub struct LastStart {
     /// Its newest start.
     pub boot: Boot,
+    /// The generation of its directory when it introduced that start.
+    pub generation: LogIndex,
     /// Its log reached at least up to here, and all of that was committed.
     pub kept: LogPosition,
+}
+
+impl LastStart {
+    fn recency(&self) -> (LogPosition, Boot) {
+        (self.kept, self.boot)
+    }
 }
 
 impl Lineage {
     /// Returns what the node tells others of its starts; `None` if it does not know any.
     pub fn introduction(&self) -> Option<Introduction> {
         let (starts, forgotten) = (self.own.clone(), self.forgotten);
-        (!starts.is_empty()).then_some(Introduction { starts, forgotten })
+        (!starts.is_empty()).then_some(Introduction { starts, forgotten, generation: LogIndex(0) })
     }
 
     /// Returns the present start of the node; zero if none is known.
@@ -74,8 +82,10 @@ impl Lineage {
     /// Returns a start of another node that the folder of that node has lost; `None` if it has lost
     /// none, as far as is known here.
     pub fn missing(&self, node: NodeId, introduction: &Introduction) -> Option<Boot> {
-        let newest = self.others.get(&node)?.boot;
-        let is_known = introduction.starts.contains(&newest) || newest < introduction.forgotten;
+        let LastStart { boot: newest, generation, .. } = *self.others.get(&node)?;
+        let is_known = introduction.starts.contains(&newest)
+            || newest < introduction.forgotten
+            || generation < introduction.generation;
         (!is_known).then_some(newest)
     }
 
@@ -85,12 +95,16 @@ impl Lineage {
     }
 
     /// Remembers the present start of another node. Returns whether that is news.
-    pub fn remember(&mut self, node: NodeId, boot: Boot) -> bool {
+    pub fn remember(&mut self, node: NodeId, boot: Boot, generation: LogIndex) -> bool {
         let last = self.others.entry(node).or_default();
         let is_news = std::mem::replace(&mut last.boot, boot) != boot;
+        last.generation = generation;
         if self.others.len() > MAX_OTHERS {
-            let oldest =
-                self.others.iter().min_by_key(|(_, last)| last.boot).map(|(node, _)| *node);
+            let oldest = self
+                .others
+                .iter()
+                .min_by_key(|(id, last)| (**id == node, last.recency()))
+                .map(|(node, _)| *node);
             oldest.and_then(|node| self.others.remove(&node));
         }
         is_news
@@ -155,13 +169,14 @@ impl Lineage {
         let mut words = vec![self.forgotten.0, self.own.len() as u64];
         words.extend(self.own.iter().map(|boot| boot.0));
         let mut others: Vec<_> = self.others.iter().collect();
-        others.sort_by_key(|(_, last)| std::cmp::Reverse(last.boot));
-        others.truncate(room / 4);
+        others.sort_by_key(|(_, last)| std::cmp::Reverse(last.recency()));
+        others.truncate(room / 5);
         words.push(others.len() as u64);
-        for (node, LastStart { boot, kept }) in others {
+        for (node, LastStart { boot, kept, .. }) in &others {
             words.extend([node.0, boot.0, kept.term.0, kept.index.0]);
         }
         words.extend([self.rises.into(), self.is_suspect.into(), self.level]);
+        words.extend(others.iter().map(|(_, last)| last.generation.0));
         words
     }
 
@@ -173,16 +188,13 @@ impl Lineage {
         let others = (0..next().min(MAX_OTHERS as u64)).map(|_| {
             let (node, boot) = (NodeId(next()), Boot(next()));
             let kept = LogPosition { term: Term(next()), index: LogIndex(next()) };
-            (node, LastStart { boot, kept })
+            (node, boot, kept)
         });
-        let others = others.collect();
-        Lineage {
-            own,
-            forgotten,
-            others,
-            rises: next() == 1,
-            is_suspect: next() == 1,
-            level: next(),
-        }
+        let others = Vec::from_iter(others);
+        let (rises, is_suspect, level) = (next() == 1, next() == 1, next());
+        let complete =
+            |(node, boot, kept)| (node, LastStart { boot, generation: LogIndex(next()), kept });
+        let others = others.into_iter().map(complete).collect();
+        Lineage { own, forgotten, others, rises, is_suspect, level }
     }
 }

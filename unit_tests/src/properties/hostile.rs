@@ -67,11 +67,14 @@ pub fn envelope(choices: &mut Choices, near: &Near) -> Envelope {
         10 => Content::Introduction(Introduction {
             starts: vec![Boot(number(choices, 1 << 32))],
             forgotten: Boot(number(choices, 0)),
+            generation: position(choices, near.last).index,
         }),
         11 if choices.one_in(2) => Content::Kept(position(choices, near.last)),
         11 => Content::Recognition(Recognition {
             boot: Boot(number(choices, 0)),
             missing: Boot(number(choices, 0)),
+            fence: LogIndex(number(choices, 0)),
+            generation: position(choices, near.last).index,
             kept: position(choices, near.last),
         }),
         _ => {

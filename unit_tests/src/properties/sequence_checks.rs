@@ -256,7 +256,8 @@ impl Checks {
                 | Message::Remind(_)
                 | Message::Fenced(_)
                 | Message::Trust(_) => {
-                    let voted = HardState { term: *term, voted_for: Some(OWN), ..HardState::NEW };
+                    let (established, voted_for) = (durable.established, Some(OWN));
+                    let voted = HardState { term: *term, voted_for, established, ..HardState::NEW };
                     assert_eq!(durable, voted, "it leads in a term that is not durable");
                 }
                 Message::RequestVote(_)

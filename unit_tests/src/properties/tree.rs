@@ -245,17 +245,19 @@ fn envelope(envelope: &Envelope) -> Tree {
             kind(6, [Number(part.number)].into_iter().chain(place))
         }
         Content::ForwardReplyAck(reply) => kind(7, [Number(reply.number), Number(reply.taken)]),
-        Content::Introduction(Introduction { starts, forgotten }) => {
+        Content::Introduction(Introduction { starts, forgotten, generation }) => {
             let starts = starts.iter().map(|boot| Number(boot.0)).collect();
-            kind(8, [List(starts), Number(forgotten.0)])
+            let short = kind(8, [List(starts), Number(forgotten.0)]);
+            extended(short, generation.0 > 0, [Number(generation.0)])
         }
         Content::Health(report) => health(report),
         Content::Kept(kept) => kind(10, [position(*kept)]),
         Content::Offer(priority) => kind(11, [Number(*priority)]),
         Content::AskHeld => kind(13, []),
         Content::Held(held) => kind(14, [List(held.iter().map(|index| Number(index.0)).collect())]),
-        Content::Recognition(Recognition { boot, missing, kept }) => {
-            kind(9, [Number(boot.0), Number(missing.0), position(*kept)])
+        Content::Recognition(Recognition { boot, missing, kept, generation, fence }) => {
+            let short = kind(9, [Number(boot.0), Number(missing.0), position(*kept)]);
+            extended(short, generation.max(fence).0 > 0, [Number(generation.0), Number(fence.0)])
         }
     };
     Fields(vec![Number(envelope.group.0), content])

@@ -161,6 +161,8 @@ VALUES = {
     "snapshot_meta/fenced": (*SNAPSHOT_META, [(2, 300, 70_000)]),
     "message/stamped": (17, 300, (6, (1, 70_000))),
     "message/fenced": (18, 300),
+    "content/introduction/generation": (8, [300, 70_000], 9, 300),
+    "content/recognition/generation": (9, 70_000, 300, position(70_000, 300), 5, 300),
     "message/trust/generation": (*TRUST, 300),
     "message/forgetful/established": (12, 99, (6, (1, 70_000)), True, False),
     "message/request_vote_reply/last": (4, 8, True, 0, 11, position(5, 3)),
@@ -195,6 +197,8 @@ OMITTED = [
     (VOTE, (position(0, 0),)),
     (FORGETFUL, (False, False)),
     (TRUST, (0,)),
+    (VALUES["content/introduction"], (0,)),
+    (VALUES["content/recognition"], (0, 0)),
     *((VALUES[f"content/health{kind}"], ([],)) for kind in ("", "/well", "/damaged_log")),
 ]
 

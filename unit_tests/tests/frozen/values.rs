@@ -332,8 +332,8 @@ fn server_cases() -> Vec<Case> {
         case("content/snapshot_part_reply", snapshot_part_reply()),
         case("content/forward_reply_part", forward_reply_part()),
         case("content/forward_reply_taken", forward_reply_taken()),
-        case("content/introduction", introduction()),
-        case("content/recognition", recognition()),
+        case("content/introduction", introduction(0)),
+        case("content/recognition", recognition(0, 0)),
         case(
             "content/kept",
             Content::Kept(LogPosition { term: Term(300), index: LogIndex(70_000) }),
@@ -375,6 +375,8 @@ fn fencing_cases() -> Vec<Case> {
         case("snapshot_meta/fenced", meta),
         case("message/stamped", Message::Stamped(Stamped { generation: index, reply: reply() })),
         case("message/fenced", Message::Fenced(index)),
+        case("content/introduction/generation", introduction(300)),
+        case("content/recognition/generation", recognition(5, 300)),
         case("message/trust/generation", Message::Trust(Trust { run: 99, generation: index })),
         case("message/forgetful/established", Message::Forgetful(marked)),
         case("message/request_vote_reply/last", Message::RequestVoteReply(vote)),
@@ -409,10 +411,11 @@ fn forward_reply_part() -> Content {
     Content::ForwardReplyPart(ForwardReplyPart { number, size, offset, bytes: blob().into() })
 }
 
-fn introduction() -> Content {
+fn introduction(generation: u64) -> Content {
     Content::Introduction(Introduction {
         starts: vec![Boot(300), Boot(70_000)],
         forgotten: Boot(9),
+        generation: LogIndex(generation),
     })
 }
 
@@ -434,9 +437,15 @@ fn checking(condition: Condition) -> Content {
     Content::Health(Health { condition, is_checking: true, ..Health::default() })
 }
 
-fn recognition() -> Content {
+fn recognition(generation: u64, fence: u64) -> Content {
     let kept = LogPosition { term: Term(300), index: LogIndex(70_000) };
-    Content::Recognition(Recognition { boot: Boot(70_000), missing: Boot(300), kept })
+    Content::Recognition(Recognition {
+        boot: Boot(70_000),
+        missing: Boot(300),
+        kept,
+        generation: LogIndex(generation),
+        fence: LogIndex(fence),
+    })
 }
 
 fn forward_reply_taken() -> Content {

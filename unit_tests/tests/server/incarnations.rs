@@ -1,6 +1,6 @@
 //! A node that starts with a number which an earlier incarnation has used or exceeded.
 
-use messages::{Boot, Content, Envelope, ForwardOutcome, GroupId, NodeId};
+use messages::{Boot, Content, Envelope, ForwardOutcome, GroupId, LogIndex, NodeId, Recognition};
 use servers::group::api::Outcome;
 use servers::group::server::Event;
 use unit_tests::inputs::at;
@@ -65,24 +65,54 @@ fn a_directory_without_entries_listens_only_to_nodes_that_have_recognized_it() {
     assert!(!bench.server(2).listens_to(NodeId(3)));
 }
 
+/// Tells node 2 that it has missed an incarnation of this generation.
+fn tell_of(bench: &mut Bench, missing: Boot, generation: LogIndex) {
+    let (boot, kept, fence) = (bench.server(2).boot(), at(0, 0), LogIndex(0));
+    let content = Content::Recognition(Recognition { boot, missing, kept, generation, fence });
+    bench.deliver(1, 2, vec![Envelope { group: GroupId(0), content }]);
+    bench.run_for(1);
+}
+
+/// Returns the new generation of node 2.
+fn readmit(bench: &mut Bench) -> LogIndex {
+    tell_of(bench, AHEAD, LogIndex(0));
+    bench.run_for(2_000);
+    assert!(!bench.server(2).status().forgetful);
+    bench.server(2).replica().generation()
+}
+
 #[test]
-fn a_replaced_host_displaces_its_replacement_only_beside_a_leader() {
-    for is_led in [true, false] {
+fn an_incarnation_of_a_replaced_directory_is_exceeded_without_a_recovery() {
+    for is_own in [false, true] {
+        let (mut bench, later) = (Bench::newest(3), Boot(2 * AHEAD.0));
+        let own = readmit(&mut bench);
+        tell_of(&mut bench, later, if is_own { own } else { LogIndex(0) });
+        assert_eq!(
+            (bench.server(2).boot() > later, bench.server(2).status().forgetful),
+            (true, is_own)
+        );
+    }
+}
+
+#[test]
+fn only_a_leader_lets_a_replaced_host_displace_its_replacement() {
+    for (witness, displaces) in [(1, true), (3, false)] {
         let mut bench = Bench::newest(3);
-        for known in [AHEAD, Boot(2 * AHEAD.0)] {
-            let is_fenced = known > AHEAD;
-            if is_fenced && !is_led {
-                bench.stop(1);
-            }
-            bench.cut(2, 3);
-            bench.cut(3, 2);
-            bench.deliver_of(known, 2, 3, vec![]);
-            bench.run_for(3_000);
-            bench.heal();
-            bench.tell(3, Event::Outdated(NodeId(2), bench.server(2).boot()));
-            bench.run_for(2_000);
-            assert_eq!(bench.server(2).boot() > known, is_led || !is_fenced);
-        }
+        let old = bench.server(2).boot();
+        readmit(&mut bench);
+        bench.deliver(2, witness, vec![]);
+        bench.isolate(2);
+        bench.run_for(3_000);
+        bench.erase(2);
+        bench.restart_as(2, old);
+        bench.heal();
+        [1, 3].into_iter().for_each(|other| bench.cut(2, other));
+        bench.tell(witness, Event::Outdated(NodeId(2), old));
+        bench.run_for(1);
+        assert_eq!(
+            (bench.server(2).boot() > AHEAD, bench.server(2).status().forgetful),
+            (displaces, true)
+        );
     }
 }
 

@@ -115,7 +115,7 @@ fn an_older_copy_lacks_a_start_that_others_remember() {
         let told = opened.lineage.introduction().unwrap();
         let missing = other.missing(NodeId(20), &told);
         if missing.is_none() {
-            other.remember(NodeId(20), opened.boot);
+            other.remember(NodeId(20), opened.boot, LogIndex(0));
         }
         missing
     };
@@ -145,7 +145,7 @@ fn no_length_of_names_makes_a_start_look_like_one_of_an_older_copy() {
             let opened = storage::open(disk.clone(), &expected(), &SMALL, seed).unwrap();
             let Some(told) = opened.lineage.introduction() else { continue };
             assert_eq!(other.missing(NodeId(20), &told), None, "names of {length} bytes");
-            other.remember(NodeId(20), opened.boot);
+            other.remember(NodeId(20), opened.boot, LogIndex(0));
             introduced += 1;
         }
     }
@@ -160,7 +160,7 @@ fn the_starts_of_other_nodes_are_remembered() {
     let Opened { wal, mut lineage, .. } =
         storage::open(disk.clone(), &expected(), &SMALL, 2).unwrap();
     for node in 0..100 {
-        lineage.remember(NodeId(node), Boot(1_000 + node));
+        lineage.remember(NodeId(node), Boot(1_000 + node), LogIndex(node));
     }
     let kept = LogPosition { term: Term(3), index: LogIndex(7) };
     lineage.note_kept(NodeId(99), kept);
@@ -170,7 +170,10 @@ fn the_starts_of_other_nodes_are_remembered() {
     disk.crash(|| Fate::Lost);
     disk.corrupt("superblock", 100, |bytes| bytes[0] ^= 0x40);
     let again = storage::open(disk, &expected(), &SMALL, 3).unwrap().lineage;
-    assert_eq!(again.of(NodeId(99)), LastStart { boot: Boot(1_099), kept });
+    assert_eq!(
+        again.of(NodeId(99)),
+        LastStart { boot: Boot(1_099), generation: LogIndex(99), kept }
+    );
     assert_eq!(again.of(NodeId(0)), LastStart::default()); // the oldest make way
 }
 
@@ -384,4 +387,15 @@ fn nodes_of_a_demonstration_find_each_other_by_their_ports() {
     // The FNV-1a hash of "2000", "3000" and "4000", each followed by a zero byte, computed
     // independently of the code.
     assert_eq!(first.cluster, ClusterId(0x4268_CC2A_6D43_9FF2));
+}
+
+#[test]
+fn only_a_start_of_the_same_or_a_later_generation_can_be_missing() {
+    let mut witness = storage::Lineage::default();
+    witness.remember(NodeId(2), Boot(9), LogIndex(5));
+    for (generation, missing) in [(4, Some(Boot(9))), (5, Some(Boot(9))), (6, None)] {
+        let (starts, generation) = (vec![Boot(7)], LogIndex(generation));
+        let told = messages::Introduction { starts, forgotten: Boot(0), generation };
+        assert_eq!(witness.missing(NodeId(2), &told), missing);
+    }
 }

@@ -69,7 +69,12 @@ impl<M: StateMachine> Server<M> {
         }
         match envelope.content {
             Content::Introduction(told) => {
-                self.introductions.on_introduction(from, boot, &told, self.may_displace(from));
+                self.introductions.on_introduction(
+                    from,
+                    boot,
+                    &told,
+                    self.displacing_generation(from),
+                );
             }
             Content::Recognition(told) => self.on_recognition(from, boot, told),
             Content::Kept(kept) => {

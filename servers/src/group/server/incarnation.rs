@@ -3,8 +3,8 @@
 //! Must never displace an incarnation that peers still hear.
 
 use log::warn;
-use messages::{Boot, Content, LogPosition, NodeId, Recognition};
-use states::{Input, Micros};
+use messages::{Boot, Content, LogIndex, LogPosition, NodeId, Recognition};
+use states::{Input, Micros, Role};
 
 use super::Server;
 use crate::group::introductions;
@@ -15,6 +15,9 @@ use crate::storage::format::record::mix;
 /// report a second.
 pub(super) const REPORT_GAP: Micros = Micros(1_500_000);
 
+/// Above every generation.
+const NO_GENERATION: LogIndex = LogIndex(u64::MAX);
+
 impl<M: StateMachine> Server<M> {
     /// Returns this node's incarnation, for the headers of frames. It can rise in any turn.
     pub fn boot(&self) -> Boot {
@@ -22,47 +25,59 @@ impl<M: StateMachine> Server<M> {
     }
 
     /// Tells a peer whose frame was dropped that it is behind, so that it stops counting at once. It
-    /// learns which incarnation to exceed only when that one is silent.
+    /// may exceed the newer incarnation only when that is silent.
     pub(super) fn on_outdated(&mut self, from: NodeId, boot: Boot) {
-        let may_exceed = self.may_displace(from) && !self.hears(from, REPORT_GAP);
+        let fence = if self.hears(from, REPORT_GAP) {
+            NO_GENERATION
+        } else {
+            self.displacing_generation(from)
+        };
         let replica = &self.raft.replica;
         if introductions::are_understood(replica)
-            && let Some(newest) = self.peers.remind(from, self.now, replica.config.heartbeat)
+            && let Some(missing) = self.peers.remind(from, self.now, replica.config.heartbeat)
         {
-            let (missing, kept) = (if may_exceed { newest } else { boot }, LogPosition::ZERO);
-            self.send(from, Content::Recognition(Recognition { boot, missing, kept }));
+            let generation =
+                self.introductions.generation_of(from, missing).unwrap_or(NO_GENERATION);
+            let told = Recognition { boot, missing, kept: LogPosition::ZERO, generation, fence };
+            self.send(from, Content::Recognition(told));
         }
     }
 
-    /// Returns whether an outdated process may take the place of this member's newest one. It may be
-    /// the replaced host; without a leader, neither of the two would count again.
-    pub(super) fn may_displace(&self, node: NodeId) -> bool {
-        let replica = self.replica();
-        replica.log().fence(node).0 == 0 || self.state().leader(replica).is_some()
+    /// Returns the lowest generation that may take the place of a member's newest incarnation. Only a
+    /// leader lets a replaced directory do so: it knows whether the replacement is gone, and can
+    /// readmit the node.
+    pub(super) fn displacing_generation(&self, node: NodeId) -> LogIndex {
+        if self.state().role() == Role::Leader {
+            LogIndex(0)
+        } else {
+            self.replica().log().fence(node)
+        }
     }
 
     pub(super) fn on_recognition(&mut self, from: NodeId, its: Boot, told: Recognition) {
-        let input = self.introductions.on_recognition(from, its, told);
+        let is_older = told.missing != Boot(0) && told.generation >= self.replica().generation();
+        let input = self.introductions.on_recognition(from, its, told, is_older);
         self.step(input);
         if told.boot == self.boot() {
             self.digests.repeat_report();
-            self.exceed(told.missing, from);
+            self.exceed(told.missing, told.fence, is_older.then_some(from));
         }
     }
 
     /// Exceeds the incarnation whose writes the applied log has recorded last.
     pub(super) fn exceed_logged_incarnation(&mut self) {
         let replica = self.replica();
-        let logged = self.sessions().newest_boot(replica.id);
+        let logged = self.sessions().newest_boot(replica.id).filter(|boot| *boot > self.boot());
         if let Some((logged, leader)) = logged.zip(self.state().leader(replica)) {
-            self.exceed(logged, leader);
+            self.exceed(logged, replica.log().fence(replica.id), Some(leader));
         }
     }
 
-    /// Goes on as a new incarnation if `known` is above this one. That one may have made promises,
-    /// so this node has to recover. Open writes carry the old number, and end as uncertain.
-    fn exceed(&mut self, known: Boot, witness: NodeId) {
-        if known <= self.boot() {
+    /// Goes on as a new incarnation if `known` is above this one, unless the fence excludes it. If a
+    /// witness says that the other may have made promises, this node has to recover. Open writes carry
+    /// the old number, and end as uncertain.
+    fn exceed(&mut self, known: Boot, fence: LogIndex, witness: Option<NodeId>) {
+        if known <= self.boot() || self.replica().generation() < fence {
             return;
         }
         warn!("the cluster knows a later incarnation of this node: it continues above that one");
@@ -72,7 +87,11 @@ impl<M: StateMachine> Server<M> {
         let boot = known.next((mix(own) & !1 | own & 1) as u32);
         self.settings.boot = boot;
         self.applier.set_node(self.raft.replica.id, boot);
+        self.step(witness.map(|by| Input::Recognized {
+            by,
+            is_older: true,
+            kept: LogPosition::ZERO,
+        }));
         self.introductions.restart(boot, &self.raft.replica);
-        self.step(Input::Recognized { by: witness, is_older: true, kept: LogPosition::ZERO });
     }
 }

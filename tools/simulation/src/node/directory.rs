@@ -72,7 +72,8 @@ impl<M: StateMachine> Node<M> {
         durable.crash(|| crate::Fate::Lost);
         Superblock::read(&durable).is_ok_and(|superblock| {
             let known = superblock.lineage.of(self.id);
-            known.boot > older.boot || known.kept.index > older.last
+            (known.boot > older.boot && known.generation >= older.held.generation())
+                || known.kept.index > older.last
         })
     }
 
