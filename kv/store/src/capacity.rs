@@ -226,6 +226,11 @@ impl Capacity {
         after.limit().filter(|limit| *limit < needed)
     }
 
+    /// The chunk of a snapshot; none while all is as in a new store.
+    pub(crate) fn chunk(&self) -> Option<Vec<u8>> {
+        (*self != Capacity::default()).then(|| self.encode())
+    }
+
     pub(crate) fn encode(&self) -> Vec<u8> {
         let mut words = vec![MARK.to_vec(), word(self.floor), word(self.evicted)];
         words.extend(self.setting.words());

@@ -104,7 +104,19 @@ pub struct Message {
     pub text: Box<[u8]>,
     /// The patterns that match the channel.
     pub patterns: Vec<Box<[u8]>>,
-    pub(crate) revision: u64,
+}
+
+impl Message {
+    fn size(&self) -> usize {
+        self.patterns.iter().chain([&self.channel, &self.text]).map(|part| part.len() + 64).sum()
+    }
+}
+
+/// A place in the queue: the number of events, and of the notes in the last one.
+#[derive(Clone, Copy)]
+pub(crate) struct Position {
+    events: usize,
+    notes: usize,
 }
 
 /// A handle to the events of a store, and of those that replace it.
@@ -279,7 +291,10 @@ impl Events {
 
     pub(crate) fn tell(&self, event: Event) {
         if self.0.is_read.load(Relaxed) {
-            self.queue().push(event);
+            let mut queue = self.queue();
+            if !matches!(&event, Event::Published(message) if !queue.has_room(message.size())) {
+                queue.push(event);
+            }
         }
     }
 
@@ -291,24 +306,15 @@ impl Events {
         }
     }
 
-    pub(crate) fn tell_published(&self, message: Message) {
-        let mut queue = self.queue();
-        let parts = message.patterns.iter().chain([&message.channel, &message.text]);
-        if queue.has_room(parts.map(|part| part.len() + 64).sum()) {
-            queue.push(Event::Published(Box::new(message)));
-        }
-    }
-
-    /// Returns whether the event has found room.
     pub(crate) fn tell_noted(
         &self,
         (note, key): (Note, &[u8]),
         classes: Classes,
         users: &Arc<Users>,
-    ) -> bool {
+    ) {
         let mut queue = self.queue();
         if !queue.has_room(size_of::<Note>() + key.len()) {
-            return false;
+            return;
         }
         match queue.events.last_mut() {
             Some(Event::Noted { notes, classes: before, users: known })
@@ -322,23 +328,28 @@ impl Events {
                 queue.push(Event::Noted { notes, classes, users: Arc::clone(users) });
             }
         }
-        true
     }
 
-    /// Drops the messages of a command that was taken back, and its events of keys, which are the
-    /// last `noted` ones.
-    pub(crate) fn recall(&self, revision: u64, mut noted: usize) {
-        if self.has_subscribers() || noted > 0 {
-            let is_its =
-                |event: &Event| matches!(event, Event::Published(it) if it.revision == revision);
-            let events = &mut self.queue().events;
-            events.retain(|event| !is_its(event));
-            for event in events.iter_mut().rev() {
-                let Event::Noted { notes, .. } = event else { continue };
-                while noted > 0 && notes.pop() {
-                    noted -= 1;
-                }
-            }
+    /// Returns the end of the queue; `None` if nobody listens for what could be taken back.
+    pub(crate) fn position(&self) -> Option<Position> {
+        (self.has_subscribers() || self.has_trackers()).then(|| {
+            let events = &self.queue().events;
+            let notes = match events.last() {
+                Some(Event::Noted { notes, .. }) => notes.count(),
+                _ => 0,
+            };
+            Position { events: events.len(), notes }
+        })
+    }
+
+    /// Drops what was told after a position, but for hints, which only make listeners look again.
+    pub(crate) fn truncate(&self, to: Position) {
+        let events = &mut self.queue().events;
+        let mut later = events.split_off(to.events.min(events.len()));
+        if let Some(Event::Noted { notes, .. }) = events.last_mut() {
+            notes.truncate(to.notes);
         }
+        later.retain(|event| matches!(event, Event::Changed(_) | Event::AllChanged | Event::Gap));
+        events.append(&mut later);
     }
 }

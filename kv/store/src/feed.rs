@@ -125,7 +125,7 @@ impl Feed {
     }
 
     /// Drops the changes of the present request.
-    pub fn recall(&mut self) {
+    pub fn clear_pending(&mut self) {
         self.is_overrun = false;
         self.pending.clear();
         self.pending.shrink_to(BLOCK);
@@ -155,7 +155,7 @@ impl Feed {
         {
             self.size -= oldest.size();
         }
-        self.recall();
+        self.clear_pending();
         self.next > before
     }
 

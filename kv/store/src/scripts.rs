@@ -6,7 +6,6 @@ pub mod libraries;
 pub mod source;
 
 use crate::memory::hasher;
-use crate::scripts::allowance::Allowance;
 use crate::scripts::cache::Cache;
 use crate::scripts::libraries::Libraries;
 
@@ -15,13 +14,13 @@ use crate::scripts::libraries::Libraries;
 pub struct Scripts {
     pub cache: Cache,
     pub libraries: Libraries,
-    pub allowance: Allowance,
 }
 
 impl Scripts {
     /// The chunks for a snapshot; none without scripts.
     pub fn chunks(&self) -> impl Iterator<Item = Vec<u8>> {
-        self.cache.chunks().chain(self.libraries.chunks())
+        let Scripts { cache, libraries } = self;
+        cache.chunks().chain(libraries.chunks())
     }
 
     /// A hash of all that is replicated; 0 without scripts.

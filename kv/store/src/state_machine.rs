@@ -14,15 +14,14 @@ pub mod transactions;
 pub mod upkeep;
 pub mod waits;
 
-use std::sync::atomic::Ordering::Relaxed;
-
 use machine::{Applied, Chunks, DigestSteps, StateMachine, Unreadable};
 use messages::{Level, LogTime};
 
 use crate::commands::link::fed;
 use crate::commands::{databases, table};
 use crate::keyspace::pair::Pair;
-use crate::keyspace::store::{Draws, EXPIRED_AN_ENTRY, Store};
+use crate::keyspace::state::Draws;
+use crate::keyspace::store::{EXPIRED_AN_ENTRY, Store};
 use crate::keyspace::view::View;
 use crate::memory::fields::ExpiringHash;
 use crate::memory::sorted::numbers;
@@ -35,26 +34,24 @@ use crate::users::{mirror, owner};
 
 impl StateMachine for Store {
     fn apply(&mut self, at: Applied, command: &[u8], reply: &mut Vec<u8>) {
-        self.now.time = at.time;
-        self.revision = at.revision();
-        self.events.set_revision(self.revision);
+        self.begin_request(at);
         let Some((scope, request)) = self.decode(command, reply) else { return };
-        self.scope = scope;
-        self.draws = Draws::default();
-        owner::put(scope, &self.users, reply);
-        self.begin_notes(self.revision);
+        self.request.scope = scope;
+        self.request.draws = Draws::default();
+        owner::put(scope, &self.state.users, reply);
+        self.begin_notes(self.state.revision);
         let request = self.unsigned(request);
         self.metered(reply, |store, reply| match Transaction::of(&request) {
             Some(transaction) => {
-                store.scripts.allowance.is_in_transaction = true;
+                store.request.allowance.is_in_transaction = true;
                 transaction.apply(store, reply);
-                store.scripts.allowance.is_in_transaction = false;
+                store.request.allowance.is_in_transaction = false;
             }
             None => store.execute(request, reply),
         });
         self.end_notes();
         self.end_effects();
-        self.scope = Scope::default();
+        self.request.scope = Scope::default();
     }
 
     fn on_recovered(&self, command: &[u8]) {
@@ -68,10 +65,9 @@ impl StateMachine for Store {
     }
 
     fn raise_level(&mut self, level: Level) {
-        self.level = level;
-        self.mirror.on_level(level);
+        self.set_level(level);
         if level >= Level::NINTH {
-            self.now.ahead.get_or_insert(0);
+            self.state.now.ahead.get_or_insert(0);
         }
     }
 
@@ -84,13 +80,11 @@ impl StateMachine for Store {
     }
 
     fn query_at(&self, query: &[u8], now: LogTime, reply: &mut Vec<u8>) {
-        View { now: self.now.at(now), ..self.view() }.ask(query, reply);
+        View { now: self.state.now.at(now), ..self.view() }.ask(query, reply);
     }
 
     fn advance(&mut self, at: Applied) {
-        self.now.time = at.time;
-        self.is_serving = true;
-        self.announce_gap();
+        self.begin_entry(at);
         self.agree_on_hasher(at);
         self.begin_notes(at.revision());
         self.remove_due(if self.is_metered() { 8 * EXPIRED_AN_ENTRY } else { EXPIRED_AN_ENTRY });
@@ -99,23 +93,21 @@ impl StateMachine for Store {
         self.end_notes();
         self.follow_wall();
         self.end_effects();
-        self.scripts.allowance.begin_entry();
-        self.of_entry.begin_batch();
     }
 
     fn on_wall_time(&mut self, at: Applied, wall: u64) {
-        self.logged_ahead = at.time.to_wall(wall);
+        self.state.logged_ahead = at.time.to_wall(wall);
         self.follow_wall();
         self.end_effects();
     }
 
     fn next_due(&self) -> Option<LogTime> {
-        if self.must_evict() { Some(self.now.time) } else { self.next_expiry() }
+        if self.must_evict() { Some(self.state.now.time) } else { self.next_expiry() }
     }
 
     fn is_due(&self, query: &[u8], now: LogTime) -> bool {
         let due = self.next_expiry().is_some_and(|due| due <= now) && !mirror::is_question(query);
-        let now = self.now.at(now);
+        let now = self.state.now.at(now);
         due && table::keys_of(query).is_none_or(|mut keys| {
             let scope = Scope::take(&mut Arguments::again(query)).unwrap_or_default();
             let view = View { scope, ..self.view() };
@@ -128,8 +120,7 @@ impl StateMachine for Store {
     }
 
     fn fresh(&self) -> Store {
-        let (events, successor) = (self.events.clone(), self.events.next_successor());
-        Store { events, successor, ..Store::mirrored(self.mirror.clone()) }
+        self.successor()
     }
 
     fn snapshot(&mut self) -> Box<dyn Chunks> {
@@ -162,12 +153,13 @@ impl Store {
     /// Returns the request within a [signed](telling::signed) one, and adopts its author and scope.
     #[inline]
     fn unsigned<'a>(&mut self, request: Arguments<'a>) -> Arguments<'a> {
-        if self.scope.level >= Level::TENTH
+        if self.request.scope.level >= Level::TENTH
             && let Some(mut signed) = request.behind_name(telling::SIGNED)
             && let [author] = numbers(signed.shift())
             && let Some((scope, within)) = self.decode(signed.shift(), &mut Vec::new())
         {
-            (self.scope, self.noting.author) = (scope, Some(author));
+            self.request.scope = scope;
+            self.set_author(Some(author));
             return within;
         }
         request
@@ -180,19 +172,20 @@ impl Store {
     /// If the request fails; the text names its command and its key.
     #[doc(hidden)]
     pub fn replay(&mut self, at: Applied, database: u8, request: Arguments) -> Result<(), String> {
-        (self.now.time, self.revision, self.is_applying) = (at.time, at.revision(), true);
+        (self.state.now.time, self.state.revision, self.request.is_applying) =
+            (at.time, at.revision(), true);
         let ran = fed::Runner::new(self, table::find).run(self, database, request);
-        self.of_entry.end_request(0);
-        self.is_applying = false;
+        self.request.of_entry.end_request(0);
+        self.request.is_applying = false;
         ran.map_err(|error| String::from_utf8_lossy(error.text()).into_owned())
     }
 
     fn next_expiry(&self) -> Option<LogTime> {
-        if self.link.is_open() {
+        if self.state.link.is_open() {
             return None;
         }
         let firsts = [self.first_deadline(), self.first_among(|it| &it.field_deadlines)];
-        firsts.into_iter().flatten().map(|(deadline, ..)| deadline.over_at(self.now)).min()
+        firsts.into_iter().flatten().map(|(deadline, ..)| deadline.over_at(self.state.now)).min()
     }
 
     /// Runs a request of an entry within the entry's limits, and then makes up for what it has
@@ -203,28 +196,31 @@ impl Store {
             return run(self, reply);
         }
         let begin = reply.len();
-        (self.is_applying, self.deadlines_set) = (true, 0);
-        self.used_before = if self.can_evict() { self.used() } else { 0 };
+        (self.request.is_applying, self.request.deadlines_set) = (true, 0);
+        self.request.used_before = if self.can_evict() { self.used() } else { 0 };
         match self.view().check_batch() {
             Ok(()) => run(self, reply),
             Err(refusal) => reply::error_bytes(reply, refusal.text()),
         }
-        self.noting.author = None;
-        self.remove_due(2 * self.deadlines_set);
-        self.remove_expired_fields(2 * self.deadlines_set);
+        self.set_author(None);
+        self.remove_due(2 * self.request.deadlines_set);
+        self.remove_expired_fields(2 * self.request.deadlines_set);
         self.evict_added();
         self.review_reads();
-        self.of_entry.end_request(reply.len() - begin);
-        self.is_applying = false;
+        self.request.of_entry.end_request(reply.len() - begin);
+        self.request.is_applying = false;
     }
 
     /// Shows this node's server the users as they will be if a command of the log is applied.
     fn presume(&self, (scope, request): (Scope, Arguments)) {
         if request.behind_name(b"acl").is_some() {
-            let users = self.mirror.users();
-            let mut trial = Store { users, scope, level: Level::NEWEST, ..Store::new() };
-            trial.execute(request, &mut Vec::new());
-            self.mirror.presume(trial.users);
+            self.presume_users(|users| {
+                let mut trial = Store::new();
+                (trial.state.users, trial.state.level, trial.request.scope) =
+                    (users, Level::NEWEST, scope);
+                trial.execute(request.clone(), &mut Vec::new());
+                trial.state.users
+            });
         }
     }
 }
@@ -233,19 +229,19 @@ impl View<'_> {
     /// Answers a query within the limits of its batch, which begins with an empty buffer.
     #[inline]
     fn ask(self, query: &[u8], reply: &mut Vec<u8>) {
-        let (begin, meter) = (reply.len(), &self.store.of_queries);
+        let (begin, meter) = (reply.len(), self.store.meter());
         if begin == 0 {
             meter.begin_batch();
         }
         match self.check_batch() {
-            Ok(()) => self.answer(query, reply),
+            Ok(()) => self.answer(query, false, reply),
             Err(refusal) => reply::error_bytes(reply, refusal.text()),
         }
         meter.end_request(reply.len() - begin);
     }
 
     #[inline]
-    fn answer(self, query: &[u8], reply: &mut Vec<u8>) {
+    fn answer(self, query: &[u8], is_nested: bool, reply: &mut Vec<u8>) {
         let Some((scope, request)) = self.store.decode(query, reply) else { return };
         let view = View { scope, ..self };
         if let Some(transaction) = Transaction::of(&request) {
@@ -253,14 +249,13 @@ impl View<'_> {
         } else if let Some(keys) = request.behind_name(transactions::WATCH) {
             transactions::put_versions_in(view, keys, reply);
         } else if let Some(version) = mirror::known_version(&request) {
-            mirror::answer(&self.store.users, version, reply);
+            mirror::answer(&self.store.state.users, version, reply);
         } else if let Some(lines) = request.behind_name(waits::LOOK) {
             waits::look(self, lines, reply);
         } else if let Some(mut inner) = request.behind_name(upkeep::UNTOUCHING)
-            && !self.store.reads.is_untouching.swap(true, Relaxed)
+            && !is_nested
         {
-            self.answer(inner.shift(), reply);
-            self.store.reads.is_untouching.store(false, Relaxed);
+            self.store.untouching(|| self.answer(inner.shift(), true, reply));
         } else if query == databases::KEYSPACE {
             databases::put_keyspace(self.store, reply);
         } else if query == upkeep::GAUGE {

@@ -26,7 +26,7 @@ pub fn restored(store: &mut Store) -> Store {
 }
 
 pub fn restored_at(level: Level, store: &mut Store) -> Store {
-    let (mut chunks, mut copy) = (store.snapshot(), store.fresh());
+    let (mut chunks, mut copy) = (store.snapshot(), Store::new());
     copy.raise_level(level);
     while let Some(chunk) = chunks.next() {
         copy.restore(&chunk).unwrap();

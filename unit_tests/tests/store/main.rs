@@ -2,6 +2,7 @@
 
 mod collections;
 mod commands;
+mod determinism;
 mod digests;
 mod effects;
 mod expiry;

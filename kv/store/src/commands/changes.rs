@@ -81,13 +81,13 @@ impl<'a> Request<'a> {
 
     fn wants(&self, view: View, change: Change) -> Result<bool> {
         let Some(key) = change.key else { return Ok(true) };
-        Ok(view.store.users.may_read(view.scope.user, key)
+        Ok(view.store.state.users.may_read(view.scope.user, key)
             && self.pattern.map_or(Ok(true), |pattern| view.matches(pattern, key))?)
     }
 }
 
 fn changes(view: View, call: &mut Call) -> Result {
-    let (request, feed) = (Request::parse(call.arguments.clone())?, &view.store.feed);
+    let (request, feed) = (Request::parse(call.arguments.clone())?, &view.store.state.feed);
     let (mut cursor, mut found, mut bytes) = (request.start(feed)?, Vec::new(), 0);
     for (after, change) in feed.after(cursor).take(MOST_SEEN) {
         view.afford(1)?;

@@ -4,7 +4,7 @@
 use crate::commands::elements::put_each;
 use crate::commands::row::Price::PerArgument;
 use crate::commands::row::{Call, Row, TENTH, container, help, row};
-use crate::events::Message;
+use crate::events::{Event, Message};
 use crate::keyspace::store::Store;
 use crate::keyspace::view::View;
 use crate::protocol::categories::{FAST, PUBSUB};
@@ -47,9 +47,10 @@ const HELP: &[&str] = &[
 
 fn publish(store: &mut Store, call: &mut Call, audience: Audience) -> Result {
     let ([channel, text], view) = (call.arguments.several(), store.view());
-    let (mut count, mut patterns) = (store.subscriptions.count(audience, channel), Vec::new());
+    let (mut count, mut patterns) =
+        (store.state.subscriptions.count(audience, channel), Vec::new());
     for (pattern, subscribers) in
-        store.subscriptions.names(Pattern).take_while(|_| audience == Channel)
+        store.state.subscriptions.names(Pattern).take_while(|_| audience == Channel)
     {
         view.afford(1)?;
         if view.matches(pattern, channel)? {
@@ -57,15 +58,11 @@ fn publish(store: &mut Store, call: &mut Call, audience: Audience) -> Result {
             patterns.push(pattern);
         }
     }
-    if count > 0 && store.events.has_subscribers() {
-        let (channel, text, patterns) =
-            (channel.into(), text.into(), patterns.into_iter().map(Box::from).collect());
-        store.events.tell_published(Message {
-            audience,
-            channel,
-            text,
-            patterns,
-            revision: store.revision,
+    if count > 0 {
+        store.tell_subscribers(|| {
+            let (channel, text) = (channel.into(), text.into());
+            let patterns = patterns.iter().copied().map(Box::from).collect();
+            Event::Published(Box::new(Message { audience, channel, text, patterns }))
         });
     }
     reply::count(call.reply, count);
@@ -77,8 +74,8 @@ fn list(view: View, call: &mut Call, audience: Audience) -> Result {
     if call.arguments.len() > 0 {
         return Err(SYNTAX_ERROR.into());
     }
-    view.afford(view.store.subscriptions.count_names(audience))?;
-    for (name, _) in view.store.subscriptions.names(audience) {
+    view.afford(view.store.state.subscriptions.count_names(audience))?;
+    for (name, _) in view.store.state.subscriptions.names(audience) {
         if pattern.map_or(Ok(true), |pattern| view.matches(pattern, name))? {
             names.push(name);
         }
@@ -91,11 +88,11 @@ fn count(view: View, call: &mut Call, audience: Audience) -> Result {
     reply::array(call.reply, 2 * call.arguments.len());
     put_each(view, call.reply, &mut call.arguments, |reply, name| {
         reply::bulk(reply, name);
-        reply::count(reply, view.store.subscriptions.count(audience, name));
+        reply::count(reply, view.store.state.subscriptions.count(audience, name));
     })
 }
 
 fn numpat(view: View, call: &mut Call) -> Result {
-    reply::count(call.reply, view.store.subscriptions.count_names(Pattern));
+    reply::count(call.reply, view.store.state.subscriptions.count_names(Pattern));
     Ok(())
 }

@@ -49,7 +49,7 @@ fn existing(number: i32) -> std::result::Result<u8, &'static str> {
 /// Answers [`KEYSPACE`]. For Redis, too, an `avg_ttl` of 0 means that there is no estimate.
 pub fn put_keyspace(store: &Store, reply: &mut Vec<u8>) {
     let mut lines = String::new();
-    for (number, database) in store.databases.iter().enumerate() {
+    for (number, database) in store.state.databases.iter().enumerate() {
         let (keys, expires) = (database.pairs.len(), database.deadlines.count());
         if keys > 0 {
             lines += &format!("db{number}:keys={keys},expires={expires},avg_ttl=0\r\n");
@@ -60,7 +60,7 @@ pub fn put_keyspace(store: &Store, reply: &mut Vec<u8>) {
 
 fn move_key(store: &mut Store, call: &mut Call) -> Result {
     let (key, target) = (call.shift(), number(call.shift())?);
-    if target == store.scope.database {
+    if target == store.request.scope.database {
         return Err(SAME.into());
     }
     let is_taken = store.view().of_database(target).contains(key);
@@ -76,7 +76,7 @@ fn move_key(store: &mut Store, call: &mut Call) -> Result {
 
 fn copy(store: &mut Store, call: &mut Call) -> Result {
     let (old, new) = (call.shift(), call.shift());
-    let (mut target, mut replaces) = (store.scope.database, false);
+    let (mut target, mut replaces) = (store.request.scope.database, false);
     while let Some(option) = call.arguments.next() {
         match &option.to_ascii_uppercase()[..] {
             b"REPLACE" => replaces = true,
@@ -84,7 +84,7 @@ fn copy(store: &mut Store, call: &mut Call) -> Result {
             _ => return Err(SYNTAX_ERROR.into()),
         }
     }
-    if (new, target) == (old, store.scope.database) {
+    if (new, target) == (old, store.request.scope.database) {
         return Err(SAME.into());
     }
     let is_free = replaces || !store.view().of_database(target).contains(new);

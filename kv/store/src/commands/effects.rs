@@ -1,12 +1,13 @@
 //! The commands that a replica gets as they came, since they do the same in every Redis from 6.2 on.
 //! Others state their changes in their handlers, or send the keys that they have changed.
 
-use crate::keyspace::store::Store;
+use crate::keyspace::effects::Statement;
 use crate::protocol::arguments::Arguments;
 use crate::types::target::Target;
 
-/// Tells the replicas what a command has done that has not failed.
-pub fn state(store: &mut Store, name: &str, arguments: Arguments) {
+/// Returns what replicas are told of a command that has not failed.
+#[cold]
+pub fn of<'a>(name: &'a str, arguments: Arguments<'a>) -> Option<Statement<'a>> {
     let mut rest = arguments.clone();
     let key = rest.shift();
     let (name, count) = match name {
@@ -42,20 +43,11 @@ pub fn state(store: &mut Store, name: &str, arguments: Arguments) {
         // A replica may hold the field although it has expired.
         "hsetnx" | "hincrby" | "hincrbyfloat" | "hdel" => {
             let fields = rest.first(if name == "hdel" { rest.len() } else { 1 });
-            return store.state_fields(key, fields);
+            return Some(Statement::Fields(key, fields));
         }
-        "publish" | "spublish" => {
-            return store.send_out(|tap, _| {
-                if name == "publish" || tap.target() > Target::Redis62 {
-                    tap.put(&[name.to_uppercase().as_bytes(), key, rest.clone().shift()]);
-                }
-            });
-        }
-        _ => return,
+        "publish" => return Some(Statement::Message(name, arguments, Target::Redis62)),
+        "spublish" => return Some(Statement::Message(name, arguments, Target::Redis70)),
+        _ => return None,
     };
-    if !std::mem::take(&mut store.effects.changed).is_empty() {
-        let name = name.to_uppercase();
-        let arguments = arguments.take(count).map(|word| word as &[u8]);
-        store.send_command(&Vec::from_iter(name.split('|').map(str::as_bytes).chain(arguments)));
-    }
+    Some(Statement::Verbatim(name, arguments.first(count)))
 }

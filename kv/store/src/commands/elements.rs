@@ -44,7 +44,7 @@ pub fn put_each<T>(
     for part in parts {
         put(reply, part);
         let checked = view.check_reply(reply.len() - begin, FEWER_ELEMENTS);
-        checked.inspect_err(|_| view.spend(view.store.limits.reply / work::BYTES))?;
+        checked.inspect_err(|_| view.spend(view.store.state.limits.reply / work::BYTES))?;
     }
     Ok(())
 }
@@ -200,7 +200,9 @@ pub fn keys_and_end(mut rest: Arguments, kind: Kind) -> Result<(Arguments, End, 
 
 /// Returns the first of some keys that a pop does not pass over.
 pub fn first_filled<'a>(store: &Store, mut keys: Arguments<'a>, kind: Kind) -> Option<&'a [u8]> {
-    keys.find(|key| store.collection(key, kind).map_or(!store.has_slept, |all| !all.is_empty()))
+    keys.find(|key| {
+        store.collection(key, kind).map_or(!store.request.has_slept, |all| !all.is_empty())
+    })
 }
 
 /// `LMPOP` and `ZMPOP`.

@@ -130,11 +130,12 @@ impl<'a> RequestedTtl<'a> {
 fn expire(store: &mut Store, call: &mut Call, form: Form) -> Result {
     let (key, number) = (call.shift(), call.shift());
     let conditions = Conditions::read(&mut call.arguments)?;
-    let moment = form.moment(integer(number)?, store.now);
+    let moment = form.moment(integer(number)?, store.state.now);
     let moment = moment.ok_or_else(|| invalid_time(call.row.name))?;
-    let sets =
-        store.pair(key).is_some_and(|pair| conditions.hold(pair.deadline(), moment, store.now));
-    match Deadline::at(moment).filter(|_| !moment.is_past(store.now)) {
+    let sets = store
+        .pair(key)
+        .is_some_and(|pair| conditions.hold(pair.deadline(), moment, store.state.now));
+    match Deadline::at(moment).filter(|_| !moment.is_past(store.state.now)) {
         _ if !sets => {}
         Some(deadline) => store.set_deadline(key, Some(deadline)),
         None => drop(store.remove(key)),
@@ -225,13 +226,13 @@ fn getex(store: &mut Store, call: &mut Call) -> Result {
     reply::optional_bulk(call.reply, store.string(key)?);
     let Some(pair) = store.pair(key) else { return Ok(()) };
     let has_deadline = pair.deadline().is_some();
-    match lasting.lifetime(store.now, "getex")? {
-        Lifetime::Until(deadline) if deadline.moment().is_past(store.now) => {
+    match lasting.lifetime(store.state.now, "getex")? {
+        Lifetime::Until(deadline) if deadline.moment().is_past(store.state.now) => {
             store.remove(key);
         }
         Lifetime::Until(deadline) => store.set_deadline(key, Some(deadline)),
         // At the first level, the key counts as changed for `WATCH` in any case.
-        Lifetime::Endless if has_deadline || store.level < Level::NINTH => {
+        Lifetime::Endless if has_deadline || store.state.level < Level::NINTH => {
             store.set_deadline(key, None);
         }
         Lifetime::Endless | Lifetime::AsBefore => {}

@@ -254,7 +254,7 @@ fn key_of_hash<'a>(view: View, call: &mut Call<'a>) -> Result<&'a [u8]> {
 
 /// `HEXPIRE` and its relatives.
 fn expire(store: &mut Store, call: &mut Call, form: Form) -> Result {
-    let (key, now) = (key_of_hash(store.view(), call)?, store.now);
+    let (key, now) = (key_of_hash(store.view(), call)?, store.state.now);
     let moment = moment(form, call.shift(), now, call.row.name)?;
     let mut conditions = Conditions::default();
     let fields = OF_HEXPIRE.parse(call, |name, _| Ok(conditions.take(name)))?;
@@ -293,7 +293,8 @@ fn hgetdel(store: &mut Store, call: &mut Call) -> Result {
 
 fn hgetex(store: &mut Store, call: &mut Call) -> Result {
     let key = key_of_hash(store.view(), call)?;
-    let mut time = TimeOption { command: "hgetex", plain: "PERSIST", now: store.now, given: None };
+    let mut time =
+        TimeOption { command: "hgetex", plain: "PERSIST", now: store.state.now, given: None };
     let fields = OF_HGETEX.parse(call, |name, rest| time.take(name, rest))?;
     let fate = time.given.flatten().unwrap_or(Fate::Endless);
     change_each(store, (key, fields), fate, call.reply, |reply, field| {
@@ -305,7 +306,8 @@ fn hgetex(store: &mut Store, call: &mut Call) -> Result {
 
 fn hsetex(store: &mut Store, call: &mut Call) -> Result {
     let (key, mut must_exist) = (call.shift(), None);
-    let mut time = TimeOption { command: "hsetex", plain: "KEEPTTL", now: store.now, given: None };
+    let mut time =
+        TimeOption { command: "hsetex", plain: "KEEPTTL", now: store.state.now, given: None };
     let mut pairs = OF_HSETEX.parse(call, |name, rest| match name {
         b"FNX" | b"FXX" if must_exist.replace(name == b"FXX").is_some() => {
             Err("ERR Only one of FXX or FNX arguments can be specified".into())

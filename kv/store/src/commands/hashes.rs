@@ -91,7 +91,7 @@ pub fn set<'a>(
         return Ok(added);
     }
     store.view().present(key, Hash)?;
-    let (now, mut count) = (store.now, 0);
+    let (now, mut count) = (store.state.now, 0);
     store.edit_fields(key, |hash| {
         for field in fields {
             (count, added) = (count + 1, added + usize::from(hash.put(field, now)));

@@ -30,7 +30,7 @@ pub const ROWS: &[Row] = &[
     row("keys", 2, FIRST, &[KEYSPACE, DANGEROUS], ANY_KEY, By(price_of_keys), "*")
         .reads(list),
     row("flushall", -1, FIRST, &[KEYSPACE, DANGEROUS], ANY_KEY, Free, "")
-        .writes(|store, call| flush(call, || store.in_each_database(Store::clear))),
+        .writes(|store, call| flush(call, || store.clear_all())),
     row("flushdb", -1, FIRST, &[KEYSPACE, DANGEROUS], ANY_KEY, Free, "")
         .writes(|store, call| flush(call, || store.clear())),
     row("unlink", -2, NINTH, &[KEYSPACE, FAST], keys(All, REMOVES), Free, "K")
@@ -81,7 +81,7 @@ fn memory_help(view: View, call: &mut Call) -> Result {
         "Tells what this node's memory holds.",
     ];
     // Sessions keep replies, so that of level 9 stays as its program gives it.
-    help(call, if view.store.level < TENTH { &lines[..2] } else { &lines })
+    help(call, if view.store.state.level < TENTH { &lines[..2] } else { &lines })
 }
 
 fn encoding(view: View, call: &mut Call) -> Result {

@@ -53,7 +53,7 @@ const DAMAGED: &str = "ERR the item does not consist of commands; not applied";
 
 /// The journal does not cover the link, so no transaction may change it.
 fn alone(store: &mut Store, call: &mut Call, act: fn(&mut Store, &mut Call) -> Result) -> Result {
-    match store.journal.is_open() {
+    match store.request.journal.is_open() {
         true => Err("ERR RAFT.LINK is not allowed inside a transaction".into()),
         false => act(store, call),
     }
@@ -70,7 +70,7 @@ fn has_option(call: &mut Call, name: &[u8]) -> Result<bool> {
 
 fn status(view: View, call: &mut Call) -> Result {
     reply::map(call.reply, Status::FIELDS.len());
-    for (name, value) in Status::FIELDS.iter().zip(view.store.link.status.words()) {
+    for (name, value) in Status::FIELDS.iter().zip(view.store.state.link.status.words()) {
         reply::bulk(call.reply, name.as_bytes());
         reply::bulk(call.reply, &value);
     }
@@ -85,31 +85,31 @@ fn already_open(Status { phase, source, .. }: &Status) -> Error {
 }
 
 fn flush(store: &mut Store) {
-    store.in_each_database(Store::clear);
-    store.scripts.libraries = Libraries::default();
+    store.clear_all();
+    store.state.scripts.libraries = Libraries::default();
 }
 
 /// Begins a new run, and answers with it.
 fn next_run(store: &mut Store, call: &mut Call) {
-    store.link.status.run = store.link.status.run.wrapping_add(1);
-    reply::count(call.reply, store.link.status.run as usize);
+    store.state.link.status.run = store.state.link.status.run.wrapping_add(1);
+    reply::count(call.reply, store.state.link.status.run as usize);
 }
 
 fn begin_copy(store: &mut Store, call: &mut Call, source: String) {
     flush(store);
-    let (phase, run) = (Phase::Loading, store.link.status.run);
+    let (phase, run) = (Phase::Loading, store.state.link.status.run);
     let status = Status { phase, source, run, is_partial: true, ..Status::default() };
-    store.link = Link { status, begun: Vec::new() };
+    store.state.link = Link { status, begun: Vec::new() };
     next_run(store, call);
 }
 
 fn begin(store: &mut Store, call: &mut Call) -> Result {
     let source = link::line(call.shift()).ok_or(NO_LINE)?;
     if !has_option(call, b"REPLACE")? {
-        if store.link.is_open() {
-            return Err(already_open(&store.link.status));
+        if store.state.link.is_open() {
+            return Err(already_open(&store.state.link.status));
         }
-        let (keys, libraries) = (store.len(), store.scripts.libraries.all().count());
+        let (keys, libraries) = (store.len(), store.state.scripts.libraries.all().count());
         if keys + libraries > 0 {
             let held = format!("keys: {keys}, libraries of functions: {libraries}");
             return Err(format!("ERR the cluster is not empty ({held})").into());
@@ -127,17 +127,17 @@ fn check_run(Link { status, .. }: &Link, call: &mut Call) -> Result {
 }
 
 fn again(store: &mut Store, call: &mut Call) -> Result {
-    check_run(&store.link, call)?;
-    begin_copy(store, call, store.link.status.source.clone());
+    check_run(&store.state.link, call)?;
+    begin_copy(store, call, store.state.link.status.source.clone());
     Ok(())
 }
 
 fn resume(store: &mut Store, call: &mut Call) -> Result {
-    check_run(&store.link, call).map(|()| next_run(store, call))
+    check_run(&store.state.link, call).map(|()| next_run(store, call))
 }
 
 fn fence(store: &mut Store, call: &mut Call) -> Result {
-    let status = &mut store.link.status;
+    let status = &mut store.state.link.status;
     if status.phase.is_open() && status.phase != Phase::Fenced {
         return Err(already_open(status));
     }
@@ -148,17 +148,17 @@ fn fence(store: &mut Store, call: &mut Call) -> Result {
 
 /// Without an open link it does nothing, so it can be repeated.
 fn end(store: &mut Store, call: &mut Call) -> Result {
-    match (has_option(call, b"DISCARD")?, store.link.status.phase) {
+    match (has_option(call, b"DISCARD")?, store.state.link.status.phase) {
         (_, Phase::None | Phase::Ended) => {}
         (true, Phase::Fenced) => {
             return Err("ERR the cluster is fenced, and its data are no copy to discard".into());
         }
         (true, _) => {
             flush(store);
-            store.link.status.is_partial = false;
-            store.link.begun = Vec::new();
+            store.state.link.status.is_partial = false;
+            store.state.link.begun = Vec::new();
         }
-        (false, _) if store.link.status.is_partial => {
+        (false, _) if store.state.link.status.is_partial => {
             return Err("ERR the data are half loaded; RAFT.LINK END DISCARD removes them".into());
         }
         (false, _) => {}
@@ -169,7 +169,7 @@ fn end(store: &mut Store, call: &mut Call) -> Result {
 }
 
 fn feed(store: &mut Store, call: &mut Call) -> Result {
-    check_run(&store.link, call)?;
+    check_run(&store.state.link, call)?;
     let [serial, position, kind, commands] = call.arguments.several();
     let serial = number(serial).ok_or(reply::NOT_AN_INTEGER)?;
     let position = link::line(position).ok_or(NO_LINE)?;
@@ -177,7 +177,7 @@ fn feed(store: &mut Store, call: &mut Call) -> Result {
     if !is_whole && !kind.eq_ignore_ascii_case(b"PART") {
         return Err(SYNTAX_ERROR.into());
     }
-    if !store.link.status.phase.is_fed() || serial != store.link.status.serial {
+    if !store.state.link.status.phase.is_fed() || serial != store.state.link.status.serial {
         return Err(MOVED_ON.into());
     }
     let item = Item { serial, position: &position, is_whole, commands };
@@ -187,10 +187,10 @@ fn feed(store: &mut Store, call: &mut Call) -> Result {
         }
         let reason = String::from_utf8_lossy(error.text()).into_owned();
         let error = format!("ERR the link is broken: {reason}");
-        (store.link.status.phase, store.link.status.reason) = (Phase::Broken, reason);
+        (store.state.link.status.phase, store.state.link.status.reason) = (Phase::Broken, reason);
         return Err(error.into());
     }
-    let status = &mut store.link.status;
+    let status = &mut store.state.link.status;
     status.phase = if is_whole { Phase::Following } else { Phase::Loading };
     (status.serial, status.is_partial) = (item.next_serial(), !is_whole);
     status.position = position;
@@ -200,7 +200,7 @@ fn feed(store: &mut Store, call: &mut Call) -> Result {
 
 /// Runs the commands that an item completes, and keeps the rest. An error leaves all as it was.
 fn take(store: &mut Store, item: Item, find: Find) -> Result {
-    let mut bytes = std::mem::take(&mut store.link.begun);
+    let mut bytes = std::mem::take(&mut store.state.link.begun);
     let before = bytes.len();
     bytes.extend_from_slice(item.commands);
     let taken = store.whole_or_not(|store| {
@@ -212,7 +212,7 @@ fn take(store: &mut Store, item: Item, find: Find) -> Result {
         Ok(taken) => bytes = bytes[taken..].to_vec(),
         Err(_) => bytes.truncate(before),
     }
-    store.link.begun = bytes;
+    store.state.link.begun = bytes;
     taken.map(drop)
 }
 
@@ -227,7 +227,7 @@ fn run_complete(store: &mut Store, bytes: &[u8], is_whole: bool, find: Find) -> 
         runner.run(store, *database, Arguments::decode(request).ok_or(Error::limit(DAMAGED))?)?;
         rest = behind;
     }
-    let most = store.limits.reply + BESIDES_VALUE;
+    let most = store.state.limits.reply + BESIDES_VALUE;
     if is_whole && !rest.is_empty() {
         Err(Error::limit(DAMAGED))
     } else if rest.len() > most {
@@ -241,14 +241,14 @@ impl Store {
     /// Where the link stands.
     #[doc(hidden)]
     pub fn link(&self) -> &Status {
-        &self.link.status
+        &self.state.link.status
     }
 
     /// Ends an open link, unless the data are half loaded.
     #[doc(hidden)]
     pub fn end_whole_link(&mut self) {
-        if self.link.is_open() && !self.link.status.is_partial {
-            self.link.status.phase = Phase::Ended;
+        if self.state.link.is_open() && !self.state.link.status.is_partial {
+            self.state.link.status.phase = Phase::Ended;
         }
     }
 }

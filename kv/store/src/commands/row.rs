@@ -366,32 +366,18 @@ impl<'a> Call<'a> {
         let Handler::Write(handler) = self.row.handler else { return self.query(store.view()) };
         let begin = self.reply.len();
         let handled = self.admit(store.view()).and_then(|()| {
-            let was_writing = std::mem::replace(&mut store.draws.is_writing, true);
-            store.noting.event = self.row.event;
-            let handled = match store.has_replicas() {
-                true => self.handle_for_replicas(store, handler),
-                false => handler(store, self),
-            };
-            store.draws.is_writing = was_writing;
+            let was_writing = std::mem::replace(&mut store.request.draws.is_writing, true);
+            store.begin_command(self.row.event);
+            let arguments = self.arguments.clone();
+            let handled = handler(store, self);
+            if handled.is_ok() {
+                store.state_command(|| effects::of(self.row.name, arguments.clone()));
+            }
+            store.send_unstated();
+            store.request.draws.is_writing = was_writing;
             handled
         });
         self.answer(store.view(), begin, handled);
-    }
-
-    #[cold]
-    fn handle_for_replicas(
-        &mut self,
-        store: &mut Store,
-        handler: fn(&mut Store, &mut Call) -> Result,
-    ) -> Result {
-        let arguments = self.arguments.clone();
-        store.send_unstated();
-        let handled = handler(store, self);
-        if handled.is_ok() {
-            effects::state(store, self.row.name, arguments);
-        }
-        store.send_unstated();
-        handled
     }
 
     /// Executes the command, if it only reads.
@@ -431,12 +417,12 @@ impl<'a> Call<'a> {
         if !store.is_metered() {
             return Ok(());
         }
-        if store.link.is_open() && !store.is_fed() {
-            store.link.status.admit(row.categories())?;
+        if store.state.link.is_open() && !store.is_fed() {
+            store.state.link.status.admit(row.categories())?;
         }
         let (count, bytes) = (self.arguments.len(), self.arguments.length());
         view.check_gathered(count)?;
-        if store.journal.is_open() && row.is_write() {
+        if store.request.journal.is_open() && row.is_write() {
             store.check_old_values(self.arguments.clone().shift(), count)?;
         }
         let mut price = Bill { view, row, arguments: self.arguments.clone() }.price();
@@ -447,7 +433,7 @@ impl<'a> Call<'a> {
         if row.needs_memory() {
             let copies = if row.stated.meets(SORTED_SET.and(GEO)) { 2 } else { 1 };
             // A transaction or a script that has begun goes on, as in Redis.
-            if store.is_full() && !store.journal.is_open() {
+            if store.is_full() && !store.request.journal.is_open() {
                 return Err(OUT_OF_MEMORY.into());
             }
             store.check_room(copies * bytes + count * OF_ELEMENT)?;
@@ -457,11 +443,11 @@ impl<'a> Call<'a> {
 
     #[inline]
     fn check_rights(&self, View { store, scope, .. }: View) -> Result {
-        if store.users.are_initial() || store.is_fed() {
+        if store.state.users.are_initial() || store.is_fed() {
             return Ok(());
         }
-        let claim = self.row.claim(self.arguments.clone(), store.level);
-        store.users.admit(scope.user, claim).map_err(Refusal::error)
+        let claim = self.row.claim(self.arguments.clone(), store.state.level);
+        store.state.users.admit(scope.user, claim).map_err(Refusal::error)
     }
 }
 

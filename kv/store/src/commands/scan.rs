@@ -73,7 +73,7 @@ impl<'a> Scan<'a> {
         let mut has_values = kind != Some(Kind::Set);
         let (mut count, mut pattern, mut type_name) = (DEFAULT_COUNT, None, None);
         while let Some(option) = arguments.next() {
-            if view.store.level >= TENTH && option.eq_ignore_ascii_case(b"NOVALUES") {
+            if view.store.state.level >= TENTH && option.eq_ignore_ascii_case(b"NOVALUES") {
                 if kind != Some(Kind::Hash) {
                     return Err("ERR NOVALUES option can only be used in HSCAN".into());
                 }
@@ -110,7 +110,7 @@ impl<'a> Scan<'a> {
         for (cursor, item) in items {
             // Items that share a cursor must come in the same reply.
             if last.replace(cursor) != Some(cursor)
-                && (page.len() >= self.count || bytes > view.store.limits.reply / 2)
+                && (page.len() >= self.count || bytes > view.store.state.limits.reply / 2)
             {
                 next = cursor;
                 break;

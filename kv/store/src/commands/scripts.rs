@@ -118,13 +118,16 @@ fn by_source(access: &mut Access, arguments: &mut Arguments) -> Result<Target> {
 fn by_sha(access: &mut Access, arguments: &mut Arguments) -> Result<Target> {
     let sha = parse_sha(arguments.shift()).ok_or(NO_SCRIPT)?;
     let keys = key_count(integer(arguments.shift())?, arguments)?;
-    Target::script(access.view().store.scripts.cache.get(&sha).ok_or(NO_SCRIPT)?.clone(), keys)
+    Target::script(
+        access.view().store.state.scripts.cache.get(&sha).ok_or(NO_SCRIPT)?.clone(),
+        keys,
+    )
 }
 
 fn by_name(access: &mut Access, arguments: &mut Arguments) -> Result<Target> {
     let name = String::from_utf8_lossy(arguments.shift()).to_ascii_lowercase();
     let library =
-        access.view().store.scripts.libraries.owner(&name).ok_or("ERR Function not found")?;
+        access.view().store.state.scripts.libraries.owner(&name).ok_or("ERR Function not found")?;
     let keys = integer(arguments.shift()).or(Err("ERR Bad number of keys provided"))?;
     Ok(Target {
         source: library.source.clone(),
@@ -149,7 +152,7 @@ fn key_count(count: i64, rest: &Arguments) -> Result<usize> {
 /// Runs a script that may write.
 fn run_whole(store: &mut Store, call: &mut Call, find: Find) -> Result {
     // A transaction that has begun goes on at the memory limit.
-    let is_full = store.is_full() && !store.journal.is_open();
+    let is_full = store.is_full() && !store.request.journal.is_open();
     store.whole_or_not(|store| {
         let ran = run(Access::Write(store), call, find, is_full);
         ran.inspect_err(|error| store.view().note(error))
@@ -173,8 +176,10 @@ fn run(mut access: Access, call: &mut Call, find: Find, is_full: bool) -> Result
     view.pay(OF_RUN + source.text.len() / work::BYTES)?;
     let grant = Grant::new(view, is_write)?;
     let spent = grant.distinction(view);
-    let seed =
-        store.hasher.hash([now.time.0, store.revision, spent].map(u64::to_le_bytes).as_flattened());
+    let seed = store
+        .state
+        .hasher
+        .hash([now.time.0, store.state.revision, spent].map(u64::to_le_bytes).as_flattened());
     let arguments: Vec<&[u8]> = call.arguments.clone().collect();
     let (keys, arguments) = arguments.split_at(keys);
     let run =
@@ -195,13 +200,13 @@ fn run(mut access: Access, call: &mut Call, find: Find, is_full: bool) -> Result
 /// Adds a script to the cache, if it compiles.
 fn keep(store: &mut Store, text: &[u8], is_loaded: bool) -> Result<Source> {
     let source = Source::new(text);
-    if store.scripts.cache.get(&source.sha).is_none() {
+    if store.state.scripts.cache.get(&source.sha).is_none() {
         scripting::script_flags(text)?;
         store.view().pay(scripting::price_of_compiling(text))?;
         let rules = if store.is_metered() { Budget::metered(0, 0) } else { Budget::new(0) };
         ENGINE.with(|engine| engine.check(source.program(), &rules))?;
     }
-    store.scripts.cache.insert(source.clone(), is_loaded, store.revision);
+    store.state.scripts.cache.insert(source.clone(), is_loaded, store.state.revision);
     Ok(source)
 }
 
@@ -214,7 +219,7 @@ fn flush(store: &mut Store, call: &mut Call) -> Result {
     if !is_flush_mode(&mut call.arguments) {
         return Err("ERR SCRIPT FLUSH only support SYNC|ASYNC option".into());
     }
-    let old = std::mem::take(&mut store.scripts.cache);
+    let old = std::mem::take(&mut store.state.scripts.cache);
     store.record(Before::Cache(Box::new(old)));
     reply::ok(call.reply);
     Ok(())
@@ -225,7 +230,7 @@ fn exists(view: View, call: &mut Call) -> Result {
     for sha in call.arguments.by_ref().map(parse_sha) {
         reply::boolean(
             call.reply,
-            sha.is_some_and(|sha| view.store.scripts.cache.get(&sha).is_some()),
+            sha.is_some_and(|sha| view.store.state.scripts.cache.get(&sha).is_some()),
         );
     }
     Ok(())

@@ -63,7 +63,7 @@ fn restore(store: &mut Store, call: &mut Call) -> Result {
         return Err(Error::limit(TOO_LONG));
     }
     store.view().charge(value.as_type().size() / WRITTEN);
-    store.set(key, b"", lasting.lifetime(store.now, "restore")?);
+    store.set(key, b"", lasting.lifetime(store.state.now, "restore")?);
     // Unless its time is over, the key is there now, with its deadline.
     if let Some(pair) = store.pair(key) {
         store.put(key, Pair::holding(value.settled(), pair.deadline()));
@@ -76,11 +76,11 @@ fn restore(store: &mut Store, call: &mut Call) -> Result {
 /// Decodes a payload, and pays for that. From level 10 on, an invalid one costs what was read of it.
 fn decode(store: &Store, key: &[u8], payload: &[u8]) -> Result<Value> {
     const INVALID: &str = "ERR Bad data format";
-    let (view, level, room) = (store.view(), store.level, store.room());
+    let (view, level, room) = (store.view(), store.state.level, store.room());
     let (mut typed, version) = rdb::checked(payload, level).ok_or(rdb::DAMAGED)?;
     let work = view.steps_left() / work::OF_UNIT;
     let mut decoder = Decoder::of_payload(&mut typed, Allowance { level, room, work });
-    (decoder.version, decoder.now) = (version, store.now);
+    (decoder.version, decoder.now) = (version, store.state.now);
     let value = decoder.take().and_then(|[form]| Value::of_rdb(key, form, &mut decoder));
     if !store.is_metered() {
         return Ok(value.or(Err(INVALID)).inspect(|it| view.spend(work::of(it.as_type())))?);

@@ -92,12 +92,9 @@ fn spop(store: &mut Store, call: &mut Call) -> Result {
         Some(_) => elements::put_all(store.view(), call.reply, Shape::Set, places.len(), drawn)?,
         None => reply::optional_bulk(call.reply, drawn.next().map(|element| element.member)),
     }
-    let told = places.iter().take_while(|_| store.has_replicas());
-    let members = Vec::from_iter(told.map(|at| set.get(*at).member.to_vec()));
+    let members = store.for_replicas(places.iter().map(|at| set.get(*at).member));
     store.edit(key, Set, |set| set.remove_each(places))?;
-    store.state_change(key, |tap, _| {
-        tap.put_list(&[b"SREM", key], members.iter().map(Vec::as_slice))
-    });
+    store.state_words(b"SREM", key, &members);
     Ok(())
 }
 

@@ -154,7 +154,8 @@ fn xadd(store: &mut Store, call: &mut Call) -> Result {
         reply::null(call.reply);
         return Ok(());
     }
-    let id = wanted.after(last.unwrap_or_default(), store.now.millis(Scale::Wall).max(0) as u64)?;
+    let id = wanted
+        .after(last.unwrap_or_default(), store.state.now.millis(Scale::Wall).max(0) as u64)?;
     let removed = store.edit_stream(key, |stream| {
         stream.add(id, call.arguments.clone());
         trim.apply(stream)

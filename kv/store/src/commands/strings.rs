@@ -148,8 +148,8 @@ impl SetOptions<'_> {
 
 /// Refuses a string of this length if it is too long for the store's level, or for a reply.
 fn check_length(store: &Store, length: usize) -> Result {
-    let most = if store.level >= Level::NINTH { MAX_VALUE } else { FIRST_MAX_VALUE };
-    if length > most.min(store.limits.reply) { Err(Error::limit(TOO_LONG)) } else { Ok(()) }
+    let most = if store.state.level >= Level::NINTH { MAX_VALUE } else { FIRST_MAX_VALUE };
+    if length > most.min(store.state.limits.reply) { Err(Error::limit(TOO_LONG)) } else { Ok(()) }
 }
 
 /// Refuses to make the string of a key this long if there is no room for that.
@@ -173,9 +173,10 @@ fn use_in(request: Arguments) -> Use {
 
 fn set(store: &mut Store, call: &mut Call) -> Result {
     let (key, value) = (call.shift(), call.shift());
-    let options = SetOptions::read(call.arguments.clone(), store.level).ok_or(SYNTAX_ERROR)?;
+    let options =
+        SetOptions::read(call.arguments.clone(), store.state.level).ok_or(SYNTAX_ERROR)?;
     check_length(store, value.len())?;
-    let lifetime = options.lasting.lifetime(store.now, "set")?;
+    let lifetime = options.lasting.lifetime(store.state.now, "set")?;
     if options.wants_old {
         reply::optional_bulk(call.reply, store.string(key)?);
     }
@@ -198,7 +199,11 @@ fn set(store: &mut Store, call: &mut Call) -> Result {
 fn set_for(store: &mut Store, call: &mut Call, form: Form) -> Result {
     let (key, number, value) = (call.shift(), call.shift(), call.shift());
     check_length(store, value.len())?;
-    store.set(key, value, RequestedTtl::For(form, number).lifetime(store.now, call.row.name)?);
+    store.set(
+        key,
+        value,
+        RequestedTtl::For(form, number).lifetime(store.state.now, call.row.name)?,
+    );
     reply::ok(call.reply);
     Ok(())
 }
@@ -270,11 +275,11 @@ fn msetex(store: &mut Store, call: &mut Call) -> Result {
     i32::try_from(count).or(Err(NO_NUMBER))?;
     let mut pairs = call.arguments.first(2 * count);
     call.arguments.nth(2 * count - 1).ok_or("ERR wrong number of key-value pairs")?;
-    let options = SetOptions::read(call.arguments.clone(), store.level)
+    let options = SetOptions::read(call.arguments.clone(), store.state.level)
         .filter(|options| !options.wants_old && options.comparison.is_none())
         .ok_or(SYNTAX_ERROR)?;
     check_values(store, pairs.clone())?;
-    let lifetime = options.lasting.lifetime(store.now, call.row.name)?;
+    let lifetime = options.lasting.lifetime(store.state.now, call.row.name)?;
     let sets = pairs.clone().step_by(2).all(|key| options.condition.holds(store.contains(key)));
     if sets {
         set_pairs(store, &mut pairs, lifetime);

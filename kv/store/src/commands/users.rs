@@ -33,7 +33,7 @@ fn setuser(store: &mut Store, call: &mut Call) -> Result {
     let name = call.shift();
     rule::check_name(name)?;
     let mut users = next_version(store);
-    let (id, mut user) = match store.users.named(name) {
+    let (id, mut user) = match store.state.users.named(name) {
         Some((id, user)) => (id, user.clone()),
         None => {
             users.last = UserId(users.last.0.checked_add(1).ok_or("ERR too many users were made")?);
@@ -41,7 +41,7 @@ fn setuser(store: &mut Store, call: &mut Call) -> Result {
         }
     };
     for word in &mut call.arguments {
-        let changed = Change::parse(word, store.level).and_then(|change| user.change(change));
+        let changed = Change::parse(word, store.state.level).and_then(|change| user.change(change));
         changed.map_err(|reason| rule::refusal(word, reason))?;
     }
     users.all.insert(id, Arc::new(user));
@@ -62,7 +62,7 @@ fn deluser(store: &mut Store, call: &mut Call) -> Result {
     }
     let mut users = next_version(store);
     users.all.retain(|_, user| !names.contains(&user.name[..]));
-    let removed = store.users.all.len() - users.all.len();
+    let removed = store.state.users.all.len() - users.all.len();
     if removed > 0 {
         store.set_users(users);
     }
@@ -71,6 +71,9 @@ fn deluser(store: &mut Store, call: &mut Call) -> Result {
 }
 
 fn next_version(store: &Store) -> Users {
-    store.view().charge(store.users.all.len() * OF_UNIT);
-    Users { version: store.users.version.saturating_add(1), ..Users::clone(&store.users) }
+    store.view().charge(store.state.users.all.len() * OF_UNIT);
+    Users {
+        version: store.state.users.version.saturating_add(1),
+        ..Users::clone(&store.state.users)
+    }
 }

@@ -132,9 +132,13 @@ impl Notes {
         self.keys.extend_from_slice(key);
     }
 
-    /// Drops the newest one, and returns whether there was one.
-    pub(crate) fn pop(&mut self) -> bool {
-        self.all.pop().map(|(_, begin)| self.keys.truncate(begin)).is_some()
+    pub(crate) fn count(&self) -> usize {
+        self.all.len()
+    }
+
+    pub(crate) fn truncate(&mut self, count: usize) {
+        self.keys.truncate(self.all.get(count).map_or(usize::MAX, |(_, begin)| *begin));
+        self.all.truncate(count);
     }
 
     /// Iterates over the events, each with its key.
@@ -154,6 +158,4 @@ pub(crate) struct Noting {
     pub event: KeyEvent,
     pub revision: u64,
     pub author: Option<u64>,
-    /// Number of events that the node has got.
-    pub told: usize,
 }

@@ -1,6 +1,8 @@
-//! One of the numbered databases.
+//! The numbered databases.
 
 use std::hint::black_box;
+use std::slice;
+use std::sync::LazyLock;
 
 use machine::disposal::dispose;
 
@@ -34,6 +36,56 @@ pub const FEW: usize = 1024;
 
 /// Bytes that a touch counts for.
 const OF_TOUCH: usize = 32;
+
+/// All databases. They are allocated at their first use, which no snapshot records.
+#[derive(Debug, Default)]
+pub struct Databases(Vec<Database>);
+
+impl Databases {
+    #[inline]
+    pub fn get(&self, number: u8) -> &Database {
+        static UNUSED: LazyLock<Database> = LazyLock::new(Database::default);
+        self.0.get(usize::from(number)).unwrap_or_else(|| &UNUSED)
+    }
+
+    #[inline]
+    pub fn get_mut(&mut self, number: u8) -> &mut Database {
+        let number = usize::from(number);
+        if number >= self.0.len() {
+            self.0.resize_with(number + 1, Database::default);
+        }
+        &mut self.0[number]
+    }
+
+    /// Iterates up to the last database that differs from a new one.
+    #[inline]
+    pub fn iter(&self) -> slice::Iter<'_, Database> {
+        let is_used =
+            |it: &Database| !it.pairs.is_empty() || it.swapped > 0 || !it.touches.is_empty();
+        self.0[..self.0.iter().rposition(is_used).map_or(0, |last| last + 1)].iter()
+    }
+
+    pub fn iter_mut(&mut self) -> slice::IterMut<'_, Database> {
+        let used = self.iter().len();
+        self.0[..used].iter_mut()
+    }
+
+    /// The bytes that count towards the memory limit.
+    #[inline]
+    pub fn memory(&self) -> usize {
+        self.0.iter().map(Database::memory).sum()
+    }
+
+    pub fn swap(&mut self, one: u8, other: u8) {
+        self.get_mut(one.max(other));
+        self.0.swap(one.into(), other.into());
+    }
+
+    /// Differs between nodes. Only for entries below level 11, which must replay as they did.
+    pub(super) fn allocated(&self) -> usize {
+        self.0.len()
+    }
+}
 
 /// The keys of a database.
 #[derive(Debug, Default)]

@@ -3,16 +3,16 @@
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering::Relaxed;
 
-use crate::keyspace::store::Draws;
+use crate::keyspace::state::Draws;
 use crate::keyspace::view::View;
 use crate::memory::hasher::fold;
 
 impl View<'_> {
     pub fn draw(self) -> u64 {
-        let Draws { counts, is_writing } = &self.store.draws;
+        let Draws { counts, is_writing } = &self.store.request.draws;
         let count = counts[usize::from(*is_writing)].fetch_add(1, Relaxed);
-        let seed = [self.now.time.0, self.store.revision, count, (*is_writing).into()];
-        self.store.hasher.hash(&seed.into_iter().fold(0, fold).to_le_bytes())
+        let seed = [self.now.time.0, self.store.state.revision, count, (*is_writing).into()];
+        self.store.state.hasher.hash(&seed.into_iter().fold(0, fold).to_le_bytes())
     }
 
     pub fn draw_below(self, bound: usize) -> usize {

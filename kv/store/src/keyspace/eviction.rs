@@ -29,18 +29,20 @@ fn count(database: &Database, among: Among) -> usize {
 impl Store {
     /// Returns whether the policy may take a key that is there.
     pub(crate) fn can_evict(&self) -> bool {
-        let has_any = |(among, _)| self.databases.iter().any(|each| count(each, among) > 0);
-        self.capacity.policy().victims().is_some_and(has_any) && !self.link.is_open()
+        let has_any = |(among, _)| self.state.databases.iter().any(|each| count(each, among) > 0);
+        self.state.capacity.policy().victims().is_some_and(has_any) && !self.state.link.is_open()
     }
 
     pub(crate) fn must_evict(&self) -> bool {
-        self.used() > self.limits.data && self.can_evict()
+        self.used() > self.state.limits.data && self.can_evict()
     }
 
     /// Makes up for what a request has added above the limit.
     #[inline]
     pub(crate) fn evict_added(&mut self) {
-        while self.used() > self.limits.data.max(self.used_before) && self.evict().is_some() {
+        while self.used() > self.state.limits.data.max(self.request.used_before)
+            && self.evict().is_some()
+        {
             self.view().charge(OF_EVICTION);
         }
     }
@@ -48,7 +50,7 @@ impl Store {
     /// Evicts some keys, if the store is above its limit.
     pub(crate) fn evict_some(&mut self) {
         for _ in 0..AT_A_TIME {
-            if self.used() <= self.limits.data || self.evict().is_none() {
+            if self.used() <= self.state.limits.data || self.evict().is_none() {
                 return;
             }
         }
@@ -56,17 +58,18 @@ impl Store {
 
     /// Removes one key; `None` if the policy has none.
     fn evict(&mut self) -> Option<()> {
-        let (among, first) = self.capacity.policy().victims().filter(|_| !self.link.is_open())?;
+        let (among, first) =
+            self.state.capacity.policy().victims().filter(|_| !self.state.link.is_open())?;
         let expiring = self.first_deadline();
-        let is_over = expiring.is_some_and(|(deadline, ..)| deadline.is_over(self.now));
+        let is_over = expiring.is_some_and(|(deadline, ..)| deadline.is_over(self.state.now));
         let drawn = (!is_over && first != First::NextToExpire).then(|| self.victim(among, first));
         let (database, key, last_use) =
             drawn.flatten().or(expiring.map(|(_, database, key)| (database, key, None)))?;
         let key = key.to_vec();
         if let Some(last_use) = last_use {
-            self.reads.age_of_victim = self.revision.saturating_sub(last_use);
+            self.local.reads.age_of_victim = self.state.revision.saturating_sub(last_use);
         }
-        self.capacity.evicted += u64::from(!is_over);
+        self.state.capacity.evicted += u64::from(!is_over);
         self.in_database(database, |store| store.remove_as(&key, KeyEvent::EVICTED));
         Some(())
     }
@@ -74,9 +77,10 @@ impl Store {
     /// Draws some keys, and returns the one to go, with its database and its last use. Returns
     /// `None` if the policy may take none of them.
     fn victim(&self, among: Among, first: First) -> Option<(u8, &[u8], Option<u64>)> {
-        let seed = fold(fold(self.now.time.0, self.capacity.evicted), self.used() as u64);
-        let drawn = self.hasher.hash(&seed.to_le_bytes());
-        let counts = self.databases.iter().map(|database| count(database, among));
+        let seed =
+            fold(fold(self.state.now.time.0, self.state.capacity.evicted), self.used() as u64);
+        let drawn = self.state.hasher.hash(&seed.to_le_bytes());
+        let counts = self.state.databases.iter().map(|database| count(database, among));
         let mut place = (seed as usize).checked_rem(counts.clone().sum())?;
         let number = counts
             .take_while(|count| place.checked_sub(*count).map(|left| place = left).is_some())
@@ -88,7 +92,7 @@ impl Store {
             .filter(|(_, pair)| among == Among::All || pair.deadline().is_some())
             .take(CANDIDATES)
             .map(|(rank, pair)| {
-                (view.database().usage(rank.reverse_bits(), pair, self.now), rank, pair)
+                (view.database().usage(rank.reverse_bits(), pair, self.state.now), rank, pair)
             });
         let ((_, last_use), _, pair) =
             candidates.min_by_key(|&((count, last_use), rank, _)| match first {

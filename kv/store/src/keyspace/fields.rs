@@ -86,7 +86,7 @@ impl<'a> View<'a> {
 impl Store {
     /// Changes a hash whose fields have deadlines, or get them. The key must hold no other type.
     pub(crate) fn edit_fields(&mut self, key: &[u8], change: impl FnOnce(&mut ExpiringHash)) {
-        let (now, mut added, mut is_over) = (self.now, 0, false);
+        let (now, mut added, mut is_over) = (self.state.now, 0, false);
         self.change(key, |pair| {
             pair.edit_fields(|hash| {
                 let before = hash.count_deadlines();
@@ -95,7 +95,7 @@ impl Store {
                 is_over = hash.is_over(now);
             });
         });
-        self.deadlines_set += added;
+        self.request.deadlines_set += added;
         if is_over {
             self.remove(key);
         }
@@ -105,8 +105,8 @@ impl Store {
     pub(crate) fn remove_expired_fields(&mut self, mut most: usize) {
         while most > 0
             && let Some((deadline, database, key)) = self.first_among(|it| &it.field_deadlines)
-            && deadline.is_over(self.now)
-            && !self.link.is_open()
+            && deadline.is_over(self.state.now)
+            && !self.state.link.is_open()
         {
             let (key, weight) = (key.to_vec(), 1 + key.len() / LONG_KEY);
             let removed =
@@ -118,7 +118,7 @@ impl Store {
     /// Removes some expired fields of a hash and returns their number, or removes the key. The
     /// version stays, since no command runs whose revision it could get.
     fn expire(&mut self, key: &[u8], most: usize) -> usize {
-        let (now, mut expired) = (self.now, Vec::new());
+        let (now, mut expired) = (self.state.now, Vec::new());
         self.amend(key, |pair| {
             if !pair.is_due(now) {
                 pair.edit_fields(|hash| {

@@ -24,25 +24,24 @@ impl Store {
     /// Returns whether the rules of level 10 hold.
     #[inline]
     pub(crate) fn is_metered(&self) -> bool {
-        self.level >= Level::TENTH
+        self.state.level >= Level::TENTH
     }
 
     #[inline]
     pub(crate) fn meter(&self) -> &Meter {
-        if self.is_applying { &self.of_entry } else { &self.of_queries }
+        if self.request.is_applying { &self.request.of_entry } else { &self.local.of_queries }
     }
 
     /// The bytes that count towards the memory limit.
     #[inline]
     pub(crate) fn used(&self) -> usize {
-        let of_keys = self.databases.iter().map(|database| database.memory()).sum::<usize>();
-        of_keys + self.feed.memory() + OF_STORE
+        self.state.databases.memory() + self.state.feed.memory() + OF_STORE
     }
 
     /// Returns whether commands that may add data are refused.
     #[inline]
     pub(crate) fn is_full(&self) -> bool {
-        self.used() > self.limits.data && !self.can_evict()
+        self.used() > self.state.limits.data && !self.can_evict()
     }
 
     /// Returns how many bytes the present request may still add.
@@ -52,14 +51,14 @@ impl Store {
             return usize::MAX;
         }
         // After the limit was lowered, eviction takes a while, and writes go on meanwhile.
-        let base = self.limits.data.max(self.used_before);
-        (base + self.limits.overshoot).saturating_sub(self.used() + self.journal.held)
+        let base = self.state.limits.data.max(self.request.used_before);
+        (base + self.state.limits.overshoot).saturating_sub(self.used() + self.request.journal.held)
     }
 
     /// Refuses to add so many bytes if there is no room for them.
     #[inline]
     pub(crate) fn check_room(&self, bytes: usize) -> Result {
-        self.journal.note_written(bytes);
+        self.request.journal.note_written(bytes);
         if bytes > self.room() { Err(Error::limit(NO_ROOM)) } else { Ok(()) }
     }
 }
@@ -75,7 +74,7 @@ impl View<'_> {
     /// Refuses a request if those before it in its batch have taken too much.
     #[inline]
     pub fn check_batch(self) -> Result {
-        let (meter, limits) = (self.store.meter(), &self.store.limits);
+        let (meter, limits) = (self.store.meter(), &self.store.state.limits);
         // A little more than one request may take, so that an endless script stops no other.
         let took_long = meter.earlier_steps() > limits.steps as usize / 8 * 9;
         let reason = match meter.replies() > limits.reply {
@@ -97,7 +96,9 @@ impl View<'_> {
     #[inline]
     pub fn steps_left(self) -> usize {
         match self.store.is_metered() {
-            true => (self.store.limits.steps as usize).saturating_sub(self.store.meter().steps()),
+            true => {
+                (self.store.state.limits.steps as usize).saturating_sub(self.store.meter().steps())
+            }
             false => usize::MAX,
         }
     }
@@ -114,7 +115,7 @@ impl View<'_> {
 
     #[cold]
     pub fn out_of_steps(self) -> Error {
-        let steps = self.store.limits.steps;
+        let steps = self.store.state.limits.steps;
         Error::limit(format!(
             "ERR the request exceeds its limit of {steps} steps of work; not applied"
         ))
@@ -123,7 +124,7 @@ impl View<'_> {
     /// Refuses a command that would need this many bytes while it runs.
     #[inline]
     pub fn check_scratch(self, bytes: usize) -> Result {
-        let is_too_much = self.store.is_metered() && bytes > self.store.limits.scratch;
+        let is_too_much = self.store.is_metered() && bytes > self.store.state.limits.scratch;
         if is_too_much { Err(self.out_of_scratch()) } else { Ok(()) }
     }
 
@@ -135,7 +136,7 @@ impl View<'_> {
 
     #[cold]
     pub fn out_of_scratch(self) -> Error {
-        let most = self.store.limits.scratch >> 20;
+        let most = self.store.state.limits.scratch >> 20;
         Error::limit(format!(
             "ERR the request exceeds its limit of {most} MiB of memory; not applied"
         ))
@@ -144,7 +145,7 @@ impl View<'_> {
     /// Refuses a reply of this many bytes. `advice` says how to get a shorter one.
     #[inline]
     pub fn check_reply(self, bytes: usize, advice: &str) -> Result {
-        let most = self.store.limits.reply;
+        let most = self.store.state.limits.reply;
         if bytes > most {
             return Err(Error::limit(format!("ERR reply exceeds {} MiB: {advice}", most >> 20)));
         }

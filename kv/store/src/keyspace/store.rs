@@ -1,32 +1,22 @@
 //! The store, and all changes of its keys.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, AtomicUsize};
 
 use machine::Applied;
 use messages::Level;
 
 use crate::capacity::{Capacity, Limits};
-use crate::events::keys::{Classes, KeyEvent, Noting};
-use crate::events::outlet::Closed;
-use crate::events::{Event, Events};
-use crate::feed::Feed;
+use crate::events::Event;
+use crate::events::keys::KeyEvent;
 use crate::keyspace::database::{Database, FEW};
-use crate::keyspace::journal::{Before, Journal};
-use crate::keyspace::meter::Meter;
+use crate::keyspace::journal::Before;
 use crate::keyspace::pair::Pair;
-use crate::keyspace::reads::Reads;
-use crate::keyspace::removals::Removals;
-use crate::keyspace::tap::Effects;
-use crate::link::Link;
+use crate::keyspace::state::{Local, Replicated, Request};
 use crate::memory::deadline::{Clock, Deadline, Deadlines};
 use crate::memory::hasher::{self, Hasher};
 use crate::protocol::glob;
-use crate::protocol::scope::Scope;
-use crate::scripts::Scripts;
-use crate::subscriptions::Subscriptions;
+use crate::protocol::scope::DATABASES;
 use crate::users::all::Users;
-use crate::users::mirror::Mirror;
 
 /// Maximum number of expired keys that one log entry removes below level 10.
 pub const EXPIRED_AN_ENTRY: usize = 64;
@@ -42,58 +32,9 @@ const OF_AMENDMENT: usize = 8 << 10;
 /// if it is not removed yet; only [`len`](Store::len) still counts it.
 #[derive(Debug, Default)]
 pub struct Store {
-    /// The databases up to the highest that was used.
-    pub(crate) databases: Vec<Database>,
-    pub(crate) scripts: Scripts,
-    /// The scope of the command that is being applied.
-    pub(crate) scope: Scope,
-    /// Below [`Level::NINTH`], each node has a hasher of its own, and so its own order of keys.
-    pub(crate) hasher: Hasher,
-    pub(crate) users: Arc<Users>,
-    /// Shows the users to this node's server.
-    pub(crate) mirror: Mirror,
-    /// The level by whose rules commands are applied.
-    pub(crate) level: Level,
-    /// The time of the last entry.
-    pub(crate) now: Clock,
-    /// Microseconds by which the wall clocks are ahead of the log time, as the log recorded it
-    /// last. `now` adopts it in `follow_wall`.
-    pub(crate) logged_ahead: i64,
-    /// Versions of removed keys, for `WATCH` of absent keys.
-    pub(crate) removals: Removals,
-    /// Revision of the command that is being applied or was applied last. No key has a higher
-    /// version.
-    pub(crate) revision: u64,
-    pub(crate) draws: Draws,
-    /// The [work](super::work) of commands at level 9, until a script pays for it.
-    pub(crate) work: AtomicUsize,
-    pub(crate) capacity: Capacity,
-    /// What follows from `capacity`.
-    pub(crate) limits: Limits,
-    pub(crate) of_entry: Meter,
-    pub(crate) of_queries: Meter,
-    /// Whether a request of an entry runs, and not a query.
-    pub(crate) is_applying: bool,
-    /// The bytes that were in use when that request began, if keys can be evicted; else 0.
-    pub(crate) used_before: usize,
-    /// Number of deadlines that it has set.
-    pub(crate) deadlines_set: usize,
-    pub(crate) journal: Journal,
-    pub(crate) reads: Reads,
-    pub(crate) subscriptions: Subscriptions,
-    /// The events of keys that subscribers get.
-    pub(crate) notified: Classes,
-    pub(crate) feed: Feed,
-    pub(crate) link: Link,
-    pub(crate) noting: Noting,
-    pub(crate) events: Events,
-    pub(crate) effects: Effects,
-    /// Tells this store from the others that share its events.
-    pub(crate) successor: u64,
-    /// Whether an entry has come. A store that is only being restored tells no events.
-    pub(crate) is_serving: bool,
-    /// Whether the command that is being applied is for a client that has waited with it.
-    pub(crate) has_slept: bool,
+    pub(crate) state: Replicated,
+    pub(crate) request: Request,
+    pub(super) local: Local,
 }
 
 impl Store {
@@ -102,73 +43,29 @@ impl Store {
         Store::default()
     }
 
-    /// A store without keys that shows its users in `mirror`, as do those that replace it.
-    pub fn mirrored(mirror: Mirror) -> Store {
-        Store { mirror, ..Store::new() }
-    }
-
-    /// Returns a handle to the events of this store and of those that replace it. From then on they
-    /// must be taken.
-    #[doc(hidden)]
-    pub fn events(&self) -> Events {
-        self.events.read()
-    }
-
-    /// Tells that a key is changed: as the present event, and to the node's replicas and waiters.
-    #[inline]
-    pub(crate) fn announce(&mut self, key: &[u8]) {
-        self.note(self.noting.event, key);
-        if self.has_replicas() {
-            self.list_change(key);
-        }
-        if self.events.has_waiters() && self.is_serving {
-            self.events.tell_changed(self.scope.database, key);
-        }
-    }
-
-    fn announce_all(&self) {
-        if self.events.has_waiters() || self.events.has_trackers() {
-            self.events.tell(Event::AllChanged);
-        }
-    }
-
-    /// Tells the node of a gap if this store has replaced another.
-    #[inline]
-    pub(crate) fn announce_gap(&self) {
-        // Its revision may be the same, if the other one only lacks entries that expire keys.
-        if self.events.is_replaced_by(self.successor) || self.events.revision() != self.revision {
-            self.events.set_revision(self.revision);
-            self.events.tell(Event::Gap);
-            self.events.close_outlets(&Closed::Gap);
-            self.events.tell(Event::Epochs(self.subscriptions.epochs()));
-        }
-    }
-
     pub(crate) fn set_users(&mut self, users: Users) {
-        let old = std::mem::replace(&mut self.users, Arc::new(users));
-        if self.is_serving && self.events.has_subscribers() {
-            self.events.tell(Event::Users(Arc::clone(&self.users)));
+        let old = std::mem::replace(&mut self.state.users, Arc::new(users));
+        if self.local.is_serving && self.local.events.has_subscribers() {
+            self.local.events.tell(Event::Users(Arc::clone(&self.state.users)));
         }
-        if self.record(Before::Users(old)).is_some() {
-            self.mirror.publish(Arc::clone(&self.users));
-        }
+        self.record(Before::Users(old));
     }
 
     pub(crate) fn change_capacity(&mut self, change: impl FnOnce(&mut Capacity)) {
-        change(&mut self.capacity);
-        self.limits = Limits::of(self.capacity.limit());
+        change(&mut self.state.capacity);
+        self.state.limits = Limits::of(self.state.capacity.limit());
         self.review_reads();
     }
 
     /// Returns whether the present command is one of another server.
     #[inline]
     pub(crate) fn is_fed(&self) -> bool {
-        self.now.is_resting
+        self.state.now.is_resting
     }
 
     /// Number of keys in all databases, including expired ones that no entry has removed yet.
     pub fn len(&self) -> usize {
-        self.databases.iter().map(|database| database.pairs.len()).sum()
+        self.state.databases.iter().map(|database| database.pairs.len()).sum()
     }
 
     /// Returns whether the store has no keys.
@@ -178,35 +75,27 @@ impl Store {
 
     /// Removes all keys that do not match a pattern of `KEYS`.
     pub fn keep_only(&mut self, pattern: &[u8]) {
-        self.in_each_database(|store| {
-            let keys = store.database().pairs.iter().map(Pair::key);
+        for number in 0..DATABASES {
+            let keys = self.state.databases.get(number).pairs.iter().map(Pair::key);
             let others: Vec<Vec<u8>> =
                 keys.filter(|key| !glob::matches(pattern, key)).map(<[u8]>::to_vec).collect();
             for key in others {
-                store.remove(&key);
+                self.in_database(number, |store| store.remove(&key));
             }
-        });
+        }
     }
 
     /// The selected database, for a change.
     pub(crate) fn database(&mut self) -> &mut Database {
-        let number = usize::from(self.scope.database);
-        if number >= self.databases.len() {
-            self.databases.resize_with(number + 1, Database::default);
-        }
-        &mut self.databases[number]
+        self.state.databases.get_mut(self.request.scope.database)
     }
 
     /// Does something while another database is selected.
     pub(crate) fn in_database<T>(&mut self, number: u8, act: impl FnOnce(&mut Store) -> T) -> T {
-        let selected = std::mem::replace(&mut self.scope.database, number);
+        let selected = std::mem::replace(&mut self.request.scope.database, number);
         let result = act(self);
-        self.scope.database = selected;
+        self.request.scope.database = selected;
         result
-    }
-
-    pub(crate) fn in_each_database(&mut self, act: impl Fn(&mut Store)) {
-        (0..self.databases.len() as u8).for_each(|number| self.in_database(number, &act));
     }
 
     /// Changes the pair of `key`, or a new one with an empty string.
@@ -254,7 +143,7 @@ impl Store {
         string: Option<&[u8]>,
         change: impl FnOnce(&mut Pair),
     ) {
-        let Store { hasher, now, revision, .. } = *self;
+        let Replicated { hasher, now, revision, .. } = self.state;
         let (new, mut expires) = (|| Pair::new(key, string.unwrap_or_default()), false);
         let (mut is_new, mut expiry) = (false, None);
         self.database().change(hasher, key, new, |pair, was_there| {
@@ -269,7 +158,7 @@ impl Store {
             pair.version = revision;
             expires = pair.deadline().is_some();
         });
-        self.deadlines_set += usize::from(expires);
+        self.request.deadlines_set += usize::from(expires);
         if is_new {
             if let Some(events) = expiry {
                 events.iter().for_each(|event| self.note(*event, key));
@@ -282,9 +171,9 @@ impl Store {
 
     /// Changes a pair that is there, and leaves its version: `WATCH` does not go by that.
     pub(crate) fn amend(&mut self, key: &[u8], change: impl FnOnce(&mut Pair)) {
-        let hasher = self.hasher;
+        let hasher = self.state.hasher;
         if self.record_key(key) {
-            self.journal.held += OF_AMENDMENT;
+            self.request.journal.held += OF_AMENDMENT;
         }
         self.database().change(hasher, key, || Pair::new(key, b""), |pair, _| change(pair));
     }
@@ -298,10 +187,10 @@ impl Store {
             Lifetime::Until(deadline) => pair.set_deadline(Some(deadline)),
         });
         let Lifetime::Until(deadline) = lifetime else { return };
-        if !self.noting.event.name.is_empty() {
+        if !self.local.noting.event.name.is_empty() {
             self.note(KeyEvent::EXPIRE, key);
         }
-        if deadline.is_over(self.now) {
+        if deadline.is_over(self.state.now) {
             self.remove(key);
         }
     }
@@ -318,16 +207,17 @@ impl Store {
 
     /// Like [`remove`](Store::remove), which is told as this event unless the key had expired.
     pub(crate) fn remove_as(&mut self, key: &[u8], event: KeyEvent) -> Option<Pair> {
-        let (hasher, is_recorded) = (self.hasher, self.record_key(key));
+        let (hasher, is_recorded) = (self.state.hasher, self.record_key(key));
         let Some(pair) = self.database().take(hasher, key) else {
             if is_recorded {
                 self.forget_record();
             }
             return None;
         };
-        self.removals.note(&pair);
-        let is_due = pair.is_due(self.now);
-        for event in if is_due { expiry_of(&pair, self.now) } else { std::slice::from_ref(&event) }
+        self.state.removals.note(&pair);
+        let is_due = pair.is_due(self.state.now);
+        for event in
+            if is_due { expiry_of(&pair, self.state.now) } else { std::slice::from_ref(&event) }
         {
             self.telling(*event, |store| store.announce(key));
         }
@@ -345,19 +235,20 @@ impl Store {
         &self,
         of: impl Fn(&Database) -> &Deadlines,
     ) -> Option<(Deadline, u8, &[u8])> {
-        let expiring = self.databases.iter().map(of).zip(0..).filter(|(each, _)| each.count() > 0);
+        let expiring =
+            self.state.databases.iter().map(of).zip(0..).filter(|(each, _)| each.count() > 0);
         let firsts = expiring.filter_map(|(deadlines, number)| {
-            let (deadline, key) = deadlines.first(self.now)?;
+            let (deadline, key) = deadlines.first(self.state.now)?;
             Some((deadline, number, key))
         });
-        firsts.min_by_key(|(deadline, ..)| deadline.over_at(self.now))
+        firsts.min_by_key(|(deadline, ..)| deadline.over_at(self.state.now))
     }
 
     /// Removes up to `most` expired keys, the same ones on every node.
     pub(crate) fn remove_due(&mut self, most: usize) {
         for _ in 0..most {
             let Some((deadline, database, key)) = self.first_deadline() else { return };
-            if !deadline.is_over(self.now) || self.link.is_open() {
+            if !deadline.is_over(self.state.now) || self.state.link.is_open() {
                 return;
             }
             let key = key.to_vec();
@@ -369,52 +260,60 @@ impl Store {
     /// until all expired keys and fields are removed, so that none comes back. An open link
     /// removes none, so that does not wait.
     pub(crate) fn follow_wall(&mut self) {
-        let Some(ahead) = self.now.ahead else { return };
-        let is_behind = |each: &Database| each.is_behind_wall(self.now) && !self.link.is_open();
-        if self.logged_ahead > ahead || !self.databases.iter().any(is_behind) {
-            self.now.ahead = Some(self.logged_ahead);
+        let Some(ahead) = self.state.now.ahead else { return };
+        let is_behind =
+            |each: &Database| each.is_behind_wall(self.state.now) && !self.state.link.is_open();
+        if self.state.logged_ahead > ahead || !self.state.databases.iter().any(is_behind) {
+            self.state.now.ahead = Some(self.state.logged_ahead);
         }
     }
 
     /// Gives all nodes the same order of keys, once, at the entry that raises the level. Outsiders
     /// do not know its microsecond.
     pub(crate) fn agree_on_hasher(&mut self, at: Applied) {
-        if self.level >= Level::NINTH && self.hasher.replicated_seed().is_none() {
-            self.hasher = Hasher::replicated(hasher::fold(at.time.0, at.revision()));
-            self.databases.iter_mut().for_each(|database| database.rehash(self.hasher));
+        if self.state.level >= Level::NINTH && self.state.hasher.replicated_seed().is_none() {
+            self.state.hasher = Hasher::replicated(hasher::fold(at.time.0, at.revision()));
+            self.state.databases.iter_mut().for_each(|database| database.rehash(self.state.hasher));
         }
+    }
+
+    /// Removes the keys of all databases. Each one costs a record in the journal.
+    pub(crate) fn clear_all(&mut self) {
+        let count = match self.state.level < Level::ELEVENTH {
+            true => self.state.databases.allocated(),
+            false => self.state.databases.iter().len().max(1),
+        };
+        (0..count as u8).for_each(|number| self.in_database(number, Store::clear));
     }
 
     /// Removes all keys of the selected database.
     pub(crate) fn clear(&mut self) {
         self.announce_all();
         let old = std::mem::take(self.database());
-        // Nodes differ in how many empty databases they have made.
+        // Below level 11, nodes differ in how many empty databases they clear.
         if !old.pairs.is_empty() {
             self.feed_with("flushdb", None);
             self.send_command(&[b"FLUSHDB"]);
         }
         let is_large = self.is_metered() && old.pairs.len() > FEW;
-        self.database().swapped = if is_large { self.revision } else { old.swapped };
+        self.database().swapped = if is_large { self.state.revision } else { old.swapped };
         if !is_large {
-            old.pairs.iter().for_each(|pair| self.removals.note(pair));
+            old.pairs.iter().for_each(|pair| self.state.removals.note(pair));
         }
-        if let Some(Before::Database(old)) = self.record(Before::Database(Box::new(old))) {
-            old.discard();
-        }
+        self.record(Before::Database(Box::new(old)));
     }
 
     /// Exchanges the keys of two databases.
     pub(crate) fn swap(&mut self, one: u8, other: u8) {
         let swapped = [one, other].map(|number| {
-            let revision = self.revision;
+            let revision = self.state.revision;
             self.in_database(number, |store| {
                 store.feed_with("swapdb", None);
                 std::mem::replace(&mut store.database().swapped, revision)
             })
         });
         self.in_database(one, |store| store.record(Before::Swap(other, swapped)));
-        self.databases.swap(one.into(), other.into());
+        self.state.databases.swap(one, other);
         self.send_command(&[b"SWAPDB", one.to_string().as_bytes(), other.to_string().as_bytes()]);
         self.announce_all();
     }
@@ -437,13 +336,4 @@ pub enum Lifetime {
     AsBefore,
     /// This deadline.
     Until(Deadline),
-}
-
-/// The draws since the last command began, so that those of a script or a pipeline differ.
-#[derive(Debug, Default)]
-pub struct Draws {
-    /// Those of reads and those of writes: not every node runs a read.
-    pub counts: [AtomicU64; 2],
-    /// Whether a write runs, or a read that such a script has called.
-    pub is_writing: bool,
 }

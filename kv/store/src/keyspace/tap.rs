@@ -36,9 +36,10 @@ pub struct Tap {
     libraries: Libraries,
     bytes: Vec<u8>,
     written: Written,
-    /// The size of `bytes`, and `written`, before what may be taken back.
-    mark: (usize, Written),
 }
+
+/// How much a tap has written of a request.
+pub(super) struct Position(usize, Written);
 
 #[derive(Clone, Debug, Default)]
 struct Written {
@@ -62,8 +63,8 @@ pub fn dump(pair: &Pair, target: Target, now: Clock, payload: &mut Vec<u8>) {
 
 impl Tap {
     pub fn new(outlet: Arc<Outlet>, now: Clock, libraries: Libraries) -> Tap {
-        let (bytes, written, mark) = Default::default();
-        Tap { outlet, now, database: 0, lead: now.lead(), libraries, bytes, written, mark }
+        let (bytes, written) = Default::default();
+        Tap { outlet, now, database: 0, lead: now.lead(), libraries, bytes, written }
     }
 
     pub fn target(&self) -> Target {
@@ -172,13 +173,13 @@ impl Tap {
         self.written.closes.get_or_insert(why);
     }
 
-    pub(super) fn set_mark(&mut self) {
-        self.mark = (self.bytes.len(), self.written.clone());
+    pub(super) fn position(&self) -> Position {
+        Position(self.bytes.len(), self.written.clone())
     }
 
-    pub(super) fn return_to_mark(&mut self) {
-        self.bytes.truncate(self.mark.0);
-        self.written = self.mark.1.clone();
+    pub(super) fn truncate(&mut self, Position(length, written): Position) {
+        self.bytes.truncate(length);
+        self.written = written;
     }
 
     /// Hands the request's effects to the outlet, as one step. Returns whether that is still open.

@@ -7,6 +7,7 @@ use crate::capacity::First;
 use crate::keyspace::database::{Database, Touch};
 use crate::keyspace::pair::Pair;
 use crate::keyspace::reads::MOST_NOTED;
+use crate::keyspace::state::Replicated;
 use crate::keyspace::store::Store;
 use crate::keyspace::view::View;
 use crate::memory::deadline::Clock;
@@ -50,7 +51,7 @@ impl Database {
 impl View<'_> {
     /// Notes that a pair with this hash is read, unless that would hardly change its fate.
     pub(super) fn note_read(self, hash: u64, pair: &Pair) {
-        let (reads, policy) = (&self.store.reads, self.store.capacity.policy());
+        let (reads, policy) = (&self.store.local.reads, self.store.state.capacity.policy());
         if reads.is_untouching.load(Relaxed) {
             return;
         }
@@ -68,25 +69,25 @@ impl Store {
     /// Decides which reads are worth noting, after the data or the limit have changed.
     #[inline]
     pub(crate) fn review_reads(&mut self) {
-        let follows = self.capacity.policy().follows_reads();
-        self.reads.are_noted = follows && self.used() >= self.limits.data / 2;
-        self.reads.recent = self.revision.saturating_sub(self.reads.age_of_victim / 8) + 1;
+        let follows = self.state.capacity.policy().follows_reads();
+        self.local.reads.are_noted = follows && self.used() >= self.state.limits.data / 2;
+        self.local.reads.recent =
+            self.state.revision.saturating_sub(self.local.reads.age_of_victim / 8) + 1;
     }
 
     /// Applies a report of reads; `None` if it is invalid.
     pub(crate) fn touch(&mut self, report: &[u8]) -> Option<()> {
-        let Store { hasher, revision, now, .. } = *self;
+        let Replicated { hasher, revision, now, .. } = self.state;
         let (noted, []) = report.as_chunks::<NOTED>() else { return None };
         for &[number, ref hash @ ..] in noted.get(..noted.len().min(MOST_NOTED))? {
             let hash = u64::from_le_bytes(*hash);
-            let Some(database) = self.databases.get_mut(usize::from(number % DATABASES)) else {
-                continue;
-            };
+            let database = self.state.databases.get(number % DATABASES);
             if let Some(pair) = database.pairs.find(hash, |pair| hasher.hash(pair.key()) == hash) {
                 let (count, _) = database.usage(hash, pair, now);
                 let rises = fold(hash, revision).is_multiple_of(1 + RISE * u64::from(count));
                 let count = count + u32::from(rises);
-                database.put_touch(Touch { hash, revision, minute: minute(now), count });
+                let touch = Touch { hash, revision, minute: minute(now), count };
+                self.state.databases.get_mut(number % DATABASES).put_touch(touch);
             }
         }
         Some(())

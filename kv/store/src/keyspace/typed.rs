@@ -6,6 +6,7 @@ use std::sync::{Arc, OnceLock};
 use crate::events::keys::KeyEvent;
 use crate::keyspace::database::Database;
 use crate::keyspace::pair::Pair;
+use crate::keyspace::state::Replicated;
 use crate::keyspace::store::{Store, WRITTEN};
 use crate::keyspace::view::View;
 use crate::keyspace::work::OF_UNIT;
@@ -98,7 +99,7 @@ impl Store {
         kind: Kind,
         change: impl FnOnce(&mut Collection) -> usize,
     ) -> Result<(usize, bool)> {
-        let Store { hasher, now, revision, .. } = *self;
+        let Replicated { hasher, now, revision, .. } = self.state;
         let Database { pairs, of_pairs, outline, .. } = self.database();
         let hash = hasher.hash(key);
         let found = pairs.find_mut(hash, |pair| pair.key() == key);
@@ -156,7 +157,7 @@ impl Store {
     /// Tells of a consumer that a read or a claim is about to make.
     pub(crate) fn note_if_new_consumer(&mut self, key: &[u8], group: Group, name: &[u8]) {
         let lacks_it = |stream: &Stream| stream.consumer(group, name).is_none();
-        if self.noting.is_on && self.view().stream(key).ok().flatten().is_some_and(lacks_it) {
+        if self.local.noting.is_on && self.view().stream(key).ok().flatten().is_some_and(lacks_it) {
             self.note(KeyEvent::NEW_CONSUMER, key);
         }
     }
@@ -164,7 +165,7 @@ impl Store {
     /// Notes that a consumer has asked for entries and got none. Consumers do that all the time, so
     /// only a new one counts as a change of the stream.
     pub(crate) fn see_consumer(&mut self, key: &[u8], group: Group, name: &[u8]) {
-        let now = self.now.millis(Scale::Log);
+        let now = self.state.now.millis(Scale::Log);
         let stream = self.view().stream(key).ok().flatten();
         match stream.and_then(|stream| stream.consumer(group, name)) {
             None => {

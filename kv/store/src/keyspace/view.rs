@@ -1,8 +1,6 @@
 //! The store as seen at a moment: keys that have expired by then are absent, even if they are not
 //! removed yet.
 
-use std::sync::LazyLock;
-
 use crate::keyspace::database::Database;
 use crate::keyspace::pair::Pair;
 use crate::keyspace::store::Store;
@@ -22,11 +20,7 @@ pub struct View<'a> {
 impl<'a> View<'a> {
     /// The selected database.
     pub fn database(self) -> &'a Database {
-        static UNUSED: LazyLock<Database> = LazyLock::new(Database::default);
-        match self.store.databases.get(usize::from(self.scope.database)) {
-            Some(database) => database,
-            None => &UNUSED,
-        }
+        self.store.state.databases.get(self.scope.database)
     }
 
     /// Returns a view of another database.
@@ -40,7 +34,7 @@ impl<'a> View<'a> {
     pub fn pairs_from(self, rank: u64) -> impl Iterator<Item = (u64, &'a Pair)> {
         self.database().pairs.buckets_from(rank).flat_map(move |bucket| {
             let ranked =
-                bucket.map(|pair| (self.store.hasher.hash(pair.key()).reverse_bits(), pair));
+                bucket.map(|pair| (self.store.state.hasher.hash(pair.key()).reverse_bits(), pair));
             let mut ranked: Vec<_> = ranked.filter(|(own, _)| *own >= rank).collect();
             ranked.sort_unstable_by_key(|(rank, pair)| (*rank, pair.key()));
             ranked
@@ -62,9 +56,9 @@ impl<'a> View<'a> {
 
     #[inline]
     pub fn pair(self, key: &[u8]) -> Option<&'a Pair> {
-        let hash = self.store.hasher.hash(key);
+        let hash = self.store.state.hasher.hash(key);
         let pair = self.database().pairs.find(hash, |pair| pair.key() == key)?;
-        if self.store.reads.are_noted {
+        if self.store.local.reads.are_noted {
             self.note_read(hash, pair);
         }
         (!pair.is_due(self.now)).then_some(pair)
@@ -83,7 +77,7 @@ impl<'a> View<'a> {
 impl Store {
     /// The selected database at the time of the last entry, as commands see it.
     pub(crate) fn view(&self) -> View<'_> {
-        View { store: self, scope: self.scope, now: self.now }
+        View { store: self, scope: self.request.scope, now: self.state.now }
     }
 
     pub(crate) fn pair(&self, key: &[u8]) -> Option<&Pair> {

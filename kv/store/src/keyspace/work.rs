@@ -36,7 +36,7 @@ impl View<'_> {
         if self.store.is_metered() {
             self.charge(work.saturating_mul(OF_UNIT));
         } else {
-            self.store.work.fetch_add(work, Relaxed);
+            self.store.request.work.fetch_add(work, Relaxed);
         }
     }
 
@@ -52,6 +52,6 @@ impl View<'_> {
 
     /// Returns the work since the last call, at level 9.
     pub fn take_spent(self) -> usize {
-        self.store.work.swap(0, Relaxed)
+        self.store.request.work.swap(0, Relaxed)
     }
 }

@@ -26,10 +26,6 @@ pub struct Allowance {
 }
 
 impl Allowance {
-    pub fn begin_entry(&mut self) {
-        *self = Allowance::default();
-    }
-
     pub fn spent(&self, is_write: bool) -> u64 {
         self.count(is_write).map_or(0, |count| count.load(Relaxed))
     }

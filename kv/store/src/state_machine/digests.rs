@@ -6,6 +6,7 @@ use std::iter;
 use machine::DigestSteps;
 
 use crate::keyspace::database::{Database, Touch};
+use crate::keyspace::state::Replicated;
 use crate::keyspace::store::Store;
 use crate::memory::hasher::{self, fold};
 use crate::protocol::scope::DATABASES;
@@ -16,14 +17,14 @@ const STEP: usize = 1 << 20;
 
 /// Returns a digest of the names, versions, deadlines and sizes of all keys. Reads no value.
 pub fn quick(store: &Store) -> u64 {
-    sum_of_databases(store, |database| database.outline).wrapping_add(store.feed.outline())
+    sum_of_databases(store, |database| database.outline).wrapping_add(store.state.feed.outline())
 }
 
 /// Returns the steps of a digest of the store as it is now.
 pub fn deep(store: &mut Store) -> DigestSteps {
     let rest = with_the_rest(store, sum_of_databases(store, |database| database.swapped));
-    let changes = store.feed.freeze().map(|block| (block.digest(), block.size()));
-    let databases = store.databases.iter_mut().zip(0..).map(|(database, number)| {
+    let changes = store.state.feed.freeze().map(|block| (block.digest(), block.size()));
+    let databases = store.state.databases.iter_mut().zip(0..).map(|(database, number)| {
         let pairs = database.pairs.freeze().map(|pair| (pair.digest(), pair.memory()));
         let touches = database.touches.freeze().map(|touch| (touch.digest(), size_of::<Touch>()));
         pairs.chain(touches).map(move |(digest, size)| (fold(digest, number), size))
@@ -43,34 +44,48 @@ pub fn deep(store: &mut Store) -> DigestSteps {
 
 /// Returns a digest of the store with further keys, of which each database has a sum of digests.
 pub fn whole(store: &Store, further: &[u64; DATABASES as usize]) -> u64 {
-    let databases =
-        store.databases.iter().zip(further).zip(0..).map(|((each, further), number)| {
-            let sum = each.digest_of_keys().wrapping_add(each.swapped).wrapping_add(*further);
-            if number == 0 || sum == 0 { sum } else { fold(sum, number) }
-        });
-    let changes = store.feed.freeze().map(|block| block.digest());
+    let databases = further.iter().zip(0..).map(|(further, number)| {
+        let each = store.state.databases.get(number);
+        let sum = each.digest_of_keys().wrapping_add(each.swapped).wrapping_add(*further);
+        if number == 0 || sum == 0 { sum } else { fold(sum, number.into()) }
+    });
+    let changes = store.state.feed.freeze().map(|block| block.digest());
     with_the_rest(store, databases.chain(changes).fold(0, u64::wrapping_add))
 }
 
 /// A database that was never used counts like one that is as new.
 fn sum_of_databases(store: &Store, number_of: impl Fn(&Database) -> u64) -> u64 {
-    let used = store.databases.iter().map(number_of).zip(0..).filter(|(each, _)| *each != 0);
+    let used = store.state.databases.iter().map(number_of).zip(0..).filter(|(each, _)| *each != 0);
     used.map(|(each, number)| fold(each, number)).fold(0, u64::wrapping_add)
 }
 
 /// Returns a digest of the store from one of its databases.
 fn with_the_rest(store: &Store, databases: u64) -> u64 {
-    let seed = store.hasher.replicated_seed().unwrap_or(0);
-    let pairs = databases.wrapping_add(seed).wrapping_add(store.users.digest());
-    let all = fold(pairs.wrapping_add(store.removals.digest()), store.revision);
-    let capacity = store.capacity_chunk().map_or(0, |chunk| hasher::hash_key(&chunk));
-    let all = all
-        .wrapping_add(store.scripts.digest())
-        .wrapping_add(capacity)
-        .wrapping_add(telling::chunk(store).map_or(0, |chunk| hasher::hash_key(&chunk)))
-        .wrapping_add(store.link.chunk().map_or(0, |chunk| hasher::hash_key(&chunk)))
-        .wrapping_add(store.subscriptions.digest());
-    match (store.now.ahead.unwrap_or(0), store.logged_ahead) {
+    let Replicated {
+        scripts,
+        hasher,
+        users,
+        now,
+        logged_ahead,
+        removals,
+        revision,
+        capacity,
+        subscriptions,
+        notified,
+        feed,
+        link,
+        databases: _, // the argument
+        level: _,     // a property of the log
+        limits: _,    // derived
+    } = &store.state;
+    let seed = hasher.replicated_seed().unwrap_or(0);
+    let pairs = databases.wrapping_add(seed).wrapping_add(users.digest());
+    let all = fold(pairs.wrapping_add(removals.digest()), *revision);
+    let chunks = [capacity.chunk(), telling::chunk(*notified, feed), link.chunk()];
+    let of_chunks = chunks.iter().flatten().map(|chunk| hasher::hash_key(chunk));
+    let all =
+        of_chunks.chain([scripts.digest(), subscriptions.digest()]).fold(all, u64::wrapping_add);
+    match (now.ahead.unwrap_or(0), *logged_ahead) {
         (0, 0) => all,
         (ahead, told) => fold(fold(all, ahead as u64), told as u64),
     }

@@ -27,13 +27,15 @@ pub fn write(store: &Store, out: &mut impl Write) -> io::Result<usize> {
             reply::request(&mut requests, &[b"SELECT", number.to_string().as_bytes()]);
         }
         for pair in keys.iter().filter_map(|key| view.pair(key)) {
-            self::requests(pair, store.now, &mut |words| reply::request(&mut requests, words));
+            self::requests(pair, store.state.now, &mut |words| {
+                reply::request(&mut requests, words)
+            });
             out.write_all(&requests)?;
             requests.clear();
         }
         count += keys.len();
     }
-    for source in store.scripts.libraries.sources() {
+    for source in store.state.scripts.libraries.sources() {
         reply::request(&mut requests, &[b"FUNCTION", b"LOAD", b"REPLACE", source]);
     }
     out.write_all(&requests)?;
@@ -103,7 +105,7 @@ mod tests {
         run(&mut store, 1_000, &[b"SET", b"gone", b"1", b"PX", b"1"]);
         run(&mut store, 1_000, &[b"SET", b"long", &long, b"EX", b"7"]);
         run(&mut store, 1_000, &[b"SET", &long[..900_000], b"1"]);
-        store.now.time = LogTime(3_000);
+        store.state.now.time = LogTime(3_000);
         let mut dump = Vec::new();
         assert_eq!(write(&store, &mut dump).expect("memory"), 5, "one has expired");
         let mut again = load(&dump, 3_000);

@@ -7,7 +7,7 @@ use crate::capacity::{number, word};
 pub use crate::events::outlet::{Closed, Outlet, Parts, Terms};
 use crate::keyspace::pair::Pair;
 use crate::keyspace::store::Store;
-use crate::keyspace::tap::{self, Tap};
+use crate::keyspace::tap;
 use crate::memory::deadline::Clock;
 use crate::memory::table::Frozen;
 use crate::protocol::arguments::Arguments;
@@ -36,18 +36,22 @@ pub fn copy(ticket: u64) -> Vec<u8> {
 
 /// Executes that command; `None` if the request is none.
 pub(super) fn apply(store: &mut Store, request: &Arguments) -> Option<()> {
-    let ticket = number(request.behind_name(COPY)?.shift())?;
-    let Some(outlet) = store.events.outlet(ticket) else { return Some(()) };
+    store.open_tap(number(request.behind_name(COPY)?.shift())?, fill);
+    Some(())
+}
+
+/// Gives an outlet the store's file, or closes it. Returns whether it is open.
+fn fill(store: &mut Store, outlet: &Outlet) -> bool {
     let Terms { target, drops, .. } = outlet.terms;
     match unsupported(store, target).into_iter().next().filter(|_| !drops) {
-        _ if store.link.status.is_partial => outlet.close(Closed::Loading),
+        _ if store.state.link.status.is_partial => outlet.close(Closed::Loading),
         Some((first, _)) => outlet.close(Closed::Unsupported(first)),
         None => {
             outlet.begin([file(store, target), file(store, target)]);
-            store.effects.taps.push(Tap::new(outlet, store.now, store.scripts.libraries.clone()));
+            return true;
         }
     }
-    Some(())
+    false
 }
 
 /// Returns one of each kind of thing that a target cannot hold, with their number.
@@ -56,10 +60,10 @@ pub fn unsupported(store: &Store, target: Target) -> Vec<(Unsupported, usize)> {
     if let Some((_, database, key)) = store.first_among(|it| &it.field_deadlines)
         && !target.has_field_deadlines()
     {
-        let count = store.databases.iter().map(|it| it.field_deadlines.count()).sum();
+        let count = store.state.databases.iter().map(|it| it.field_deadlines.count()).sum();
         all.push((Unsupported::FieldDeadlines(database, key.into()), count));
     }
-    let libraries = &store.scripts.libraries;
+    let libraries = &store.state.scripts.libraries;
     if let Some(library) = libraries.all().next().filter(|_| !target.has_functions()) {
         all.push((Unsupported::Library(library.name.clone()), libraries.all().count()));
     }
@@ -68,7 +72,7 @@ pub fn unsupported(store: &Store, target: Target) -> Vec<(Unsupported, usize)> {
 
 /// Returns the users, which no RDB file has.
 pub fn users(store: &Store) -> &Users {
-    &store.users
+    &store.state.users
 }
 
 /// Returns the store of this moment as a file, without what is [`unsupported`]. That takes hardly any
@@ -76,11 +80,12 @@ pub fn users(store: &Store) -> &Users {
 /// with their deadlines.
 pub fn file(store: &mut Store, target: Target) -> Parts {
     let mut head = target.magic().into_bytes();
-    for source in store.scripts.libraries.sources().filter(|_| target.has_functions()) {
+    for source in store.state.scripts.libraries.sources().filter(|_| target.has_functions()) {
         head.push(LIBRARY);
         put_string(source, &mut head);
     }
-    let filled = store.databases.iter_mut().enumerate().filter(|(_, it)| !it.pairs.is_empty());
+    let filled =
+        store.state.databases.iter_mut().enumerate().filter(|(_, it)| !it.pairs.is_empty());
     let databases = filled.rev().map(|(number, database)| {
         let mut head = vec![DATABASE, number as u8, SIZES];
         put_length(database.pairs.len(), &mut head);
@@ -88,7 +93,7 @@ pub fn file(store: &mut Store, target: Target) -> Parts {
         (head, database.pairs.freeze())
     });
     let (databases, checksum) = (databases.collect(), Some(CHECKSUM.digest()));
-    Box::new(File { target, now: store.now, head, databases, checksum })
+    Box::new(File { target, now: store.state.now, head, databases, checksum })
 }
 
 struct File {

@@ -51,16 +51,17 @@ pub(super) fn apply(store: &mut Store, mut request: Arguments) -> Option<Result>
         LISTEN => {
             let counted =
                 count(store, epoch, *Audience::ALL.get(audience as usize)?, adds > 0, request);
-            if counted.is_ok() && store.events.has_subscribers() {
-                store.events.tell(Event::Listened {
+            if counted.is_ok() {
+                let users = &store.state.users;
+                store.tell_subscribers(|| Event::Listened {
                     epoch,
                     ticket,
-                    users: Arc::clone(&store.users),
+                    users: Arc::clone(users),
                 });
             }
             return Some(counted);
         }
-        GONE if store.subscriptions.end(epoch) => tell_epochs(store),
+        GONE if store.state.subscriptions.end(epoch) => store.tell_epochs(),
         GONE => {}
         _ => return None,
     }
@@ -74,8 +75,8 @@ fn count(
     adds: bool,
     names: Arguments,
 ) -> Result {
-    let most = store.limits.reply;
-    if adds && store.subscriptions.memory() + names.length() + names.len() * OF_NAME > most {
+    let most = store.state.limits.reply;
+    if adds && store.state.subscriptions.memory() + names.length() + names.len() * OF_NAME > most {
         return Err(format!(
             "ERR the subscriptions of the cluster would exceed {} MiB",
             most >> 20
@@ -83,17 +84,14 @@ fn count(
         .into());
     }
     if store
+        .state
         .subscriptions
         .enter(epoch)
         .ok_or("ERR this node was taken for dead; subscribe again")?
     {
-        tell_epochs(store);
+        store.tell_epochs();
     }
     store.view().spend(4 * names.len());
-    names.for_each(|name| store.subscriptions.step(epoch.node, audience, name, adds));
+    names.for_each(|name| store.state.subscriptions.step(epoch.node, audience, name, adds));
     Ok(())
-}
-
-fn tell_epochs(store: &Store) {
-    store.events.tell(Event::Epochs(store.subscriptions.epochs()));
 }

@@ -53,8 +53,8 @@ impl Store {
         database: u8,
         keys: &'a [Loaded],
     ) -> Result<(), &'a [u8]> {
-        let hasher = self.hasher;
-        self.revision = at.revision();
+        let hasher = self.state.hasher;
+        self.state.revision = at.revision();
         self.in_database(database, |store| {
             let hash = |place: usize| keys.get(place).map_or(0, |new| hasher.hash(new.key()));
             store.database().pairs.likely::<MAX_PREFETCH>(std::array::from_fn(hash));

@@ -36,13 +36,13 @@ impl Passed {
     }
 
     fn drop_keys(&mut self, store: &mut Store, except: Option<&[u8]>) {
-        for (database, sum) in store.databases.iter_mut().zip(&mut self.sums) {
-            let kept = except.and_then(|key| database.take(store.hasher, key));
+        for (database, sum) in store.state.databases.iter_mut().zip(&mut self.sums) {
+            let kept = except.and_then(|key| database.take(store.state.hasher, key));
             self.keys += database.pairs.len();
             *sum = sum.wrapping_add(database.digest_of_keys());
             *database = Database { swapped: database.swapped, ..Database::default() };
             if let Some(pair) = &kept {
-                database.change(store.hasher, pair.key(), || Pair::clone(pair), |_, _| ());
+                database.change(store.state.hasher, pair.key(), || Pair::clone(pair), |_, _| ());
             }
         }
     }

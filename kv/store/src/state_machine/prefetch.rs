@@ -31,7 +31,7 @@ pub fn first_keys(view: View, commands: &[&[u8]]) {
         let key = arguments.nth(1).unwrap_or_default();
         // The commands of a pipeline often go to one collection.
         let known = last.filter(|(before, _)| is_same(before, key));
-        *hash = last.insert(known.unwrap_or_else(|| (key, view.store.hasher.hash(key)))).1;
+        *hash = last.insert(known.unwrap_or_else(|| (key, view.store.state.hasher.hash(key)))).1;
     }
     let pairs = View { scope, ..view }.database().pairs.likely(hashes);
     let pairs = &pairs[..commands.len().min(MAX_PREFETCH)];

@@ -25,17 +25,17 @@ impl Store {
             return None;
         };
         let mut within = request.clone();
-        let scope =
-            Scope::take(&mut within).filter(|scope| self.level >= scope.level.max(Level::NINTH));
+        let scope = Scope::take(&mut within)
+            .filter(|scope| self.state.level >= scope.level.max(Level::NINTH));
         Some(scope.map_or((Scope::default(), request), |scope| (scope, within)))
     }
 
     /// Executes one command in the present scope.
     pub(super) fn execute(&mut self, request: Arguments, reply: &mut Vec<u8>) {
         let begin = reply.len();
-        match call(request.clone(), self.level, reply) {
+        match call(request.clone(), self.state.level, reply) {
             Some(mut call) => call.apply(self),
-            None if self.is_metered() && !self.journal.is_open() => {
+            None if self.is_metered() && !self.request.journal.is_open() => {
                 let unknown = reply.split_off(begin);
                 if self.execute_own(request, reply).is_none() {
                     reply.extend(unknown);
@@ -68,7 +68,7 @@ impl View<'_> {
     /// Executes one command that only reads.
     #[inline]
     pub(super) fn execute(self, request: Arguments, reply: &mut Vec<u8>) {
-        if let Some(mut call) = call(request, self.store.level, reply) {
+        if let Some(mut call) = call(request, self.store.state.level, reply) {
             call.query(self);
         }
     }

@@ -8,8 +8,9 @@ use machine::Chunks;
 use messages::LogTime;
 
 use crate::capacity::{self, Capacity};
-use crate::keyspace::database::Touch;
+use crate::keyspace::database::{Databases, Touch};
 use crate::keyspace::pair::Pair;
+use crate::keyspace::state::Replicated;
 use crate::keyspace::store::Store;
 use crate::link::{self, Link};
 use crate::memory::deadline::{Deadline, Scale};
@@ -63,22 +64,39 @@ pub struct StoreChunks {
 impl StoreChunks {
     /// Copies the store as it is at this moment.
     pub fn of(store: &mut Store) -> StoreChunks {
-        let (time, revision) = (store.now.time.0.to_le_bytes(), store.revision.to_le_bytes());
-        let removals = store.removals.encode();
+        let Replicated {
+            databases,
+            scripts,
+            hasher,
+            users,
+            now,
+            logged_ahead,
+            removals,
+            revision,
+            capacity,
+            subscriptions,
+            notified,
+            feed,
+            link,
+            level: _,  // the snapshot's header has it
+            limits: _, // derived
+        } = &mut store.state;
+        let (time, revision, removals) =
+            (now.time.0.to_le_bytes(), revision.to_le_bytes(), removals.encode());
         let mut first = vec![FIRST, &time, &revision, &removals];
-        let ahead = store.now.ahead.map(|ahead| [ahead, store.logged_ahead].map(i64::to_le_bytes));
+        let ahead = now.ahead.map(|ahead| [ahead, *logged_ahead].map(i64::to_le_bytes));
         first.extend(ahead.iter().flatten().map(|bytes| &bytes[..]));
         let mut first = vec![arguments::encode(first)];
-        first.extend(layout(store));
-        first.extend(store.users.encode());
-        first.extend(store.scripts.chunks());
-        first.extend(store.capacity_chunk());
-        first.extend(telling::chunk(store));
-        first.extend(store.link.chunk());
-        let first = first.into_iter().chain(store.subscriptions.chunks(CHUNK));
-        let first = Box::new(first.chain(store.feed.freeze().map(|block| block.chunk())));
-        let touches = store.databases.iter_mut().map(|each| each.touches.freeze()).collect();
-        let databases = store.databases.iter_mut().map(|each| each.pairs.freeze().peekable());
+        first.extend(layout(databases, *hasher));
+        first.extend(users.encode());
+        first.extend(scripts.chunks());
+        first.extend(capacity.chunk());
+        first.extend(telling::chunk(*notified, feed));
+        first.extend(link.chunk());
+        let first = first.into_iter().chain(subscriptions.chunks(CHUNK));
+        let first = Box::new(first.chain(feed.freeze().map(|block| block.chunk())));
+        let touches = databases.iter_mut().map(|each| each.touches.freeze()).collect();
+        let databases = databases.iter_mut().map(|each| each.pairs.freeze().peekable());
         StoreChunks { first, databases: databases.collect(), tagged: Vec::new(), from: 0, touches }
     }
 
@@ -119,16 +137,16 @@ impl StoreChunks {
     }
 }
 
-fn layout(store: &Store) -> Option<Vec<u8>> {
-    let swaps = (0..DATABASES).map(|number| store.view().of_database(number).database().swapped);
-    let numbers = [store.hasher.replicated_seed()?].into_iter().chain(swaps);
+fn layout(databases: &Databases, hasher: Hasher) -> Option<Vec<u8>> {
+    let swaps = (0..DATABASES).map(|number| databases.get(number).swapped);
+    let numbers = [hasher.replicated_seed()?].into_iter().chain(swaps);
     let numbers: Vec<[u8; 8]> = numbers.map(u64::to_le_bytes).collect();
     Some(arguments::encode([LAYOUT, numbers.as_flattened()]))
 }
 
 fn read_layout(store: &mut Store, numbers: &[u8]) -> Option<()> {
     let ([seed, swaps @ ..], []) = numbers.as_chunks() else { return None };
-    store.hasher = Hasher::replicated(u64::from_le_bytes(*seed));
+    store.state.hasher = Hasher::replicated(u64::from_le_bytes(*seed));
     for (number, swapped) in (0..DATABASES).zip(swaps.iter().copied().map(u64::from_le_bytes)) {
         if swapped > 0 {
             store.in_database(number, |store| store.database().swapped = swapped);
@@ -195,25 +213,25 @@ pub fn read(store: &mut Store, chunk: &[u8]) -> Option<()> {
     let mut parts = Arguments::decode(chunk)?;
     match (parts.shift(), parts.len()) {
         (FIRST, count @ (3 | 5)) => {
-            store.now.time = LogTime(number(parts.shift())?);
-            store.revision = number(parts.shift())?;
-            store.removals.read(parts.shift())?;
+            store.state.now.time = LogTime(number(parts.shift())?);
+            store.state.revision = number(parts.shift())?;
+            store.state.removals.read(parts.shift())?;
             if count == 5 {
-                store.now.ahead = Some(number(parts.shift())? as i64);
-                store.logged_ahead = number(parts.shift())? as i64;
+                store.state.now.ahead = Some(number(parts.shift())? as i64);
+                store.state.logged_ahead = number(parts.shift())? as i64;
             }
             Some(())
         }
-        (cache::MARK, 3) => store.scripts.cache.read(parts),
-        (libraries::MARK, _) => store.scripts.libraries.read(parts),
+        (cache::MARK, 3) => store.state.scripts.cache.read(parts),
+        (libraries::MARK, _) => store.state.scripts.libraries.read(parts),
         (LAYOUT, 1) if store.is_empty() => read_layout(store, parts.shift()),
         (capacity::MARK, _) => {
             Capacity::take(&mut parts).map(|read| store.change_capacity(|it| *it = read))
         }
-        (subscriptions::MARK, 1) => store.subscriptions.read(parts.shift()),
+        (subscriptions::MARK, 1) => store.state.subscriptions.read(parts.shift()),
         (telling::MARK, 1) => telling::read(store, parts.shift()),
-        (link::MARK, 8) => Link::read(parts).map(|link| store.link = link),
-        (feed::MARK, 2) => store.feed.read(parts.shift(), parts.shift()),
+        (link::MARK, 8) => Link::read(parts).map(|link| store.state.link = link),
+        (feed::MARK, 2) => store.state.feed.read(parts.shift(), parts.shift()),
         (TOUCHES, 2) => read_touches(store, parts.shift(), parts.shift()),
         (all::MARK, _) => Users::decode(chunk).map(|users| store.set_users(users)),
         (PAIRS, count) if count % 4 == 0 => read_keys(store, &[0], parts, read_pair),
@@ -280,16 +298,16 @@ fn with_version(
         [] => None,
         bytes => Some(deadline(store, number(bytes)?)?),
     };
-    let last = std::mem::replace(&mut store.revision, version);
+    let last = std::mem::replace(&mut store.state.revision, version);
     let written = write(store, deadline);
-    store.revision = last;
+    store.state.revision = last;
     written
 }
 
 /// Decodes a deadline. Only in a log that records wall clocks can a deadline refer to them.
 fn deadline(store: &Store, number: u64) -> Option<Deadline> {
     let deadline = Deadline::of_number(number)?;
-    let known = [Scale::Log, store.now.scale_of_moments()];
+    let known = [Scale::Log, store.state.now.scale_of_moments()];
     known.contains(&deadline.moment().scale).then_some(deadline)
 }
 

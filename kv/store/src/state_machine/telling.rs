@@ -3,6 +3,7 @@
 
 use crate::capacity::{number, word};
 use crate::events::keys::Classes;
+use crate::feed::Feed;
 use crate::keyspace::store::Store;
 use crate::memory::deadline::Scale;
 use crate::memory::sorted::{numbers, of_numbers};
@@ -49,22 +50,25 @@ pub fn signed(author: u64, command: &[u8]) -> Vec<u8> {
 pub(super) fn set(store: &mut Store, request: &Arguments) -> Option<()> {
     let [notified, feed_bytes] = request.behind_name(SET)?.several().map(number);
     store.set_telling(
-        notified.map_or(store.notified, |bits| Classes(bits as u16)),
-        feed_bytes.unwrap_or(store.feed.most),
-        store.now.millis(Scale::Wall).max(0) as u64,
+        notified.map_or(store.state.notified, |bits| Classes(bits as u16)),
+        feed_bytes.unwrap_or(store.state.feed.most),
+        store.state.now.millis(Scale::Wall).max(0) as u64,
     );
     Some(())
 }
 
 /// The chunk of a snapshot; none while all is as in a new store.
-pub(super) fn chunk(Store { notified, feed, .. }: &Store) -> Option<Vec<u8>> {
+pub(super) fn chunk(notified: Classes, feed: &Feed) -> Option<Vec<u8>> {
     let numbers = [notified.0.into(), feed.most, feed.lineage, feed.next];
     (numbers != [0; 4]).then(|| arguments::encode([MARK, &of_numbers(&numbers)]))
 }
 
 pub(super) fn read(store: &mut Store, chunk: &[u8]) -> Option<()> {
     let [notified, most, lineage, next] = numbers(chunk);
-    store.notified = Classes(notified.try_into().ok()?);
-    let is_valid = store.feed.memory() == 0 && next < 1 << 62;
-    is_valid.then(|| (store.feed.most, store.feed.lineage, store.feed.next) = (most, lineage, next))
+    store.state.notified = Classes(notified.try_into().ok()?);
+    let is_valid = store.state.feed.memory() == 0 && next < 1 << 62;
+    is_valid.then(|| {
+        (store.state.feed.most, store.state.feed.lineage, store.state.feed.next) =
+            (most, lineage, next)
+    })
 }

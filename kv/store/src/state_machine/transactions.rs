@@ -88,7 +88,7 @@ impl<'a> Transaction<'a> {
             store.whole_or_not(|store| {
                 for command in self.commands {
                     let Some((scope, request)) = store.decode(command, reply) else { continue };
-                    store.scope = scope;
+                    store.request.scope = scope;
                     store.execute(request, reply);
                     if has_ended(store.view(), begin, reply) {
                         return;
@@ -119,22 +119,22 @@ impl<'a> Transaction<'a> {
     /// Checks all rights beforehand, so that a user who has lost one gets no part of the
     /// transaction.
     fn check(&self, view: View) -> Result<(), Refusal<'a>> {
-        if view.store.users.are_initial() {
+        if view.store.state.users.are_initial() {
             return Ok(());
         }
-        let user = view.store.users.get(view.scope.user).ok_or(Refusal::Stranger)?;
+        let user = view.store.state.users.get(view.scope.user).ok_or(Refusal::Stranger)?;
         let may_watch = |key| user.rights().any(|rights| rights.may_access(key, Access::NONE));
         if let Some(key) = self.watched().find(|key| !may_watch(key)) {
             return Err(Refusal::Key(key));
         }
         self.calls(view).try_for_each(|(scope, row, arguments)| {
-            view.store.users.admit(scope.user, row.claim(arguments, view.store.level))
+            view.store.state.users.admit(scope.user, row.claim(arguments, view.store.state.level))
         })
     }
 
     /// The valid commands, each with its scope and its arguments.
     fn calls(&self, view: View) -> impl Iterator<Item = (Scope, &'static Row, Arguments<'a>)> {
-        let level = view.store.level;
+        let level = view.store.state.level;
         self.commands().filter_map(Arguments::decode).filter_map(move |mut request| {
             let scope = Scope::take(&mut request).unwrap_or_default();
             table::resolve(request, level).ok().map(|(row, arguments)| (scope, row, arguments))
@@ -147,7 +147,7 @@ impl<'a> Transaction<'a> {
             denial.put(reply);
             return false;
         }
-        let link = &view.store.link;
+        let link = &view.store.state.link;
         if link.is_open()
             && let Err(refusal) =
                 self.calls(view).try_for_each(|(_, row, _)| link.status.admit(row.categories()))
@@ -211,7 +211,7 @@ pub(crate) fn put_versions_in(view: View, keys: Arguments, reply: &mut Vec<u8>) 
             Some(pair) => {
                 format!("{}{}", pair.version.max(view.database().swapped), suffix(view, pair))
             }
-            None => format!("{}{}", char::from(ABSENT), view.store.revision),
+            None => format!("{}{}", char::from(ABSENT), view.store.state.revision),
         };
         match view.scope.database {
             0 => reply::bulk(reply, version.as_bytes()),
@@ -229,11 +229,11 @@ fn suffix(view: View, pair: &Pair) -> String {
 
 /// Checks a query for the versions of keys. A backup begins with one, so operators may always ask.
 fn check_watch<'a>(view: View, arguments: Arguments<'a>) -> Result<(), Refusal<'a>> {
-    if view.store.users.are_initial() || view.scope.user == UserId::OPERATOR {
+    if view.store.state.users.are_initial() || view.scope.user == UserId::OPERATOR {
         return Ok(());
     }
     let claim = Claim::new("watch", TRANSACTION.and(FAST), &WATCHED, arguments);
-    view.store.users.admit(view.scope.user, claim)
+    view.store.state.users.admit(view.scope.user, claim)
 }
 
 /// Returns whether each key still has its version; `None` if `watched` is not a list of keys and
@@ -255,7 +255,9 @@ fn are_unchanged(view: View, watched: &[u8]) -> Option<bool> {
 fn is_unchanged(view: View, key: &[u8], version: &[u8]) -> Option<bool> {
     let revision = |digits: &[u8]| str::from_utf8(digits).ok()?.parse::<u64>().ok();
     let (view, version) = match version {
-        [DATABASE, number @ 0..DATABASES, version @ ..] if view.store.level >= Level::NINTH => {
+        [DATABASE, number @ 0..DATABASES, version @ ..]
+            if view.store.state.level >= Level::NINTH =>
+        {
             (view.of_database(*number), version)
         }
         version => (view.of_database(0), version),
@@ -269,7 +271,7 @@ fn is_unchanged(view: View, key: &[u8], version: &[u8]) -> Option<bool> {
     Some(match version {
         [ABSENT, since @ ..] => {
             let since = revision(since)?;
-            pair.is_none() && swapped <= since && !view.store.removals.may_hold(key, since)
+            pair.is_none() && swapped <= since && !view.store.state.removals.may_hold(key, since)
         }
         version => {
             let version = revision(version)?;

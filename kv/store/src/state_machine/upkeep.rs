@@ -95,12 +95,16 @@ impl Gauge {
 }
 
 pub(super) fn put_gauge(store: &Store, reply: &mut Vec<u8>) {
-    reply.extend(of_numbers(&[store.used() as u64, store.notified.0.into(), store.feed.most]));
-    reply.extend(encode(&store.capacity.encode(), store.link.status.words()));
+    reply.extend(of_numbers(&[
+        store.used() as u64,
+        store.state.notified.0.into(),
+        store.state.feed.most,
+    ]));
+    reply.extend(encode(&store.state.capacity.encode(), store.state.link.status.words()));
 }
 
 pub(super) fn put_reads(store: &Store, reply: &mut Vec<u8>) {
-    let report = store.reads.take_report();
+    let report = store.take_reads();
     if !report.is_empty() {
         reply.extend(encode(TOUCH, [report]));
     }
@@ -110,11 +114,6 @@ impl Store {
     /// Returns the steps that the requests of the present entry have taken.
     #[doc(hidden)]
     pub fn steps_of_entry(&self) -> usize {
-        self.of_entry.earlier_steps()
-    }
-
-    /// The chunk of a snapshot with the capacity; none while that is as in a new store.
-    pub(super) fn capacity_chunk(&self) -> Option<Vec<u8>> {
-        (self.capacity != Capacity::default()).then(|| self.capacity.encode())
+        self.request.of_entry.earlier_steps()
     }
 }

@@ -141,19 +141,14 @@ pub(super) fn attempt(
     reply: &mut Vec<u8>,
 ) -> Option<()> {
     let ([node, has_slept], begin) = (numbers(request.next()?), reply.len());
-    let (row, arguments) = table::resolve(request.clone(), store.level).ok()?;
-    store.has_slept = has_slept > 0;
+    let (row, arguments) = table::resolve(request.clone(), store.state.level).ok()?;
+    store.request.has_slept = has_slept > 0;
     Call { row, arguments, reply, find: table::find }.apply(store);
-    store.has_slept = false;
-    if store.events.has_waiters()
-        && let Some(Wait { lines, .. }) = Wait::of(store.scope, request)
-    {
-        store.events.tell(Event::Tried {
-            node: NodeId(node),
-            lines,
-            is_served: !is_nil(&reply[begin..]),
-        });
-    }
+    store.request.has_slept = false;
+    store.tell_waiters(|| {
+        let Wait { lines, .. } = Wait::of(store.request.scope, request.clone())?;
+        Some(Event::Tried { node: NodeId(node), lines, is_served: !is_nil(&reply[begin..]) })
+    });
     Some(())
 }
 
@@ -198,7 +193,7 @@ pub fn sights(reply: &[u8]) -> Option<(u64, impl Iterator<Item = Sight>)> {
 pub(super) fn look(view: View, mut lines: Arguments, reply: &mut Vec<u8>) {
     view.store.announce_gap();
     reply.extend(LOOK);
-    reply.extend(view.store.revision.to_le_bytes());
+    reply.extend(view.store.state.revision.to_le_bytes());
     while let (Some([database, want, group @ ..]), Some(key)) = (lines.next(), lines.next()) {
         let wrong = Sight { is_wrong: true, ..Sight::default() };
         let Sight { count, is_wrong, last, newest } =
@@ -211,7 +206,7 @@ pub(super) fn look(view: View, mut lines: Arguments, reply: &mut Vec<u8>) {
 
 fn see(view: View, key: &[u8], want: u8, group: &[u8]) -> Option<Sight> {
     let counted = |count: usize| Sight { count: count as u64, ..Sight::default() };
-    let feed = &view.store.feed;
+    let feed = &view.store.state.feed;
     Some(match want {
         _ if view.scope.database == OF_FEED => {
             let newest = if feed.is_on() { feed.newest() } else { Id::MAX };

@@ -25,14 +25,14 @@ pub struct Runner {
 
 impl Runner {
     pub fn new(store: &Store, find: Find) -> Runner {
-        Runner { find, level: store.level, is_full: store.is_full(), reply: Vec::new() }
+        Runner { find, level: store.state.level, is_full: store.is_full(), reply: Vec::new() }
     }
 
     /// The error is one line that names command and key.
     pub fn run(&mut self, store: &mut Store, database: u8, request: Arguments) -> Result {
-        store.now.is_resting = true;
+        store.state.now.is_resting = true;
         let ran = store.in_database(database, |store| self.execute(store, request.clone()));
-        store.now.is_resting = false;
+        store.state.now.is_resting = false;
         ran.map_err(|error| self.explained(&error, database, request))
     }
 

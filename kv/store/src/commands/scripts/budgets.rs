@@ -17,8 +17,8 @@ impl Grant {
     pub fn new(view: View, is_write: bool) -> Result<Grant> {
         let store = view.store;
         let budget = match store.is_metered() {
-            true => Budget::metered(view.steps_left() as u32, store.limits.scratch),
-            false => store.scripts.allowance.grant(is_write)?,
+            true => Budget::metered(view.steps_left() as u32, store.state.limits.scratch),
+            false => store.request.allowance.grant(is_write)?,
         };
         Ok(Grant { end: store.meter().steps() + budget.left() as usize, budget, is_write })
     }
@@ -27,14 +27,14 @@ impl Grant {
     pub fn distinction(&self, view: View) -> u64 {
         match view.store.is_metered() {
             true => view.steps_left() as u64,
-            false => view.store.scripts.allowance.spent(self.is_write),
+            false => view.store.request.allowance.spent(self.is_write),
         }
     }
 
     pub fn settle(&self, view: View) {
         match view.store.is_metered() {
             true => view.store.meter().set_steps(self.end - self.budget.left() as usize),
-            false => view.store.scripts.allowance.settle(self.is_write, &self.budget),
+            false => view.store.request.allowance.settle(self.is_write, &self.budget),
         }
     }
 }

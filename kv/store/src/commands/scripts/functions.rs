@@ -72,7 +72,7 @@ fn define(view: View, name: String, text: &[u8]) -> Result<Library> {
 }
 
 fn replace(store: &mut Store, libraries: Libraries) {
-    let old = std::mem::replace(&mut store.scripts.libraries, libraries);
+    let old = std::mem::replace(&mut store.state.scripts.libraries, libraries);
     store.view().charge(old.all().count() * OF_UNIT);
     store.record(Before::Libraries(old));
 }
@@ -88,7 +88,8 @@ fn load(store: &mut Store, call: &mut Call) -> Result {
         return Err(format!("ERR Unknown option given: {}", String::from_utf8_lossy(other)).into());
     }
     let text = call.shift();
-    let (name, mut libraries) = (scripting::library_name(text)?, store.scripts.libraries.clone());
+    let (name, mut libraries) =
+        (scripting::library_name(text)?, store.state.scripts.libraries.clone());
     if libraries.remove(&name) && options == 0 {
         return Err(format!("ERR Library '{name}' already exists").into());
     }
@@ -99,7 +100,7 @@ fn load(store: &mut Store, call: &mut Call) -> Result {
 }
 
 fn delete(store: &mut Store, call: &mut Call) -> Result {
-    let mut libraries = store.scripts.libraries.clone();
+    let mut libraries = store.state.scripts.libraries.clone();
     if !libraries.remove(&String::from_utf8_lossy(call.shift())) {
         return Err("ERR Library not found".into());
     }
@@ -129,7 +130,7 @@ fn flush(store: &mut Store, call: &mut Call) -> Result {
 
 fn dump(store: &mut Store, call: &mut Call) -> Result {
     let mut payload = Vec::new();
-    for source in store.scripts.libraries.sources() {
+    for source in store.state.scripts.libraries.sources() {
         payload.push(LIBRARY);
         rdb::put_string(source, &mut payload);
     }
@@ -143,15 +144,16 @@ fn restore(store: &mut Store, call: &mut Call) -> Result {
     let policy = call.arguments.next().unwrap_or(b"APPEND").to_ascii_uppercase();
     let mut libraries =
         match &policy[..] {
-            b"APPEND" | b"REPLACE" => store.scripts.libraries.clone(),
+            b"APPEND" | b"REPLACE" => store.state.scripts.libraries.clone(),
             b"FLUSH" => Libraries::default(),
             _ => return Err(
                 "ERR Wrong restore policy given, value should be either FLUSH, APPEND or REPLACE."
                     .into(),
             ),
         };
-    let (mut sources, _) = rdb::checked(payload, store.level).ok_or(rdb::DAMAGED)?;
-    let allowance = Allowance { level: store.level, room: store.limits.reply, work: usize::MAX };
+    let (mut sources, _) = rdb::checked(payload, store.state.level).ok_or(rdb::DAMAGED)?;
+    let allowance =
+        Allowance { level: store.state.level, room: store.state.limits.reply, work: usize::MAX };
     let (mut decoder, mut restored) = (Decoder::of_payload(&mut sources, allowance), Vec::new());
     while !decoder.is_at_end() {
         if !matches!(decoder.take(), Ok([LIBRARY])) {
@@ -190,7 +192,7 @@ fn list(store: &mut Store, call: &mut Call) -> Result {
     }
     let pattern = pattern.as_deref().unwrap_or(b"*");
     let mut libraries = Vec::new();
-    for library in store.scripts.libraries.all() {
+    for library in store.state.scripts.libraries.all() {
         let name = library.name.to_ascii_lowercase();
         libraries.extend(store.view().matches(pattern, name.as_bytes())?.then_some(library));
     }
@@ -222,7 +224,7 @@ fn put_library(library: &Library, with_code: bool, reply: &mut Vec<u8>) {
 }
 
 fn stats(store: &mut Store, call: &mut Call) -> Result {
-    let libraries = &store.scripts.libraries;
+    let libraries = &store.state.scripts.libraries;
     reply::map(call.reply, 2);
     reply::bulk(call.reply, b"running_script");
     reply::null(call.reply);

@@ -93,7 +93,7 @@ impl<'s> Caller<'s> {
 
     fn is_forbidden(&self, request: &Arguments) -> bool {
         let store = self.view().store;
-        match (self.find)(request.clone().shift()).filter(|row| row.level <= store.level) {
+        match (self.find)(request.clone().shift()).filter(|row| row.level <= store.state.level) {
             Some(row) => !row.is_for_scripts(),
             None if store.is_metered() && listed(OF_SUBSCRIBERS, request).is_some() => true,
             None => listed(OF_THE_SERVER, request).is_some(),
@@ -105,7 +105,7 @@ impl<'s> Caller<'s> {
         &self,
         request: Arguments<'a>,
     ) -> Result<(&'static Row, Arguments<'a>), &'static str> {
-        match row::resolve(self.find, request.clone(), self.view().store.level) {
+        match row::resolve(self.find, request.clone(), self.view().store.state.level) {
             Ok((row, _)) if self.is_full && row.is_for_scripts() && row.needs_memory() => {
                 Err(OUT_OF_MEMORY)
             }
@@ -129,16 +129,16 @@ impl<'s> Caller<'s> {
             request.next();
             Claim::new(name, categories, &NO_KEYS, request)
         } else {
-            match row::resolve(self.find, request.clone(), store.level) {
-                Ok((row, arguments)) => row.claim(arguments, store.level),
+            match row::resolve(self.find, request.clone(), store.state.level) {
+                Ok((row, arguments)) => row.claim(arguments, store.state.level),
                 Err(Invalid::For(row)) => {
                     request.next();
-                    row.claim(request, store.level)
+                    row.claim(request, store.state.level)
                 }
                 Err(Invalid::Unknown) => return None,
             }
         };
-        Some(store.users.admit(scope.user, claim))
+        Some(store.state.users.admit(scope.user, claim))
     }
 
     fn emulate(&mut self, name: &str, arguments: &[&[u8]], reply: &mut Vec<u8>) {
@@ -172,7 +172,7 @@ impl<'s> Caller<'s> {
         budget: &Budget,
         reply: &mut Vec<u8>,
     ) -> Result<(), Exhausted> {
-        if !self.view().store.users.are_initial()
+        if !self.view().store.state.users.are_initial()
             && !self.view().store.is_fed()
             && let Some(Err(denial)) = self.check(request.clone())
         {
@@ -199,7 +199,7 @@ impl<'s> Caller<'s> {
         }
         // The meter does not know what Lua has taken so far.
         let store = self.view().store;
-        let before = (store.limits.steps - budget.left()) as usize;
+        let before = (store.state.limits.steps - budget.left()) as usize;
         store.meter().set_steps(before);
         self.run(call);
         let meter = self.view().store.meter();

@@ -101,7 +101,7 @@ fn destroy(store: &mut Store, call: &mut Call) -> Result {
 
 fn createconsumer(store: &mut Store, call: &mut Call) -> Result {
     let [key, name, consumer] = call.arguments.several();
-    let ((stream, group), now) = (existing(store, key, name)?, store.now.millis(Scale::Log));
+    let ((stream, group), now) = (existing(store, key, name)?, store.state.now.millis(Scale::Log));
     let is_new = stream.consumer(group, consumer).is_none();
     if is_new {
         store.check_room(3 * consumer.len())?;

@@ -147,7 +147,7 @@ impl Claim {
             store.see_consumer(key, group, consumer);
             return effects::deliveries(store, names, &[], &[]);
         }
-        let (now, is_fed) = (store.now.millis(Scale::Log), store.is_fed());
+        let (now, is_fed) = (store.state.now.millis(Scale::Log), store.is_fed());
         let delivered = self.time.map_or(now, |time| time.min(now));
         store.note_if_new_consumer(key, group, consumer);
         store.edit_stream(key, |stream| {

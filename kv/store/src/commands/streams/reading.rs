@@ -143,7 +143,7 @@ struct Delivery {
 }
 
 fn group_of<'a>(view: View<'a>, key: &[u8], name: &[u8]) -> Result<(&'a Stream, Group)> {
-    let (stream, has_slept) = (view.stream(key), view.store.has_slept);
+    let (stream, has_slept) = (view.stream(key), view.store.request.has_slept);
     if has_slept && !matches!(stream, Ok(Some(_))) {
         return Err("UNBLOCKED the stream key no longer exists".into());
     }
@@ -165,7 +165,7 @@ fn xreadgroup(store: &mut Store, call: &mut Call) -> Result {
     for (key, id) in reading.sources() {
         let ((stream, group), id) = (group_of(view, key, name)?, id?);
         let (group, fresh) = earlier.entry(key).or_insert((group, Vec::new()));
-        let most = reading.count.min(store.limits.scratch / size_of::<Id>());
+        let most = reading.count.min(store.state.limits.scratch / size_of::<Id>());
         let ids = match id {
             None => Vec::from_iter(
                 stream.entries(group.last.after(), Front).take(most).map(|entry| entry.id),
@@ -203,7 +203,7 @@ fn xreadgroup(store: &mut Store, call: &mut Call) -> Result {
     put_streams(view, call.reply, &deliveries, |reply, stream, delivery| {
         delivery.put(view, reply, stream)
     })?;
-    let now = store.now.millis(Scale::Log);
+    let now = store.state.now.millis(Scale::Log);
     for (key, delivery) in
         Vec::from_iter(deliveries.into_iter().map(|(key, _, delivery)| (key, delivery)))
     {

@@ -145,7 +145,8 @@ fn xnack(store: &mut Store, call: &mut Call) -> Result {
     let (stream, group) = super::pending::existing(store.view(), key, name)?;
     afford(store.view(), stream, ids.len())?;
     store.check_room(ids.len() * OF_PENDING)?;
-    let (now, delivered) = (store.now.millis(Scale::Log), store.now.lead().saturating_neg());
+    let (now, delivered) =
+        (store.state.now.millis(Scale::Log), store.state.now.lead().saturating_neg());
     store.edit_stream(key, |stream| {
         for id in ids {
             let forced = || stream.entry(id).filter(|_| forces).map(|_| 0);

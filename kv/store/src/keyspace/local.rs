@@ -1,0 +1,120 @@
+//! How the floors above reach the node-local part of a store. Must never hand a command handler
+//! anything of it: functions here take what is to be told, and return nothing.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+
+use machine::Applied;
+use messages::Level;
+
+use crate::events::outlet::Closed;
+use crate::events::{Event, Events};
+use crate::keyspace::state::Local;
+use crate::keyspace::store::Store;
+use crate::users::all::Users;
+use crate::users::mirror::Mirror;
+
+impl Store {
+    /// A store without keys that shows its users in `mirror`, as do those that replace it.
+    pub fn mirrored(mirror: Mirror) -> Store {
+        Store { local: Local { mirror, ..Local::default() }, ..Store::new() }
+    }
+
+    /// Returns a handle to the events of this store and of those that replace it. From then on they
+    /// must be taken.
+    #[doc(hidden)]
+    pub fn events(&self) -> Events {
+        self.local.events.read()
+    }
+
+    /// Tells that a key is changed: as the present event, and to the node's replicas and waiters.
+    #[inline]
+    pub(crate) fn announce(&mut self, key: &[u8]) {
+        self.note(self.local.noting.event, key);
+        if self.has_replicas() {
+            self.list_change(key);
+        }
+        if self.local.events.has_waiters() && self.local.is_serving {
+            self.local.events.tell_changed(self.request.scope.database, key);
+        }
+    }
+
+    pub(super) fn announce_all(&self) {
+        if self.local.events.has_waiters() || self.local.events.has_trackers() {
+            self.local.events.tell(Event::AllChanged);
+        }
+    }
+
+    /// Tells the node of a gap if this store has replaced another.
+    #[inline]
+    pub(crate) fn announce_gap(&self) {
+        // Its revision may be the same, if the other one only lacks entries that expire keys.
+        if self.local.events.is_replaced_by(self.local.successor)
+            || self.local.events.revision() != self.state.revision
+        {
+            self.local.events.set_revision(self.state.revision);
+            self.local.events.tell(Event::Gap);
+            self.local.events.close_outlets(&Closed::Gap);
+            self.tell_epochs();
+        }
+    }
+
+    /// Returns a store without keys that is to replace this one.
+    pub(crate) fn successor(&self) -> Store {
+        let Local { mirror, events, .. } = &self.local;
+        let (mirror, events, successor) = (mirror.clone(), events.clone(), events.next_successor());
+        Store { local: Local { mirror, events, successor, ..Local::default() }, ..Store::new() }
+    }
+
+    pub(crate) fn begin_entry(&mut self, at: Applied) {
+        (self.state.now.time, self.local.is_serving) = (at.time, true);
+        self.request.begin_entry();
+        self.announce_gap();
+    }
+
+    #[inline]
+    pub(crate) fn begin_request(&mut self, at: Applied) {
+        (self.state.now.time, self.state.revision) = (at.time, at.revision());
+        self.local.events.set_revision(at.revision());
+    }
+
+    pub(crate) fn set_level(&mut self, level: Level) {
+        self.state.level = level;
+        self.local.mirror.on_level(level);
+    }
+
+    /// Shows this node's server the users as they will be after a change.
+    pub(crate) fn presume_users(&self, change: impl Fn(Arc<Users>) -> Arc<Users>) {
+        self.local.mirror.presume(change(self.local.mirror.users()));
+    }
+
+    pub(crate) fn tell_epochs(&self) {
+        self.local.events.tell(Event::Epochs(self.state.subscriptions.epochs()));
+    }
+
+    /// Tells an event if this node has subscribers.
+    pub(crate) fn tell_subscribers(&self, event: impl Fn() -> Event) {
+        if self.local.events.has_subscribers() {
+            self.local.events.tell(event());
+        }
+    }
+
+    /// Tells an event if this node has waiters.
+    pub(crate) fn tell_waiters(&self, event: impl Fn() -> Option<Event>) {
+        if let Some(event) = self.local.events.has_waiters().then(event).flatten() {
+            self.local.events.tell(event);
+        }
+    }
+
+    /// Runs a query whose reads do not count for eviction.
+    pub(crate) fn untouching(&self, query: impl FnOnce()) {
+        self.local.reads.is_untouching.store(true, Relaxed);
+        query();
+        self.local.reads.is_untouching.store(false, Relaxed);
+    }
+
+    /// For a query, returns the report of the keys that were read since the last one.
+    pub(crate) fn take_reads(&self) -> Vec<u8> {
+        if self.request.is_applying { Vec::new() } else { self.local.reads.take_report() }
+    }
+}
