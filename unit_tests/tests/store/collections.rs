@@ -283,3 +283,32 @@ fn orders_and_draws_stay_what_they_were() {
     let popped = [128, 129].map(|count| members(&run(&mut filled(count), "spop s 3")));
     assert_eq!(popped, [[52, 85, 49], [71, 78, 66]]);
 }
+
+/// Released programs keep the trees of a shrunk collection, and their replies must stay the same.
+#[test]
+fn a_shrunk_collection_keeps_the_order_and_the_cursors_of_a_large_one() {
+    for (add, remove, scan, encoding) in [
+        ("hset K M 1", "hdel", "hscan", "hashtable"),
+        ("sadd K M", "srem", "sscan", "hashtable"),
+        ("zadd K 1 M", "zrem", "zscan", "skiplist"),
+    ] {
+        let (store, long) = (&mut upgraded(Store::new()), "x".repeat(9_000));
+        for key in ["tree", "packed"] {
+            let add = |member: &str| add.replace('K', key).replace('M', member);
+            run(store, &add(&long));
+            (0..10).for_each(|number| drop(run(store, &add(&format!("m{number}")))));
+            run(store, &format!("{remove} packed {long}"));
+            (10..30).for_each(|number| drop(run(store, &add(&format!("m{number}")))));
+        }
+        let first = run(store, &format!("{scan} packed 0 count 3"));
+        let next = first.split(' ').nth(2).unwrap();
+        assert_ne!(next, "0");
+        for cursor in ["0", next] {
+            let [tree, packed] = ["tree", "packed"]
+                .map(|key| run(store, &format!("{scan} {key} {cursor} match m* count 99")));
+            assert_eq!(tree, packed);
+        }
+        assert!(run(store, "object encoding packed").ends_with(encoding));
+        assert_eq!(restored(store).digest(), store.digest());
+    }
+}

@@ -8,6 +8,7 @@ mod effects;
 mod expiry;
 mod feed;
 mod fields;
+mod footprint;
 mod hubs;
 mod keyspace;
 mod limits;

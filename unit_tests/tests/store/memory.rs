@@ -5,6 +5,7 @@ use rand::RngExt;
 use servers::machine::StateMachine;
 use states::random::SplitMix64;
 use store::capacity::{Host, Policy, Setting};
+use store::scope::Scope;
 use store::upkeep;
 
 use crate::limits::{MIB, Node, request};
@@ -226,4 +227,61 @@ fn a_transaction_keeps_no_more_old_values_than_there_is_room_for() {
     assert!(node.exec(&copies[..130]).starts_with("*130"));
     let deletions = Vec::from_iter((0..40_000).map(|key| format!("del|{key}")));
     assert!(node.exec(&deletions).starts_with("*40000"), "what is deleted makes its own room");
+}
+
+/// Returns how many of 40 keys are left that are used all the time, while pages pass through.
+fn hot_keys_left(
+    node: &mut Node,
+    database: u8,
+    [make, use_]: [&str; 2],
+    reads_pages: bool,
+) -> usize {
+    let of = |line: &str, key: usize| {
+        let scope = Scope { database, ..Scope::default() };
+        scope.around(&request(&line.replace('K', &format!("hot{key}"))))
+    };
+    (0..40).for_each(|key| drop(node.apply(&of(make, key))));
+    for page in 0..2_000 {
+        node.apply(&of(use_, page % 40));
+        node.run(&set(page, "|ex|3600"));
+        reads_pages.then(|| node.ask(&format!("strlen|{page}")));
+        node.report_reads();
+    }
+    (0..40).filter(|key| node.query(&of("exists|K", *key)) == b":1\r\n").count()
+}
+
+#[test]
+fn hot_keys_outlast_idle_ones_of_another_database() {
+    for policy in ["allkeys-lru", "allkeys-lfu", "volatile-lru", "volatile-lfu"] {
+        let node = &mut Node::limited(500_000, policy);
+        assert_eq!(hot_keys_left(node, 1, ["set|K|1|ex|600", "get|K"], false), 40, "{policy}");
+    }
+}
+
+#[test]
+fn a_volatile_policy_goes_by_use_where_few_keys_expire() {
+    for policy in ["volatile-lru", "volatile-lfu"] {
+        let node = &mut Node::limited(3_600_000, policy);
+        node.run("eval|for i = 1, 50000 do redis.call('set', -i, '') end|0");
+        assert_eq!(hot_keys_left(node, 0, ["set|K|1|ex|600", "get|K"], false), 40, "{policy}");
+    }
+}
+
+#[test]
+fn writes_count_as_uses_for_lfu() {
+    for commands in [
+        ["rpush|K|1", "rpushx|K|1"],
+        ["zadd|K|1|a", "zadd|K|xx|incr|1|a"],
+        ["xadd|K|*|a|1", "xadd|K|nomkstream|maxlen|1|*|a|1"],
+    ] {
+        let left = hot_keys_left(&mut Node::limited(1_000_000, "allkeys-lfu"), 0, commands, true);
+        assert!(left >= 38, "{commands:?}: {left}");
+    }
+    for write in ["set|K|1", "rpush|K|1", "hset|K|a|1", "sadd|K|a", "mset|K|1"] {
+        let mut node = Node::limited(100_000, "allkeys-lfu");
+        node.run(write);
+        node.run("setrange|ballast|60000|x");
+        node.run(write);
+        assert_ne!(node.report_reads(), b"", "{write}");
+    }
 }

@@ -3,6 +3,7 @@
 use crate::commands::row::Price::Free;
 use crate::commands::row::{Call, NINTH, Row, STRINGS, row};
 use crate::events::keys::KeyEvent;
+use crate::keyspace::database::counted;
 use crate::keyspace::store::Store;
 use crate::keyspace::work;
 use crate::protocol::categories::{self, DANGEROUS, FAST};
@@ -90,7 +91,7 @@ fn copy(store: &mut Store, call: &mut Call) -> Result {
     let is_free = replaces || !store.view().of_database(target).contains(new);
     let copied = store.pair(old).filter(|_| is_free).cloned();
     if let Some(pair) = &copied {
-        store.check_room(pair.memory())?;
+        store.check_room(counted(pair.memory(), pair.overcounted(), store.state.level))?;
         store.view().spend(work::of(pair.value()));
         store.in_database(target, |store| store.put(new, pair.copied(new)));
     }

@@ -3,6 +3,7 @@
 use crate::commands::row::Price::{By, Free, PerArgument};
 use crate::commands::row::{Bill, Call, FIRST, NINTH, Row, STRINGS, TENTH, container, help, row};
 use crate::events::keys::KeyEvent;
+use crate::keyspace::database::counted;
 use crate::keyspace::pair::OF_KEY;
 use crate::keyspace::store::Store;
 use crate::keyspace::view::View;
@@ -98,7 +99,11 @@ fn usage(view: View, call: &mut Call) -> Result {
         u64::try_from(integer(samples.ok_or(SYNTAX_ERROR)?)?).or(Err(SYNTAX_ERROR))?;
     }
     match view.pair(key) {
-        Some(pair) => reply::count(call.reply, OF_KEY + pair.value().memory()),
+        Some(pair) => {
+            let of_value =
+                counted(pair.value().memory(), pair.overcounted(), view.store.state.level);
+            reply::count(call.reply, OF_KEY + of_value);
+        }
         None => reply::null(call.reply),
     }
     Ok(())

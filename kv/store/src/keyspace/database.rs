@@ -5,6 +5,7 @@ use std::slice;
 use std::sync::LazyLock;
 
 use machine::disposal::dispose;
+use messages::Level;
 
 use crate::keyspace::pair::Pair;
 use crate::memory::deadline::{Clock, Deadlines};
@@ -36,6 +37,12 @@ pub const FEW: usize = 1024;
 
 /// Bytes that a touch counts for.
 const OF_TOUCH: usize = 32;
+
+/// Returns the bytes that count at a level. They never rise with it, so an upgrade evicts nothing.
+#[inline]
+pub fn counted(memory: usize, overcounted: usize, level: Level) -> usize {
+    if level < Level::ELEVENTH { memory } else { memory - overcounted }
+}
 
 /// All databases. They are allocated at their first use, which no snapshot records.
 #[derive(Debug, Default)]
@@ -72,8 +79,8 @@ impl Databases {
 
     /// The bytes that count towards the memory limit.
     #[inline]
-    pub fn memory(&self) -> usize {
-        self.0.iter().map(Database::memory).sum()
+    pub fn memory(&self, level: Level) -> usize {
+        self.0.iter().map(|each| counted(each.memory(), each.overcounted, level)).sum()
     }
 
     pub fn swap(&mut self, one: u8, other: u8) {
@@ -100,6 +107,8 @@ pub struct Database {
     pub swapped: u64,
     /// The sum of the pairs' [`memory`](Pair::memory).
     pub of_pairs: usize,
+    /// The sum of [`Pair::overcounted`]. It is kept at all levels, so an upgrade visits no key.
+    pub overcounted: usize,
     /// The wrapping sum of the pairs' [`outline`](Pair::outline).
     pub outline: u64,
     /// When pairs were read, as far as a policy of eviction has asked for that.
@@ -124,6 +133,7 @@ impl Database {
         self.field_deadlines.change_both(key, pair.field_deadlines(), [None; 2]);
         self.deadlines.change(key, pair.deadline(), None);
         self.of_pairs -= pair.memory();
+        self.overcounted -= pair.overcounted();
         self.outline = self.outline.wrapping_sub(pair.outline(hash, pair.memory()));
         if !self.touches.is_empty() {
             self.touches.remove(hash, |touch| touch.hash == hash, |touch| touch.hash);
@@ -145,6 +155,7 @@ impl Database {
         let (pair, before) = match self.pairs.find_mut(hash, |pair| pair.key() == key) {
             Some(pair) => {
                 let memory = pair.memory();
+                self.overcounted -= pair.overcounted();
                 let before = (pair.deadline(), memory, pair.outline(hash, memory));
                 (pair, Some(before))
             }
@@ -160,6 +171,7 @@ impl Database {
         let (deadline, memory, outline) = before.unwrap_or_default();
         self.deadlines.change(key, deadline, pair.deadline());
         let now = pair.memory();
+        self.overcounted += pair.overcounted();
         self.of_pairs = self.of_pairs - memory + now;
         self.outline = self.outline.wrapping_sub(outline).wrapping_add(pair.outline(hash, now));
     }

@@ -1,16 +1,23 @@
 //! Removes keys at the memory limit, the same ones on every node. It runs between requests, never
 //! inside a transaction or a script.
 
+use messages::Level;
+
 use crate::capacity::{Among, First};
 use crate::events::keys::KeyEvent;
 use crate::keyspace::database::Database;
+use crate::keyspace::pair::Pair;
 use crate::keyspace::store::Store;
+use crate::keyspace::view::View;
 use crate::memory::hasher::fold;
 
-/// Number of neighbours at a random place among which a victim is chosen.
+/// Number of keys among which a victim is chosen.
 const CANDIDATES: usize = 16;
 
-/// Maximum number of keys that are looked at to find these.
+/// Minimum number of these from each database that has any, from level 11 on.
+const OF_EACH: usize = 2;
+
+/// Maximum number of neighbours in the table that are looked at to find them.
 const VISITED: usize = 8 * CANDIDATES;
 
 /// Number of keys that are evicted at a time while the store is above a limit that was lowered.
@@ -81,25 +88,48 @@ impl Store {
             fold(fold(self.state.now.time.0, self.state.capacity.evicted), self.used() as u64);
         let drawn = self.state.hasher.hash(&seed.to_le_bytes());
         let counts = self.state.databases.iter().map(|database| count(database, among));
-        let mut place = (seed as usize).checked_rem(counts.clone().sum())?;
-        let number = counts
+        let total = counts.clone().sum();
+        let mut place = (seed as usize).checked_rem(total)?;
+        let chosen = counts
+            .clone()
             .take_while(|count| place.checked_sub(*count).map(|left| place = left).is_some())
             .count() as u8;
-        let view = self.view().of_database(number);
-        let candidates = view
-            .pairs_around(drawn)
-            .take(VISITED)
-            .filter(|(_, pair)| among == Among::All || pair.deadline().is_some())
-            .take(CANDIDATES)
-            .map(|(rank, pair)| {
-                (view.database().usage(rank.reverse_bits(), pair, self.state.now), rank, pair)
-            });
-        let ((_, last_use), _, pair) =
-            candidates.min_by_key(|&((count, last_use), rank, _)| match first {
+        let is_of_one = self.state.level < Level::ELEVENTH || first == First::Any;
+        let filled = counts
+            .zip(0..)
+            .filter(|(count, number)| *count > 0 && (*number == chosen || !is_of_one));
+        let candidates = filled.flat_map(|(count, number)| {
+            let share =
+                if is_of_one { CANDIDATES } else { (CANDIDATES * count / total).max(OF_EACH) };
+            let view = self.view().of_database(number);
+            view.sample(among, drawn).take(share).map(move |(rank, pair)| {
+                (view.database().usage(rank.reverse_bits(), pair, view.now), rank, number, pair)
+            })
+        });
+        let ((_, last_use), _, number, pair) =
+            candidates.min_by_key(|&((count, last_use), rank, ..)| match first {
                 First::LeastFrequent => (count, last_use),
                 First::LeastRecent => (0, last_use),
                 First::Any | First::NextToExpire => (0, fold(rank, drawn)),
             })?;
         Some((number, pair.key(), Some(last_use)))
+    }
+}
+
+impl<'a> View<'a> {
+    /// Draws keys that a policy may take, each with its [rank](View::pairs_from).
+    fn sample(self, among: Among, drawn: u64) -> Box<dyn Iterator<Item = (u64, &'a Pair)> + 'a> {
+        if among == Among::All || self.store.state.level < Level::ELEVENTH {
+            let visited = self.pairs_around(drawn).take(VISITED);
+            return Box::new(
+                visited.filter(move |(_, pair)| among == Among::All || pair.deadline().is_some()),
+            );
+        }
+        let Database { pairs, deadlines, .. } = self.database();
+        Box::new((0..CANDIDATES as u64).filter_map(move |turn| {
+            let key = deadlines.key((fold(drawn, turn) as usize).checked_rem(deadlines.count())?);
+            let hash = self.store.state.hasher.hash(key);
+            Some((hash.reverse_bits(), pairs.find(hash, |pair| pair.key() == key)?))
+        }))
     }
 }

@@ -35,7 +35,7 @@ impl Store {
     /// The bytes that count towards the memory limit.
     #[inline]
     pub(crate) fn used(&self) -> usize {
-        self.state.databases.memory() + self.state.feed.memory() + OF_STORE
+        self.state.databases.memory(self.state.level) + self.state.feed.memory() + OF_STORE
     }
 
     /// Returns whether commands that may add data are refused.

@@ -8,6 +8,7 @@ use crate::memory::element::Kind;
 use crate::memory::fields::ExpiringHash;
 use crate::memory::hasher::{fold, hash_key};
 use crate::memory::short::{self, Short};
+use crate::types::collection;
 use crate::types::forms::Type;
 use crate::types::string::Long;
 use crate::types::value::Value;
@@ -111,6 +112,12 @@ impl Pair {
             Form::Value(value) => value.as_type().memory(),
         };
         OF_KEY + value + self.deadline().map_or(0, |_| OF_DEADLINE + self.key().len())
+    }
+
+    /// The part of [`memory`](Pair::memory) that does not count from level 11 on.
+    #[inline]
+    pub fn overcounted(&self) -> usize {
+        self.collection().map_or(0, collection::overcounted)
     }
 
     /// The string, if a copy of it would be dear.

@@ -22,7 +22,14 @@ pub struct Reads {
 }
 
 impl Reads {
-    pub fn noted(&self) -> MutexGuard<'_, BTreeSet<(u8, u64)>> {
+    pub fn note(&self, database: u8, hash: u64) {
+        let mut noted = self.noted();
+        if noted.len() < MOST_NOTED {
+            noted.insert((database, hash));
+        }
+    }
+
+    fn noted(&self) -> MutexGuard<'_, BTreeSet<(u8, u64)>> {
         self.noted.lock().unwrap_or_else(PoisonError::into_inner)
     }
 

@@ -165,6 +165,8 @@ impl Store {
                 self.send_command(&[b"DEL", key]);
             }
             self.note_new(key);
+        } else {
+            self.note_write(key);
         }
         self.announce(key);
     }

@@ -51,16 +51,12 @@ impl Database {
 impl View<'_> {
     /// Notes that a pair with this hash is read, unless that would hardly change its fate.
     pub(super) fn note_read(self, hash: u64, pair: &Pair) {
-        let (reads, policy) = (&self.store.local.reads, self.store.state.capacity.policy());
-        if reads.is_untouching.load(Relaxed) {
-            return;
-        }
-        let counts = matches!(policy.victims(), Some((_, First::LeastFrequent)));
-        if counts || self.database().usage(hash, pair, self.now).1 < reads.recent {
-            let mut noted = reads.noted();
-            if noted.len() < MOST_NOTED {
-                noted.insert((self.scope.database, hash));
-            }
+        let reads = &self.store.local.reads;
+        if !reads.is_untouching.load(Relaxed)
+            && (self.store.counts_uses()
+                || self.database().usage(hash, pair, self.now).1 < reads.recent)
+        {
+            reads.note(self.scope.database, hash);
         }
     }
 }
@@ -73,6 +69,18 @@ impl Store {
         self.local.reads.are_noted = follows && self.used() >= self.state.limits.data / 2;
         self.local.reads.recent =
             self.state.revision.saturating_sub(self.local.reads.age_of_victim / 8) + 1;
+    }
+
+    /// Notes a write to a key that was there. Its version tells when it was used, but not how often.
+    #[inline]
+    pub(super) fn note_write(&self, key: &[u8]) {
+        if self.local.reads.are_noted && self.counts_uses() {
+            self.local.reads.note(self.request.scope.database, self.state.hasher.hash(key));
+        }
+    }
+
+    fn counts_uses(&self) -> bool {
+        matches!(self.state.capacity.policy().victims(), Some((_, First::LeastFrequent)))
     }
 
     /// Applies a report of reads; `None` if it is invalid.

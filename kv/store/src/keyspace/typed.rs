@@ -100,7 +100,7 @@ impl Store {
         change: impl FnOnce(&mut Collection) -> usize,
     ) -> Result<(usize, bool)> {
         let Replicated { hasher, now, revision, .. } = self.state;
-        let Database { pairs, of_pairs, outline, .. } = self.database();
+        let Database { pairs, of_pairs, overcounted, outline, .. } = self.database();
         let hash = hasher.hash(key);
         let found = pairs.find_mut(hash, |pair| pair.key() == key);
         let Some(pair) = found.filter(|pair| !pair.is_due(now)) else {
@@ -108,7 +108,7 @@ impl Store {
             let count = change(&mut new);
             return Ok((count, !new.is_empty() && self.set_collection(key, new) > 0));
         };
-        let memory = pair.memory();
+        let (memory, excess) = (pair.memory(), pair.overcounted());
         let before = pair.outline(hash, memory);
         let collection = match pair.held_mut() {
             Some(Value::Collection(found)) if found.kind() == kind => found,
@@ -122,7 +122,9 @@ impl Store {
         }
         let after = pair.memory();
         *of_pairs = *of_pairs - memory + after;
+        *overcounted = *overcounted - excess + pair.overcounted();
         *outline = outline.wrapping_sub(before).wrapping_add(pair.outline(hash, after));
+        self.note_write(key);
         if is_empty || count > 0 {
             self.announce(key);
         }

@@ -7,6 +7,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use crate::events;
+use crate::keyspace::database::counted;
 use crate::keyspace::journal::{Before, Journal, Part};
 use crate::keyspace::limits::NO_ROOM;
 use crate::keyspace::pair::Pair;
@@ -95,7 +96,9 @@ impl Store {
             }
             Before::Absent(key) => OF_RECORD + key.len(),
             Before::Part(part) => 2 * (OF_RECORD + part.key.len()) + part.bytes.len(),
-            Before::Database(old) => 8 * OF_RECORD + old.memory(),
+            Before::Database(old) => {
+                8 * OF_RECORD + counted(old.memory(), old.overcounted, self.state.level)
+            }
             Before::Swap(..) => OF_RECORD,
             // These are replaced as a whole, so the first record of each is enough.
             Before::Cache(_) | Before::Libraries(_) | Before::Users(_) => {

@@ -1,6 +1,7 @@
 //! Hashes, lists, sets and sorted sets in memory. Each is a sequence of elements, [`packed`] while
-//! it is small and [`large`] ever after. The order of a hash or a set depends on that form, so the
-//! form is replicated state: snapshots and digests hold it.
+//! it is small and in [`large`] trees otherwise. Once it has been large, it keeps the order of the
+//! trees even if it is packed again. That it has been is replicated state, which snapshots and
+//! digests hold; no result may depend on the present form.
 
 pub mod builder;
 mod large;
@@ -13,7 +14,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use large::Large;
-pub use large::cursor;
+pub use large::{DUPLICATED, cursor};
 use packed::Packed;
 
 use crate::memory::element::{Element, End, Kind};
@@ -38,7 +39,7 @@ impl Collection {
 
     /// A small collection of `len` encoded elements, which are in order.
     pub fn small(kind: Kind, key: &[u8], len: u8, encoded: &[u8]) -> Collection {
-        Collection(Form::Packed(Packed::new(kind, key, len, encoded)))
+        Collection(Form::Packed(Packed::new(kind, false, key, len, encoded)))
     }
 
     pub fn renamed(&self, key: &[u8]) -> Collection {
@@ -90,8 +91,9 @@ impl Collection {
         if let Form::Packed(packed) = &self.0 { Some(packed.bytes()) } else { None }
     }
 
+    /// Returns whether it has ever been too large to be packed.
     pub fn is_large(&self) -> bool {
-        matches!(self.0, Form::Large(_))
+        !matches!(&self.0, Form::Packed(packed) if !packed.was_large())
     }
 
     /// Size of the encoded elements, in bytes.
@@ -131,8 +133,14 @@ impl Collection {
     /// Iterates from a cursor on, with each element's cursor. In a small collection all have the
     /// cursor 0.
     pub fn scan(&self, cursor: u64) -> Box<dyn Iterator<Item = (u64, Element<'_>)> + '_> {
-        let Form::Large(large) = &self.0 else {
+        if !self.is_large() {
             return Box::new(self.iter().map(|each| (0, each)));
+        }
+        let Form::Large(large) = &self.0 else {
+            let all = self.iter().map(|each| (large::cursor(each.member), each));
+            let mut rest = Vec::from_iter(all.filter(|(own, _)| *own >= cursor));
+            rest.sort_unstable_by_key(|(own, each)| (*own, each.member));
+            return Box::new(rest.into_iter());
         };
         let (first, _) = large.by_cursor.search(cursor, &[]);
         let rest = large.by_cursor.elements(first..self.len());
@@ -187,7 +195,11 @@ impl Collection {
             Form::Packed(packed) => packed.put(element),
             Form::Large(_) => None,
         };
-        is_new.unwrap_or_else(|| self.large().put(element))
+        let is_new = is_new.unwrap_or_else(|| self.large().put(element));
+        if !is_new {
+            self.pack_if_shrunk();
+        }
+        is_new
     }
 
     /// Like [`put`](Self::put), for a sorted set. The score must be a number; -0 becomes 0.
@@ -214,6 +226,7 @@ impl Collection {
             Form::Packed(packed) => _ = packed.splice(places, None),
             Form::Large(large) => Arc::make_mut(large).remove(places),
         }
+        self.pack_if_shrunk();
         count
     }
 
@@ -241,6 +254,21 @@ impl Collection {
                 Collection(Form::Large(Arc::new(Large::new(packed.kind(), packed.key()))));
             large.extend(packed.iter());
             *self = large;
+        }
+    }
+
+    /// Drops the trees, whose fixed size the memory limit does not count, well below the size at which
+    /// they are made.
+    #[inline]
+    pub fn pack_if_shrunk(&mut self) {
+        if let Form::Large(large) = &self.0
+            && large.size <= packed::BYTES / 2
+            && self.len() <= packed::MOST / 2
+        {
+            let mut encoded = Vec::with_capacity(large.size);
+            self.iter().for_each(|element| element.encode(&mut encoded));
+            self.0 =
+                Form::Packed(Packed::new(large.kind, true, &large.key, self.len() as u8, &encoded));
         }
     }
 

@@ -5,10 +5,12 @@
 //! are set. A moment since the UNIX epoch is a time of day, and so refers to the nodes' wall
 //! clocks.
 
-use std::collections::BTreeSet;
 use std::num::NonZeroU64;
 
 use messages::LogTime;
+
+use crate::memory::collection::tree::Tree;
+use crate::memory::element::Element;
 
 /// The time according to the log.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -143,8 +145,13 @@ impl Deadline {
 /// since their order changes when clocks are set.
 #[derive(Debug, Default)]
 pub struct Deadlines {
-    by_log: BTreeSet<(Deadline, Box<[u8]>)>,
-    by_wall: BTreeSet<(Deadline, Box<[u8]>)>,
+    by_log: Tree,
+    by_wall: Tree,
+}
+
+fn first_of(tree: &Tree) -> Option<(Deadline, &[u8])> {
+    let (number, key) = (tree.len() > 0).then(|| tree.key(0))?;
+    Some((Deadline::of_number(number)?, key))
 }
 
 impl Deadlines {
@@ -154,14 +161,21 @@ impl Deadlines {
 
     /// Returns the deadline that passes first, with its key.
     pub fn first(&self, clock: Clock) -> Option<(Deadline, &[u8])> {
-        let firsts = [self.by_log.first(), self.by_wall.first()].into_iter().flatten();
-        let first = firsts.min_by_key(|(deadline, _)| deadline.over_at(clock))?;
-        Some((first.0, &first.1))
+        let firsts = [&self.by_log, &self.by_wall].into_iter().filter_map(first_of);
+        firsts.min_by_key(|(deadline, _)| deadline.over_at(clock))
+    }
+
+    /// Returns the key at a place below [`count`](Deadlines::count).
+    pub fn key(&self, place: usize) -> &[u8] {
+        match place.checked_sub(self.by_log.len()) {
+            None => self.by_log.key(place).1,
+            Some(place) => self.by_wall.key(place).1,
+        }
     }
 
     /// Returns whether a key has expired by the wall clocks but is not removed yet.
     pub fn is_behind_wall(&self, clock: Clock) -> bool {
-        self.by_wall.first().is_some_and(|(deadline, _)| deadline.is_over(clock))
+        first_of(&self.by_wall).is_some_and(|(deadline, _)| deadline.is_over(clock))
     }
 
     /// Records that a key's deadline has changed.
@@ -169,9 +183,11 @@ impl Deadlines {
         if from == to {
             return;
         }
-        let taken = from.and_then(|from| self.of(from).take(&(from, key.into())));
+        if let Some(from) = from {
+            self.of(from).delete(from.number(), key);
+        }
         if let Some(to) = to {
-            self.of(to).insert((to, taken.map_or_else(|| key.into(), |(_, key)| key)));
+            self.of(to).put(to.number(), Element::bare(key), |_| ());
         }
     }
 
@@ -188,7 +204,7 @@ impl Deadlines {
         }
     }
 
-    fn of(&mut self, deadline: Deadline) -> &mut BTreeSet<(Deadline, Box<[u8]>)> {
+    fn of(&mut self, deadline: Deadline) -> &mut Tree {
         match deadline.moment().scale {
             Scale::Log => &mut self.by_log,
             Scale::Wall => &mut self.by_wall,

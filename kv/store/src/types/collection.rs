@@ -3,13 +3,25 @@
 
 pub mod serialized;
 
-use crate::memory::collection::Collection;
+use crate::memory::collection::{Collection, DUPLICATED};
 use crate::memory::deadline::Clock;
 use crate::memory::element::{Element, End, Kind};
 use crate::memory::hasher::{fold, hash};
 use crate::protocol::{reply, scores};
 use crate::types::decoder::{Decoded, Decoder};
 use crate::types::forms::{Made, Record, Tag, Type};
+
+/// Returns the bytes of long members that [`Type::memory`] counts twice, though they are stored once.
+#[inline]
+pub fn overcounted(all: &Collection) -> usize {
+    const OF_SCORE_AND_LENGTHS: usize = 10;
+    match all.kind() == Kind::SortedSet && all.is_large() {
+        true => {
+            all.size().saturating_sub(all.len() * (usize::from(DUPLICATED) + OF_SCORE_AND_LENGTHS))
+        }
+        false => 0,
+    }
+}
 
 impl Type for Collection {
     fn key(&self) -> &[u8] {
@@ -140,6 +152,7 @@ impl Made for Collection {
         (all.kind() == kind).then(|| {
             all.unpack();
             all.extend(elements);
+            all.pack_if_shrunk();
             all
         })
     }

@@ -5,12 +5,16 @@ use std::ops::Range;
 
 use machine::disposal::dispose;
 
+use crate::memory::collection::leaf::Item;
 use crate::memory::collection::tree::Tree;
 use crate::memory::element::{Element, Kind};
 use crate::memory::hasher;
 
 /// Number of members that are sorted at a time, to be removed.
 const SORTED: usize = 1 << 18;
+
+/// Maximum size of a member that both trees of a sorted set hold, in bytes. They share longer ones.
+pub const DUPLICATED: u16 = 64;
 
 #[derive(Clone, Debug)]
 pub struct Large {
@@ -50,7 +54,7 @@ impl Large {
         Large { kind, key: key.into(), size: 0, by_cursor: empty.clone(), in_order: empty }
     }
 
-    /// Returns a copy for another key that shares no memory.
+    /// Returns a copy for another key that shares no node.
     pub fn copied(&self, key: &[u8]) -> Large {
         let (by_cursor, in_order) = (self.by_cursor.copied(), self.in_order.copied());
         Large { kind: self.kind, key: key.into(), size: self.size, by_cursor, in_order }
@@ -78,13 +82,15 @@ impl Large {
     pub fn put(&mut self, new: Element) -> bool {
         let mut old = None;
         let see_old = |each: Element| old = Some((each.encoded_size(), score_tag(each.score())));
-        self.by_cursor.put(cursor(new.member), new, see_old);
+        let item =
+            if self.kind == Kind::SortedSet { Item::sharing(new, DUPLICATED) } else { new.into() };
+        self.by_cursor.put(cursor(new.member), item.clone(), see_old);
         self.size = self.size + new.encoded_size() - old.map_or(0, |(size, _)| size);
         if self.kind == Kind::SortedSet {
             if let Some((_, tag)) = old {
                 self.in_order.delete(tag, new.member);
             }
-            self.in_order.put(score_tag(new.score()), new, |_| ());
+            self.in_order.put(score_tag(new.score()), item, |_| ());
         }
         old.is_none()
     }

@@ -4,6 +4,7 @@ use std::cmp::Ordering;
 use std::ops::Range;
 
 use crate::memory::element::Element;
+use crate::memory::thin::Thin;
 
 /// Number of elements that one round of [`count_leading`] looks at.
 const ROUND: usize = 6;
@@ -12,6 +13,9 @@ pub const WIDTH: usize = ROUND * ROUND;
 /// Maximum size of several elements, in bytes. A larger one is alone, so no neighbour's change
 /// moves it.
 const BYTES: usize = 4 << 10;
+/// Maximum number of elements after a merge. Just enough room is left that the next change does not
+/// split the leaf again: its slots are paid for whether they are used or not.
+pub const MERGED: usize = WIDTH - 4;
 /// Size of a cache line, in bytes.
 const LINE: usize = 64;
 
@@ -19,15 +23,48 @@ const LINE: usize = 64;
 pub struct Leaf {
     len: usize,
     bytes: Vec<u8>,
+    /// The members that have an allocation of their own, by place. They take none of `bytes`.
+    shared: Option<Box<[Option<Thin>; WIDTH]>>,
     /// Not behind a pointer, which would be one more wait for memory.
     slots: [Slot; WIDTH],
 }
 
 #[derive(Clone, Copy, Debug, Default)]
+#[repr(C, packed(4))]
 struct Slot {
     tag: u64,
-    start: u32,
-    member_length: u32,
+    /// At most [`BYTES`].
+    start: u16,
+    member_length: u16,
+}
+
+/// An element on its way into a leaf.
+#[derive(Clone)]
+pub struct Item<'a> {
+    /// Without the member, if that is shared.
+    inline: Element<'a>,
+    shared: Option<Thin>,
+}
+
+impl<'a> Item<'a> {
+    /// An element whose member is stored once for all clones, if it is longer than `inline` bytes.
+    #[inline]
+    pub fn sharing(element: Element<'a>, inline: u16) -> Item<'a> {
+        let shared = (element.member.len() > inline.into()).then(|| Thin::new(element.member));
+        let member = if shared.is_some() { &element.member[..0] } else { element.member };
+        Item { inline: Element { member, ..element }, shared }
+    }
+
+    pub fn member(&self) -> &[u8] {
+        self.shared.as_deref().unwrap_or(self.inline.member)
+    }
+}
+
+impl<'a> From<Element<'a>> for Item<'a> {
+    #[inline]
+    fn from(element: Element<'a>) -> Item<'a> {
+        Item::sharing(element, u16::MAX)
+    }
 }
 
 /// Like `partition_point`, for up to [`WIDTH`] items. It waits for memory in two rounds, and not in
@@ -42,13 +79,18 @@ pub fn count_leading<T>(items: &[T], leads: impl Fn(&T) -> bool) -> usize {
 
 impl Default for Leaf {
     fn default() -> Leaf {
-        Leaf { len: 0, bytes: Vec::new(), slots: [Slot::default(); WIDTH] }
+        Leaf { len: 0, bytes: Vec::new(), shared: None, slots: [Slot::default(); WIDTH] }
     }
 }
 
 impl Leaf {
     pub fn len(&self) -> usize {
         self.len
+    }
+
+    /// Size of the elements without shared members, in bytes.
+    pub fn size(&self) -> usize {
+        self.bytes.len()
     }
 
     pub fn tag(&self, at: usize) -> u64 {
@@ -60,7 +102,8 @@ impl Leaf {
         let Slot { start, member_length, .. } = self.slots[at];
         let bytes = &self.bytes[start as usize..self.start(at + 1)];
         let (member, value) = bytes.split_at(member_length as usize);
-        Element { member, value }
+        let shared = self.shared.as_ref().and_then(|shared| shared[at].as_deref());
+        Element { member: shared.unwrap_or(member), value }
     }
 
     fn start(&self, at: usize) -> usize {
@@ -110,66 +153,91 @@ impl Leaf {
     }
 
     /// Inserts an element. Returns the leaves that must follow this one, if it had no room.
-    pub fn insert(&mut self, at: usize, tag: u64, element: Element) -> Vec<Leaf> {
+    pub fn insert(&mut self, at: usize, tag: u64, item: &Item) -> Vec<Leaf> {
         let length = self.len;
-        if length == 0 || (length < WIDTH && self.bytes.len() + element.size() <= BYTES) {
-            self.place(at, tag, element);
+        if length == 0 || (length < WIDTH && self.bytes.len() + item.inline.size() <= BYTES) {
+            self.place(at, tag, item);
             return Vec::new();
         }
         // What grows at an end leaves full leaves behind.
         let cut = if at == 0 || at == length { at } else { length / 2 };
         let mut right = self.split_off(cut);
         if at == 0 || at < cut {
-            self.insert(at, tag, element).into_iter().chain([right]).collect()
+            self.insert(at, tag, item).into_iter().chain([right]).collect()
         } else {
-            let more = right.insert(at - cut, tag, element);
+            let more = right.insert(at - cut, tag, item);
             [right].into_iter().chain(more).collect()
         }
     }
 
-    fn place(&mut self, at: usize, tag: u64, element: Element) {
-        let (start, size) = (self.start(at), element.size());
-        let end = self.bytes.len();
+    fn place(&mut self, at: usize, tag: u64, Item { inline, shared }: &Item) {
+        let (start, size, end) = (self.start(at), inline.size(), self.bytes.len());
         if end + size > self.bytes.capacity() {
-            let for_free_slots = (end + size) / (self.len + 1) * (WIDTH - self.len);
-            let more = end.min(for_free_slots).min(BYTES.saturating_sub(end));
-            self.bytes.reserve_exact(size.max(more));
+            self.bytes.reserve_exact(size + spare(end + size));
         }
         self.bytes.resize(end + size, 0);
         self.bytes.copy_within(start..end, start + size);
-        let (member, value) = self.bytes[start..start + size].split_at_mut(element.member.len());
-        member.copy_from_slice(element.member);
-        value.copy_from_slice(element.value);
-        let member_length = element.member.len() as u32;
-        let mut moving = Slot { tag, start: start as u32, member_length };
+        let (member, value) = self.bytes[start..start + size].split_at_mut(inline.member.len());
+        member.copy_from_slice(inline.member);
+        value.copy_from_slice(inline.value);
+        let mut moving = Slot { tag, start: start as u16, member_length: member.len() as u16 };
         self.len += 1;
         for slot in &mut self.slots[at..self.len] {
             moving = std::mem::replace(slot, moving);
-            moving.start = moving.start.wrapping_add(size as u32); // the last one was unused
+            moving.start = moving.start.wrapping_add(size as u16); // the last one was unused
+        }
+        if let Some(all) = &mut self.shared {
+            all[at..self.len].rotate_right(1);
+        }
+        self.share(at, shared);
+    }
+
+    #[inline]
+    fn share(&mut self, at: usize, member: &Option<Thin>) {
+        if member.is_some() {
+            let all = self.shared.get_or_insert_with(|| Box::new([const { None }; WIDTH]));
+            all[at].clone_from(member);
         }
     }
 
     /// Gives the element at a place another value. Returns leaves as [`insert`](Leaf::insert) does.
-    pub fn replace(&mut self, at: usize, element: Element) -> Vec<Leaf> {
-        let (tag, end) = (self.tag(at), self.start(at + 1));
-        if end - self.start(at) == element.size() {
-            self.bytes[end - element.value.len()..end].copy_from_slice(element.value);
+    pub fn replace(&mut self, at: usize, item: &Item) -> Vec<Leaf> {
+        let (tag, end, value) = (self.tag(at), self.start(at + 1), item.inline.value);
+        if end - self.start(at) == item.inline.size() {
+            self.bytes[end - value.len()..end].copy_from_slice(value);
+            self.share(at, &item.shared);
             return Vec::new();
         }
-        self.remove(at..at + 1);
-        self.insert(at, tag, element)
+        self.close_gap(at..at + 1);
+        let mut more = self.insert(at, tag, item);
+        more.iter_mut().chain([self]).for_each(Leaf::shrink);
+        more
     }
 
     pub fn remove(&mut self, places: Range<usize>) {
+        self.close_gap(places);
+        self.shrink();
+    }
+
+    fn close_gap(&mut self, places: Range<usize>) {
         let size = self.bytes.drain(self.start(places.start)..self.start(places.end)).len();
         for from in places.end..self.len {
             let slot = self.slots[from];
-            self.slots[from - places.len()] = Slot { start: slot.start - size as u32, ..slot };
+            self.slots[from - places.len()] = Slot { start: slot.start - size as u16, ..slot };
         }
+        self.shared.take_if(|all| {
+            all[places.clone()].fill(None);
+            all[places.start..self.len].rotate_left(places.len());
+            all.iter().all(Option::is_none)
+        });
         self.len -= places.len();
-        // The memory limit goes by the content, so a leaf must not keep the room of a long element.
-        if self.bytes.capacity() > 2 * BYTES {
-            self.bytes.shrink_to(BYTES);
+    }
+
+    /// Gives unused room back, since the memory limit goes by the content. It makes a copy, as the
+    /// allocator would keep a block that is still half used.
+    fn shrink(&mut self) {
+        if self.bytes.capacity() > self.bytes.len() + spare(self.bytes.len()) * 3 / 2 {
+            self.bytes = self.bytes.clone();
         }
     }
 
@@ -177,27 +245,31 @@ impl Leaf {
         if at == 0 {
             return std::mem::take(self);
         }
-        // Room for as much as this leaf has, which the new one will mostly need.
-        let bytes = Vec::with_capacity(self.bytes.len().min(BYTES));
-        let mut right = Leaf { bytes, ..Leaf::default() };
+        let mut right = Leaf::default();
         right.append(self, at);
         self.remove(at..self.len);
         right
     }
 
-    /// Returns whether one leaf could hold both and still have room.
+    /// Returns whether the bytes of both would leave room in one leaf.
     pub fn fits_with(&self, other: &Leaf) -> bool {
-        self.len + other.len <= WIDTH * 3 / 4
-            && self.bytes.len() + other.bytes.len() <= BYTES * 3 / 4
+        self.bytes.len() + other.bytes.len() <= BYTES * 7 / 8
     }
 
     /// Appends the elements of another leaf from a place on.
     pub fn append(&mut self, other: &Leaf, first: usize) {
         let (from, to) = (other.start(first), self.bytes.len());
+        self.bytes.reserve_exact(other.bytes.len() - from);
         self.bytes.extend_from_slice(&other.bytes[from..]);
-        for slot in &other.slots[first..other.len] {
-            self.slots[self.len] = Slot { start: slot.start - from as u32 + to as u32, ..*slot };
+        for (at, slot) in other.slots[..other.len].iter().enumerate().skip(first) {
+            self.slots[self.len] = Slot { start: slot.start - from as u16 + to as u16, ..*slot };
+            self.share(self.len, other.shared.as_ref().map_or(&None, |all| &all[at]));
             self.len += 1;
         }
     }
+}
+
+/// Returns the room to grow that a leaf with so many bytes gets.
+fn spare(bytes: usize) -> usize {
+    (bytes / 8).max(48).min(BYTES.saturating_sub(bytes))
 }

@@ -3,6 +3,7 @@
 
 use std::ops::Range;
 
+use crate::memory::collection::large::cursor;
 use crate::memory::element::{Element, Kind, set_order};
 use crate::memory::thin::Thin;
 
@@ -15,6 +16,8 @@ pub const BYTES: usize = 8 << 10;
 /// Size of what comes before the key: the kind, the number of elements, and four bytes of the key's
 /// length. As fields they would make every key of the store larger.
 const HEADER: usize = 6;
+/// Added to the kind if the collection has shrunk, and keeps the order of a large one.
+const WAS_LARGE: u8 = 0x80;
 
 #[derive(Clone, Debug)]
 pub struct Packed {
@@ -23,13 +26,14 @@ pub struct Packed {
 
 impl Packed {
     /// A collection of `len` encoded elements.
-    pub fn new(kind: Kind, key: &[u8], len: u8, encoded: &[u8]) -> Packed {
+    pub fn new(kind: Kind, was_large: bool, key: &[u8], len: u8, encoded: &[u8]) -> Packed {
+        let kind = kind as u8 | if was_large { WAS_LARGE } else { 0 };
         let key_length = (key.len() as u32).to_le_bytes();
-        Packed { bytes: Thin::new(&[&[kind as u8, len][..], &key_length, key, encoded].concat()) }
+        Packed { bytes: Thin::new(&[&[kind, len][..], &key_length, key, encoded].concat()) }
     }
 
     pub fn renamed(&self, key: &[u8]) -> Packed {
-        Packed::new(self.kind(), key, self.len() as u8, self.encoded())
+        Packed::new(self.kind(), self.was_large(), key, self.len() as u8, self.encoded())
     }
 
     pub fn bytes(&self) -> &Thin {
@@ -37,7 +41,11 @@ impl Packed {
     }
 
     pub fn kind(&self) -> Kind {
-        Kind::of_number(self.bytes[0]).expect("written by `new`")
+        Kind::of_number(self.bytes[0] & !WAS_LARGE).expect("written by `new`")
+    }
+
+    pub fn was_large(&self) -> bool {
+        self.bytes[0] & WAS_LARGE != 0
     }
 
     pub fn len(&self) -> usize {
@@ -96,6 +104,14 @@ impl Packed {
                 at..at
             }
             (Kind::Set, Some(_)) => return Some(false),
+            (Kind::Hash | Kind::Set, None) if self.was_large() => {
+                let order = (cursor(new.member), new.member);
+                let at = self
+                    .iter()
+                    .take_while(|each| (cursor(each.member), each.member) < order)
+                    .count();
+                at..at
+            }
             (Kind::Set, None) => {
                 let order = set_order(new.member);
                 let at = self.iter().take_while(|each| set_order(each.member) < order).count();

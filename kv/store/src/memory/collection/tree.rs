@@ -4,9 +4,9 @@
 
 use std::hint::black_box;
 use std::ops::Range;
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
-use crate::memory::collection::leaf::{Leaf, WIDTH, count_leading};
+use crate::memory::collection::leaf::{Item, Leaf, MERGED, WIDTH, count_leading};
 use crate::memory::element::Element;
 
 /// A tree or a subtree. Only a whole tree can be empty.
@@ -33,7 +33,8 @@ enum Way<'a> {
 
 impl Default for Tree {
     fn default() -> Tree {
-        Tree::of_leaf(Leaf::default())
+        static EMPTY: LazyLock<Tree> = LazyLock::new(|| Tree::of_leaf(Leaf::default()));
+        EMPTY.clone()
     }
 }
 
@@ -54,6 +55,7 @@ impl Tree {
     /// Returns a copy that shares no node.
     pub fn copied(&self) -> Tree {
         match &self.node {
+            _ if self.len == 0 => Tree::default(),
             Node::Leaf(leaf) => Tree::of_leaf(Leaf::clone(leaf)),
             Node::Branch(children) => {
                 Tree::of_children(children.iter().map(Tree::copied).collect())
@@ -77,6 +79,12 @@ impl Tree {
     pub fn get(&self, at: usize) -> Element<'_> {
         let (leaf, within) = self.leaf(at);
         leaf.get(within)
+    }
+
+    /// Returns the tag and the member at a place.
+    pub fn key(&self, at: usize) -> (u64, &[u8]) {
+        let (leaf, within) = self.leaf(at);
+        (leaf.tag(within), leaf.get(within).member)
     }
 
     pub fn elements(&self, places: Range<usize>) -> impl DoubleEndedIterator<Item = Element<'_>> {
@@ -148,17 +156,18 @@ impl Tree {
     }
 
     pub fn insert(&mut self, at: usize, tag: u64, element: Element) {
-        self.edit(Way::Place(at), |leaf, at, _| leaf.insert(at, tag, element));
+        self.edit(Way::Place(at), |leaf, at, _| leaf.insert(at, tag, &element.into()));
     }
 
     /// In a tree ordered by tag and member, adds an element, or shows the old one and replaces it.
-    pub fn put(&mut self, tag: u64, element: Element, see_old: impl FnOnce(Element)) {
-        self.edit(Way::Key(tag, element.member), |leaf, at, is_there| {
+    pub fn put<'a>(&mut self, tag: u64, item: impl Into<Item<'a>>, see_old: impl FnOnce(Element)) {
+        let item = &item.into();
+        self.edit(Way::Key(tag, item.member()), |leaf, at, is_there| {
             if !is_there {
-                return leaf.insert(at, tag, element);
+                return leaf.insert(at, tag, item);
             }
             see_old(leaf.get(at));
-            leaf.replace(at, element)
+            leaf.replace(at, item)
         });
     }
 
@@ -214,17 +223,19 @@ impl Tree {
             }
             Way::Key(tag, member) => (child_of(children, tag, member), way),
         };
-        let before = children[child].len;
+        let (before, width) = (children[child].len, children[child].width());
         let more = children[child].edit_below(way, change);
         let after = children[child].len;
         self.len = self.len + after + total(&more) - before;
         if after == 0 {
             children.remove(child);
+            merge_around(children, child..child);
         } else if !more.is_empty() {
             let last = child + more.len();
+            children.reserve_exact(more.len());
             children.splice(child + 1..child + 1, more);
             merge_around(children, child..last + 1);
-        } else if after < before && children[child].is_sparse() {
+        } else if children[child].width() < width {
             merge_around(children, child..child + 1);
         }
         self.first_tag = children.first().map_or(0, |first| first.first_tag);
@@ -233,6 +244,7 @@ impl Tree {
         }
         let right = Tree::of_children(children.split_off(children.len() / 2));
         self.len -= right.len;
+        *children = children.clone();
         vec![right]
     }
 
@@ -282,33 +294,33 @@ impl Tree {
         }
     }
 
-    /// Returns whether two like this would be merged. Otherwise its neighbours are not worth
-    /// fetching.
-    fn is_sparse(&self) -> bool {
+    /// Returns a measure of the top node that falls whenever it may now fit with a neighbour.
+    fn width(&self) -> usize {
         match &self.node {
-            Node::Leaf(leaf) => leaf.fits_with(leaf),
-            Node::Branch(children) => fit_together(children, children),
+            Node::Leaf(leaf) => leaf.len() + leaf.size(),
+            Node::Branch(children) => children.len(),
         }
     }
 
     /// Returns one tree for two neighbours, if it would still have room.
     fn merged(&self, right: &Tree) -> Option<Tree> {
+        let both = self.len + right.len; // mostly decides without a fetch of the neighbour
         match (&self.node, &right.node) {
-            (Node::Leaf(left), Node::Leaf(right)) if left.fits_with(right) => {
+            (Node::Leaf(left), Node::Leaf(right)) if both <= MERGED && left.fits_with(right) => {
                 let mut both = Leaf::clone(left);
                 both.append(right, 0);
                 Some(Tree::of_leaf(both))
             }
-            (Node::Branch(left), Node::Branch(right)) if fit_together(left, right) => {
-                Some(Tree::of_children([&left[..], right].concat()))
+            (Node::Branch(left), Node::Branch(right))
+                if left.len() + right.len() <= WIDTH * 3 / 4 =>
+            {
+                let mut both = [&left[..], right].concat();
+                merge_around(&mut both, left.len()..left.len());
+                Some(Tree::of_children(both))
             }
             _ => None,
         }
     }
-}
-
-fn fit_together(left: &[Tree], right: &[Tree]) -> bool {
-    left.len() + right.len() <= WIDTH * 3 / 4
 }
 
 fn total(trees: &[Tree]) -> usize {
@@ -350,6 +362,9 @@ fn merge_around(children: &mut Vec<Tree>, changed: Range<usize>) {
             children[right - 1] = both;
             children.remove(right);
         }
+    }
+    if children.capacity() > 2 * children.len() {
+        children.shrink_to_fit();
     }
 }
 
