@@ -80,6 +80,10 @@ impl<W: Workload> World<W> {
                 Err(why) => {
                     self.note(|| format!("n{} exits: {why}", self.nodes[node].id));
                     self.nodes[node].kill();
+                    if !self.flipping && self.nodes[node].is_suspect() {
+                        self.report.coverage.add_extra("suspect node emptied by a person");
+                        self.discard_files(node);
+                    }
                     self.schedule_restart(node);
                     return Ok(());
                 }

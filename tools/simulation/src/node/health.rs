@@ -4,7 +4,7 @@ use messages::Term;
 use rand::RngExt;
 use servers::group::vitals::Integrity;
 use servers::machine::StateMachine;
-use servers::storage::{self, Disk, Expected};
+use servers::storage::{self, Disk, Expected, Superblock};
 use states::Role;
 use states::random::SplitMix64;
 
@@ -104,9 +104,13 @@ impl<M: StateMachine> Node<M> {
         self.server().is_some_and(|it| it.machine().flipped() == 0)
     }
 
-    /// Whether it differs from a majority that cannot prove it wrong.
+    /// Whether it differs from a majority that cannot prove it wrong, and runs or cannot start.
     pub fn is_suspect(&self) -> bool {
-        self.server().is_some_and(|it| it.integrity() == Integrity::Suspect)
+        let by_disk = || Superblock::read(&self.disk).is_ok_and(|it| it.lineage.is_suspect());
+        self.server().map_or_else(
+            || self.is_rotten() && by_disk(),
+            |it| it.integrity() == Integrity::Suspect,
+        )
     }
 
     /// Whether it has recovered, and nothing has flipped in its memory.
