@@ -23,7 +23,10 @@ impl Replica {
             let entries = append.entries.iter().map(|entry| entry.position);
             let overlap = entries.take_while(|position| position.index <= self.commit_index);
             let mut positions = std::iter::once(append.previous).chain(overlap);
-            if let Some(first) = positions.find(|position| self.contradicts(*position)) {
+            // The protocol for other languages, which has no levels, refuses only that one append.
+            if self.log.level() > Level::FIRST
+                && let Some(first) = positions.find(|position| self.contradicts(*position))
+            {
                 self.reject_leader(first.index <= append.commit);
             }
         } else if let Message::Heartbeat(heartbeat) = message {
