@@ -35,8 +35,10 @@ named! {
         HashedIds = "hashed-ids",
         /// Nodes with priorities shut down, are throttled, and lose disks.
         Priorities = "priorities",
-        /// The faults of two other profiles together.
+        /// The faults of two of the profiles above together.
         Mixed = "mixed",
+        /// A leader with corrupt memory refills a node that has lost its disk.
+        Refills = "refills",
     }
 }
 
@@ -146,6 +148,7 @@ impl Profile {
             Profile::Quarantine => &[Rot, Rot, Empty, Transfer, Transfer],
             Profile::Clocks => &[WrongClock, WrongClock, Empty, Empty, Blackout],
             Profile::Divergence => &[Flip, Restart, Shutdown, Transfer],
+            Profile::Refills => &[Flip, Empty],
             Profile::Membership => &[Change, Change, Change, Empty, Replace, Split, Crash],
             Profile::Upgrade => &[Raise, Empty, Empty, Crash, Isolate],
             Profile::HashedIds => &[Empty, Crash, Restart, Isolate],
@@ -160,6 +163,7 @@ impl Profile {
             Profile::Twins | Profile::Clocks => &[Readmitted, Elected],
             Profile::EmptyNodes | Profile::Quarantine => &[Distrusted, Lagging, Installed, Elected],
             Profile::Damage | Profile::Copies | Profile::Divergence => &[Elected, Installed],
+            Profile::Refills => &[Distrusted, Lagging],
             Profile::Restarts => &[Forwarded],
             Profile::Priorities => &[Forwarded, Elected],
             Profile::Membership => &[Changing, Distrusted, Readmitted],
@@ -233,6 +237,11 @@ impl Profile {
                 let levels = [Level::FIRST, Level::NINTH, Level::TENTH];
                 trouble.first_level = levels[random.random_range(0..levels.len())];
             }
+            Profile::Refills => {
+                (trouble.nodes, scenario.is_reckless) = (3, false);
+                scenario.interval += 2_000_000; // time for the nodes to confirm each other
+                (trouble.snapshot_bytes, trouble.kept_bytes) = (300, 0);
+            }
             Profile::Twins => trouble.fault_length = 3_000_000,
             Profile::Divergence => scenario.interval *= 2,
             Profile::Clocks if random.random_bool(0.6) => trouble.first_level = Level::TENTH,
@@ -246,7 +255,7 @@ impl Profile {
             _ => {}
         }
         if self.faults().iter().any(|it| matches!(it, Fault::Rot | Fault::Flip | Fault::Corrupt)) {
-            trouble.verify_every = 1_000_000;
+            trouble.verify_every = if self == Profile::Refills { 5_000_000 } else { 1_000_000 };
         }
     }
 }

@@ -8,7 +8,7 @@ use states::{Decision, Role};
 
 use crate::checks::Violation;
 use crate::node::TurnEnd;
-use crate::profiles::{Fault, Trigger};
+use crate::profiles::{Fault, Profile, Trigger};
 use crate::settings::Kind;
 use crate::tally::Named;
 use crate::workload::Workload;
@@ -66,6 +66,9 @@ impl<W: Workload> World<W> {
         }
         let any = self.thief.random_range(0..self.trouble.nodes);
         let node = near.filter(|_| self.thief.random_bool(0.6)).unwrap_or(any);
+        let is_at_leader =
+            fault == Fault::Flip && self.trouble.scenario.profile == Some(Profile::Refills);
+        let node = self.nodes.iter().position(|it| is_at_leader && it.leads()).unwrap_or(node);
         // A late node should find a log that has been compacted.
         let is_early = self.trouble.scenario.starts_late && self.now < LATE_START;
         if !is_early && self.may_inject(fault, node) {
