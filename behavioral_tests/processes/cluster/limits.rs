@@ -207,7 +207,17 @@ fn small_nodes_live_through_requests_at_the_borders_and_restarts() {
 }
 
 #[test]
-fn a_small_node_lowers_the_limit_only_when_the_data_fit() {
+fn a_node_with_little_memory_lowers_the_limit_only_when_the_data_fit() {
+    add_small_nodes("RAFT_MEMORY", "128MiB");
+}
+
+#[test]
+fn a_node_with_a_low_maxmemory_lowers_the_limit_only_when_the_data_fit() {
+    add_small_nodes("RAFT_MAXMEMORY", "16MiB");
+}
+
+/// Replaces one node and adds another, both with a setting that allows 16 MiB of data.
+fn add_small_nodes(key: &'static str, value: &str) {
     let settings = [("RAFT_MEMORY", "2GiB"), ("RAFT_MAXMEMORY_POLICY", "allkeys-random")];
     let mut cluster = Cluster::create(&builder(3, &settings).room(1));
     cluster.start_all();
@@ -217,7 +227,7 @@ fn a_small_node_lowers_the_limit_only_when_the_data_fit() {
     }
     cluster.kill(1);
     fs::remove_dir_all(cluster.data(1)).unwrap();
-    cluster.set(1, "RAFT_MEMORY", "128MiB");
+    cluster.set(1, key, value);
     cluster.start(1);
     cluster.log_where(1, |line| line.contains("has everything, and votes"));
     let added = cluster.join().expect("a node with the settings of the first");

@@ -213,14 +213,19 @@ impl Capacity {
         self.hosts.insert(node, host);
     }
 
-    /// Returns the limit to which a node would lower the present one by telling of its host, if that
-    /// is less than the `used` bytes. A voter whose `maxmemory` was edited is meant to do that,
-    /// unless it has also lost memory, as on another host.
+    /// Returns the [`lowered_limit`](Self::lowered_limit), unless that is intended: a voter's
+    /// `maxmemory` was edited, and it has not lost memory.
     pub fn shortfall(&self, node: NodeId, host: Host, used: u64) -> Option<u64> {
         let is_edited = |old: &Host| old.memory <= host.memory && host.configured.bytes.is_some();
         if self.hosts.get(&node).is_some_and(is_edited) {
             return None;
         }
+        self.lowered_limit(node, host, used)
+    }
+
+    /// Returns the limit to which a node would lower the present one by telling of its host, if that
+    /// is less than the `used` bytes.
+    pub fn lowered_limit(&self, node: NodeId, host: Host, used: u64) -> Option<u64> {
         let (needed, mut after) = (self.limit()?.min(used), self.clone());
         after.learn(node, host, used as usize);
         after.limit().filter(|limit| *limit < needed)

@@ -86,14 +86,16 @@ pub async fn set(
 /// Does all that until the server stops. Must run where local tasks can be spawned.
 pub async fn keep_memory_limit<B: Backend>(server: Rc<RedisServer>, backend: Rc<B>) {
     let (server, backend) = (&*server, &*backend);
+    let is_replacement = backend.status().forgetful;
     while !server.stopping.get() {
         look(server, backend).await;
         let (status, Gauge { capacity, .. }) = (backend.status(), server.memory.gauge());
         server.memory.note_shortfall(status.id, (server.settings.clock)());
         let follows_reads = capacity.policy().follows_reads();
         if status.level >= Level::TENTH && status.leader.is_some() {
-            let news =
-                own_news(server, backend, &status).await.or_else(|| departure(&status, &capacity));
+            let news = own_news(server, backend, &status, is_replacement)
+                .await
+                .or_else(|| departure(&status, &capacity));
             let mut commands = Vec::from_iter(news.map(Bytes::from));
             if follows_reads {
                 commands.extend(ask(upkeep::READS, Some(ANY_AGE), server, backend).await);
@@ -114,17 +116,22 @@ async fn own_news(
     server: &RedisServer,
     backend: &impl Backend,
     status: &Status,
+    is_replacement: bool,
 ) -> Option<Vec<u8>> {
     let (node, own) = (status.id, server.memory.host);
-    let is_due = |Gauge { capacity, used, .. }| {
+    let is_due = |Gauge { capacity, used, .. }: &Gauge| {
         capacity.hosts.get(&node).copied() != own
-            && own.is_none_or(|host| capacity.shortfall(node, host, used).is_none())
+            && own.is_none_or(|host| capacity.shortfall(node, host, *used).is_none())
     };
+    if !status.membership.is_voter(node) || !is_due(&server.memory.gauge()) {
+        return None;
+    }
     // A node that catches up holds only a part of the data.
-    let tells = status.membership.is_voter(node)
-        && is_due(server.memory.gauge())
-        && is_due(current(server, backend).await?);
-    tells.then(|| upkeep::tell(node, own))
+    let Gauge { capacity, used, .. } = current(server, backend).await.filter(is_due)?;
+    // Another host's `maxmemory` is no edit. Once the log has forgotten the old host, this one counts
+    // as a new node, also after a restart.
+    let is_too_small = |host| is_replacement && capacity.lowered_limit(node, host, used).is_some();
+    Some(upkeep::tell(node, own.filter(|host| !is_too_small(*host))))
 }
 
 /// At the leader, returns the command that forgets the memory of a node that is no voter any more.
