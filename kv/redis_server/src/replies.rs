@@ -80,7 +80,7 @@ impl<'a> Replies<'a> {
             _ if self.outcome == Some(&OTHER_CLUSTER) => {
                 let word = self.unavailable.word();
                 let text = format!(
-                    "{word} a listed host belongs to another cluster; not applied. See `raft status`"
+                    "{word} a listed host may serve another cluster; not applied. See `raft status`"
                 );
                 reply::error(out, &text);
             }

@@ -35,13 +35,22 @@ pub(super) struct Running {
     /// The names of the listed hosts that have been members while this process ran. The list is
     /// read only once, so it cannot follow a removal.
     seen_members: BTreeSet<String>,
-    /// The listed hosts that have answered for another cluster, by name. A partition does not end
-    /// that, or both sides would serve.
-    foreign: BTreeMap<String, ClusterId>,
+    /// What the listed hosts have shown, by name.
+    neighbours: BTreeMap<String, Neighbour>,
     /// A round has ended that began when this node answered others. So of two clusters that start
     /// at the same time, at least one finds the other.
     has_asked: bool,
     standing: Standing,
+}
+
+#[derive(Debug)]
+enum Neighbour {
+    /// It is of this cluster, empty, or down.
+    Harmless,
+    Foreign(ClusterId),
+    /// A node runs there, and has not told its cluster, for this reason. One that starts after this
+    /// node does not count as unknown: that one has to ask before it serves.
+    Unknown(String),
 }
 
 #[derive(Debug, PartialEq)]
@@ -65,7 +74,7 @@ impl Running {
             leader,
             next_removal_check: context.now + REMOVAL_INTERVAL,
             seen_members: BTreeSet::new(),
-            foreign: BTreeMap::new(),
+            neighbours: BTreeMap::new(),
             has_asked: false,
             standing,
         }
@@ -124,13 +133,20 @@ impl Running {
         self.has_asked = true;
         self.leader = round.leader().cloned().or(self.leader.take());
         for Host { name, address } in &context.settings.others {
-            match (round.foreign(address), round.answer(address)) {
-                (Some(cluster), _) => self.foreign.insert(name.clone(), cluster),
+            let is_new = !self.neighbours.contains_key(name);
+            let neighbour = match (round.foreign(address), round.answer(address)) {
+                (Some(cluster), _) => Neighbour::Foreign(cluster),
                 (_, Some(Answer::Report(_) | Answer::Empty(_) | Answer::Down)) => {
-                    self.foreign.remove(name)
+                    Neighbour::Harmless
                 }
-                (_, Some(Answer::Busy | Answer::Denied(_) | Answer::Silent(_)) | None) => None,
+                (_, Some(Answer::Busy)) if is_new => {
+                    Neighbour::Unknown("it has no free connection".to_owned())
+                }
+                (_, Some(Answer::Denied(why))) if is_new => Neighbour::Unknown(why.clone()),
+                // A partition ends no conflict, or both sides would serve.
+                (_, Some(Answer::Busy | Answer::Denied(_) | Answer::Silent(_)) | None) => continue,
             };
+            self.neighbours.insert(name.clone(), neighbour);
         }
         self.publish(context, own);
         if !own.integrity.needs_quarantine() {
@@ -175,15 +191,7 @@ impl Running {
         }
         let serves = has_precedence(context, own);
         let others = || context.settings.others.iter();
-        let mut asked = others().filter(|host| !serves || host.member_in(own).is_none());
-        if let Some((name, cluster)) = asked.find_map(|it| self.foreign.get_key_value(&it.name)) {
-            let text = format!(
-                "listed host {name} belongs to cluster {:016x}, and this node to {:016x}{}. Stop the \
-                 nodes of the wrong cluster, and empty their data directories",
-                cluster.0,
-                own.cluster.0,
-                if serves { "" } else { ", so it serves no client" }
-            );
+        if let Some(text) = others().find_map(|host| self.conflict(host, own, serves)) {
             let service = if serves { Service::Open } else { Service::OtherCluster };
             return (service, Some(("other-cluster", text)));
         }
@@ -199,6 +207,28 @@ impl Running {
             ("listed-no-member", text)
         });
         (if serves || self.has_asked { Service::Open } else { Service::Pending }, problem)
+    }
+
+    /// Describes why a listed host may serve the same clients for another cluster, if it may.
+    fn conflict(&self, host: &Host, own: &Report, serves: bool) -> Option<String> {
+        let (name, is_member) = (&host.name, host.member_in(own).is_some());
+        match self.neighbours.get(name)? {
+            Neighbour::Foreign(cluster) if !(serves && is_member) => Some(format!(
+                "listed host {name} belongs to cluster {:016x}, and this node to {:016x}{}. Stop the \
+                 nodes of the wrong cluster, and empty their data directories",
+                cluster.0,
+                own.cluster.0,
+                if serves { "" } else { ", so it serves no client" }
+            )),
+            // A node that joins knows no members yet.
+            Neighbour::Unknown(why) if !serves && !is_member && !own.voters.is_empty() => {
+                Some(format!(
+                    "listed host {name} may belong to another cluster, so this node serves no client \
+                 until that host answers or is stopped: {why}"
+                ))
+            }
+            _ => None,
+        }
     }
 }
 
