@@ -1,6 +1,6 @@
 //! The Raft state of one node: its role, and the facts that do not depend on the role.
 
-use messages::LogTime;
+use messages::{LogTime, NodeId};
 
 use crate::{Effects, Input, Replica, State, Time, WallTime};
 
@@ -47,6 +47,13 @@ impl Raft {
     pub fn step(&mut self, input: Input) {
         let state = self.state.take().expect("a state between inputs");
         self.state = Some(state.step(&mut self.replica, input));
+    }
+
+    /// Keeps a leader from promoting these learners by itself, until the next call.
+    pub fn defer_promotion(&mut self, learners: Vec<NodeId>) {
+        if let Some(State::Leader(leader)) = &mut self.state {
+            leader.defer_promotion(learners);
+        }
     }
 
     /// Ends the turn, and returns what the server must do.

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use messages::{Boot, ClusterId, Contact, Level, NodeId, Term};
 use serde::{Deserialize, Serialize};
 use servers::group::api::Status;
-use servers::group::vitals::{Integrity, SelfCheck};
+use servers::lifecycle::vitals::{Integrity, SelfCheck};
 use servers::lifecycle::{PeerReport, Report};
 use servers::node::troubles::health::{DAMAGED_LOG, WRONG_DATA};
 use states::Micros;

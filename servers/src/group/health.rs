@@ -3,14 +3,16 @@
 //! that far, and tells all others. Each node judges only itself, and only by deep digests: a quick
 //! one that differs makes the leader ask for those.
 //!
-//! A node that differs from an agreeing majority is suspect, and serves nobody. Must never call it
-//! wrong, which gives up its files, by nodes whose data may be the copy of a wrong one.
+//! Must never find a node outvoted, which gives up its files, by nodes whose data may be the copy of
+//! a wrong one.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use messages::health::{Check, Condition, Depth, Digest, Health};
 use messages::{LogIndex, Membership, NodeId, Term};
 use states::{Micros, Time, quorum};
+
+use crate::lifecycle::health::Finding;
 
 /// Interval of quick checks, and at which reports are repeated.
 const TICK: Micros = Micros(1_000_000);
@@ -53,8 +55,6 @@ pub(crate) struct Digests {
     interval: Micros,
     /// What this node tells the others.
     own: Health,
-    /// A majority has had another digest, and none has had the same since.
-    is_suspect: bool,
     /// What it told them last.
     told: Option<Health>,
     next_tick: Time,
@@ -82,27 +82,13 @@ pub(crate) struct Digests {
 }
 
 impl Digests {
-    pub fn new(interval: Micros, is_wrong: bool, is_suspect: bool) -> Digests {
-        let condition = if is_wrong { Condition::WrongData } else { Condition::Well };
-        let own = Health { condition, ..Health::default() };
-        Digests { interval, own, is_suspect, ..Digests::default() }
-    }
-
-    pub fn condition(&self) -> Condition {
-        self.own.condition
-    }
-
-    pub fn is_suspect(&self) -> bool {
-        self.is_suspect
+    pub fn new(interval: Micros) -> Digests {
+        Digests { interval, ..Digests::default() }
     }
 
     /// Has the next report sent even if nothing has changed.
     pub fn repeat_report(&mut self) {
         self.told = None;
-    }
-
-    pub fn worsen(&mut self, condition: Condition) {
-        self.own.condition = self.own.condition.max(condition);
     }
 
     /// Returns what the others have reported of themselves lately.
@@ -118,11 +104,7 @@ impl Digests {
     /// Forgets all that was found out about a state which a snapshot has replaced.
     pub fn on_installed(&mut self) {
         let peers = std::mem::take(&mut self.peers);
-        *self = Digests {
-            own: Health { condition: self.own.condition, ..Health::default() },
-            peers,
-            ..Digests::new(self.interval, false, self.is_suspect)
-        };
+        *self = Digests { peers, ..Digests::new(self.interval) };
     }
 
     /// Handles a report. `term` is this node's.
@@ -258,26 +240,20 @@ impl Digests {
             || others().all(|report| report.is_some())
     }
 
-    /// Updates whether this node is suspect. Returns whether that has changed.
-    pub fn review_suspicion(&mut self, id: NodeId, members: &Membership) -> bool {
-        let agrees = |own: Digest, node| {
-            let report = self.peers.get(&node).map(|peer| &peer.report);
-            node == id || report.and_then(|report| answer(report, own.check)) == Some(own.value)
-        };
-        let changes = match self.is_suspect {
-            true => self.deep().is_some_and(|own| quorum::agrees(members, |it| agrees(own, it))),
-            false => self.contradicted(members, |_| true).is_some(),
-        };
-        if changes {
-            self.is_suspect = !self.is_suspect;
-            self.repeat_report();
+    /// Returns what the last deep check says of this node, once a majority has one digest.
+    pub fn finding(&self, id: NodeId, members: &Membership) -> Option<Finding> {
+        if self.contradicted(members, |_| true).is_some() {
+            return Some(self.outvoted(members).map_or(Finding::Contradicted, Finding::Outvoted));
         }
-        changes
+        let own = self.deep()?;
+        let value = |node| answer(&self.peers.get(&node)?.report, own.check);
+        quorum::agrees(members, |node| node == id || value(node) == Some(own.value))
+            .then_some(Finding::Agreed)
     }
 
     /// Returns the index at which a majority has shown this node to be wrong, if it has. A sole
     /// voter is no more likely to be right than its learner.
-    pub fn outvoted(&self, members: &Membership) -> Option<LogIndex> {
+    fn outvoted(&self, members: &Membership) -> Option<LogIndex> {
         let index = self.contradicted(members, |report| report.is_confirmed);
         index.filter(|_| members.voters.len() > 1)
     }
@@ -307,10 +283,12 @@ impl Digests {
         &mut self,
         id: NodeId,
         members: &Membership,
+        condition: Condition,
         rereads: bool,
         now: Time,
     ) -> Option<Health> {
         self.own.is_confirmed = self.own.is_confirmed || self.is_confirmed(id, members);
+        self.own.condition = condition;
         self.own.wants_check = !self.is_up_to_date && self.interval > Micros(0);
         self.own.is_checking = rereads || self.computing.is_some();
         if now >= self.next_tick {

@@ -15,8 +15,7 @@
 //!   another node is to lead;
 //! - [`snapshots`]: when to take one, receiving and sending;
 //! - [`health`]: whether this node holds the same data as the others; `rereading`: when its files
-//!   are read again; `holders`: how many nodes have an entry; [`vitals`]: which members are
-//!   healthy; [`report`]: what the lifecycle is told;
+//!   are read again; `holders`: how many nodes have an entry; [`report`]: what the lifecycle is told;
 //! - [`outbox`]: the work that a turn leaves to the driver; `peers`: what frames told about the
 //!   other nodes; `introductions`: nodes remember each other's starts; [`status`]: the server's
 //!   view of itself and its peers; [`trace`]: a log line for each input and message.
@@ -46,6 +45,5 @@ mod settings;
 mod slow_disk;
 pub mod snapshots;
 pub mod trace;
-pub mod vitals;
 
 pub use server::status;

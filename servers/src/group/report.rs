@@ -6,7 +6,7 @@ use messages::{Boot, ClusterId, Contact, Level, NodeId, Term};
 use states::Micros;
 
 use crate::group::api::{PeerStatus, Status};
-use crate::group::vitals::{Integrity, SelfCheck};
+use crate::lifecycle::vitals::{Integrity, SelfCheck};
 
 /// A node's view of itself and its cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -35,7 +35,7 @@ pub struct Report {
     pub members_version: u64,
     /// The voters are being changed.
     pub is_changing: bool,
-    /// From a leader, the [healthy](crate::group::vitals) members.
+    /// From a leader, the [healthy](crate::lifecycle::vitals) members.
     pub healthy: BTreeSet<NodeId>,
     /// The other members.
     pub peers: BTreeMap<NodeId, PeerReport>,

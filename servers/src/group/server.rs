@@ -41,7 +41,8 @@ pub use crate::group::settings::Settings;
 use crate::group::slow_disk::SlowDisk;
 use crate::group::snapshots::{Obsolete, Receiving, Replicated, Sending, Snapshots, Task};
 use crate::group::trace;
-use crate::group::vitals::{Integrity, Warmup, Watermark};
+use crate::lifecycle::health::OwnHealth;
+use crate::lifecycle::vitals::{Integrity, Watermark};
 use crate::machine::StateMachine;
 
 /// One group's replica on one node: rules, state machine and waiting requests.
@@ -67,7 +68,7 @@ pub struct Server<M> {
     digests: Digests,
     rereading: Rereading,
     watermark: Watermark,
-    warmup: Warmup,
+    health: OwnHealth,
     outbox: Outbox,
     /// The nodes compare their data.
     compares: bool,
@@ -108,12 +109,12 @@ impl<M: StateMachine> Server<M> {
         let newest = replica.snapshot().map(|meta| (meta.clone(), snapshot_size));
         let snapshots = Snapshots::new(newest, &settings, replica.config.pinned_bytes);
         replica.config.pinned_bytes = snapshots.log_limit();
-        let is_suspect = settings.lineage.is_suspect();
-        replica.stand_back(settings.is_wrong || is_suspect);
+        let health = OwnHealth::new(settings.is_wrong, settings.lineage.is_suspect());
+        replica.stand_back(health.withholds_data());
         let (heartbeat, timeout) = (replica.config.heartbeat, settings.client_timeout);
         let mut applier = Applier::new(replicated, replica.snapshot());
         applier.set_node(replica.id, settings.boot);
-        Server {
+        let mut server = Server {
             requests: Requests::new(settings.waiting_bytes),
             copies: Copies::new(settings.boot, heartbeat, timeout),
             questions: Questions::default(),
@@ -126,10 +127,10 @@ impl<M: StateMachine> Server<M> {
             peers: Peers::default(),
             holders: Holders::default(),
             introductions: Introductions::new(settings.boot, settings.lineage.clone(), &replica),
-            digests: Digests::new(settings.verify_every, settings.is_wrong, is_suspect),
+            digests: Digests::new(settings.verify_every),
             rereading: Rereading::new(settings.verify_every, now),
             watermark: Watermark::default(),
-            warmup: Warmup::default(),
+            health,
             compares: false,
             resigns_at: now,
             outbox: Outbox::default(),
@@ -149,7 +150,9 @@ impl<M: StateMachine> Server<M> {
             is_braked: false,
             has_cut_tail: false,
             now,
-        }
+        };
+        server.note_divergence();
+        server
     }
 
     /// Begins a turn: passes events through the rules. Afterwards the outbox has the messages and
@@ -346,6 +349,7 @@ impl<M: StateMachine> Server<M> {
         let Some(input) = input.into() else { return };
         trace::received(&self.raft.replica, self.state(), &input);
         self.raft.step(input);
+        self.note_divergence();
         if self.settings.rises
             && let Some(record) = levels::founding(&self.raft)
         {

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use messages::{Boot, ClusterId, Contact, Level, NodeId};
 use states::{Micros, Time};
 
+use super::vitals::SelfCheck;
 pub use crate::group::report::{PeerReport, Report};
 use crate::node::founding::{Founder, Offer};
 use crate::storage::{Identity, OpenError};
@@ -223,6 +224,20 @@ pub struct Standing {
     pub warning: Option<Warning>,
 }
 
+impl Standing {
+    /// Returns why the cluster cannot rely on the node while another one restarts, if that is so.
+    pub fn why_not_ready(&self, check: &SelfCheck) -> Option<String> {
+        match (self.service, &self.warning, check.readiness) {
+            (Service::Removed | Service::OtherCluster, Some(warning), _) => {
+                Some(warning.text.clone())
+            }
+            (_, _, Err(why)) => Some(why.to_string()),
+            (Service::Open, _, Ok(())) => None,
+            (_, _, Ok(())) => Some("the node has not asked the listed hosts yet".to_owned()),
+        }
+    }
+}
+
 /// Whether a running node serves clients.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Service {
@@ -233,7 +248,7 @@ pub enum Service {
     Pending,
     /// It was removed while it was down or cut off, so its log does not say so.
     Removed,
-    /// A listed host belongs to another cluster, which may serve the same clients.
+    /// A listed host belongs to another cluster, or may, and so could serve the same clients.
     OtherCluster,
 }
 

@@ -1,5 +1,5 @@
 //! The lifecycle of a node: when its data directory is created, started, and quarantined, and when
-//! the node must not serve. A pure state machine: the program, the library and the simulator supply
+//! the node serves and is ready. A pure state machine: the program, the library and the simulator supply
 //! [`Fact`]s and perform [`Action`]s. Must never count a node towards a quorum; `states` does that,
 //! so a stale fact can cost availability, but no acknowledged write.
 //!
@@ -12,16 +12,19 @@
 //! ```
 //!
 //! In reading order: `api`, the facts and actions; `round`, one round of questions to the other
-//! nodes; `empty`, `intact`, `running` and `quarantine`, the decisions in each phase. [`directory`]
-//! has the disk operations that all drivers share.
+//! nodes; `empty`, `intact`, `running` and `quarantine`, the decisions in each phase; `health`, the
+//! states within Running; [`vitals`], what makes a member healthy. [`directory`] has the disk
+//! operations that all drivers share.
 
 mod api;
 pub mod directory;
 mod empty;
+pub(crate) mod health;
 mod intact;
 mod quarantine;
 mod round;
 mod running;
+pub mod vitals;
 
 use log::Level::Warn;
 use messages::ClusterId;

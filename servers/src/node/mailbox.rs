@@ -14,7 +14,7 @@ use crate::group::health::{NotVerified, Verified};
 use crate::group::levels::NotRaised;
 use crate::group::orders::{Done, NotDone, Order};
 use crate::group::status::Leadership;
-use crate::group::vitals::SelfCheck;
+use crate::lifecycle::vitals::SelfCheck;
 use crate::node::admin::AdminRequest;
 use crate::node::clock::now;
 use crate::node::held::{HeldSnapshot, PartRequest};

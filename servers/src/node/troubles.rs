@@ -26,7 +26,7 @@ use self::pace::Pace;
 use crate::group::api::Status;
 use crate::group::server::Server;
 use crate::group::status::survives;
-use crate::group::vitals::Integrity;
+use crate::lifecycle::vitals::Integrity;
 use crate::machine::StateMachine;
 use crate::node::directory::Directory;
 use crate::node::gate::{Gate, Refusal};

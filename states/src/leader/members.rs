@@ -26,6 +26,8 @@ const FAREWELL: u64 = 10;
 pub(super) struct Changes {
     /// The one that is not committed yet.
     open: Option<Box<Joint>>,
+    /// The learners that are not to be promoted now.
+    deferred: Vec<NodeId>,
     /// Time before which no learner is promoted, because the last change was taken back.
     rest: Time,
     /// Set while former members are told that they are none: the time until which that is tried.
@@ -150,13 +152,21 @@ impl Leader {
         }
     }
 
+    pub(crate) fn defer_promotion(&mut self, learners: Vec<NodeId>) {
+        self.changes.deferred = learners;
+    }
+
     /// Begins to make voters of all learners that join and have the log.
     fn promote(&mut self, replica: &mut Replica) {
         let members = replica.membership();
         if members.learners.is_empty() {
             return;
         }
-        let is_ready = |learner: &&Learner| learner.joins && self.keeps_up(replica, learner.node);
+        let is_ready = |learner: &&Learner| {
+            learner.joins
+                && !self.changes.deferred.contains(&learner.node)
+                && self.keeps_up(replica, learner.node)
+        };
         let ready: Vec<&Learner> = members.learners.iter().filter(is_ready).collect();
         if ready.is_empty() {
             return;

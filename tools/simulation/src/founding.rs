@@ -7,7 +7,7 @@ use std::io::ErrorKind;
 
 use messages::{ClusterId, Contact, Level, NodeId, Term};
 use rand::RngExt;
-use servers::group::vitals::Integrity;
+use servers::lifecycle::vitals::Integrity;
 use servers::lifecycle::{
     self, Action, Answer, Fact, Host, Lifecycle, Origin, Settings, directory,
 };

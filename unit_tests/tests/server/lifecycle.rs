@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use messages::{Boot, ClusterId, Contact, Level, NodeId, Term};
-use servers::group::vitals::Integrity;
+use servers::lifecycle::vitals::Integrity;
 use servers::lifecycle::*;
 use servers::storage::{Damage, Identity};
 use simulation::SimulatedDisk;
@@ -357,6 +357,21 @@ fn a_minority_of_the_list_never_serves_beside_another_cluster() {
     scene.own = report(C);
     scene.pass(1);
     assert_eq!(standing(&scene), (Service::Open, None));
+}
+
+#[test]
+fn a_minority_of_the_list_waits_for_a_running_host_to_tell_its_cluster() {
+    for answer in [Answer::Busy, Answer::Denied("wrong password".into())] {
+        let mut scene = restored(None);
+        scene.answers.insert("a", answer.clone());
+        scene.pass(5);
+        assert_eq!(standing(&scene), (Service::OtherCluster, Some("other-cluster")));
+        for later in [Answer::Report(report(A)), answer] {
+            scene.answers.insert("a", later);
+            scene.pass(1);
+            assert_eq!(standing(&scene), (Service::Open, None));
+        }
+    }
 }
 
 #[test]

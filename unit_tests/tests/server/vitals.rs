@@ -1,9 +1,14 @@
 //! Which members count as healthy, and when a node is ready.
 
-use messages::{Membership, NodeId};
+use messages::{Learner, Membership, NodeId};
 use servers::group::orders::{NotDone, Order};
+use servers::group::server::Event;
+use servers::group::snapshots::SnapshotEvent;
 use servers::group::status::survives;
-use servers::group::vitals::Unhealthy;
+use servers::lifecycle::vitals::Unhealthy;
+use servers::lifecycle::{Service, Standing};
+use servers::storage::Damage;
+use servers::storage::reread::Found;
 
 use crate::cluster::{Bench, command, query};
 
@@ -39,6 +44,49 @@ fn a_silent_member_is_not_healthy_although_it_has_everything() {
     bench.isolate(3);
     bench.run_for(500);
     assert_eq!(survived(&bench, 1), Some(0));
+}
+
+fn damage_log(bench: &mut Bench, node: u64) {
+    let log = Some(Damage { file: "log".into(), offset: 0, what: "garbage" });
+    bench.tell(node, Event::Snapshot(SnapshotEvent::Probed(Found { log, snapshots: Vec::new() })));
+    bench.run_for(1);
+}
+
+#[test]
+fn a_damaged_member_is_not_healthy_even_where_nodes_compare_no_data() {
+    for mut bench in [Bench::elected(3), Bench::newest(3)] {
+        damage_log(&mut bench, 3);
+        assert_eq!(survived(&bench, 1), Some(0));
+        bench.restart(3);
+        bench.run_for(500);
+        assert_eq!(survived(&bench, 1), Some(1));
+    }
+}
+
+#[test]
+fn a_learner_is_promoted_only_when_it_is_healthy() {
+    let mut bench = Bench::newest(3);
+    damage_log(&mut bench, 3);
+    let mut wanted = Membership::of([1, 2].map(NodeId));
+    let learner = Learner { node: NodeId(3), joins: true, replaces: [].into() };
+    wanted.learners.insert(learner);
+    for _ in ["removes the voter", "adds the learner"] {
+        wanted.version = bench.server(1).status().membership.version;
+        bench.server_mut(1).order(Order::Change(wanted.clone().into()));
+        bench.run_for(1_000);
+    }
+    let voters = |bench: &Bench| bench.server(1).status().membership.voters.len();
+    assert_eq!(voters(&bench), 2);
+    bench.restart(3);
+    bench.run_for(500);
+    assert_eq!(voters(&bench), 3);
+}
+
+#[test]
+fn a_node_whose_requests_wait_for_the_listed_hosts_is_not_ready() {
+    let check = Bench::newest(3).server(1).self_check();
+    let is_ready = |service| Standing { service, warning: None }.why_not_ready(&check).is_none();
+    assert_eq!([Service::Open, Service::Pending].map(is_ready), [true, false]);
 }
 
 #[test]

@@ -1,12 +1,15 @@
 //! Which node is outvoted, and how soon.
 
 use super::*;
+use crate::lifecycle::health::OwnHealth;
+use crate::lifecycle::vitals::Integrity;
 
 const INTERVAL: u64 = 600;
 
 /// Nodes that hear each other at once. The first one leads.
 struct Nodes<const N: usize> {
     nodes: [Digests; N],
+    health: [OwnHealth; N],
     /// The quick and the deep digest of each node's state.
     states: [(u64, u64); N],
     /// The nodes that hear nothing and say nothing.
@@ -21,13 +24,14 @@ fn id(place: usize) -> NodeId {
 }
 
 fn started() -> Digests {
-    Digests::new(Micros(INTERVAL * TICK.0), false, false)
+    Digests::new(Micros(INTERVAL * TICK.0))
 }
 
 impl<const N: usize> Nodes<N> {
     fn agreed() -> Nodes<N> {
         let nodes = [(); N].map(|()| started());
-        let mut nodes = Nodes { nodes, states: [(1, 1); N], away: Vec::new(), second: 0 };
+        let health = [(); N].map(|()| OwnHealth::default());
+        let mut nodes = Nodes { nodes, health, states: [(1, 1); N], away: Vec::new(), second: 0 };
         assert!(nodes.outvoted_after(3).is_empty());
         nodes
     }
@@ -53,20 +57,25 @@ impl<const N: usize> Nodes<N> {
                         value: if check.is_deep() { deep } else { quick },
                     });
                 }
-                let report = node.report(id(place), &members, false, now).expect("one each second");
+                let condition = self.health[place].condition();
+                let report = node
+                    .report(id(place), &members, condition, false, now)
+                    .expect("one each second");
                 for &other in there.iter().filter(|other| **other != place) {
                     self.nodes[other].on_report(id(place), report.clone(), Term(1), now);
                 }
             }
             for &place in &there {
-                self.nodes[place].review_suspicion(id(place), &members);
+                if let Some(finding) = self.nodes[place].finding(id(place), &members) {
+                    self.health[place].step(finding);
+                }
             }
         }
-        (0..N).filter(|place| self.nodes[*place].outvoted(&members).is_some()).collect()
+        self.with(Integrity::WrongData)
     }
 
-    fn suspects(&self) -> Vec<usize> {
-        (0..N).filter(|place| self.nodes[*place].is_suspect()).collect()
+    fn with(&self, integrity: Integrity) -> Vec<usize> {
+        (0..N).filter(|place| self.health[*place].integrity() == integrity).collect()
     }
 }
 
@@ -89,7 +98,7 @@ fn three_different_digests_outvote_nobody() {
     three.states = [(1, 1), (2, 2), (3, 3)];
     assert!(three.outvoted_after(5).is_empty());
     assert_eq!(three.nodes[0].differing().len(), 2);
-    assert!(three.suspects().is_empty());
+    assert!(three.with(Integrity::Suspect).is_empty());
 }
 
 #[test]
@@ -106,11 +115,11 @@ fn an_unconfirmed_majority_suspends_a_node_until_it_agrees_again() {
     let mut three = Three::agreed();
     (three.states[2], three.nodes[1]) = ((1, 2), started());
     assert!(three.outvoted_after(5).is_empty());
-    assert_eq!(three.suspects(), [2]);
+    assert_eq!(three.with(Integrity::Suspect), [2]);
     three.fill(2, 0);
-    assert_eq!(three.suspects(), [2], "a snapshot is no proof");
+    assert_eq!(three.with(Integrity::Suspect), [2], "a snapshot is no proof");
     three.outvoted_after(5);
-    assert!(three.suspects().is_empty());
+    assert!(three.with(Integrity::Suspect).is_empty());
 }
 
 #[test]

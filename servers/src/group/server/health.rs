@@ -1,5 +1,5 @@
-//! Connects the digests and the readings of the files with the state machine, the rules and the
-//! outbox.
+//! Connects the digests and the readings of the files with the state machine, the lifecycle, the
+//! rules and the outbox.
 
 use std::collections::BTreeMap;
 
@@ -13,7 +13,8 @@ use super::incarnation::REPORT_GAP;
 use crate::group::health::{NotVerified, Verified};
 use crate::group::orders::Order;
 use crate::group::snapshots::Task;
-use crate::group::vitals::Integrity;
+use crate::lifecycle::health::{Finding, Reaction};
+use crate::lifecycle::vitals::Integrity;
 use crate::machine::StateMachine;
 use crate::storage::reread::Found;
 
@@ -21,14 +22,12 @@ use crate::storage::reread::Found;
 const RETRY: Micros = Micros(250_000);
 
 impl<M: StateMachine> Server<M> {
-    /// Returns what this node has found out about itself.
-    pub fn condition(&self) -> Condition {
-        self.digests.condition()
-    }
-
     /// Returns what this node and those that it hears have found out about themselves.
     pub fn conditions(&self) -> BTreeMap<NodeId, Condition> {
-        self.digests.conditions(self.now).chain([(self.replica().id, self.condition())]).collect()
+        self.digests
+            .conditions(self.now)
+            .chain([(self.replica().id, self.health.condition())])
+            .collect()
     }
 
     /// Returns the condition that a node has last reported, and where it answers as a sentinel. A
@@ -36,11 +35,11 @@ impl<M: StateMachine> Server<M> {
     pub(crate) fn report_of(&self, node: NodeId) -> Option<(Condition, &str)> {
         if node == self.replica().id {
             return Some((
-                self.told_condition(),
+                self.health.condition(),
                 self.settings.sentinel.as_deref().unwrap_or_default(),
             ));
         }
-        self.peers.report(node)
+        self.peers.report(node).filter(|_| self.exchanges_reports())
     }
 
     pub(super) fn on_report(&mut self, from: NodeId, report: Health) {
@@ -81,26 +80,28 @@ impl<M: StateMachine> Server<M> {
 
     /// Returns what this node has found out about its data and files.
     pub fn integrity(&self) -> Integrity {
-        match self.condition() {
-            _ if self.replica().is_halted() => Integrity::Diverged,
-            Condition::WrongData => Integrity::WrongData,
-            // It may have the only right data, so it keeps even a damaged log.
-            _ if self.digests.is_suspect() => Integrity::Suspect,
-            Condition::DamagedLog => Integrity::DamagedLog,
-            Condition::Well => Integrity::Intact,
+        self.health.integrity()
+    }
+
+    /// Passes a finding to the lifecycle, and performs its reactions.
+    pub(super) fn find(&mut self, finding: Finding) {
+        for reaction in self.health.step(finding) {
+            match reaction {
+                Reaction::MarkSuspect(is_suspect) => self.introductions.set_suspect(is_suspect),
+                Reaction::MarkWrong => self.outbox.tasks.push(Task::MarkAsWrong),
+                Reaction::Log(line) => error!("{line}"),
+            }
+        }
+        self.raft.replica.stand_back(self.health.withholds_data());
+    }
+
+    pub(super) fn note_divergence(&mut self) {
+        if self.replica().is_halted() {
+            self.find(Finding::Diverged);
         }
     }
 
-    /// Returns whether this node's data must reach no client and no other node.
-    pub(super) fn is_wrong(&self) -> bool {
-        !matches!(self.integrity(), Integrity::Intact | Integrity::DamagedLog)
-    }
-
-    /// Returns the condition that others are told. Released programs know no finer ones.
-    fn told_condition(&self) -> Condition {
-        if self.is_wrong() { Condition::WrongData } else { self.condition() }
-    }
-
+    /// Returns whether all members report once a second. Otherwise only those do that are not intact.
     pub(super) fn exchanges_reports(&self) -> bool {
         self.compares || (self.applier.level() >= Level::TENTH && self.settings.sentinel.is_some())
     }
@@ -115,16 +116,17 @@ impl<M: StateMachine> Server<M> {
         if self.compares {
             self.compare();
         }
-        if self.replica().is_halted() {
-            self.introductions.set_suspect(true); // known even if the log is damaged later
-        }
-        if self.exchanges_reports() {
+        if self.exchanges_reports() || self.integrity() != Integrity::Intact {
             self.report();
         }
         self.outbox.tasks.extend(self.rereading.task(self.now));
         self.outbox.tasks.extend(self.snapshots.reread_if_doubted());
         let leads = self.state().role() == Role::Leader;
-        if leads && self.is_wrong() && !self.orders.has_hand_over() && self.now >= self.resigns_at {
+        if leads
+            && self.health.withholds_data()
+            && !self.orders.has_hand_over()
+            && self.now >= self.resigns_at
+        {
             self.resigns_at = self.now + RETRY;
             self.order(Order::HandOver(None));
         }
@@ -137,28 +139,19 @@ impl<M: StateMachine> Server<M> {
         while let Some(check) = self.digests.take(self.applied(), has_no_state, self.now) {
             self.take_digest(check);
         }
-        if self.condition() != Condition::WrongData
-            && let Some(index) = self.digests.outvoted(self.raft.replica.membership())
+        if let Some(finding) = self.digests.finding(self.replica().id, self.replica().membership())
         {
-            error!("a majority holds other data after entry {index}: this node serves no more");
-            self.digests.worsen(Condition::WrongData);
-            self.outbox.tasks.push(Task::MarkAsWrong);
+            self.find(finding);
         }
-        let replica = &self.raft.replica;
-        if self.digests.review_suspicion(replica.id, replica.membership()) {
-            self.introductions.set_suspect(self.digests.is_suspect());
-        }
-        self.raft.replica.stand_back(self.is_wrong());
     }
 
     fn report(&mut self) {
         let (id, members) = (self.raft.replica.id, self.raft.replica.membership());
-        let Some(report) = self.digests.report(id, members, self.rereading.is_busy(), self.now)
-        else {
+        let (condition, rereads) = (self.health.condition(), self.rereading.is_busy());
+        let Some(report) = self.digests.report(id, members, condition, rereads, self.now) else {
             return;
         };
         let report = Health {
-            condition: self.told_condition(),
             heard: members.others(id).filter(|voter| self.hears(*voter, REPORT_GAP)).collect(),
             sentinel: self.settings.sentinel.clone().unwrap_or_default(),
             ..report
@@ -190,9 +183,8 @@ impl<M: StateMachine> Server<M> {
 
     pub(super) fn on_reread(&mut self, only: Option<LogPosition>, found: Found) {
         self.outbox.tasks.extend(self.snapshots.on_reread(only, found.snapshots));
-        if let Some(damage) = found.log.filter(|_| self.condition() == Condition::Well) {
-            error!("{damage}: this node could not start again");
-            self.digests.worsen(Condition::DamagedLog);
+        if let Some(damage) = found.log {
+            self.find(Finding::Damaged(damage));
         }
     }
 }

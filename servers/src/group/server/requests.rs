@@ -23,7 +23,7 @@ impl<M: StateMachine> Server<M> {
         if self.stopping {
             return self.outbox.replies.push((token, Outcome::Stopped));
         }
-        if self.is_wrong() {
+        if self.health.withholds_data() {
             return self.outbox.replies.push((token, WRONG_DATA));
         }
         if stale.is_none()
@@ -131,7 +131,7 @@ impl<M: StateMachine> Server<M> {
     }
 
     fn pass_to_rules(&mut self, id: RequestId) {
-        if self.is_wrong() {
+        if self.health.withholds_data() {
             return match self.requests[id].requester {
                 Requester::Peer { .. } => self.not_appended(id),
                 _ => self.reply(id, refused(&self.requests[id], WRONG_DATA)),

@@ -120,7 +120,7 @@ impl<M: StateMachine> Server<M> {
     pub(super) fn advance_transfer(&mut self) {
         let failed = self.sending.give_up(self.now, self.raft.state());
         self.step(failed);
-        if self.is_wrong() {
+        if self.health.withholds_data() {
             let aborted = self.sending.abort();
             self.step(aborted);
         }

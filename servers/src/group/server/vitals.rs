@@ -1,11 +1,12 @@
-//! Gathers the [vitals](crate::group::vitals) of this node and, at a leader, of all members.
+//! Gathers the [vitals](crate::lifecycle::vitals) of this node and, at a leader, of all members.
 
 use messages::health::Condition;
 use messages::{Level, Membership, NodeId};
 use states::{Micros, Role, quorum};
 
 use super::Server;
-use crate::group::vitals::{Integrity, SelfCheck, Unhealthy, Vitals, Warmup};
+use crate::lifecycle::health::Finding;
+use crate::lifecycle::vitals::{SelfCheck, Vitals};
 use crate::machine::StateMachine;
 
 impl<M: StateMachine> Server<M> {
@@ -15,34 +16,30 @@ impl<M: StateMachine> Server<M> {
         let emptied_ago = replica.membership().all().filter_map(|node| {
             Some((node, Micros(self.log_time?.0.saturating_sub(replica.log().emptied_at(node)?.0))))
         });
-        let connected = self.warmup.is_connected.then_some(()).ok_or(Unhealthy::Unconnected);
         SelfCheck {
             integrity: self.integrity(),
-            readiness: self.own_vitals(self.warmup.has_caught_up).health().and(connected),
+            readiness: self.health.readiness(self.own_vitals()),
             emptied_ago: emptied_ago.collect(),
         }
     }
 
-    fn own_vitals(&self, is_current: bool) -> Vitals {
+    fn own_vitals(&self) -> Vitals {
         let replica = self.replica();
-        Vitals {
-            is_intact: self.integrity() == Integrity::Intact,
-            counts: !replica.is_forgetful() && replica.membership().is_member(replica.id),
-            is_led: self.state().leader(replica).is_some(),
-            is_current,
-        }
+        let counts = !replica.is_forgetful() && replica.membership().is_member(replica.id);
+        self.health.vitals(counts, self.state().leader(replica).is_some())
     }
 
     /// Returns whether a member is healthy, or `None` if this node does not lead.
     pub(super) fn is_healthy(&self, node: NodeId) -> Option<bool> {
         let (state, replica) = (self.state(), self.replica());
         let vitals = if node == replica.id && state.role() == Role::Leader {
-            self.own_vitals(self.watermark.is_reached_by(replica.log().durable()))
+            let is_current = self.watermark.is_reached_by(replica.log().durable());
+            Vitals { is_current, ..self.own_vitals() }
         } else {
             let condition = self.peers.present_report(node).map(|report| report.condition);
             Vitals {
                 counts: state.counts(node)?,
-                is_intact: !self.exchanges_reports() || condition == Some(Condition::Well),
+                is_intact: condition.map_or(!self.exchanges_reports(), |it| it == Condition::Well),
                 is_led: self.hears(node, Micros(0)),
                 is_current: self.watermark.is_reached_by(state.matched(node)?),
             }
@@ -78,13 +75,18 @@ impl<M: StateMachine> Server<M> {
     pub(super) fn update_vitals(&mut self) {
         if self.state().role() == Role::Leader {
             self.watermark.advance(self.now, &self.raft.replica);
+            let learners = self.replica().membership().learners.iter().map(|learner| learner.node);
+            let unhealthy = learners.filter(|node| self.is_healthy(*node) != Some(true)).collect();
+            self.raft.defer_promotion(unhealthy);
         }
-        let Warmup { has_caught_up, is_connected } = self.warmup;
-        let has_state = !self.replica().is_forgetful() && !self.is_vacant();
-        self.warmup = Warmup {
-            has_caught_up: has_state && (has_caught_up || self.has_caught_up()),
-            is_connected: is_connected || self.is_connected(),
-        };
+        if self.replica().is_forgetful() || self.is_vacant() {
+            self.find(Finding::LacksState);
+        } else if self.health.is_warming_up() && self.has_caught_up() {
+            self.find(Finding::CaughtUp);
+        }
+        if self.health.is_warming_up() && self.is_connected() {
+            self.find(Finding::Connected);
+        }
     }
 
     /// Returns whether this node has applied a commit index of its leader. Heartbeats tell only the
@@ -104,7 +106,7 @@ impl<M: StateMachine> Server<M> {
         let replica = self.replica();
         let Some(leader) = self.state().leader(replica) else { return false };
         if leader == replica.id || !self.exchanges_reports() {
-            return self.warmup.has_caught_up || self.has_caught_up();
+            return self.own_vitals().is_current;
         }
         self.peers.present_report(leader).is_some_and(|report| {
             let mut others = report.heard.iter().filter(|voter| **voter != replica.id);

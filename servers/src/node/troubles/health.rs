@@ -6,7 +6,7 @@ use states::Micros;
 
 use super::checks::View;
 use super::episodes::Finding;
-use crate::group::vitals::Integrity;
+use crate::lifecycle::vitals::Integrity;
 
 /// Kind of the problem of a node that a majority has shown to be wrong.
 pub const WRONG_DATA: &str = "wrong-data";
@@ -74,7 +74,6 @@ pub(super) fn undecided(view: &View<'_>) -> Vec<Finding> {
     };
     differing
         .filter(|(node, _)| is_right(*node) && is_right(&view.status.id))
-        .filter(|_| view.facts.integrity != Integrity::Suspect)
         .map(finding)
         .collect()
 }

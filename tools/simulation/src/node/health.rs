@@ -2,7 +2,7 @@
 
 use messages::Term;
 use rand::RngExt;
-use servers::group::vitals::Integrity;
+use servers::lifecycle::vitals::Integrity;
 use servers::machine::StateMachine;
 use servers::storage::{self, Disk, Expected, Superblock};
 use states::Role;

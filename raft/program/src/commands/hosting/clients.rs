@@ -90,9 +90,7 @@ impl Backend for Clients {
     }
 
     fn why_not_ready(&self) -> Option<String> {
-        let Standing { service, warning } = self.standing.borrow().clone();
-        let refusal = warning.filter(|_| service != Service::Open).map(|warning| warning.text);
-        refusal.or_else(|| Some(self.mailbox.checked_status().1.readiness.err()?.to_string()))
+        self.standing.borrow().why_not_ready(&self.mailbox.checked_status().1)
     }
 
     fn status(&self) -> Status {

@@ -124,10 +124,3 @@ impl Watermark {
         held >= self.due
     }
 }
-
-/// What a node must have achieved once since it started or recovered, to be ready.
-#[derive(Debug, Default)]
-pub(crate) struct Warmup {
-    pub has_caught_up: bool,
-    pub is_connected: bool,
-}
