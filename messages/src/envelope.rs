@@ -84,10 +84,12 @@ pub struct Recognition {
     pub missing: Boot,
     /// The other node's log reached at least up to here, and all of that was committed.
     pub kept: LogPosition,
-    /// The generation of `missing`. A later one has lost nothing with that start.
+    /// The generation of the newest start that may have counted. A later one has lost nothing.
     pub generation: LogIndex,
     /// The lowest generation that may continue above `missing`.
     pub fence: LogIndex,
+    /// No start after `boot` is known to have counted, so `missing` only has to be exceeded.
+    pub is_harmless: bool,
 }
 
 /// One client connection's batch, forwarded to the leader by the node that received it.

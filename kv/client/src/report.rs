@@ -27,6 +27,8 @@ struct Extension {
     recovering: bool,
     /// By the ids of members.
     emptied_ago_ms: BTreeMap<String, u64>,
+    /// Likewise; in hexadecimal.
+    counted_boots: BTreeMap<String, String>,
     needed_capacity: u64,
 }
 
@@ -47,11 +49,14 @@ pub fn write(
     check: &SelfCheck,
     needed_capacity: u64,
 ) -> String {
-    let in_ms = |(node, ago): (&NodeId, &Micros)| (format!("{:016x}", node.0), ago.0 / 1_000);
+    let hex = |number: u64| format!("{number:016x}");
+    let in_ms = |(node, ago): (&NodeId, &Micros)| (hex(node.0), ago.0 / 1_000);
+    let in_hex = |(node, boot): (&NodeId, &Boot)| (hex(node.0), hex(boot.0));
     let lifecycle = Some(Extension {
         integrity: check.integrity,
         recovering: status.forgetful,
         emptied_ago_ms: check.emptied_ago.iter().map(in_ms).collect(),
+        counted_boots: check.counted_boots.iter().map(in_hex).collect(),
         needed_capacity,
     });
     serde_json::to_string(&Reply { status: named, lifecycle }).expect("strings and numbers only")
@@ -93,7 +98,7 @@ pub fn read(json: &[u8]) -> Option<Report> {
         peers: rows
             .iter()
             .filter(|(id, _)| **id != node)
-            .map(|(id, row)| (*id, peer(row)))
+            .map(|(id, row)| (*id, peer(row, &extension)))
             .collect(),
         emptied_ago: emptied
             .filter_map(|(node, ms)| Some((NodeId(id(node)?), span(*ms))))
@@ -124,8 +129,9 @@ fn contact(node: NodeId, row: &MemberStatus) -> Contact {
     Contact { node, name: row.name.clone(), peer, client: row.address.clone() }
 }
 
-fn peer(row: &MemberStatus) -> PeerReport {
+fn peer(row: &MemberStatus, extension: &Extension) -> PeerReport {
     PeerReport {
+        counted_boot: extension.counted_boots.get(&row.id).and_then(|boot| id(boot)).map(Boot),
         boot: row.boot.as_deref().and_then(id).map(Boot),
         heard_ago: row.lag_ms.map(span),
         frames: row.frames.unwrap_or(0),

@@ -62,8 +62,8 @@ kinds! { Content {
         (ForwardReplyPart(ForwardReplyPart { number, size, offset, bytes }))
     7 [number, taken] (ForwardReplyAck(ForwardReplyAck { number, taken }))
     8 [starts, forgotten; generation] (Introduction(Introduction { starts, forgotten, generation }))
-    9 [boot, missing, kept; generation, fence]
-        (Recognition(Recognition { boot, missing, kept, generation, fence }))
+    9 [boot, missing, kept; generation, fence, is_harmless]
+        (Recognition(Recognition { boot, missing, kept, generation, fence, is_harmless }))
     10 [position] (Kept(position))
     11 [priority] (Offer(priority))
     12 [checks, digests, is_confirmed, condition, wants_check, is_checking, sentinel = String::new(); heard]

@@ -36,6 +36,10 @@ pub(crate) struct Introductions {
     is_strict: bool,
     /// The boots of the nodes that remember this start.
     known_to: BTreeMap<NodeId, Boot>,
+    /// The generation that they were told.
+    generation: LogIndex,
+    /// The incarnation that has introduced itself last for each other node, and its generation.
+    introduced: BTreeMap<NodeId, (Boot, LogIndex)>,
     /// When others were asked, within the last heartbeat interval.
     asked: BTreeMap<NodeId, Time>,
     /// Messages that leave when the lineage is durable.
@@ -77,7 +81,16 @@ impl Introductions {
 
     /// Returns the generation of another node's incarnation, if that was the last to introduce itself.
     pub fn generation_of(&self, node: NodeId, boot: Boot) -> Option<LogIndex> {
-        Some(self.lineage.of(node)).filter(|last| last.boot == boot).map(|last| last.generation)
+        self.introduced
+            .get(&node)
+            .filter(|(last, _)| *last == boot)
+            .map(|(_, generation)| *generation)
+    }
+
+    /// Returns the newest incarnation of another node that may have counted. Returns `None` without
+    /// fences, where any may have.
+    pub fn last_counted(&self, node: NodeId) -> Option<LastStart> {
+        self.lineage.has_fences().then(|| self.lineage.of(node))
     }
 
     /// Has the directory remember whether its data is suspect.
@@ -130,6 +143,9 @@ impl Introductions {
 
     /// Tells a node that was heard of this start, until it remembers that.
     pub fn introduce(&mut self, to: NodeId, its_boot: Boot, now: Time, replica: &Replica) {
+        if std::mem::replace(&mut self.generation, replica.generation()) != self.generation {
+            self.known_to.values_mut().for_each(|boot| *boot = Boot(0)); // all are told again
+        }
         if self.known_to.get(&to) == Some(&its_boot)
             || !(self.is_strict || are_understood(replica))
             || self.asked.get(&to).is_some_and(|at| now < *at + replica.config.heartbeat)
@@ -172,12 +188,14 @@ impl Introductions {
         fence: LogIndex,
     ) {
         let missing = self.lineage.missing(from, told);
-        if missing.is_none() {
+        self.introduced.insert(from, (boot, told.generation));
+        if missing.is_none() && self.lineage.may_count(from, boot, told) {
             self.is_changed |= self.lineage.remember(from, boot, told.generation);
         }
         let LastStart { generation, kept, .. } = self.lineage.of(from);
+        let missing = missing.unwrap_or_default();
         let recognition =
-            Recognition { boot, missing: missing.unwrap_or_default(), kept, generation, fence };
+            Recognition { boot, missing, kept, generation, fence, is_harmless: false };
         self.promises.push((from, Content::Recognition(recognition)));
     }
 
@@ -196,13 +214,17 @@ impl Introductions {
         }
         if missing == Boot(0) {
             self.known_to.insert(from, its);
-            // It may have been down. If it is empty, it must learn of commits before it votes.
-            self.told.remove(&from);
-            self.next_exchange = Time(0);
+            self.repeat_kept(from); // it may have been down
         }
         // A node that was forgetful in this start has told that, or will.
         let is_news = !self.lineage.is_forgetful();
         is_news.then_some(Input::Recognized { by: from, is_older, kept })
+    }
+
+    /// Tells a node again how far this log reaches. An empty one must learn of commits before it votes.
+    pub fn repeat_kept(&mut self, node: NodeId) {
+        self.told.remove(&node);
+        self.next_exchange = Time(0);
     }
 
     /// Calls [`exchange_kept`](Self::exchange_kept) at intervals.

@@ -50,6 +50,8 @@ pub struct Report {
 pub struct PeerReport {
     /// The newest incarnation.
     pub boot: Option<Boot>,
+    /// The newest one that may have counted, if that is an earlier one.
+    pub counted_boot: Option<Boot>,
     /// The time since the last frame.
     pub heard_ago: Option<Micros>,
     /// The number of frames.
@@ -69,7 +71,8 @@ impl Report {
             membership.contact(node).or_else(|| configured.iter().find(|known| known.node == node))
         };
         let peer = |&PeerStatus { id, boot, heard_ago, frames, .. }| {
-            (id, PeerReport { boot, heard_ago: heard_ago.map(Micros), frames })
+            let counted_boot = check.counted_boots.get(&id).copied();
+            (id, PeerReport { boot, counted_boot, heard_ago: heard_ago.map(Micros), frames })
         };
         Report {
             cluster,

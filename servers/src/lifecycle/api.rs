@@ -118,6 +118,8 @@ pub enum Directory {
         /// The damage.
         error: OpenError,
     },
+    /// The node cannot start on it, and its log says that it has diverged.
+    Diverged(OpenError),
     /// A crash has interrupted [`Action::Quarantine`].
     HalfQuarantined,
 }

@@ -40,6 +40,9 @@ pub fn inspect(
             return Ok(Directory::Empty(None));
         }
         (Err(error @ (OpenError::Empty { .. } | OpenError::Damaged(_))), _) => {
+            if storage::inspect(disk).is_ok_and(|found| found.hard_state.halted) {
+                return Ok(Directory::Diverged(error));
+            }
             return Ok(Directory::Damaged { cluster: storage::cluster_of(disk), error });
         }
         (Err(error), _) => return Err(error),

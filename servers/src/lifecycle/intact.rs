@@ -74,7 +74,7 @@ impl Intact {
     fn start(&self, context: &mut Context, round: &Round) -> Phase {
         let Found { identity, level, boot, .. } = self.found.clone();
         let newest = round.newest_boot(identity.node);
-        let is_rolled_back = newest > boot;
+        let is_rolled_back = round.has_counted_after(identity.node, boot);
         if is_rolled_back {
             let text = format!(
                 "{} is older than what this node had when it last ran: it votes for nobody until it \

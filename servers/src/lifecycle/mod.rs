@@ -144,6 +144,7 @@ impl Lifecycle {
         let phase = match directory {
             Directory::Empty(founder) => empty::enter(context, founder),
             Directory::Intact(found) => Phase::Intact(Intact::new(context, found)),
+            Directory::Diverged(error) => context.exit(Exit::Storage(error)),
             Directory::Damaged { error, .. } if context.is_suspect => {
                 context.exit(Exit::Storage(error))
             }

@@ -92,6 +92,12 @@ impl Round {
         })
     }
 
+    /// Returns whether anybody knows a later incarnation of a node that may have counted.
+    pub fn has_counted_after(&self, node: NodeId, boot: Boot) -> bool {
+        let mut known = self.reports().filter_map(|report| report.peers.get(&node));
+        known.any(|peer| peer.counted_boot.or(peer.boot) > Some(boot))
+    }
+
     /// Returns the newest incarnation of a node that anybody knows.
     pub fn newest_boot(&self, node: NodeId) -> Boot {
         self.reports().filter_map(|report| report.peers.get(&node)?.boot).max().unwrap_or_default()

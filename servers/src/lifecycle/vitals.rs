@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-use messages::{LogIndex, NodeId, Term};
+use messages::{Boot, LogIndex, NodeId, Term};
 use states::{Micros, Replica, Time};
 
 /// Time that a member has at least to store an entry after others have committed it.
@@ -96,6 +96,8 @@ pub struct SelfCheck {
     /// From a leader at level 11, how long ago members have returned with an empty directory, in
     /// log time.
     pub emptied_ago: BTreeMap<NodeId, Micros>,
+    /// For members whose newest incarnation has not counted, the newest one that may have.
+    pub counted_boots: BTreeMap<NodeId, Boot>,
 }
 
 /// How much of its log a leader expects of healthy members. Under load, the slowest follower always

@@ -32,7 +32,7 @@ pub struct Lineage {
 /// What is known of another node.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct LastStart {
-    /// Its newest start.
+    /// Its newest start that may have counted.
     pub boot: Boot,
     /// The generation of its directory when it introduced that start.
     pub generation: LogIndex,
@@ -89,6 +89,19 @@ impl Lineage {
         (!is_known).then_some(newest)
     }
 
+    /// Returns whether a start of another node may count, and so replaces the one that is known. With
+    /// fences, that of a recovering or replaced directory cannot before it has a new generation.
+    pub fn may_count(&self, node: NodeId, boot: Boot, told: &Introduction) -> bool {
+        self.others.get(&node).filter(|_| self.has_fences()).is_none_or(|last| {
+            told.generation > last.generation
+                || (told.generation == last.generation && told.forgotten != boot)
+        })
+    }
+
+    pub(crate) fn has_fences(&self) -> bool {
+        self.level() >= Level::ELEVENTH
+    }
+
     /// Returns what is known of another node.
     pub fn of(&self, node: NodeId) -> LastStart {
         self.others.get(&node).copied().unwrap_or_default()
@@ -97,8 +110,8 @@ impl Lineage {
     /// Remembers the present start of another node. Returns whether that is news.
     pub fn remember(&mut self, node: NodeId, boot: Boot, generation: LogIndex) -> bool {
         let last = self.others.entry(node).or_default();
-        let is_news = std::mem::replace(&mut last.boot, boot) != boot;
-        last.generation = generation;
+        let is_news = (last.boot, last.generation) != (boot, generation);
+        (last.boot, last.generation) = (boot, generation);
         if self.others.len() > MAX_OTHERS {
             let oldest = self
                 .others

@@ -73,6 +73,7 @@ pub fn envelope(choices: &mut Choices, near: &Near) -> Envelope {
         11 => Content::Recognition(Recognition {
             boot: Boot(number(choices, 0)),
             missing: Boot(number(choices, 0)),
+            is_harmless: number(choices, 0) == 1,
             fence: LogIndex(number(choices, 0)),
             generation: position(choices, near.last).index,
             kept: position(choices, near.last),

@@ -255,9 +255,20 @@ fn envelope(envelope: &Envelope) -> Tree {
         Content::Offer(priority) => kind(11, [Number(*priority)]),
         Content::AskHeld => kind(13, []),
         Content::Held(held) => kind(14, [List(held.iter().map(|index| Number(index.0)).collect())]),
-        Content::Recognition(Recognition { boot, missing, kept, generation, fence }) => {
+        Content::Recognition(Recognition {
+            boot,
+            missing,
+            kept,
+            generation,
+            fence,
+            is_harmless,
+        }) => {
             let short = kind(9, [Number(boot.0), Number(missing.0), position(*kept)]);
-            extended(short, generation.max(fence).0 > 0, [Number(generation.0), Number(fence.0)])
+            extended(
+                short,
+                generation.max(fence).0 > 0 || *is_harmless,
+                [Number(generation.0), Number(fence.0), Bool(*is_harmless)],
+            )
         }
     };
     Fields(vec![Number(envelope.group.0), content])

@@ -162,7 +162,7 @@ VALUES = {
     "message/stamped": (17, 300, (6, (1, 70_000))),
     "message/fenced": (18, 300),
     "content/introduction/generation": (8, [300, 70_000], 9, 300),
-    "content/recognition/generation": (9, 70_000, 300, position(70_000, 300), 5, 300),
+    "content/recognition/generation": (9, 70_000, 300, position(70_000, 300), 5, 300, True),
     "message/trust/generation": (*TRUST, 300),
     "message/forgetful/established": (12, 99, (6, (1, 70_000)), True, False),
     "message/request_vote_reply/last": (4, 8, True, 0, 11, position(5, 3)),
@@ -198,7 +198,7 @@ OMITTED = [
     (FORGETFUL, (False, False)),
     (TRUST, (0,)),
     (VALUES["content/introduction"], (0,)),
-    (VALUES["content/recognition"], (0, 0)),
+    (VALUES["content/recognition"], (0, 0, False)),
     *((VALUES[f"content/health{kind}"], ([],)) for kind in ("", "/well", "/damaged_log")),
 ]
 

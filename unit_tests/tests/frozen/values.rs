@@ -442,6 +442,7 @@ fn recognition(generation: u64, fence: u64) -> Content {
     Content::Recognition(Recognition {
         boot: Boot(70_000),
         missing: Boot(300),
+        is_harmless: fence > 0,
         kept,
         generation: LogIndex(generation),
         fence: LogIndex(fence),

@@ -1,6 +1,9 @@
 //! A node that starts with a number which an earlier incarnation has used or exceeded.
 
-use messages::{Boot, Content, Envelope, ForwardOutcome, GroupId, LogIndex, NodeId, Recognition};
+use messages::{
+    Boot, Content, Envelope, ForwardOutcome, GroupId, Introduction, LogIndex, Message, NodeId,
+    PreVote, Recognition, Round, Term,
+};
 use servers::group::api::Outcome;
 use servers::group::server::Event;
 use unit_tests::inputs::at;
@@ -41,12 +44,95 @@ fn writes_take_effect_although_the_log_knows_a_higher_incarnation() {
     assert_eq!(bench.history(1), ["a", "b"]);
 }
 
+/// Delivers something to a node, and returns what it answers in that turn.
+fn answers(bench: &mut Bench, to: u64, boot: Boot, content: Content) -> Vec<Content> {
+    bench.deliver_of(boot, 2, to, vec![Envelope { group: GroupId(0), content }]);
+    bench.turn(to);
+    let parcels = bench.last_turn(to).1.iter().flat_map(|job| &job.promises);
+    parcels.flat_map(|(_, _, envelopes)| envelopes).map(|it| it.content.clone()).collect()
+}
+
+/// Introduces a directory of node 2 that knows only one start. Returns the start that it misses.
+fn introduce(bench: &mut Bench, to: u64, boot: Boot, generation: u64, recovers: bool) -> Boot {
+    let (forgotten, generation) = (if recovers { boot } else { Boot(0) }, LogIndex(generation));
+    let told = Content::Introduction(Introduction { starts: vec![boot], forgotten, generation });
+    let missing = |it| if let Content::Recognition(it) = it { Some(it.missing) } else { None };
+    answers(bench, to, boot, told).into_iter().find_map(missing).unwrap()
+}
+
+#[test]
+fn a_start_on_an_empty_directory_does_not_hide_an_older_copy() {
+    let mut bench = Bench::newest(3);
+    bench.stop(2);
+    introduce(&mut bench, 3, Boot(5 << 32), 50, false);
+    assert_eq!(introduce(&mut bench, 3, AHEAD, 0, true), Boot(0));
+    assert_eq!(introduce(&mut bench, 3, AHEAD.next(0), 50, false), Boot(5 << 32));
+}
+
+#[test]
+fn a_start_on_an_unmounted_volume_does_not_disqualify_the_real_directory() {
+    let mut bench = Bench::newest(2);
+    bench.remember_starts();
+    let real = bench.server(2).boot();
+    introduce(&mut bench, 1, real, 0, false);
+    bench.stop(2);
+    introduce(&mut bench, 1, AHEAD, 0, true);
+    assert_eq!(bench.server(1).self_check().counted_boots, [(NodeId(2), real)].into());
+    bench.run_for(3_000);
+    bench.restart(2);
+    bench.tell(1, Event::Outdated(NodeId(2), bench.server(2).boot()));
+    bench.run_for(2_000);
+    assert!(bench.server(2).boot() > AHEAD && bench.leader_among(&[1, 2]).is_some());
+}
+
+#[test]
+fn without_a_leader_a_running_replaced_host_yields_to_its_replacement() {
+    let (mut bench, replaced) = (Bench::newest(3), Boot(2 * AHEAD.0));
+    readmit(&mut bench);
+    bench.cut(2, 3);
+    bench.stop(1);
+    bench.run_for(1_000);
+    introduce(&mut bench, 3, replaced, 0, true);
+    bench.tell(3, Event::Outdated(NodeId(2), bench.server(2).boot()));
+    bench.run_for(1);
+    assert!(bench.server(2).boot() > replaced && !bench.server(2).status().forgetful);
+}
+
+fn with_introductions() -> Bench {
+    let mut bench = Bench::newest(3);
+    bench.remember_starts();
+    (1..=3).for_each(|node| bench.restart(node));
+    bench.run_for(3_000);
+    bench
+}
+
+#[test]
+fn a_readmitted_start_is_remembered_as_one_that_counts() {
+    let mut bench = with_introductions();
+    bench.server_mut(2).retire();
+    bench.run_for(500);
+    readmit(&mut bench);
+    let leader = bench.leader_among(&[1, 3]).unwrap();
+    assert_eq!(bench.server(leader).self_check().counted_boots, [].into());
+}
+
+#[test]
+fn an_empty_candidate_is_told_of_a_commit_each_time() {
+    let mut bench = with_introductions();
+    bench.deliver(2, 3, vec![]);
+    bench.run_for(3_000);
+    let (boot, term) = (bench.server(2).boot(), Term(0));
+    let message = Message::PreVote(PreVote { proposed: Term(1), last: at(0, 0), round: Round(1) });
+    let told = answers(&mut bench, 3, boot, Content::Raft { term, message });
+    assert!(told.iter().any(|it| matches!(it, Content::Kept(kept) if *kept != at(0, 0))));
+}
+
 #[test]
 fn a_node_whose_frames_are_dropped_recovers_at_once_and_exceeds_only_a_silent_incarnation() {
     let mut bench = Bench::newest(3);
     let own = bench.server(2).boot();
     bench.cut(2, 1);
-    bench.deliver_of(AHEAD, 2, 1, vec![]);
+    introduce(&mut bench, 1, AHEAD, 0, false);
     for (silence, exceeds) in [(100, false), (3_000, true)] {
         bench.run_for(silence);
         bench.tell(1, Event::Outdated(NodeId(2), own));
@@ -68,7 +154,14 @@ fn a_directory_without_entries_listens_only_to_nodes_that_have_recognized_it() {
 /// Tells node 2 that it has missed an incarnation of this generation.
 fn tell_of(bench: &mut Bench, missing: Boot, generation: LogIndex) {
     let (boot, kept, fence) = (bench.server(2).boot(), at(0, 0), LogIndex(0));
-    let content = Content::Recognition(Recognition { boot, missing, kept, generation, fence });
+    let content = Content::Recognition(Recognition {
+        boot,
+        missing,
+        kept,
+        generation,
+        fence,
+        is_harmless: false,
+    });
     bench.deliver(1, 2, vec![Envelope { group: GroupId(0), content }]);
     bench.run_for(1);
 }
@@ -99,8 +192,9 @@ fn only_a_leader_lets_a_replaced_host_displace_its_replacement() {
     for (witness, displaces) in [(1, true), (3, false)] {
         let mut bench = Bench::newest(3);
         let old = bench.server(2).boot();
-        readmit(&mut bench);
-        bench.deliver(2, witness, vec![]);
+        let generation = readmit(&mut bench);
+        let new = bench.server(2).boot();
+        introduce(&mut bench, witness, new, generation.0, true);
         bench.isolate(2);
         bench.run_for(3_000);
         bench.erase(2);

@@ -5,9 +5,9 @@ use std::collections::{BTreeMap, VecDeque};
 use messages::{Boot, ClusterId, Contact, Level, NodeId, Term};
 use servers::lifecycle::vitals::Integrity;
 use servers::lifecycle::*;
-use servers::storage::{Damage, Identity};
+use servers::storage::{self, Damage, Disk, Identity, Options};
 use simulation::SimulatedDisk;
-use states::{Micros, Time, WallTime};
+use states::{HardState, Micros, Time, WallTime, Write, WriteId};
 
 const CLUSTER: ClusterId = ClusterId(7);
 const A: NodeId = NodeId(1);
@@ -52,6 +52,11 @@ fn report(node: NodeId) -> Report {
         emptied_ago: BTreeMap::new(),
         needed_capacity: 0,
     }
+}
+
+fn identity() -> Identity {
+    let members = NAMES.map(|(node, name)| (node, name.to_owned())).into();
+    Identity { cluster: CLUSTER, node: C, members, joined: false }
 }
 
 fn remove(report: &mut Report, node: NodeId) {
@@ -115,17 +120,19 @@ impl Scene {
     }
 
     fn finds_empty(&mut self) {
-        let found = directory::inspect(&mut SimulatedDisk::new(), self.lifecycle.settings(), 9);
+        self.finds(SimulatedDisk::new());
+    }
+
+    fn finds(&mut self, mut disk: SimulatedDisk) {
+        let found = directory::inspect(&mut disk, self.lifecycle.settings(), 9);
         self.tell(Fact::Directory(found.unwrap()));
     }
 
     fn finds_intact(&mut self) {
-        let members = NAMES.map(|(node, name)| (node, name.to_owned())).into();
-        let identity = Identity { cluster: CLUSTER, node: C, members, joined: false };
         let (level, boot) = (Level::NINTH, BOOT);
         let is_suspect = self.own.integrity == Integrity::Suspect;
         let found = Found {
-            identity,
+            identity: identity(),
             level,
             boot,
             is_replacement: false,
@@ -228,6 +235,23 @@ fn a_suspect_directory_is_kept_even_if_its_log_is_damaged() {
 }
 
 #[test]
+fn a_diverged_directory_is_kept_even_without_its_superblock() {
+    for halted in [false, true] {
+        let (mut disk, options) = (SimulatedDisk::new(), Options::default());
+        let new = Creation { identity: identity(), level: Level::NEWEST, replaces: None };
+        directory::create(&mut disk, &new, &options, 1).unwrap();
+        let mut wal = storage::open(disk.clone(), &identity().expected(), &options, 2).unwrap().wal;
+        let hard_state = HardState { term: Term(1), halted, ..HardState::NEW };
+        wal.stage(&Write { id: WriteId(1), hard_state, reset: None, entries: vec![] }).unwrap();
+        wal.sync().unwrap();
+        disk.remove("superblock").unwrap();
+        let mut scene = Scene::created();
+        scene.finds(disk);
+        assert_eq!((has_quarantined(&scene), has_exited(&scene)), (!halted, halted));
+    }
+}
+
+#[test]
 fn an_outdated_directory_displaces_a_newer_one_only_beside_a_leader() {
     let newer = Boot(2_000 << 32);
     for (leader, above) in [(Some(A), newer), (None, BOOT)] {
@@ -240,6 +264,16 @@ fn an_outdated_directory_displaces_a_newer_one_only_beside_a_leader() {
             Some((above, true))
         );
     }
+}
+
+#[test]
+fn a_later_incarnation_that_has_not_counted_shows_no_rollback() {
+    let mut scene = Scene::created();
+    let (boot, counted_boot) = (Some(BOOT.next(0)), Some(BOOT));
+    scene.at("a").peers.insert(C, PeerReport { boot, counted_boot, ..PeerReport::default() });
+    scene.finds_intact();
+    let start = last!(scene, Action::Start(start) => start).unwrap();
+    assert_eq!((Some(start.above), start.is_rolled_back), (boot, false));
 }
 
 #[test]

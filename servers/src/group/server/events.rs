@@ -1,6 +1,6 @@
 //! The inputs of a server, and which table or rule handles each.
 
-use messages::{Boot, Content, Envelope, LogPosition, Message, NodeId};
+use messages::{Boot, Content, Envelope, LogIndex, LogPosition, Message, NodeId};
 use states::{Input, Space, WriteId};
 
 use super::Server;
@@ -89,6 +89,11 @@ impl<M: StateMachine> Server<M> {
             Content::Raft { term, message } => {
                 if message.is_sign_of_life() && term == self.replica().term() {
                     self.on_busy(from);
+                }
+                if matches!(&message, Message::PreVote(asked) if asked.last == LogPosition::ZERO)
+                    && self.replica().commit_index() > LogIndex(0)
+                {
+                    self.introductions.repeat_kept(from);
                 }
                 self.step(Input::Message { from, term, message });
             }

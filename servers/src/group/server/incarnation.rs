@@ -1,6 +1,6 @@
 //! A node that is behind an earlier incarnation of itself, because its directory was emptied or
 //! rolled back. Peers drop its frames, and the log ignores its writes, so it counts on from there.
-//! Must never displace an incarnation that peers still hear.
+//! Must never displace an incarnation that peers still hear, unless its directory was replaced.
 
 use log::warn;
 use messages::{Boot, Content, LogIndex, LogPosition, NodeId, Recognition};
@@ -24,22 +24,35 @@ impl<M: StateMachine> Server<M> {
         self.settings.boot
     }
 
-    /// Tells a peer whose frame was dropped that it is behind, so that it stops counting at once. It
-    /// may exceed the newer incarnation only when that is silent.
+    /// Tells a peer whose frame was dropped that it is behind, so that an older copy stops counting
+    /// at once.
     pub(super) fn on_outdated(&mut self, from: NodeId, boot: Boot) {
-        let fence = if self.hears(from, REPORT_GAP) {
-            NO_GENERATION
-        } else {
-            self.displacing_generation(from)
-        };
         let replica = &self.raft.replica;
         if introductions::are_understood(replica)
             && let Some(missing) = self.peers.remind(from, self.now, replica.config.heartbeat)
         {
-            let generation =
-                self.introductions.generation_of(from, missing).unwrap_or(NO_GENERATION);
-            let told = Recognition { boot, missing, kept: LogPosition::ZERO, generation, fence };
+            let counted = self.introductions.last_counted(from);
+            let told = Recognition {
+                boot,
+                missing,
+                kept: LogPosition::ZERO,
+                generation: counted.map_or(NO_GENERATION, |last| last.generation),
+                fence: self.displacing_generation(from).max(self.outranking(from, missing)),
+                is_harmless: counted.is_some_and(|last| last.boot <= boot),
+            };
             self.send(from, Content::Recognition(told));
+        }
+    }
+
+    /// Returns the lowest generation that outranks a member's newest incarnation. One that is still
+    /// heard yields only to a later generation, and only while no leader can readmit it.
+    fn outranking(&self, node: NodeId, newest: Boot) -> LogIndex {
+        match self.introductions.generation_of(node, newest) {
+            _ if !self.hears(node, REPORT_GAP) => LogIndex(0),
+            Some(generation) if self.leadership().leader.is_none() => {
+                LogIndex(generation.0.saturating_add(1))
+            }
+            _ => NO_GENERATION,
         }
     }
 
@@ -55,7 +68,9 @@ impl<M: StateMachine> Server<M> {
     }
 
     pub(super) fn on_recognition(&mut self, from: NodeId, its: Boot, told: Recognition) {
-        let is_older = told.missing != Boot(0) && told.generation >= self.replica().generation();
+        let is_older = told.missing != Boot(0)
+            && !told.is_harmless
+            && told.generation >= self.replica().generation();
         let input = self.introductions.on_recognition(from, its, told, is_older);
         self.step(input);
         if told.boot == self.boot() {
