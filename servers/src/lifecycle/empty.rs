@@ -84,7 +84,12 @@ fn bootstrap(context: &mut Context, founder: &mut Founder, mut round: Round) -> 
     });
     let cluster = match founder.decide(&answers.collect()) {
         Step::Wait(why) => return Verdict::Wait(why),
-        Step::Join(cluster) => cluster,
+        Step::Join(cluster) if context.cluster.is_none_or(|own| own == cluster) => cluster,
+        Step::Join(_) => {
+            return Verdict::Wait(
+                "it was a member of another cluster than the one that answers".to_owned(),
+            );
+        }
         Step::Found(identity) => {
             let text =
                 format!("all members were empty, and have founded a cluster: this is {identity}");

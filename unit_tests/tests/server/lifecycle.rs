@@ -289,6 +289,19 @@ fn a_damaged_directory_is_replaced_only_in_its_own_cluster() {
 }
 
 #[test]
+fn a_node_returns_only_to_its_own_cluster_after_a_quarantine() {
+    let mut scene = Scene::new(Origin::Bootstrap(None));
+    scene.finds_damaged(CLUSTER);
+    let own = std::mem::replace(&mut scene.answers, [("a", foreign())].into());
+    scene.finds_empty();
+    scene.pass(30);
+    assert!(creation(&scene).is_none());
+    scene.answers = own;
+    scene.pass(4);
+    assert_eq!(creation(&scene).unwrap().identity.cluster, CLUSTER);
+}
+
+#[test]
 fn slow_answers_count_within_their_round_and_not_after_it() {
     for (seconds, counts) in [(2, true), (4, false)] {
         let mut scene = Scene::created();
