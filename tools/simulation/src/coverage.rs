@@ -219,6 +219,17 @@ pub(crate) const THINNED: &str = "faults thinned out";
 /// A seed ended without a majority of intact voters, so only its safety was checked.
 pub(crate) const STRANDED: &str = "no intact majority at the end";
 
+// Situations that single profiles must reach.
+pub(crate) const BOOTSTRAPPED: &str = "cluster bootstrapped";
+pub(crate) const JOINED: &str = "leader asked to add a new id";
+pub(crate) const JOINED_REPLACED: &str = "directory of a joined node replaced";
+pub(crate) const STAYED_OUT: &str = "removed process stays out";
+pub(crate) const REMOVED: &str = "removal found by asking";
+pub(crate) const YIELDED: &str = "no service beside another cluster";
+pub(crate) const POSTPONED: &str = "replacement waits for the interval";
+pub(crate) const QUARANTINED: &str = "files quarantined";
+pub(crate) const REPAIRED: &str = "damaged node emptied by a person";
+
 /// Number of seeds from which on a batch must reach every mark.
 pub const BATCH: u64 = 300;
 

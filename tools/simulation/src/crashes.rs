@@ -112,7 +112,7 @@ impl<W: Workload> World<W> {
                         self.report.coverage.add(Mark::UsedTailCut);
                     }
                 }
-                self.note_start(node);
+                self.note_start(node, cut);
                 self.schedule_turn(node, self.now + 1);
                 self.open_connections(node);
                 self.recall_frames(node);

@@ -139,6 +139,8 @@ impl Promises {
 
     fn take(&mut self, batch: Batch, change: &mut Change) {
         self.forgets &= batch.hard_state.forgetful || !self.durable.hard_state.forgetful;
+        // It may find out only later that its twin has displaced it.
+        self.forgets |= batch.hard_state.forgetful && self.twin_held > LogIndex(0);
         self.durable.take(batch, change);
     }
 
@@ -183,6 +185,11 @@ impl Promises {
         *self = Promises { durable, lost: votes, forgets: true, ..Promises::default() };
     }
 
+    /// The node takes an id under which nothing was promised.
+    pub fn on_new_id(&mut self) {
+        self.forgets = false;
+    }
+
     /// What the disk holds.
     pub fn durable(&self) -> Kept {
         self.durable.clone()
@@ -191,6 +198,11 @@ impl Promises {
     /// Whether the node may have forgotten something, as its disk was lost.
     pub fn forgets(&self) -> bool {
         self.forgets
+    }
+
+    /// Whether the node has never lost a disk.
+    pub fn has_first_disk(&self) -> bool {
+        self.lost.is_empty()
     }
 
     /// Whether the disk holds no entry.

@@ -18,9 +18,7 @@ const SELDOM: u64 = 1_000_000;
 
 impl<W: Workload> World<W> {
     pub(crate) fn has_flips(&self) -> bool {
-        let scenario = &self.trouble.scenario;
-        let checks =
-            scenario.profile.is_some() && scenario.asks_peers && self.trouble.verify_every > 0;
+        let checks = self.trouble.scenario.profile.is_some() && self.trouble.verify_every > 0;
         (self.trouble.flip_every > 0 || checks) && self.nodes.len() >= 3
     }
 
@@ -96,7 +94,10 @@ impl<W: Workload> World<W> {
             return Err("health: a node differs from an agreeing majority, and serves".to_owned());
         }
         for node in 0..self.nodes.len() {
-            if self.nodes[node].is_suspect() && self.report.faults.of(Kind::BitFlip) > 0 {
+            if self.nodes[node].is_suspect()
+                && self.report.faults.of(Kind::BitFlip) > 0
+                && !self.risks_blank_majority(node)
+            {
                 self.report.coverage.add_extra("suspect node emptied by a person");
                 self.empty_disk(node, self.now)?;
             }

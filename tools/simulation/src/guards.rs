@@ -3,6 +3,7 @@
 //! promise. Guards know everything, so they must never take a decision for a node.
 
 use messages::Level;
+use states::Log;
 
 use crate::network::LinkId;
 use crate::node::Node;
@@ -18,19 +19,20 @@ impl<W: Workload> World<W> {
     }
 
     pub(crate) fn may_inject(&self, fault: Fault, node: usize) -> bool {
+        let scenario = &self.trouble.scenario;
         let may_lose = || {
-            (self.trouble.scenario.is_reckless || self.is_dispensable(node))
-                && !self.risks_blank_majority(node)
+            (scenario.is_reckless || self.is_dispensable(node)) && !self.risks_blank_majority(node)
         };
         match fault {
-            // Liveness: the library returns damage to its caller, and quarantines nothing.
-            Fault::Corrupt | Fault::Rot | Fault::Flip if !self.trouble.scenario.asks_peers => false,
+            // Safety: an empty node without a pinned id joins whichever cluster answers it.
+            Fault::Empty | Fault::Rot if scenario.foreign_hosts > 0 && !scenario.is_pinned => false,
             // Safety: below the tenth level, nodes do not compare their data.
+            Fault::Flip if scenario.has_hashed_ids => self.has_fences(),
             Fault::Flip => self.trouble.first_level >= Level::TENTH,
             Fault::Empty | Fault::Corrupt | Fault::Rot => may_lose(),
             Fault::Replace => self.twins.is_none() && self.has_fences() && may_lose(),
             // With hashed ids, the initial directory is an empty one.
-            Fault::Redeploy if self.trouble.scenario.has_hashed_ids => false,
+            Fault::Redeploy if scenario.has_hashed_ids => false,
             // Safety: below the ninth level, nodes are no witnesses of each other.
             Fault::Redeploy => self.trouble.first_level >= Level::NINTH && may_lose(),
             Fault::RollBack => may_lose(),
@@ -45,7 +47,7 @@ impl<W: Workload> World<W> {
     }
 
     /// Safety: with hashed ids, a majority of empty nodes looks like a new cluster.
-    fn risks_blank_majority(&self, node: usize) -> bool {
+    pub(crate) fn risks_blank_majority(&self, node: usize) -> bool {
         let filled = self.members_that(|it| it.is_intact() && !it.promises().is_blank());
         let blank = self.trouble.nodes - (filled & !(1 << node)).count_ones() as usize;
         self.trouble.scenario.has_hashed_ids && 2 * blank > self.trouble.nodes
@@ -62,7 +64,14 @@ impl<W: Workload> World<W> {
     pub(crate) fn is_dispensable(&self, node: usize) -> bool {
         let others = self.members_that(Node::is_intact) & !(1 << node);
         let mut logs = self.nodes.iter().filter_map(Node::replica).map(|replica| replica.log());
-        self.nodes[node].is_up() && logs.all(|log| self.voters_of(log).0.decide(others))
+        self.nodes[node].is_up() && logs.all(|log| self.are_majority(others, log))
+    }
+
+    /// A host does not stand for a voter whose id it has given up.
+    fn are_majority(&self, hosts: u32, log: &Log) -> bool {
+        let gone = log.membership().all().filter(|id| self.cluster.place(*id).is_none());
+        let gone = gone.filter_map(|id| self.cluster.host(id));
+        self.voters_of(log).0.decide(gone.fold(hosts, |hosts, host| hosts & !(1 << host)))
     }
 
     /// Liveness: whether faults have left no majority of intact voters, by the newest intact log.
@@ -71,6 +80,6 @@ impl<W: Workload> World<W> {
         let intact = self.members_that(Node::is_intact);
         let replicas = self.nodes.iter().filter(|it| it.is_intact()).filter_map(Node::replica);
         let newest = replicas.map(|replica| replica.log()).max_by_key(|log| log.last());
-        newest.map_or(intact == 0, |log| !self.voters_of(log).0.decide(intact))
+        newest.map_or(intact == 0, |log| !self.are_majority(intact, log))
     }
 }

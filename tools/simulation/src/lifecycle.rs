@@ -1,15 +1,23 @@
 //! Drives the production [`Lifecycle`] of each process. Its questions and their answers cross the
 //! simulated network, and may be late or lost. Must never tell it more than a real driver could.
 
-use std::collections::{BTreeSet, VecDeque};
+mod evidence;
+mod identity;
 
-use messages::NodeId;
+use std::collections::VecDeque;
+
+use messages::{ClusterId, Term};
 use rand::RngExt;
-use servers::lifecycle::{Action, Answer, Directory, Fact, Lifecycle};
+use servers::lifecycle::{Action, Answer, Directory, Fact, Lifecycle, Origin, Report, Service};
+use servers::node::founding::Offer;
+use states::Micros;
 
+use self::evidence::{Evidence, Round, lists};
 use crate::checks::Violation;
+use crate::coverage::{POSTPONED, QUARANTINED, REMOVED, STAYED_OUT, YIELDED};
 use crate::network::LinkId;
 use crate::node::Beginning;
+use crate::profiles::Trigger;
 use crate::workload::Workload;
 use crate::world::{Event, World};
 
@@ -22,19 +30,11 @@ pub(crate) struct Process {
     number: u64,
     lifecycle: Lifecycle,
     evidence: Evidence,
+    /// What it answers while its directory is empty.
+    offer: Option<Offer>,
 }
 
-/// What was true of the nodes that have answered the newest round.
-#[derive(Default)]
-struct Evidence {
-    round: u64,
-    /// Those that counted, and knew of no damage.
-    sound: BTreeSet<NodeId>,
-    /// The voters that each has named.
-    voters: Vec<BTreeSet<NodeId>>,
-}
-
-/// A question of a process to a member.
+/// A question of a process to a listed host.
 #[derive(Clone, Copy)]
 pub(crate) struct Question {
     process: u64,
@@ -48,7 +48,12 @@ impl<W: Workload> World<W> {
         self.sequence += 1;
         let lifecycle =
             Lifecycle::new(self.nodes[node].configuration(&self.cluster, &self.trouble));
-        let process = Process { number: self.sequence, lifecycle, evidence: Evidence::default() };
+        let process = Process {
+            number: self.sequence,
+            lifecycle,
+            evidence: Evidence::default(),
+            offer: None,
+        };
         self.act(node, process, vec![Action::Inspect])
     }
 
@@ -80,7 +85,11 @@ impl<W: Workload> World<W> {
                 Err(why) => {
                     self.note(|| format!("n{} exits: {why}", self.nodes[node].id));
                     self.nodes[node].kill();
-                    if !self.flipping && self.nodes[node].is_suspect() {
+                    self.nodes[node].note_exit();
+                    if !self.flipping
+                        && self.nodes[node].is_suspect()
+                        && !self.risks_blank_majority(node)
+                    {
                         self.report.coverage.add_extra("suspect node emptied by a person");
                         self.discard_files(node);
                     }
@@ -105,52 +114,102 @@ impl<W: Workload> World<W> {
         process: &mut Process,
         action: Action,
     ) -> Result<Result<Option<Directory>, String>, Violation> {
-        let id = self.nodes[node].id;
+        let (id, evidence) = (self.nodes[node].id, &mut process.evidence);
         match action {
             Action::Inspect => {
-                return self.nodes[node]
-                    .inspect(process.lifecycle.settings())
-                    .map(|it| Ok(Some(it)));
+                // The first ticket of a founder is the id that the seed has drawn for it.
+                let is_later = matches!(process.lifecycle.settings().origin, Origin::Bootstrap(_))
+                    && !self.is_unformed();
+                let ticket = if is_later { self.thief.random() } else { id.0 };
+                let found = self.nodes[node].inspect(process.lifecycle.settings(), ticket)?;
+                return Ok(Ok(Some(found)));
             }
-            Action::Ask { round, address, .. } => {
-                if process.evidence.round != round {
-                    let own = self.nodes[node].replica().map(|it| it.membership().voters.clone());
-                    let voters = Vec::from_iter(own);
-                    process.evidence = Evidence { round, voters, sound: BTreeSet::new() };
+            Action::Ask { round, address, timeout } => {
+                if evidence.round.number != round {
+                    self.begin_round(node, evidence, round, timeout);
                 }
-                let member = self.cluster.ids().position(|id| self.cluster.name(id) == address);
+                let mut listed = 0..self.trouble.nodes + self.trouble.scenario.foreign_hosts;
+                let member = listed.find(|host| self.cluster.address(*host) == address);
                 let member = member.ok_or_else(|| format!("lifecycle: {id} asks {address}"))?;
                 self.ask_member(node, Question { process: process.number, round, member });
             }
             Action::Create(creation) => {
+                process.offer = None;
+                if self.trouble.scenario.asks_peers {
+                    self.identify(node, &creation, evidence)?;
+                }
                 return Ok(self.nodes[node].create(&creation, self.thief.random())?.map(|()| None));
             }
             Action::Start(start) => match self.start(node, &start)? {
-                Beginning::Started { .. } => {}
+                Beginning::Started { .. } => evidence.on_start(),
                 Beginning::Damaged(found) => return Ok(Ok(Some(*found))),
                 Beginning::Failed(error) => return Ok(Err(error)),
             },
             Action::Stop => self.kill(node)?,
             Action::Quarantine => {
-                let Evidence { sound, voters, .. } = &process.evidence;
-                let others = |voters| sound.intersection(voters).filter(|it| **it != id).count();
-                if !voters.iter().any(|voters| 2 * others(voters) > voters.len()) {
+                self.check_interval(id, &evidence.round)?;
+                if !evidence.round.has_majority_without(id) {
+                    let sound = &evidence.round.sound;
                     return Err(format!(
                         "quarantine: {id} gives up its files, and only {sound:?} count"
                     ));
                 }
                 self.note(|| format!("n{id} quarantines its files"));
-                self.report.coverage.add_extra("files quarantined");
+                self.report.coverage.add_extra(QUARANTINED);
+                self.pull_trigger(node, Trigger::Quarantined);
                 self.discard_files(node);
             }
             Action::Log(_, line) => self.note(|| format!("n{id}: {line}")),
             Action::Exit(why) => return Ok(Err(format!("{why:?}"))),
-            Action::Publish(_) => {}
-            Action::Offer(..) | Action::Join => {
-                return Err(format!("lifecycle: {id} is a founder, and acts as a new node"));
+            Action::Publish(standing) => {
+                evidence
+                    .on_publish(standing.service)
+                    .map_err(|what| format!("lifecycle: {id} {what}"))?;
+                match standing.service {
+                    Service::Removed => self.report.coverage.add_extra(REMOVED),
+                    Service::OtherCluster => self.report.coverage.add_extra(YIELDED),
+                    _ => {}
+                }
+            }
+            Action::Offer(offer, _) => process.offer = Some(offer),
+            Action::Join if evidence.was_member || self.cluster.founders.contains_key(&id) => {
+                return Err(format!("lifecycle: {id} has been a member, and asks to join"));
+            }
+            Action::Join => {
+                let at = self.now + self.thief.random_range(0..self.trouble.election);
+                self.schedule(at, Event::Join { process: process.number });
             }
         }
         Ok(Ok(None))
+    }
+
+    fn begin_round(&mut self, node: usize, evidence: &mut Evidence, number: u64, timeout: Micros) {
+        let (own, last) = (&self.nodes[node], &evidence.round);
+        if !own.is_up() && !own.is_intact() && self.was_just_replaced(own.id, last) {
+            self.report.coverage.add_extra(POSTPONED);
+        }
+        if !own.is_up() && evidence.was_member && last.leaders.iter().any(|it| !lists(it, own.id)) {
+            self.report.coverage.add_extra(STAYED_OUT);
+        }
+        evidence.round = Round {
+            number,
+            deadline: own.clock(self.now) + timeout.0,
+            committed: self.checks.committed(),
+            voters: Vec::from_iter(own.replica().map(|it| it.membership().voters.clone())),
+            ..Round::default()
+        };
+    }
+
+    /// Checks that all nodes come to serve clients, once all are members.
+    pub(crate) fn await_service(&mut self) -> Result<(), Violation> {
+        let serve = |world: &World<W>| {
+            let mut processes = world.nodes.iter().flat_map(|node| &node.process);
+            processes.all(|it| it.evidence.service == Service::Open)
+        };
+        match serve(self) || self.happen_until(3 * LATEST, serve)? {
+            true => Ok(()),
+            false => Err("liveness: a member keeps its clients out".to_owned()),
+        }
     }
 
     pub(crate) fn on_tick(&mut self, process: u64) -> Result<(), Violation> {
@@ -160,7 +219,18 @@ impl<W: Workload> World<W> {
         if own.is_paused() || deadline.is_none_or(|due| own.clock(self.now) < due.0) {
             return Ok(());
         }
-        self.pass(node, Fact::Tick(own.report(&self.cluster)))
+        let round = own.process.as_ref().map(|it| it.evidence.round.number);
+        let report = own.report(&self.cluster);
+        self.pass(node, Fact::Tick(report.clone()))?;
+        let is_up = self.nodes[node].is_up();
+        if let Some(Process { evidence, lifecycle, .. }) = &mut self.nodes[node].process
+            && let Some(own) = report
+                .filter(|_| is_up && (!evidence.has_asked || round != Some(evidence.round.number)))
+        {
+            let checked = evidence.on_round(&own, lifecycle.settings());
+            checked.map_err(|what| format!("lifecycle: {} {what}", own.node))?;
+        }
+        Ok(())
     }
 
     /// Schedules the tick that a pause may have swallowed.
@@ -169,7 +239,7 @@ impl<W: Workload> World<W> {
     }
 
     fn ask_member(&mut self, from: usize, question: Question) {
-        let Some(node) = self.route(from, question.member) else { return };
+        let Some(node) = self.route(from, question.member % self.trouble.nodes) else { return };
         if let Some(at) = self.crossing((from, node)) {
             self.schedule(at, Event::Question { node, question });
         }
@@ -179,7 +249,18 @@ impl<W: Workload> World<W> {
         let asker = self.host_of(question.process).filter(|_| !self.nodes[node].is_paused());
         let Some(at) = asker.and_then(|asker| self.crossing((node, asker))) else { return };
         let own = &self.nodes[node];
-        let answer = Box::new(own.report(&self.cluster).map_or(Answer::Down, Answer::Report));
+        let report = own.report(&self.cluster);
+        let answer = if question.member < self.trouble.nodes {
+            let offer = || own.process.as_ref()?.offer.clone().map(Answer::Empty);
+            report.map(Answer::Report).or_else(offer)
+        } else {
+            match self.foreign >> (2 * question.member) & 3 {
+                0 => None,
+                1 => Some(Answer::Busy),
+                _ => report.map(foreign),
+            }
+        };
+        let answer = Box::new(answer.unwrap_or(Answer::Down));
         let is_sound = own.replica().is_some_and(|it| !it.is_forgetful()) && !own.is_unwell();
         self.schedule(at, Event::Answer { question, answer, is_sound });
     }
@@ -193,14 +274,17 @@ impl<W: Workload> World<W> {
         let Question { process, round, member } = question;
         let node = self.host_of(process).filter(|node| !self.nodes[*node].is_paused());
         let Some(node) = node else { return Ok(()) };
+        let (id, clock) = (self.nodes[node].id, self.nodes[node].clock(self.now));
         if let Some(Process { evidence, .. }) = &mut self.nodes[node].process
-            && let Answer::Report(report) = &answer
-            && evidence.round == round
+            && evidence.round.number == round
         {
-            evidence.sound.extend(is_sound.then_some(report.node));
-            evidence.voters.push(report.voters.clone());
+            if member >= self.trouble.nodes {
+                evidence.on_foreign(member, &answer, clock);
+            } else if let Answer::Report(report) = &answer {
+                evidence.on_report(id, report, is_sound);
+            }
         }
-        let address = self.cluster.name(self.nodes[member].id);
+        let address = self.cluster.address(member);
         self.pass(node, Fact::Answer { round, address, answer })
     }
 
@@ -212,4 +296,17 @@ impl<W: Workload> World<W> {
         let jitter = if is_late { LATEST } else { self.trouble.jitter };
         (!is_lost).then(|| self.now + self.trouble.delay + self.thief.random_range(0..=jitter))
     }
+}
+
+/// The answer of another cluster that is as misleading as can be: it has the same names and ids, a
+/// later term, and no problem.
+fn foreign(report: Report) -> Answer {
+    Answer::Report(Report {
+        cluster: ClusterId(!report.cluster.0),
+        term: Term(report.term.0 + 100),
+        is_recovering: false,
+        healthy: report.voters.clone(),
+        peers: Default::default(),
+        ..report
+    })
 }

@@ -4,10 +4,14 @@
 use rand::RngExt;
 
 use crate::checks::Violation;
+use crate::coverage::REPAIRED;
 use crate::node::Node;
 use crate::settings::Kind;
 use crate::workload::Workload;
 use crate::world::{Event, World};
+
+/// Interval at which an operator looks after nodes with hashed ids.
+const REPAIR_INTERVAL: u64 = 700_000;
 
 impl<W: Workload> World<W> {
     pub(crate) fn schedule_lost_disk(&mut self) {
@@ -36,6 +40,24 @@ impl<W: Workload> World<W> {
             return Ok(());
         }
         self.empty_disk(node, ends)
+    }
+
+    pub(crate) fn schedule_repair(&mut self) {
+        if self.trouble.scenario.has_hashed_ids && self.has_flips() {
+            self.schedule(self.now + REPAIR_INTERVAL, Event::Repair);
+        }
+    }
+
+    /// The library quarantines nothing, so an operator empties the nodes that report damage.
+    pub(crate) fn on_repair(&mut self) -> Result<(), Violation> {
+        self.schedule_repair();
+        for node in 0..self.trouble.nodes {
+            if self.nodes[node].needs_repair() && !self.risks_blank_majority(node) {
+                self.report.coverage.add_extra(REPAIRED);
+                self.empty_disk(node, self.now)?;
+            }
+        }
+        Ok(())
     }
 
     pub(crate) fn empty_disk(&mut self, node: usize, ends: u64) -> Result<(), Violation> {

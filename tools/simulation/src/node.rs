@@ -2,6 +2,8 @@
 //! Of these only the disk survives a crash; what else a `Node` keeps is for the checks.
 
 mod beginning;
+mod clocks;
+mod cluster;
 mod directory;
 mod edges;
 mod health;
@@ -10,24 +12,22 @@ mod media;
 use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
-use messages::{Boot, ClusterId, Envelope, LogIndex, NodeId};
-use rand::RngExt;
+use messages::{Boot, Envelope, LogIndex, NodeId};
 use servers::group::api::{Batch, Outcome, Token};
 use servers::group::orders::Order;
 use servers::group::outbox::{Job, Parcel};
 use servers::group::server::{Event, Server};
 use servers::group::snapshots::Task;
 use servers::machine::StateMachine;
-use servers::node::creation;
 use servers::node::gate::{Gate, Refused};
-use servers::node::turn::{self, Moment};
+use servers::node::turn;
 use servers::storage::snapshot_files::SnapshotFiles;
 use servers::storage::{self, Disk};
 use servers::transport::{Change, Lane};
-use states::random::SplitMix64;
-use states::{Decision, Micros, Replica, Role, Time};
+use states::{Decision, Replica, Role};
 
-use self::edges::{SimulatedEdges, moment};
+use self::clocks::Pause;
+use self::edges::SimulatedEdges;
 use crate::checks::Violation;
 use crate::disk::SimulatedDisk;
 use crate::durable_state::{self, Promises};
@@ -37,40 +37,7 @@ use crate::turns::Effect;
 use crate::witness::Witness;
 
 pub use self::beginning::Beginning;
-
-/// A cluster's id and members.
-pub struct Cluster {
-    id: ClusterId,
-    names: BTreeMap<NodeId, String>,
-}
-
-impl Cluster {
-    /// Draws the ids of the cluster and of its nodes.
-    pub fn draw(random: &mut SplitMix64, nodes: usize) -> Cluster {
-        let mut names = BTreeMap::new();
-        while names.len() < nodes {
-            let id = NodeId(random.random_range(1..1_000));
-            names.insert(id, id.to_string());
-        }
-        Cluster { id: ClusterId(random.random()), names }
-    }
-
-    /// The cluster whose ids are hashes of these names.
-    pub fn hashed(self) -> Cluster {
-        let names = Vec::from_iter(self.names.into_values());
-        let identity = creation::by_names(&names, &names[0]);
-        Cluster { id: identity.cluster, names: identity.members }
-    }
-
-    /// The name of a node, which is also its address.
-    pub fn name(&self, id: NodeId) -> String {
-        self.names[&id].clone()
-    }
-
-    pub fn ids(&self) -> impl Iterator<Item = NodeId> {
-        self.names.keys().copied()
-    }
-}
+pub use self::cluster::Cluster;
 
 /// A node, running or not.
 pub struct Node<M> {
@@ -109,16 +76,6 @@ pub struct Node<M> {
     /// Offset of its wall clock, microseconds.
     wall: i64,
     up: Option<Up<M>>,
-}
-
-/// A time during which a node takes no turns.
-struct Pause {
-    /// The node's clock when the pause began.
-    began: u64,
-    /// The world's time at which the node's clock stopped, if it did.
-    frozen: Option<u64>,
-    /// Whether frames that arrive are lost.
-    deaf: bool,
 }
 
 /// A running node: everything that a crash loses.
@@ -183,28 +140,6 @@ impl<M: StateMachine> Node<M> {
         self.up.is_some()
     }
 
-    /// Its clock at this moment of the world's time.
-    pub fn clock(&self, now: u64) -> u64 {
-        let frozen = self.paused.as_ref().and_then(|pause| pause.frozen);
-        let passed = frozen.unwrap_or(now) - self.behind;
-        passed + passed * u64::from(self.drift) / 10_000
-    }
-
-    /// The world's time at which its clock shows `time`.
-    pub fn world_time(&self, time: Time) -> u64 {
-        self.behind + time.0.saturating_mul(10_000) / (10_000 + u64::from(self.drift))
-    }
-
-    /// A time of the world that is surely past by this span on its clock, even if that stood still.
-    pub fn time_before(&self, now: u64, span: Micros) -> u64 {
-        let then = self.clock(now).saturating_sub(span.0);
-        self.world_time(Time(then)).saturating_sub(self.behind)
-    }
-
-    pub fn moment(&self, now: u64) -> Moment {
-        moment(self.clock(now), self.wall)
-    }
-
     /// Ends the process. Returns the clients whose batches are lost with it.
     pub fn kill(&mut self) -> Vec<usize> {
         self.paused = None;
@@ -219,23 +154,6 @@ impl<M: StateMachine> Node<M> {
         up.waiting.into_values().chain(unanswered).collect()
     }
 
-    /// Stops the node's turns and syncs. What arrives waits, or is lost if `deaf`. `frozen` stops
-    /// its clock, too.
-    pub fn pause(&mut self, now: u64, frozen: bool, deaf: bool) {
-        if self.is_up() && self.paused.is_none() {
-            let began = self.clock(now);
-            self.paused = Some(Pause { began, frozen: frozen.then_some(now), deaf });
-        }
-    }
-
-    /// Ends a pause. Returns false if the node was not paused.
-    pub fn resume(&mut self, now: u64) -> bool {
-        let Some(pause) = self.paused.take() else { return false };
-        self.behind += pause.frozen.map_or(0, |frozen| now - frozen);
-        self.woken = Some(pause.began);
-        true
-    }
-
     /// Keeps the effects that a pause or crash prevents.
     pub fn leave_undone(&mut self, effects: VecDeque<Effect>) {
         if let Some(up) = &mut self.up {
@@ -246,17 +164,6 @@ impl<M: StateMachine> Node<M> {
     /// Returns the effects that a pause has prevented.
     pub fn take_undone(&mut self) -> VecDeque<Effect> {
         self.up.as_mut().map(|up| std::mem::take(&mut up.undone)).unwrap_or_default()
-    }
-
-    /// Sets its wall clock wrong by up to an hour.
-    pub fn set_wall(&mut self, random: &mut SplitMix64) {
-        self.wall = random.random_range(-3_600_000_000..3_600_000_000);
-    }
-
-    /// Corrects its wall clock, or sets it wrong by up to a day.
-    pub fn toggle_wall(&mut self, random: &mut SplitMix64) {
-        const DAY: i64 = 86_400_000_000;
-        self.wall = if self.wall == 0 { random.random_range(-DAY..DAY) } else { 0 };
     }
 
     /// Gives its server an order. Nobody waits for the result.
@@ -402,7 +309,7 @@ impl<M: StateMachine> Node<M> {
         let committed_before = std::mem::replace(&mut up.committed, committed);
         let role = up.server.state().role();
         self.promises.on_turn(clock, self.is_at_rest() && jobs.is_empty() && !self.disk_fails());
-        self.check_health()?;
+        self.check_health(&tasks)?;
         Ok(Some(TurnEnd {
             inputs,
             sends,

@@ -3,6 +3,7 @@
 
 mod between;
 mod elections;
+mod recoveries;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,6 +17,7 @@ use servers::group::snapshots::SnapshotEvent;
 use servers::machine::StateMachine;
 use states::{Log, Role};
 
+use self::recoveries::{Fence, Received};
 use crate::checks::{Progress, Violation};
 use crate::client_sessions::is_of_session;
 use crate::coverage::Mark;
@@ -48,6 +50,7 @@ pub struct Observed {
     asked: Vec<(u64, bool)>,
     /// Size of the largest entry, in bytes.
     largest: usize,
+    pub fences: BTreeMap<LogPosition, Fence>,
 }
 
 /// Observations of one node.
@@ -56,6 +59,7 @@ struct Seen {
     seat: Seat,
     lines: Lines,
     hearing: Hearing,
+    received: Received,
     /// The term whose leader it suspects to be gone, and since when.
     suspects: Option<(Term, u64)>,
     role: Option<Role>,
@@ -92,6 +96,7 @@ impl Observed {
             placed: Vec::new(),
             asked: vec![(0, false); clients],
             largest: 0,
+            fences: BTreeMap::new(),
         }
     }
 
@@ -128,6 +133,7 @@ impl<W: Workload> World<W> {
         if !self.nodes[node].is_awake() {
             return;
         }
+        self.note_received(node);
         let seen = &mut self.observed.nodes[node];
         let run = self.nodes[node].run();
         seen.lines.begin(run, self.trouble.nodes);
@@ -145,7 +151,7 @@ impl<W: Workload> World<W> {
                 }
                 Event::Envelopes { from, boot, envelopes } => {
                     seen.hearing.on_frame(*from, *boot);
-                    let Some(place) = self.cluster.place(*from) else { continue };
+                    let Some(place) = self.cluster.host(*from) else { continue };
                     seen.lines.on_frame(place, *boot);
                     for envelope in envelopes {
                         match &envelope.content {
@@ -347,7 +353,8 @@ impl<W: Workload> World<W> {
         }
         self.check_traffic(node, turn)?;
         self.digest(node, turn);
-        self.note_election(node, turn)
+        self.note_election(node, turn)?;
+        self.check_recovery(node, turn)
     }
 
     fn digest(&mut self, node: usize, turn: &TurnEnd) {

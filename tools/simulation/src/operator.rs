@@ -73,6 +73,14 @@ impl<W: Workload> World<W> {
         self.order(Order::Change(Arc::new(wanted)));
     }
 
+    /// Asks a leader to remove the member that has a host's name.
+    pub(crate) fn remove_member(&mut self, host: usize) {
+        let Some(mut members) = self.members() else { return };
+        members.voters.retain(|id| self.cluster.host(*id) != Some(host));
+        members.learners.retain(|it| self.cluster.host(it.node) != Some(host));
+        self.order(Order::Change(Arc::new(members)));
+    }
+
     fn draw_members(&mut self, members: &Membership) -> Membership {
         let mut wanted = members.clone();
         if self.trouble.leases && self.operator.random_bool(0.4) {
@@ -143,9 +151,15 @@ impl<W: Workload> World<W> {
             self.await_leader()?;
             if let Some(members) = self.members().filter(|members| !members.is_joint()) {
                 let strangers = self.cluster.ids().filter(|id| !members.voters.contains(id));
+                // A new node must ask by itself, unless it is damaged.
+                let is_damaged = |id| self.nodes.iter().any(|it| it.id == id && it.needs_repair());
+                let strangers = strangers.filter(|id| self.stated.knows(*id) || is_damaged(*id));
                 let learner = |node| Learner { node, joins: true, replaces: BTreeSet::new() };
                 let learners: BTreeSet<Learner> = strangers.map(learner).collect();
-                if learners != members.learners {
+                let gone = members.all().find(|id| self.cluster.place(*id).is_none());
+                if let Some(host) = gone.and_then(|id| self.cluster.host(id)) {
+                    self.remove_member(host);
+                } else if learners != members.learners {
                     self.order(Order::Change(Arc::new(Membership { learners, ..members })));
                 }
             }

@@ -39,6 +39,22 @@ named! {
         Mixed = "mixed",
         /// A leader with corrupt memory refills a node that has lost its disk.
         Refills = "refills",
+        /// Empty hosts form a cluster while they crash.
+        Bootstrap = "bootstrap",
+        /// Members are removed, and their hosts join again under new ids.
+        Joins = "joins",
+        /// Listed hosts answer for another cluster.
+        Foreign = "foreign",
+        /// Nodes lose their data again within the replacement interval.
+        RepeatedLosses = "repeated-losses",
+        /// The files and the memory of nodes with hashed ids are damaged.
+        HashedDamage = "hashed-damage",
+        /// Leaders and links fail while the fence for a running node is on its way.
+        Fences = "fences",
+        /// Power and disks fail in the middle of slow syncs.
+        Outages = "outages",
+        /// The files of a sole node are damaged.
+        SoleNode = "sole-node",
     }
 }
 
@@ -81,6 +97,14 @@ named! {
         Change = "membership change",
         /// The leader is asked to raise the level.
         Raise = "upgrade",
+        /// The leader is asked to remove the node, which may be down meanwhile.
+        Remove = "removal",
+        /// A host that is no member is emptied.
+        Rejoin = "removed host emptied",
+        /// Nodes of another cluster start or stop on listed hosts.
+        Foreign = "another cluster",
+        /// The disk fails within a few operations.
+        FailDisk = "failing disk",
     }
 }
 
@@ -103,6 +127,10 @@ named! {
         Changing = "during a membership change",
         /// A leader has appended a higher level.
         Raising = "during an upgrade",
+        /// A node has written a fence.
+        Fencing = "after a fence was written",
+        /// A node has quarantined its files.
+        Quarantined = "after a quarantine",
     }
 }
 
@@ -129,6 +157,20 @@ pub struct Scenario {
     pub asks_peers: bool,
     /// Chance that such a question or its answer is lost, and that it is late, out of 10,000.
     pub unreliable_answers: u32,
+    /// Whether empty hosts form the cluster.
+    pub bootstraps: bool,
+    /// Number of further listed hosts, at which another cluster may run.
+    pub foreign_hosts: usize,
+    /// Whether nodes with such a list have the id of their cluster pinned.
+    pub is_pinned: bool,
+    /// Least time between two replacements of a member's directory, in microseconds.
+    pub replacement_interval: u64,
+}
+
+impl Scenario {
+    pub(crate) fn starts_empty(&self) -> bool {
+        self.has_hashed_ids || self.bootstraps
+    }
 }
 
 impl Profile {
@@ -153,6 +195,16 @@ impl Profile {
             Profile::Upgrade => &[Raise, Empty, Empty, Crash, Isolate],
             Profile::HashedIds => &[Empty, Crash, Restart, Isolate],
             Profile::Priorities => &[Shutdown, Shutdown, Throttle, Empty, Isolate, Transfer],
+            Profile::Bootstrap => &[Restart, Restart, Crash, Empty],
+            Profile::Joins => {
+                &[Remove, Remove, Rejoin, Rejoin, Rejoin, Empty, Rot, Rot, Crash, Isolate]
+            }
+            Profile::Foreign => &[Foreign, Foreign, Restart, Isolate, Remove, Empty, Rot],
+            Profile::RepeatedLosses => &[Empty, Empty, Rot, Restart, Restart, Transfer],
+            Profile::HashedDamage => &[Corrupt, Corrupt, Corrupt, Rot, Rot, Flip, Crash, Restart],
+            Profile::Fences => &[Replace, Replace, Split, Split, Crash, Transfer],
+            Profile::Outages => &[Blackout, FailDisk, FailDisk, FailDisk, Restart],
+            Profile::SoleNode => &[Corrupt],
             Profile::Mixed => &[],
         }
     }
@@ -168,7 +220,11 @@ impl Profile {
             Profile::Priorities => &[Forwarded, Elected],
             Profile::Membership => &[Changing, Distrusted, Readmitted],
             Profile::Upgrade | Profile::HashedIds => &[Raising, Distrusted, Elected],
-            Profile::Mixed => &[],
+            Profile::Bootstrap | Profile::Foreign | Profile::Outages => &[Elected],
+            Profile::Joins => &[Changing, Quarantined],
+            Profile::RepeatedLosses | Profile::HashedDamage => &[Readmitted],
+            Profile::Fences => &[Fencing, Readmitted],
+            Profile::Mixed | Profile::SoleNode => &[],
         }
     }
 
@@ -176,6 +232,19 @@ impl Profile {
     pub(crate) fn required(self) -> impl Iterator<Item = &'static str> {
         let triggers = self.triggers().iter().map(|trigger| trigger.name());
         self.faults().iter().map(|fault| fault.name()).chain(triggers)
+    }
+
+    /// The situations that it must reach.
+    pub(crate) fn situations(self) -> &'static [&'static str] {
+        use crate::coverage::*;
+        match self {
+            Profile::Bootstrap => &[BOOTSTRAPPED],
+            Profile::Joins => &[JOINED, JOINED_REPLACED, REMOVED, STAYED_OUT],
+            Profile::Foreign => &[YIELDED, QUARANTINED],
+            Profile::RepeatedLosses => &[POSTPONED],
+            Profile::HashedDamage => &[REPAIRED],
+            _ => &[],
+        }
     }
 
     /// Turns the settings that a seed has drawn into those of this profile.
@@ -242,10 +311,26 @@ impl Profile {
                 scenario.interval += 2_000_000; // time for the nodes to confirm each other
                 (trouble.snapshot_bytes, trouble.kept_bytes) = (300, 0);
             }
-            Profile::Twins => trouble.fault_length = 3_000_000,
+            Profile::Twins | Profile::Fences => trouble.fault_length = 3_000_000,
             Profile::Divergence => scenario.interval *= 2,
             Profile::Clocks if random.random_bool(0.6) => trouble.first_level = Level::TENTH,
-            Profile::HashedIds => scenario.has_hashed_ids = true,
+            Profile::HashedIds | Profile::HashedDamage => scenario.has_hashed_ids = true,
+            Profile::Bootstrap | Profile::Joins => {
+                (scenario.bootstraps, scenario.is_reckless) = (true, false)
+            }
+            Profile::Foreign => {
+                scenario.foreign_hosts = random.random_range(2..=trouble.nodes + 1);
+                scenario.is_pinned = random.random_bool(0.4);
+            }
+            Profile::RepeatedLosses => {
+                scenario.replacement_interval = random.random_range(2_000_000..5_000_000);
+                (trouble.clock_drift, trouble.sync) = (0, 20_000);
+            }
+            Profile::Outages => (trouble.sync, trouble.think, trouble.batch) = (40_000, 20_000, 20),
+            Profile::SoleNode => {
+                (trouble.nodes, scenario.is_reckless) = (1, true);
+                scenario.interval += 2_000_000; // time to record the end of the log
+            }
             Profile::Priorities => scenario.has_priorities = true,
             Profile::Mixed => {
                 for _ in 0..2 {

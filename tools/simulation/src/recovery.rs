@@ -63,6 +63,7 @@ impl<W: Workload> World<W> {
             return Err("liveness: eight quiet seconds, and clients were not answered".to_string());
         }
         self.check_frames(begun, before, behind)?;
+        self.await_service()?;
         self.write_through_each()?;
         self.settle()?;
         self.check_disks()
@@ -108,7 +109,7 @@ impl<W: Workload> World<W> {
 
     pub(crate) fn end_trouble(&mut self) -> Result<(), Violation> {
         self.trouble = self.trouble.calm();
-        self.flipping = false;
+        (self.flipping, self.foreign) = (false, 0);
         self.end_twins()?;
         let is_planned =
             |event: &Event| matches!(event, Event::Shutdown { .. } | Event::Unthrottle { .. });

@@ -1,12 +1,13 @@
 //! Injects the faults of a profile, at random moments and right after events whose windows last
 //! only milliseconds. Must never follow a fixed schedule.
 
-use messages::Content;
+use messages::{Content, Payload};
 use rand::RngExt;
 use servers::group::orders::Order;
 use states::{Decision, Role};
 
 use crate::checks::Violation;
+use crate::founding;
 use crate::node::TurnEnd;
 use crate::profiles::{Fault, Profile, Trigger};
 use crate::settings::Kind;
@@ -16,12 +17,40 @@ use crate::world::{Event, World};
 
 /// The time at which a late node starts at the earliest.
 pub(crate) const LATE_START: u64 = 4_000_000;
+/// Number of runs of [`founding`] in a seed of [`Profile::Bootstrap`].
+const FOUNDINGS: usize = 20;
+/// Time for a bootstrap under faults, and then without them.
+const LONGEST_BOOTSTRAP: u64 = 15_000_000;
+/// Time for which a leader tries to tell a node of its removal.
+const FAREWELL: u64 = 3_000_000;
 /// Interval at which a shutdown goes on.
 const SHUTDOWN_POLL: u64 = 10_000;
 /// Time after which a shutdown abandons the requests under way.
 const SHUTDOWN_TIMEOUT: u64 = 3_500_000;
 
 impl<W: Workload> World<W> {
+    /// Runs until empty hosts have formed their cluster. Lost disks and wrong lists would give it other
+    /// ids than the seed has drawn, so those meet in worlds of their own.
+    pub(crate) fn bootstrap(&mut self) -> Result<(), Violation> {
+        if self.trouble.scenario.profile == Some(Profile::Bootstrap) {
+            (0..FOUNDINGS).try_for_each(|_| founding::run(self.thief.random()).map(drop))?;
+        }
+        let is_formed = |world: &World<W>| !world.is_unformed();
+        if is_formed(self) || self.happen_until(LONGEST_BOOTSTRAP, is_formed)? {
+            return Ok(());
+        }
+        // It needs rounds in which all hosts answer.
+        let calm = self.trouble.calm();
+        let trouble = std::mem::replace(&mut self.trouble, calm);
+        self.events.retain(|_, event| !matches!(event, Event::Inject { .. }));
+        if !self.happen_until(LONGEST_BOOTSTRAP, is_formed)? {
+            return Err("liveness: empty hosts form no cluster".to_owned());
+        }
+        self.trouble = trouble;
+        self.schedule_injection();
+        Ok(())
+    }
+
     pub(crate) fn schedule_injection(&mut self) {
         if !self.trouble.scenario.faults.is_empty() {
             let at = self.now + self.thief.random_range(1..2 * self.trouble.scenario.interval);
@@ -43,14 +72,23 @@ impl<W: Workload> World<W> {
             Decision::Raises(_) => Some(Trigger::Raising),
             _ => None,
         });
-        for trigger in decided.chain(forwards.then_some(Trigger::Forwarded)) {
-            let chance = if trigger == Trigger::Forwarded { 0.05 } else { 0.5 };
-            if self.trouble.scenario.triggers.contains(&trigger) && self.thief.random_bool(chance) {
-                self.report.faults.add_extra(trigger.name());
-                let longest = [100, 5_000, 50_000][self.thief.random_range(0..3)];
-                let at = self.now + self.thief.random_range(0..longest);
-                self.schedule(at, Event::Inject { near: Some(self.member(node)) });
-            }
+        let mut written = turn.jobs.iter().flat_map(|job| &job.write).flat_map(|it| &it.entries);
+        let fences = written.any(|entry| matches!(entry.payload, Payload::Fence { .. }));
+        for trigger in decided
+            .chain(forwards.then_some(Trigger::Forwarded))
+            .chain(fences.then_some(Trigger::Fencing))
+        {
+            self.pull_trigger(node, trigger);
+        }
+    }
+
+    pub(crate) fn pull_trigger(&mut self, node: usize, trigger: Trigger) {
+        let chance = if trigger == Trigger::Forwarded { 0.05 } else { 0.5 };
+        if self.trouble.scenario.triggers.contains(&trigger) && self.thief.random_bool(chance) {
+            self.report.faults.add_extra(trigger.name());
+            let longest = [100, 5_000, 50_000][self.thief.random_range(0..3)];
+            let at = self.now + self.thief.random_range(0..longest);
+            self.schedule(at, Event::Inject { near: Some(self.member(node)) });
         }
     }
 
@@ -118,6 +156,24 @@ impl<W: Workload> World<W> {
             }
             Fault::Transfer => self.hand_over(),
             Fault::Change => self.change_members(),
+            Fault::Remove => {
+                if self.thief.random_bool(0.3) {
+                    self.end_until(Kind::Crash, node, ends + FAREWELL)?;
+                }
+                self.remove_member(node);
+            }
+            Fault::Rejoin => {
+                let Some(members) = self.members() else { return Ok(()) };
+                let removed = self.cluster.ids().position(|id| !members.is_member(id));
+                if let Some(node) = removed {
+                    self.empty_disk(node, back)?;
+                }
+            }
+            Fault::Foreign => self.foreign = self.thief.random(),
+            Fault::FailDisk if self.nodes[node].is_up() => {
+                self.nodes[node].fail_disk(self.thief.random_range(0..8))
+            }
+            Fault::FailDisk => {}
             Fault::Raise => self.order(Order::RaiseLevel),
         }
         Ok(())

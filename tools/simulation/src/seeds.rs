@@ -135,6 +135,8 @@ impl Seeds {
 
     fn check_profile(&self, profile: Profile, total: Report) -> Result<Report, Failed> {
         let missed = profile.required().filter(|name| !total.faults.extra().contains_key(name));
+        let is_missed = |name: &&str| !total.coverage.extra().contains_key(name);
+        let missed = missed.chain(profile.situations().iter().copied().filter(is_missed));
         let stranded = self.exceeds(&total, STRANDED, 70).then_some("30 % of seeds that recover");
         let missed = Vec::from_iter(missed.chain(stranded));
         if self.count() < PROFILE_BATCH || self.nodes.is_some() || missed.is_empty() {

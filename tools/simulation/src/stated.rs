@@ -20,7 +20,7 @@ pub struct Voters {
 
 /// All statements of members that any node has written.
 pub struct Stated {
-    ids: Vec<NodeId>,
+    places: BTreeMap<NodeId, usize>,
     founders: Membership,
     entries: BTreeMap<(LogIndex, Term), Arc<Membership>>,
 }
@@ -42,7 +42,17 @@ impl Stated {
     /// Begins with the founders of the cluster, in the order of their places.
     pub fn new(ids: Vec<NodeId>) -> Stated {
         let founders = Membership::of(ids.iter().copied());
-        Stated { ids, founders, entries: BTreeMap::new() }
+        Stated { places: ids.into_iter().zip(0..).collect(), founders, entries: BTreeMap::new() }
+    }
+
+    /// Notes the place of a node that joins. No statement may have two nodes of one place.
+    pub fn assign(&mut self, id: NodeId, place: usize) {
+        self.places.insert(id, place);
+    }
+
+    /// Returns whether a node has ever been stated as a member.
+    pub fn knows(&self, id: NodeId) -> bool {
+        self.founders.is_member(id) || self.entries.values().any(|members| members.is_member(id))
     }
 
     /// Notes entries that a node writes.
@@ -123,7 +133,7 @@ impl Stated {
     }
 
     fn places(&self, nodes: &BTreeSet<NodeId>) -> u32 {
-        let place = |node: &NodeId| self.ids.iter().position(|id| id == node);
+        let place = |node: &NodeId| self.places.get(node);
         nodes.iter().filter_map(place).fold(0, |places, place| places | 1 << place)
     }
 }

@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use messages::{Content, NodeId};
+use messages::Content;
 use rand::RngExt;
 use servers::group::api::Batch;
 use servers::group::outbox::Parcel;
@@ -57,6 +57,8 @@ pub(crate) enum Event {
     Unthrottle { node: usize },
     EndTwins,
     Tick { process: u64 },
+    Join { process: u64 },
+    Repair,
     Question { node: usize, question: Question },
     Answer { question: Question, answer: Box<Answer>, is_sound: bool },
 }
@@ -146,6 +148,8 @@ pub struct World<W: Workload> {
     pub(crate) cluster: Cluster,
     pub(crate) nodes: Vec<Node<W::Machine>>,
     pub(crate) twins: Option<Twins>,
+    /// Two bits for each listed host of another cluster: it is down (0), is busy (1), or answers.
+    pub(crate) foreign: u32,
     pub(crate) network: Network,
     pub(crate) clients: Clients<W>,
     /// The batches under way that nodes have submitted themselves, and how many have ended.
@@ -209,6 +213,7 @@ impl<W: Workload> World<W> {
             cluster,
             nodes,
             twins: None,
+            foreign: 0,
             network,
             clients,
             own_batches: BTreeMap::new(),
@@ -240,6 +245,7 @@ impl<W: Workload> World<W> {
         world.schedule_lost_disk();
         world.schedule_flip();
         world.schedule_injection();
+        world.schedule_repair();
         world.note_size();
         for kind in world.trouble.lasting() {
             world.report.faults.add(kind);
@@ -265,6 +271,7 @@ impl<W: Workload> World<W> {
     /// Runs until the servers have taken `steps` inputs, then stops all faults and checks that the
     /// cluster recovers.
     pub fn run(&mut self, steps: u64) -> Result<Report, Violation> {
+        self.bootstrap()?;
         self.happen_up_to(steps)?;
         let least = least_commits(&self.trouble, steps);
         let is_starved = |world: &World<W>| {
@@ -352,6 +359,8 @@ impl<W: Workload> World<W> {
             Event::Shutdown { node, run, deadline } => self.on_shutdown(node, run, deadline)?,
             Event::Unthrottle { node } => self.throttle(node, false),
             Event::EndTwins => self.end_twins()?,
+            Event::Join { process } => self.on_join(process)?,
+            Event::Repair => self.on_repair()?,
             Event::Tick { process } => self.on_tick(process)?,
             Event::Question { node, question } => self.on_question(node, question),
             Event::Answer { question, answer, is_sound } => {
@@ -402,7 +411,7 @@ impl<W: Workload> World<W> {
         from: usize,
         (to, lane, envelopes): Parcel,
     ) -> Result<(), Violation> {
-        let target = self.cluster.place(to).and_then(|member| self.route(from, member));
+        let target = self.cluster.host(to).and_then(|member| self.route(from, member));
         let Some(target) = target.filter(|to| !self.lacks_witness((from, *to))) else {
             return Ok(());
         };
@@ -509,12 +518,5 @@ impl<W: Workload> World<W> {
             self.lengths.pop_front();
         }
         self.lengths.front().filter(|(at, _)| *at <= time).map_or(0, |(_, length)| *length)
-    }
-}
-
-/// `World` refers to a node by its position in the cluster's list of ids.
-impl Cluster {
-    pub(crate) fn place(&self, id: NodeId) -> Option<usize> {
-        self.ids().position(|other| other == id)
     }
 }

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use messages::{Boot, Contact, Entry, LogPosition, NodeId};
+use messages::{Boot, Entry, LogPosition, NodeId};
 use servers::group::server::Settings;
 use servers::lifecycle::{self, Creation, Directory, Host, Origin, Report, Start, directory};
 use servers::machine::StateMachine;
@@ -52,13 +52,13 @@ fn config(trouble: &Trouble) -> Config {
 }
 
 fn identity(cluster: &Cluster, node: NodeId) -> Identity {
-    Identity { cluster: cluster.id, node, members: cluster.names.clone(), joined: false }
+    Identity { cluster: cluster.id, node, members: cluster.founders.clone(), joined: false }
 }
 
-/// The disk that a node is deployed with. With hashed ids, it is empty.
+/// The disk that a node is deployed with. It is empty if the node creates its own directory.
 pub(super) fn initial_disk(cluster: &Cluster, trouble: &Trouble, id: NodeId) -> SimulatedDisk {
     let mut disk = SimulatedDisk::new();
-    if !trouble.scenario.has_hashed_ids {
+    if !trouble.scenario.starts_empty() {
         creation::create_at(trouble.first_level, &mut disk, &identity(cluster, id), &OPTIONS, id.0)
             .expect("a healthy disk");
     }
@@ -74,7 +74,7 @@ impl<M: StateMachine> Node<M> {
         }
         let mut node = Node::on(disk, id, drift);
         node.ledger = (trouble.damage > 0).then(Ledger::default);
-        if trouble.scenario.has_hashed_ids {
+        if trouble.scenario.starts_empty() {
             node.lose_disk(); // it cannot tell its first start from that
         }
         node
@@ -107,21 +107,26 @@ impl<M: StateMachine> Node<M> {
 
     /// The configuration of its processes.
     pub fn configuration(&self, cluster: &Cluster, trouble: &Trouble) -> lifecycle::Settings {
-        let asks = trouble.scenario.asks_peers;
-        let host = |id| Host { name: cluster.name(id), address: cluster.name(id) };
+        let (scenario, name) = (&trouble.scenario, cluster.name(self.id));
+        let asks = scenario.asks_peers;
+        let host = |host| Host { name: cluster.address(host), address: cluster.address(host) };
+        let listed = (0..trouble.nodes + scenario.foreign_hosts).map(host);
         let Config { heartbeat, election, .. } = config(trouble);
         lifecycle::Settings {
-            name: cluster.name(self.id),
             directory: "its directory".to_owned(),
-            others: cluster.ids().filter(|id| asks && *id != self.id).map(host).collect(),
+            others: listed.filter(|host| asks && host.name != name).collect(),
+            name,
             origin: match asks {
+                true if scenario.bootstraps || scenario.foreign_hosts > 0 => {
+                    Origin::Bootstrap(scenario.is_pinned.then_some(cluster.id))
+                }
                 true => Origin::Created(cluster.id),
                 false => Origin::Hashed(identity(cluster, self.id)),
             },
             readmits: asks,
             joins: false,
             capacity: u64::MAX,
-            replacement_interval: Micros(0),
+            replacement_interval: Micros(scenario.replacement_interval),
             heartbeat,
             election,
         }
@@ -129,17 +134,17 @@ impl<M: StateMachine> Node<M> {
 
     /// What it answers to the lifecycles of others, if it runs.
     pub fn report(&self, cluster: &Cluster) -> Option<Report> {
-        let contact = |node| {
-            let name = cluster.name(node);
-            Contact { node, client: name.clone(), peer: name.clone(), name }
-        };
-        let (server, contacts) = (self.server()?, Vec::from_iter(cluster.ids().map(contact)));
-        Some(Report::new(cluster.id, &server.status(), server.self_check(), &contacts))
+        let server = self.server()?;
+        Some(Report::new(cluster.id, &server.status(), server.self_check(), &cluster.contacts()))
     }
 
     /// Looks at its directory, which may be called damaged only if it is.
-    pub fn inspect(&mut self, settings: &lifecycle::Settings) -> Result<Directory, Violation> {
-        match directory::inspect(&mut self.disk, settings, 0) {
+    pub fn inspect(
+        &mut self,
+        settings: &lifecycle::Settings,
+        ticket: u64,
+    ) -> Result<Directory, Violation> {
+        match directory::inspect(&mut self.disk, settings, ticket) {
             Ok(found @ Directory::Damaged { .. }) if self.is_rotten() => Ok(found),
             Ok(Directory::Damaged { error, .. }) | Err(error) => {
                 Err(format!("node {} cannot start: {error}", self.id))
@@ -151,6 +156,15 @@ impl<M: StateMachine> Node<M> {
     /// Fills its empty directory. The inner error is a failure that the simulator had planned.
     pub fn create(&mut self, new: &Creation, seed: u64) -> Result<Result<(), String>, Violation> {
         if self.is_rotten() {
+            if let Err(error) = directory::create(&mut self.disk.fork(), new, &OPTIONS, seed) {
+                return Ok(Err(error.to_string()));
+            }
+            if !self.promises.is_blank() {
+                return Err(format!(
+                    "damage: {} takes its damaged directory for an empty one",
+                    self.id
+                ));
+            }
             self.lose_disk(); // the damage has left nothing of it
         }
         match directory::create(&mut self.disk, new, &OPTIONS, seed) {

@@ -1,7 +1,7 @@
 //! What happens to a simulated node's data directory as a whole: it is lost, copied, put back, or
 //! damaged before a start.
 
-use messages::{Boot, Level, LogIndex};
+use messages::{Boot, Content, Level, LogIndex, NodeId};
 use rand::RngExt;
 use servers::machine::StateMachine;
 use servers::storage::{self, Superblock};
@@ -46,6 +46,27 @@ impl<M: StateMachine> Node<M> {
         (self.disk, self.boot, self.older, self.witnesses) = (disk, boot, None, None);
         (self.flips, self.change) = (Flips::default(), Change::default());
         self.promises.on_lost(held);
+    }
+
+    /// The node takes an id under which nothing was promised.
+    pub fn begin_as_new(&mut self) {
+        self.promises.on_new_id();
+    }
+
+    /// Checks that the directory knows the start of a peer who is told so.
+    pub fn check_recognition(&self, to: NodeId, content: &Content) -> Result<(), Violation> {
+        if let Content::Recognition(told) = content
+            && told.missing == Boot(0)
+            && !self.flips.in_files
+            && let Ok(superblock) = Superblock::read(&self.disk.fork())
+            && superblock.lineage.of(to).boot < told.boot
+        {
+            return Err(format!(
+                "promise: the disk of {} does not know the start of {to}",
+                self.id
+            ));
+        }
+        Ok(())
     }
 
     /// An empty host under this node's name.
@@ -145,6 +166,9 @@ impl<M: StateMachine> Node<M> {
                 ));
             }
         };
+        if cluster.founders.len() == 1 {
+            return Ok(Some(verdict)); // nobody could refill it, so it goes on with the original
+        }
         self.disk = disk;
         (self.flips.in_files, self.flips.in_log) = (true, true);
         self.flips.is_unreadable = verdict == Verdict::Refused;

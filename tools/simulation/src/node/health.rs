@@ -2,6 +2,7 @@
 
 use messages::Term;
 use rand::RngExt;
+use servers::group::snapshots::Task;
 use servers::lifecycle::vitals::Integrity;
 use servers::machine::StateMachine;
 use servers::storage::{self, Disk, Expected, Superblock};
@@ -11,6 +12,7 @@ use states::random::SplitMix64;
 use super::Node;
 use super::beginning::OPTIONS;
 use crate::checks::Violation;
+use crate::disk::SimulatedDisk;
 
 /// The bits that have flipped at a node since it got its disk.
 #[derive(Default)]
@@ -25,10 +27,14 @@ pub(super) struct Flips {
     pub(super) is_planned: bool,
     /// That damage keeps it from starting.
     pub(super) is_unreadable: bool,
+    /// A process has exited on damaged files.
+    has_exited: bool,
     /// The file that is damaged now, with the offset, the wrong byte and its flipped bit.
     rotten: Option<(String, u64, u8, u8)>,
     /// Its term when it first knew, in this run, that its data is wrong.
     wrong_in: Option<(u32, Term)>,
+    /// The note of that on its disk has been checked, or a full disk may have prevented it.
+    pub(super) skips_note: bool,
 }
 
 impl<M: StateMachine> Node<M> {
@@ -94,6 +100,16 @@ impl<M: StateMachine> Node<M> {
         self.server().map_or(self.is_rotten(), |server| server.integrity() != Integrity::Intact)
     }
 
+    /// Whether it has told its operator that it needs new files, or has exited for that reason.
+    pub fn needs_repair(&self) -> bool {
+        let is_lost = |it| matches!(it, Integrity::DamagedLog | Integrity::WrongData);
+        self.server().map_or(self.flips.has_exited, |server| is_lost(server.integrity()))
+    }
+
+    pub fn note_exit(&mut self) {
+        self.flips.has_exited = self.is_rotten();
+    }
+
     /// Whether it runs, has whole files, and votes.
     pub fn has_recovered(&self) -> bool {
         self.is_up() && !self.is_unwell() && !self.is_rotten() && !self.promises.forgets()
@@ -119,7 +135,7 @@ impl<M: StateMachine> Node<M> {
     }
 
     /// Checks, at the end of a turn, what the node holds of itself, and that it acts on that.
-    pub(super) fn check_health(&mut self) -> Result<(), Violation> {
+    pub(super) fn check_health(&mut self, tasks: &[Task]) -> Result<(), Violation> {
         let (Some(up), flips) = (&mut self.up, &mut self.flips) else { return Ok(()) };
         flips.in_memory |= up.server.machine().flipped() > 0;
         flips.rotten.take_if(|(name, offset, byte, _)| {
@@ -127,6 +143,11 @@ impl<M: StateMachine> Node<M> {
             !is_there && self.disk.unsynced() == 0
         });
         let (term, role) = (up.server.replica().term(), up.server.state().role());
+        let mut is_noted = || {
+            std::mem::replace(&mut flips.skips_note, true)
+                || starts_as_wrong(&self.disk) != Some(false)
+        };
+        let will_note = || tasks.iter().chain(&up.tasks).any(|it| matches!(it, Task::MarkAsWrong));
         let fault = match up.server.integrity() {
             Integrity::Diverged => "halts, since a leader contradicts what it has committed",
             Integrity::DamagedLog if !flips.in_log => "takes its whole log for damaged",
@@ -135,6 +156,9 @@ impl<M: StateMachine> Node<M> {
                 return Ok(());
             }
             Integrity::WrongData if !flips.in_memory => "takes its right data for wrong",
+            Integrity::WrongData if !will_note() && !is_noted() => {
+                "would serve its wrong data after a restart"
+            }
             Integrity::WrongData | Integrity::Suspect => {
                 flips.wrong_in.take_if(|(run, _)| *run != self.run);
                 let (_, then) = *flips.wrong_in.get_or_insert((self.run, term));
@@ -148,4 +172,11 @@ impl<M: StateMachine> Node<M> {
         };
         Err(format!("health: {} {fault}", self.id))
     }
+}
+
+/// Whether a start on this disk, if it succeeds, knows that the data is wrong.
+fn starts_as_wrong(disk: &SimulatedDisk) -> Option<bool> {
+    let disk = disk.fork();
+    let expected = Superblock::read(&disk).ok()?.identity.expected();
+    Some(storage::open(disk, &expected, &OPTIONS, 1).ok()?.is_wrong)
 }

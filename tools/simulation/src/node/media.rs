@@ -59,6 +59,7 @@ impl<M: StateMachine> Node<M> {
 
     /// Limits its disk to a little more space, or to a few more operations that need space.
     pub fn fill_disk(&mut self, random: &mut SplitMix64) {
+        self.flips.skips_note = true;
         let most = [66_000, 200_000][random.random_range(0..2)];
         self.disk.fill(match random.random_bool(0.7) {
             true => match random.random_range(0..most) {

@@ -23,6 +23,10 @@ impl<W: Workload> World<W> {
         (from, to): (usize, usize),
         content: &Content,
     ) -> Result<(), Violation> {
+        // The start of a recovering or replaced directory need not be remembered.
+        if to < self.trouble.nodes && self.nodes[to].promises().has_first_disk() {
+            self.nodes[from].check_recognition(self.nodes[to].id, content)?;
+        }
         let Content::Raft { term, message } = content else { return Ok(()) };
         let counts = match message.unstamped() {
             Message::RequestVoteReply(reply) => reply.granted,
@@ -124,7 +128,9 @@ impl<W: Workload> World<W> {
         }
     }
 
-    pub(crate) fn note_start(&mut self, node: usize) {
+    pub(crate) fn note_start(&mut self, node: usize, has_cut_tail: bool) {
+        self.observed.nodes[node].received.cut_at =
+            has_cut_tail.then(|| self.nodes[node].clock(self.now));
         let Some(last) = self.nodes[node].replica().map(|replica| replica.log().last()) else {
             return;
         };

@@ -1,0 +1,80 @@
+//! The ids and names of a simulated cluster. A host keeps its name and its position in the world
+//! when it joins under a new id.
+
+use std::collections::BTreeMap;
+
+use messages::{ClusterId, Contact, NodeId};
+use rand::RngExt;
+use servers::node::creation;
+use states::random::SplitMix64;
+
+/// A cluster's id and members.
+pub struct Cluster {
+    pub id: ClusterId,
+    pub founders: BTreeMap<NodeId, String>,
+    /// The present id of each host.
+    ids: Vec<NodeId>,
+    /// The host of every id so far.
+    hosts: BTreeMap<NodeId, usize>,
+}
+
+impl Cluster {
+    fn new(id: ClusterId, founders: BTreeMap<NodeId, String>) -> Cluster {
+        let ids = Vec::from_iter(founders.keys().copied());
+        Cluster { id, founders, hosts: ids.iter().copied().zip(0..).collect(), ids }
+    }
+
+    /// Draws the ids of the cluster and of its nodes.
+    pub fn draw(random: &mut SplitMix64, nodes: usize) -> Cluster {
+        let mut names = BTreeMap::new();
+        while names.len() < nodes {
+            let id = NodeId(random.random_range(1..1_000));
+            names.insert(id, id.to_string());
+        }
+        Cluster::new(ClusterId(random.random()), names)
+    }
+
+    /// The cluster whose ids are hashes of these names.
+    pub fn hashed(self) -> Cluster {
+        let names = Vec::from_iter(self.founders.into_values());
+        let identity = creation::by_names(&names, &names[0]);
+        Cluster::new(identity.cluster, identity.members)
+    }
+
+    /// The name of a node, which is also its address.
+    pub fn name(&self, id: NodeId) -> String {
+        self.address(self.hosts[&id])
+    }
+
+    /// The address of a listed host. Those of another cluster follow this one's.
+    pub fn address(&self, host: usize) -> String {
+        self.founders.values().nth(host).cloned().unwrap_or_else(|| format!("foreign-{host}"))
+    }
+
+    pub fn contacts(&self) -> Vec<Contact> {
+        let contact = |&node| {
+            let name = self.name(node);
+            Contact { node, client: name.clone(), peer: name.clone(), name }
+        };
+        self.hosts.keys().map(contact).collect()
+    }
+
+    pub fn ids(&self) -> impl Iterator<Item = NodeId> {
+        self.ids.iter().copied()
+    }
+
+    /// The host that has this id now.
+    pub fn place(&self, id: NodeId) -> Option<usize> {
+        self.ids().position(|other| other == id)
+    }
+
+    /// The host that has this id, or had it.
+    pub fn host(&self, id: NodeId) -> Option<usize> {
+        self.hosts.get(&id).copied()
+    }
+
+    pub fn assign(&mut self, id: NodeId, host: usize) {
+        self.ids[host] = id;
+        self.hosts.insert(id, host);
+    }
+}
