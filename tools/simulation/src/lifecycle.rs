@@ -17,7 +17,7 @@ use crate::checks::Violation;
 use crate::coverage::{POSTPONED, QUARANTINED, REMOVED, STAYED_OUT, YIELDED};
 use crate::network::LinkId;
 use crate::node::Beginning;
-use crate::profiles::Trigger;
+use crate::profiles::{Profile, Trigger};
 use crate::workload::Workload;
 use crate::world::{Event, World};
 
@@ -239,7 +239,10 @@ impl<W: Workload> World<W> {
     }
 
     fn ask_member(&mut self, from: usize, question: Question) {
-        let Some(node) = self.route(from, question.member % self.trouble.nodes) else { return };
+        let member = question.member % self.trouble.nodes;
+        // An unanswered question delays the start of a new twin by seconds.
+        let is_direct = self.trouble.scenario.profile == Some(Profile::Fences);
+        let Some(node) = self.route(from, member).or(is_direct.then_some(member)) else { return };
         if let Some(at) = self.crossing((from, node)) {
             self.schedule(at, Event::Question { node, question });
         }

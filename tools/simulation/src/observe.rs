@@ -177,7 +177,11 @@ impl<W: Workload> World<W> {
                             Content::Forward(forward) => {
                                 let reads = !forward.operations.iter().any(Operation::is_command);
                                 seen.lines.taken.reads += u64::from(reads);
-                                if forward.operations.is_empty() {
+                                let fence =
+                                    self.nodes[node].replica().map(|it| it.log().fence(*from));
+                                if forward.operations.is_empty()
+                                    && fence <= Some(forward.generation)
+                                {
                                     questions.push((place, forward.leader_term, forward.number));
                                 }
                                 let newest = seen.copies.entry((*from, *boot)).or_default();

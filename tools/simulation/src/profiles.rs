@@ -55,6 +55,8 @@ named! {
         Outages = "outages",
         /// The files of a sole node are damaged.
         SoleNode = "sole-node",
+        /// Slow disks make leaders roll membership changes back while nodes are readmitted.
+        Rollbacks = "rollbacks",
     }
 }
 
@@ -105,6 +107,8 @@ named! {
         Foreign = "another cluster",
         /// The disk fails within a few operations.
         FailDisk = "failing disk",
+        /// The syncs of the intact followers take seconds for a while.
+        SlowDisks = "slow disks",
     }
 }
 
@@ -195,14 +199,17 @@ impl Profile {
             Profile::Upgrade => &[Raise, Empty, Empty, Crash, Isolate],
             Profile::HashedIds => &[Empty, Crash, Restart, Isolate],
             Profile::Priorities => &[Shutdown, Shutdown, Throttle, Empty, Isolate, Transfer],
-            Profile::Bootstrap => &[Restart, Restart, Crash, Empty],
+            Profile::Bootstrap => &[Restart, Restart, Restart, Crash, Empty, Empty],
             Profile::Joins => {
                 &[Remove, Remove, Rejoin, Rejoin, Rejoin, Empty, Rot, Rot, Crash, Isolate]
             }
             Profile::Foreign => &[Foreign, Foreign, Restart, Isolate, Remove, Empty, Rot],
-            Profile::RepeatedLosses => &[Empty, Empty, Rot, Restart, Restart, Transfer],
+            Profile::RepeatedLosses => &[Empty, Empty, Rot, Restart, Restart, Restart, Transfer],
             Profile::HashedDamage => &[Corrupt, Corrupt, Corrupt, Rot, Rot, Flip, Crash, Restart],
-            Profile::Fences => &[Replace, Replace, Split, Split, Crash, Transfer],
+            Profile::Fences => {
+                &[Replace, Replace, Replace, Split, Split, Restart, Transfer, Transfer, Transfer]
+            }
+            Profile::Rollbacks => &[Empty, Empty, Change, Change, Change, Change, SlowDisks],
             Profile::Outages => &[Blackout, FailDisk, FailDisk, FailDisk, Restart],
             Profile::SoleNode => &[Corrupt],
             Profile::Mixed => &[],
@@ -220,11 +227,12 @@ impl Profile {
             Profile::Priorities => &[Forwarded, Elected],
             Profile::Membership => &[Changing, Distrusted, Readmitted],
             Profile::Upgrade | Profile::HashedIds => &[Raising, Distrusted, Elected],
-            Profile::Bootstrap | Profile::Foreign | Profile::Outages => &[Elected],
+            Profile::Bootstrap => &[Elected, Readmitted],
+            Profile::Foreign | Profile::Outages => &[Elected],
             Profile::Joins => &[Changing, Quarantined],
             Profile::RepeatedLosses | Profile::HashedDamage => &[Readmitted],
             Profile::Fences => &[Fencing, Readmitted],
-            Profile::Mixed | Profile::SoleNode => &[],
+            Profile::Mixed | Profile::SoleNode | Profile::Rollbacks => &[],
         }
     }
 
@@ -311,7 +319,17 @@ impl Profile {
                 scenario.interval += 2_000_000; // time for the nodes to confirm each other
                 (trouble.snapshot_bytes, trouble.kept_bytes) = (300, 0);
             }
-            Profile::Twins | Profile::Fences => trouble.fault_length = 3_000_000,
+            Profile::Fences => {
+                (trouble.nodes, trouble.fault_length, scenario.is_reckless) = (3, 1_000_000, false);
+                (trouble.think, trouble.batch, trouble.stale, trouble.jitter) =
+                    (1_500_000, 1, 0, 10_000);
+                (trouble.clients, trouble.sync, scenario.interval) = (6, 500, 200_000);
+            }
+            Profile::Rollbacks => {
+                (trouble.nodes, trouble.think, scenario.is_reckless) = (5, 1_000_000, false);
+                scenario.interval = 100_000;
+            }
+            Profile::Twins => trouble.fault_length = 3_000_000,
             Profile::Divergence => scenario.interval *= 2,
             Profile::Clocks if random.random_bool(0.6) => trouble.first_level = Level::TENTH,
             Profile::HashedIds | Profile::HashedDamage => scenario.has_hashed_ids = true,
@@ -324,12 +342,13 @@ impl Profile {
             }
             Profile::RepeatedLosses => {
                 scenario.replacement_interval = random.random_range(2_000_000..5_000_000);
-                (trouble.clock_drift, trouble.sync) = (0, 20_000);
+                (trouble.clock_drift, trouble.sync) = (0, 60_000);
             }
             Profile::Outages => (trouble.sync, trouble.think, trouble.batch) = (40_000, 20_000, 20),
             Profile::SoleNode => {
                 (trouble.nodes, scenario.is_reckless) = (1, true);
-                scenario.interval += 2_000_000; // time to record the end of the log
+                (trouble.clients, trouble.batch, trouble.think) = (2, 1, 1_000_000);
+                scenario.interval += 20_000_000; // time to record the end of the log
             }
             Profile::Priorities => scenario.has_priorities = true,
             Profile::Mixed => {

@@ -109,7 +109,12 @@ impl<W: Workload> World<W> {
         let node = self.nodes.iter().position(|it| is_at_leader && it.leads()).unwrap_or(node);
         // A late node should find a log that has been compacted.
         let is_early = self.trouble.scenario.starts_late && self.now < LATE_START;
-        if !is_early && self.may_inject(fault, node) {
+        // Faults before the new twin runs would mostly prevent its fence.
+        let has_twins = self.twins.is_some_and(|twins| self.nodes[twins.member].is_up());
+        let is_useless = self.trouble.scenario.profile == Some(Profile::Fences)
+            && !has_twins
+            && (fault != Fault::Replace || self.nodes[node].leads());
+        if !is_early && !is_useless && self.may_inject(fault, node) {
             self.report.faults.add_extra(fault.name());
             self.note(|| format!("fault at n{}: {}", self.nodes[node].id, fault.name()));
             self.inject(fault, node)?;
@@ -168,6 +173,10 @@ impl<W: Workload> World<W> {
                 if let Some(node) = removed {
                     self.empty_disk(node, back)?;
                 }
+            }
+            Fault::SlowDisks => {
+                let followers = self.nodes.iter_mut().filter(|it| it.is_intact() && !it.leads());
+                followers.for_each(|it| it.gray_until(ends));
             }
             Fault::Foreign => self.foreign = self.thief.random(),
             Fault::FailDisk if self.nodes[node].is_up() => {

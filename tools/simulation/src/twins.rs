@@ -6,6 +6,7 @@ use rand::RngExt;
 
 use crate::checks::Violation;
 use crate::network::LinkId;
+use crate::profiles::Profile;
 use crate::settings::Kind;
 use crate::workload::Workload;
 use crate::world::{Event, World};
@@ -57,7 +58,11 @@ impl<W: Workload> World<W> {
         let (stale, are_both_heard) = (self.draw_stale(member), self.thief.random_bool(0.2));
         self.twins = Some(Twins { member, stale, are_both_heard });
         self.schedule(self.now + 1, Event::Restart { node: member });
-        let ends = self.now + self.thief.random_range(3_000_000..7_000_000);
+        let lasts = match self.trouble.scenario.profile {
+            Some(Profile::Fences) => 2_000_000..3_000_000,
+            _ => 3_000_000..7_000_000,
+        };
+        let ends = self.now + self.thief.random_range(lasts);
         self.schedule(ends, Event::EndTwins);
     }
 
@@ -77,7 +82,9 @@ impl<W: Workload> World<W> {
             return self.partition(Kind::Halves, victim, ends);
         };
         // An early split mostly just keeps the new twin from being admitted.
-        if !self.nodes[twins.member].is_intact() && self.thief.random_bool(0.7) {
+
+        let is_wanted = self.trouble.scenario.profile == Some(Profile::Fences);
+        if !self.nodes[twins.member].is_intact() && !is_wanted && self.thief.random_bool(0.7) {
             return;
         }
         if self.thief.random_bool(0.2) {

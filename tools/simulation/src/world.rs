@@ -310,7 +310,7 @@ impl<W: Workload> World<W> {
 
     fn happen_up_to(&mut self, steps: u64) -> Result<(), Violation> {
         // Without a leader, nodes that have lost their disks never start, and take no steps.
-        let asks = self.trouble.scenario.asks_peers;
+        let asks = self.trouble.scenario.asks_peers && self.nodes.len() > 1;
         let may_start = |node: &Node<_>| node.is_up() || node.is_intact() || !asks;
         while self.report.steps < steps
             && self.report.turns < 4 * steps

@@ -66,11 +66,12 @@ impl<W: Workload> World<W> {
         }
     }
 
-    /// Whether the leaders of a round must know of a replacement within the interval.
+    /// Whether the leaders of a round must know of a replacement within the interval. They measure
+    /// it in log time, which may jump a little at an election.
     pub(super) fn was_just_replaced(&self, id: NodeId, round: &Round) -> bool {
         self.observed.fences.iter().any(|(position, fence)| {
             (fence.node, fence.emptied) == (id, true)
-                && self.now < fence.written + self.trouble.scenario.replacement_interval
+                && self.now < fence.written + self.trouble.scenario.replacement_interval * 3 / 4
                 && position.index.0 <= round.committed
                 && Some(position.term) <= round.oldest_leader()
                 && self.checks.committed_term(position.index) == Some(position.term)
