@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use messages::{Content, LogIndex, LogPosition, Message, NodeId, Payload, Round, Term};
+use messages::{Content, Level, LogIndex, LogPosition, Message, NodeId, Payload, Round, Term};
 use servers::group::server::Event;
 use states::{Decision, Log, Replica, Role};
 
@@ -208,7 +208,7 @@ impl Received {
         }
         let introductions = contents(turn).filter(|(_, it)| matches!(it, Content::Introduction(_)));
         self.introduced.extend(introductions.map(|(to, _)| (to, clock)));
-        if std::mem::take(&mut self.is_answered) {
+        if std::mem::take(&mut self.is_answered) || replica.log().level() < Level::NINTH {
             self.introduced.clear();
         }
         let config = &replica.config;
