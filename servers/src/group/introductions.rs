@@ -54,18 +54,16 @@ pub(crate) fn are_understood(replica: &Replica) -> bool {
 }
 
 impl Introductions {
-    pub fn new(boot: Boot, lineage: Lineage, replica: &Replica) -> Introductions {
+    pub fn new(boot: Boot, mut lineage: Lineage, replica: &Replica) -> Introductions {
         let is_strict = lineage.introduction().is_some() && are_understood(replica);
-        Introductions { boot, lineage, is_strict, ..Introductions::default() }
+        let is_changed = replica.is_forgetful() && lineage.forget();
+        Introductions { boot, lineage, is_strict, is_changed, ..Introductions::default() }
     }
 
     /// Begins anew for the next incarnation of a running node.
     pub fn restart(&mut self, boot: Boot, replica: &Replica) {
         let mut lineage = std::mem::take(&mut self.lineage);
         lineage.add(boot);
-        if replica.is_forgetful() {
-            lineage.forget();
-        }
         *self = Introductions { is_changed: true, ..Introductions::new(boot, lineage, replica) };
     }
 
@@ -108,9 +106,11 @@ impl Introductions {
         !self.is_strict || self.known_to.contains_key(&node)
     }
 
-    /// Notes how far the log of another node reaches.
+    /// Notes how far the log of another node reaches, unless that is of a start that does not count.
     pub fn on_kept(&mut self, node: NodeId, kept: LogPosition) {
-        self.has_news |= self.lineage.note_kept(node, kept);
+        let counts =
+            self.introduced.get(&node).is_none_or(|(boot, _)| *boot == self.lineage.of(node).boot);
+        self.has_news |= counts && self.lineage.note_kept(node, kept);
     }
 
     /// Notes that this node's log has grown. The writer records its end with the next lineage.

@@ -73,7 +73,9 @@ impl OwnHealth {
         match finding {
             Finding::Agreed => self.is_suspect = self.is_diverged,
             Finding::Contradicted => self.is_suspect = true,
-            Finding::Outvoted(index) if self.condition != Condition::WrongData => {
+            Finding::Outvoted(index)
+                if self.condition != Condition::WrongData && !self.is_diverged =>
+            {
                 (self.condition, self.is_suspect) = (Condition::WrongData, true);
                 reactions.push(Reaction::MarkWrong);
                 reactions.push(Reaction::Log(format!(
@@ -156,7 +158,8 @@ mod tests {
             (vec![Diverged, damaged(), outvoted()], Integrity::Diverged, true),
         ] {
             let (mut health, name) = (OwnHealth::default(), format!("{findings:?}"));
-            findings.into_iter().for_each(|finding| drop(health.step(finding)));
+            let reactions = Vec::from_iter(findings.into_iter().flat_map(|it| health.step(it)));
+            assert_eq!(reactions.contains(&Reaction::MarkWrong), integrity == Integrity::WrongData);
             assert_eq!(
                 (health.integrity(), health.withholds_data()),
                 (integrity, withholds),

@@ -48,8 +48,8 @@ enum Neighbour {
     /// It is of this cluster, empty, or down.
     Harmless,
     Foreign(ClusterId),
-    /// A node runs there, and has not told its cluster, for this reason. One that starts after this
-    /// node does not count as unknown: that one has to ask before it serves.
+    /// A node runs there, and has not told its cluster, for this reason. A harmless host never
+    /// becomes unknown: a node that starts there later has to ask before it serves.
     Unknown(String),
 }
 
@@ -224,7 +224,7 @@ impl Running {
             Neighbour::Unknown(why) if !serves && !is_member && !own.voters.is_empty() => {
                 Some(format!(
                     "listed host {name} may belong to another cluster, so this node serves no client \
-                 until that host answers or is stopped: {why}"
+                 until that host answers: {why}. If you turn it off, restart this node"
                 ))
             }
             _ => None,

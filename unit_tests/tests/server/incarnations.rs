@@ -47,8 +47,12 @@ fn writes_take_effect_although_the_log_knows_a_higher_incarnation() {
 /// Delivers something to a node, and returns what it answers in that turn.
 fn answers(bench: &mut Bench, to: u64, boot: Boot, content: Content) -> Vec<Content> {
     bench.deliver_of(boot, 2, to, vec![Envelope { group: GroupId(0), content }]);
-    bench.turn(to);
-    let parcels = bench.last_turn(to).1.iter().flat_map(|job| &job.promises);
+    promises(bench, to)
+}
+
+fn promises(bench: &mut Bench, node: u64) -> Vec<Content> {
+    bench.turn(node);
+    let parcels = bench.last_turn(node).1.iter().flat_map(|job| &job.promises);
     parcels.flat_map(|(_, _, envelopes)| envelopes).map(|it| it.content.clone()).collect()
 }
 
@@ -77,6 +81,7 @@ fn a_start_on_an_unmounted_volume_does_not_disqualify_the_real_directory() {
     introduce(&mut bench, 1, real, 0, false);
     bench.stop(2);
     introduce(&mut bench, 1, AHEAD, 0, true);
+    answers(&mut bench, 1, AHEAD, Content::Kept(at(9, 1)));
     assert_eq!(bench.server(1).self_check().counted_boots, [(NodeId(2), real)].into());
     bench.run_for(3_000);
     bench.restart(2);
@@ -114,6 +119,18 @@ fn a_readmitted_start_is_remembered_as_one_that_counts() {
     readmit(&mut bench);
     let leader = bench.leader_among(&[1, 3]).unwrap();
     assert_eq!(bench.server(leader).self_check().counted_boots, [].into());
+}
+
+#[test]
+fn a_recovering_node_says_so_in_its_first_introduction() {
+    let mut bench = with_introductions();
+    bench.isolate(2);
+    tell_of(&mut bench, AHEAD, LogIndex(0));
+    bench.restart(2);
+    bench.deliver(1, 2, vec![]);
+    let boot = bench.server(2).boot();
+    let says_so = |it: &Content| matches!(it, Content::Introduction(it) if it.forgotten == boot);
+    assert!(promises(&mut bench, 2).iter().any(says_so));
 }
 
 #[test]
