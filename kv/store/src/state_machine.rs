@@ -14,6 +14,7 @@ pub mod transactions;
 pub mod upkeep;
 pub mod waits;
 
+use machine::defrag::{Defragment, Pass};
 use machine::{Applied, Chunks, DigestSteps, StateMachine, Unreadable};
 use messages::{Level, LogTime};
 
@@ -146,6 +147,10 @@ impl StateMachine for Store {
 
     fn deep_digest(&mut self) -> DigestSteps {
         digests::deep(self)
+    }
+
+    fn defragment(&mut self, pass: &mut Pass) {
+        self.state.databases.defragment(pass);
     }
 }
 

@@ -1,6 +1,8 @@
 //! The state machine that a user provides. It must never know of terms, votes or peers.
 
 #[doc(hidden)]
+pub mod defrag;
+#[doc(hidden)]
 pub mod disposal;
 #[doc(hidden)]
 pub mod headroom;
@@ -165,6 +167,10 @@ pub trait StateMachine: Send {
     fn deep_digest(&mut self) -> DigestSteps {
         Box::new(std::iter::once(self.digest()))
     }
+
+    /// Takes one step of a defragmentation.
+    #[doc(hidden)]
+    fn defragment(&mut self, _: &mut defrag::Pass) {}
 }
 
 /// The numbers whose wrapping sum is a digest. Each takes about a millisecond to compute.

@@ -4,6 +4,7 @@ use std::hint::black_box;
 use std::slice;
 use std::sync::LazyLock;
 
+use machine::defrag::{Defragment, Pass};
 use machine::disposal::dispose;
 use messages::Level;
 
@@ -200,4 +201,22 @@ impl Database {
         let touches = self.touches.iter().map(Touch::digest);
         self.pairs.iter().map(Pair::digest).chain(touches).fold(0, u64::wrapping_add)
     }
+}
+
+impl Defragment for Databases {
+    fn defragment(&mut self, pass: &mut Pass) {
+        self.0.defragment(pass);
+    }
+}
+
+impl Defragment for Database {
+    fn defragment(&mut self, pass: &mut Pass) {
+        let Database { pairs, deadlines, field_deadlines, touches, .. } = self;
+        pass.fields([pairs, deadlines, field_deadlines, touches]);
+    }
+}
+
+/// It lies in its table.
+impl Defragment for Touch {
+    fn defragment(&mut self, _: &mut Pass) {}
 }

@@ -2,6 +2,8 @@
 
 use std::sync::Arc;
 
+use machine::defrag::{Defragment, Pass};
+
 use crate::memory::collection::Collection;
 use crate::memory::deadline::{Clock, Deadline};
 use crate::memory::element::Kind;
@@ -292,6 +294,18 @@ impl Pair {
     pub fn digest(&self) -> u64 {
         let pair = fold(fold(hash_key(self.key()), self.value().digest()), self.version);
         self.deadline().map_or(pair, |deadline| fold(pair, deadline.number()))
+    }
+}
+
+impl Defragment for Pair {
+    fn defragment(&mut self, pass: &mut Pass) {
+        if let Body::Expiring(both) = &mut self.body {
+            pass.relocate(both, |old| old.clone());
+        }
+        match self.body.form_mut() {
+            Form::Short(short) => short.defragment(pass),
+            Form::Value(value) => value.defragment(pass),
+        }
     }
 }
 

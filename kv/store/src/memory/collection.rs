@@ -15,6 +15,7 @@ use std::sync::Arc;
 
 use large::Large;
 pub use large::{DUPLICATED, cursor};
+use machine::defrag::{Defragment, Pass};
 use packed::Packed;
 
 use crate::memory::element::{Element, End, Kind};
@@ -282,5 +283,14 @@ impl Collection {
 impl<'a> Extend<Element<'a>> for Collection {
     fn extend<I: IntoIterator<Item = Element<'a>>>(&mut self, elements: I) {
         elements.into_iter().for_each(|element| _ = self.put(element));
+    }
+}
+
+impl Defragment for Collection {
+    fn defragment(&mut self, pass: &mut Pass) {
+        match &mut self.0 {
+            Form::Packed(packed) => packed.defragment(pass),
+            Form::Large(large) => large.defragment(pass),
+        }
     }
 }

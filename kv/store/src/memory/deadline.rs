@@ -7,6 +7,7 @@
 
 use std::num::NonZeroU64;
 
+use machine::defrag::{Defragment, Pass};
 use messages::LogTime;
 
 use crate::memory::collection::tree::Tree;
@@ -209,5 +210,11 @@ impl Deadlines {
             Scale::Log => &mut self.by_log,
             Scale::Wall => &mut self.by_wall,
         }
+    }
+}
+
+impl Defragment for Deadlines {
+    fn defragment(&mut self, pass: &mut Pass) {
+        pass.fields([&mut self.by_log, &mut self.by_wall]);
     }
 }

@@ -3,6 +3,8 @@
 
 use std::ops::Range;
 
+use machine::defrag::{Defragment, Pass};
+
 use crate::memory::collection::Collection;
 use crate::memory::deadline::{Clock, Deadline, Moment, Scale};
 use crate::memory::element::Element;
@@ -129,5 +131,11 @@ impl ExpiringHash {
     /// Returns whether no field is left that has not expired.
     pub fn is_over(&self, now: Clock) -> bool {
         self.count_deadlines() == self.fields.len() && self.count_expired(now) == self.fields.len()
+    }
+}
+
+impl Defragment for ExpiringHash {
+    fn defragment(&mut self, pass: &mut Pass) {
+        pass.fields([&mut self.fields, &mut self.map]);
     }
 }

@@ -1,6 +1,8 @@
 //! A key and a short string in one allocation, so that finding the key also fetches the string. It
 //! holds two bytes of the key's length, the deadline if there is one, the key, and the string.
 
+use machine::defrag::{Defragment, Pass};
+
 use crate::memory::deadline::Deadline;
 use crate::memory::thin::Thin;
 
@@ -60,5 +62,11 @@ impl Short {
         let length = u16::from_le_bytes([self.0[0], self.0[1]]);
         let begin = if length & EXPIRES == 0 { LENGTH } else { LENGTH + DEADLINE };
         (begin, begin + usize::from(length & !EXPIRES))
+    }
+}
+
+impl Defragment for Short {
+    fn defragment(&mut self, pass: &mut Pass) {
+        self.0.defragment(pass);
     }
 }

@@ -2,6 +2,7 @@
 
 use std::ops::Range;
 
+use machine::defrag::{Defragment, Pass};
 use machine::disposal::dispose;
 
 use crate::memory::collection::tree::Tree;
@@ -150,5 +151,11 @@ impl Sorted {
             self.put(member, value);
         }
         Some(())
+    }
+}
+
+impl Defragment for Sorted {
+    fn defragment(&mut self, pass: &mut Pass) {
+        self.tree.defragment(pass);
     }
 }

@@ -15,6 +15,7 @@ use std::ops::{Range, RangeInclusive};
 
 use block::Block;
 pub use block::Entry;
+use machine::defrag::{Defragment, Pass};
 
 use crate::memory::element::{Element, End};
 use crate::memory::sorted::Sorted;
@@ -242,5 +243,12 @@ impl Stream {
         let Some((base, rest, going)) = partial else { return entries };
         self.replace(base, rest, going);
         entries + going
+    }
+}
+
+impl Defragment for Stream {
+    fn defragment(&mut self, pass: &mut Pass) {
+        self.key.defragment(pass);
+        self.map.defragment(pass);
     }
 }

@@ -19,6 +19,8 @@ use std::hint::black_box;
 use std::sync::Arc;
 use std::vec;
 
+use machine::defrag::{Defragment, Pass};
+
 use bucket::Bucket;
 
 /// Maximum average number of elements in a bucket; above it, a bucket is split. Just before it is
@@ -278,6 +280,21 @@ impl<T: Clone> Iterator for Frozen<T> {
             if let Some(mut bucket) = self.buckets.next() {
                 self.elements = bucket.take_all().into_iter();
             }
+        }
+    }
+}
+
+impl<T: Defragment + Clone> Defragment for Table<T> {
+    fn defragment(&mut self, pass: &mut Pass) {
+        self.groups.defragment(pass);
+    }
+}
+
+impl<T: Defragment + Clone> Defragment for Group<T> {
+    fn defragment(&mut self, pass: &mut Pass) {
+        match self {
+            Group::Own(buckets) => buckets.defragment(pass),
+            Group::Shared(buckets) => buckets.defragment(pass),
         }
     }
 }

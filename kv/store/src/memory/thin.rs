@@ -3,6 +3,7 @@
 
 use std::ops::Deref;
 
+use machine::defrag::{Defragment, Pass};
 use triomphe::{Arc, ThinArc};
 
 /// Bytes that clones share.
@@ -32,5 +33,13 @@ impl Deref for Thin {
 
     fn deref(&self) -> &[u8] {
         &self.0.slice
+    }
+}
+
+impl Defragment for Thin {
+    fn defragment(&mut self, pass: &mut Pass) {
+        if !self.is_shared() {
+            pass.relocate(self, |old| Thin::new(old));
+        }
     }
 }

@@ -2,6 +2,8 @@
 
 use std::sync::Arc;
 
+use machine::defrag::{Defragment, Pass};
+
 use crate::memory::deadline::Clock;
 use crate::memory::hasher;
 use crate::memory::short::Short;
@@ -153,5 +155,14 @@ impl Made for Long {
     /// No tag means a string.
     fn of_record(_: &[u8], _: Tag, _: &[u8], _: Option<Long>) -> Option<Long> {
         None
+    }
+}
+
+impl Defragment for Long {
+    fn defragment(&mut self, pass: &mut Pass) {
+        if let Some((key, string)) = pass.relocate_arc(&mut self.0, std::mem::take) {
+            key.defragment(pass);
+            pass.relocate_vec(string);
+        }
     }
 }

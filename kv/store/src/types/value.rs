@@ -2,6 +2,8 @@
 
 use std::sync::Arc;
 
+use machine::defrag::{Defragment, Pass};
+
 use crate::memory::collection::Collection;
 use crate::memory::fields::ExpiringHash;
 use crate::memory::stream::Stream;
@@ -16,6 +18,14 @@ macro_rules! types {
         #[derive(Clone, Debug)]
         pub enum Value {
             $($name($held),)*
+        }
+
+        impl Defragment for Value {
+            fn defragment(&mut self, pass: &mut Pass) {
+                match self {
+                    $(Value::$name(value) => value.defragment(pass),)*
+                }
+            }
         }
 
         impl Value {

@@ -3,6 +3,7 @@
 use std::cmp::Reverse;
 use std::ops::Range;
 
+use machine::defrag::{Defragment, Pass};
 use machine::disposal::dispose;
 
 use crate::memory::collection::leaf::Item;
@@ -95,6 +96,16 @@ impl Large {
         old.is_none()
     }
 
+    /// Moves a member that both trees share, by putting it again.
+    fn relocate_member(&mut self, at: usize, pass: &mut Pass) {
+        let Element { member, value } = self.by_cursor.get(at);
+        if member.len() > DUPLICATED.into() && pass.is_sparse(member) && self.by_cursor.owns(at) {
+            let (member, value) = (member.to_vec(), value.to_vec());
+            self.put(Element { member: &member, value: &value });
+            pass.note_moved(self.by_cursor.get(at).member);
+        }
+    }
+
     pub fn insert(&mut self, at: usize, element: Element) {
         self.size += element.encoded_size();
         self.in_order.insert(at, 0, element);
@@ -127,5 +138,16 @@ impl Large {
                 self.in_order.remove(places);
             }
         }
+    }
+}
+
+impl Defragment for Large {
+    fn defragment(&mut self, pass: &mut Pass) {
+        self.key.defragment(pass);
+        let members = if self.kind == Kind::SortedSet { self.by_cursor.len() } else { 0 };
+        pass.each(2, |pass, part| match part {
+            0 => pass.each(members, |pass, at| self.relocate_member(at, pass)),
+            _ => pass.fields([&mut self.by_cursor, &mut self.in_order]),
+        });
     }
 }

@@ -3,6 +3,8 @@
 use std::cmp::Ordering;
 use std::ops::Range;
 
+use machine::defrag::{Defragment, Pass};
+
 use crate::memory::element::Element;
 use crate::memory::thin::Thin;
 
@@ -272,4 +274,14 @@ impl Leaf {
 /// Returns the room to grow that a leaf with so many bytes gets.
 fn spare(bytes: usize) -> usize {
     (bytes / 8).max(48).min(BYTES.saturating_sub(bytes))
+}
+
+impl Defragment for Leaf {
+    fn defragment(&mut self, pass: &mut Pass) {
+        pass.relocate_vec(&mut self.bytes);
+        if let Some(shared) = &mut self.shared {
+            pass.relocate(shared, |old| old.clone());
+            shared.iter_mut().for_each(|member| member.defragment(pass));
+        }
+    }
 }

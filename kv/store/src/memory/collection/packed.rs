@@ -3,6 +3,8 @@
 
 use std::ops::Range;
 
+use machine::defrag::{Defragment, Pass};
+
 use crate::memory::collection::large::cursor;
 use crate::memory::element::{Element, Kind, set_order};
 use crate::memory::thin::Thin;
@@ -120,5 +122,11 @@ impl Packed {
             (Kind::Hash | Kind::List, _) => old.map_or(self.len()..self.len(), |at| at..at + 1),
         };
         self.splice(places, Some(new)).then_some(old.is_none())
+    }
+}
+
+impl Defragment for Packed {
+    fn defragment(&mut self, pass: &mut Pass) {
+        self.bytes.defragment(pass);
     }
 }

@@ -6,6 +6,8 @@ use std::hint::black_box;
 use std::ops::Range;
 use std::sync::{Arc, LazyLock};
 
+use machine::defrag::{Defragment, Pass};
+
 use crate::memory::collection::leaf::{Item, Leaf, MERGED, WIDTH, count_leading};
 use crate::memory::element::Element;
 
@@ -74,6 +76,17 @@ impl Tree {
         let Node::Branch(children) = &self.node else { return false };
         let own = || children.iter().filter(is_own).map(Tree::len).sum::<usize>();
         self.len > FREED_IN_PLACE && is_own(&self) && own() > self.len / 2
+    }
+
+    /// Returns whether no clone shares the leaf of a place.
+    pub fn owns(&self, at: usize) -> bool {
+        match &self.node {
+            Node::Leaf(leaf) => Arc::strong_count(leaf) == 1,
+            Node::Branch(children) => {
+                let (child, within) = locate(children, at);
+                Arc::strong_count(children) == 1 && children[child].owns(within)
+            }
+        }
     }
 
     pub fn get(&self, at: usize) -> Element<'_> {
@@ -365,6 +378,15 @@ fn merge_around(children: &mut Vec<Tree>, changed: Range<usize>) {
     }
     if children.capacity() > 2 * children.len() {
         children.shrink_to_fit();
+    }
+}
+
+impl Defragment for Tree {
+    fn defragment(&mut self, pass: &mut Pass) {
+        match &mut self.node {
+            Node::Leaf(leaf) => leaf.defragment(pass),
+            Node::Branch(children) => children.defragment(pass),
+        }
     }
 }
 

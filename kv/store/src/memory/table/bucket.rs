@@ -3,6 +3,8 @@
 
 use std::sync::Arc;
 
+use machine::defrag::{Defragment, Pass};
+
 /// Number of words for the tags of a bucket.
 const WORDS: usize = 3;
 
@@ -196,6 +198,15 @@ impl<T: Clone> Bucket<T> {
         match Arc::get_mut(&mut elements) {
             Some(own) => own.iter_mut().map(Option::take).collect(),
             None => elements.to_vec(),
+        }
+    }
+}
+
+impl<T: Defragment> Defragment for Bucket<T> {
+    fn defragment(&mut self, pass: &mut Pass) {
+        let moved = |old: &mut [Option<T>]| Arc::from_iter(old.iter_mut().map(Option::take));
+        if let Some(own) = pass.relocate_arc(&mut self.elements, moved) {
+            pass.each(own.len(), |pass, at| own[at].defragment(pass));
         }
     }
 }
