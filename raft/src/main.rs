@@ -7,6 +7,6 @@ use std::process::ExitCode;
 static ALLOCATOR: allocator::MiMalloc = allocator::MiMalloc;
 
 fn main() -> ExitCode {
-    allocator::delay_purging();
+    allocator::configure();
     program::run()
 }

@@ -14,16 +14,16 @@ use rand::{RngExt, SeedableRng};
 use crate::common::cluster::{Cluster, await_some, builder, bulk, ok};
 use crate::common::raft;
 
-const MIB: u64 = 1 << 20;
+pub const MIB: u64 = 1 << 20;
 
 /// A script that keeps a node busy for a second or more.
 const LONG: &str = "local n = 0 for i = 1, 2e8 do n = n + 1 end return n";
 
-fn is_error(reply: &Reply, part: &str) -> bool {
+pub fn is_error(reply: &Reply, part: &str) -> bool {
     matches!(reply, Reply::Error(text) if text.contains(part))
 }
 
-fn await_limit(cluster: &Cluster, node: usize, bytes: u64) {
+pub fn await_limit(cluster: &Cluster, node: usize, bytes: u64) {
     await_some("the limit", || (cluster.info(node).number("maxmemory") == bytes).then_some(()));
 }
 

@@ -11,7 +11,7 @@ use crate::common::cluster::{Cluster, ask, await_some, bulk, ok};
 use crate::common::{PATIENCE, Ports};
 
 /// The address at which a node answers as a sentinel.
-fn sentinel(cluster: &Cluster, node: usize) -> String {
+pub fn sentinel(cluster: &Cluster, node: usize) -> String {
     let address = cluster.address(node);
     let (host, port) = address.rsplit_once(':').expect("HOST:PORT");
     format!("{host}:{}", port.parse::<u16>().expect("a port") + 20_000)

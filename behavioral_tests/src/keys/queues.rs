@@ -152,12 +152,7 @@ impl Node {
                 self.waiters.insert(number, (inbox, promises.begin_wait()));
             }
             12..15 if self.subscribers.len() < CLIENTS => {
-                let wish = Wish {
-                    user: UserId::ANONYMOUS,
-                    audience: Audience::Channel,
-                    adds: true,
-                    names: vec![b"c"],
-                };
+                let wish = Wish { audience: Audience::Channel, adds: true, names: vec![b"c"] };
                 self.hub.listen(&inbox, wish, now);
                 self.subscribers.insert(number, (inbox, promises.begin_listening()));
             }

@@ -6,6 +6,7 @@ use std::rc::Rc;
 use std::task::Waker;
 
 use servers::group::api::Outcome;
+use store::users::UserId;
 
 use crate::errands::Outbox;
 
@@ -22,6 +23,10 @@ pub const TOO_SLOW: &str = "it does not read its messages";
 #[derive(Default)]
 pub struct Inbox {
     pub(crate) client: u64,
+    /// Its user, and the version of the users that let its last request in.
+    pub(crate) login: Cell<(UserId, u64)>,
+    /// Size of the names that it has subscribed to, in bytes.
+    pub(crate) named: Cell<usize>,
     outcome: Cell<Option<Box<Outcome>>>,
     pushes: RefCell<VecDeque<Push>>,
     bytes: Cell<usize>,
@@ -36,7 +41,7 @@ pub struct Inbox {
 /// Sends messages that together may take so many bytes.
 pub struct Post {
     waiting: Rc<Cell<usize>>,
-    most: usize,
+    pub most: usize,
 }
 
 impl Post {
@@ -130,6 +135,20 @@ impl Inbox {
         self.counts.get()
     }
 
+    /// Returns the size of their names, in bytes.
+    pub fn named(&self) -> usize {
+        self.named.get()
+    }
+
+    /// Returns whether the hub knows this login.
+    pub fn has_login(&self, user: UserId, version: u64) -> bool {
+        self.login.get() == (user, version)
+    }
+
+    pub(crate) fn user(&self) -> UserId {
+        self.login.get().0
+    }
+
     /// Returns whether the client has subscriptions.
     pub fn is_subscribed(&self) -> bool {
         self.counts.get() != [0; 3]
@@ -158,7 +177,8 @@ impl Inbox {
         self.is_shut.set(true);
     }
 
-    pub(crate) fn is_open(&self) -> bool {
+    /// Returns whether the client may get more.
+    pub fn is_open(&self) -> bool {
         !self.is_shut.get()
     }
 

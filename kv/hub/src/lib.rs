@@ -3,17 +3,20 @@
 //! has no clock, socket or task, so the Redis server and the simulator drive the same code.
 //!
 //! - `inbox`: what a client gets; `errands`: what the node is to submit;
-//! - `turns`: which node's waiters go first; `waiters`: the lines of this node;
+//! - `turns`: which node's waiters go first; `waiter`, `waiters`: the lines of this node;
 //! - `subscribers`: its subscriptions, and their epoch; `silent`: the epochs of nodes that are gone;
-//! - `trackers`: its clients with caches; `readers`: the keys that they have read.
+//! - `trackers`: its clients with caches; `readers`: the keys that they have read;
+//! - `permissions`: who may go on listening.
 
 mod errands;
 mod inbox;
+mod permissions;
 mod readers;
 mod silent;
 mod subscribers;
 mod trackers;
 mod turns;
+mod waiter;
 mod waiters;
 
 use std::collections::BTreeMap;
@@ -35,6 +38,7 @@ pub use trackers::Interest;
 
 use errands::{Look, Outbox, Reason};
 use inbox::Post;
+use permissions::Permit;
 use silent::Silent;
 use subscribers::Subscribers;
 use trackers::Trackers;
@@ -58,6 +62,7 @@ pub struct Hub {
     heard_until: Time,
     monitors: BTreeMap<u64, Rc<Inbox>>,
     to_monitors: Post,
+    permits: BTreeMap<u64, Permit>,
     silent: Silent,
     outbox: Outbox,
     is_looking: bool,
@@ -88,6 +93,7 @@ impl Hub {
             heard_until: Time(0),
             monitors: BTreeMap::new(),
             to_monitors: Post::new(most_bytes / 2),
+            permits: BTreeMap::new(),
             silent: Silent::default(),
             events,
             patience,
@@ -97,6 +103,13 @@ impl Hub {
             next_look: Time(0),
             behind: None,
         }
+    }
+
+    /// Changes `most_bytes`. To be called repeatedly, since each call forgets only some tracked keys.
+    pub fn set_budget(&mut self, most_bytes: usize) {
+        self.subscribers.most_waiting = most_bytes;
+        self.to_monitors.most = most_bytes / 2;
+        self.trackers.set_budget(most_bytes, &mut self.outbox);
     }
 
     /// Lets a client wait, until its inbox gets an outcome.
@@ -169,7 +182,8 @@ impl Hub {
     }
 
     /// Sends a reply to all that monitor.
-    pub fn show(&mut self, reply: Vec<u8>) {
+    pub fn show(&mut self, reply: Vec<u8>, now: Time) {
+        self.take_events(now); // a monitor may have lost its permission
         let push = self.to_monitors.wrap(reply);
         for inbox in self.monitors.values() {
             self.to_monitors.send(inbox, push.clone(), &mut self.outbox);
@@ -182,6 +196,7 @@ impl Hub {
         self.subscribers.leave(client);
         self.trackers.leave(client);
         self.monitors.remove(&client);
+        self.permits.remove(&client);
     }
 
     /// Ends all waits, since the node stops.
@@ -204,9 +219,9 @@ impl Hub {
         self.waiters.is_astir()
     }
 
-    /// Returns whether such a waiter may change this key.
-    pub fn may_change(&self, key: &Key) -> bool {
-        self.waiters.may_change(key)
+    /// Returns whether such a waiter may change one of these keys.
+    pub fn may_change(&self, keys: &[Key]) -> bool {
+        self.waiters.may_change(keys)
     }
 
     /// Handles what the store has applied.
@@ -229,7 +244,7 @@ impl Hub {
                 Event::Listened { epoch, ticket, users } => {
                     self.subscribers.on_listened(epoch, ticket, &users, &mut self.outbox);
                 }
-                Event::Users(users) => self.subscribers.on_users(&users, &mut self.outbox),
+                Event::Users(users) => self.review_all(&users),
                 Event::Epochs(epochs) => {
                     self.subscribers.on_epochs(&epochs, &mut self.outbox);
                     self.silent.epochs = epochs;
@@ -344,7 +359,8 @@ impl Hub {
     }
 
     fn tell_store(&mut self, now: Time) {
-        self.events.set_listeners(self.waiters.follows_turns(now), !self.subscribers.is_empty());
+        let has_listeners = !(self.subscribers.is_empty() && self.permits.is_empty());
+        self.events.set_listeners(self.waiters.follows_turns(now), has_listeners);
         self.events.set_trackers(self.trackers.len() > 0);
     }
 }

@@ -19,6 +19,7 @@ use store::{glob, listening, reply};
 use crate::PAUSE;
 use crate::errands::{self, Outbox, Reason, said};
 use crate::inbox::{Inbox, MOST_WAITING, Push, TOO_SLOW};
+use crate::permissions::REVOKED;
 
 /// Steps that a pattern may take for the channel of a key's event, besides a few for each byte.
 /// These have no meter, since only this node matches them.
@@ -34,8 +35,6 @@ type Name = Rc<[u8]>;
 
 /// A request to subscribe or unsubscribe.
 pub struct Wish<'a> {
-    /// The user who asks.
-    pub user: UserId,
     /// The kind of the names.
     pub audience: Audience,
     /// Whether it subscribes.
@@ -46,10 +45,7 @@ pub struct Wish<'a> {
 
 struct Subscriber {
     inbox: Rc<Inbox>,
-    user: UserId,
     names: [BTreeSet<Name>; 3],
-    /// Their size, in bytes.
-    named: usize,
 }
 
 /// A change of the counts that has not taken effect here.
@@ -77,7 +73,7 @@ pub struct Subscribers {
     next: Option<Time>,
     /// Size of all messages that wait, and its limit, in bytes.
     waiting: Rc<Cell<usize>>,
-    most_waiting: usize,
+    pub most_waiting: usize,
 }
 
 fn size_of<'a>(names: impl IntoIterator<Item = &'a Name>) -> usize {
@@ -127,9 +123,8 @@ impl Subscribers {
         self.next.filter(|_| self.changes.values().any(|change| !change.is_sent))
     }
 
-    pub fn change(&mut self, inbox: &Rc<Inbox>, Wish { user, audience, adds, names }: Wish) {
-        let new =
-            || Subscriber { inbox: Rc::clone(inbox), user, names: Default::default(), named: 0 };
+    pub fn change(&mut self, inbox: &Rc<Inbox>, Wish { audience, adds, names }: Wish) {
+        let new = || Subscriber { inbox: Rc::clone(inbox), names: Default::default() };
         let subscriber = self.all.entry(inbox.client).or_insert_with(new);
         let own = &subscriber.names[audience as usize];
         let asked = if names.is_empty() {
@@ -139,8 +134,7 @@ impl Subscribers {
         };
         let changed =
             BTreeSet::from_iter(asked.iter().filter(|name| own.contains(*name) != adds).cloned());
-        subscriber.user = user;
-        let is_too_much = adds && subscriber.named + size_of(&changed) > MOST_NAMED;
+        let is_too_much = adds && inbox.named() + size_of(&changed) > MOST_NAMED;
         let change =
             Change { client: Some(inbox.client), audience, adds, asked, changed, is_sent: false };
         if is_too_much {
@@ -174,8 +168,9 @@ impl Subscribers {
     }
 
     pub fn leave(&mut self, client: u64) {
-        let Some(Subscriber { inbox, mut names, .. }) = self.all.remove(&client) else { return };
+        let Some(Subscriber { inbox, mut names }) = self.all.remove(&client) else { return };
         inbox.counts.set([0; 3]);
+        inbox.named.set(0);
         inbox.clear();
         for (audience, names) in Audience::ALL.into_iter().zip(&names) {
             names.iter().for_each(|name| self.detach(audience, name, client));
@@ -231,17 +226,16 @@ impl Subscribers {
         self.is_established = is_counted;
     }
 
-    pub fn on_users(&mut self, users: &Users, outbox: &mut Outbox) {
-        let has_rights = |Subscriber { user, names, .. }: &Subscriber| {
-            Audience::ALL
-                .into_iter()
-                .zip(names)
-                .all(|(audience, names)| may_use(users, *user, audience, names))
-        };
-        let lacking = self.all.iter().filter(|(_, subscriber)| !has_rights(subscriber));
-        for client in Vec::from_iter(lacking.map(|(client, _)| *client)) {
-            self.close(client, "its user has lost the right to a channel", outbox);
-        }
+    pub fn inboxes(&self) -> impl Iterator<Item = Rc<Inbox>> {
+        self.all.values().map(|subscriber| Rc::clone(&subscriber.inbox))
+    }
+
+    /// Returns whether a client's user may use all that it has subscribed to.
+    pub fn are_allowed(&self, client: u64, users: &Users) -> bool {
+        self.all.get(&client).is_none_or(|Subscriber { inbox, names }| {
+            let mut audiences = Audience::ALL.into_iter().zip(names);
+            audiences.all(|(audience, names)| may_use(users, inbox.user(), audience, names))
+        })
     }
 
     pub fn step(&mut self, now: Time, outbox: &mut Outbox) {
@@ -300,7 +294,7 @@ impl Subscribers {
             return;
         };
         let Some((client, user)) =
-            change.client.and_then(|client| Some((client, self.all.get(&client)?.user)))
+            change.client.and_then(|client| Some((client, self.all.get(&client)?.inbox.user())))
         else {
             return self.uncount(
                 change.audience,
@@ -310,7 +304,7 @@ impl Subscribers {
         let has_rights = !change.adds || may_use(users, user, change.audience, &change.changed);
         self.confirm(client, change);
         if !has_rights {
-            self.close(client, "its user has lost the right to a channel", outbox);
+            self.close(client, REVOKED, outbox);
         }
     }
 
@@ -326,13 +320,13 @@ impl Subscribers {
             let own = &mut subscriber.names[audience as usize];
             match name {
                 Some(name) if adds && own.insert(Rc::clone(name)) => {
-                    subscriber.named += size_of([name]);
+                    subscriber.inbox.named.update(|bytes| bytes + size_of([name]));
                     let clients =
                         self.by_name[audience as usize].entry(Rc::clone(name)).or_default();
                     clients.insert(client, Rc::clone(&subscriber.inbox));
                 }
                 Some(name) if !adds && own.remove(name) => {
-                    subscriber.named -= size_of([name]);
+                    subscriber.inbox.named.update(|bytes| bytes - size_of([name]));
                     self.detach(audience, name, client);
                 }
                 _ => {}

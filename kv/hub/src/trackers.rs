@@ -3,25 +3,27 @@
 //! one.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::ops::Bound::{Included, Unbounded};
 use std::rc::{Rc, Weak};
 
 use store::events::keys::Notes;
 use store::reply;
-use store::users::{UserId, Users};
+use store::users::Users;
 
 use crate::errands::Outbox;
 use crate::inbox::{Inbox, Post, Push, TOO_SLOW};
+use crate::permissions::REVOKED;
 use crate::readers::Readers;
 
 /// Maximum size of the table of keys and their readers, in bytes: room for a million short keys.
 const MOST_TRACKED: usize = 160 << 20;
+/// Number of keys that are forgotten at a time after that size was lowered.
+const FORGOTTEN_AT_ONCE: usize = 8_192;
 
 /// What a client has asked for with `CLIENT TRACKING ON`.
 #[derive(Clone, Default)]
 pub struct Interest {
-    /// The user who asks.
-    pub user: UserId,
     /// If there are any, the client hears of all keys that begin with one, whatever it has read.
     /// None begins with another.
     pub prefixes: BTreeSet<Box<[u8]>>,
@@ -56,6 +58,8 @@ struct Tracker {
     /// While a batch is in flight, the invalidations that wait for its replies to leave. Only those
     /// for another connection need to.
     held: Option<Vec<Push>>,
+    /// A hash of the rules for the keys that it may read.
+    rules: Option<u64>,
 }
 
 impl Tracker {
@@ -142,6 +146,7 @@ impl Trackers {
             interest: Interest::default(),
             reading: Vec::new(),
             held: None,
+            rules: None,
         };
         self.all.entry(inbox.client).or_insert_with(new).interest = interest;
     }
@@ -153,6 +158,22 @@ impl Trackers {
         reading.iter().for_each(|key| _ = self.readers.end(client, key, 0));
         if self.all.is_empty() {
             self.readers = Readers::default();
+        }
+    }
+
+    /// Empties a client's cache if it may now read other keys, since it hears only of those. The
+    /// connection that listens for it is closed with it, or when its own user is gone.
+    pub fn review(&mut self, client: u64, is_allowed: bool, users: &Users, outbox: &mut Outbox) {
+        let Some(tracker) = self.all.get_mut(&client) else { return };
+        let is_gone =
+            |it: &Inbox| users.version() >= it.login.get().1 && users.get(it.user()).is_none();
+        if let Some(target) = tracker.target().filter(|target| !is_allowed || is_gone(target)) {
+            target.shut(REVOKED, outbox);
+        }
+        let rules = BuildHasherDefault::<DefaultHasher>::new()
+            .hash_one(users.key_rules(tracker.inbox.user()));
+        if tracker.rules.replace(rules).is_some_and(|old| old != rules) {
+            tracker.invalidate(&[], &self.post, outbox);
         }
     }
 
@@ -171,9 +192,21 @@ impl Trackers {
         tracker.held = tracker.interest.redirect.is_some().then(Vec::new);
         let new = keys.iter().filter(|key| self.readers.begin(client, key));
         tracker.reading.extend(new.map(|key| Box::from(*key)));
-        while self.readers.bytes() > self.most_tracked
-            && let Some((key, clients)) = self.readers.forget()
-        {
+        self.forget(usize::MAX, outbox);
+    }
+
+    pub fn set_budget(&mut self, most_bytes: usize, outbox: &mut Outbox) {
+        (self.most_tracked, self.post.most) = (MOST_TRACKED.min(most_bytes / 2), most_bytes / 2);
+        self.forget(FORGOTTEN_AT_ONCE, outbox);
+    }
+
+    /// Invalidates at most so many keys, until the table fits.
+    fn forget(&mut self, most: usize, outbox: &mut Outbox) {
+        for _ in 0..most {
+            let is_full = self.readers.bytes() > self.most_tracked;
+            let Some((key, clients)) = is_full.then(|| self.readers.forget()).flatten() else {
+                return;
+            };
             self.invalidate(&clients, &key, outbox);
         }
     }
@@ -210,11 +243,14 @@ impl Trackers {
         for (note, key) in notes.iter() {
             let ignores_own =
                 |client: &u64| self.all.get(client).is_some_and(|it| it.interest.ignores_own);
-            let clients = self.readers.on_change(
+            let mut clients = self.readers.on_change(
                 key,
                 note.revision,
                 client_of(note.author).filter(ignores_own),
             );
+            clients.retain(|client| {
+                self.all.get(client).is_some_and(|it| users.may_inspect(it.inbox.user(), key))
+            });
             self.invalidate(&clients, key, outbox);
         }
         for client in &self.broadcast {
@@ -225,7 +261,7 @@ impl Trackers {
                 notes.iter().filter(|(note, _)| own.is_none() || client_of(note.author) != own);
             let keys = news.map(|(_, key)| key);
             let keys = keys.filter(|key| {
-                interest.prefix_of(key).is_some() && users.may_read(interest.user, key)
+                interest.prefix_of(key).is_some() && users.may_read(tracker.inbox.user(), key)
             });
             let keys = Vec::from_iter(BTreeSet::from_iter(keys));
             let groups =

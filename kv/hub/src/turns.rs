@@ -6,10 +6,11 @@ use std::collections::BTreeMap;
 
 use messages::NodeId;
 use store::events::Line;
+use store::waits::size_in_look;
 
-/// Maximum number of lines with a hint, and size of their keys in bytes.
+/// Maximum number of lines with a hint, and size of each in bytes.
 const MOST_LINES: usize = 4096;
-const LONGEST_KEY: usize = 1024;
+const LONGEST_LINE: usize = 1024 + 64;
 
 #[derive(Default)]
 pub struct Turns(BTreeMap<Line, Vec<NodeId>>);
@@ -22,7 +23,7 @@ impl Turns {
         if self.0.len() >= MOST_LINES {
             self.0.pop_first();
         }
-        if !self.has(line, node) && line.0.name.len() <= LONGEST_KEY {
+        if !self.has(line, node) && size_in_look(line) <= LONGEST_LINE {
             self.0.entry(line.clone()).or_default().push(node);
         }
     }

@@ -10,11 +10,12 @@ use servers::group::api::Outcome;
 use states::{Micros, Time};
 use store::BATCH_IS_SPENT;
 use store::events::{Events, Key, Line, Want};
-use store::waits::{Sight, Wait};
+use store::waits::{Sight, Wait, size_in_look};
 
 use crate::errands::{self, Look, MOST_BYTES, Outbox, Reason, said};
 use crate::inbox::Inbox;
 use crate::turns::Turns;
+use crate::waiter::{Stage, Waiter};
 
 /// Time for which an element is left to the nodes whose turn it is. They may be dead.
 const GRACE: Micros = Micros(10_000);
@@ -24,26 +25,6 @@ const AFTERWARDS: Micros = Micros(10_000_000);
 
 const NIL: &[u8] = b"*-1\r\n";
 const UNBLOCKED: &[u8] = b"-UNBLOCKED client unblocked via CLIENT UNBLOCK\r\n";
-
-struct Waiter {
-    inbox: Rc<Inbox>,
-    wait: Wait,
-    deadline: Option<Time>,
-    stage: Stage,
-    /// Whether a look or an attempt has found all its keys empty.
-    has_found_nothing: bool,
-    /// The outcome with which it ends as soon as it may.
-    ending: Option<Box<Outcome>>,
-}
-
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Stage {
-    /// Waits for its first look.
-    New,
-    Asleep,
-    /// Makes an attempt, for the sake of its line with this number.
-    Trying(usize),
-}
 
 #[derive(Default)]
 struct Queue {
@@ -132,19 +113,12 @@ impl Waiters {
         !(self.trying.is_empty() && self.doubted.is_empty() && self.looked_at.is_empty())
     }
 
-    pub fn may_change(&self, key: &Key) -> bool {
-        let firsts = self
-            .doubted
-            .iter()
-            .chain(&self.looked_at)
-            .filter_map(|line| self.lines.get(line)?.idle.first());
-        firsts.chain(&self.trying).filter_map(|number| self.all.get(number)).any(
-            |Waiter { wait, inbox, .. }| {
-                let names_it = wait.target.as_ref() == Some(key)
-                    || wait.lines.iter().any(|(own, _)| own == key);
-                names_it && wait.writes() && inbox.is_asleep()
-            },
-        )
+    pub fn may_change(&self, keys: &[Key]) -> bool {
+        let lines = self.doubted.iter().chain(&self.looked_at);
+        let firsts = lines.filter_map(|line| self.lines.get(line)?.idle.first());
+        let astir = BTreeSet::from_iter(firsts.chain(&self.trying));
+        let mut waiters = astir.into_iter().filter_map(|number| self.all.get(number));
+        waiters.any(|waiter| keys.iter().any(|key| waiter.may_change(key)))
     }
 
     /// The waiter joins its lines before it looks, so that no change comes between the two.
@@ -157,15 +131,7 @@ impl Waiters {
             .map(Time);
         self.deadlines.extend(deadline.map(|deadline| (deadline, number)));
         self.by_client.insert(inbox.client, number);
-        let waiter = Waiter {
-            inbox,
-            wait,
-            deadline,
-            stage: Stage::New,
-            has_found_nothing: false,
-            ending: None,
-        };
-        self.all.insert(number, waiter);
+        self.all.insert(number, Waiter::new(inbox, wait, deadline));
         for line in &lines {
             self.events.watch(&line.0, true);
             self.lines.entry(line.clone()).or_default().idle.insert(number);
@@ -395,13 +361,11 @@ impl Waiters {
 
     pub fn begin_look(&mut self) -> Look {
         let (mut lines, mut newcomers, mut size) = (BTreeSet::new(), Vec::new(), 0);
-        let size_of = |(key, want): &Line| {
-            key.name.len() + 64 + if let Want::Delivery(group) = want { group.len() } else { 0 }
-        };
         // Half is kept for each kind, so that neither starves.
         while let Some(number) = self.newcomers.pop_front_if(|_| size < MOST_BYTES / 2) {
             let own = self.all.get(&number).into_iter().flat_map(|waiter| &waiter.wait.lines);
-            size += own.filter(|line| lines.insert((*line).clone())).map(size_of).sum::<usize>();
+            size +=
+                own.filter(|line| lines.insert((*line).clone())).map(size_in_look).sum::<usize>();
             newcomers.push(number);
         }
         self.doubted.retain(|line| !lines.contains(line));
@@ -409,7 +373,7 @@ impl Waiters {
         while size < MOST_BYTES
             && let Some(line) = self.doubted.pop_first()
         {
-            size += size_of(&line);
+            size += size_in_look(&line);
             lines.insert(line);
         }
         self.looked_at.clone_from(&lines);
@@ -434,15 +398,11 @@ impl Waiters {
             let Some(queue) = self.lines.get_mut(line) else { continue };
             queue.available = u128::from(sight.count).saturating_sub(queue.promised) as u64;
             queue.held_until.take_if(|_| queue.available == 0);
-            let is_ready = |number: &u64| match &line.1 {
-                Want::Entry => {
-                    let Wait { lines, after, .. } = &self.all[number].wait;
-                    lines
-                        .iter()
-                        .zip(after)
-                        .any(|(own, id)| own == line && id.is_some_and(|id| id < sight.newest))
-                }
-                _ => true,
+            let is_ready = |number: &u64| {
+                line.1 != Want::Entry
+                    || self.all[number]
+                        .after(&line.0)
+                        .any(|id| id.is_some_and(|id| id < sight.newest))
             };
             if line.1 == Want::Entry || (matches!(line.1, Want::Delivery(_)) && sight.is_wrong) {
                 let ready = queue

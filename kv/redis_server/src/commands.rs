@@ -378,6 +378,17 @@ impl Command {
         matches!(self.kind, Others | Report | Container(_) | Kind::Fetch(Fetch::Leader))
     }
 
+    /// Returns whether the command has had no effect before its reply is made. All others have short
+    /// replies.
+    pub fn may_be_skipped(&self) -> bool {
+        match self.kind {
+            Kind::Fetch(fetch) => !matches!(fetch, Fetch::Order | Fetch::Level | Fetch::NewLimit),
+            kind => {
+                matches!(kind, Plain | Kind::Login | Kind::Users | Others | Report | Container(_))
+            }
+        }
+    }
+
     /// Returns whether the command or one of its subcommands belongs to sessions.
     pub fn is_of_sessions(&self) -> bool {
         match self.kind {

@@ -7,17 +7,21 @@ mod ahead;
 mod compose;
 mod delays;
 mod fetching;
+mod listening;
 mod monitors;
+mod part;
 mod replica;
 mod requests;
 mod routing;
 pub mod rules;
 mod sharing;
 mod slow;
+pub mod spares;
 mod staleness;
 mod tracking;
 mod transactions;
 mod waiting;
+mod writing;
 
 use std::cell::Cell;
 use std::future::poll_fn;
@@ -32,11 +36,11 @@ use servers::group::api::{Batch, Outcome};
 use servers::net::socket::Socket;
 use states::Time;
 use store::{reply, scope};
-use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt, ReadBuf};
+use tokio::io::{AsyncRead, ReadBuf};
 
 use crate::backend::Backend;
 use crate::fetch::{NOTHING_FETCHED, users};
-use crate::place::{LITTLE, Place};
+use crate::place::Place;
 use crate::prefetch;
 use crate::protocol::{Protocol, ProtocolError};
 use crate::replies::{Asked, Replies};
@@ -63,14 +67,8 @@ const SHORT_WAIT: Duration = Duration::from_millis(100);
 /// Number of bytes below which a read is taken to have emptied the socket.
 const SHORT_READ: usize = 4 << 10;
 
-/// Capacity of the reply buffer that is kept for the next batch, in bytes.
-const KEPT: usize = 16 << 10;
-
-/// Maximum time that a connection is still read after its last reply. Closing at once could discard
-/// that reply, which says why the connection closes.
-const LINGER: Duration = Duration::from_secs(1);
-/// Maximum number of bytes that are still read after the last reply.
-const LINGER_BYTES: usize = 64 << 20;
+/// Maximum size of a read before the client has logged in, in bytes.
+const STRANGERS_READ: usize = 1 << 10;
 
 /// Maximum size of a batch below [`Level::NINTH`], in bytes, so that its frames reach older
 /// programs.
@@ -92,6 +90,10 @@ pub struct Connection<B> {
     /// earlier requests to be executed. That does not count for their time-out.
     held_back_until: Time,
     out: Vec<u8>,
+    /// Its buffers are among the [`spares`].
+    borrows: bool,
+    /// See [`Holding::kept_bytes`].
+    kept: usize,
 }
 
 /// A part of one of the server's sums, until dropped. `CLIENT KILL` ends a task wherever it waits.
@@ -120,6 +122,7 @@ impl<B: Backend> Connection<B> {
                 place.server.settings.max_request,
                 backend.status().level,
                 login,
+                Rc::clone(&place.server.memory.pressure),
             ),
             place,
             backend,
@@ -128,6 +131,8 @@ impl<B: Backend> Connection<B> {
             gave_up: None,
             held_back_until: Time(0),
             out: Vec::new(),
+            borrows: false,
+            kept: 0,
         }
     }
 
@@ -160,6 +165,9 @@ impl<B: Backend> Connection<B> {
             }
             if self.requests.is_empty() && self.requests.broken.is_none() {
                 return Ok(());
+            }
+            if self.requests.may_affect_listening() {
+                self.follow_state();
             }
             self.show();
             if server.pause.get().is_some() {
@@ -194,6 +202,7 @@ impl<B: Backend> Connection<B> {
             } else {
                 let fetched = Box::pin(self.fetch()).await?;
                 self.compose(outcome.as_ref(), &fetched);
+                self.follow_state();
             }
             self.requests.admission.reads_locally = self.surely_reads_locally();
             self.requests.admission.only_listens = self.state.only_listens();
@@ -240,12 +249,15 @@ impl<B: Backend> Connection<B> {
             is_served: !self.requests.is_empty() || !self.out.is_empty(),
             watched_keys: self.requests.transactions.watched_keys(),
             queued: self.requests.transactions.queued(),
-            unparsed_bytes: self.ahead.bytes,
-            request_bytes: self.requests.size() + self.requests.transactions.watched_bytes(),
+            unparsed_bytes: self.ahead.bytes + self.requests.parser.buffered(),
+            request_bytes: self.requests.size() + self.requests.transactions.held_bytes(),
             reply_bytes: self.out.len(),
+            kept_bytes: self.kept + spares::retained(&self.requests, &self.out),
         });
         client.inbox.set_resp3(self.state.protocol == Protocol::Resp3);
-        self.place.hold(client.holding.get().bytes());
+        if !self.place.hold(client.holding.get().bytes(), || client.login.is_stranger()) {
+            self.place.server.disconnect(client.id);
+        }
     }
 
     async fn close_with(&mut self, error: &[u8]) -> io::Result<()> {
@@ -296,7 +308,10 @@ impl<B: Backend> Connection<B> {
         while !self.place.server.stopping.get() && !self.requests.is_full() && !self.ended {
             match self.poll_read(cx, false)? {
                 Poll::Pending if self.requests.is_empty() => {
-                    if self.requests.size() > LITTLE {
+                    if self.requests.size() == 0 {
+                        self.borrows |= spares::put_back(&mut self.requests, &mut self.out);
+                    }
+                    if self.requests.size() + self.requests.parser.buffered() > 0 {
                         self.show();
                     }
                     let inbox = &self.state.client.inbox;
@@ -315,7 +330,8 @@ impl<B: Backend> Connection<B> {
     fn poll_read(&mut self, cx: &mut Context, in_flight: bool) -> Poll<io::Result<usize>> {
         let server = &self.place.server;
         let mut buffer = server.buffer.borrow_mut();
-        let mut buffer = ReadBuf::new(&mut buffer);
+        let most = if self.state.login.is_stranger() { STRANGERS_READ } else { buffer.len() };
+        let mut buffer = ReadBuf::new(&mut buffer[..most]);
         ready!(Pin::new(&mut self.stream).poll_read(cx, &mut buffer))?;
         let mut bytes = buffer.filled();
         self.ended = bytes.is_empty();
@@ -323,6 +339,9 @@ impl<B: Backend> Connection<B> {
         let now = (server.settings.clock)();
         self.state.client.idle_since.set(now);
         if !in_flight {
+            if std::mem::take(&mut self.borrows) && self.requests.size() == 0 {
+                spares::borrow(&mut self.requests, &mut self.out);
+            }
             self.requests.read(&mut bytes, now);
         }
         if !bytes.is_empty() {
@@ -380,8 +399,9 @@ impl<B: Backend> Connection<B> {
         if let Poll::Ready(output) = awaited.poll(cx) {
             return Poll::Ready(Ok(output));
         }
-        while !self.ended && self.ahead.bytes < MAX_AHEAD {
+        while !self.ended && self.ahead.bytes < MAX_AHEAD && !self.state.login.is_stranger() {
             ready!(self.poll_read(cx, true))?;
+            self.show();
         }
         Poll::Pending
     }
@@ -398,74 +418,6 @@ impl<B: Backend> Connection<B> {
         } else {
             reply::error_bytes(&mut self.out, &error.text());
         }
-    }
-
-    /// Sends `out` to the client, and reads ahead meanwhile. Returns whether it had to wait.
-    async fn write(&mut self) -> io::Result<bool> {
-        let server = Rc::clone(&self.place.server);
-        let stall = server.settings.write_stall;
-        let _counted = Counted::new(&server.unsent, self.out.len());
-        let (mut written, mut has_waited) = (0, false);
-        loop {
-            // Most steps need no timer.
-            let wrote = match poll_fn(|cx| Poll::Ready(self.poll_write(cx, written))).await {
-                Poll::Ready(wrote) => wrote?,
-                Poll::Pending => {
-                    has_waited = true;
-                    self.show();
-                    let step = poll_fn(|cx| self.poll_write(cx, written));
-                    Box::pin(tokio::time::timeout(stall, step)).await??
-                }
-            };
-            if wrote == 0 {
-                break;
-            }
-            written += wrote;
-            server.statistics.borrow_mut().sent_bytes += wrote as u64;
-        }
-        self.out.clear();
-        self.out.shrink_to(KEPT);
-        self.show();
-        Ok(has_waited)
-    }
-
-    /// Sends more of `out`. Returns the number of bytes, or 0 when all have left.
-    fn poll_write(&mut self, cx: &mut Context, written: usize) -> Poll<io::Result<usize>> {
-        let stream = Pin::new(&mut self.stream);
-        let wrote = match &self.out[written..] {
-            [] => stream.poll_flush(cx).map_ok(|()| 0),
-            rest => stream.poll_write(cx, rest),
-        };
-        if wrote.is_ready() {
-            return wrote;
-        }
-        let most = if self.state.login.is_stranger() { 0 } else { MAX_AHEAD_UNREAD };
-        while !self.ended && self.ahead.bytes < most {
-            ready!(self.poll_read(cx, true))?;
-            self.show();
-        }
-        Poll::Pending
-    }
-
-    /// Closes the connection, but reads on for a moment, so that the client can still get the last
-    /// reply.
-    async fn linger(&mut self) -> io::Result<()> {
-        self.state.client.inbox.end();
-        tokio::time::timeout(LINGER, self.stream.shutdown()).await??;
-        let mut discarded = 0;
-        let drain = poll_fn(|cx| {
-            while discarded < LINGER_BYTES {
-                let mut buffer = self.place.server.buffer.borrow_mut();
-                let mut buffer = ReadBuf::new(&mut buffer);
-                ready!(Pin::new(&mut self.stream).poll_read(cx, &mut buffer))?;
-                match buffer.filled().len() {
-                    0 => break,
-                    bytes => discarded += bytes,
-                }
-            }
-            Poll::Ready(Ok(()))
-        });
-        tokio::time::timeout(LINGER, drain).await?
     }
 }
 

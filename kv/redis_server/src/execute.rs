@@ -16,14 +16,20 @@ pub fn run(
     request: &[u8],
     out: &mut Vec<u8>,
 ) {
-    if command.may_be_long() && out.len() > MAX_REPLY {
-        return reply::error(out, "ERR the replies before this one exceed 64 MiB; not executed");
+    let (begin, most) = (out.len(), MAX_REPLY.min(node.server.memory.for_clients() / 2));
+    if (begin > MAX_REPLY && command.may_be_long())
+        || (node.replied.get() > most && command.may_be_skipped())
+    {
+        let error =
+            format!("ERR the replies before this one exceed {} MiB; not executed", most >> 20);
+        return reply::error(out, &error);
     }
     let call = Call { node, arguments: command.arguments(Arguments::again(request)), out };
     match command.handler {
         Handler::Function(function) => function(state, call),
         Handler::Catalog(lookup) => look_up(lookup, state, call),
     }
+    node.replied.update(|bytes| bytes + out.len() - begin);
 }
 
 fn look_up(lookup: Lookup, state: &ConnectionState, call: Call) {

@@ -7,10 +7,11 @@ use tokio::net::TcpStream;
 use tokio::time::timeout;
 
 use crate::backend::Backend;
-use crate::connection::Connection;
+use crate::connection::{Connection, spares};
 use crate::fetch::{chores, errands, users};
 use crate::place::Place;
 use crate::prefetch::Prefetching;
+use crate::server::pressure::Measured;
 use crate::server::roster::Client;
 use crate::server::{ACCEPT_PAUSE, RedisServer, reserve};
 
@@ -54,6 +55,18 @@ pub async fn serve<B: Backend>(
             }
         }
         failing = false;
+    }
+}
+
+/// Tells a server what its process uses. Under pressure, it gives up what it can.
+pub fn on_measured(server: &RedisServer, measured: Measured) {
+    server.memory.pressure.note(measured, server.connected(), (server.settings.clock)());
+    if let Some(listeners) = &server.listeners {
+        listeners.tell(|hub| hub.set_budget(server.memory.for_clients()));
+    }
+    if server.is_short_of_memory() {
+        spares::free();
+        server.shed();
     }
 }
 

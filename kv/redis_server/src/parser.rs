@@ -127,6 +127,11 @@ impl Parser {
         self.is_unauthenticated = is_unauthenticated;
     }
 
+    /// Returns the size of an incomplete line.
+    pub(crate) fn buffered(&self) -> usize {
+        self.line.len()
+    }
+
     /// Returns whether the parser is between two requests.
     pub fn is_between_requests(&self) -> bool {
         self.expects == Expects::Request

@@ -160,11 +160,11 @@ impl<B: Backend> Talk<B> {
     async fn run(mut self, stream: TcpStream, place: Place) {
         let Some(stream) = place.server.secure(stream).await else { return };
         // An error on the socket concerns only this client, which is gone.
-        let _ = self.talk(stream, &place.server).await;
+        let _ = self.talk(stream, &place).await;
     }
 
-    async fn talk(&mut self, mut stream: Socket, server: &RedisServer) -> io::Result<()> {
-        let mut parser = Parser::new(MOST);
+    async fn talk(&mut self, mut stream: Socket, place: &Place) -> io::Result<()> {
+        let (server, mut parser) = (&place.server, Parser::new(MOST));
         let (mut request, mut buffer) = (Vec::new(), [0; 1 << 10]);
         let mut presence = server.presence.clone();
         while !self.ends {
@@ -182,10 +182,17 @@ impl<B: Backend> Talk<B> {
                     self.read(&mut parser, &mut request, &buffer[..count]).await;
                 }
             }
+            let credentials = self.credentials.as_ref().map_or(0, Credentials::size);
+            let kept = request.len() + parser.buffered() + self.channels.size() + credentials;
+            if !place.hold(kept + self.out.len(), || true) {
+                server.count_refused();
+                return Ok(());
+            }
             let stall = server.settings.write_stall;
             tokio::time::timeout(stall, stream.write_all(&self.out)).await??;
             tokio::time::timeout(stall, stream.flush()).await??;
-            self.out.clear();
+            self.out = Vec::new();
+            self.ends |= !place.hold(kept, || true);
         }
         Ok(())
     }
@@ -205,7 +212,7 @@ impl<B: Backend> Talk<B> {
                     self.ends = true;
                 }
             }
-            request.clear();
+            *request = Vec::new();
         }
     }
 

@@ -9,6 +9,7 @@ mod link;
 pub mod listeners;
 pub mod login;
 mod memory;
+pub mod pressure;
 pub mod process;
 pub mod replicas;
 pub mod reserve;
@@ -34,8 +35,12 @@ use servers::group::api::{Outcome, PeerStatus, Status, Trouble};
 use servers::net::socket::Socket;
 use servers::node::presence::Presence;
 use states::{Micros, Time, WallTime};
+use store::arguments::Arguments;
 use store::capacity::Host;
+use store::categories::Categories;
 use store::events::Events;
+use store::rows::NO_KEYS;
+use store::users::Claim;
 use tokio::net::TcpStream;
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
@@ -45,7 +50,7 @@ use adjustable::{Adjustable, LATENCY_THRESHOLD};
 use listeners::Listeners;
 use memory::Memory;
 use replicas::Replicas;
-use roster::{Pause, Roster};
+use roster::{Client, Pause, Roster};
 use saves::Saves;
 use settings::{Member, Settings};
 use slowlog::SlowLog;
@@ -96,8 +101,9 @@ pub struct RedisServer {
     pub(crate) reserve: reserve::Reserve,
     pub(crate) waiting: Cell<usize>,
     pub(crate) unsent: Cell<usize>,
-    /// Size of the requests and replies that all connections hold, in bytes.
+    /// The bytes that all connections are charged for, and the part of clients without a login.
     pub(crate) held: Cell<usize>,
+    pub(crate) held_by_strangers: Cell<usize>,
     pub(crate) memory: Memory,
     pub(crate) link: link::Seen,
     /// `None` if the server does not get the events of its node's store.
@@ -159,6 +165,7 @@ impl RedisServer {
             waiting: Cell::new(0),
             unsent: Cell::new(0),
             held: Cell::new(0),
+            held_by_strangers: Cell::new(0),
             memory: Memory::default(),
             link: link::Seen::default(),
             listeners: None,
@@ -180,9 +187,27 @@ impl RedisServer {
     /// Tells the server its node's memory, and what the configuration says of the limit.
     #[doc(hidden)]
     #[must_use]
-    pub fn on_host(mut self, host: Host) -> RedisServer {
-        self.memory.host = Some(host);
+    pub fn on_host(self, host: Host) -> RedisServer {
+        self.memory.host.set(Some(host));
         self
+    }
+
+    /// Tells it that the memory may have changed.
+    #[doc(hidden)]
+    pub fn set_host_memory(&self, memory: u64) {
+        self.memory.host.update(|host| host.map(|host| Host { memory, ..host }));
+    }
+
+    /// Returns `used_memory` at the last look.
+    #[doc(hidden)]
+    pub fn used_memory(&self) -> u64 {
+        self.memory.gauge().used
+    }
+
+    /// Returns whether the process is near the end of its memory.
+    #[doc(hidden)]
+    pub fn is_short_of_memory(&self) -> bool {
+        self.memory.pressure.is_on()
     }
 
     /// Tells the server how many hosts the configuration lists.
@@ -234,6 +259,17 @@ impl RedisServer {
         self.listeners.as_ref().map_or(0, |listeners| listeners.hub.borrow().tracked_keys())
     }
 
+    /// Closes a client as soon as its user may no longer run the command by which it listens.
+    pub(crate) fn require(&self, client: &Client, command: &'static str, marks: Categories) {
+        let claim = Claim::new(command, marks.completed(), &NO_KEYS, Arguments::none());
+        if let Some(listeners) = &self.listeners {
+            listeners.tell(|hub| {
+                hub.require(&client.inbox, claim, (self.settings.clock)());
+                hub.log_in(&client.inbox, client.login.stated(), &self.guard.mirror.users());
+            });
+        }
+    }
+
     /// Forgets a client's wait, and all that it listens to.
     pub(crate) fn leave_hub(&self, client: u64) {
         self.listeners.iter().for_each(|listeners| listeners.tell(|hub| hub.leave(client)));
@@ -245,22 +281,12 @@ impl RedisServer {
         self.guard.is_locked_by_users()
     }
 
-    /// Returns the warning of a store that is nearly full.
+    /// Returns the warnings about memory and an open link.
     #[doc(hidden)]
-    pub fn memory_trouble(&self) -> Option<Trouble> {
-        self.memory.trouble((self.settings.clock)())
-    }
-
-    /// Returns the warning of a node that is too small for the data.
-    #[doc(hidden)]
-    pub fn shortfall_trouble(&self) -> Option<Trouble> {
-        self.memory.shortfall_trouble((self.settings.clock)())
-    }
-
-    /// Returns the warning of an open link.
-    #[doc(hidden)]
-    pub fn link_trouble(&self) -> Option<Trouble> {
-        self.link.trouble(|| self.memory.gauge().link, (self.settings.clock)())
+    pub fn troubles(&self) -> [Option<Trouble>; 4] {
+        let (memory, now) = (&self.memory, (self.settings.clock)());
+        let link = self.link.trouble(|| memory.gauge().link, now);
+        [memory.pressure.trouble(now), memory.trouble(now), memory.shortfall_trouble(now), link]
     }
 
     /// Returns the limits of the data and of the clients' buffers.

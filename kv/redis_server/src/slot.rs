@@ -81,6 +81,12 @@ impl Slot {
         matches!(self, Slot::Store(command) | Slot::Once(Once::Do { command, .. }) if command.changes_users())
     }
 
+    /// Returns whether the request is refused while memory is short. One of a session may repeat an
+    /// earlier one, so only the store can refuse that.
+    pub fn needs_memory(self) -> bool {
+        matches!(self, Slot::Store(command) if command.needs_memory())
+    }
+
     /// Returns the scope if the request must state it. A new command does, so that a cluster
     /// whose level is too low refuses it in a way that is recognized.
     pub fn stated(self, scope: Scope) -> Option<Scope> {

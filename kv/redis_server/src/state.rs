@@ -1,5 +1,6 @@
 //! The state of a connection, and the short commands that read or change it.
 
+use std::cell::Cell;
 use std::rc::Rc;
 
 use config::limits::Files;
@@ -96,6 +97,8 @@ pub struct Node<'a> {
     pub fetched: &'a Fetched,
     /// Time from the batch's arrival to its outcome.
     pub took: Micros,
+    /// Size of the replies that the server itself has made for the batch, in bytes.
+    pub replied: Cell<usize>,
 }
 
 /// A request that the server answers itself.

@@ -1,7 +1,7 @@
 //! How much the store may hold, from level 10 on: what operators have set, the memory of the
 //! voters, and the limits that follow from these. All of it is replicated state.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use messages::NodeId;
 
@@ -10,6 +10,9 @@ use crate::protocol::limits::MAX_REPLY;
 
 /// Marks the chunk of a snapshot with the [`Capacity`].
 pub(crate) const MARK: &[u8] = b"capacity";
+
+/// Precedes each voter under pressure in that chunk.
+const PRESSED: &[u8] = b"pressed";
 
 const MIB: u64 = 1 << 20;
 
@@ -161,6 +164,9 @@ pub struct Capacity {
     floor: u64,
     /// Number of keys that were ever evicted.
     pub evicted: u64,
+    /// From level 11 on, the voters that have told that they are short of memory. The store is full
+    /// meanwhile.
+    pub pressed: BTreeSet<NodeId>,
 }
 
 impl Capacity {
@@ -243,6 +249,7 @@ impl Capacity {
             words.push(word(node.0));
             words.extend(host.words());
         }
+        words.extend(self.pressed.iter().flat_map(|node| [PRESSED.to_vec(), word(node.0)]));
         arguments::encode(words.iter().map(Vec::as_slice))
     }
 
@@ -250,10 +257,15 @@ impl Capacity {
     pub(crate) fn take(words: &mut Arguments) -> Option<Capacity> {
         let (floor, evicted) = (number(words.next()?)?, number(words.next()?)?);
         let (setting, mut hosts) = (Setting::take(words)?, BTreeMap::new());
-        while let Some(id) = words.next() {
-            hosts.insert(node(id)?, Host::take(words)?);
+        let mut pressed = BTreeSet::new();
+        while let Some(first) = words.next() {
+            if first == PRESSED {
+                pressed.insert(node(words.next()?)?);
+            } else {
+                hosts.insert(node(first)?, Host::take(words)?);
+            }
         }
-        Some(Capacity { setting, hosts, floor, evicted })
+        Some(Capacity { setting, hosts, floor, evicted, pressed })
     }
 }
 

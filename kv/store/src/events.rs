@@ -217,7 +217,7 @@ impl Events {
         }
     }
 
-    /// Says whether the node needs the events about keys, and those about messages.
+    /// Says whether the node needs the events about keys, and those about messages and users.
     pub fn set_listeners(&self, has_waiters: bool, has_subscribers: bool) {
         self.0.has_waiters.store(has_waiters, Relaxed);
         self.0.has_subscribers.store(has_subscribers, Relaxed);

@@ -2,25 +2,76 @@
 
 use std::fs;
 use std::path::Path;
+use std::rc::Rc;
+use std::time::Duration;
 
+use redis_server::{Measured, RedisServer};
 use rustix::process::{Resource, getrlimit};
+use servers::machine::headroom;
 
 /// Address space that a node has mapped and does not use: stacks, and the allocator's segments of
 /// 32 MiB for each thread. Only `ulimit` counts it.
 const UNUSED: u64 = 96 << 20;
 
-/// Returns it in bytes, if so many nodes share the machine's RAM.
-pub fn memory(nodes: u64) -> u64 {
-    let read = |path: &Path| fs::read_to_string(path).unwrap_or_default();
+/// Time between two looks at the process, and the number of looks after which the limits are read again.
+const LOOK: Duration = Duration::from_millis(50);
+const LOOKS: usize = 20;
+
+/// What decides a node's memory besides the system.
+#[derive(Clone, Copy)]
+pub struct Allowance {
+    /// `node.memory`, if that is set.
+    pub configured: Option<u64>,
+    /// The number of nodes that share the machine's RAM.
+    pub nodes: u64,
+}
+
+impl Allowance {
+    /// Returns the node's memory in bytes.
+    pub fn memory(self) -> u64 {
+        let share = || ram(&read).map_or(u64::MAX, |bytes| bytes / self.nodes.max(1));
+        self.configured.unwrap_or_else(|| share().min(enforced()))
+    }
+
+    /// Keeps telling the server what the process uses, and what it may use.
+    pub async fn watch(self, server: Rc<RedisServer>) {
+        let mut allowed = u64::MAX;
+        for look in (0..LOOKS).cycle() {
+            // Without a free descriptor no file can be read, which must not look like no limit.
+            if let mut used @ 1.. = resident() {
+                if look == 0 {
+                    let memory = self.memory();
+                    allowed = memory.min(enforced());
+                    server.set_host_memory(memory);
+                    headroom::watch(allowed, resident);
+                }
+                if (Measured { resident: used, allowed }).is_critical()
+                    && !server.is_short_of_memory()
+                {
+                    allocator::collect(true);
+                    used = resident();
+                }
+                redis_server::on_measured(&server, Measured { resident: used, allowed });
+            }
+            tokio::time::sleep(LOOK).await;
+        }
+    }
+}
+
+fn read(path: &Path) -> String {
+    fs::read_to_string(path).unwrap_or_default()
+}
+
+/// Returns the bytes beyond which the system ends or stalls the process.
+fn enforced() -> u64 {
     let of_process =
         [Resource::Data, Resource::As].map(|resource| getrlimit(resource).current.map(usable));
-    let of_machine = ram(&read).map(|bytes| bytes / nodes.max(1));
-    of_process.into_iter().chain([of_machine, cgroups(&read)]).flatten().min().unwrap_or(u64::MAX)
+    of_process.into_iter().chain([cgroups(&read)]).flatten().min().unwrap_or(u64::MAX)
 }
 
 /// Returns the memory that the process has now, without files, in bytes (proc_pid_statm(5)).
 pub fn resident() -> u64 {
-    let text = fs::read_to_string("/proc/self/statm").unwrap_or_default();
+    let text = read("/proc/self/statm".as_ref());
     let pages = |place| text.split(' ').nth(place).and_then(|it| it.parse().ok()).unwrap_or(0);
     u64::saturating_sub(pages(1), pages(2)) * rustix::param::page_size() as u64
 }
@@ -40,16 +91,16 @@ fn ram(read: &impl Fn(&Path) -> String) -> Option<u64> {
 fn cgroups(read: &impl Fn(&Path) -> String) -> Option<u64> {
     let of_line = |line: &str| {
         let (controllers, path) = line.split_once(':')?.1.split_once(":/")?;
-        let (top, file) = match controllers {
-            "" => ("/sys/fs/cgroup", "memory.max"),
+        let (top, files): (_, &[&str]) = match controllers {
+            "" => ("/sys/fs/cgroup", &["memory.max", "memory.high"]),
             _ if controllers.split(',').any(|name| name == "memory") => {
-                ("/sys/fs/cgroup/memory", "memory.limit_in_bytes")
+                ("/sys/fs/cgroup/memory", &["memory.limit_in_bytes"])
             }
             _ => return None,
         };
-        let limit =
-            |group| read(&Path::new(top).join::<&Path>(group).join(file)).trim().parse().ok();
-        Path::new(path).ancestors().filter_map(limit).min()
+        let groups = Path::new(path).ancestors().map(|group| Path::new(top).join(group));
+        let paths = groups.flat_map(|group| files.iter().map(move |file| group.join(file)));
+        paths.filter_map(|path| read(&path).trim().parse().ok()).min()
     };
     read("/proc/self/cgroup".as_ref()).lines().filter_map(of_line).min()
 }
@@ -72,6 +123,7 @@ mod tests {
         assert_eq!(limit(&[own, service]), None);
         let above = ("/sys/fs/cgroup/system.slice/memory.max", "700");
         assert_eq!(limit(&[own, service, above, ("/sys/fs/cgroup/memory.max", "900")]), Some(700));
+        assert_eq!(limit(&[own, above, ("/sys/fs/cgroup/memory.high", "600")]), Some(600));
     }
 
     #[test]

@@ -3,6 +3,7 @@
 
 mod allowance;
 mod commands;
+mod defrag;
 mod options;
 mod trimming;
 

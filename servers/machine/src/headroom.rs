@@ -2,15 +2,19 @@
 //! meanwhile, which can be all data once more.
 
 use std::sync::OnceLock;
+use std::sync::atomic::AtomicU64;
+use std::sync::atomic::Ordering::Relaxed;
 
 /// Returns the memory that the process has, in bytes.
 pub type Gauge = fn() -> u64;
 
-static WATCHED: OnceLock<(u64, Gauge)> = OnceLock::new();
+static RESIDENT: OnceLock<Gauge> = OnceLock::new();
+static ALLOWED: AtomicU64 = AtomicU64::new(u64::MAX);
 
-/// Tells how much memory the process may take. Without that, no ceiling is ever reached.
+/// Tells how much memory the process may take now. Without that, no ceiling is ever reached.
 pub fn watch(allowed: u64, resident: Gauge) {
-    WATCHED.get_or_init(|| (allowed, resident));
+    ALLOWED.store(allowed, Relaxed);
+    RESIDENT.get_or_init(|| resident);
 }
 
 /// The memory at which a copy must end, or the state must stand still.
@@ -20,12 +24,14 @@ pub struct Ceiling(u64);
 impl Ceiling {
     /// Returns the ceiling for a copy that is made now.
     pub fn now() -> Ceiling {
-        Ceiling(WATCHED.get().map_or(u64::MAX, |(allowed, resident)| ceiling(*allowed, resident())))
+        Ceiling(
+            RESIDENT.get().map_or(u64::MAX, |resident| ceiling(ALLOWED.load(Relaxed), resident())),
+        )
     }
 
     /// Looks at the process, which takes some microseconds.
     pub fn is_reached(self) -> bool {
-        WATCHED.get().is_some_and(|(_, resident)| resident() >= self.0)
+        RESIDENT.get().is_some_and(|resident| resident() >= self.0)
     }
 }
 

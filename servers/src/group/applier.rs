@@ -86,7 +86,7 @@ pub enum AsOf {
 pub struct Applier<M> {
     /// The node and its start, by which it knows its clients' batches in the log.
     own: Option<(NodeId, Boot)>,
-    machine: M,
+    pub(super) machine: M,
     /// The machine that a snapshot has replaced, until the driver takes it.
     pub(super) replaced: Option<M>,
     /// The machine was dropped for a snapshot that is being restored. An empty one stands in its

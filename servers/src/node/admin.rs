@@ -10,6 +10,7 @@ use crate::group::health::{NotVerified, Verified};
 use crate::group::orders::{Done, NotDone, Order};
 use crate::group::server::Server;
 use crate::machine::StateMachine;
+use crate::machine::defrag::Pass;
 use crate::node::held::PartRequest;
 use crate::node::snapshot_thread::SnapshotThread;
 
@@ -30,6 +31,8 @@ pub enum AdminRequest {
     HandOver,
     /// A deep check of all nodes.
     Verify(Sender<Result<Verified, NotVerified>>),
+    /// A step of so many visits. The pass comes back unless it is complete.
+    Defragment(Pass, usize, Sender<Option<Pass>>),
 }
 
 /// The requests that wait for the server.
@@ -60,6 +63,10 @@ impl OpenAdminRequests {
             },
             AdminRequest::Part(part) => snapshot_thread.read(part),
             AdminRequest::Order(order, to) => self.orders.push((server.order(order), to)),
+            AdminRequest::Defragment(mut pass, visits, to) => {
+                let is_complete = pass.step(visits, |pass| server.defragment(pass));
+                send(to, (!is_complete).then_some(pass));
+            }
             AdminRequest::HandOver => server.ask_for_hand_over(),
             AdminRequest::Verify(to) => match server.verify() {
                 Ok(asked) => self.checks.push((asked, to)),

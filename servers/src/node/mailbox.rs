@@ -15,6 +15,7 @@ use crate::group::levels::NotRaised;
 use crate::group::orders::{Done, NotDone, Order};
 use crate::group::status::Leadership;
 use crate::lifecycle::vitals::SelfCheck;
+use crate::machine::defrag::Pass;
 use crate::node::admin::AdminRequest;
 use crate::node::clock::now;
 use crate::node::held::{HeldSnapshot, PartRequest};
@@ -136,6 +137,12 @@ impl Mailbox {
     #[doc(hidden)]
     pub async fn holders(&self, index: LogIndex) -> usize {
         self.ask(|answer| AdminRequest::Holders(index, answer)).await.unwrap_or(0)
+    }
+
+    /// Has the state machine take a step of a pass. Returns the pass unless it is complete.
+    #[doc(hidden)]
+    pub async fn defragment(&self, pass: Pass, visits: usize) -> Option<Pass> {
+        self.ask(|answer| AdminRequest::Defragment(pass, visits, answer)).await?
     }
 
     /// Requests a snapshot of what the node has applied now, unless there is one already, and waits

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use messages::Level;
+use messages::{Level, NodeId};
 use rand::RngExt;
 use rand::seq::IndexedRandom;
 use servers::machine::StateMachine;
@@ -71,6 +71,7 @@ impl History {
                     Vec::from_iter(commands.into_iter().chain([request("script|flush")]));
                 transactions::encode(Vec::new(), commands.iter().map(Vec::as_slice))
             }
+            15..17 => upkeep::pressure(NodeId(1), self.random.random_ratio(1, 8)),
             _ => self.command(),
         }
     }

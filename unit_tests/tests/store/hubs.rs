@@ -10,7 +10,6 @@ use states::{Micros, Time};
 use store::arguments::Arguments;
 use store::scope::Scope;
 use store::subscriptions::{Audience, Epoch};
-use store::users::UserId;
 use store::waits::Wait;
 use store::{Store, listening};
 
@@ -144,12 +143,7 @@ impl Pair {
     }
 
     fn subscribe(&mut self, node: usize) -> Rc<Inbox> {
-        let wish = Wish {
-            user: UserId::ANONYMOUS,
-            audience: Audience::Channel,
-            adds: true,
-            names: vec![b"c"],
-        };
+        let wish = Wish { audience: Audience::Channel, adds: true, names: vec![b"c"] };
         let inbox = self.inbox();
         self.nodes[node].hub.listen(&inbox, wish, self.now);
         inbox

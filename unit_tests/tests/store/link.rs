@@ -226,7 +226,7 @@ fn the_digests_show_the_link() {
 fn fed_writes_are_told_and_need_no_rights() {
     let mut node = Node::new();
     node.apply(&Telling { notified: None, feed_bytes: Some(MIB) }.command());
-    node.run("acl|setuser|default|-@write|-@scripting|resetkeys|%R~*");
+    node.run("acl|setuser|default|-@write|+raft.link|-@scripting|resetkeys|%R~*");
     let (events, mut node) = (node.store.events(), following(node, &[]));
     events.set_trackers(true);
     let writes = ["2:set|a|1", "eval|redis.call('rpush','b',1)|0", "sort|b|by|w*|store|c"];

@@ -51,6 +51,58 @@ fn at_the_limit_reads_and_deletions_go_on() {
     assert_eq!(node.run("incr|n"), ":1");
 }
 
+/// Returns a node of level 10 and one of the newest level.
+fn both_levels() -> [Node; 2] {
+    let mut old = Node { store: store::Store::new(), index: 1 };
+    old.store.raise_level(messages::Level::TENTH);
+    [old, Node::new()]
+}
+
+#[test]
+fn from_level_11_on_a_stream_can_be_drained_far_above_the_limit() {
+    for (mut node, is_refused) in both_levels().into_iter().zip([true, false]) {
+        node.tell(1, 1024 * MIB, Setting::default());
+        for line in
+            ["xgroup|create|jobs|all|0|mkstream", "xadd|jobs|1|a|b", "setrange|large|50000000|x"]
+        {
+            node.run(line);
+        }
+        node.apply(&upkeep::set(Setting { bytes: Some(MIB), policy: None }));
+        for line in [
+            "xreadgroup|group|all|one|streams|jobs|>",
+            "xclaim|jobs|all|two|0|1",
+            "xautoclaim|jobs|all|three|0|0",
+            "rename|jobs|old jobs",
+        ] {
+            assert_eq!(node.run(line).starts_with("-OOM"), is_refused, "{line}");
+        }
+    }
+}
+
+#[test]
+fn from_level_11_on_commands_pay_for_what_they_visit() {
+    let [old, new] = both_levels().map(|mut node| {
+        node.run("setbit|bits|8000000|1");
+        node.run("pfadd|few|a");
+        node.run(
+            "eval|for i = 1, 5000 do redis.call('sadd', 's', i) redis.call('sadd', 't', -i) end|0",
+        );
+        [
+            "bitcount|bits|0|9",
+            "bitpos|bits|0",
+            "pfcount|few",
+            "sintercard|2|s|s|limit|1",
+            "bitcount|bits",
+            "bitpos|bits|1",
+            "sintercard|2|s|t|limit|1",
+        ]
+        .map(|line| (node.exec(&[line]), node.store.steps_of_entry() > 1_000))
+    });
+    for (number, (old, new)) in old.into_iter().zip(new).enumerate() {
+        assert_eq!((old.0, old.1, new.1), (new.0, true, number >= 4), "{number}");
+    }
+}
+
 #[test]
 fn copies_count_and_stop_at_the_limit() {
     let mut node = Node::limited(8 * MIB, "noeviction");

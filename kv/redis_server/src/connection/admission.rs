@@ -6,8 +6,8 @@ use std::rc::Rc;
 use messages::Level;
 use states::Time;
 use store::arguments::Arguments;
-use store::rows as stored;
 use store::users::Refusal;
+use store::{OUT_OF_MEMORY, rows as stored};
 
 use super::transactions::Transactions;
 use super::{routing, rules};
@@ -16,6 +16,7 @@ use crate::fetch::Fetch;
 use crate::once::Once;
 use crate::server::access::{self, Ask};
 use crate::server::login::Login;
+use crate::server::pressure::Pressure;
 use crate::server::reserve;
 use crate::slot::{Slot, classify};
 
@@ -35,6 +36,7 @@ pub enum Told {
 /// The part of a connection that lets requests in.
 pub struct Admission {
     pub login: Rc<Login>,
+    pub pressure: Rc<Pressure>,
     /// Whether reads are answered from this node's state, however old it is.
     pub reads_locally: bool,
     /// Whether the client has subscriptions in RESP2.
@@ -64,7 +66,7 @@ impl Admission {
         let (command, _) = stored::resolve(Arguments::again(request), Level::NEWEST).ok()?;
         let is_usual = transactions.passes_on(command)
             && !(command.changes_users() || command.may_wait() || self.only_listens)
-            && !self.is_reserved
+            && !(self.is_reserved || self.pressure.refuses_growth())
             && self.login.is_unrestricted();
         is_usual.then_some(command)
     }
@@ -80,7 +82,9 @@ impl Admission {
     ) -> Result<Slot, Ask> {
         let (login, request) = (&self.login, &bytes[begin..]);
         let mut slot = classify(request);
-        if self.is_reserved && !slot.name().is_some_and(reserve::allows) {
+        if self.is_reserved
+            && !slot.name().is_some_and(|it| reserve::allows(it, self.pressure.is_on()))
+        {
             bytes.splice(begin.., reserve::FULL.iter().copied());
             // Over TLS, members begin with a `PING`, and go on after this error.
             return Ok(Slot::Denied { ends: slot.name() != Some("ping"), name: slot.name() });
@@ -109,6 +113,9 @@ impl Admission {
                 && let Some(error) = refusal_for_subscribers(slot) =>
             {
                 Err(error)
+            }
+            _ if self.pressure.refuses_growth() && slot.needs_memory() => {
+                Err(format!("-{OUT_OF_MEMORY}\r\n").into())
             }
             _ if slot.changes_users() => rules::for_the_log(slot, request).map(Some),
             _ => Ok(None),

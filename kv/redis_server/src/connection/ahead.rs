@@ -42,6 +42,9 @@ impl Ahead {
             chunk.read = chunk.bytes.len() - rest.len();
             if rest.is_empty() {
                 self.chunks.pop_front();
+                if self.chunks.is_empty() {
+                    self.chunks.shrink_to(4);
+                }
             }
         }
     }

@@ -23,7 +23,8 @@ impl<B: Backend> Connection<B> {
         let record = |from| self.backend.record(from);
         let took = (server.settings.clock)() - self.state.client.active.get();
         let (status, describe, history, record) = (&status, &describe, &history, &record);
-        let node = Node { server, status, describe, history, record, fetched, took };
+        let node =
+            Node { server, status, describe, history, record, fetched, took, replied: 0.into() };
         let mut replies = Replies::with(outcome, server.settings.unavailable);
         let mut executed = self.requests.executed();
         let (mut watched, mut unselected) = (None, None);

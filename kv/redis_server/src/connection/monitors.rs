@@ -18,7 +18,8 @@ use crate::slot::Slot;
 pub fn show(server: &RedisServer, client: &Client, requests: &Pipeline) {
     if let Some(listeners) = server.listeners.as_ref().filter(|it| it.hub.borrow().has_monitors()) {
         let lines = lines((server.settings.wall)().0, client, requests);
-        listeners.tell(|hub| lines.into_iter().for_each(|line| hub.show(line)));
+        let now = (server.settings.clock)();
+        listeners.tell(|hub| lines.into_iter().for_each(|line| hub.show(line, now)));
     }
 }
 

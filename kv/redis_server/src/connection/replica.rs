@@ -2,6 +2,7 @@
 //! requests. Must never make the copy on the node thread, and never go on after a hole.
 
 use std::cell::Cell;
+use std::convert::Infallible;
 use std::future::poll_fn;
 use std::rc::Rc;
 use std::time::Duration;
@@ -10,7 +11,8 @@ use std::{io, iter, thread};
 use messages::Operation;
 use servers::group::api::{Batch, Outcome};
 use servers::machine::headroom::Ceiling;
-use store::arguments::{self, Arguments};
+use store::arguments::Arguments;
+use store::categories::ADMIN;
 use store::export::{self, Closed, Parts, Target, Terms};
 use store::reply;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
@@ -22,9 +24,8 @@ use crate::backend::Backend;
 use crate::parser::{Parser, Progress};
 use crate::server::RedisServer;
 use crate::server::adjustable::{REPLICA_DROPS, REPLICA_TARGET};
-use crate::server::login::Login;
 use crate::server::replicas::{MOST_REPLICAS, Replica, Stage};
-use crate::slot::classify;
+use crate::server::roster::Client;
 use crate::state::Handshake;
 
 /// Maximum time until this node has applied the entry at which the copy is made.
@@ -75,6 +76,9 @@ impl<B: Backend> Connection<B> {
             // A replica reads nothing while it loads, so here the outlet's size is the only limit.
             loop {
                 let effects = poll_fn(|cx| replica.outlet.poll_effects(cx)).await;
+                if !is_permitted(&server, &client) {
+                    return Ok(());
+                }
                 send(&mut writing, &effects, Duration::MAX, &server).await?;
             }
         };
@@ -83,7 +87,7 @@ impl<B: Backend> Connection<B> {
             ended = take_acknowledgements(reading, &replica, &server) => return ended,
             () = server.stopped() => return Ok(()),
             closed = poll_fn(|cx| replica.outlet.poll_closed(cx)) => reason(&closed, &replica),
-            () = beat(&replica, &client.login, &handshake) => NO_RIGHT.to_owned(),
+            never = beat(&replica) => match never {},
         };
         server.replicas.note_trouble(&client.address, &why);
         Ok(())
@@ -119,6 +123,7 @@ impl<B: Backend> Connection<B> {
             heard: Cell::new(now),
         });
         server.replicas.add(&replica);
+        server.require(&self.state.client, handshake.command.unwrap_or("sync"), ADMIN);
         let operations = vec![Operation::Command(export::copy(terms.ticket).into())];
         match self.backend.submit(Batch { arrived: now, operations, stale: None }).await {
             Outcome::Done { replies, .. } if replies[0].starts_with(b"+") => {}
@@ -129,8 +134,8 @@ impl<B: Backend> Connection<B> {
         let copies = copies.or(Err("this node is behind the leader; ask another"))?;
         let copies = copies.map_err(|closed| reason(&closed, &replica))?;
         // Only now is this node sure to know the users of that moment.
-        if !has_right(&self.state.login, handshake) {
-            return Err(NO_RIGHT.into());
+        if !is_permitted(&server, &self.state.client) {
+            return Err("its user may no longer replicate".into());
         }
         let copy =
             write_aside(copies).map_err(|error| format!("no thread can write it: {error}"))?;
@@ -138,13 +143,12 @@ impl<B: Backend> Connection<B> {
     }
 }
 
-const NO_RIGHT: &str = "its user may no longer replicate";
-
-fn has_right(login: &Login, handshake: &Handshake) -> bool {
-    let words: &[&[u8]] =
-        if handshake.command == Some("psync") { &[b"psync", b"?", b"-1"] } else { &[b"sync"] };
-    let request = arguments::encode(words.iter().copied());
-    login.check(|| classify(&request).attempts(&request)).is_ok()
+/// Returns whether the client's user may replicate, by all that this node has applied.
+fn is_permitted(server: &RedisServer, client: &Client) -> bool {
+    if let Some(listeners) = server.listeners.as_ref().filter(|it| !it.events.is_empty()) {
+        listeners.tell(|hub| hub.take_events((server.settings.clock)()));
+    }
+    client.inbox.is_open()
 }
 
 fn reason(closed: &Closed, replica: &Replica) -> String {
@@ -230,9 +234,9 @@ async fn send(
     timeout(stall, stream.flush()).await?
 }
 
-/// Sends signs of life. Returns when the replica's user has lost the right to be one.
-async fn beat(replica: &Replica, login: &Login, handshake: &Handshake) {
-    while has_right(login, handshake) {
+/// Sends signs of life.
+async fn beat(replica: &Replica) -> Infallible {
+    loop {
         sleep(BEAT).await;
         replica.outlet.push(&[PING]);
     }

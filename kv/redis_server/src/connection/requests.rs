@@ -13,6 +13,7 @@ use store::scope::Scope;
 use store::waits::Wait;
 
 use super::admission::{Admission, Told};
+use super::part::Part;
 use super::sharing::{Holds, Kind};
 use super::transactions::{Transaction, Transactions};
 use crate::commands::{self, Command};
@@ -21,6 +22,7 @@ use crate::parser::{Parser, Progress, ProtocolError};
 use crate::prefetch;
 use crate::server::access::Ask;
 use crate::server::login::Login;
+use crate::server::pressure::Pressure;
 use crate::slot::Slot;
 
 /// Maximum size of a batch of several requests, in bytes.
@@ -52,6 +54,10 @@ struct Held {
     ends_batch: bool,
 }
 
+/// The memory of an empty [`Pipeline`].
+#[derive(Default)]
+pub struct Buffers(Vec<u8>, Vec<Held>);
+
 /// Complete requests that are not answered yet, and the beginning of the next one.
 pub struct Pipeline {
     pub parser: Parser,
@@ -77,7 +83,12 @@ pub struct Pipeline {
 impl Pipeline {
     /// Creates an empty collection. `max_request` is the maximum size of a request, and of a
     /// transaction, in bytes. The log has reached at least `level`.
-    pub fn new(max_request: usize, level: Level, login: Rc<Login>) -> Pipeline {
+    pub fn new(
+        max_request: usize,
+        level: Level,
+        login: Rc<Login>,
+        pressure: Rc<Pressure>,
+    ) -> Pipeline {
         Pipeline {
             parser: Parser::new(max_request),
             bytes: Vec::new(),
@@ -89,6 +100,7 @@ impl Pipeline {
             broken: None,
             admission: Admission {
                 login,
+                pressure,
                 reads_locally: false,
                 only_listens: false,
                 is_reserved: false,
@@ -102,6 +114,21 @@ impl Pipeline {
     pub fn prefetch(&self) {
         prefetch::buffer(&self.bytes);
         prefetch::buffer(&self.held);
+    }
+
+    /// Returns the size of its buffers, in bytes.
+    pub fn capacity(&self) -> usize {
+        self.bytes.capacity() + self.held.capacity() * size_of::<Held>()
+    }
+
+    /// Exchanges the buffers while they are empty.
+    pub fn swap_buffers(&mut self, Buffers(bytes, held): Buffers) -> Buffers {
+        Buffers(std::mem::replace(&mut self.bytes, bytes), std::mem::replace(&mut self.held, held))
+    }
+
+    /// Returns whether the batch may subscribe or change users, which only its last request can.
+    pub fn may_affect_listening(&self) -> bool {
+        self.held[..self.batch].last().is_some_and(|last| last.ends_batch)
     }
 
     /// Returns whether the batch accepts no more requests.
@@ -192,7 +219,7 @@ impl Pipeline {
                 command.awaits_holders() || matches!(command.kind, commands::Kind::Listen(..))
             }
             Slot::Store(command) if command.may_wait() => {
-                Wait::of(Scope::default(), Arguments::again(&self.bytes[begin..])).is_some()
+                Wait::within(0, Scope::default(), Arguments::again(&self.bytes[begin..])).is_some()
             }
             _ => false,
         };
@@ -405,7 +432,7 @@ impl Pipeline {
         while !self.full && self.batch < self.held.len() {
             self.take_in();
         }
-        if self.bytes.is_empty() {
+        if self.bytes.len() <= KEPT {
             self.bytes.shrink_to(KEPT);
         }
         self.held.shrink_to(KEPT / size_of::<Held>());
@@ -426,42 +453,5 @@ impl Held {
     /// Returns whether a batch that ends with this request accepts no more.
     fn fills(&self) -> bool {
         self.ends_batch || self.size() >= MAX_BYTES
-    }
-}
-
-/// What the store executes for a request.
-struct Part<'a> {
-    request: Arguments<'a>,
-    scope: Option<Scope>,
-    is_command: bool,
-}
-
-impl Part<'_> {
-    fn of(slot: Slot, request: &[u8], scope: Option<Scope>) -> Option<Part<'_>> {
-        let (request, is_command) = match slot {
-            Slot::Store(command) => (Arguments::again(request), command.is_write()),
-            Slot::Watch => (Arguments::again(request), false),
-            Slot::Once(once) => (once.command(request)?, true),
-            Slot::Own(_)
-            | Slot::Invalid
-            | Slot::Denied { .. }
-            | Slot::Said(_)
-            | Slot::Select
-            | Slot::Exec => {
-                return None;
-            }
-        };
-        Some(Part { request, scope, is_command })
-    }
-
-    fn size(&self) -> usize {
-        self.scope.map_or(self.request.size(), |scope| scope.size(&self.request))
-    }
-
-    fn encode(self, out: &mut Vec<u8>) {
-        match self.scope {
-            Some(scope) => scope.encode(&self.request, out),
-            None => self.request.encode(out),
-        }
     }
 }

@@ -20,6 +20,9 @@ use crate::state::{ConnectionState, Node};
 /// Bytes counted for each queued request and each watched key, in addition to its own size.
 const OVERHEAD: usize = 32;
 
+/// Bytes that a watched key takes beyond that.
+const OF_WATCHED: usize = 128;
+
 pub const QUEUED: &[u8] = b"+QUEUED\r\n";
 const EXEC_ALONE: &[u8] = b"-ERR EXEC without MULTI\r\n";
 const ABORTED: &[u8] = b"-EXECABORT Transaction discarded because of previous errors.\r\n";
@@ -112,9 +115,12 @@ impl Transactions {
         self.open.is_some()
     }
 
-    /// Returns the size of the watched keys, in bytes.
-    pub fn watched_bytes(&self) -> usize {
+    /// Returns the memory of the watched keys, and of the newest transaction that is being executed.
+    /// Those before it are small, or they would have filled the batch.
+    pub fn held_bytes(&self) -> usize {
         self.watched.bytes
+            + self.watched_keys() * OF_WATCHED
+            + self.last().map_or(0, Transaction::size)
     }
 
     /// Returns the number of watched keys.
@@ -239,6 +245,7 @@ impl Transactions {
     /// Removes the oldest transactions, after their `EXEC` was answered.
     pub fn answered(&mut self, count: usize) {
         self.closed.drain(..count);
+        self.closed.shrink_to(4);
     }
 }
 

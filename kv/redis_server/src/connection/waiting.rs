@@ -11,7 +11,6 @@ use servers::group::api::{Batch, Outcome};
 use store::arguments::Arguments;
 use store::events::Key;
 use store::scope::Scope;
-use store::waits::Wait;
 
 use super::{Connection, MAX_AHEAD_UNREAD};
 use crate::backend::Backend;
@@ -37,22 +36,32 @@ impl<B: Backend> Connection<B> {
             return Ok(Outcome::Done { replies: vec![NO_HUB.into()], position: None });
         };
         let now = (server.settings.clock)();
-        match (slot, Wait::of(scope, request.clone())) {
+        let charged = match slot {
             _ if server.stopping.get() => return Ok(Outcome::Stopped),
-            (Slot::Own(&Command { kind: Kind::Listen(audience, adds), .. }), _) => {
-                let wish = Wish {
-                    user: self.state.login.stated(),
-                    audience,
-                    adds,
-                    names: request.skip(1).collect(),
-                };
-                listeners.tell(|hub| hub.listen(&inbox, wish, now));
+            Slot::Own(&Command { kind: Kind::Listen(audience, adds), .. }) => {
+                self.price_names(&request, adds).inspect(|_| {
+                    let wish = Wish { audience, adds, names: request.skip(1).collect() };
+                    listeners.tell(|hub| hub.listen(&inbox, wish, now));
+                })
             }
-            (_, Some(wait)) if !self.ended => {
-                listeners.tell(|hub| hub.wait(Rc::clone(&inbox), wait, now))
+            _ => {
+                let priced = self.price_wait(scope, request).filter(|_| !self.ended);
+                priced.ok_or(io::ErrorKind::UnexpectedEof)?.map(|(wait, bytes)| {
+                    listeners.tell(|hub| hub.wait(Rc::clone(&inbox), wait, now));
+                    bytes
+                })
             }
-            _ => return Err(io::ErrorKind::UnexpectedEof.into()),
+        };
+        match charged {
+            Ok(bytes) => self.kept += bytes,
+            Err(why) => {
+                return Ok(Outcome::Done {
+                    replies: vec![format!("-{why}\r\n").into()],
+                    position: None,
+                });
+            }
         }
+        self.show();
         loop {
             let outcome = poll_fn(|cx| {
                 inbox.on_mail(cx.waker());
@@ -106,8 +115,8 @@ impl<B: Backend> Connection<B> {
         let (operations, clock, mut left) =
             (batch.operations.clone(), server.settings.clock, MOST_AWAITED);
         let is_early = || {
-            let mut keys = operations.iter().flat_map(keys_of);
-            listeners.is_astir(clock) && keys.any(|key| listeners.hub.borrow().may_change(&key))
+            let keys = || Vec::from_iter(operations.iter().flat_map(keys_of));
+            listeners.is_astir(clock) && listeners.hub.borrow().may_change(&keys())
         };
         loop {
             while left > 0 && is_early() {

@@ -5,7 +5,6 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use hub::{Errand, Hub, Lead};
-use tokio::task::AbortHandle;
 
 use crate::backend::Backend;
 use crate::server::RedisServer;
@@ -35,8 +34,7 @@ pub async fn drive_hub<B: Backend>(server: Rc<RedisServer>, backend: Rc<B>) {
             );
         }
         for (client, _) in closed {
-            server.count_refused();
-            server.roster.remove(client).inspect(AbortHandle::abort);
+            server.disconnect(client);
         }
         let due = async {
             match deadline {

@@ -96,7 +96,9 @@ pub async fn keep_memory_limit<B: Backend>(server: Rc<RedisServer>, backend: Rc<
             let news = own_news(server, backend, &status, is_replacement)
                 .await
                 .or_else(|| departure(&status, &capacity));
-            let mut commands = Vec::from_iter(news.map(Bytes::from));
+            let mut commands = Vec::from_iter(
+                pressure(server, &status, &capacity).into_iter().chain(news).map(Bytes::from),
+            );
             if follows_reads {
                 commands.extend(ask(upkeep::READS, Some(ANY_AGE), server, backend).await);
             }
@@ -106,7 +108,9 @@ pub async fn keep_memory_limit<B: Backend>(server: Rc<RedisServer>, backend: Rc<
             }
         }
         let is_untold = status.level >= Level::TENTH && capacity.limit().is_none();
-        tokio::time::sleep(if follows_reads || is_untold { EAGER } else { CALM }).await;
+        let is_eager = follows_reads || is_untold || !capacity.pressed.is_empty();
+        let changed = server.memory.pressure.changed.notified();
+        let _ = tokio::time::timeout(if is_eager { EAGER } else { CALM }, changed).await;
     }
 }
 
@@ -118,7 +122,7 @@ async fn own_news(
     status: &Status,
     is_replacement: bool,
 ) -> Option<Vec<u8>> {
-    let (node, own) = (status.id, server.memory.host);
+    let (node, own) = (status.id, server.memory.host.get());
     let is_due = |Gauge { capacity, used, .. }: &Gauge| {
         capacity.hosts.get(&node).copied() != own
             && own.is_none_or(|host| capacity.shortfall(node, host, *used).is_none())
@@ -132,6 +136,19 @@ async fn own_news(
     // as a new node, also after a restart.
     let is_too_small = |host| is_replacement && capacity.lowered_limit(node, host, used).is_some();
     Some(upkeep::tell(node, own.filter(|host| !is_too_small(*host))))
+}
+
+/// Returns the command that corrects whether this voter is short of memory. A leader also ends the
+/// pressure of those that cannot: they are silent, or no voters.
+fn pressure(server: &RedisServer, status: &Status, capacity: &Capacity) -> Option<Vec<u8>> {
+    let is_voter = |node| status.membership.is_voter(node);
+    let is_short = server.is_short_of_memory() && is_voter(status.id);
+    if status.level >= Level::ELEVENTH && is_short != capacity.pressed.contains(&status.id) {
+        return Some(upkeep::pressure(status.id, is_short));
+    }
+    let is_heard = |node| node == status.id || server.heard(&status.peers).any(|it| it.id == node);
+    let gone = capacity.pressed.iter().find(|node| !(is_voter(**node) && is_heard(**node)))?;
+    (status.role == Role::Leader).then(|| upkeep::pressure(*gone, false))
 }
 
 /// At the leader, returns the command that forgets the memory of a node that is no voter any more.

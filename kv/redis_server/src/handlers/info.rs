@@ -97,6 +97,7 @@ fn memory(node: &Node, status: &Status, text: &mut String) -> std::fmt::Result {
     write!(text, "maxmemory_policy:{}\r\n", capacity.policy().name())?;
     let smallest = capacity.smallest().map_or(0, |(_, host)| host.memory);
     write!(text, "raft_memory_of_smallest_voter:{smallest}\r\n")?;
+    write!(text, "raft_memory_pressure:{}\r\n", capacity.pressed.len())?;
     let untold =
         status.membership.voters.iter().filter(|voter| !capacity.hosts.contains_key(voter));
     write!(text, "raft_memory_untold:{}\r\n", untold.count())

@@ -6,8 +6,10 @@ use std::rc::Rc;
 
 use hub::Interest;
 use store::arguments::Arguments;
+use store::categories::{ADMIN, CONNECTION};
 use store::reply::{self, NOT_AN_INTEGER, SYNTAX_ERROR, parse_decimal};
 
+use crate::place::NO_MEMORY;
 use crate::replies;
 use crate::server::RedisServer;
 use crate::server::listeners::NO_HUB;
@@ -82,7 +84,8 @@ impl<'a> Options<'a> {
         if self.is_broadcast {
             self.add_prefixes(before.map(|before| &before.interest))?;
         }
-        Ok(Tracking { interest: self.interest, choice, ..Tracking::default() })
+        let prefix_bytes = self.interest.prefixes.iter().map(|it| it.len() + OF_PREFIX).sum();
+        Ok(Tracking { interest: self.interest, choice, prefix_bytes, ..Tracking::default() })
     }
 
     fn add_prefixes(&mut self, before: Option<&Interest>) -> Result<(), String> {
@@ -127,8 +130,7 @@ fn overlapping<'a>(interest: &'a Interest, prefix: &[u8]) -> Option<&'a [u8]> {
 pub fn tracking(state: &mut ConnectionState, mut call: Call) {
     let (server, client, switch) = (call.node.server, &state.client, call.arguments.shift());
     let Some(listeners) = &server.listeners else { return call.out.extend_from_slice(NO_HUB) };
-    let chosen = Options::parse(server, call.arguments).and_then(|mut options| {
-        options.interest.user = state.login.stated();
+    let chosen = Options::parse(server, call.arguments).and_then(|options| {
         match &switch.to_ascii_lowercase()[..] {
             b"on" => options.after(client.tracking.borrow().as_deref()).map(Some),
             b"off" => Ok(None),
@@ -136,13 +138,21 @@ pub fn tracking(state: &mut ConnectionState, mut call: Call) {
         }
     });
     let chosen = match chosen {
+        Ok(Some(chosen)) if !server.has_room_for(0, chosen.memory()) => {
+            return reply::error(call.out, NO_MEMORY);
+        }
         Ok(chosen) => chosen,
         Err(text) => return reply::error(call.out, &text),
     };
-    listeners.tell(|hub| match &chosen {
-        Some(it) => hub.track(&client.inbox, it.interest.clone(), (server.settings.clock)()),
-        None => hub.untrack(client.id),
-    });
+    if let Some(Tracking { interest, .. }) = &chosen {
+        listeners.tell(|hub| hub.track(&client.inbox, interest.clone(), (server.settings.clock)()));
+        server.require(client, "client|tracking", CONNECTION);
+    } else {
+        listeners.tell(|hub| {
+            hub.untrack(client.id);
+            hub.release(client.id, "client|tracking");
+        });
+    }
     client.tracking.replace(chosen.map(Box::new));
     reply::ok(call.out);
 }
@@ -205,6 +215,7 @@ pub fn monitor(state: &mut ConnectionState, call: Call) {
         return call.out.extend_from_slice(NO_HUB);
     };
     listeners.tell(|hub| hub.monitor(&state.client.inbox));
+    call.node.server.require(&state.client, "monitor", ADMIN);
     state.client.is_monitor.set(true);
     reply::ok(call.out);
 }

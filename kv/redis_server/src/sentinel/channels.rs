@@ -33,6 +33,11 @@ impl Channels {
         self.channels.len() + self.patterns.len()
     }
 
+    /// Returns their size, in bytes.
+    pub fn size(&self) -> usize {
+        self.channels.iter().chain(&self.patterns).map(|name| name.len() + size_of_val(name)).sum()
+    }
+
     fn of_kind(&mut self, kind: &str) -> &mut Vec<Vec<u8>> {
         if kind.starts_with('p') { &mut self.patterns } else { &mut self.channels }
     }

@@ -29,6 +29,10 @@ pub struct Credentials {
 }
 
 impl Credentials {
+    pub fn size(&self) -> usize {
+        self.user.len() + self.password.len()
+    }
+
     /// Reads `[user] password`.
     pub fn read<'a>(mut words: impl Iterator<Item = &'a [u8]>) -> Option<Credentials> {
         let first = words.next()?;

@@ -1,6 +1,7 @@
 //! What a node knows of the cluster's memory limit, and what it tells people of it.
 
 use std::cell::{Cell, RefCell};
+use std::rc::Rc;
 
 use config::limits::Limit;
 use console::units::rounded_size;
@@ -13,6 +14,7 @@ use store::capacity::{Capacity, Host};
 use store::scope::Scope;
 use store::upkeep::{self, Gauge};
 
+use super::pressure::Pressure;
 use super::replicas::MOST_REPLICAS;
 
 /// The percentage of the limit from which on a node warns, and that below which it stops.
@@ -22,12 +24,15 @@ const CALM_BELOW: u64 = 75;
 /// The buffers of all clients get this part of a node's memory, but at least so many bytes.
 const PART_FOR_CLIENTS: u64 = 8;
 const LEAST_FOR_CLIENTS: u64 = 32 << 20;
+/// Under pressure they get this part of that.
+const PART_UNDER_PRESSURE: u64 = 8;
 
 /// A node's memory, and how full its store was at the last look.
 #[derive(Default)]
 pub struct Memory {
     /// `None` if nobody has told the server.
-    pub host: Option<Host>,
+    pub host: Cell<Option<Host>>,
+    pub pressure: Rc<Pressure>,
     seen: RefCell<Gauge>,
     /// Since when the store is nearly full.
     tight_since: RefCell<Option<Time>>,
@@ -36,10 +41,11 @@ pub struct Memory {
 }
 
 impl Memory {
-    /// Returns how many bytes the requests and replies of all clients may take.
+    /// Returns how many bytes all clients may take.
     pub fn for_clients(&self) -> usize {
-        let bytes = self.host.map_or(u64::MAX, |host| host.memory) / PART_FOR_CLIENTS;
-        usize::try_from(bytes.max(LEAST_FOR_CLIENTS)).unwrap_or(usize::MAX)
+        let bytes = self.host.get().map_or(u64::MAX, |host| host.memory) / PART_FOR_CLIENTS;
+        let parts = if self.pressure.is_on() { PART_UNDER_PRESSURE } else { 1 };
+        usize::try_from(bytes.max(LEAST_FOR_CLIENTS) / parts).unwrap_or(usize::MAX)
     }
 
     /// Returns how many bytes of changes may wait for one replica.
@@ -86,6 +92,7 @@ impl Memory {
         let percent = if gauge.capacity.policy().evicts() { percent + 25 } else { percent };
         let is_tight =
             gauge.capacity.limit().is_some_and(|limit| gauge.used > limit / 100 * percent);
+        self.pressure.is_logged.set(!gauge.capacity.pressed.is_empty());
         self.seen.replace(gauge);
         if is_tight != was_tight {
             self.tight_since.replace(is_tight.then_some(now));
@@ -116,7 +123,7 @@ impl Memory {
     /// Notes whether this node is too small for the data, and logs a change.
     pub fn note_shortfall(&self, node: NodeId, now: Time) {
         let Gauge { used, capacity, .. } = &*self.seen.borrow();
-        let allowed = self.host.and_then(|host| capacity.shortfall(node, host, *used));
+        let allowed = self.host.get().and_then(|host| capacity.shortfall(node, host, *used));
         let since = self.shortfall.get().map(|(since, _)| since);
         self.shortfall.set(allowed.map(|allowed| (since.unwrap_or(now), allowed)));
         match (since, self.shortfall_trouble(now)) {

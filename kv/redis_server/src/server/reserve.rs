@@ -36,10 +36,17 @@ impl Drop for Reserved {
     }
 }
 
-/// Returns whether a reserved connection may send this command.
-pub fn allows(command: &str) -> bool {
-    matches!(
-        command.split('|').next(),
-        Some("auth" | "raft.status" | "raft.history" | "raft.member")
-    )
+/// Returns whether a reserved connection may send this command. While memory is short, an operator
+/// must be able to free some.
+pub fn allows(command: &str, is_short: bool) -> bool {
+    match command.split('|').next().unwrap_or_default() {
+        "auth" | "raft.status" | "raft.history" | "raft.member" => true,
+        "info" | "config" | "select" | "scan" | "del" | "unlink" | "flushdb" | "flushall" => {
+            is_short
+        }
+        name => {
+            is_short
+                && (name.starts_with("raft.") || matches!(command, "client|list" | "client|kill"))
+        }
+    }
 }

@@ -104,13 +104,15 @@ pub struct Holding {
     pub unparsed_bytes: usize,
     pub request_bytes: usize,
     pub reply_bytes: usize,
+    /// For its names, subscriptions and prefixes, and the keys that it waits for.
+    pub kept_bytes: usize,
 }
 
 impl Holding {
-    /// Returns the size of all its requests and replies.
+    /// Returns all that it is charged for.
     pub fn bytes(self) -> usize {
         let queued = self.queued.map_or(0, |(_, bytes)| bytes);
-        self.unparsed_bytes + self.request_bytes + queued + self.reply_bytes
+        self.unparsed_bytes + self.request_bytes + queued + self.reply_bytes + self.kept_bytes
     }
 }
 
@@ -149,6 +151,11 @@ impl Client {
         self.replica.borrow().strong_count() > 0
     }
 
+    /// Returns the size of the changes that wait for it, if it is a replica.
+    pub fn unsent_changes(&self) -> usize {
+        self.replica.borrow().upgrade().map_or(0, |it| it.outlet.waiting())
+    }
+
     /// Returns the user's name, which is empty if the user was deleted.
     pub fn user(&self) -> Vec<u8> {
         let anonymous = self.login.is_anonymous().then(|| DEFAULT_NAME.to_vec());
@@ -179,9 +186,8 @@ impl Client {
         let flags: String = flags.iter().filter_map(|(flag, on)| on.then_some(flag)).collect();
         let flags = if flags.is_empty() { "N" } else { &flags };
         let (queued, queued_bytes) = queued.map_or((-1, 0), |(count, size)| (count as i64, size));
-        let effects = self.replica.borrow().upgrade().map_or(0, |it| it.outlet.waiting());
         let ([channels, patterns, shards], reply_bytes) =
-            (self.inbox.subscriptions(), reply_bytes + self.inbox.bytes() + effects);
+            (self.inbox.subscriptions(), reply_bytes + self.inbox.bytes() + self.unsent_changes());
         format!(
             "id={id} addr={address} laddr={local_address} fd={descriptor} name={name} age={age} \
              idle={idle} flags={flags} db={database} sub={channels} psub={patterns} ssub={shards} \

@@ -28,6 +28,8 @@ impl Choice {
 pub struct Tracking {
     pub interest: Interest,
     pub choice: Choice,
+    /// The size of the prefixes, as it counts towards their limit.
+    pub prefix_bytes: usize,
     /// Whether `CLIENT CACHING` has made the next command an exception.
     pub is_excepted: bool,
     /// The reads of the batch in flight have seen all changes up to this revision.
@@ -35,6 +37,11 @@ pub struct Tracking {
 }
 
 impl Tracking {
+    /// Returns the bytes that it takes here and in the hub.
+    pub fn memory(&self) -> usize {
+        3 * self.prefix_bytes
+    }
+
     pub fn is_broadcast(&self) -> bool {
         !self.interest.prefixes.is_empty()
     }

@@ -59,8 +59,25 @@ impl<'a> Operands<'a> {
 
     /// Counts the intersection, up to `limit` unless that is 0.
     pub fn count_common(self, limit: usize) -> Result<usize> {
+        if limit > 0 && self.view.pays_per_visit() {
+            return self.count_first_common(limit);
+        }
         let limit = if limit == 0 { self.limit } else { limit };
         Ok(Operands { limit, ..self }.combine(Operator::Intersection)?.len())
+    }
+
+    fn count_first_common(mut self, limit: usize) -> Result<usize> {
+        self.weighted.sort_by_key(|(collection, _)| collection.len());
+        let (first, others, mut count) = (self.weighted[0], &self.weighted[1..], 0);
+        for (member, _) in scored(first) {
+            let found = others.iter().take_while(|(other, _)| other.contains(member)).count();
+            self.view.afford((1 + member.len() / work::BYTES) * (1 + found))?;
+            count += usize::from(found == others.len());
+            if count == limit {
+                break;
+            }
+        }
+        Ok(count)
     }
 
     pub fn combine(mut self, operator: Operator) -> Result<Vec<Scored<'a>>> {

@@ -3,7 +3,7 @@
 use std::ops::Range;
 
 use crate::commands::row::Price::{By, Free, Growth};
-use crate::commands::row::{Bill, Call, NINTH, Row, STRINGS, row};
+use crate::commands::row::{Bill, Call, NINTH, Row, price_of_strings, row};
 use crate::commands::{ranges, strings};
 use crate::keyspace::store::{Lifetime, Store};
 use crate::keyspace::view::View;
@@ -22,9 +22,9 @@ pub const ROWS: &[Row] = &[
         .reads(getbit),
     row("setbit", 4, NINTH, &[BITMAP], key(CHANGES), Growth(0), "K N 1")
         .grows(setbit),
-    row("bitcount", -2, NINTH, &[BITMAP], key(READS), STRINGS, "K")
+    row("bitcount", -2, NINTH, &[BITMAP], key(READS), By(price_of_reading), "K")
         .reads(bitcount),
-    row("bitpos", -3, NINTH, &[BITMAP], key(READS), STRINGS, "K 1")
+    row("bitpos", -3, NINTH, &[BITMAP], key(READS), By(price_of_reading), "K 1")
         .reads(bitpos),
     row("bitop", -4, NINTH, &[BITMAP], unlike(Rest, REPLACES, READS), By(price_of_bitop),
         "xor K K K")
@@ -106,6 +106,14 @@ fn split(string: &[u8], bits: Range<u64>) -> (Range<u64>, &[u8], Range<u64>) {
     (bits.start..start, &string[(start / 8) as usize..(end / 8) as usize], end..bits.end)
 }
 
+fn price_of_reading(bill: Bill) -> usize {
+    if bill.view.pays_per_visit() { 0 } else { price_of_strings(bill) }
+}
+
+fn pay_for_reading(view: View, bytes: usize) -> Result {
+    view.pay(if view.pays_per_visit() { bytes / 8 } else { 0 })
+}
+
 fn bitcount(view: View, call: &mut Call) -> Result {
     let string = view.string(call.shift())?;
     let bits = match (string, call.arguments.len()) {
@@ -119,6 +127,7 @@ fn bitcount(view: View, call: &mut Call) -> Result {
     };
     let string = string.unwrap_or_default();
     let (before, bytes, behind) = split(string, bits);
+    pay_for_reading(view, bytes.len())?;
     let in_bytes: usize = bytes.iter().map(|byte| byte.count_ones() as usize).sum();
     reply::count(call.reply, in_bytes + before.chain(behind).filter(|at| bit(string, *at)).count());
     Ok(())
@@ -130,7 +139,7 @@ fn bitpos(view: View, call: &mut Call) -> Result {
         return Err("ERR The bit argument must be 1 or 0.".into());
     }
     let found = match view.string(key)? {
-        Some(string) => find(string, wanted == 1, &mut call.arguments)?,
+        Some(string) => find(view, string, wanted == 1, &mut call.arguments)?,
         None => (wanted == 0).then_some(0),
     };
     reply::integer(call.reply, found.map_or(-1, u64::cast_signed));
@@ -139,7 +148,7 @@ fn bitpos(view: View, call: &mut Call) -> Result {
 
 /// Returns the first such bit within a range. One without an end includes the zeros behind the
 /// string.
-fn find(string: &[u8], wanted: bool, range: &mut Arguments) -> Result<Option<u64>> {
+fn find(view: View, string: &[u8], wanted: bool, range: &mut Arguments) -> Result<Option<u64>> {
     if range.len() > 3 {
         return Err(SYNTAX_ERROR.into());
     }
@@ -148,10 +157,14 @@ fn find(string: &[u8], wanted: bool, range: &mut Arguments) -> Result<Option<u64
     let bits = bits_between(first, last.map_or(Ok(-1), integer)?, unit, string);
     let end = bits.end + u64::from(last.is_none() && !bits.is_empty());
     let (before, bytes, _) = split(string, bits);
+    if let Some(early) = before.clone().find(|at| bit(string, *at) == wanted) {
+        return Ok(Some(early));
+    }
     let other = if wanted { 0 } else { u8::MAX };
     let skipped = bytes.iter().take_while(|byte| **byte == other).count();
+    pay_for_reading(view, skipped)?;
     let rest = before.end + 8 * skipped as u64..end;
-    Ok(before.chain(rest).find(|at| bit(string, *at) == wanted))
+    Ok({ rest }.find(|at| bit(string, *at) == wanted))
 }
 
 fn price_of_bitop(bill: Bill) -> usize {

@@ -63,9 +63,17 @@ fn merged(one: &[Register], other: &[Register]) -> Vec<Register> {
 }
 
 fn union(view: View, mut keys: Arguments) -> Result<Vec<Register>> {
-    view.afford(keys.len() * REGISTERS / A_UNIT)?;
+    if !view.pays_per_visit() {
+        view.afford(keys.len() * REGISTERS / A_UNIT)?;
+    }
     keys.try_fold(Vec::new(), |all, key| match view.string(key)? {
-        Some(string) => Ok(merged(&all, &registers::decode(string)?)),
+        Some(string) => {
+            if view.pays_per_visit() {
+                // A byte holds at most four registers.
+                view.afford((all.len() + 4 * string.len()).min(REGISTERS) / A_UNIT + 1)?;
+            }
+            Ok(merged(&all, &registers::decode(string)?))
+        }
         None => Ok(all),
     })
 }

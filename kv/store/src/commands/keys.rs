@@ -139,7 +139,7 @@ fn renames(store: &mut Store, keys: &mut Arguments, replaces: bool) -> Result<bo
     let (old, new) = (keys.shift(), keys.shift());
     store.pair(old).ok_or("ERR no such key")?;
     let renames = old != new && (replaces || !store.contains(new));
-    store.check_room(new.len().saturating_sub(old.len()))?;
+    store.check_room_to_drain(new.len().saturating_sub(old.len()), 0)?;
     if renames && let Some(pair) = store.remove_as(old, KeyEvent::default()) {
         store.put(new, pair.renamed(new));
         store.notify("rename_from", old);

@@ -79,8 +79,12 @@ pub enum Price {
     Growth(usize),
 }
 
-/// The price of reading or copying the strings of all keys.
-pub const STRINGS: Price = Price::By(|bill| bill.lengths().sum::<usize>() / 8);
+/// The price of reading or copying the string of the first key; below level 11, those of all keys.
+pub const STRINGS: Price = Price::By(price_of_strings);
+
+pub fn price_of_strings(bill: Bill) -> usize {
+    bill.lengths().take(if bill.view.pays_per_visit() { 1 } else { usize::MAX }).sum::<usize>() / 8
+}
 
 /// What a price may depend on.
 #[derive(Clone)]
@@ -263,7 +267,11 @@ impl Row {
     /// Returns what a request with these arguments after the name needs the right to.
     pub fn claim<'a>(&self, arguments: Arguments<'a>, level: Level) -> Claim<'a> {
         let claim = Claim::new(self.name, self.categories(), &self.keys, arguments);
-        if level < TENTH { claim.roughly(self.is_write()) } else { claim }
+        match level {
+            _ if level < TENTH => claim.roughly(self.is_write()),
+            _ if level > TENTH && self.is_write() && self.is_of_link() => claim.also_writing(),
+            _ => claim,
+        }
     }
 
     /// Returns the words of an example. `below` draws a number below its argument.

@@ -70,7 +70,7 @@ fn smove(store: &mut Store, call: &mut Call) -> Result {
     let is_member = store.collection(source, Set)?.contains(member);
     if store.contains(source) && source != target {
         if is_member && !store.contains(target) {
-            store.check_room(target.len())?;
+            store.check_room_to_drain(target.len(), 0)?;
         }
         store.collection(target, Set)?;
         store.edit(source, Set, |set| set.delete(member))?;

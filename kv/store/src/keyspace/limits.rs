@@ -41,7 +41,8 @@ impl Store {
     /// Returns whether commands that may add data are refused.
     #[inline]
     pub(crate) fn is_full(&self) -> bool {
-        self.used() > self.state.limits.data && !self.can_evict()
+        (self.used() > self.state.limits.data && !self.can_evict())
+            || !self.state.capacity.pressed.is_empty()
     }
 
     /// Returns how many bytes the present request may still add.
@@ -60,6 +61,20 @@ impl Store {
     pub(crate) fn check_room(&self, bytes: usize) -> Result {
         self.request.journal.note_written(bytes);
         if bytes > self.room() { Err(Error::limit(NO_ROOM)) } else { Ok(()) }
+    }
+
+    /// Likewise for what it takes to empty a queue. From level 11 on, the part that is `present`
+    /// already does not count. The rest may also use what the voters can hold beyond a lowered limit,
+    /// and one more overshoot.
+    pub(crate) fn check_room_to_drain(&self, bytes: usize, present: usize) -> Result {
+        self.check_room(bytes).or_else(|refusal| {
+            let (limits, smallest) = (&self.state.limits, self.state.capacity.smallest());
+            let safe = smallest.map_or(0, |(_, host)| host.safe_limit() as usize);
+            let most = limits.data.max(safe) + 2 * limits.overshoot;
+            let fits =
+                bytes <= present + most.saturating_sub(self.used() + self.request.journal.held);
+            if fits && self.state.level >= Level::ELEVENTH { Ok(()) } else { Err(refusal) }
+        })
     }
 }
 
@@ -84,6 +99,12 @@ impl View<'_> {
             false => return Ok(()),
         };
         Err(format!("{BATCH_IS_SPENT} {reason}; not applied, safe to repeat").into())
+    }
+
+    /// Returns whether commands pay for the part of a value that they visit, and not for all of it.
+    #[inline]
+    pub fn pays_per_visit(self) -> bool {
+        self.store.state.level >= Level::ELEVENTH
     }
 
     /// Counts work that is done anyway.

@@ -56,6 +56,7 @@ impl Store {
             self.local.events.tell(Event::Gap);
             self.local.events.close_outlets(&Closed::Gap);
             self.tell_epochs();
+            self.tell_subscribers(|| Event::Users(Arc::clone(&self.state.users)));
         }
     }
 

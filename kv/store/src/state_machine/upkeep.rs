@@ -1,7 +1,7 @@
 //! The commands and queries by which the nodes' servers keep the memory limit up, from level 10 on.
 //! They have no rows, so no client can send them.
 
-use messages::NodeId;
+use messages::{Level, NodeId};
 
 use crate::capacity::{self, Capacity, Host, Setting};
 use crate::events::keys::Classes;
@@ -13,6 +13,7 @@ use crate::state_machine::telling::Telling;
 
 const SET: &[u8] = b"raft.limit";
 const HOST: &[u8] = b"raft.host";
+const PRESSURE: &[u8] = b"raft.pressure";
 const TOUCH: &[u8] = b"raft.touch";
 pub(super) const UNTOUCHING: &[u8] = b"raft.untouching";
 
@@ -39,6 +40,11 @@ pub fn tell(node: NodeId, host: Option<Host>) -> Vec<u8> {
     encode(HOST, [id].into_iter().chain(host.into_iter().flat_map(Host::words)))
 }
 
+/// Returns the command that records whether a voter is short of memory.
+pub fn pressure(node: NodeId, is_short: bool) -> Vec<u8> {
+    encode(PRESSURE, [node.0, is_short.into()].map(capacity::word))
+}
+
 /// Returns a query with the same reply, whose reads do not count for eviction.
 pub fn untouching(query: &[u8]) -> Vec<u8> {
     arguments::encode([UNTOUCHING, query])
@@ -60,6 +66,11 @@ pub(super) fn apply(store: &mut Store, mut request: Arguments) -> Option<()> {
             let (node, used) = (capacity::node(request.shift())?, store.used());
             let host = Host::take(&mut request)?;
             store.change_capacity(|capacity| capacity.learn(node, host, used));
+        }
+        (PRESSURE, 2) if store.state.level >= Level::ELEVENTH => {
+            let (node, pressed) =
+                (capacity::node(request.shift())?, &mut store.state.capacity.pressed);
+            _ = if request.shift() == b"1" { pressed.insert(node) } else { pressed.remove(&node) };
         }
         (TOUCH, 1) => store.touch(request.shift())?,
         _ => return None,

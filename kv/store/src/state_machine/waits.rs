@@ -48,6 +48,11 @@ pub struct Wait {
 impl Wait {
     /// Returns the wait; `None` if the request is answered at once, perhaps with an error.
     pub fn of(scope: Scope, request: Arguments) -> Option<Wait> {
+        Wait::within(usize::MAX, scope, request)
+    }
+
+    /// Likewise, with only the first `most` lines, to judge a request before it takes much memory.
+    pub fn within(most: usize, scope: Scope, request: Arguments) -> Option<Wait> {
         let (row, arguments) = table::resolve(request.clone(), Level::NEWEST)
             .ok()
             .filter(|(row, _)| row.may_wait())?;
@@ -60,16 +65,19 @@ impl Wait {
         } else if row.stated.meets(STREAM) {
             let reading = Reading::parse(arguments, row.is_write()).ok()?;
             let want = reading.group.map_or(Want::Entry, |[group, _]| Want::Delivery(group.into()));
-            let mut ids = reading.sources().map(|(_, id)| id.ok()).collect::<Option<Vec<_>>>()?;
-            if row.is_write() && ids.drain(..).any(|id| id.is_some()) {
+            let ids = || reading.sources().map(|(_, id)| id.ok());
+            if ids().any(|id| id.is_none_or(|id| row.is_write() && id.is_some())) {
                 return None;
             }
-            lines = Vec::from_iter(reading.sources().map(|(name, _)| (key(name), want.clone())));
+            let ids = ids().flatten().take(if row.is_write() { 0 } else { most }).collect();
+            lines = Vec::from_iter(
+                reading.sources().take(most).map(|(name, _)| (key(name), want.clone())),
+            );
             (timeout, after, share, target) = (reading.timeout?, ids, reading.count, None);
         } else {
             let pops = Pops::parse(row, arguments).ok()?;
             let want = if pops.kind == Kind::List { Want::Element } else { Want::Member };
-            lines = Vec::from_iter(pops.keys.map(|name| (key(name), want.clone())));
+            lines = Vec::from_iter(pops.keys.take(most).map(|name| (key(name), want.clone())));
             (timeout, after, share) = (pops.timeout, Vec::new(), pops.count);
             target = pops.target.map(|(name, _)| key(name));
         }
@@ -164,6 +172,11 @@ pub struct Sight {
     pub last: Id,
     /// The id of the newest entry, or zero.
     pub newest: Id,
+}
+
+/// Returns about how many bytes a line takes in a look and its reply.
+pub fn size_in_look((key, want): &Line) -> usize {
+    key.name.len() + 64 + if let Want::Delivery(group) = want { group.len() } else { 0 }
 }
 
 /// Returns the query of a look.

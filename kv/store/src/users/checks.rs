@@ -1,7 +1,7 @@
 //! Decides whether a user may have a request executed.
 
 use crate::protocol::arguments::Arguments;
-use crate::protocol::categories::{ADMIN, Categories, PUBSUB};
+use crate::protocol::categories::{ADMIN, Categories, PUBSUB, WRITE};
 use crate::protocol::error::Error;
 use crate::protocol::key_uses::KeyUses;
 use crate::protocol::keys::Keys;
@@ -37,6 +37,7 @@ pub struct Claim<'a> {
     keys: Keys,
     /// For the first key, and for the others.
     needed: [Access; 2],
+    also_writes: bool,
 }
 
 impl<'a> Claim<'a> {
@@ -48,7 +49,14 @@ impl<'a> Claim<'a> {
         arguments: Arguments<'a>,
     ) -> Claim<'a> {
         let needed = keys.uses(arguments.clone()).map(Access::of);
-        Claim { name, arguments: keys.within(arguments), categories, keys: keys.places, needed }
+        Claim {
+            name,
+            arguments: keys.within(arguments),
+            categories,
+            keys: keys.places,
+            needed,
+            also_writes: false,
+        }
     }
 
     /// As before level 10: all keys are read, and a command that writes may change them all.
@@ -56,11 +64,18 @@ impl<'a> Claim<'a> {
         Claim { needed: [if writes { Access::BOTH } else { Access::READ }; 2], ..self }
     }
 
+    /// The user also needs the right to write. Adding that category would give the command to all
+    /// who have only that.
+    pub(crate) fn also_writing(self) -> Claim<'a> {
+        Claim { also_writes: true, ..self }
+    }
+
     /// Checks the request against one set of rights. The error also says how far it got.
     fn check(&self, rights: &Rights, is_granted: bool) -> Result<(), (usize, Refusal<'a>)> {
         let Claim { name, categories, keys, needed, .. } = *self;
         let arguments = self.arguments.clone();
-        if !is_granted && !rights.may_run(name, categories, arguments.clone().shift()) {
+        let may_run = |categories| rights.may_run(name, categories, arguments.clone().shift());
+        if !(is_granted || (may_run(categories) && (!self.also_writes || may_run(WRITE)))) {
             return Err((0, Refusal::Command(name)));
         }
         if categories.meets(PUBSUB) {
@@ -136,8 +151,30 @@ impl Users {
     /// Returns whether a user may read a key, and so learn that it has changed.
     #[doc(hidden)]
     pub fn may_read(&self, id: UserId, key: &[u8]) -> bool {
-        let allow = |rights: &Rights| rights.may_access(key, Access::READ);
+        self.may_access(id, key, Access::READ)
+    }
+
+    /// Returns whether a user has any right to a key, which suffices for `EXISTS` or `LLEN`.
+    #[doc(hidden)]
+    pub fn may_inspect(&self, id: UserId, key: &[u8]) -> bool {
+        self.may_access(id, key, Access::NONE)
+    }
+
+    fn may_access(&self, id: UserId, key: &[u8], needed: Access) -> bool {
+        let allow = |rights: &Rights| rights.may_access(key, needed);
         self.are_initial() || self.get(id).is_some_and(|user| user.rights().any(allow))
+    }
+
+    /// Returns the rules that decide which keys a user may read.
+    #[doc(hidden)]
+    pub fn key_rules(&self, id: UserId) -> Vec<Vec<u8>> {
+        self.get(id).iter().flat_map(|user| user.rights()).flat_map(Rights::key_rules).collect()
+    }
+
+    /// Returns the number of changes so far.
+    #[doc(hidden)]
+    pub fn version(&self) -> u64 {
+        self.version
     }
 
     /// Checks a request of a user.
@@ -146,7 +183,14 @@ impl Users {
     /// If it must not be executed.
     pub fn check<'a>(&self, id: UserId, attempt: Attempt<'a>) -> Result<(), Denial<'a>> {
         let Attempt { name, categories, keys, writes, arguments } = attempt;
-        let claim = Claim { name, arguments, categories, keys, needed: [Access::NONE; 2] };
+        let claim = Claim {
+            name,
+            arguments,
+            categories,
+            keys,
+            needed: [Access::NONE; 2],
+            also_writes: false,
+        };
         self.admit(id, claim.roughly(writes)).map_err(|refusal| match refusal {
             Refusal::Stranger => Denial::Stranger,
             Refusal::Command(name) => Denial::Command(name),

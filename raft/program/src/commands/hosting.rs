@@ -20,7 +20,7 @@ use redis_server::sentinel::Sentinel;
 use redis_server::{Access, RedisServer};
 use rustix::net::sockopt;
 use servers::lifecycle::{Standing, Start};
-use servers::machine::{StateMachine, headroom};
+use servers::machine::StateMachine;
 use servers::net::listen::Claimed;
 use servers::node::addresses::Configured;
 use servers::node::clock;
@@ -37,6 +37,7 @@ use tokio::sync::watch;
 
 use self::clients::Clients;
 use super::{listen, protection};
+use crate::allowance::Allowance;
 
 /// Time without data from a client after which the system checks whether it is still there. Redis
 /// has the same default.
@@ -68,8 +69,8 @@ pub fn start<M: StateMachine + 'static>(
     machine: impl FnOnce(Store) -> M,
     on_leadership: OnLeadership,
 ) -> anyhow::Result<Node> {
-    let (config, identity) = (&fitted(config), &start.identity);
-    headroom::watch(config.memory, crate::allowance::resident);
+    let allowance = allowance(&config);
+    let (config, identity) = (&config.fitted(allowance.memory()), &start.identity);
     let users = Mirror::default();
     let store = Store::mirrored(users.clone());
     let (events, machine) = (store.events(), machine(store));
@@ -98,7 +99,7 @@ pub fn start<M: StateMachine + 'static>(
         let (tls, recorder) = (own_tls, RefCell::default());
         let clients =
             Clients { mailbox, server, names, data, segment, rate, standing, locks, tls, recorder };
-        serve_clients(listener, sentinel, http, clients)
+        serve_clients(listener, sentinel, http, clients, allowance)
     };
     let mut settings = node_settings(config, start, tls, on_leadership);
     settings.sentinel = Some(told);
@@ -107,18 +108,16 @@ pub fn start<M: StateMachine + 'static>(
 
 /// Returns how many bytes of data the node's memory allows.
 pub fn capacity(config: &Extended) -> u64 {
-    host(&fitted(config.clone())).safe_limit()
+    Host { memory: allowance(config).memory(), ..host(config) }.safe_limit()
 }
 
-fn fitted(config: Extended) -> Extended {
-    let available = crate::allowance::memory(nodes_on_this_machine(&config));
-    config.fitted(available)
-}
-
-fn nodes_on_this_machine(config: &Config) -> u64 {
+fn allowance(config: &Extended) -> Allowance {
     let host = |member: &config::Member| Some(member.peer.rsplit_once(':')?.0.to_owned());
     let own = config.me().and_then(host);
-    config.members.iter().filter(|member| host(member) == own).count() as u64
+    Allowance {
+        configured: Some(config.memory).filter(|bytes| *bytes > 0),
+        nodes: config.members.iter().filter(|member| host(member) == own).count() as u64,
+    }
 }
 
 /// Returns what the node tells the cluster of its memory. A default states nothing.
@@ -251,6 +250,7 @@ async fn serve_clients(
     sentinel: Option<(Claimed, String)>,
     http: Option<Claimed>,
     clients: Clients,
+    allowance: Allowance,
 ) {
     let mailbox = clients.mailbox.clone();
     let listeners = match claimed.listen() {
@@ -274,6 +274,8 @@ async fn serve_clients(
     }
     tokio::task::spawn_local(crate::trimming::trim_when_calm(mailbox.clone()));
     tokio::task::spawn_local(crate::trimming::collect_in_steps());
+    tokio::task::spawn_local(crate::defrag::keep_heap_dense(mailbox.clone(), Rc::clone(&server)));
+    tokio::task::spawn_local(allowance.watch(Rc::clone(&server)));
     tokio::task::spawn_local(Rc::clone(&clients).record_frames());
     tokio::task::spawn_local(redis_server::keep_memory_limit(
         Rc::clone(&server),

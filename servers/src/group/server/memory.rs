@@ -7,6 +7,7 @@ use states::{Input, Role};
 use super::Server;
 use crate::group::snapshots::Task;
 use crate::machine::StateMachine;
+use crate::machine::defrag::Pass;
 
 impl<M: StateMachine> Server<M> {
     /// Returns whether the state machine was dropped for a snapshot that is being restored.
@@ -17,6 +18,10 @@ impl<M: StateMachine> Server<M> {
     /// Returns whether that snapshot could not be restored. The old state is still on disk.
     pub(crate) fn is_stranded(&self) -> bool {
         self.is_vacant() && !self.receiving.has_file()
+    }
+
+    pub(crate) fn defragment(&mut self, pass: &mut Pass) {
+        self.applier.machine.defragment(pass);
     }
 
     /// Lets no entries be applied while changes would take too much memory. Requests wait meanwhile.

@@ -209,11 +209,17 @@ fn xclaim(store: &mut Store, call: &mut Call) -> Result {
             claim.consider(view, stream, id, pending, least_idle)?;
         }
     }
-    store
-        .check_room(3 * consumer.len() + if forces { claim.taken.len() * OF_PENDING } else { 0 })?;
+    check_room(store, stream, group, consumer, if forces { claim.taken.len() } else { 0 })?;
     claim.put_taken(view, call.reply, stream)?;
     claim.apply(store, names, group);
     Ok(())
+}
+
+/// Checks that there is room for a consumer, and for so many new pending entries.
+fn check_room(store: &Store, stream: &Stream, group: Group, consumer: &[u8], new: usize) -> Result {
+    let of_name = 3 * consumer.len();
+    let present = stream.consumer(group, consumer).map_or(0, |_| of_name);
+    store.check_room_to_drain(of_name + new * OF_PENDING, present)
 }
 
 fn xautoclaim(store: &mut Store, call: &mut Call) -> Result {
@@ -242,7 +248,7 @@ fn xautoclaim(store: &mut Store, call: &mut Call) -> Result {
             break;
         }
     }
-    store.check_room(3 * consumer.len())?;
+    check_room(store, stream, group, consumer, 0)?;
     reply::array(call.reply, 3);
     put_id(call.reply, { left }.next().map_or(Id::ZERO, |(id, _)| id));
     claim.put_taken(view, call.reply, stream)?;

@@ -199,7 +199,12 @@ fn xreadgroup(store: &mut Store, call: &mut Call) -> Result {
     }
     let new = deliveries.iter().filter(|(.., each)| reading.is_acknowledged && !each.is_history);
     let new: usize = new.map(|(.., each)| each.ids.len()).sum();
-    store.check_room(new * OF_PENDING + earlier.len() * 3 * consumer.len())?;
+    let known = earlier
+        .iter()
+        .filter_map(|(key, (group, _))| view.stream(key).ok()??.consumer(*group, consumer));
+    let of_name = 3 * consumer.len();
+    store
+        .check_room_to_drain(new * OF_PENDING + earlier.len() * of_name, known.count() * of_name)?;
     put_streams(view, call.reply, &deliveries, |reply, stream, delivery| {
         delivery.put(view, reply, stream)
     })?;

@@ -144,7 +144,8 @@ fn xnack(store: &mut Store, call: &mut Call) -> Result {
     })?;
     let (stream, group) = super::pending::existing(store.view(), key, name)?;
     afford(store.view(), stream, ids.len())?;
-    store.check_room(ids.len() * OF_PENDING)?;
+    let bytes = ids.len() * OF_PENDING;
+    store.check_room_to_drain(bytes, if forces { 0 } else { bytes })?;
     let (now, delivered) =
         (store.state.now.millis(Scale::Log), store.state.now.lead().saturating_neg());
     store.edit_stream(key, |stream| {

@@ -105,14 +105,8 @@ impl Backend for Clients {
             lasts: (clock::now() - since).0,
             text,
         });
-        let server = &self.server;
-        let own = [
-            server.memory_trouble(),
-            server.shortfall_trouble(),
-            server.link_trouble(),
-            tls::expiry::trouble(&self.ends()),
-        ];
-        for trouble in own.into_iter().chain([warning]).flatten() {
+        let own = [tls::expiry::trouble(&self.ends()), warning];
+        for trouble in self.server.troubles().into_iter().chain(own).flatten() {
             status.troubles = status.troubles.iter().cloned().chain([trouble]).collect();
         }
         status

@@ -2,6 +2,7 @@
 //! the state machine does.
 
 use messages::{Level, LogIndex, LogTime};
+use servers::machine::defrag::Pass;
 use servers::machine::{Applied, Chunks, StateMachine, Unreadable};
 use tokio::sync::mpsc::UnboundedSender;
 
@@ -99,5 +100,9 @@ impl<M: StateMachine> StateMachine for Watched<M> {
 
     fn digest(&self) -> u64 {
         self.machine.digest()
+    }
+
+    fn defragment(&mut self, pass: &mut Pass) {
+        self.machine.defragment(pass);
     }
 }

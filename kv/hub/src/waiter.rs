@@ -1,0 +1,66 @@
+//! One client that waits.
+
+use std::rc::Rc;
+
+use servers::group::api::Outcome;
+use states::Time;
+use store::events::Key;
+use store::waits::{Id, Wait};
+
+use crate::inbox::Inbox;
+
+pub struct Waiter {
+    pub inbox: Rc<Inbox>,
+    pub wait: Wait,
+    pub deadline: Option<Time>,
+    pub stage: Stage,
+    /// Whether a look or an attempt has found all its keys empty.
+    pub has_found_nothing: bool,
+    /// The outcome with which it ends as soon as it may.
+    pub ending: Option<Box<Outcome>>,
+    /// The numbers of its lines, in the order of their keys.
+    by_key: Vec<usize>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Stage {
+    /// Waits for its first look.
+    New,
+    Asleep,
+    /// Makes an attempt, for the sake of its line with this number.
+    Trying(usize),
+}
+
+impl Waiter {
+    pub fn new(inbox: Rc<Inbox>, wait: Wait, deadline: Option<Time>) -> Waiter {
+        let mut by_key = Vec::from_iter(0..wait.lines.len());
+        by_key.sort_by_key(|line| &wait.lines[*line].0);
+        Waiter {
+            inbox,
+            wait,
+            deadline,
+            stage: Stage::New,
+            has_found_nothing: false,
+            ending: None,
+            by_key,
+        }
+    }
+
+    fn lines_of(&self, key: &Key) -> impl Iterator<Item = usize> {
+        let key_of = |line: &usize| &self.wait.lines[*line].0;
+        let first = self.by_key.partition_point(|line| key_of(line) < key);
+        self.by_key[first..].iter().copied().take_while(move |line| key_of(line) == key)
+    }
+
+    /// Iterates over the ids after which it reads a stream.
+    pub fn after(&self, key: &Key) -> impl Iterator<Item = Option<Id>> {
+        self.lines_of(key).map(|line| *self.wait.after.get(line)?)
+    }
+
+    /// Returns whether its next attempt may change a key.
+    pub fn may_change(&self, key: &Key) -> bool {
+        let names_it =
+            self.wait.target.as_ref() == Some(key) || self.lines_of(key).next().is_some();
+        names_it && self.wait.writes() && self.inbox.is_asleep()
+    }
+}

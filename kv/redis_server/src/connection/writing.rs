@@ -1,0 +1,92 @@
+//! Sends a connection's replies, and closes it after the last.
+
+use std::future::poll_fn;
+use std::io;
+use std::pin::Pin;
+use std::rc::Rc;
+use std::task::{Context, Poll, ready};
+use std::time::Duration;
+
+use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt, ReadBuf};
+
+use super::{Connection, Counted, MAX_AHEAD_UNREAD};
+use crate::backend::Backend;
+
+/// Capacity of the reply buffer that is kept for the next batch, in bytes.
+const KEPT: usize = 16 << 10;
+
+/// Maximum time that a connection is still read after its last reply. Closing at once could discard
+/// that reply, which says why the connection closes.
+const LINGER: Duration = Duration::from_secs(1);
+/// Maximum number of bytes that are still read after the last reply.
+const LINGER_BYTES: usize = 64 << 20;
+
+impl<B: Backend> Connection<B> {
+    /// Sends `out` to the client, and reads ahead meanwhile. Returns whether it had to wait.
+    pub(super) async fn write(&mut self) -> io::Result<bool> {
+        let server = Rc::clone(&self.place.server);
+        let stall = server.settings.write_stall;
+        let _counted = Counted::new(&server.unsent, self.out.len());
+        let (mut written, mut has_waited) = (0, false);
+        loop {
+            // Most steps need no timer.
+            let wrote = match poll_fn(|cx| Poll::Ready(self.poll_write(cx, written))).await {
+                Poll::Ready(wrote) => wrote?,
+                Poll::Pending => {
+                    has_waited = true;
+                    self.show();
+                    let step = poll_fn(|cx| self.poll_write(cx, written));
+                    Box::pin(tokio::time::timeout(stall, step)).await??
+                }
+            };
+            if wrote == 0 {
+                break;
+            }
+            written += wrote;
+            server.statistics.borrow_mut().sent_bytes += wrote as u64;
+        }
+        self.out.clear();
+        self.out.shrink_to(KEPT);
+        self.show();
+        Ok(has_waited)
+    }
+
+    /// Sends more of `out`. Returns the number of bytes, or 0 when all have left.
+    fn poll_write(&mut self, cx: &mut Context, written: usize) -> Poll<io::Result<usize>> {
+        let stream = Pin::new(&mut self.stream);
+        let wrote = match &self.out[written..] {
+            [] => stream.poll_flush(cx).map_ok(|()| 0),
+            rest => stream.poll_write(cx, rest),
+        };
+        if wrote.is_ready() {
+            return wrote;
+        }
+        let most = if self.state.login.is_stranger() { 0 } else { MAX_AHEAD_UNREAD };
+        while !self.ended && self.ahead.bytes < most {
+            ready!(self.poll_read(cx, true))?;
+            self.show();
+        }
+        Poll::Pending
+    }
+
+    /// Closes the connection, but reads on for a moment, so that the client can still get the last
+    /// reply.
+    pub(super) async fn linger(&mut self) -> io::Result<()> {
+        self.state.client.inbox.end();
+        tokio::time::timeout(LINGER, self.stream.shutdown()).await??;
+        let mut discarded = 0;
+        let drain = poll_fn(|cx| {
+            while discarded < LINGER_BYTES {
+                let mut buffer = self.place.server.buffer.borrow_mut();
+                let mut buffer = ReadBuf::new(&mut buffer);
+                ready!(Pin::new(&mut self.stream).poll_read(cx, &mut buffer))?;
+                match buffer.filled().len() {
+                    0 => break,
+                    bytes => discarded += bytes,
+                }
+            }
+            Poll::Ready(Ok(()))
+        });
+        tokio::time::timeout(LINGER, drain).await?
+    }
+}
