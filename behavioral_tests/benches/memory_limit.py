@@ -1,0 +1,240 @@
+#!/usr/bin/env python3
+"""Three nodes in cgroups of their own, under all workloads that strain memory at once. Needs root.
+
+Fails if the kernel kills a node, if the digests differ afterwards, or if writes do not work after FLUSHALL.
+With --figures, measures the memory of idle connections, and that after the sizes of values have shifted.
+"""
+
+import argparse
+import collections
+import contextlib
+import itertools
+import random
+import resource
+import socket
+import subprocess
+import sys
+import tempfile
+import threading
+import time
+from collections.abc import Callable
+from pathlib import Path
+
+from beside_version import is_free
+from connection import Connection
+
+MIB = 1 << 20
+# A node's port for clients of Sentinel is this far above that for others.
+SENTINEL = 20_000
+SIZES = [40, 700, 100, 1000, 300, 1500, 2000, 3000, 6000, 20_000]
+# How each type adds and removes the element `n` of the family `k`, with the value `v`.
+TYPES = {
+    "strings": ("'set', k..n, v", "'del', k..n"),
+    "small hashes": ("'hset', k..n, 'body', v", "'del', k..n"),
+    "one hash": ("'hset', k, n, v", "'hdel', k, n"),
+    "one sorted set": ("'zadd', k, n, v..n", "'zrem', k, v..n"),
+    "one stream": ("'xadd', k, n + 1, 'job', v", "'xdel', k, n + 1"),
+}
+
+
+def encoded(*words: object) -> bytes:
+    return (f"*{len(words)}\r\n" + "".join(f"${len(word)}\r\n{word}\r\n" for word in map(str, words))).encode()
+
+
+def connect(port: int) -> Connection:
+    client = Connection(port)
+    client.stream.settimeout(30)
+    return client
+
+
+def call(client: Connection, *words: object) -> object:
+    client.stream.sendall(encoded(*words))
+    return client.reply()
+
+
+def retry(attempt: Callable[[], object]) -> object:
+    for _ in range(240):
+        with contextlib.suppress(OSError):
+            return attempt()
+        time.sleep(0.5)
+    return attempt()
+
+
+class Node:
+    def __init__(self, raft: str, config: Path, port: int, memory: int) -> None:
+        self.command, self.port, self.log = [raft, "serve", "--config", str(config)], port, config.with_suffix(".log")
+        own = dict(line.split(":")[1:] for line in Path("/proc/self/cgroup").read_text().split())
+        is_old = "memory" in own
+        self.cgroup = Path(f"/sys/fs/cgroup/memory{own['memory']}" if is_old else "/sys/fs/cgroup") / f"raft-{port}"
+        self.cgroup.mkdir()
+        (self.cgroup / ("memory.limit_in_bytes" if is_old else "memory.max")).write_text(str(memory))
+        self.start()
+
+    def start(self) -> None:
+        enter = ["sh", "-c", 'echo $$ > "$0/cgroup.procs" && exec "$@"', str(self.cgroup)]
+        with self.log.open("a") as log:
+            self.process = subprocess.Popen(enter + self.command, stdout=log, stderr=log)
+
+    def kill(self) -> None:
+        self.process.kill()
+        self.process.wait()
+
+    def close(self) -> None:
+        self.kill()
+        self.cgroup.rmdir()
+
+    def resident(self) -> int:
+        status = Path(f"/proc/{self.process.pid}/status").read_text()
+        if "RssAnon:" not in status:
+            sys.exit(f"{self.log.read_text()[-3000:]}\nthe node at {self.port} has ended with {self.process.wait()}")
+        return int(status.split("RssAnon:")[1].split()[0]) << 10
+
+
+def shift(client: Connection, kind: str, size: int) -> None:
+    """Fills the store to nine tenths with values of one size, and deletes nine of ten."""
+    room = int(client.info("maxmemory")) * 9 // 10 - int(client.info("used_memory"))
+    count, step, family = min(room // (size + 160), 400_000), min(2000, MIB // size), f"{random.getrandbits(32):x}:"
+    for command, least in zip(TYPES[kind], (0, 1), strict=True):
+        loop = f"for n = ARGV[3], ARGV[4] do if n % 10 >= {least} then redis.call({command}) end end"
+        for first in range(0, count, step):
+            script = "local k, v = ARGV[1], ('x'):rep(ARGV[2]) " + loop
+            call(client, "eval", script, 0, family, size, first, first + step - 1)
+
+
+def shifting_sizes(port: int) -> None:
+    client = connect(port)
+    if int(client.info("used_memory")) > int(client.info("maxmemory")) * 0.85 and random.random() < 0.3:
+        call(client, "flushall")
+    shift(client, random.choice(list(TYPES)), random.choice(SIZES))
+
+
+def shrunk_collections(port: int) -> None:
+    script = """local b = ('x'):rep(8300) for n = ARGV[1], ARGV[1] + 2000 do
+        redis.call('rpush', 'l'..n, b, 'e') redis.call('ltrim', 'l'..n, -1, -1)
+        redis.call('hset', 'job'..n, 'body', b) redis.call('hset', 'job'..n, 'body', 'done') end"""
+    call(connect(port), "eval", script, 0, random.randrange(40_000))
+
+
+def stream_workers(port: int) -> None:
+    script = """redis.pcall('xgroup', 'create', 'jobs', 'all', 0, 'mkstream')
+        for n = 1, 1000 do redis.pcall('xadd', 'jobs', 'maxlen', 3000, '*', 'job', ('j'):rep(1000)) end"""
+    client = connect(port)
+    call(client, "eval", script, 0)
+    call(client, "xreadgroup", "group", "all", "worker", "count", 500, "streams", "jobs", ">")
+    call(client, "xautoclaim", "jobs", "all", "other", 0, 0, "count", 500)
+
+
+def crowd(count: int, requests: bytes, offset: int = 0) -> Callable[[int], None]:
+    """Clients that each send these requests, read nothing, and stay for a while."""
+
+    def gather(port: int) -> None:
+        with contextlib.ExitStack() as streams:
+            for _ in range(count):
+                stream = streams.enter_context(socket.create_connection(("127.0.0.1", port + offset), 10))
+                with contextlib.suppress(OSError):
+                    stream.sendall(requests)
+            time.sleep(random.uniform(5, 25))
+
+    return gather
+
+
+def workloads() -> dict[str, Callable[[int], None]]:
+    prefixes = itertools.chain.from_iterable(("prefix", f"p{n:05}") for n in range(20_000))
+    channels = b"".join(encoded(("subscribe", "psubscribe")[n % 2], f"{n:16000}") for n in range(128))
+    streams = ["streams", *range(10_000)]
+    return {
+        "shifting sizes": shifting_sizes,
+        "shrunk collections": shrunk_collections,
+        "stream workers": stream_workers,
+        "idle connections": crowd(3000, encoded("get", "k" * 48) * 300),
+        "Sentinel's channels": crowd(100, channels, SENTINEL),
+        "a long group": crowd(1, encoded("xreadgroup", "group", "g" * 50_000, "c", "block", 0, *streams, *">" * 10_000)),
+        "many streams": crowd(5, encoded("xread", "block", 0, *streams, *"$" * 10_000)),
+        "many lists": crowd(1, encoded("blpop", *range(900_000), 0)),
+        "prefixes": crowd(100, encoded("client", "tracking", "on", "bcast", *prefixes)),
+        "subscriptions": crowd(3, encoded("subscribe", *range(30_000)) + encoded("subscribe", *range(500_000))),
+        "own replies": crowd(1, encoded("multi") + encoded("info") * 100_000 + encoded("exec")),
+        "unread replies": crowd(100, encoded("setrange", "large", 2 * MIB, "x") + encoded("get", "large") * 3),
+        "monitors": crowd(1, encoded("monitor")),
+    }
+
+
+def strain(raft: str, nodes: list[Node], minutes: float) -> None:
+    end, rounds, peak = time.time() + 60 * minutes, collections.Counter[str](), 0
+
+    def repeat(name: str, workload: Callable[[int], None]) -> None:
+        while time.time() < end:
+            with contextlib.suppress(OSError):  # also any error reply
+                workload(random.choice(nodes).port)
+                rounds[name] += 1
+            time.sleep(random.uniform(0, 6))
+
+    threads = [threading.Thread(target=repeat, args=each, daemon=True) for each in workloads().items()]
+    for thread in threads:
+        thread.start()
+    while (left := end - time.time()) > 0:
+        for _ in range(int(10 * min(left, 45))):
+            peak = max(peak, *(node.resident() for node in nodes))
+            time.sleep(0.1)
+        for node in random.sample(nodes, random.choice([1, 1, 1, 3])):
+            node.kill()
+            node.start()
+            rounds["restarts"] += 1
+        print(f"{max(end - time.time(), 0):.0f} s left; at most {peak // MIB} MiB resident", flush=True)
+        time.sleep(1)
+    for thread in threads:
+        thread.join()
+    for node in nodes:
+        node.resident()
+        retry(lambda port=node.port: call(connect(port), "dbsize"))
+    print(dict(rounds), "pressure:", [node.log.read_text().count("has enough memory again") for node in nodes])
+    if missing := workloads().keys() - rounds.keys():
+        sys.exit(f"these workloads never ran to their end: {missing}")
+    subprocess.run([raft, "verify", "--at", f"127.0.0.1:{nodes[0].port}"], check=True)
+    retry(lambda: call(connect(nodes[0].port), "flushall"))
+    print("after FLUSHALL:", [retry(lambda port=node.port: call(connect(port), "set", "a", 1)) for node in nodes])
+
+
+def figures(nodes: list[Node]) -> None:
+    client, count = connect(nodes[0].port), 5000
+    call(client, "set", "k" * 48, "v" * 60)
+    before = nodes[0].resident()
+    idle = [connect(nodes[0].port) for _ in range(count)]
+    for each in idle:
+        each.send(["get " + "k" * 48] * 300)
+    print(f"an idle connection: {(nodes[0].resident() - before) / count / 1024:.1f} KiB", flush=True)
+    idle.clear()
+    for kind in TYPES:
+        call(client, "flushall")
+        for size in SIZES:
+            shift(client, kind, size)
+        time.sleep(60)
+        used, resident = int(client.info("used_memory")), max(node.resident() for node in nodes)
+        print(f"{kind}: {resident // MIB} MiB resident for {used // MIB}: {resident / used:.2f}", flush=True)
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("raft")
+    parser.add_argument("--memory", type=int, default=256, help="of each node, in MiB")
+    parser.add_argument("--minutes", type=float, default=15)
+    parser.add_argument("--figures", action="store_true")
+    options = parser.parse_args()
+    resource.setrlimit(resource.RLIMIT_NOFILE, (resource.getrlimit(resource.RLIMIT_NOFILE)[1],) * 2)
+    ports = list(itertools.islice(filter(is_free, itertools.count(random.randrange(7100, 9000))), 3))
+    with tempfile.TemporaryDirectory() as folder, contextlib.ExitStack() as running:
+        members = ",".join(f"127.0.0.1:{port}" for port in ports)
+        subprocess.run([options.raft, "init", folder, "--members", members], check=True, stdout=subprocess.DEVNULL)
+        nodes = []
+        for number, port in enumerate(ports, 1):
+            nodes.append(Node(options.raft, Path(f"{folder}/n{number}.toml"), port, options.memory * MIB))
+            running.callback(nodes[-1].close)
+        retry(lambda: call(connect(ports[0]), "set", "a", 1))
+        if options.figures:
+            figures(nodes)
+        else:
+            strain(options.raft, nodes, options.minutes)
+
+
+if __name__ == "__main__":
+    main()
