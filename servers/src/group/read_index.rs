@@ -50,6 +50,11 @@ impl Questions {
         Some(question)
     }
 
+    /// Returns the number of questions that are under way.
+    pub fn count(&self) -> usize {
+        self.open.len()
+    }
+
     /// Notes the answer to a question that was asked at this time.
     pub fn on_index(&mut self, asked: Time, index: LogIndex) {
         self.answered = self.answered.max(Some((asked, index)));

@@ -221,9 +221,12 @@ impl Requests {
     }
 
     /// Adds a request in stage `Unplaced`. Returns `None` if too many bytes wait. A request is
-    /// always accepted if no other waits.
-    pub fn add(&mut self, request: Request) -> Option<RequestId> {
-        if self.bytes + request.bytes > self.limit && self.count > 0 {
+    /// always accepted if no other waits. The few questions for a read index count for nothing, since
+    /// reads that fill the limit wait for one.
+    pub fn add(&mut self, mut request: Request) -> Option<RequestId> {
+        if request.requester == Requester::Reads {
+            request.bytes = 0;
+        } else if self.bytes + request.bytes > self.limit && self.count > 0 {
             return None;
         }
         let id = RequestId(self.first.0 + self.places.len() as u64);

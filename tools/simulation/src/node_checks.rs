@@ -147,7 +147,7 @@ pub fn check_load(
     limit: usize,
     (clients, present): (usize, usize),
 ) -> Result<(), Violation> {
-    if load.request_bytes > limit && load.requests > 1 {
+    if load.request_bytes > limit && load.requests > 1 + load.questions {
         let (bytes, requests) = (load.request_bytes, load.requests);
         return Err(format!("bounds: {bytes} bytes of {requests} requests wait at {id}"));
     }

@@ -516,6 +516,16 @@ fn batches_beyond_the_limit_are_refused() {
     assert_eq!(bench.outcome(third), None, "what was answered no longer counts");
 }
 
+#[test]
+fn a_read_that_fills_a_followers_limit_is_answered() {
+    let mut bench = Bench::with_waiting_bytes(3, 1_000);
+    bench.server_mut(1).order(servers::group::orders::Order::RaiseLevel);
+    bench.run_for(500);
+    let token = bench.submit(2, vec![query(&"a".repeat(1_000))]);
+    bench.run_for(1);
+    assert!(matches!(bench.outcome(token), Some(Outcome::Done { .. })));
+}
+
 /// The transport reports a frame that it did not send. Its write counts as not forwarded and may be
 /// sent again, but only after a pause.
 #[test]

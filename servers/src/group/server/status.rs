@@ -30,6 +30,8 @@ pub struct Load {
     pub requests: usize,
     /// Size of these batches in bytes, as it counts towards the limit.
     pub request_bytes: usize,
+    /// Those of them that only ask for a read index.
+    pub questions: usize,
     /// Batches in the log that are not applied yet.
     pub proposals: usize,
     /// Batches of reads that wait until the log is applied.
@@ -181,7 +183,7 @@ impl<M: StateMachine> Server<M> {
         let (requests, request_bytes) = self.requests.load();
         let (proposals, reads) = self.applier.waiting();
         let (held, copies) = (self.no_ops.held().len(), self.copies.count());
-        let answers = self.answers.count();
-        Load { requests, request_bytes, proposals, reads, held, copies, answers }
+        let (answers, questions) = (self.answers.count(), self.questions.count());
+        Load { requests, request_bytes, questions, proposals, reads, held, copies, answers }
     }
 }

@@ -76,6 +76,7 @@ fn what_waits_has_limits() {
         request_bytes: 100,
         proposals: 1,
         reads: 0,
+        questions: 0,
         held: 0,
         copies: 1,
         answers: 0,
