@@ -16,13 +16,15 @@ pub struct Teller {
     index: LogIndex,
     /// Whether the first line was printed.
     began: bool,
+    /// The end of the log when that first had an entry of the present leader.
+    awaited: Option<LogIndex>,
 }
 
 impl Teller {
     /// Creates the state for a node of this name that has applied nothing.
     pub fn new(name: &str) -> Teller {
         let value = "0".to_owned();
-        Teller { name: name.to_owned(), value, index: LogIndex(0), began: false }
+        Teller { name: name.to_owned(), value, index: LogIndex(0), began: false, awaited: None }
     }
 
     /// Returns whether the first line was printed.
@@ -43,8 +45,11 @@ impl Teller {
     /// before. Returns the first line, once the node knows from a leader what is committed, has
     /// applied that, and may vote: a user who sees three nodes count may kill one.
     pub fn on_status(&mut self, status: &Status) -> Option<String> {
-        // A leader commits nothing before an entry of its own term, which follows all earlier ones.
+        // A node starts with an old commit index. An entry of the leader's term follows all later ones.
+        let last = status.last;
         let reached = status.leader.is_some()
+            && last.term == status.term
+            && status.applied_index >= last.index.min(*self.awaited.get_or_insert(last.index))
             && !status.forgetful
             && status.commit_index > LogIndex(0)
             && status.applied_index == status.commit_index;
@@ -116,6 +121,18 @@ mod tests {
     fn change(index: u64, value: &str) -> Change {
         let answer = format!("${}\r\n{value}\r\n", value.len()).into_bytes();
         Change { index: LogIndex(index), answer }
+    }
+
+    #[test]
+    fn a_commit_index_from_before_the_start_is_not_told() {
+        let (mut teller, old) = (Teller::new("4000"), status(Role::Follower, 5, 5));
+        for (term, index) in [(Term(2), LogIndex(5)), (Term(3), LogIndex(9))] {
+            assert_eq!(
+                teller.on_status(&Status { last: LogPosition { term, index }, ..old.clone() }),
+                None
+            );
+        }
+        assert!(teller.on_status(&status(Role::Follower, 9, 9)).is_some());
     }
 
     #[test]
