@@ -272,7 +272,9 @@ impl World {
             21 if holds.is_some() && self.random.random_bool(0.2) => {
                 self.nodes[number].pinned = holds
             }
-            22 if loses_disks && holds.and_then(|it| self.leader(it, Some(number))).is_some() => {
+            22..30
+                if loses_disks && holds.and_then(|it| self.leader(it, Some(number))).is_some() =>
+            {
                 self.set_aside(number);
             }
             23.. if loses_disks => {

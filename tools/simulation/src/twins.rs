@@ -82,7 +82,6 @@ impl<W: Workload> World<W> {
             return self.partition(Kind::Halves, victim, ends);
         };
         // An early split mostly just keeps the new twin from being admitted.
-
         let is_wanted = self.trouble.scenario.profile == Some(Profile::Fences);
         if !self.nodes[twins.member].is_intact() && !is_wanted && self.thief.random_bool(0.7) {
             return;
