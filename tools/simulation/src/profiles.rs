@@ -309,6 +309,7 @@ impl Profile {
                 scenario.has_hashed_ids |= random.random_bool(0.7);
                 (trouble.clients, trouble.stale) = (6, 0);
                 (trouble.sync, trouble.earlier_boots) = (60_000, 5_000);
+                scenario.interval *= 4; // timed faults would often leave no leader to forward to
             }
             Profile::Upgrade => {
                 let levels = [Level::FIRST, Level::NINTH, Level::TENTH];

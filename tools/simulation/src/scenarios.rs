@@ -83,7 +83,10 @@ impl<W: Workload> World<W> {
     }
 
     pub(crate) fn pull_trigger(&mut self, node: usize, trigger: Trigger) {
-        let chance = if trigger == Trigger::Forwarded { 0.05 } else { 0.5 };
+        // Forwarding is so frequent that it would crowd out the other faults of a profile.
+        let is_damped = trigger == Trigger::Forwarded
+            && self.trouble.scenario.profile != Some(Profile::Restarts);
+        let chance = if is_damped { 0.05 } else { 0.5 };
         if self.trouble.scenario.triggers.contains(&trigger) && self.thief.random_bool(chance) {
             self.report.faults.add_extra(trigger.name());
             let longest = [100, 5_000, 50_000][self.thief.random_range(0..3)];
