@@ -225,7 +225,7 @@ fn a_replica_logs_in_over_tls_and_is_closed_when_it_loses_its_right() {
     cli(&cluster, "append long more");
     await_some("the effect", || has(3_000_007));
     cli(&cluster, "acl setuser copier -psync");
-    cluster.log_where(1, |line| line.contains("its user may no longer replicate"));
+    cluster.log_where(1, |line| line.contains("its user may no longer listen"));
     await_some("the end", || (redis.info().text("master_link_status") == "down").then_some(()));
 }
 
