@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """client_gaps.py RAFT [WORD...]: kills each node in turn while Redis clients work, and measures their longest gaps.
 
-Writes the table of docs/benchmarks.md. With words, such as `ioredis GLIDE Cluster`, it only prints the rows of these clients and ways.
+Writes the table of docs/internals/benchmarks.md. With words, such as `ioredis GLIDE Cluster`, it only prints the rows of these clients and ways.
 Needs what gaps/install needs, and the right to make user namespaces: all runs in a network of its own.
 
 The programs in gaps/ print their client's version. Then they repeat SET, GET and a pause of 20 ms, and print a line each time: `ok`,
@@ -23,7 +23,7 @@ from connection import Connection
 from jobs.servers import HOSTS, PORT, SENTINEL_PORT, Raft, go_apart, until
 
 GAPS = Path(__file__).resolve().parent / "gaps"
-PAGE = GAPS.parents[2] / "docs/benchmarks.md"
+PAGE = GAPS.parents[2] / "docs/internals/benchmarks.md"
 ROUNDS = 2
 AWAY = 2  # seconds for which a node stays dead at least,
 PATIENCE = 10  # and at most, while a client does not go on

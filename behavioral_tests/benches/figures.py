@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Measures beside Redis, Valkey and etcd, and prints a page of figures. docs/benchmarks.md says what it needs."""
+"""Measures beside Redis, Valkey and etcd, and prints a page of figures. docs/internals/benchmarks.md says what it needs."""
 
 import argparse
 import datetime

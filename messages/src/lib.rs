@@ -9,7 +9,7 @@
 //! - [`message`]: Raft's own messages;
 //! - [`envelope`]: contents of a frame: Raft's messages, and those between the servers;
 //! - [`snapshot`]: snapshots, which replace a part of the log;
-//! - [`wire`]: encoding in MessagePack (specified in `docs/wire.md`);
+//! - [`wire`]: encoding in MessagePack (specified in `docs/internals/wire.md`);
 //! - [`frame`]: the header, which is checked before the body is decoded;
 //! - [`error`]: the error of decoding.
 

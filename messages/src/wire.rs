@@ -1,4 +1,4 @@
-//! Encoding of all types in MessagePack, as specified in `docs/wire.md`. Received bytes may claim
+//! Encoding of all types in MessagePack, as specified in `docs/internals/wire.md`. Received bytes may claim
 //! anything: reading them must not panic, recurse without limit or allocate by a claimed length.
 //!
 //! A struct is the array of its fields; an enum is the array of its kind's number and that kind's

@@ -1,6 +1,6 @@
 //! TLS among those who know a secret. All derive the same key from it, and each end accepts only
 //! that key, which the other must prove in a handshake of TLS 1.3 with raw public keys (RFC 7250).
-//! Specified in `docs/wire.md`. Must never show the key to a caller that cannot name it.
+//! Specified in `docs/internals/wire.md`. Must never show the key to a caller that cannot name it.
 
 use std::io;
 use std::num::NonZeroU32;

@@ -1,5 +1,5 @@
 //! A node's clients that wait for an element, listen to channels, track keys or monitor requests
-//! ("Waiting and listening" in `docs/design.md`). The hub learns from the store's events, and asks the cluster by *errands*. It
+//! ("Waiting and listening" in `docs/internals/design.md`). The hub learns from the store's events, and asks the cluster by *errands*. It
 //! has no clock, socket or task, so the Redis server and the simulator drive the same code.
 //!
 //! - `inbox`: what a client gets; `errands`: what the node is to submit;

@@ -1,4 +1,4 @@
-//! The fields and kinds of all types, in the order and with the numbers of `docs/wire.md`.
+//! The fields and kinds of all types, in the order and with the numbers of `docs/internals/wire.md`.
 
 use super::*;
 use crate::health::{Check, Condition, Depth, Digest, Health};

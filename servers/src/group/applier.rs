@@ -341,7 +341,7 @@ impl<M: StateMachine> Applier<M> {
     /// Continues with the entry after `applied`. When it is finished, returns whether it had no
     /// effect as a repeated batch. The entry's items change the state machine. The batch that waits
     /// for the entry only adds its queries, each at its place ("Order within a connection" in
-    /// `docs/design.md`). `later` are the entries after it.
+    /// `docs/internals/design.md`). `later` are the entries after it.
     fn apply_entry<'a>(
         &mut self,
         entry: &'a Entry,

@@ -1,5 +1,5 @@
 //! The copies of batches that this node has forwarded to the leader ("Forwarding" in
-//! `docs/design.md`). Must never let a batch take effect twice, although frames arrive twice and
+//! `docs/internals/design.md`). Must never let a batch take effect twice, although frames arrive twice and
 //! late, nodes restart, and leaders change.
 //!
 //! A batch can have several copies: the next leader gets one if the last is gone. In the log they

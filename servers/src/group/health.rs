@@ -1,5 +1,5 @@
 //! Finds out whether this node holds the same data as the others ("Nodes that differ" in
-//! `docs/design.md`). A leader names an entry; each node takes a digest when it has applied exactly
+//! `docs/internals/design.md`). A leader names an entry; each node takes a digest when it has applied exactly
 //! that far, and tells all others. Each node judges only itself, and only by deep digests: a quick
 //! one that differs makes the leader ask for those.
 //!

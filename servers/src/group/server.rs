@@ -158,7 +158,7 @@ impl<M: StateMachine> Server<M> {
     /// Begins a turn: passes events through the rules. Afterwards the outbox has the messages and
     /// writes that others wait for; they may leave before [`apply`](Server::apply) ends the turn.
     /// The caller must read the time after it has gathered the events ("Messages before the clock"
-    /// in `docs/design.md`). Without events, the call only handles deadlines.
+    /// in `docs/internals/design.md`). Without events, the call only handles deadlines.
     pub fn receive(&mut self, now: Time, wall: WallTime, events: impl IntoIterator<Item = Event>) {
         self.now = self.now.max(now);
         self.raft.replica.shelve(self.applier.applied(), self.settings.resident_bytes);

@@ -1,6 +1,6 @@
 //! What every driver of a server does in the same order: how a server is made from an opened
 //! folder, and how a turn begins. Must never read the clock before everything that has arrived was
-//! gathered ("Messages before the clock" in `docs/design.md`): otherwise what arrived during a
+//! gathered ("Messages before the clock" in `docs/internals/design.md`): otherwise what arrived during a
 //! pause gets a time before it. Must never report a lost connection before everything that
 //! arrived over it.
 

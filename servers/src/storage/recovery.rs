@@ -5,7 +5,7 @@
 //! damage if the superblock or any header after X, wherever it is found, says that X was synced.
 //! Otherwise they look like a torn write, and everything from X on is cut off. This includes whole
 //! batches, since sectors that were not synced reach the disk in any order. See "The log's tail" in
-//! `docs/design.md`.
+//! `docs/internals/design.md`.
 
 mod joining;
 
@@ -361,7 +361,7 @@ impl Reader {
         self.log.proven = self.log.proven.max(said).max(begun);
     }
 
-    /// Decides between cutting off and damage ("The log's tail" in `docs/design.md`).
+    /// Decides between cutting off and damage ("The log's tail" in `docs/internals/design.md`).
     fn conclude(mut self, broken: Option<Break>) -> Examined {
         if self.log.proven > self.log.end {
             let at = broken.or(self.stopped).expect("a first segment was read");

@@ -1,5 +1,5 @@
 //! Plain TCP: a [preamble](super::lanes::preamble::Preamble) and its answer, then frames, each
-//! after its length. Specified in `docs/wire.md`.
+//! after its length. Specified in `docs/internals/wire.md`.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -1,6 +1,6 @@
 //! ZeroMQ's protocol, ZMTP 3.0 with its NULL mechanism (ZeroMQ RFC 23; PING and PONG as in 37): a
 //! ROUTER receives, and one DEALER for each peer and lane sends. The other end can use any ZeroMQ
-//! library. Specified in `docs/wire.md`.
+//! library. Specified in `docs/internals/wire.md`.
 //!
 //! Each DEALER has a name (its routing id) that consists of its node and lane. Nodes also send a
 //! property of their own, `PROPERTY`, which other programs ignore. It has the same content as the

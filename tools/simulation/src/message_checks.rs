@@ -294,7 +294,7 @@ impl Lines {
 
     /// Checks an append to the follower at `to`. It must go on where the last one ended, or react
     /// to news from the follower, or come a heartbeat interval after entries were last sent again
-    /// ("Silence is repaired" in docs/design.md).
+    /// ("Silence is repaired" in docs/internals/design.md).
     pub fn on_append(
         &mut self,
         to: usize,

@@ -6,7 +6,7 @@
 //! proves nothing about cases that never occur.
 //!
 //! - [`choices`]: bytes read as decisions, which turns any bytes into a structured input;
-//! - [`peer_frame`]: the decoder of frames; [`tree`] encodes envelopes by `docs/wire.md` alone, and
+//! - [`peer_frame`]: the decoder of frames; [`tree`] encodes envelopes by `docs/internals/wire.md` alone, and
 //!   [`hostile`] draws them;
 //! - [`peer_sequence`]: a production server that receives frames, clients' batches, time and disk
 //!   events: [`sequence_node`], observed by [`sequence_checks`];

@@ -1,6 +1,6 @@
 //! The decoder of frames: it reads or refuses any bytes, without a panic and with memory in
 //! proportion to the input. A decoded value survives encoding and decoding. The decoder accepts
-//! what `docs/wire.md` allows, in every form and with unknown fields.
+//! what `docs/internals/wire.md` allows, in every form and with unknown fields.
 
 use messages::frame::{self, HEADER, Header};
 use messages::wire::{self, Decode, Encode};
@@ -111,7 +111,7 @@ fn header() -> Header {
     Header { lane: 1, cluster: ClusterId(7), from, boot: Boot(1 << 32), to }
 }
 
-/// A frame around a body, by the table of `docs/wire.md`.
+/// A frame around a body, by the table of `docs/internals/wire.md`.
 fn framed(body: &[u8]) -> Vec<u8> {
     let mut frame = frame::encode(&header(), &[]);
     frame.truncate(HEADER);

@@ -1,4 +1,4 @@
-//! Encodes envelopes in MessagePack by `docs/wire.md` alone. This second encoder shares no code
+//! Encodes envelopes in MessagePack by `docs/internals/wire.md` alone. This second encoder shares no code
 //! with `messages::wire`, and can use every form that a reader must accept, not only the shortest.
 
 use std::collections::BTreeSet;

@@ -1,6 +1,6 @@
 //! Opening a folder whose log was damaged. The result is an error that names file and offset and
 //! changes nothing; or a state that the log once had, no older than the remaining bytes prove ("The
-//! log's tail" in docs/design.md).
+//! log's tail" in docs/internals/design.md).
 //!
 //! Opening never panics and never returns an entry that was not written. A folder that was opened
 //! once can be opened again.

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Makes the frozen bytes, by another MessagePack implementation and from docs/wire.md alone.
+"""Makes the frozen bytes, by another MessagePack implementation and from docs/internals/wire.md alone.
 
     python3 -m venv /tmp/venv && /tmp/venv/bin/pip install msgpack==1.2.4
     /tmp/venv/bin/python make.py

@@ -1,6 +1,6 @@
 //! Rules that are easy to get wrong. A golden script, or a test here, shows an order of events that
 //! breaks a wrong implementation. The tests here need numbers or several inputs in one turn. The
-//! rules are named as in docs/design.md. The modules have the scripts of each role.
+//! rules are named as in docs/internals/design.md. The modules have the scripts of each role.
 
 mod candidate;
 mod fencing;

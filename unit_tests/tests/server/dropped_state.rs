@@ -1,4 +1,4 @@
-//! A follower drops its state to load a large snapshot ("Snapshots" in docs/design.md).
+//! A follower drops its state to load a large snapshot ("Snapshots" in docs/internals/design.md).
 
 use messages::{Boot, Content, Envelope, GroupId, Membership, NodeId, Term};
 use servers::group::api::{ANY_AGE, Batch, Outcome, Token};

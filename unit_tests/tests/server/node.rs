@@ -440,7 +440,7 @@ impl Transport for Asking {
     }
 }
 
-/// "Messages before the clock" (docs/design.md): the node first takes all waiting messages, then
+/// "Messages before the clock" (docs/internals/design.md): the node first takes all waiting messages, then
 /// reads the clock. So it never handles a message with a time before the message's arrival.
 #[test]
 fn the_clock_is_read_after_what_waits_was_gathered() {

@@ -1,6 +1,6 @@
 //! Servers, one to three of them, in virtual time: the outcome of a client's batch, whatever
 //! happens to leaders, frames and clocks. The tests cover the rules "Order within a connection" and
-//! "Forwarding" of docs/design.md.
+//! "Forwarding" of docs/internals/design.md.
 
 use bytes::Bytes;
 use messages::{

@@ -1,5 +1,5 @@
 //! The outcome of batches with commands of sessions, whatever happens to leaders and frames. Unlike
-//! other writes, such a batch may be forwarded again ("Forwarding" in docs/design.md), since its
+//! other writes, such a batch may be forwarded again ("Forwarding" in docs/internals/design.md), since its
 //! commands take effect once.
 
 use bytes::Bytes;

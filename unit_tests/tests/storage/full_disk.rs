@@ -1,4 +1,4 @@
-//! A disk without room for another segment or a snapshot ("Space" in docs/design.md). Writes that
+//! A disk without room for another segment or a snapshot ("Space" in docs/internals/design.md). Writes that
 //! find no room wait in order, and none of their promises leaves. Writes into room that the log has
 //! claimed go on as usual.
 

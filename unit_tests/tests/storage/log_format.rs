@@ -101,7 +101,7 @@ fn a_reset_is_the_first_record_of_its_batch() {
     let (_, bytes) = fixture.disk.contents().pop_first().expect("a segment");
     let u32_at = |at: usize| u32::from_le_bytes(bytes[at..at + 4].try_into().expect("four"));
     assert_eq!((u32_at(512 + 60), u32_at(512 + 68)), (2, 2), "two records, the first a reset");
-    let encoded = [0x92, 3, 20]; // a position as in docs/wire.md: term, index
+    let encoded = [0x92, 3, 20]; // a position as in docs/internals/wire.md: term, index
     assert_eq!((u32_at(512 + 72), u32_at(512 + 76)), (3, crc32c(&encoded)));
     assert_eq!(bytes[512 + 80..512 + 83], encoded);
 }

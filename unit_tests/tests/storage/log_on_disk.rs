@@ -260,7 +260,7 @@ fn the_thread_releases_promises_in_order_and_only_when_durable() {
 }
 
 /// After 50 ms without work the writer adds a marker that proves the last batch ("The log's tail"
-/// in docs/design.md).
+/// in docs/internals/design.md).
 #[test]
 fn the_thread_marks_when_it_is_idle() {
     let disk = SimulatedDisk::new();

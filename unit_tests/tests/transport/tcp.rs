@@ -10,7 +10,7 @@ use super::changes::next_unflushed;
 use super::sockets::{heard, is_cut_off, stranger};
 use super::*;
 
-/// A preamble as docs/wire.md describes it: magic and version, lane, sender, receiver, start of the
+/// A preamble as docs/internals/wire.md describes it: magic and version, lane, sender, receiver, start of the
 /// process, number of the connection.
 fn preamble(from: u64, to: u64, lane: Lane, start: u64, number: u64) -> Vec<u8> {
     let mut bytes = b"\0RFT\x01".to_vec();

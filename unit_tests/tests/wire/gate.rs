@@ -12,7 +12,7 @@ use servers::transport::Lane;
 const CLUSTER: ClusterId = ClusterId(0x1122_3344_5566_7788);
 const SENDER: NodeId = NodeId(1);
 const RECEIVER: NodeId = NodeId(2);
-/// The offset of the boot in a frame's header (docs/wire.md).
+/// The offset of the boot in a frame's header (docs/internals/wire.md).
 const BOOT_AT: usize = 24;
 
 fn sender() -> Gate {

@@ -401,7 +401,7 @@ fn nesting_has_an_end() {
         too_deep::<LogPosition>(b"\x93\x03\x05", marker, 200_000);
         too_deep::<Payload>(b"\x92\x01", marker, 200_000);
     }
-    // 31 levels are allowed, including the position's own; 32 are not (docs/wire.md).
+    // 31 levels are allowed, including the position's own; 32 are not (docs/internals/wire.md).
     let nested = |depth: usize| [b"\x93\x03\x05", &vec![0x91; depth][..], b"\xc0"].concat();
     assert_eq!(wire::decode(&nested(30)), Ok(LogPosition::new(5, 3)));
     too_deep::<LogPosition>(b"\x93\x03\x05", 0x91, 31);

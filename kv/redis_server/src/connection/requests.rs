@@ -1,4 +1,4 @@
-//! Collects a connection's requests into batches for the node (docs/design.md, "Order within a
+//! Collects a connection's requests into batches for the node (docs/internals/design.md, "Order within a
 //! connection"). A batch must never exceed its limits, unless it is a single request.
 
 use std::rc::Rc;

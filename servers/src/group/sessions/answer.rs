@@ -1,6 +1,6 @@
 //! The answers of sessions and their encoding: one byte for the kind, then its content. They may
 //! pass through other nodes. Must never change a kind's number, since nodes of other versions read
-//! it (`docs/wire.md`).
+//! it (`docs/internals/wire.md`).
 
 use messages::{CommandNumber, SessionId};
 

@@ -1,5 +1,5 @@
 //! The beginning of a connection between nodes: the node that opens it, the node and lane that it
-//! is for, and its number; and the answer of the node that accepts it. Specified in `docs/wire.md`.
+//! is for, and its number; and the answer of the node that accepts it. Specified in `docs/internals/wire.md`.
 //! Must never be taken as proof of an identity.
 
 use messages::NodeId;

@@ -1,5 +1,5 @@
 //! The port for clients of a node that has no cluster yet. Whatever they ask, nodes get its offer
-//! (`docs/wire.md`), and clients an error that says why it waits. Must never show the offer to one who
+//! (`docs/internals/wire.md`), and clients an error that says why it waits. Must never show the offer to one who
 //! has not proved the secret.
 
 use std::collections::BTreeSet;
