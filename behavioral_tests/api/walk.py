@@ -12,7 +12,7 @@ TYPES = ("struct", "enum", "trait")
 # Stable Rust cannot name these.
 UNSTABLE_TRAITS = ("Freeze", "StructuralPartialEq", "TrivialClone", "UnsafeUnpin")
 
-# docs/upgrading.md has always called the view private, through which all of the store's memory
+# docs/levels.md has always called the view private, through which all of the store's memory
 # could be reached. So only its name is held.
 PRIVATE = ("~View",)
 

@@ -13,7 +13,7 @@ impl Level {
     /// The level of a log that states none, and of a node that reports none.
     pub const FIRST: Level = Level(1);
 
-    /// The level of version d0e0c67. `docs/upgrading.md` lists what it brings. No release has had a
+    /// The level of version d0e0c67. `docs/levels.md` lists what it brings. No release has had a
     /// level between the first and this one.
     pub const NINTH: Level = Level(9);
 

@@ -19,25 +19,26 @@ fn page(name: &str) -> String {
     fs::read_to_string(root().join(name)).unwrap_or_else(|error| panic!("{name}: {error}"))
 }
 
-/// The least that a file must have.
+/// A minimal configuration of the recommended form, with a list of hosts.
 const FILE: &str = r#"
 node = { name = "1", data = "n1" }
-[cluster]
-id = "00000000000000c1"
-members = [{ name = "1", client = "127.0.0.1:7001", peer = "127.0.0.1:17001" }]
+cluster = { members = ["1=127.0.0.1:7001"], secret = "0123456789abcdef0123456789abcdef" }
 "#;
 
-/// What a key has where nobody sets it.
+/// Returns the default of a key in that form.
 fn default_of(key: &Key) -> String {
-    if key.required {
-        return "must be set".into();
+    match key.name {
+        "node.data" => "required".into(),
+        "cluster.secret" => "required, or its file".into(),
+        "node.name" => "this host's entry in the member list".into(),
+        "cluster.id" => "generated at bootstrap".into(),
+        "client.sentinel" => "the client address, with its port + 20000".into(),
+        "client.listen" | "peer.listen" => "[from the list](forming.md#the-member-list)".into(),
+        _ => loaded_value(key),
     }
-    if key.name == "client.sentinel" {
-        return "the address for clients, at its port + 20000".into();
-    }
-    if matches!(key.name, "client.listen" | "peer.listen") {
-        return "this member's address".into();
-    }
+}
+
+fn loaded_value(key: &Key) -> String {
     let loaded = config::read(Path::new("n1.toml"), FILE, |_| None, &[]).expect("a configuration");
     let setting = loaded.settings.iter().find(|setting| setting.key == key.name).expect("each key");
     format!("`{}`", setting.value)
@@ -123,13 +124,13 @@ fn commands(fits: impl Fn(&Row) -> bool) -> String {
 }
 
 #[test]
-fn only_the_page_on_upgrading_tells_users_of_levels() {
+fn only_one_page_tells_users_of_levels() {
     for level in [Level::FIRST, Level::TENTH] {
         let listed = commands(|command| command.level == level) + "\n";
-        holds_table("docs/upgrading.md", &format!("level {level}"), &listed);
+        holds_table("docs/levels.md", &format!("level {level}"), &listed);
     }
     let knowing =
-        ["upgrading", "architecture", "design", "wire", "testing"].map(|name| format!("{name}.md"));
+        ["levels", "architecture", "design", "wire", "testing"].map(|name| format!("{name}.md"));
     for page in files(".md").iter().filter(|page| !knowing.iter().any(|it| page.ends_with(it))) {
         let prose: String =
             fs::read_to_string(page).expect("a page").split("```").step_by(2).collect();
@@ -251,4 +252,23 @@ fn every_source_file_that_a_page_names_exists() {
         }
     }
     assert!(named > 20, "{named} files: pages were overlooked");
+}
+
+#[test]
+fn every_page_is_in_the_table_of_contents() {
+    let (docs, listed) = (root().join("docs"), links(&page("docs/SUMMARY.md")));
+    for page in
+        files(".md").iter().filter(|it| it.starts_with(&docs) && !it.ends_with("SUMMARY.md"))
+    {
+        assert!(listed.iter().any(|link| docs.join(link) == *page), "{}", page.display());
+    }
+}
+
+#[test]
+fn the_guides_have_at_most_18000_words() {
+    let contents = page("docs/SUMMARY.md");
+    let guides = contents.split("\n# ").find(|part| part.starts_with("Guides")).expect("guides");
+    let count = |link: &String| page(&format!("docs/{link}")).split_whitespace().count();
+    let words: usize = links(guides).iter().map(count).sum();
+    assert!((1..=18_000).contains(&words), "{words} words: move details to the reference");
 }

@@ -10,7 +10,8 @@ use crate::program::output::{done, run};
 
 fn pages() -> Vec<PathBuf> {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
-    let pages = fs::read_dir(root.join("docs")).expect("a folder").flatten().map(|it| it.path());
+    let list = |directory: &str| fs::read_dir(root.join(directory)).expect("a directory");
+    let pages = list("docs").chain(list("docs/internals")).flatten().map(|it| it.path());
     let pages = pages.filter(|page| page.extension().is_some_and(|it| it == "md"));
     pages.chain([root.join("README.md")]).collect()
 }

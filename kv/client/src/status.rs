@@ -121,7 +121,7 @@ pub struct ClusterStatus {
 pub struct TroubleStatus {
     /// The name of the node that reports the problem.
     pub node: String,
-    /// The kind of problem, such as `no-leader` or `silent`; `docs/troubleshooting.md` lists them.
+    /// The kind of problem, such as `no-leader` or `silent`; `docs/warnings.md` lists them.
     pub kind: String,
     /// The name of the other node concerned, if any; its id if it has no name.
     pub about: Option<String>,

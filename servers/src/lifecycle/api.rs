@@ -257,7 +257,7 @@ pub enum Service {
 /// A lasting problem.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Warning {
-    /// Its kind, as `docs/troubleshooting.md` lists them.
+    /// Its kind, as `docs/warnings.md` lists them.
     pub kind: &'static str,
     /// When it was first published.
     pub since: Time,

@@ -4,7 +4,7 @@
 //!
 //! In reading order: `checks`, a function for each kind of problem; `pace`, which followers
 //! keep up with their leader; `episodes`, when a problem is logged and when it is over.
-//! `docs/troubleshooting.md` explains the log lines to users.
+//! `docs/warnings.md` explains the log lines to users.
 
 mod checks;
 mod episodes;

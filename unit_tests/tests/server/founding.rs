@@ -1,4 +1,4 @@
-//! Empty nodes found one cluster, whatever fails meanwhile ("Founding" in docs/internals/design.md).
+//! Empty nodes found one cluster, whatever fails meanwhile ("Bootstrap" in docs/internals/design.md).
 
 use std::collections::BTreeSet;
 
