@@ -39,7 +39,10 @@ fn the_version_names_the_library_and_whether_it_has_curve() {
     let (major, minor, patch) = zmq::version();
     let curve = if zmq::has("curve") == Some(true) { "with" } else { "without" };
     let version = env!("CARGO_PKG_VERSION");
-    let line = format!("raft {version} (libzmq {major}.{minor}.{patch} {curve} CURVE)\n");
+    let line = format!(
+        "raft {version} (libzmq {major}.{minor}.{patch} {curve} CURVE){}\n",
+        crate::common::BUILD
+    );
     assert_eq!(String::from_utf8(output.stdout).expect("text"), line);
 }
 

@@ -48,3 +48,18 @@ class Compose(Containers):
 
         foreign = attempt(*self.podman, "exec", "--env=RAFT_DATA=/usr/data", "a", "raft", "serve")
         self.assertEqual((foreign.returncode, "Read-only file system" in foreign.stderr), (73, True), foreign.stderr)
+
+    def test_one_variable_runs_a_standalone_node_that_refuses_other_hosts(self):
+        compose = ("docker-compose", "-f", ROOT / "deploy/compose.yaml", "config", "--images")
+        image = run(*compose, env=os.environ | SETTINGS).split()[0]
+        flags = ("--detach", "--volume=alone:/data", image)
+        address = self.container("one", {"RAFT_STANDALONE": "true"}, *flags)
+        write = (*self.podman, "exec", "one", "raft", "cli", "set", "kept", "yes")
+        until("the node takes a write", lambda: attempt(*write).returncode == 0)
+        refusal = attempt(*self.podman, "exec", "one", "raft", "status", "--at", f"{address}:6379")
+        self.assertIn("RAFT_CLIENT_PROTECTED=false", refusal.stderr)
+        self.end_container("one")
+
+        address = self.container("two", {"RAFT_STANDALONE": "true", "RAFT_CLIENT_PROTECTED": "false"}, *flags)
+        read = (*self.podman, "exec", "two", "raft", "cli", "--at", f"{address}:6379", "get", "kept")
+        until("another container serves the same data", lambda: attempt(*read).stdout == "yes\n")

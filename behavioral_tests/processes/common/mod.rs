@@ -23,6 +23,9 @@ pub use testbed::ports::Ports;
 /// Time limit for any single step, long enough for a machine that is busy with other tests.
 pub const PATIENCE: Duration = Duration::from_secs(30);
 
+/// The end of the line that `raft --version` prints.
+pub const BUILD: &str = if cfg!(debug_assertions) { " (debug build)" } else { "" };
+
 /// Returns a command for the program. The system kills the process when the thread that started it
 /// ends, so that a killed test leaves no process behind.
 pub fn raft() -> Command {

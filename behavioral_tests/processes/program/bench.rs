@@ -33,8 +33,12 @@ fn stdout(output: &Output) -> &str {
     std::str::from_utf8(&output.stdout).expect("text")
 }
 
+/// Returns stderr without the warning that must follow the figures of a debug build.
 fn stderr(output: &Output) -> &str {
-    std::str::from_utf8(&output.stderr).expect("text")
+    let text = std::str::from_utf8(&output.stderr).expect("text");
+    let flagged = text.split_once("raft: warning: this is a debug build");
+    assert_eq!(flagged.is_some(), cfg!(debug_assertions) && output.status.success(), "{text}");
+    flagged.map_or(text, |(before, _)| before)
 }
 
 #[track_caller]
@@ -295,7 +299,7 @@ fn wrong_usage_exits_2_and_says_what_was_expected() {
         (&["--time", "0"], "expected a time such as 10, 2.5 or 1m"),
         (&["--rate", "nan"], "expected a number of requests a second"),
         (&["--keys", "0"], "expected a number from 1 to 1000000000000"),
-        (&["--at", "nowhere"], "--at: 'nowhere': expected HOST:PORT"),
+        (&["--at", "7001"], "--at: '7001': expected HOST:PORT"),
         (&["--at", "127.0.0.1:1", "--pid", &none], "there is no such process"),
         (&["--cluster", "10"], "expected a number of nodes from 1 to 9"),
         (&["--cluster", "3", "--at", "127.0.0.1:1"], "--at"),

@@ -151,7 +151,10 @@ fn every_help_has_an_example_and_goes_to_stdout() {
 #[test]
 #[cfg(not(feature = "libzmq"))]
 fn the_version_is_that_of_the_package() {
-    succeeded(&run(&["--version"]), &format!("raft {}\n", env!("CARGO_PKG_VERSION")));
+    succeeded(
+        &run(&["--version"]),
+        &format!("raft {}{}\n", env!("CARGO_PKG_VERSION"), crate::common::BUILD),
+    );
 }
 
 #[test]
@@ -350,6 +353,7 @@ fn check_config_says_where_each_value_comes_from() {
         ("node.data = \"/data\"", format!("{shown}:3")),
         ("node.memory = \"0B\"", "default".into()),
         ("node.priority = 0", "default".into()),
+        ("node.standalone = false", "default".into()),
         ("cluster.id = \"00000000000000c1\"", format!("{shown}:5")),
         ("cluster.readmit = true", "default".into()),
         ("cluster.secret = \"\"", "default".into()),
@@ -360,6 +364,7 @@ fn check_config_says_where_each_value_comes_from() {
         ("peer.transport = \"zeromq\"", "default".into()),
         ("client.listen = \"127.0.0.1:11001\"", member.clone()),
         ("client.password = \"\"", "default".into()),
+        ("client.password_file = \"\"", "default".into()),
         ("client.protected = false", "default".into()),
         ("client.timeout = \"2.5s\"", "default".into()),
         ("client.max_request = \"16MiB\"", "default".into()),
@@ -378,6 +383,7 @@ fn check_config_says_where_each_value_comes_from() {
         ("tls.authority = \"\"", "default".into()),
         ("tls.client_certificates = false", "default".into()),
         ("tls.public_certificate = \"\"", "default".into()),
+        ("tls.public_certificate_key = \"\"", "default".into()),
         ("tls.public_key = \"\"", "default".into()),
         ("raft.heartbeat = \"50ms\"", "default".into()),
         ("raft.election = \"300ms\"", "default".into()),

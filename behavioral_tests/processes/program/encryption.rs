@@ -267,7 +267,13 @@ fn applications_get_the_public_certificate_and_subcommands_the_nodes_own() {
     let (ours, public) = (Authority::default(), Authority::default());
     let (mut cluster, file) = (found(1, &ours), public.issue(&["127.0.0.1"], 4000));
     cluster.set(1, "RAFT_TLS_PUBLIC_CERTIFICATE", &file);
-    fails(&mut cluster.node(1).command(), "tls.public_key");
+    fails(&mut cluster.node(1).command(), "tls.public_certificate_key");
+    let mut check = raft();
+    check.arg("check-config").arg(cluster.folder().join("n1.toml"));
+    check.envs(
+        cluster.node(1).command().get_envs().filter_map(|(name, value)| Some((name, value?))),
+    );
+    assert!(check.env("RAFT_TLS_PUBLIC_CERTIFICATE_KEY", &file).output().unwrap().status.success());
     cluster.set(1, "RAFT_TLS_PUBLIC_KEY", &file);
     cluster.start_all();
     strict_client(&cluster, &public.file());

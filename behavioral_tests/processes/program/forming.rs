@@ -50,13 +50,12 @@ impl Site {
             ("RAFT_CLIENT_PASSWORD", "hush"),
             ("RAFT_NAME", NAMES[node]),
             ("RAFT_DATA", NAMES[node]),
-            ("RAFT_AT", &self.address(node)),
         ]);
         if let Some(authority) = &self.authority {
             let (own, trusted) = (authority.member(NAMES[node]), authority.file());
             command.envs([("RAFT_TLS_CLIENTS", "required"), ("RAFT_TLS_PEERS", "required")]);
             command.envs([("RAFT_TLS_CERTIFICATE", &own), ("RAFT_TLS_KEY", &own)]);
-            command.envs([("RAFT_TLS_AUTHORITY", &trusted), ("RAFT_CACERT", &trusted)]);
+            command.env("RAFT_TLS_AUTHORITY", trusted);
         }
         command
     }
@@ -185,6 +184,13 @@ fn no_empty_cluster_is_founded_beside_data_or_with_a_pinned_id() {
     logs(&mut a, "waits: node c does not answer");
     let mut c = site.start(2, &[]);
     logs(&mut a, &format!("cluster {id} runs, but the others have no leader"));
+    for command in ["status", "why-no-leader"] {
+        let said = String::from_utf8(site.run(2, &[command]).stdout).expect("text");
+        assert!(
+            said.contains("node a says: LOADING a is empty") && said.contains("raft recover"),
+            "{said}"
+        );
+    }
 
     c.kill();
     site.empty(2);
@@ -264,6 +270,94 @@ fn the_password_changes_without_an_outage() {
     let _a = site.start(0, &[("RAFT_CLIENT_PASSWORD", "new")]);
     site.awaits(0, &["cli", "-a", "new", "get", "kept"], |value| value == "yes\n");
     failed(&get("hush"), 1, "WRONGPASS");
+}
+
+#[test]
+fn subcommands_fall_back_on_the_certificates_and_the_secret_of_the_node() {
+    let site = Site { authority: Some(Authority::default()), ..Site::new() };
+    let _nodes =
+        [0, 1, 2].map(|node| site.start(node, &[("RAFT_TLS_CLIENT_CERTIFICATES", "true")]));
+    let run = |line: &str, more: &[(&str, &str)]| {
+        let mut command = site.raft(1, &Vec::from_iter(line.split(' ')));
+        command.env_remove("RAFT_CLIENT_PASSWORD").env("RAFT_TLS_CLIENT_CERTIFICATES", "true");
+        command.envs(more.iter().copied()).output().expect("it runs")
+    };
+    for line in ["cli set a 1", "verify", &format!("transfer {}", site.address(2)), "backup b.raft"]
+    {
+        await_some(line, || run(line, &[]).status.success().then_some(()));
+    }
+    assert!(done(&run(&format!("member remove {} --plan", site.address(0)), &[])).contains("b, c"));
+    failed(&run("member remove 127.0.0.1 --plan", &[]), 1, "there is no member called");
+    failed(&run("cli get a", &[("RAFT_PASSWORD", "wrong")]), 1, "WRONGPASS");
+    failed(&run("status", &[("RAFT_CLUSTER_SECRET", "")]), 1, "NOAUTH");
+    let lost = [("RAFT_CLUSTER_SECRET", ""), ("RAFT_CLUSTER_SECRET_FILE", "missing")];
+    failed(&run("status", &lost), 1, "cluster.secret_file = \"missing\"");
+    assert_eq!(done(&run("cli -a hush get a", &lost)), "1\n");
+}
+
+#[test]
+fn a_standalone_node_grows_into_a_cluster_and_then_runs_alone_no_more() {
+    let site = Site::new();
+    let port = site.ports.address(0).port().to_string();
+    let alone = |port: &str| {
+        let mut command = raft();
+        command.current_dir(&site.folder).args(["serve", "--standalone", "--port", port]);
+        command
+    };
+    let mut first = Process::start(&mut alone(&site.ports.address(4).port().to_string()));
+    site.awaits(0, &["cli", "--at", &site.address(4), "set", "kept", "yes"], |reply| {
+        reply == "OK\n"
+    });
+    first.kill();
+    first = Process::start(&mut alone(&port));
+    site.await_key(0);
+    first.kill();
+
+    let data = ("RAFT_DATA", "raft-data/standalone");
+    failed(
+        &site.raft(0, &["serve"]).envs([data]).output().expect("it runs"),
+        65,
+        "write first= before",
+    );
+    let members = ("RAFT_CLUSTER_MEMBERS", &*site.members(3).replace("a=", "first="));
+    let _others = [1, 2].map(|node| site.start(node, &[members]));
+    first = site.start(0, &[members, data, ("RAFT_NAME", "first")]);
+    site.await_voters(3);
+    site.awaits(0, &["status"], |status| status.contains("survives 1 more"));
+    first.kill();
+    site.await_key(2);
+    let mut refused = Process::start(&mut alone(&port));
+    logs(&mut refused, "cannot run standalone");
+    assert_eq!(refused.exit_code(), Some(65));
+}
+
+#[test]
+fn a_standalone_node_and_its_subcommands_share_an_env_file() {
+    let site = Site::new();
+    let settings = format!(
+        "RAFT_STANDALONE=yes\nRAFT_DATA=a\nRAFT_CLIENT_PASSWORD_FILE=p\nRAFT_CLIENT_LISTEN={}",
+        site.address(0)
+    );
+    for (name, text) in [("raft.env", &*settings), ("p", "hush\n")] {
+        fs::write(site.folder.path().join(name), text).expect("a file");
+    }
+    let command = |line: &str, variable: (&str, &str)| {
+        let mut command = raft();
+        command.current_dir(&site.folder).args(line.split(' ')).envs([variable]);
+        command
+    };
+    let run = |line: &str, variable| command(line, variable).output().expect("it runs");
+    let (config, nothing) = (("RAFT_CONFIG", "raft.env"), ("RAFT_CONFIG", ""));
+    failed(&run("serve --port 6379", nothing), 2, "--standalone");
+    failed(&site.run(0, &["serve", "--port", "6379"]), 2, "--port needs --standalone");
+    logs(&mut Process::start(&mut command("serve --data .", config)), "raft: .: node first");
+
+    let mut node = Process::start(&mut command("serve", config));
+    logs(&mut node, " ready: ");
+    await_some("a write", || run("cli set a 1", config).status.success().then_some(()));
+    let get = format!("cli --at {} get a", site.address(0));
+    assert_eq!(done(&run(&get, ("RAFT_PASSWORD_FILE", "p"))), "1\n");
+    assert_eq!(run(&get, nothing).status.code(), Some(1));
 }
 
 #[test]

@@ -67,7 +67,7 @@ fn what_no_node_could_use_is_refused_with_its_cause_before_anything_is_written()
         ("a:11001,b:11001,A:11001", "\"1\" and \"3\" share A:11001"),
         ("a:11001,a:21001", "\"1\" and \"2\" share a:21001"),
         ("localhost:11001,127.0.0.1:11001", "share"),
-        ("127.0.0.1", "the port is missing"),
+        ("7001", "the host is missing"),
         (",", "HOST:PORT"),
         (&too_many.join(","), "at most 99 members"),
     ] {
@@ -87,6 +87,18 @@ fn the_folder_may_stand_behind_the_members() {
     command.args(["init", "--members", "a:11001,b:11001"]).arg(&cluster);
     assert!(command.output().expect("it runs").status.success());
     assert_eq!(members(&cluster).len(), 2);
+}
+
+#[test]
+fn hosts_need_no_port_and_are_never_taken_for_the_directory() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let run =
+        |line: &str| raft().current_dir(&folder).args(line.split(' ')).output().expect("it runs");
+    assert!(said(&run("init --members a,b,c")).contains("DIR is missing"));
+    assert!(said(&run("init --members a b c")).contains("'c' may be a host or a path"));
+    run("init --members a,b bare");
+    run("init --members a:7001,b:7001 full");
+    assert_eq!(members(&folder.path().join("bare")), members(&folder.path().join("full")));
 }
 
 #[test]

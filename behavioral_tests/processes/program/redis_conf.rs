@@ -1,4 +1,4 @@
-//! `raft check-config` with the file of a Redis.
+//! `raft check-config` with the files of a Redis, a Sentinel and systemd.
 
 use std::fs;
 use std::process::Output;
@@ -24,14 +24,17 @@ fn keys(text: &str) -> Vec<String> {
 #[test]
 fn directives_become_keys_with_the_meaning_that_they_have_in_redis() {
     for (text, expected) in [
-        ("port 7000", &[r#"client.listen = "0.0.0.0:7000""#][..]),
-        ("\u{feff}BIND -::1 127.0.0.1\r\n\r\n", &[r#"client.listen = "[::1]:6379""#]),
+        ("port 7000\nprotected-mode no\ntls-key-file unused", &["client.protected = false"][..]),
+        ("\u{feff}BIND -::1 127.0.0.1\r\n\r\nprotected-mode no", &["client.protected = true"]),
+        (
+            "port 5000\nrequirepass own\nSENTINEL MONITOR shop a 6380 2\nsentinel monitor b b 1 2\nsentinel auth-pass b hush",
+            &[r#"client.sentinel = "0.0.0.0:5000""#, r#"client.sentinel_name = "shop""#],
+        ),
         ("maxmemory 1gb\n\tmaxmemory 2G", &[r#"storage.maxmemory = "1953125KiB""#]),
         ("loglevel warning\ntls-auth-clients yes", &[r#"log.level = "warn""#]),
         (
             "port 0\ntls-port 6380\ntls-key-file '/a b/k\"ey'",
             &[
-                r#"client.listen = "0.0.0.0:6380""#,
                 "tls.client_certificates = true",
                 r#"tls.clients = "required""#,
                 r#"tls.key = '/a b/k"ey'"#,
@@ -39,6 +42,45 @@ fn directives_become_keys_with_the_meaning_that_they_have_in_redis() {
         ),
     ] {
         assert_eq!(keys(text), expected, "{text}");
+    }
+}
+
+#[test]
+fn a_node_takes_the_advice_and_keeps_the_port() {
+    let tls = "tls-cert-file c\ntls-key-file k\ntls-ca-cert-file a\ntls-replication yes";
+    for text in [
+        format!("bind 127.0.0.1\nport 6380\n{tls}"),
+        format!("port 6379\ntls-port 6380\n{tls}"),
+        format!("port 0\ntls-port 6380\n{tls}"),
+        "sentinel monitor shop a 6380 2".to_owned(),
+    ] {
+        let advice = done(&check(&[("redis.conf", &text)]))
+            .replace("#   cluster.members", "cluster.members");
+        let file = format!(
+            "node = {{ name = 'a', data = 'd' }}\ncluster.secret = '0123456789abcdef0123'\n{advice}"
+        );
+        let config = config::read("f".as_ref(), &file, |_| None, &[]).expect(&file).config;
+        assert_eq!(
+            [&config.client_listen, &config.members[0].client],
+            ["0.0.0.0:6380", "a.example:6380"]
+        );
+    }
+}
+
+#[test]
+fn an_env_file_is_checked_on_any_host() {
+    let text = "RAFT_CLUSTER_MEMBERS=a=192.0.2.201,b=192.0.2.202\nRAFT_CLUSTER_SECRET=0123456789abcdef0123\n\
+                RAFT_MEMROY=1\nRAFT_CLIENT_LISTEN=0.0.0.0:6379";
+    let output = check(&[("raft.env", text)]);
+    assert!(output.status.success(), "{output:?}");
+    let said = String::from_utf8([output.stdout, output.stderr].concat()).expect("text");
+    for line in [
+        "# raft.env:4",
+        "known one is RAFT_MEMORY",
+        "this host is not one of",
+        "client.listen is 0.0.0.0:6379, but",
+    ] {
+        assert!(said.contains(line) && !said.contains("abcdef"), "no {line}: {said}");
     }
 }
 

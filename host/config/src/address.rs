@@ -33,12 +33,19 @@ pub struct NoAddress {
 }
 
 impl Address {
+    /// The client port of a member that names none.
+    #[doc(hidden)]
+    pub const DEFAULT_PORT: u16 = 7001;
+    /// The default port of Redis, and of a standalone node.
+    #[doc(hidden)]
+    pub const REDIS_PORT: u16 = 6379;
+
     /// Parses an address to listen at or to connect to.
     ///
     /// # Errors
     /// A description of what was expected.
     pub fn read(text: &str) -> Result<Address, String> {
-        let text = text.trim_matches(|c: char| c.is_whitespace() || INVISIBLE.contains(&c));
+        let text = trimmed(text);
         if let Some((scheme, _)) = text.split_once("://") {
             return Err(format!("HOST:PORT without \"{scheme}://\""));
         }
@@ -57,25 +64,55 @@ impl Address {
         Address::list_by(text, Address::read)
     }
 
-    /// Like [`list`](Address::list), for new nodes: `NAME=` may stand before each address.
+    /// Like [`list`](Address::list), for new nodes: `NAME=` may stand before each address, and
+    /// the port may be missing.
     #[doc(hidden)]
     pub fn named_list(text: &str) -> Result<Vec<Address>, NoAddress> {
         Address::list_by(text, Address::read_named)
     }
 
-    /// Like [`named_list`](Address::named_list), with this port for addresses that have none.
-    pub(crate) fn named_list_at(text: &str, port: u16) -> Result<Vec<Address>, NoAddress> {
-        Address::list_by(text, |part| match part.ends_with(']') || !part.contains(':') {
-            true => Address::read_named(&format!("{part}:{port}")),
-            false => Address::read_named(part),
-        })
+    /// Like [`list`](Address::list), with this port for hosts that have none.
+    #[doc(hidden)]
+    pub fn list_at(text: &str, port: u16) -> Result<Vec<Address>, NoAddress> {
+        Address::list_by(text, |part| Address::read_at(part, port))
+    }
+
+    /// Like [`read`](Address::read), with this port for a host that has none.
+    #[doc(hidden)]
+    pub fn read_at(text: &str, port: u16) -> Result<Address, String> {
+        let text = trimmed(text);
+        let is_ipv6 = |text: &str| text.parse::<Ipv6Addr>().is_ok();
+        match text.rsplit_once(':') {
+            None if text.bytes().all(|byte| byte.is_ascii_digit()) => Address::read(text),
+            // `::1:7001` may or may not end in a port.
+            Some((host, _)) if is_ipv6(text) && !is_ipv6(host) => {
+                Address::read(&format!("[{text}]:{port}"))
+            }
+            Some(_) if bracketed(text).is_none() => Address::read(text),
+            _ => Address::read(&format!("{text}:{port}")),
+        }
     }
 
     fn read_named(text: &str) -> Result<Address, String> {
-        let Some((name, address)) = text.split_once('=') else { return Address::read(text) };
+        let read = |text| Address::read_at(text, Address::DEFAULT_PORT);
+        let Some((name, address)) = text.split_once('=') else { return read(text) };
         let name = values::name(&Value::Given(name.to_owned()));
         let name = name.map_err(|_| format!("a name of {} before '='", values::NAME))?;
-        Ok(Address { name: Some(name), ..Address::read(address)? })
+        Ok(Address { name: Some(name), ..read(address)? })
+    }
+
+    /// Returns whether only this host can reach the address. Names are not looked up.
+    pub(crate) fn is_loopback(&self) -> bool {
+        self.place().parse().is_ok_and(|ip: IpAddr| ip.is_loopback())
+    }
+
+    /// Returns where this host reaches a socket that listens at this address.
+    pub(crate) fn on_this_host(self) -> Address {
+        match self.ip() {
+            Some(IpAddr::V4(Ipv4Addr::UNSPECIFIED)) => Address::of_this_machine(self.port),
+            Some(IpAddr::V6(Ipv6Addr::UNSPECIFIED)) => Address { host: "[::1]".to_owned(), ..self },
+            _ => self,
+        }
     }
 
     pub(crate) fn host(&self) -> &str {
@@ -157,6 +194,10 @@ impl Address {
 /// Returns whether two addresses, which were validated before, are the same.
 pub(super) fn are_same(one: &str, other: &str) -> bool {
     matches!((Address::read(one), Address::read(other)), (Ok(one), Ok(other)) if one.is_same(&other))
+}
+
+fn trimmed(text: &str) -> &str {
+    text.trim_matches(|c: char| c.is_whitespace() || INVISIBLE.contains(&c))
 }
 
 fn split(text: &str) -> Result<(&str, &str), String> {

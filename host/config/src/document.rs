@@ -3,11 +3,12 @@
 
 use std::fmt;
 use std::ops::Range;
+use std::path::Path;
 
 use toml::Spanned;
 use toml::de::{DeTable, DeValue};
 
-use super::{Config, ConfigError, KEYS, Key};
+use super::{Config, ConfigError, KEYS, Key, env_file, file};
 
 /// The keys of a member.
 pub(super) const MEMBER_KEYS: [&str; 3] = ["name", "client", "peer"];
@@ -23,6 +24,20 @@ pub(super) struct Document {
     pub members: Vec<MemberTable>,
     /// The members as one text, and the number of its line.
     pub member_line: Option<(String, usize)>,
+    /// The file has variables instead of TOML.
+    pub is_env_file: bool,
+    pub warnings: Vec<String>,
+}
+
+impl Document {
+    /// Reads a file. Without one, the document is empty.
+    pub fn open(path: Option<&Path>) -> Result<Document, ConfigError> {
+        let Some(path) = path else {
+            return Ok(Document { file: "environment".to_owned(), ..Document::default() });
+        };
+        let text = file::read(path).map_err(|why| ConfigError::new(path.display(), why))?;
+        parse(&path.display().to_string(), &text)
+    }
 }
 
 /// One `[[cluster.members]]`.
@@ -69,6 +84,9 @@ pub(super) fn quoted(text: &str) -> String {
 /// Parses a configuration file. Fails at the first mistake in the syntax, or else at the first
 /// unknown key.
 pub(super) fn parse(file: &str, text: &str) -> Result<Document, ConfigError> {
+    if env_file::is_one(text) {
+        return env_file::parse(file, text);
+    }
     let table = DeTable::parse(text).map_err(|error| {
         let span = error.span().unwrap_or_default();
         let line = line_of(text, span.start);

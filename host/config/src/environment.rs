@@ -4,6 +4,7 @@
 use std::ffi::OsString;
 
 use super::document::distance;
+use super::local::{CONFIG_VARIABLE, PASSWORD_FILE_VARIABLE};
 use super::{KEYS, Key};
 
 /// Prefix of this program's variables.
@@ -42,18 +43,21 @@ pub fn unquoted(value: &str) -> Option<String> {
     (!value.trim().is_empty()).then_some(value)
 }
 
+pub(super) fn has_prefix(name: &str) -> bool {
+    name.get(..PREFIX.len()).is_some_and(|begin| begin.eq_ignore_ascii_case(PREFIX))
+}
+
 /// Returns a warning for each unknown variable with this program's prefix, with the most similar
 /// known one.
 pub fn strangers(variables: impl Iterator<Item = (OsString, OsString)>) -> Vec<String> {
     let ours = |name: &str| {
         [AT, MEMBERS_VARIABLE, PASSWORD_VARIABLE, USER_VARIABLE].contains(&name)
+            || [CONFIG_VARIABLE, PASSWORD_FILE_VARIABLE].contains(&name)
             || super::tls::VARIABLES.contains(&name)
             || KEYS.iter().any(|key| key.variable() == name)
     };
     let strange = |(name, value): &(String, String)| {
-        let begins =
-            name.get(..PREFIX.len()).is_some_and(|begin| begin.eq_ignore_ascii_case(PREFIX));
-        begins && !ours(name) && !is_of_orchestrator(name, value)
+        has_prefix(name) && !ours(name) && !is_of_orchestrator(name, value)
     };
     let text = |text: OsString| text.to_string_lossy().into_owned();
     let mut lines: Vec<String> = variables

@@ -67,7 +67,11 @@ pub struct Extended {
     /// The file with the certificate that applications get instead of the node's own.
     pub public_certificate: Option<PathBuf>,
     /// The file with its private key.
-    pub public_key: Option<PathBuf>,
+    pub(crate) public_certificate_key: Option<PathBuf>,
+    /// The same under its older name.
+    pub(crate) public_key: Option<PathBuf>,
+    /// The file that holds the password.
+    pub password_file: Option<PathBuf>,
     /// Interval at which all data is compared and all files are read again; zero for never.
     pub verify: Duration,
     /// What the node tells Redis clients that it is.
@@ -75,6 +79,8 @@ pub struct Extended {
     /// The members were given in one line: the node fills an empty folder by itself, and needs no
     /// id of its cluster.
     pub forms_itself: bool,
+    /// The node is its own list of members.
+    pub is_standalone: bool,
 }
 
 impl From<Config> for Extended {
@@ -91,10 +97,13 @@ impl From<Config> for Extended {
             secret: Secret::default(),
             second_secret: Secret::default(),
             public_certificate: None,
+            public_certificate_key: None,
             public_key: None,
+            password_file: None,
             verify: VERIFY_EVERY,
             mode: ClientMode::default(),
             forms_itself: false,
+            is_standalone: false,
         }
     }
 }

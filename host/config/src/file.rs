@@ -36,6 +36,12 @@ pub fn read(file: &Path) -> Result<String, String> {
     text(bytes)
 }
 
+/// Returns the lines that say something, each with its number.
+pub(crate) fn lines(text: &str) -> impl Iterator<Item = (usize, &str)> {
+    let all = (1..).zip(text.trim_start_matches('\u{feff}').lines().map(str::trim));
+    all.filter(|(_, line)| !line.is_empty() && !line.starts_with('#'))
+}
+
 fn text(bytes: Vec<u8>) -> Result<String, String> {
     let known = FORMATS.iter().find(|(beginning, _)| bytes.starts_with(beginning));
     // A file in UTF-16 without a byte order mark has zeros between its letters.

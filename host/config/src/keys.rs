@@ -8,66 +8,17 @@ use console::units;
 use log::LevelFilter;
 use messages::ClusterId;
 
-use super::document::{Value, quoted};
-use super::extended::{ClientMode, Extended, POLICIES};
+use super::document::quoted;
+use super::extended::{ClientMode, POLICIES};
 use super::tls::Mode;
 use super::values::{
-    address, choice, cluster_id, duration, name, optional_file, path, show_duration, show_file,
-    size, text, whole_number, yes_or_no,
+    choice, cluster_id, duration, listen_address, listen_address_or_off, name, optional_file, path,
+    show_duration, show_file, size, whole_number, yes_or_no,
 };
-use super::{LogFormat, Transport, Unavailable, password, secret};
-
-/// A key of the configuration.
-#[derive(Debug)]
-pub struct Key {
-    /// Section and name, such as `client.timeout`.
-    pub name: &'static str,
-    /// Name of the flag without dashes, such as `client-timeout`, from which that of the
-    /// environment variable is made.
-    pub short: &'static str,
-    /// The key has no default and must be given.
-    pub required: bool,
-    /// Description in one line.
-    pub comment: &'static str,
-    /// Stores a value in the configuration, or returns a description of what was expected.
-    pub(super) read: fn(&mut Extended, &Value) -> Result<(), String>,
-    /// Returns the value in force, as TOML.
-    pub(super) show: fn(&Extended) -> String,
-}
-
-/// Keys are equal if their names are.
-impl PartialEq for Key {
-    fn eq(&self, other: &Key) -> bool {
-        self.name == other.name
-    }
-}
-
-impl Eq for Key {}
-
-impl Key {
-    /// The section.
-    pub fn section(&self) -> &'static str {
-        self.name.split('.').next().unwrap_or_default()
-    }
-
-    /// The name within the section.
-    pub fn field(&self) -> &'static str {
-        self.name.split('.').next_back().unwrap_or_default()
-    }
-
-    /// The name of the environment variable, such as `RAFT_CLIENT_TIMEOUT`.
-    pub fn variable(&self) -> String {
-        format!("RAFT_{}", self.short.to_uppercase().replace('-', "_"))
-    }
-}
+use super::{Key, LogFormat, Transport, Unavailable, password, secret};
 
 /// The value of `client.sentinel` and `http.listen` with which a node does not listen there.
 pub const OFF: &str = "off";
-
-fn address_or_off(value: &Value) -> Result<String, String> {
-    let is_off = text(value).is_some_and(|text| text.eq_ignore_ascii_case(OFF));
-    if is_off { Ok(OFF.to_owned()) } else { address(value) }
-}
 
 fn set<T>(field: &mut T, read: Result<T, impl Into<String>>) -> Result<(), String> {
     read.map(|value| *field = value).map_err(Into::into)
@@ -106,6 +57,14 @@ pub static KEYS: &[Key] = &[
         comment: "of the voters that keep up, the one with the highest priority leads",
         read: |config, value| set(&mut config.priority, whole_number(value, 0..=1_000_000)),
         show: |config| config.priority.to_string(),
+    },
+    Key {
+        name: "node.standalone",
+        short: "standalone",
+        required: false,
+        comment: "whether this node runs alone, without cluster.members, at port 6379",
+        read: |config, value| set(&mut config.is_standalone, yes_or_no(value)),
+        show: |config| config.is_standalone.to_string(),
     },
     Key {
         name: "cluster.id",
@@ -163,7 +122,7 @@ pub static KEYS: &[Key] = &[
         short: "peer-listen",
         required: false,
         comment: "the address to listen at for other nodes; default: this member's peer address",
-        read: |config, value| set(&mut config.peer_listen, address(value)),
+        read: |config, value| set(&mut config.peer_listen, listen_address(value)),
         show: |config| quoted(&config.peer_listen),
     },
     Key {
@@ -179,7 +138,7 @@ pub static KEYS: &[Key] = &[
         short: "client-listen",
         required: false,
         comment: "the address to listen at for clients; default: this member's client address",
-        read: |config, value| set(&mut config.client_listen, address(value)),
+        read: |config, value| set(&mut config.client_listen, listen_address(value)),
         show: |config| quoted(&config.client_listen),
     },
     Key {
@@ -188,7 +147,17 @@ pub static KEYS: &[Key] = &[
         required: false,
         comment: "the password that this node asks its clients for; empty for none",
         read: |config, value| set(&mut config.password, password::read(value)),
-        show: |config| password::show(config.password.as_ref()),
+        show: |config| {
+            password::show(config.password.as_ref().filter(|_| config.password_file.is_none()))
+        },
+    },
+    Key {
+        name: password::FILE_KEY,
+        short: "client-password-file",
+        required: false,
+        comment: "a file that holds the password instead",
+        read: |config, value| set(&mut config.password_file, optional_file(value)),
+        show: |config| show_file(config.password_file.as_ref()),
     },
     Key {
         name: "client.protected",
@@ -269,7 +238,7 @@ pub static KEYS: &[Key] = &[
         required: false,
         comment: "the address at which clients of Redis Sentinel find the leader, or \"off\"; default: that \
                   for clients, at the port + 20000",
-        read: |config, value| set(&mut config.sentinel, address_or_off(value)),
+        read: |config, value| set(&mut config.sentinel, listen_address_or_off(value)),
         show: |config| quoted(&config.sentinel),
     },
     Key {
@@ -285,7 +254,7 @@ pub static KEYS: &[Key] = &[
         short: "http-listen",
         required: false,
         comment: "the address of /metrics, /livez and /readyz, or \"off\"",
-        read: |config, value| set(&mut config.http_listen, address_or_off(value)),
+        read: |config, value| set(&mut config.http_listen, listen_address_or_off(value)),
         show: |config| quoted(&config.http_listen),
     },
     Key {
@@ -345,10 +314,18 @@ pub static KEYS: &[Key] = &[
         show: |config| show_file(config.public_certificate.as_ref()),
     },
     Key {
+        name: "tls.public_certificate_key",
+        short: "tls-public-certificate-key",
+        required: false,
+        comment: "a PEM file with the private key of that certificate",
+        read: |config, value| set(&mut config.public_certificate_key, optional_file(value)),
+        show: |config| show_file(config.public_certificate_key.as_ref()),
+    },
+    Key {
         name: "tls.public_key",
         short: "tls-public-key",
         required: false,
-        comment: "a PEM file with the private key of that certificate",
+        comment: "the older name of tls.public_certificate_key",
         read: |config, value| set(&mut config.public_key, optional_file(value)),
         show: |config| show_file(config.public_key.as_ref()),
     },

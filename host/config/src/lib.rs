@@ -5,12 +5,16 @@
 mod address;
 pub mod create;
 mod document;
+mod env_file;
 mod environment;
 #[doc(hidden)]
 pub mod extended;
 pub mod file;
+mod key;
 mod keys;
 pub mod limits;
+#[doc(hidden)]
+pub mod local;
 mod members;
 mod password;
 mod reading;
@@ -18,6 +22,7 @@ mod reading;
 pub mod redis_conf;
 #[doc(hidden)]
 pub mod secret;
+mod standalone;
 mod template;
 #[cfg(test)]
 mod tests;
@@ -39,7 +44,8 @@ pub use address::{Address, NoAddress};
 #[doc(hidden)]
 pub use environment::MEMBERS_VARIABLE;
 pub use environment::{PASSWORD_VARIABLE, USER_VARIABLE, strangers, unquoted};
-pub use keys::{KEYS, Key, OFF};
+pub use key::Key;
+pub use keys::{KEYS, OFF};
 pub use password::Password;
 pub use template::template;
 pub use unavailable::Unavailable;
@@ -257,33 +263,46 @@ impl Config {
 /// Reads a file and this process's environment. `flags` are pairs of a flag's name without dashes,
 /// which is a key's [`Key::short`], and its value.
 pub fn load(file: &Path, flags: &[(&str, String)]) -> Result<Loaded, ConfigError> {
-    let (reading, document) = read_here(Some(file), flags)?;
-    Ok(reading.finish(&document))
+    Ok(load_extended(Some(file), flags)?.1)
 }
 
-/// Like [`load`], with all keys. Without a file, the environment has to state everything.
+/// Like [`load`], with all keys, and with warnings. Without a file, the environment has to state
+/// everything.
 #[doc(hidden)]
 pub fn load_extended(
     file: Option<&Path>,
     flags: &[(&str, String)],
-) -> Result<(Extended, Loaded), ConfigError> {
-    let (reading, document) = read_here(file, flags)?;
-    Ok((reading.config.clone(), reading.finish(&document)))
+) -> Result<(Extended, Loaded, Vec<String>), ConfigError> {
+    read_here(file, &Document::open(file)?, flags, members::line::on_this_host)
+}
+
+/// Like [`load_extended`]. All members share an env file, so it is also checked on other hosts.
+#[doc(hidden)]
+pub fn check(file: Option<&Path>) -> Result<(Extended, Loaded, Vec<String>), ConfigError> {
+    let mut document = Document::open(file)?;
+    match read_here(file, &document, &[], members::line::on_this_host) {
+        Err(_) if document.is_env_file => {
+            let warning = "this host is not one of cluster.members, so these are the settings of the \
+                           first member; a node here would need RAFT_NAME";
+            document.warnings.push(warning.to_owned());
+            read_here(file, &document, &[], |members| {
+                members::line::on_this_host(members).or_else(|| Some(members.first()?.name.clone()))
+            })
+        }
+        read => read,
+    }
 }
 
 fn read_here(
     file: Option<&Path>,
+    document: &Document,
     flags: &[(&str, String)],
-) -> Result<(Reading, Document), ConfigError> {
-    let document = match file {
-        Some(file) => {
-            let text = file::read(file).map_err(|why| ConfigError::new(file.display(), why))?;
-            document::parse(&file.display().to_string(), &text)?
-        }
-        None => Document { file: "environment".to_owned(), ..Document::default() },
-    };
-    let (file, own) = (file.unwrap_or(Path::new("")), members::line::on_this_host);
-    Ok((Reading::of(file, &document, environment::variable, flags, own)?, document))
+    own: fn(&[Member]) -> Option<String>,
+) -> Result<(Extended, Loaded, Vec<String>), ConfigError> {
+    let file = file.unwrap_or(Path::new(""));
+    let reading = Reading::of(file, document, environment::variable, flags, own)?;
+    let warnings = [document.warnings.clone(), strangers(std::env::vars_os())].concat();
+    Ok((reading.config.clone(), reading.finish(document), warnings))
 }
 
 /// Like [`load`], with the file's text and the environment given by the caller.

@@ -3,9 +3,10 @@
 pub(crate) mod line;
 
 use super::address::are_same;
+use super::create::PEER_PORT_OFFSET;
 use super::document::{Document, Found, MEMBER_KEYS, MemberTable};
 use super::extended::Extended;
-use super::{Config, ConfigError, MEMBERS_VARIABLE, Member, values};
+use super::{Address, Config, ConfigError, MEMBERS_VARIABLE, Member, values};
 
 /// Maximum number of members. More would be a mistake, as each write waits for half of them.
 const MOST: usize = 99;
@@ -47,18 +48,22 @@ fn add(config: &mut Config, member: Member, place: &str) -> Result<(), ConfigErr
 
 fn member(found: &MemberTable, document: &Document) -> Result<Member, ConfigError> {
     let [name, client, peer] = MEMBER_KEYS;
-    Ok(Member {
-        name: field(found, name, document, values::name)?,
-        client: field(found, client, document, values::address)?,
-        peer: field(found, peer, document, values::address)?,
-    })
+    let name = field(found, name, document, values::name)?;
+    let client = field(found, client, document, |it| values::address(it, Address::DEFAULT_PORT))?;
+    let peer = field(found, peer, document, |it| values::address(it, peer_port(client.port())))?;
+    Ok(Member { name, client: client.to_string(), peer: peer.to_string() })
+}
+
+/// Returns the default peer port of a node with this client port.
+pub(crate) fn peer_port(client: u16) -> u16 {
+    client.checked_add(PEER_PORT_OFFSET).unwrap_or_else(|| client - PEER_PORT_OFFSET)
 }
 
 fn field<T>(
     member: &MemberTable,
     name: &str,
     document: &Document,
-    read: fn(&super::Value) -> Result<T, String>,
+    read: impl Fn(&super::Value) -> Result<T, String>,
 ) -> Result<T, ConfigError> {
     let place = |line: usize| format!("{}:{line}", document.file);
     let Some(Found { value, line, .. }) = member.fields.iter().find(|field| field.name == name)

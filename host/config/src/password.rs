@@ -1,11 +1,14 @@
 //! A password in the configuration or the environment. Must never be shown.
 
 use std::fmt;
+use std::path::Path;
 
 use super::document::{Value, quoted};
 
 /// The key of a node's password.
 pub(super) const KEY: &str = "client.password";
+/// The key of a file that holds it.
+pub(super) const FILE_KEY: &str = "client.password_file";
 /// What is shown in the place of a password.
 pub(super) const HIDDEN: &str = "(hidden)";
 /// Maximum size of a password, in bytes.
@@ -21,6 +24,18 @@ impl Password {
     pub fn new(text: &str) -> Option<Password> {
         let text = text.trim_start_matches('\u{feff}').trim_end_matches(['\r', '\n']);
         (!text.is_empty()).then(|| Password(text.to_owned()))
+    }
+
+    /// Reads a file that holds a password. The error says what was expected.
+    #[doc(hidden)]
+    pub fn from_file(path: &Path) -> Result<Password, String> {
+        let text = crate::file::read(path).map_err(|why| format!("a file; it {why}"))?;
+        let lines = Vec::from_iter(
+            text.trim_start_matches('\u{feff}').lines().filter(|line| !line.trim().is_empty()),
+        );
+        read(&Value::Given(lines.join("\n")))
+            .map_err(|_| format!("a file with one line of at most {LONGEST} bytes"))?
+            .ok_or_else(|| "a password in it; it is empty".to_owned())
     }
 
     /// Returns the password itself.

@@ -7,10 +7,15 @@ use crate::document::{Document, Value};
 use crate::extended::Extended;
 use crate::secret::Secret;
 use crate::{Address, Config, ConfigError, KEYS, Key, Loaded, MEMBERS_VARIABLE, Member, OFF};
-use crate::{Origin, Setting, Unavailable};
+use crate::{Origin, Password, Setting, Unavailable};
 #[cfg(feature = "libzmq")]
 use crate::{Transport, tls};
-use crate::{address, environment, members, secret};
+use crate::{address, environment, members, password, secret, standalone};
+
+/// The data directory that the package's service sets, so its env file need not.
+const PACKAGE_DATA: &str = "/var/lib/raft";
+/// The port of an `http.listen` that names none.
+const HTTP_PORT: u16 = 9001;
 
 /// Returns the address at which a node with this address for clients answers as a sentinel.
 pub(crate) fn sentinel_beside(client_listen: &str) -> String {
@@ -38,25 +43,65 @@ impl Reading {
         flags: &[(&str, String)],
         own: fn(&[Member]) -> Option<String>,
     ) -> Result<Reading, ConfigError> {
-        let mut reading = Reading {
-            folder: file.parent().unwrap_or(Path::new("")).to_owned(),
-            file: document.file.clone(),
-            config: Config::default().into(),
-            origins: Vec::new(),
-        };
-        for key in KEYS {
-            reading.take(key, document, &environment, flags)?;
-        }
-        let listed = environment(MEMBERS_VARIABLE).and_then(|text| crate::unquoted(&text));
-        members::read(&mut reading.config, document, listed)?;
+        let mut reading = Reading::new(file, document);
+        reading.take_all(|_| true, document, &environment, flags)?;
+        reading.take_members(document, &environment)?;
+        reading.complete_secrets()?;
+        reading.complete_password()?;
         if reading.config.forms_itself {
             reading.complete_forming(own)?;
         }
-        reading.listen_at_own_addresses();
+        reading.complete_addresses();
         reading.check_required()?;
-        reading.complete_secrets()?;
         reading.check_relations()?;
         Ok(reading)
+    }
+
+    /// Begins with the defaults.
+    pub fn new(file: &Path, document: &Document) -> Reading {
+        let (folder, data) = match document.is_env_file {
+            true => (None, PACKAGE_DATA),
+            false => (file.parent(), ""),
+        };
+        Reading {
+            folder: folder.unwrap_or(Path::new("")).to_owned(),
+            file: document.file.clone(),
+            config: Config { data: data.into(), ..Config::default() }.into(),
+            origins: vec![Origin::Default; KEYS.len()],
+        }
+    }
+
+    /// Takes the values of the keys whose names are `wanted`.
+    pub fn take_all(
+        &mut self,
+        wanted: impl Fn(&str) -> bool,
+        document: &Document,
+        environment: &impl Fn(&str) -> Option<String>,
+        flags: &[(&str, String)],
+    ) -> Result<(), ConfigError> {
+        for (position, key) in KEYS.iter().enumerate().filter(|(_, key)| wanted(key.name)) {
+            self.origins[position] = self.take(key, document, environment, flags)?;
+        }
+        Ok(())
+    }
+
+    pub fn take_members(
+        &mut self,
+        document: &Document,
+        environment: &impl Fn(&str) -> Option<String>,
+    ) -> Result<(), ConfigError> {
+        let listed = environment(MEMBERS_VARIABLE).and_then(|text| crate::unquoted(&text));
+        members::read(&mut self.config, document, listed)?;
+        if !self.config.is_standalone {
+            return Ok(());
+        }
+        if !self.config.members.is_empty() {
+            let expected =
+                format!("either this or cluster.members (${MEMBERS_VARIABLE}), not both");
+            return Err(self.wrong("node.standalone", &expected));
+        }
+        standalone::complete(&mut self.config);
+        Ok(())
     }
 
     /// Takes one key's value from the first source that has it.
@@ -66,7 +111,7 @@ impl Reading {
         document: &Document,
         environment: &impl Fn(&str) -> Option<String>,
         flags: &[(&str, String)],
-    ) -> Result<(), ConfigError> {
+    ) -> Result<Origin, ConfigError> {
         let flag = flags.iter().find(|(name, _)| *name == key.short);
         let in_file = document.settings.iter().find(|found| found.name == key.name);
         let (value, origin) = if let Some((_, value)) = flag {
@@ -76,10 +121,8 @@ impl Reading {
         } else if let Some(found) = in_file {
             (found.value.clone(), Origin::File(found.line))
         } else {
-            self.origins.push(Origin::Default);
-            return Ok(());
+            return Ok(Origin::Default);
         };
-        self.origins.push(origin);
         (key.read)(&mut self.config, &value).map_err(|expected| {
             ConfigError::value(origin.place(&self.file), key.name, &value, &expected)
         })?;
@@ -89,6 +132,8 @@ impl Reading {
             "tls.key" => self.config.tls.key.as_mut(),
             "tls.authority" => self.config.tls.authority.as_mut(),
             "tls.public_certificate" => self.config.public_certificate.as_mut(),
+            "tls.public_certificate_key" => self.config.public_certificate_key.as_mut(),
+            password::FILE_KEY => self.config.password_file.as_mut(),
             "tls.public_key" => self.config.public_key.as_mut(),
             "cluster.secret_file" => self.config.secret.file.as_mut(),
             "cluster.second_secret_file" => self.config.second_secret.file.as_mut(),
@@ -97,7 +142,7 @@ impl Reading {
         if let (Some(path), Origin::File(_)) = (path, origin) {
             *path = self.folder.join(&*path);
         }
-        Ok(())
+        Ok(origin)
     }
 
     /// Gives a node that forms its cluster its name, and the defaults that `raft init` would write.
@@ -106,16 +151,16 @@ impl Reading {
         own: fn(&[Member]) -> Option<String>,
     ) -> Result<(), ConfigError> {
         let missing = |text: &str| ConfigError::new(&self.file, text);
-        if self.is_unsaid("node.name") {
+        if self.config.name.is_empty() {
             let names = Vec::from_iter(self.config.members.iter().map(|member| &*member.name));
             let text = format!(
                 "node.name is missing, and neither the name nor an address of this host tells which \
-                 member it is; set RAFT_NAME to one of {}",
+                 member it is. Add a new host to cluster.members; otherwise set RAFT_NAME to one of {}",
                 names.join(", ")
             );
             self.config.name = own(&self.config.members).ok_or_else(|| missing(&text))?;
         }
-        if self.config.secret == Secret::default() {
+        if self.config.secret == Secret::default() && !self.config.is_standalone {
             return Err(missing(
                 "cluster.secret is missing; nodes that form their cluster themselves need one, the \
                  same on all, and `openssl rand -hex 32` draws it",
@@ -132,32 +177,44 @@ impl Reading {
         self.key(name).1 == Origin::Default
     }
 
-    /// Makes the node listen at its own addresses among the members, unless others were given.
-    fn listen_at_own_addresses(&mut self) {
-        let Some(mut me) = self.config.me().cloned() else { return };
-        if self.config.forms_itself {
-            [me.client, me.peer] =
-                [&me.client, &me.peer].map(|at| members::line::listening_for(at));
+    /// Makes the node listen at its own addresses among the members, as far as no others were given.
+    pub fn complete_addresses(&mut self) {
+        let Some(Member { mut client, mut peer, .. }) = self.config.me().cloned() else { return };
+        if self.config.is_standalone {
+            [client, peer] = standalone::listen_addresses(&self.config);
+        } else if self.config.forms_itself {
+            [client, peer] = [&client, &peer].map(|at| members::line::listening_for(at));
         }
-        for (position, key) in KEYS.iter().enumerate() {
-            let unsaid = self.origins[position] == Origin::Default;
-            match key.name {
-                "client.listen" if unsaid => self.config.client_listen = me.client.clone(),
-                "peer.listen" if unsaid => self.config.peer_listen = me.peer.clone(),
-                "client.sentinel" if unsaid => {
-                    self.config.sentinel = sentinel_beside(&self.config.client_listen);
-                }
-                _ => continue,
-            }
-            if unsaid {
-                self.origins[position] = Origin::Member;
-            }
+        self.complete_address("client.listen", |config| &mut config.client_listen, client);
+        self.complete_address("peer.listen", |config| &mut config.peer_listen, peer);
+        let sentinel = sentinel_beside(match self.config.is_standalone {
+            true => &self.config.members[0].client,
+            false => &self.config.client_listen,
+        });
+        self.complete_address("client.sentinel", |config| &mut config.sentinel, sentinel);
+        add_port(&mut self.config.http_listen, HTTP_PORT);
+    }
+
+    fn complete_address(
+        &mut self,
+        name: &str,
+        field: fn(&mut Config) -> &mut String,
+        default: String,
+    ) {
+        let (address, origin) = (field(&mut self.config), &mut self.origins[position(name)]);
+        if *origin == Origin::Default {
+            (*address, *origin) = (default, Origin::Member);
+        } else if let Ok(default) = Address::read(&default) {
+            add_port(address, default.port());
         }
     }
 
     fn check_required(&self) -> Result<(), ConfigError> {
         for (key, origin) in KEYS.iter().zip(&self.origins) {
-            let is_found_out = self.config.forms_itself && key.name != "node.data";
+            let is_found_out = match key.name {
+                "node.data" => !self.config.data.as_os_str().is_empty(),
+                _ => self.config.forms_itself,
+            };
             if key.required && *origin == Origin::Default && !is_found_out {
                 let text = format!("{} is missing; it is {}", key.name, key.comment);
                 return Err(ConfigError::new(&self.file, text));
@@ -171,12 +228,26 @@ impl Reading {
         Ok(())
     }
 
-    fn complete_secrets(&mut self) -> Result<(), ConfigError> {
+    pub fn complete_password(&mut self) -> Result<(), ConfigError> {
+        let origins = [password::KEY, password::FILE_KEY].map(|name| self.key(name).1);
+        let Extended { config, password_file, .. } = &mut self.config;
+        prefer_variable(origins, &mut config.password, password_file);
+        let read = match (&config.password, password_file) {
+            (_, None) => return Ok(()),
+            (None, Some(file)) => Password::from_file(file),
+            (Some(_), Some(_)) => Err(format!("\"\", since {} is set", password::KEY)),
+        };
+        self.config.password =
+            Some(read.map_err(|expected| self.wrong(password::FILE_KEY, &expected))?);
+        Ok(())
+    }
+
+    pub fn complete_secrets(&mut self) -> Result<(), ConfigError> {
         let [first, second] =
             [secret::FIRST, secret::SECOND].map(|keys| keys.map(|name| self.key(name).1));
         let Extended { secret, second_secret, .. } = &mut self.config;
-        secret.prefer_variable(first);
-        second_secret.prefer_variable(second);
+        prefer_variable(first, &mut secret.value, &mut secret.file);
+        prefer_variable(second, &mut second_secret.value, &mut second_secret.file);
         let completed = secret.complete(secret::FIRST).and(second_secret.complete(secret::SECOND));
         completed.map_err(|(key, expected)| self.wrong(key, &expected))
     }
@@ -187,6 +258,12 @@ impl Reading {
             let names: Vec<&str> = config.members.iter().map(|member| &*member.name).collect();
             let expected = format!("the name of a member: {}", names.join(", "));
             return Err(self.wrong("node.name", &expected));
+        }
+        let is_exposed = Address::read(&config.peer_listen).is_ok_and(|it| !it.is_loopback());
+        if config.is_standalone && is_exposed && !config.needs_secret() {
+            return Err(
+                self.wrong("peer.listen", "a loopback address, until cluster.secret is set")
+            );
         }
         if config.election < 2 * config.heartbeat {
             return Err(self.heartbeats_too_rare());
@@ -236,7 +313,7 @@ impl Reading {
     }
 
     fn key(&self, name: &str) -> (&'static Key, Origin) {
-        let position = KEYS.iter().position(|key| key.name == name).expect("a known key");
+        let position = position(name);
         (&KEYS[position], self.origins[position])
     }
 
@@ -248,5 +325,28 @@ impl Reading {
             .collect();
         let member_lines = document.members.iter().map(|member| member.line).collect();
         Loaded { config: self.config.config, settings, member_lines, file: self.file }
+    }
+}
+
+fn position(name: &str) -> usize {
+    KEYS.iter().position(|key| key.name == name).expect("a known key")
+}
+
+/// Gives this port to an address that has none.
+fn add_port(address: &mut String, port: u16) {
+    if address != OFF
+        && let Ok(complete) = Address::read_at(address, port)
+    {
+        *address = complete.to_string();
+    }
+}
+
+/// Lets a variable overrule the configuration file, also where one has the text and the other names
+/// a file. Takes the origins of the two keys.
+fn prefer_variable(origins: [Origin; 2], text: &mut Option<Password>, file: &mut Option<PathBuf>) {
+    match origins {
+        [Origin::Environment(_), Origin::File(_)] => *file = None,
+        [Origin::File(_), Origin::Environment(_)] => *text = None,
+        _ => {}
     }
 }

@@ -1,7 +1,8 @@
-//! Tells what the directives of a `redis.conf` or `valkey.conf` are here. Must never print a
-//! password, nor pass over a directive in silence.
+//! Tells what the directives of a `redis.conf`, `valkey.conf` or `sentinel.conf` are here. Must
+//! never print a password, nor pass over a directive in silence.
 
 mod directives;
+mod sentinel;
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -9,9 +10,12 @@ use std::path::Path;
 use console::split;
 use console::text::{plain, quoted};
 
+use crate::create::PEER_PORT_OFFSET;
 use crate::document::Value;
 use crate::extended::Extended;
-use crate::{Config, KEYS, file};
+use crate::file::{self, lines};
+use crate::password::HIDDEN;
+use crate::{Config, KEYS};
 use directives::Meaning;
 pub use directives::table;
 
@@ -34,19 +38,15 @@ struct Directives {
     files: usize,
 }
 
-/// Returns the lines that say something, each with its number.
-fn lines(text: &str) -> impl Iterator<Item = (usize, &str)> {
-    let all = (1..).zip(text.trim_start_matches('\u{feff}').lines().map(str::trim));
-    all.filter(|(_, line)| !line.is_empty() && !line.starts_with('#'))
-}
-
 /// Returns whether a text is meant for Redis: it has a directive that is no line of TOML.
 pub fn is_one(text: &str) -> bool {
     let mut begins = lines(text).filter_map(|(_, line)| line.split_once(char::is_whitespace));
     let is_toml = |(_, line): (_, &str)| line.starts_with('[');
     !lines(text).any(is_toml)
         && begins.any(|(name, rest)| {
-            directives::find(&name.to_lowercase()).is_some() && !rest.trim_start().starts_with('=')
+            let name = name.to_lowercase();
+            (name == sentinel::DIRECTIVE || directives::find(directives::ROWS, &name).is_some())
+                && !rest.trim_start().starts_with('=')
         })
 }
 
@@ -96,6 +96,21 @@ fn setting(name: &str, value: String) -> Result<String, String> {
     Ok(format!("{name} = {}", (key.show)(&config)))
 }
 
+/// The port belongs into the list: nodes find each other by it, and name it to clients of Sentinel.
+fn members_advice(port: &str) -> String {
+    let mut text =
+        format!("# To keep port {port} on a single node: raft serve --standalone --port {port}\n");
+    if port.parse().is_ok_and(|port: u16| port.checked_add(PEER_PORT_OFFSET).is_some()) {
+        text += &format!(
+            "# In a cluster, put it into the list of members, with your own hosts:\n\
+             #   cluster.members = [\"a=a.example:{port}\", \"b=b.example:{port}\", \"c=c.example:{port}\"]\n"
+        );
+    } else {
+        text += "# The members of a cluster need a port up to 55535.\n";
+    }
+    text
+}
+
 /// Reads a file with those that it includes. Returns the keys that it comes to as TOML, and all else
 /// in comments.
 ///
@@ -104,18 +119,28 @@ fn setting(name: &str, value: String) -> Result<String, String> {
 pub fn translate(path: &Path) -> Result<String, String> {
     let mut read = Directives::default();
     read.read(path)?;
+    let (rows, port) = match sentinel::prepare(&mut read) {
+        Some(port) => (sentinel::ROWS, port),
+        None => (directives::ROWS, directives::client_port(&read).to_owned()),
+    };
     let (mut keys, mut commands, mut differences) = (BTreeMap::new(), Vec::new(), Vec::new());
     let (mut needless, is_replaced) = (BTreeMap::<_, Vec<_>>::new(), read.is_replaced());
     for (_, each) in read.all.iter().enumerate().filter(|(at, each)| !is_replaced(*at, each)) {
         let (Directive { name, words, place }, first) = (each, each.words.first());
         let first = first.map_or("", String::as_str);
         let mut differs = |how: &str| differences.push(format!("{place}: {}: {how}", plain(name)));
-        match directives::find(name) {
+        match directives::find(rows, name) {
             Some(Meaning::Keys(mapped)) => {
                 for (key, value) in *mapped {
                     match value(first, &read).map(|value| setting(key, value)) {
-                        Some(Ok(line)) => _ = keys.insert(*key, format!("{line}  # {place}")),
+                        Some(Ok(line)) => {
+                            let todo = if line.contains(HIDDEN) { "copy it from " } else { "" };
+                            keys.insert(*key, format!("{line}  # {todo}{place}"));
+                        }
                         Some(Err(taken)) => differs(&taken),
+                        None if mapped.len() == 1 => {
+                            needless.entry("the default is right").or_default().push(&name[..])
+                        }
                         None => {}
                     }
                 }
@@ -137,7 +162,11 @@ pub fn translate(path: &Path) -> Result<String, String> {
         names.dedup();
         format!("{why}: {}", plain(&names.join(", ")))
     });
-    let mut text = String::from("# Keys for the file of each node, which `raft init` writes:\n");
+    differences.extend(
+        directives::tls_advice(&read).into_iter().filter(|_| keys.contains_key("tls.clients")),
+    );
+    let mut text = members_advice(&plain(&port));
+    text.push_str("\n# Keys for the configuration of each node:\n");
     text.extend(keys.into_values().map(|line| line + "\n"));
     for (title, lines) in [
         ("Commands for `raft cli`", commands),

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::path::PathBuf;
 
 use super::document::Value;
-use super::{Origin, Password, file, password, unquoted};
+use super::{Password, file, password, unquoted};
 
 /// The keys of the secret: that of its text, and that of its file.
 pub const FIRST: [&str; 2] = ["cluster.secret", "cluster.secret_file"];
@@ -53,16 +53,6 @@ impl Secret {
 
     pub(crate) fn show(&self) -> String {
         password::show(self.value.as_ref().filter(|_| self.file.is_none()))
-    }
-
-    /// Lets a variable overrule the configuration file, also where one has the text and the other
-    /// names a file. Takes the origins of the two keys.
-    pub(crate) fn prefer_variable(&mut self, origins: [Origin; 2]) {
-        match origins {
-            [Origin::Environment(_), Origin::File(_)] => self.file = None,
-            [Origin::File(_), Origin::Environment(_)] => self.value = None,
-            _ => {}
-        }
     }
 
     /// Reads its file, and checks it. The error has the key to blame, and what was expected.

@@ -2,4 +2,5 @@
 
 mod file;
 mod member_line;
+mod typed;
 mod values;

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use console::units;
 
+use super::OFF;
 use super::address::Address;
 use super::document::{Value, quoted};
 
@@ -38,9 +39,24 @@ pub(super) fn cluster_id(value: &Value) -> Result<u64, String> {
     id.ok_or_else(|| "16 hexadecimal digits in quotes, as raft init writes them".into())
 }
 
-/// Parses an address at which a node listens or is reached.
-pub(super) fn address(value: &Value) -> Result<String, String> {
-    Address::read(text(value).unwrap_or_default()).map(|address| address.to_string())
+/// Parses the address of a member, with this port if it has none.
+pub(super) fn address(value: &Value, port: u16) -> Result<Address, String> {
+    Address::read_at(text(value).unwrap_or_default(), port)
+}
+
+/// Checks an address to listen at. A host alone gets its port when the members are known.
+pub(super) fn listen_address(value: &Value) -> Result<String, String> {
+    let text = text(value).unwrap_or_default();
+    Address::read(text).map(|address| address.to_string()).or_else(|expected| {
+        let host =
+            address(value, Address::DEFAULT_PORT).ok().filter(|_| named(text, &TRUTHS).is_none());
+        host.map(|address| address.host().to_owned()).ok_or(expected)
+    })
+}
+
+pub(super) fn listen_address_or_off(value: &Value) -> Result<String, String> {
+    let is_off = text(value).is_some_and(|text| text.eq_ignore_ascii_case(OFF));
+    if is_off { Ok(OFF.to_owned()) } else { listen_address(value) }
 }
 
 pub(super) fn duration(value: &Value, range: RangeInclusive<Duration>) -> Result<Duration, String> {
@@ -74,12 +90,18 @@ pub(super) fn whole_number(value: &Value, range: RangeInclusive<u64>) -> Result<
     number.ok_or_else(|| format!("a whole number from {least} to {most}"))
 }
 
+#[rustfmt::skip]
+const TRUTHS: [(&str, bool); 8] = [
+    ("true", true), ("yes", true), ("on", true), ("1", true),
+    ("false", false), ("no", false), ("off", false), ("0", false),
+];
+
 pub(super) fn yes_or_no(value: &Value) -> Result<bool, String> {
     let text = match value {
         Value::Source(text) | Value::Text(text) | Value::Given(text) => text.as_str(),
         Value::Integer(_) => "",
     };
-    named(text, &[("true", true), ("false", false)]).ok_or_else(|| "true or false".to_owned())
+    named(text, &TRUTHS).ok_or_else(|| "true or false".to_owned())
 }
 
 pub(super) fn choice<T: Copy + PartialEq>(

@@ -19,10 +19,10 @@ const TIMES: &Units = &[
 /// and for `kb`, `mb` and `gb` also in those of Redis.
 const SIZES: &Units = &[
     (&["", "b", "byte", "bytes"], 1.0),
-    (&["k", "kb", "kib"], (1_u64 << 10) as f64),
-    (&["m", "mb", "mib"], (1_u64 << 20) as f64),
-    (&["g", "gb", "gib"], (1_u64 << 30) as f64),
-    (&["t", "tb", "tib"], (1_u64 << 40) as f64),
+    (&["k", "kb", "ki", "kib"], (1_u64 << 10) as f64),
+    (&["m", "mb", "mi", "mib"], (1_u64 << 20) as f64),
+    (&["g", "gb", "gi", "gib"], (1_u64 << 30) as f64),
+    (&["t", "tb", "ti", "tib"], (1_u64 << 40) as f64),
 ];
 
 /// Reads `50ms`, `2.5 s`, `1m30s`, `250us` or `0`; rounds to microseconds, which is what
@@ -46,7 +46,7 @@ pub fn duration(text: &str) -> Result<Duration, String> {
     Ok(Duration::from_micros(micros as u64))
 }
 
-/// Reads `64MiB`, `512 kb`, `1M` or a number of bytes.
+/// Reads `64MiB`, `512 kb`, `4Gi`, `1M` or a number of bytes.
 pub fn size(text: &str) -> Result<u64, String> {
     let (bytes, _) = quantity(text.trim(), SIZES)
         .filter(|(_, behind)| behind.is_empty())

@@ -73,13 +73,10 @@ impl Files {
         let pair = |certificate, key| {
             Ok::<_, String>(Pair { certificate: read(certificate)?, key: read(key)? })
         };
-        let Extended { public_certificate, public_key, .. } = config;
+        let key = config.public_certificate_key();
         Ok(Files {
             own: pair(&config.tls.certificate, &config.tls.key)?,
-            public: public_key
-                .is_some()
-                .then(|| pair(public_certificate, public_key))
-                .transpose()?,
+            public: key.is_some().then(|| pair(&config.public_certificate, key)).transpose()?,
             authority: read(&config.tls.authority)?,
         })
     }

@@ -6,7 +6,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use config::Password;
-use config::tls::VARIABLES;
+use config::tls::{Tls, VARIABLES};
 use rustls::pki_types::ServerName;
 use rustls::{ClientConfig, ClientConnection};
 
@@ -79,6 +79,15 @@ impl Connector {
         Ok(Some(Connector { certified: Some(settings), secret: None }))
     }
 
+    /// Returns the connector for a node with these settings, if it has TLS.
+    #[doc(hidden)]
+    pub fn of_node(tls: &Tls) -> Result<Option<Connector>, String> {
+        let Some(authority) = &tls.authority else { return Ok(None) };
+        let own = tls.certificate.as_deref().zip(tls.key.as_deref());
+        let certified = read_files(authority, own.filter(|_| tls.client_certificates))?;
+        Ok(Some(Connector { certified: Some(certified), secret: None }))
+    }
+
     /// Returns a connector that also proves this secret.
     #[doc(hidden)]
     #[must_use]
@@ -119,12 +128,7 @@ impl Connector {
 impl Foreign {
     /// Reads the files. `own` are those of a certificate and its key. The error names the cause.
     pub fn new(authority: &Path, own: Option<(&Path, &Path)>) -> Result<Foreign, String> {
-        let own = match own {
-            Some((certificate, key)) => Some((Pem::read(certificate)?, Pem::read(key)?)),
-            None => None,
-        };
-        let own = own.as_ref().map(|(certificate, key)| (certificate, key));
-        Ok(Foreign(Outgoing::new(&Pem::read(authority)?, own)?.settings))
+        Ok(Foreign(read_files(authority, own)?.settings))
     }
 
     /// Does the handshake with the server at this `HOST:PORT`, over a socket that blocks.
@@ -132,6 +136,15 @@ impl Foreign {
         let name = host(address).ok_or_else(|| refusal("no certificate can name this host"))?;
         Stream::from(socket).encrypt_for(name, Arc::clone(&self.0)).map_err(explain)
     }
+}
+
+fn read_files(authority: &Path, own: Option<(&Path, &Path)>) -> Result<Outgoing, String> {
+    let own = match own {
+        Some((certificate, key)) => Some((Pem::read(certificate)?, Pem::read(key)?)),
+        None => None,
+    };
+    let own = own.as_ref().map(|(certificate, key)| (certificate, key));
+    Outgoing::new(&Pem::read(authority)?, own)
 }
 
 impl From<TcpStream> for Stream {

@@ -5,6 +5,8 @@
 use std::fmt;
 use std::time::Duration;
 
+use config::Address;
+use config::local::LocalNode;
 use console::exit::{self, Failure};
 
 use crate::choices::Choices;
@@ -42,18 +44,19 @@ pub enum ClusterError {
 }
 
 impl Cluster {
-    /// Takes the addresses from `at`, the value of the flag `--at`, else from `$RAFT_AT`, else the
-    /// default. What a `redis://` URL among them says of user, password and TLS holds for all later
-    /// connections of this process.
+    /// Takes the addresses from `at`, the value of the flag `--at`, else from `$RAFT_AT`, else from
+    /// the settings of this host's node, else the default. What a `redis://` URL among them says of
+    /// user, password and TLS holds for all later connections of this process.
     pub fn new(at: Option<&str>) -> Result<Cluster, Failure> {
         let variable = std::env::var("RAFT_AT").ok().filter(|at| !at.trim().is_empty());
         let (source, text) = match (at, &variable) {
             (Some(text), _) => ("--at", text),
             (None, Some(text)) => ("environment RAFT_AT", text.as_str()),
-            (None, None) => ("default", DEFAULT_ADDRESS),
+            (None, None) => ("default", &*local_addresses()?),
         };
-        let Place { addresses, user, password, database, needs_tls } = Place::read(text)
-            .map_err(|wrong| Failure::new(exit::USAGE, format!("{source}: {wrong}")))?;
+        let Place { addresses, user, password, database, needs_tls } =
+            Place::read(text, Address::DEFAULT_PORT)
+                .map_err(|wrong| Failure::new(exit::USAGE, format!("{source}: {wrong}")))?;
         login::prefer(user, password);
         if needs_tls {
             login::insist_on_tls();
@@ -164,10 +167,11 @@ impl Cluster {
         }
         for _ in 0..self.addresses.len() {
             let address = self.addresses[self.next].clone();
-            let connected = Client::open(&address, CONNECT_TIMEOUT);
+            let connected = Client::logged_in(|tls| {
+                let client = Client::open_with(&address, CONNECT_TIMEOUT, login::encrypt(tls))?;
+                client.set_timeout(self.timeout).map(|()| client)
+            });
             let called = connected.map_err(CallError::NotSent).and_then(|mut client| {
-                client.set_timeout(self.timeout).map_err(CallError::NotSent)?;
-                client.log_in().map_err(CallError::NotSent)?;
                 self.choices.repeat(words, |choice| client.call(choice))?;
                 client.call(words).map(|reply| (client, reply))
             });
@@ -211,6 +215,14 @@ impl Cluster {
     }
 }
 
+fn local_addresses() -> Result<String, Failure> {
+    match LocalNode::open().and_then(|node| node.addresses()) {
+        Ok(addresses) if addresses.is_empty() => Ok(DEFAULT_ADDRESS.to_owned()),
+        Ok(addresses) => Ok(addresses.join(",")),
+        Err(error) => Err(Failure::new(exit::CONFIGURATION, error.to_string())),
+    }
+}
+
 impl ClusterError {
     /// Returns an address that has answered, but has kept this client out, and its reason.
     fn denial(&self) -> Option<&(String, String)> {
@@ -242,9 +254,16 @@ impl fmt::Display for ClusterError {
                     failures.iter().map(|(address, reason)| format!("{address} ({reason})"));
                 let tried: Vec<String> = tried.collect();
                 let tried = tried.join(", ");
+                // That port is not tried unasked: a Redis with other data may listen there.
+                let example = match &failures[..] {
+                    [(address, _)] if address == DEFAULT_ADDRESS => {
+                        ", such as localhost:6379 for a standalone node"
+                    }
+                    _ => "",
+                };
                 write!(
                     f,
-                    "no node answers at {tried}; start one, or give another address with --at"
+                    "no node answers at {tried}; start one, or give another address with --at{example}"
                 )
             }
             ClusterError::Unknown(address, error) => write!(f, "{address}: {error}"),

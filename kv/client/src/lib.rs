@@ -10,6 +10,7 @@ pub mod cluster;
 pub mod history;
 #[doc(hidden)]
 pub mod info;
+mod local;
 pub mod login;
 pub mod numbered;
 #[doc(hidden)]
@@ -143,21 +144,16 @@ impl Client {
     /// the time to connect to each of them, and of each later read and write. Logs in if that is
     /// [enabled](login).
     pub fn connect(address: &str, timeout: Duration) -> io::Result<Client> {
-        let mut client = Client::open(address, timeout)?;
-        client.log_in()?;
-        Ok(client)
+        Client::logged_in(|tls| Client::open_with(address, timeout, login::encrypt(tls)))
     }
 
     /// Like [`connect`](Client::connect), but returns the bare connection.
     pub fn socket(address: SocketAddr, timeout: Duration) -> io::Result<Stream> {
-        let stream = TcpStream::connect_timeout(&address, timeout)?;
-        let mut client = Client::over(stream, &address.to_string(), timeout, login::encrypt)?;
-        client.log_in()?;
+        let client = Client::logged_in(|tls| {
+            let stream = TcpStream::connect_timeout(&address, timeout)?;
+            Client::over(stream, &address.to_string(), timeout, login::encrypt(tls))
+        })?;
         Ok(client.stream.into_inner())
-    }
-
-    fn open(address: &str, timeout: Duration) -> io::Result<Client> {
-        Client::open_with(address, timeout, login::encrypt)
     }
 
     /// Connects without logging in, and with a TLS of its own: to a server that is none of ours.

@@ -5,11 +5,13 @@ use std::net::TcpStream;
 use std::sync::OnceLock;
 use std::{fmt, io};
 
+use config::local::{LocalNode, PASSWORD_FILE_VARIABLE, path_in};
 use config::{PASSWORD_VARIABLE, Password, USER_VARIABLE};
 use console::exit::{self, Failure};
 use console::text;
 use tls::{Connector, Stream};
 
+use crate::local::Credentials;
 use crate::{CallError, Client, Reply};
 
 /// Requests `AUTH`, to be tried in this order.
@@ -25,6 +27,8 @@ static NEEDS_TLS: OnceLock<()> = OnceLock::new();
 /// Set if connections are encrypted.
 static CONNECTOR: OnceLock<Connector> = OnceLock::new();
 
+static LOCAL: OnceLock<Option<Credentials>> = OnceLock::new();
+
 /// Lets all later connections use TLS and log in as the environment says. Fails if it names a file
 /// that cannot be used.
 pub fn enable_by_environment() -> Result<(), Failure> {
@@ -39,7 +43,14 @@ pub fn enable_as_node(own: Option<&Password>, secret: Option<&Password>) -> Resu
     if let Some(secret) = secret {
         connector = Some(connector.unwrap_or_default().with_secret(secret));
     }
-    enable(own, connector);
+    let local =
+        LocalNode::open().map_err(|error| Failure::new(exit::CONFIGURATION, error.to_string()))?;
+    let in_file = path_in(PASSWORD_FILE_VARIABLE).map(|file| Password::from_file(&file));
+    let wrong = |what| {
+        Failure::new(exit::CONFIGURATION, format!("${PASSWORD_FILE_VARIABLE}: expected {what}"))
+    };
+    set_logins(own, connector, in_file.transpose().map_err(wrong)?);
+    LOCAL.get_or_init(|| Credentials::of(local));
     Ok(())
 }
 
@@ -47,6 +58,10 @@ pub fn enable_as_node(own: Option<&Password>, secret: Option<&Password>) -> Resu
 /// password of this process's node, or else as the environment says. In the container of a node, its
 /// password is enough for that.
 pub fn enable(own: Option<&Password>, connector: Option<Connector>) {
+    set_logins(own, connector, None);
+}
+
+fn set_logins(own: Option<&Password>, connector: Option<Connector>, in_file: Option<Password>) {
     if let Some(connector) = connector
         && CONNECTOR.get_or_init(|| connector).has_secret()
     {
@@ -54,11 +69,12 @@ pub fn enable(own: Option<&Password>, connector: Option<Connector>) {
     }
     let variable = |name| std::env::var_os(name).map(|text| text.to_string_lossy().into_owned());
     let user = variable(USER_VARIABLE).and_then(|text| config::unquoted(text.trim()));
+    let given = variable(PASSWORD_VARIABLE);
+    let is_unnamed = own.is_none() && user.is_none() && given.is_none() && in_file.is_none();
+    let of_node = is_unnamed.then(|| LocalNode::open().ok()?.password().ok()?).flatten();
     // Quotes are mostly left over from a file of variables, but may belong to the password.
-    let of_node = || variable("RAFT_CLIENT_PASSWORD").filter(|_| own.is_none() && user.is_none());
-    let given = variable(PASSWORD_VARIABLE).or_else(of_node);
     let readings = [given.as_deref().and_then(config::unquoted), given].into_iter().flatten();
-    let given = readings.filter_map(|text| Password::new(&text));
+    let given = readings.filter_map(|text| Password::new(&text)).chain(in_file).chain(of_node);
     let mut logins = Vec::from_iter(own.map(|own| auth(None, own.expose())));
     logins.extend(given.map(|password| auth(user.as_deref(), password.expose())));
     if logins.is_empty() && user.is_some() {
@@ -100,8 +116,10 @@ fn logins() -> Vec<Vec<Vec<u8>>> {
     logins
 }
 
-pub(crate) fn encrypt(address: &str, socket: TcpStream) -> io::Result<Stream> {
-    match CONNECTOR.get() {
+pub(crate) fn encrypt(
+    connector: Option<&Connector>,
+) -> impl Fn(&str, TcpStream) -> io::Result<Stream> {
+    move |address, socket| match connector {
         Some(connector) => connector.connect_to(address, socket),
         None if NEEDS_TLS.get().is_some() => {
             let text = format!("TLS: rediss:// needs ${}", config::tls::VARIABLES[0]);
@@ -128,13 +146,17 @@ pub fn is_about_password(text: &str) -> bool {
     ["NOAUTH ", "WRONGPASS "].iter().any(|word| text.contains(word))
 }
 
+pub(crate) fn is_about_tls(error: &str) -> bool {
+    error.ends_with("only TLS.")
+}
+
 /// Returns a node's error, with what to do if it is about the password or TLS.
 pub fn explained(error: &str) -> String {
     let (advice, variable) = match error.split(' ').next() {
         Some("NOAUTH") => ("Set", PASSWORD_VARIABLE),
         Some("WRONGPASS") if PASSWORD.get().is_some() => return text::plain(error),
         Some("WRONGPASS") => ("Check", PASSWORD_VARIABLE),
-        Some("DENIED") if error.ends_with("only TLS.") => ("Set", config::tls::VARIABLES[0]),
+        Some("DENIED") if is_about_tls(error) => ("Set", config::tls::VARIABLES[0]),
         _ => return text::plain(error),
     };
     format!("{} {advice} ${variable}", text::plain(error))
@@ -157,17 +179,45 @@ pub(crate) fn denied(error: &str) -> io::Error {
 }
 
 impl Client {
-    /// Logs in. A node that needs no password is used all the same, as while nodes get one in turn.
-    pub(crate) fn log_in(&mut self) -> io::Result<()> {
-        if self.stream.get_ref().is_encrypted() {
+    /// Logs in over a connection of `dial`, which is called again if the node wants another kind.
+    pub(crate) fn logged_in(
+        dial: impl Fn(Option<&Connector>) -> io::Result<Client>,
+    ) -> io::Result<Client> {
+        let (mut connector, local) = (CONNECTOR.get(), LOCAL.get().and_then(Option::as_ref));
+        loop {
+            let mut client = dial(connector)?;
             // A certificate is refused with the first reply, which must not be that to a write.
-            self.send(&["PING"])?;
-            if let Reply::Error(text) = self.receive()?
-                && text.starts_with("DENIED ")
-            {
-                return Err(denied(&text));
+            let probes = local.is_some() || client.stream.get_ref().is_encrypted();
+            if probes && let Some(refusal) = client.probe()? {
+                if let Some(local) = local
+                    && let Some(better) = local.answer(&refusal, connector)?
+                {
+                    connector = Some(better);
+                    continue;
+                }
+                if refusal.starts_with("DENIED ") {
+                    return Err(denied(&refusal));
+                }
             }
+            return client.log_in().map(|()| client);
         }
+    }
+
+    /// Returns the node's refusal, unless a password of this process may answer it.
+    fn probe(&mut self) -> io::Result<Option<String>> {
+        self.send(&["PING"])?;
+        Ok(match self.receive()? {
+            reply if reply.is_full() && !self.stream.get_ref().is_encrypted() => {
+                return Err(tls::full());
+            }
+            Reply::Error(text) if text.starts_with("DENIED ") => Some(text),
+            Reply::Error(text) if is_denial(&text) && logins().is_empty() => Some(text),
+            _ => None,
+        })
+    }
+
+    /// Logs in. A node that needs no password is used all the same, as while nodes get one in turn.
+    fn log_in(&mut self) -> io::Result<()> {
         let mut result = Ok(());
         for words in logins() {
             match self.call(&words) {

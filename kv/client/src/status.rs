@@ -200,13 +200,13 @@ pub fn ask(cluster: &mut Cluster) -> Result<ClusterStatus, Failure> {
     let reply = cluster.call(&["RAFT.STATUS"]).map_err(|error| error.failure())?;
     let answer = match &reply {
         Reply::Bulk(json) => serde_json::from_slice(json).ok(),
-        Reply::Error(error) if login::is_denial(error) => {
+        Reply::Error(error) if !error.starts_with("ERR unknown command") => {
             let text = format!("{}: {}", cluster.address(), login::explained(error));
-            return Err(Failure::new(exit::FAILED, text));
-        }
-        Reply::Error(error) if reply.is_unavailable() => {
-            let text = format!("{}: {}", cluster.address(), login::explained(error));
-            return Err(Failure::new(exit::UNAVAILABLE, text));
+            let is_temporary = reply.is_unavailable() && !login::is_denial(error);
+            return Err(Failure::new(
+                if is_temporary { exit::UNAVAILABLE } else { exit::FAILED },
+                text,
+            ));
         }
         _ => None,
     };

@@ -4,8 +4,6 @@ use config::Address;
 use percent_encoding::percent_decode_str;
 use store::scope::DATABASES;
 
-/// The port of a URL that names none.
-const REDIS_PORT: u16 = 6379;
 const FORM: &str = "redis://[[USER]:PASSWORD@]HOST[:PORT][/DATABASE]";
 
 /// Where a cluster is, and what URLs say beyond that.
@@ -24,8 +22,9 @@ pub struct Place {
 }
 
 impl Place {
-    /// Parses a list of addresses and URLs. The error says what was expected.
-    pub fn read(text: &str) -> Result<Place, String> {
+    /// Parses a list of addresses and URLs, with this port for a host alone. The error says what
+    /// was expected.
+    pub fn read(text: &str, port: u16) -> Result<Place, String> {
         let mut place = Place::default();
         let mut addresses = Vec::new();
         // People do not encode the commas and blanks of a password.
@@ -40,11 +39,12 @@ impl Place {
             addresses.push(place.note(part)?);
             rest = after.trim_start_matches(ends);
         }
-        let addresses =
-            Address::list(&addresses.join(",")).map_err(|wrong| match text.contains('@') {
-                true => format!("expected HOST:PORT or {FORM}"),
-                false => wrong.to_string(),
-            })?;
+        let addresses = Address::list_at(&addresses.join(","), port).map_err(|wrong| match text
+            .contains('@')
+        {
+            true => format!("expected HOST:PORT or {FORM}"),
+            false => wrong.to_string(),
+        })?;
         place.addresses = addresses.iter().map(Address::to_string).collect();
         Ok(place)
     }
@@ -67,7 +67,7 @@ impl Place {
         agree(&mut self.database, database.map_err(|why| format!("{why} at the end of {FORM}"))?)?;
         let (host, port) = match address.rsplit_once(':') {
             Some((host, port)) if !address.ends_with(']') => (host, port.to_owned()),
-            _ => (address, REDIS_PORT.to_string()),
+            _ => (address, Address::REDIS_PORT.to_string()),
         };
         Ok(format!("{}:{port}", if host.is_empty() { "127.0.0.1" } else { host }))
     }

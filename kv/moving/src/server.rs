@@ -63,7 +63,7 @@ impl Options {
     pub fn server(&self) -> Result<Server, Failure> {
         let wrong = |why: &str| Failure::new(exit::USAGE, format!("the old server's URL: {why}"));
         let Place { addresses, user, password, database, needs_tls } =
-            Place::read(&self.url).map_err(|why| wrong(&why))?;
+            Place::read(&self.url, config::Address::REDIS_PORT).map_err(|why| wrong(&why))?;
         let Ok([address]) = <[String; 1]>::try_from(addresses) else {
             return Err(wrong("expected one server"));
         };

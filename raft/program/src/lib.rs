@@ -33,10 +33,14 @@ pub fn run() -> ExitCode {
 }
 
 fn dispatch(options: Options) -> anyhow::Result<()> {
-    // These start servers of their own, or decide themselves how they log in.
+    // These connect to no running cluster, or decide themselves how they log in.
     if !matches!(
         options,
-        Options::Demo(_) | Options::Bench(_) | Options::Init(_) | Options::Serve(_)
+        Options::Demo(_)
+            | Options::Bench(_)
+            | Options::Init(_)
+            | Options::Serve(_)
+            | Options::CheckConfig(_)
     ) {
         client::login::enable_by_environment()?;
     }
@@ -76,7 +80,7 @@ fn dispatch(options: Options) -> anyhow::Result<()> {
 /// Parses the command line. Help and version go to stdout and end with exit code 0. Usage errors
 /// end with `exit::USAGE`; clap itself would end with 1.
 fn parse() -> anyhow::Result<Options> {
-    let version = commands::version();
+    let version = commands::version() + if cfg!(debug_assertions) { " (debug build)" } else { "" };
     // clap would print the version by itself, and panic or return an odd error if that fails.
     if std::env::args_os().nth(1).is_some_and(|word| word == "--version" || word == "-V") {
         print::line(format_args!("raft {version}"))?;

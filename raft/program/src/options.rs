@@ -210,10 +210,16 @@ pub struct Protection {
 /// Runs a node in the foreground, as a service does
 #[derive(Debug, StructOpt)]
 #[structopt(
-    after_help = "Nodes with the same members and secret, and with empty data folders, form a cluster by themselves.\n\nEXAMPLES:\n    raft serve --config ./cluster/n1.toml\n    RAFT_CLUSTER_MEMBERS=a.example,b.example,c.example RAFT_CLUSTER_SECRET_FILE=secret raft serve --data data\n\nPrecedence: flag, environment variable (RAFT_LOG_LEVEL for log.level), file, default."
+    after_help = "Nodes with the same members and secret, and with empty data folders, form a cluster by themselves.\n\nEXAMPLES:\n    raft serve --standalone\n    raft serve --config ./cluster/n1.toml\n    RAFT_CLUSTER_MEMBERS=a.example,b.example,c.example RAFT_CLUSTER_SECRET_FILE=secret raft serve --data data\n\nPrecedence: flag, environment variable (RAFT_LOG_LEVEL for log.level), file, default."
 )]
 pub struct Serve {
-    /// Configuration file, as `raft init` creates it; without one, variables state the settings
+    /// Runs a single node at port 6379, with its data in ./raft-data/standalone
+    #[structopt(long, conflicts_with = "join")]
+    pub standalone: bool,
+    /// Client port of a standalone node [default: 6379]
+    #[structopt(long, value_name = "PORT", conflicts_with = "client-listen")]
+    pub port: Option<NonZeroU16>,
+    /// Configuration file, in TOML or with variables [default: $RAFT_CONFIG]
     #[structopt(long, value_name = "FILE", parse(from_os_str))]
     pub config: Option<PathBuf>,
     /// Adds this node to the cluster at these addresses, unless it is a member
@@ -258,7 +264,7 @@ pub struct Watch {
     /// Pattern of the keys, as KEYS takes it
     #[structopt(value_name = "PATTERN", default_value = "*", parse(from_os_str))]
     pub pattern: OsString,
-    /// Addresses of the cluster, tried in this order [default: $RAFT_AT, else 127.0.0.1:7001]
+    /// Addresses of the cluster, tried in this order [default: $RAFT_AT, else the local node]
     #[structopt(long, value_name = "HOST:PORT,...")]
     pub at: Option<String>,
     /// Goes on after the line with this cursor; 0 begins with the oldest change that is kept [default: now]
@@ -273,7 +279,7 @@ pub struct Watch {
 #[derive(Debug, StructOpt)]
 #[structopt(setting = AppSettings::TrailingVarArg, setting = AppSettings::AllowLeadingHyphen, after_help = "EXAMPLES:\n    raft cli --at 127.0.0.1:7001,127.0.0.1:7002\n    raft cli -h a.example -p 7002 incr hits\n    raft cli -u redis://shop:s3cret@a.example:7001/2 get hits\n    HITS=$(raft cli get hits)\n    raft cli -- rpush words --at noon")]
 pub struct Cli {
-    /// Addresses of the cluster, tried in this order [default: $RAFT_AT, else 127.0.0.1:7001]
+    /// Addresses of the cluster, tried in this order [default: $RAFT_AT, else the local node]
     #[structopt(long, value_name = "HOST:PORT,...")]
     pub at: Option<String>,
     /// Host of one node [default: 127.0.0.1]; without HOST, prints this help
@@ -308,11 +314,11 @@ pub struct Cli {
 /// Checks a configuration file and prints its settings
 #[derive(Debug, StructOpt)]
 #[structopt(
-    after_help = "EXAMPLES:\n    raft check-config ./cluster/n1.toml\n    raft check-config /etc/redis/redis.conf"
+    after_help = "EXAMPLES:\n    raft check-config /etc/raft/raft.env\n    raft check-config /etc/redis/redis.conf"
 )]
 pub struct CheckConfig {
-    /// Configuration file; of a redis.conf, it prints the keys that correspond to it. Without
-    /// one, it checks the variables
+    /// TOML or env file; a redis.conf or sentinel.conf is translated. Without a file, checks the
+    /// environment
     #[structopt(value_name = "FILE", parse(from_os_str))]
     pub file: Option<PathBuf>,
 }
@@ -323,7 +329,7 @@ pub struct CheckConfig {
     after_help = "EXAMPLES:\n    raft status\n    raft status --at 127.0.0.1:7002 --limits\n    raft status -o json"
 )]
 pub struct Status {
-    /// Addresses of the cluster, tried in this order [default: $RAFT_AT, else 127.0.0.1:7001]
+    /// Addresses of the cluster, tried in this order [default: $RAFT_AT, else the local node]
     #[structopt(long, value_name = "HOST:PORT,...")]
     pub at: Option<String>,
     /// Output format

@@ -22,6 +22,8 @@ pub struct Settings {
     pub directory: String,
     /// The other hosts in its list of members.
     pub others: Vec<Host>,
+    /// The operator wants a node that runs alone.
+    pub is_standalone: bool,
     /// Where its identity comes from.
     pub origin: Origin,
     /// A member may replace a lost or damaged directory by itself.
@@ -137,7 +139,8 @@ pub struct Found {
     pub is_replacement: bool,
     /// It disagrees with other nodes, and may have the only right data.
     pub is_suspect: bool,
-    /// The configuration lists other members than the first ones, and the log has no change.
+    /// The configuration lists other members than the first ones, and the log has no change. Or it
+    /// is that of a standalone node, and the cluster has other voters.
     pub contradicts_list: bool,
 }
 

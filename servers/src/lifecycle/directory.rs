@@ -52,10 +52,14 @@ pub fn inspect(
     let Superblock { identity, first_level, boot, began, lineage, .. } = superblock;
     let level = first_level.max(lineage.level());
     let is_suspect = lineage.is_suspect() && !storage::is_wrong(disk)?;
-    let contradicts_list = matches!(settings.origin, Origin::Created(_))
-        && !identity.joined
-        && settings.names() != identity.members.values().map(String::as_str).collect()
-        && !may_have_changed_members(disk)?;
+    let contradicts_list = if settings.is_standalone {
+        has_other_voters(disk, &identity)?
+    } else {
+        matches!(settings.origin, Origin::Created(_))
+            && !identity.joined
+            && settings.names() != identity.members.values().map(String::as_str).collect()
+            && !may_have_changed_members(disk)?
+    };
     let is_replacement = began != Boot(0);
     Ok(Directory::Intact(Found {
         identity,
@@ -71,6 +75,27 @@ pub fn inspect(
 fn is_unused(disk: &impl Disk) -> bool {
     let is_unused = |name: &String| storage::is_unused(disk, name).unwrap_or(false);
     disk.list().is_ok_and(|names| names.iter().filter(|name| storage::is_ours(name)).all(is_unused))
+}
+
+fn has_other_voters(disk: &impl Disk, identity: &Identity) -> Result<bool, OpenError> {
+    let found = storage::inspect(disk)?;
+    let in_log = found.entries.iter().rev().find_map(|entry| match &entry.payload {
+        Payload::Members(members) => Some(&**members),
+        _ => None,
+    });
+    Ok(
+        match in_log
+            .or(found.snapshot.as_ref().map(|meta| &*meta.membership))
+            .filter(|it| it.version > 0)
+        {
+            Some(members) => members
+                .voters
+                .iter()
+                .chain(&members.next_voters)
+                .any(|voter| *voter != identity.node),
+            None => identity.members.len() > 1,
+        },
+    )
 }
 
 fn may_have_changed_members(disk: &impl Disk) -> Result<bool, OpenError> {
@@ -113,6 +138,7 @@ pub fn prepare_hashed(
         others: Vec::new(),
         origin: Origin::Hashed(identity.clone()),
         readmits: false,
+        is_standalone: false,
         replacement_interval: REPLACEMENT_INTERVAL,
         joins: false,
         capacity: u64::MAX,

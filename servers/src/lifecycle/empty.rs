@@ -83,6 +83,11 @@ fn bootstrap(context: &mut Context, founder: &mut Founder, mut round: Round) -> 
         Some((host.name.clone(), answer))
     });
     let cluster = match founder.decide(&answers.collect()) {
+        Step::Wait(why)
+            if context.settings.is_standalone && founder.offer().objection.is_some() =>
+        {
+            return Verdict::Refuse(format!("{}: {why}", context.settings.directory));
+        }
         Step::Wait(why) => return Verdict::Wait(why),
         Step::Join(cluster) if context.cluster.is_none_or(|own| own == cluster) => cluster,
         Step::Join(_) => {

@@ -58,6 +58,7 @@ impl Intact {
         let pause = Micros(HEARTBEATS * context.settings.heartbeat.0);
         self.twin = self.watch_twin(context.now, round, pause);
         let refusal = match context.settings.origin {
+            _ if context.settings.is_standalone => self.refuse_member(context),
             Origin::Bootstrap(_) => self.refuse_foreign(context, round),
             Origin::Created(_) | Origin::Hashed(_) => self.refuse_list(context, round),
         };
@@ -132,6 +133,17 @@ impl Intact {
              its own volume, or an empty one",
             context.settings.directory, self.found.identity.cluster.0, theirs.0
         ))
+    }
+
+    /// Refuses to run a member of a cluster as a standalone node, which would never have a quorum.
+    fn refuse_member(&self, context: &Context) -> Option<String> {
+        self.found.contradicts_list.then(|| {
+            format!(
+                "{} belongs to a cluster of several nodes, so this node cannot run standalone. Start \
+                 it with cluster.members; if the others are lost, see `raft recover --help`",
+                context.settings.directory
+            )
+        })
     }
 
     /// Refuses a list that somebody has edited in the belief that this changes the members.

@@ -155,6 +155,16 @@ impl fmt::Display for OpenError {
                  init`, or put the folder back exactly as it was when the node last ran: an older copy \
                  lacks what the node has promised to keep"
             ),
+            OpenError::Foreign { file, found, cluster, name }
+                if found.cluster == *cluster && found.members.len() == 1 =>
+            {
+                write!(
+                    f,
+                    "{file} belongs to {found}, but this node is called {name}. A node keeps its name: \
+                 write {0}= before this host in cluster.members, or set RAFT_NAME={0} if it is standalone",
+                    found.name()
+                )
+            }
             OpenError::Foreign { file, found, cluster, name } => write!(
                 f,
                 "{file} belongs to {found}, but node {name} of cluster {:016x} was expected. Use \

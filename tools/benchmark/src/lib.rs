@@ -57,7 +57,17 @@ use self::requests::Operation;
 const LOOK_UP: Duration = Duration::from_secs(6);
 
 /// Runs the subcommand.
-pub fn bench(mut options: Bench) -> anyhow::Result<()> {
+pub fn bench(options: Bench) -> anyhow::Result<()> {
+    dispatch(options)?;
+    if cfg!(debug_assertions) {
+        console::logging::say(
+            "raft: warning: this is a debug build, so these figures are far too slow; measure with `cargo build --release`",
+        );
+    }
+    Ok(())
+}
+
+fn dispatch(mut options: Bench) -> anyhow::Result<()> {
     match options.kind.take() {
         Some(Kind::Compare(options)) => return compare::compare(options),
         Some(Kind::Failover(options)) => return failover::failover(options),

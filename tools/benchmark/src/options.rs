@@ -26,7 +26,7 @@ use crate::requests::{MOST_KEYS, Operation};
 pub struct Bench {
     #[structopt(flatten)]
     pub(crate) load: Load,
-    /// Servers to load [default: $RAFT_AT, else 127.0.0.1:7001]
+    /// Servers to load [default: $RAFT_AT, else the local node]
     #[structopt(long, value_name = "HOST:PORT,...")]
     pub(crate) at: Option<String>,
     /// Process ids of the servers, to measure their CPU time and memory

@@ -157,6 +157,7 @@ impl World {
             readmits: true,
             joins: false,
             capacity: u64::MAX,
+            is_standalone: false,
             replacement_interval: Micros(0),
             heartbeat,
             election,

@@ -73,6 +73,7 @@ impl Scene {
             others: ["a", "b"].map(|it| Host { name: it.into(), address: it.into() }).into(),
             origin,
             readmits: true,
+            is_standalone: false,
             replacement_interval: REPLACEMENT_INTERVAL,
             joins: false,
             capacity: 100 << 20,

@@ -2,9 +2,9 @@
 
 use std::path::Path;
 
-use crate::document::Value;
 use crate::extended::Extended;
-use crate::{Config, ConfigError, KEYS, Origin, Password, environment, password, secret};
+use crate::local::LocalNode;
+use crate::{Config, ConfigError, Password};
 
 /// The password and the secrets that are written into the files of new nodes.
 #[derive(Clone, Debug, Default)]
@@ -23,26 +23,17 @@ pub struct Protection {
 impl Protection {
     /// Takes the protection of the node with this file, as it would be in this environment.
     pub fn like(file: &Path) -> Result<Protection, ConfigError> {
-        crate::load_extended(Some(file), &[]).map(|(config, _)| config.into())
+        crate::load_extended(Some(file), &[]).map(|(config, ..)| config.into())
     }
 
     /// Takes what the variables of the keys state.
     pub fn of_environment() -> Result<Protection, ConfigError> {
-        let mut config = Extended::from(Config::default());
-        let names = [password::KEY, secret::FIRST[0], secret::FIRST[1]];
-        let keys = || KEYS.iter().filter(|key| names.contains(&key.name));
-        let wrong = |key, expected| {
-            ConfigError::new(Origin::Environment(key).place(""), format!("expected {expected}"))
-        };
-        for key in keys() {
-            if let Some(value) = environment::value(key, &environment::variable) {
-                (key.read)(&mut config, &Value::Given(value)).map_err(|why| wrong(key, why))?;
-            }
-        }
-        config.secret.complete(secret::FIRST).map_err(|(name, why)| {
-            wrong(keys().find(|key| key.name == name).expect("one of them"), why)
-        })?;
-        Ok(Protection { is_of_a_node: false, ..config.into() })
+        let local = LocalNode::open()?;
+        Ok(Protection {
+            password: local.password()?,
+            secret: local.secret()?,
+            ..Protection::default()
+        })
     }
 
     /// Returns a configuration with this protection.

@@ -10,14 +10,12 @@ use crate::create::PEER_PORT_OFFSET;
 use crate::document::Value;
 use crate::{Address, Member, values};
 
-/// The port for clients of an entry that names none.
-const USUAL_PORT: u16 = 7001;
 /// Maximum time to look up the address of one member.
 const LOOK_UP: Duration = Duration::from_secs(2);
 
 /// Parses the line. The error names the entry, and what was expected.
 pub(crate) fn parse(line: &str) -> Result<Vec<Member>, String> {
-    let addresses = Address::named_list_at(line, USUAL_PORT).map_err(|why| why.to_string())?;
+    let addresses = Address::named_list(line).map_err(|why| why.to_string())?;
     let member = |address| member(address).map_err(|what| format!("'{address}': expected {what}"));
     addresses.iter().map(member).collect()
 }
@@ -34,7 +32,7 @@ fn member(address: &Address) -> Result<Member, String> {
 fn implied_name(address: &Address) -> Result<String, String> {
     let host = address.ip().map_or_else(|| short(address.host()), |ip| ip.to_string());
     let name = match address.port() {
-        USUAL_PORT => host,
+        Address::DEFAULT_PORT => host,
         port => format!("{host}-{port}"),
     };
     values::name(&Value::Given(name)).map_err(|_| format!("NAME= before it, of {}", values::NAME))

@@ -19,21 +19,23 @@ pub(super) enum Meaning {
 }
 
 /// Each line of these counts, not only the last.
-pub(super) const ADD_UP: [&str; 4] = ["include", "loadmodule", "rename-command", "user"];
+pub(super) const ADD_UP: [&str; 5] =
+    ["include", "sentinel", "loadmodule", "rename-command", "user"];
 
 const OF_NODE: &str = "at each node, after each start";
 
 /// Names, of which one that ends in `*` stands for all that begin so. The first row that fits counts.
 #[rustfmt::skip]
-const ROWS: &[(&str, Meaning)] = &[
-    ("bind port", Keys(&[("client.listen", address)])),
-    ("tls-port", Keys(&[("client.listen", address), ("tls.clients", tls_mode), ("tls.client_certificates", asks_certificates)])),
+pub(super) const ROWS: &[(&str, Meaning)] = &[
+    ("port", Needless("the port is part of cluster.members")),
+    ("bind", Differs(None, "a node listens at all addresses, since the other members call its client port; a password keeps strangers out")),
+    ("tls-port", Keys(&[("tls.clients", tls_mode), ("tls.client_certificates", asks_certificates)])),
     ("tls-auth-clients", Keys(&[("tls.client_certificates", asks_certificates)])),
-    ("tls-cert-file", Keys(&[("tls.certificate", same)])),
-    ("tls-key-file", Keys(&[("tls.key", same)])),
-    ("tls-ca-cert-file", Keys(&[("tls.authority", same)])),
-    ("tls-replication tls-cluster", Keys(&[("tls.peers", |word, _| is_yes(word).then(|| "required".into()))])),
-    ("protected-mode", Keys(&[("client.protected", |word, _| Some(is_yes(word).to_string()))])),
+    ("tls-cert-file", Keys(&[("tls.certificate", with_tls)])),
+    ("tls-key-file", Keys(&[("tls.key", with_tls)])),
+    ("tls-ca-cert-file", Keys(&[("tls.authority", with_tls)])),
+    ("tls-replication tls-cluster", Needless("cluster.secret encrypts all traffic between nodes")),
+    ("protected-mode", Keys(&[("client.protected", protected)])),
     ("requirepass", Keys(&[("client.password", same)])),
     ("maxclients", Keys(&[("client.max_clients", same)])),
     ("proto-max-bulk-len", Keys(&[("client.max_request", size)])),
@@ -75,9 +77,9 @@ const ROWS: &[(&str, Meaning)] = &[
         Needless("tuning of Redis's process")),
 ];
 
-pub(super) fn find(name: &str) -> Option<&'static Meaning> {
+pub(super) fn find(rows: &'static [(&str, Meaning)], name: &str) -> Option<&'static Meaning> {
     let fits = |own: &str| own.strip_suffix('*').map_or(own == name, |own| name.starts_with(own));
-    ROWS.iter().find(|(names, _)| names.split_whitespace().any(fits)).map(|(_, meaning)| meaning)
+    rows.iter().find(|(names, _)| names.split_whitespace().any(fits)).map(|(_, meaning)| meaning)
 }
 
 /// Returns all rows as a table in Markdown.
@@ -98,7 +100,7 @@ fn is_yes(word: &str) -> bool {
     word.eq_ignore_ascii_case("yes")
 }
 
-fn same(word: &str, _: &Directives) -> Option<String> {
+pub(super) fn same(word: &str, _: &Directives) -> Option<String> {
     Some(word.to_owned())
 }
 
@@ -123,16 +125,38 @@ fn ports(all: &Directives) -> [Option<&str>; 2] {
     [all.value("port").or(Some("6379")), all.value("tls-port")].map(|it| it.filter(|it| *it != "0"))
 }
 
-/// A node has one address for clients, with and without TLS.
-fn address(_: &str, all: &Directives) -> Option<String> {
+/// A node has one port for clients, with and without TLS.
+pub(super) fn client_port(all: &Directives) -> &str {
     let [plain, secure] = ports(all);
-    let port = secure.or(plain)?;
-    Some(match all.value("bind").unwrap_or("*").trim_start_matches('-') {
-        "*" => format!("0.0.0.0:{port}"),
-        "::*" => format!("[::]:{port}"),
-        host if host.contains(':') => format!("[{host}]:{port}"),
-        host => format!("{host}:{port}"),
-    })
+    secure.or(plain).unwrap_or("6379")
+}
+
+/// `bind` is not carried over, so a server that relied on it stays protected.
+fn protected(word: &str, all: &Directives) -> Option<String> {
+    let is_everywhere =
+        |host: &str| ["*", "::*", "::", "0.0.0.0"].contains(&host.trim_start_matches('-'));
+    Some((is_yes(word) || !all.value("bind").is_none_or(is_everywhere)).to_string())
+}
+
+/// A node refuses files that it would not use.
+fn with_tls(word: &str, all: &Directives) -> Option<String> {
+    ports(all)[1].map(|_| word.to_owned())
+}
+
+/// Returns what else a node needs for the TLS of this server.
+pub(super) fn tls_advice(all: &Directives) -> Vec<String> {
+    let advice = [
+        (true, "each node's certificate must name its host, as cluster.members has it"),
+        (
+            all.value("tls-ca-cert-file").is_none(),
+            "also set tls.authority, to the certificate of the CA",
+        ),
+        (
+            ports(all)[0].is_some(),
+            "clients with and without TLS share one port, and need no certificates",
+        ),
+    ];
+    advice.iter().filter(|(applies, _)| *applies).map(|(_, text)| format!("TLS: {text}")).collect()
 }
 
 fn tls_mode(_: &str, all: &Directives) -> Option<String> {
@@ -140,7 +164,9 @@ fn tls_mode(_: &str, all: &Directives) -> Option<String> {
     secure.map(|_| plain.map_or("required", |_| "allowed").to_owned())
 }
 
-/// Redis asks for them unless it is told otherwise.
+/// Redis asks for them unless it is told otherwise. A node does so only if it requires TLS.
 fn asks_certificates(_: &str, all: &Directives) -> Option<String> {
-    ports(all)[1].map(|_| all.value("tls-auth-clients").is_none_or(is_yes).to_string())
+    let [plain, secure] = ports(all);
+    secure
+        .map(|_| (plain.is_none() && all.value("tls-auth-clients").is_none_or(is_yes)).to_string())
 }

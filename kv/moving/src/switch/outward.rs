@@ -111,9 +111,14 @@ fn attach(
     user: &User,
 ) -> anyhow::Result<String> {
     let usage = |text: String| Failure::new(exit::USAGE, text);
-    let address = options.node_address.clone().unwrap_or_else(|| node.address().to_owned());
-    let (host, port) =
-        host_and_port(&address).ok_or(usage("--node-address: expected HOST:PORT".into()))?;
+    let (_, own_port) = host_and_port(node.address()).expect("it is connected");
+    let address = config::Address::read_at(
+        options.node_address.as_deref().unwrap_or(node.address()),
+        own_port,
+    );
+    let address =
+        address.map_err(|what| usage(format!("--node-address: expected {what}")))?.to_string();
+    let (host, port) = host_and_port(&address).expect("an address");
     let is_near = host_and_port(server.address()).is_some_and(|(host, _)| is_loopback(host));
     if options.node_address.is_none() && is_loopback(host) && !is_near {
         bail!(usage(format!("{server} cannot reach the node at {address}; give --node-address")));

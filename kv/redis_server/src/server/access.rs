@@ -1,5 +1,5 @@
 //! What all connections share to decide who gets in: this node's password, and what it knows of the
-//! users. That may be old, so the cluster is asked where it matters (docs/security.md).
+//! users. That may be old, so the cluster is asked where it matters (docs/acl.md).
 
 use std::cell::{Cell, RefCell};
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
@@ -20,8 +20,8 @@ use super::denials::Denials;
 /// The reply to a client of another host in protected mode.
 pub const PROTECTED: &[u8] =
     b"-DENIED this node runs in protected mode: while no password is set, it \
-    serves only clients at 127.0.0.1 and ::1. Set client.password in its configuration, or \
-    client.protected = false if only trusted hosts can reach it\r\n";
+    serves only clients at 127.0.0.1 and ::1. Set client.password (RAFT_CLIENT_PASSWORD), or \
+    client.protected = false (RAFT_CLIENT_PROTECTED=false) if only trusted hosts can reach it\r\n";
 
 /// Settings that decide who gets in.
 #[derive(Clone, Debug, Default)]

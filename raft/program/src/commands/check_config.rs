@@ -2,9 +2,9 @@
 //! or what a `redis.conf` comes to.
 
 use std::io::{self, Write};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
-use config::extended::Extended;
+use config::local::{CONFIG_VARIABLE, path_in};
 use config::{Loaded, MEMBERS_VARIABLE, redis_conf};
 use console::exit::{self, Failure};
 use console::print;
@@ -23,7 +23,9 @@ pub fn check_config(options: options::CheckConfig) -> anyhow::Result<()> {
         let keys = redis_conf::translate(file);
         return Ok(print::text(keys.map_err(|why| Failure::new(exit::CONFIGURATION, why))?)?);
     }
-    let (config, loaded) = load("check-config", options.file.as_deref(), &[])?;
+    let file = file("check-config", options.file.as_deref(), false)?;
+    let (config, loaded, unknown) = config::check(file.as_deref())
+        .map_err(|error| Failure::new(exit::CONFIGURATION, error.to_string()))?;
     let ending = tls::check(&config).map_err(|why| Failure::new(exit::CONFIGURATION, why))?;
     let warnings = ending.into_iter().chain(super::listen::readable_secrets(&config, &loaded));
     let advice = (loaded.config.snapshot_rate == FORMER_RATE).then(|| {
@@ -31,27 +33,35 @@ pub fn check_config(options: options::CheckConfig) -> anyhow::Result<()> {
          for each GiB; remove it, and they go as fast as clients leave room for"
             .to_owned()
     });
-    for line in warnings.chain(advice).chain(config::strangers(std::env::vars_os())) {
+    for line in
+        warnings.chain(advice).chain(super::listen::unlisted_addresses(&config)).chain(unknown)
+    {
         let _ = writeln!(io::stderr(), "raft: {line}");
     }
     print::text(effective(&loaded, config.forms_itself))?;
     Ok(())
 }
 
-/// Reads the configuration of a node, which needs a file unless a variable lists the members.
-pub fn load(
+/// Returns the configuration file of a node, which needs one unless a variable says who its members
+/// are.
+pub fn file(
     command: &str,
-    file: Option<&Path>,
-    flags: &[(&str, String)],
-) -> Result<(Extended, Loaded), Failure> {
-    if file.is_none() && std::env::var_os(MEMBERS_VARIABLE).is_none() {
-        let text = format!(
-            "expected a configuration file, or ${MEMBERS_VARIABLE}; see raft {command} --help"
-        );
-        return Err(Failure::new(exit::USAGE, text));
+    given: Option<&Path>,
+    is_standalone: bool,
+) -> Result<Option<PathBuf>, Failure> {
+    let file = given.map(Path::to_owned).or_else(|| path_in(CONFIG_VARIABLE));
+    let is_set = |name| std::env::var_os(name).is_some();
+    if file.is_some()
+        || is_standalone
+        || [MEMBERS_VARIABLE, "RAFT_STANDALONE"].into_iter().any(is_set)
+    {
+        return Ok(file);
     }
-    let loaded = config::load_extended(file, flags);
-    loaded.map_err(|error| Failure::new(exit::CONFIGURATION, error.to_string()))
+    let text = format!(
+        "expected a configuration file, or ${MEMBERS_VARIABLE}; for a single node, use raft serve \
+         --standalone or RAFT_STANDALONE=true; see raft {command} --help"
+    );
+    Err(Failure::new(exit::USAGE, text))
 }
 
 /// Formats the configuration as TOML, with the source of each value in a comment beside it.

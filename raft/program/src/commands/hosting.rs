@@ -75,7 +75,7 @@ pub fn start<M: StateMachine + 'static>(
     let store = Store::mirrored(users.clone());
     let (events, machine) = (store.events(), machine(store));
     let server = server_settings(config, identity, users, tls)?;
-    let listener = listen::for_clients(&config.client_listen, notice_vanished)?;
+    let listener = listen::for_clients(config, notice_vanished)?;
     if let Some(system) = storage::needs_room_to_overwrite(&config.data) {
         log::warn!(
             "{} is on {system}, which wants more room for what is overwritten: when that is full, this \

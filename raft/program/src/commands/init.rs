@@ -109,8 +109,16 @@ pub fn paths_and_members<const N: usize>(
     let wrong =
         |what: String| Failure::new(exit::USAGE, format!("{what}; see raft {command} --help"));
     let missing = given.iter().filter(|path| path.is_none()).count();
-    let behind = words.iter().rev().take(missing).take_while(|word| !word.contains(':')).count();
+    let behind =
+        words.iter().skip(1).rev().take(missing).take_while(|word| !word.contains(':')).count();
     let behind = words.split_off(words.len() - behind);
+    let may_go_on =
+        |last: &String| !last.contains(':') && (!last.contains(',') || last.ends_with(','));
+    if let Some(word) = behind.first().filter(|word| !word.contains('/'))
+        && words.last().is_some_and(may_go_on)
+    {
+        return Err(wrong(format!("'{word}' may be a host or a path; put DIR before --members")));
+    }
     let mut paths = given.into_iter().flatten().chain(behind.into_iter().map(PathBuf::from));
     let paths = [(); N].map(|()| paths.next());
     if paths.iter().any(Option::is_none) {

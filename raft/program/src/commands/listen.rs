@@ -2,6 +2,7 @@
 //! its operator.
 
 use std::io::{self, Write};
+use std::net::SocketAddr;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::time::Duration;
@@ -26,8 +27,13 @@ pub fn port(address: &str) -> u16 {
 }
 
 /// Listens for clients. `prepare` sets the options of the sockets.
-pub fn for_clients(address: &str, prepare: Prepare) -> Result<Claimed, Failure> {
-    claim(address, prepare, "clients", "client.listen")
+pub fn for_clients(config: &Extended, prepare: Prepare) -> Result<Claimed, Failure> {
+    claim(
+        &config.client_listen,
+        prepare,
+        "clients",
+        if config.is_standalone { "--port" } else { "client.listen" },
+    )
 }
 
 /// Listens for Prometheus and probes, if that is configured.
@@ -72,7 +78,8 @@ pub fn warn_if_exposed(config: &Extended) {
         && !is_loopback(&config.client_listen)
     {
         if config.protected {
-            log::warn!(
+            log::log!(
+                if config.is_standalone { log::Level::Info } else { log::Level::Warn },
                 "protected mode refuses clients of other hosts unless the user default has a password: \
                  set client.password, or client.protected = false"
             );
@@ -95,12 +102,38 @@ pub fn warn_if_exposed(config: &Extended) {
     }
 }
 
+/// Returns a warning for each port at which the node listens elsewhere than its entry says, as after
+/// half an edit.
+pub fn unlisted_addresses(config: &Extended) -> Vec<String> {
+    let Some(own) = config.me().filter(|_| !config.is_standalone) else { return Vec::new() };
+    let differ = |listens: &str, listed: &str| match [listens, listed].map(str::parse::<SocketAddr>)
+    {
+        [Ok(listens), Ok(listed)] if !listens.ip().is_unspecified() => listens != listed,
+        _ => port(listens) != port(listed),
+    };
+    let ports =
+        [("peer", &config.peer_listen, &own.peer), ("client", &config.client_listen, &own.client)];
+    let differing = ports.into_iter().filter(|(_, listens, listed)| differ(listens, listed));
+    Vec::from_iter(differing.map(|(kind, listens, listed)| {
+        format!(
+            "{kind}.listen is {listens}, but cluster.members has this node at {listed}: unless that \
+             is forwarded, no {kind} that uses the list reaches this node"
+        )
+    }))
+}
+
 /// Returns a warning for each file with a secret, a password or a key that all users can read.
 pub fn readable_secrets(config: &Extended, loaded: &Loaded) -> Vec<String> {
     let in_file =
         |setting: &Setting| setting.is_hidden() && matches!(setting.origin, Origin::File(_));
-    let Extended { secret, second_secret, public_key, .. } = config;
-    let named = [&secret.file, &second_secret.file, &config.tls.key, public_key];
+    let Extended { secret, second_secret, password_file, .. } = config;
+    let named = [
+        &secret.file,
+        &second_secret.file,
+        password_file,
+        &config.tls.key,
+        config.public_certificate_key(),
+    ];
     let files = named.into_iter().filter_map(Option::as_deref);
     let files = files.chain(loaded.settings.iter().any(in_file).then_some(Path::new(&loaded.file)));
     let is_open =

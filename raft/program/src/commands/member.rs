@@ -8,6 +8,7 @@ mod watch;
 use client::cluster::Cluster;
 use client::status::{self, ClusterStatus, MemberStatus};
 use comfy_table::{Table, presets};
+use config::Address;
 use console::exit::{self, Failure};
 use console::{print, text};
 use messages::Level;
@@ -24,25 +25,28 @@ pub fn member(options: Member) -> anyhow::Result<()> {
         Member::Add(options) => add(&options.change, &options.node, None, !options.learner),
         Member::Replace(options) => add(&options.change, &options.new, Some(&options.old), true),
         Member::Promote(options) => {
-            let node = options.node;
-            let (status, plan) = begin(&options.change, |voters| voters.push(node.clone()))?;
-            named(&status, &node)?;
+            let status = begin(&options.change)?;
+            let node = named(&status, &options.node)?.name.clone();
+            let plan = plan(&status, |voters| voters.push(node.clone()))?;
             let order = ["RAFT.MEMBER", "PROMOTE", &version(&status), &node];
             carry_out(&options.change, &status, &plan, &order)
         }
         Member::Move(options) => {
-            let to = Move::read(&options)?;
-            let (status, plan) = begin(&options.change, |_| {})?;
+            let mut to = Move::read(&options)?;
+            let status = begin(&options.change)?;
+            to.node.clone_from(&named(&status, &options.node)?.name);
+            let plan = plan(&status, |_| {})?;
             print::line(to.check(&status)?)?;
             let (client, peer) = (to.client.to_string(), to.peer.to_string());
-            let order = ["RAFT.MEMBER", "MOVE", &version(&status), &options.node, &peer, &client];
+            let order = ["RAFT.MEMBER", "MOVE", &version(&status), &to.node, &peer, &client];
             carry_out(&options.change, &status, &plan, &order)
         }
         Member::Remove(options) => {
-            let nodes = options.nodes;
-            let stays = |voter: &String| !nodes.contains(voter);
-            let (status, plan) = begin(&options.change, |voters| voters.retain(stays))?;
-            nodes.iter().try_for_each(|node| named(&status, node).map(drop))?;
+            let status = begin(&options.change)?;
+            let names =
+                options.nodes.iter().map(|node| named(&status, node).map(|it| it.name.clone()));
+            let nodes = names.collect::<Result<Vec<_>, _>>()?;
+            let plan = plan(&status, |voters| voters.retain(|voter| !nodes.contains(voter)))?;
             let version = version(&status);
             let mut order = vec!["RAFT.MEMBER", "REMOVE", &version];
             order.extend(nodes.iter().map(String::as_str));
@@ -82,9 +86,16 @@ fn part(member: &MemberStatus) -> &'static str {
     }
 }
 
-/// Returns the member with this name, so that no plan is shown for one that does not exist.
-fn named<'a>(status: &'a ClusterStatus, name: &str) -> Result<&'a MemberStatus, Failure> {
-    status.members.iter().find(|member| member.name == name).ok_or_else(|| {
+/// Returns the member with this name, or else the only one at this host or address.
+pub fn named<'a>(status: &'a ClusterStatus, name: &str) -> Result<&'a MemberStatus, Failure> {
+    let is_there = |member: &&MemberStatus| {
+        Address::read(&member.address).is_ok_and(|own| {
+            Address::read_at(name, own.port()).is_ok_and(|given| given.is_same(&own))
+        })
+    };
+    let mut there = status.members.iter().filter(is_there);
+    let only_there = there.next().filter(|_| there.next().is_none());
+    status.members.iter().find(|member| member.name == name).or(only_there).ok_or_else(|| {
         Failure::new(exit::FAILED, format!("there is no member called {}", text::plain(name)))
     })
 }
@@ -92,7 +103,7 @@ fn named<'a>(status: &'a ClusterStatus, name: &str) -> Result<&'a MemberStatus, 
 /// Asks a cluster to add the node at the address `own`, unless that is a member.
 pub fn join(cluster: String, own: &str) -> anyhow::Result<()> {
     let change = &Change { at: Some(cluster), plan: false, yes: true };
-    let (new, (status, _)) = (Newcomer::ask(change, own)?, begin(change, |_| {})?);
+    let (new, status) = (Newcomer::ask(change, own)?, begin(change)?);
     if !status.members.iter().any(|member| member.id == new.member.id) {
         leading::call(&status, &new.order(&status, true, None)?)?;
     }
@@ -108,8 +119,9 @@ struct Newcomer {
 
 impl Newcomer {
     fn ask(change: &Change, address: &str) -> Result<Newcomer, Failure> {
-        let status = status::ask(&mut Cluster::new(Some(address))?)?;
-        let (address, cluster) = (address.to_owned(), status.cluster);
+        let mut node = Cluster::new(Some(address))?;
+        let status = status::ask(&mut node)?;
+        let (address, cluster) = (node.address().to_owned(), status.cluster);
         let is_own = |member: &MemberStatus| member.name == status.node;
         let present = || leading::status(&mut Cluster::new(change.at.as_deref())?);
         let text = match status.members.into_iter().find(is_own) {
@@ -156,33 +168,36 @@ impl Newcomer {
 /// Adds the node at this address, perhaps in the place of another.
 fn add(change: &Change, address: &str, old: Option<&str>, votes: bool) -> anyhow::Result<()> {
     let new = Newcomer::ask(change, address)?;
-    let (status, plan) = begin(change, |voters| {
+    let status = begin(change)?;
+    let old = old.map(|old| named(&status, old)).transpose()?.map(|member| &*member.name);
+    let plan = plan(&status, |voters| {
         voters.retain(|voter| Some(voter.as_str()) != old);
         voters.extend(votes.then(|| new.member.name.clone()));
     })?;
-    old.map(|old| named(&status, old)).transpose()?;
-    for open in protection::open_members(&status, Some((&new.member.name, address))) {
+    for open in protection::open_members(&status, Some((&new.member.name, &new.address))) {
         print::line(text::plain(&format!("node {} says: {}", open.node, open.text)))?;
     }
     carry_out(change, &status, &plan, &new.order(&status, votes, old)?)
 }
 
-/// Asks the leader for the members, and plans a change of the voters.
-fn begin(
-    change: &Change,
-    edit: impl FnOnce(&mut Vec<String>),
-) -> Result<(ClusterStatus, Plan), Failure> {
+/// Asks the leader for the members.
+fn begin(change: &Change) -> Result<ClusterStatus, Failure> {
     let status = leading::status(&mut Cluster::new(change.at.as_deref())?)?;
     if status.level.is_none_or(|level| level < Level::NINTH.0) {
         let text =
             "the cluster's level is too low: run this version on all nodes, then `raft upgrade`";
         return Err(Failure::new(exit::FAILED, text));
     }
-    let plan = Plan::new(&status, edit);
+    Ok(status)
+}
+
+/// Plans a change of the voters.
+fn plan(status: &ClusterStatus, edit: impl FnOnce(&mut Vec<String>)) -> Result<Plan, Failure> {
+    let plan = Plan::new(status, edit);
     if !plan.leaves_a_voter() {
         return Err(Failure::new(exit::FAILED, "a cluster needs a voter; nothing was changed"));
     }
-    Ok((status, plan))
+    Ok(plan)
 }
 
 fn version(status: &ClusterStatus) -> String {

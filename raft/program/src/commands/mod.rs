@@ -24,6 +24,7 @@ pub mod serve;
 pub mod set;
 pub mod snapshot;
 pub mod status;
+mod survey;
 pub mod switch;
 pub mod transfer;
 mod typing;

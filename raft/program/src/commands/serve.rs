@@ -7,7 +7,8 @@ mod lobby;
 mod service;
 
 use anyhow::Context;
-use config::{Address, Config, PASSWORD_VARIABLE};
+use config::extended::Extended;
+use config::{Address, Config, Loaded, PASSWORD_VARIABLE};
 use console::exit::{self, Failure};
 use console::logging;
 use console::signals::{self, Hangup};
@@ -23,8 +24,7 @@ pub fn serve(options: options::Serve) -> anyhow::Result<()> {
     if let Some(parent) = options.guarded {
         guard::die_with_parent(parent)?;
     }
-    let (mut config, loaded) =
-        check_config::load("serve", options.config.as_deref(), &flags(&options))?;
+    let (mut config, loaded, warnings) = load(&options)?;
     #[cfg(feature = "grpc")]
     if let Some(address) = &options.grpc {
         listen::check_grpc(&config, address)?;
@@ -32,7 +32,7 @@ pub fn serve(options: options::Serve) -> anyhow::Result<()> {
     let tls = tls::Node::start(&config).map_err(|why| Failure::new(exit::CONFIGURATION, why))?;
     client::login::enable(config.password.as_ref(), tls.as_ref().map(tls::Node::connector));
     logging::start(&config.name, config.log_level, config.log_format);
-    config::strangers(std::env::vars_os()).iter().for_each(|line| log::warn!("{line}"));
+    warnings.iter().for_each(|line| log::warn!("{line}"));
     warn_of_members(&config);
     let readable = listen::readable_secrets(&config, &loaded);
     readable.iter().for_each(|line| log::warn!("{line}"));
@@ -43,6 +43,26 @@ pub fn serve(options: options::Serve) -> anyhow::Result<()> {
     }
     let runtime = runtime::Builder::new_current_thread().enable_time().build();
     runtime.context("cannot start")?.block_on(Driver::new(options, config, tls).run(stop))
+}
+
+fn load(options: &options::Serve) -> Result<(Extended, Loaded, Vec<String>), Failure> {
+    let file = check_config::file("serve", options.config.as_deref(), options.standalone)?;
+    let read = |flags: &[_]| {
+        config::load_extended(file.as_deref(), flags)
+            .map_err(|error| Failure::new(exit::CONFIGURATION, error.to_string()))
+    };
+    let mut flags = flags(options);
+    if let Some(port) = options.port {
+        let (config, ..) = read(&flags)?;
+        if !config.is_standalone {
+            let text =
+                format!("--port needs --standalone; in a cluster, list each member as HOST:{port}");
+            return Err(Failure::new(exit::USAGE, text));
+        }
+        let listen = Address::read(&config.client_listen).expect("it was checked");
+        flags.push(("client-listen", listen.with_port(port.get()).to_string()));
+    }
+    read(&flags)
 }
 
 /// Warns of a member that other hosts cannot connect to, such as `0.0.0.0:7001`. `raft init`
@@ -57,6 +77,7 @@ fn warn_of_members(config: &Config) {
 
 fn flags(options: &options::Serve) -> Vec<(&'static str, String)> {
     let flags = [
+        ("standalone", &options.standalone.then(|| "true".to_owned())),
         ("client-listen", &options.client_listen),
         ("client-timeout", &options.client_timeout),
         ("peer-listen", &options.peer_listen),
@@ -68,7 +89,7 @@ fn flags(options: &options::Serve) -> Vec<(&'static str, String)> {
     flags.into_iter().filter_map(|(name, value)| Some((name, value.clone()?))).collect()
 }
 
-fn announce(config: &config::extended::Extended) {
+fn announce(config: &Extended) {
     log::info!(
         "ready: raft {}, clients at {}, peers at {}, data in {}",
         super::version(),
@@ -78,7 +99,7 @@ fn announce(config: &config::extended::Extended) {
     );
     service::is_up(&format!("node {} of cluster {:016x}", config.name, config.cluster.0));
     listen::warn_if_exposed(config);
-    listed::warn_if_elsewhere(config);
+    listen::unlisted_addresses(config).iter().for_each(|line| log::warn!("{line}"));
     if config.password.is_none() && std::env::var_os(PASSWORD_VARIABLE).is_some() {
         log::warn!(
             "${PASSWORD_VARIABLE} only logs in to other nodes; client.password protects this one"

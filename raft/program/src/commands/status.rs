@@ -6,9 +6,9 @@ use std::io::IsTerminal;
 use std::thread;
 use std::time::Duration;
 
+use client::Client;
 use client::cluster::Cluster;
 use client::status::{self, ClusterStatus, MemberStatus, TroubleStatus};
-use client::{Client, Reply};
 use comfy_table::{CellAlignment, Table, presets};
 use config::limits::Limit;
 use console::exit::{self, Failure};
@@ -18,20 +18,12 @@ use jiff::Timestamp;
 use messages::Level;
 use testbed::view::Info;
 
+use super::survey::{self, Survey};
 use super::{protection, screen};
 use crate::options;
 
-/// Maximum time to wait for a member's reply. A slower member counts as silent.
-const MEMBER_TIMEOUT: Duration = Duration::from_secs(1);
-
 /// The version of each member's program, by the member's name. Only the member itself knows it.
 type Versions = BTreeMap<String, String>;
-
-/// What a member says of itself.
-struct Answer {
-    status: ClusterStatus,
-    version: Option<String>,
-}
 
 /// Runs the subcommand.
 pub fn status(options: options::Status) -> anyhow::Result<()> {
@@ -63,7 +55,7 @@ fn show(cluster: &mut Cluster, options: &options::Status) -> anyhow::Result<()> 
     let asked = status::ask(cluster)?;
     let ((mut status, versions), open) = thread::scope(|scope| {
         let open = scope.spawn(|| protection::open_members(&asked, None));
-        (whole_view(asked.clone()), open.join().unwrap_or_default())
+        (whole_view(asked.clone(), cluster.address()), open.join().unwrap_or_default())
     });
     status.troubles.extend(open);
     if options.output == "json" {
@@ -82,18 +74,9 @@ fn show(cluster: &mut Cluster, options: &options::Status) -> anyhow::Result<()> 
 
 /// Completes the status of the node that answered: adds each member's own report on its role and
 /// its log, and the leader's report on the followers.
-fn whole_view(mut status: ClusterStatus) -> (ClusterStatus, Versions) {
-    let mut answers: Vec<Answer> = thread::scope(|scope| {
-        let asked: Vec<_> = status
-            .members
-            .iter()
-            .map(|member| scope.spawn(|| ask_member(&member.address)))
-            .collect();
-        asked.into_iter().filter_map(|thread| thread.join().ok().flatten()).collect()
-    });
-    // A node of another cluster may answer at a member's address. Its status is ignored.
-    answers.retain(|answer| answer.status.cluster == status.cluster);
-    let ours: Vec<&ClusterStatus> = answers.iter().map(|answer| &answer.status).collect();
+fn whole_view(mut status: ClusterStatus, address: &str) -> (ClusterStatus, Versions) {
+    let Survey { answers, failures } = survey::ask(&status, address, version);
+    let ours: Vec<&ClusterStatus> = answers.iter().map(|(status, _)| status).collect();
     let leader = ours.iter().filter(|answer| answer.role == "leader").max_by_key(|a| a.term);
     if let Some(leader) = leader.filter(|leader| leader.term >= status.term) {
         status.leader = Some(leader.node.clone());
@@ -108,10 +91,13 @@ fn whole_view(mut status: ClusterStatus) -> (ClusterStatus, Versions) {
         };
         let by_itself = ours.iter().find(|answer| answer.node == member.name).and_then(said);
         let by_leader = leader.and_then(said);
-        fill(member, by_itself, by_leader);
+        let is_silent = failures.iter().all(|failure| failure.node != member.name);
+        fill(member, by_itself, by_leader, is_silent);
     }
     status.troubles = troubles(leader.copied(), &ours, &status);
-    let version = |answer: Answer| Some((answer.status.node, answer.version?));
+    status.troubles.extend(failures);
+    let version =
+        |(status, version): (ClusterStatus, Option<String>)| Some((status.node, version?));
     (status, answers.into_iter().filter_map(version).collect())
 }
 
@@ -143,6 +129,7 @@ fn fill(
     member: &mut MemberStatus,
     by_itself: Option<MemberStatus>,
     by_leader: Option<MemberStatus>,
+    is_silent: bool,
 ) {
     match (by_itself, &by_leader) {
         (Some(own), _) => {
@@ -152,7 +139,8 @@ fn fill(
             member.last = own.last;
         }
         (None, Some(seen)) => member.role = seen.role.clone(),
-        (None, None) => member.role = Some("silent".into()),
+        (None, None) if is_silent => member.role = Some("silent".into()),
+        (None, None) => {}
     }
     if let Some(seen) = by_leader {
         member.matched = seen.matched;
@@ -163,14 +151,9 @@ fn fill(
     }
 }
 
-fn ask_member(address: &str) -> Option<Answer> {
-    let mut client = Client::connect(address, MEMBER_TIMEOUT).ok()?;
-    let Reply::Bulk(json) = client.call(&["RAFT.STATUS"]).ok()? else { return None };
-    let status = serde_json::from_slice(&json).ok()?;
-    // Released versions name themselves only in `INFO`, which a user may have no right to.
-    let info = Info::ask(&mut client, "server").ok().flatten();
-    let version = info.and_then(|info| info.text("raft_version").map(str::to_owned));
-    Some(Answer { status, version })
+/// Released versions name themselves only in `INFO`, for which a user may lack the permission.
+fn version(client: &mut Client) -> Option<String> {
+    Info::ask(client, "server").ok()??.text("raft_version").map(str::to_owned)
 }
 
 /// Adds the versions here, because a new field in `MemberStatus` would break its users' code.
@@ -205,10 +188,7 @@ fn table(status: &ClusterStatus, versions: &Versions) -> String {
     for column in table.column_iter_mut().skip(3) {
         column.set_cell_alignment(CellAlignment::Right);
     }
-    let troubles = status.troubles.iter();
-    let line =
-        |each: &TroubleStatus| format!("node {} says: {}\n", each.node, text::plain(&each.text));
-    let troubles: String = troubles.map(line).collect();
+    let troubles: String = status.troubles.iter().map(|each| survey::line(each) + "\n").collect();
     format!("{}\n{troubles}{}", lines(&mut table).join("\n"), summary(status))
 }
 

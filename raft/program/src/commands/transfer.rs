@@ -4,12 +4,17 @@ use client::cluster::Cluster;
 use console::exit::{self, Failure};
 use console::print;
 
-use super::leading;
+use super::{leading, member};
 use crate::options;
 
 /// Runs the subcommand.
-pub fn transfer(options: options::Transfer) -> anyhow::Result<()> {
+pub fn transfer(mut options: options::Transfer) -> anyhow::Result<()> {
     let status = leading::status(&mut Cluster::new(options.at.as_deref())?)?;
+    if let Some(node) = &mut options.node
+        && let Ok(member) = member::named(&status, node)
+    {
+        node.clone_from(&member.name);
+    }
     let before = status.leader.clone().unwrap_or_default();
     if options.node.as_ref() == Some(&before) {
         return Ok(print::line(format!("node {before} leads already"))?);

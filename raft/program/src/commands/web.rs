@@ -7,6 +7,7 @@ use std::{env, thread};
 
 use client::cluster::Cluster;
 use client::status;
+use config::Address;
 use console::exit::{self, Failure};
 use console::{print, signals};
 use page::Collector;
@@ -20,6 +21,9 @@ pub const LOOPBACK: &str = "127.0.0.1:0";
 /// Runs the subcommand.
 pub fn web(options: options::Web) -> anyhow::Result<()> {
     let listen = options.listen.as_deref().unwrap_or(LOOPBACK);
+    // Without a port, the system chooses one.
+    let host = Address::read_at(listen, 1).ok().filter(|_| Address::read(listen).is_err());
+    let listen = &host.map_or(listen.to_owned(), |host| host.with_port(0).to_string());
     if !names::is_address(listen) {
         let text = format!("--listen: expected HOST:PORT, such as 0.0.0.0:8080, not '{listen}'");
         return Err(Failure::new(exit::USAGE, text).into());

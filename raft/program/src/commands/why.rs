@@ -4,8 +4,6 @@
 mod sentences;
 
 use std::collections::BTreeSet;
-use std::thread;
-use std::time::Duration;
 
 use client::cluster::Cluster;
 use client::history::{Account, What};
@@ -16,10 +14,8 @@ use console::exit::{self, Failure};
 use console::print;
 
 use self::sentences::{why_leader, why_no_leader};
+use super::survey::{self, Survey};
 use crate::options;
-
-/// Maximum time to wait for a node. A slower one counts as silent.
-const PATIENCE: Duration = Duration::from_secs(1);
 
 /// Runs `raft why-leader`.
 pub fn leader(options: options::Why) -> anyhow::Result<()> {
@@ -59,15 +55,12 @@ struct Answers {
 }
 
 fn ask(at: Option<&str>) -> anyhow::Result<Answers> {
-    let first = status::ask(&mut Cluster::new(at)?)?;
-    let answers: Vec<_> = thread::scope(|scope| {
-        let asked: Vec<_> =
-            first.members.iter().map(|member| scope.spawn(|| ask_one(&member.address))).collect();
-        asked.into_iter().map(|thread| thread.join().ok().flatten()).collect()
-    });
-    let ours = answers.into_iter().flatten().filter(|(status, ..)| status.cluster == first.cluster);
+    let mut cluster = Cluster::new(at)?;
+    let first = status::ask(&mut cluster)?;
+    let Survey { answers, failures } = survey::ask(&first, cluster.address(), history);
+    let ours = answers.into_iter().filter_map(|(status, history)| Some((status, history?)));
     let (mut statuses, mut accounts, mut recovering) = (Vec::new(), Vec::new(), BTreeSet::new());
-    for (status, account, is_recovering) in ours {
+    for (status, (account, is_recovering)) in ours {
         recovering.extend(is_recovering.then(|| status.node.clone()));
         statuses.push(status);
         accounts.push(account);
@@ -76,27 +69,22 @@ fn ask(at: Option<&str>) -> anyhow::Result<Answers> {
         statuses.push(first);
     }
     let troubles: Vec<TroubleStatus> =
-        statuses.iter().flat_map(|status| status.troubles.clone()).collect();
+        statuses.iter().flat_map(|status| status.troubles.clone()).chain(failures).collect();
     // What an old leader says is over when another one has been elected.
     let newest = statuses.into_iter().max_by_key(|status| (status.term, status.leader.is_some()));
     let status = ClusterStatus { troubles, ..newest.expect("at least the first") };
     Ok(Answers { status, accounts, recovering })
 }
 
-/// Returns a node's status and history, and whether it is recovering.
-fn ask_one(address: &str) -> Option<(ClusterStatus, Account, bool)> {
-    let mut client = Client::connect(address, PATIENCE).ok()?;
-    let mut json = |command: &str| match client.call(&[command]).ok()? {
-        Reply::Bulk(json) => Some(json),
-        _ => None,
-    };
-    let status: ClusterStatus = serde_json::from_slice(&json("RAFT.STATUS")?).ok()?;
-    let account: Account = serde_json::from_slice(&json("RAFT.HISTORY")?).ok()?;
-    let info = Info::ask(&mut client, "raft").ok().flatten();
+/// Returns a node's history, and whether it is recovering.
+fn history(client: &mut Client) -> Option<(Account, bool)> {
+    let Reply::Bulk(json) = client.call(&["RAFT.HISTORY"]).ok()? else { return None };
+    let account: Account = serde_json::from_slice(&json).ok()?;
+    let info = Info::ask(client, "raft").ok().flatten();
     let is_recovering = match info.and_then(|info| info.number("raft_recovering")) {
         Some(flag) => flag == 1,
         // Before 0.3.0, only the history tells.
         None => account.events.last().is_some_and(|past| past.what == What::Forgetful),
     };
-    Some((status, account, is_recovering))
+    Some((account, is_recovering))
 }

@@ -16,7 +16,7 @@ pub struct Backup {
     /// New file, or - for standard output; an existing file is never overwritten
     #[structopt(value_name = "FILE", parse(from_os_str))]
     pub file: PathBuf,
-    /// Address of the node, or several to try [default: $RAFT_AT, else 127.0.0.1:7001]
+    /// Address of the node, or several to try [default: $RAFT_AT, else the local node]
     #[structopt(long, value_name = "HOST:PORT,...")]
     pub at: Option<String>,
     /// Takes only the keys that match, as `KEYS` does

@@ -14,7 +14,7 @@ use structopt::StructOpt;
 pub struct Follow {
     #[structopt(flatten)]
     pub old: server::Options,
-    /// Addresses of the cluster, tried in this order [default: $RAFT_AT, else 127.0.0.1:7001]
+    /// Addresses of the cluster, tried in this order [default: $RAFT_AT, else the local node]
     #[structopt(long, value_name = "HOST:PORT,...")]
     pub at: Option<String>,
     /// Only tells what would come, and what stands in the way

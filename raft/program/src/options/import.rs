@@ -24,7 +24,7 @@ pub struct Import {
     pub users: Option<PathBuf>,
     #[structopt(flatten)]
     pub drops: Drops,
-    /// Addresses of the cluster, tried in this order [default: $RAFT_AT, else 127.0.0.1:7001]
+    /// Addresses of the cluster, tried in this order [default: $RAFT_AT, else the local node]
     #[structopt(long, value_name = "HOST:PORT,...")]
     pub at: Option<String>,
 }

@@ -19,7 +19,7 @@ pub enum Member {
 /// Shows the members, which of them vote, and how far each is
 #[derive(Debug, StructOpt)]
 pub struct MemberList {
-    /// Addresses of the cluster, tried in this order [default: $RAFT_AT, else 127.0.0.1:7001]
+    /// Addresses of the cluster, tried in this order [default: $RAFT_AT, else the local node]
     #[structopt(long, value_name = "HOST:PORT,...")]
     pub at: Option<String>,
 }
@@ -28,7 +28,7 @@ pub struct MemberList {
 // in their help.)
 #[derive(Debug, StructOpt)]
 pub struct Change {
-    /// Addresses of the cluster, tried in this order [default: $RAFT_AT, else 127.0.0.1:7001]
+    /// Addresses of the cluster, tried in this order [default: $RAFT_AT, else the local node]
     #[structopt(long, value_name = "HOST:PORT,...")]
     pub at: Option<String>,
     /// Shows the plan, and changes nothing

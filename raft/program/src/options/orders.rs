@@ -9,7 +9,7 @@ use structopt::StructOpt;
 #[derive(Debug, StructOpt)]
 #[structopt(after_help = "EXAMPLES:\n    raft snapshot\n    raft snapshot --at 127.0.0.1:7002")]
 pub struct Snapshot {
-    /// Address of the node, or several to try [default: $RAFT_AT, else 127.0.0.1:7001]
+    /// Address of the node, or several to try [default: $RAFT_AT, else the local node]
     #[structopt(long, value_name = "HOST:PORT,...")]
     pub at: Option<String>,
 }
@@ -18,7 +18,7 @@ pub struct Snapshot {
 #[derive(Debug, StructOpt)]
 #[structopt(after_help = "EXAMPLES:\n    raft verify\n    raft verify --at 127.0.0.1:7002")]
 pub struct Verify {
-    /// Address of a node, or several to try [default: $RAFT_AT, else 127.0.0.1:7001]
+    /// Address of a node, or several to try [default: $RAFT_AT, else the local node]
     #[structopt(long, value_name = "HOST:PORT,...")]
     pub at: Option<String>,
 }
@@ -29,7 +29,7 @@ pub struct Verify {
     after_help = "An upgraded cluster keeps the level that it had, so that nodes of the older version can serve in it,\nand come back. What needs a higher level is refused until then. `raft status` shows the level.\n\nEXAMPLE:\n    raft upgrade --at 127.0.0.1:7001"
 )]
 pub struct Upgrade {
-    /// Addresses of the cluster, tried in this order [default: $RAFT_AT, else 127.0.0.1:7001]
+    /// Addresses of the cluster, tried in this order [default: $RAFT_AT, else the local node]
     #[structopt(long, value_name = "HOST:PORT,...")]
     pub at: Option<String>,
 }
@@ -43,7 +43,7 @@ pub struct Transfer {
     /// Name of the node that is to lead [default: the one that has most of the log]
     #[structopt(value_name = "NODE")]
     pub node: Option<String>,
-    /// Addresses of the cluster, tried in this order [default: $RAFT_AT, else 127.0.0.1:7001]
+    /// Addresses of the cluster, tried in this order [default: $RAFT_AT, else the local node]
     #[structopt(long, value_name = "HOST:PORT,...")]
     pub at: Option<String>,
 }
@@ -60,7 +60,7 @@ pub struct Set {
     /// The new value
     #[structopt(value_name = "VALUE", parse(try_from_str = words::duration))]
     pub value: Duration,
-    /// Addresses of the cluster, tried in this order [default: $RAFT_AT, else 127.0.0.1:7001]
+    /// Addresses of the cluster, tried in this order [default: $RAFT_AT, else the local node]
     #[structopt(long, value_name = "HOST:PORT,...")]
     pub at: Option<String>,
 }
@@ -68,7 +68,7 @@ pub struct Set {
 // A doc comment here would replace the help of the subcommands.
 #[derive(Debug, StructOpt)]
 pub struct Why {
-    /// Addresses of the cluster, tried in this order [default: $RAFT_AT, else 127.0.0.1:7001]
+    /// Addresses of the cluster, tried in this order [default: $RAFT_AT, else the local node]
     #[structopt(long, value_name = "HOST:PORT,...")]
     pub at: Option<String>,
 }

@@ -11,7 +11,7 @@ use structopt::StructOpt;
 pub struct Switch {
     #[structopt(flatten)]
     pub old: server::Options,
-    /// Addresses of the cluster, tried in this order [default: $RAFT_AT, else 127.0.0.1:7001]
+    /// Addresses of the cluster, tried in this order [default: $RAFT_AT, else the local node]
     #[structopt(long, value_name = "HOST:PORT,...")]
     pub at: Option<String>,
     #[structopt(flatten)]

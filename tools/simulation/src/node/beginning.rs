@@ -126,6 +126,7 @@ impl<M: StateMachine> Node<M> {
             readmits: asks,
             joins: false,
             capacity: u64::MAX,
+            is_standalone: false,
             replacement_interval: Micros(scenario.replacement_interval),
             heartbeat,
             election,

@@ -18,23 +18,23 @@ use crate::options::{self, MemberMove};
 const PATIENCE: Duration = Duration::from_secs(2);
 
 /// The new addresses of a member.
-pub struct Move<'a> {
-    node: &'a str,
+pub struct Move {
+    pub node: String,
     pub client: Address,
     pub peer: Address,
 }
 
-impl<'a> Move<'a> {
+impl Move {
     /// Reads the addresses of the command line.
-    pub fn read(options: &'a MemberMove) -> Result<Move<'a>, Failure> {
+    pub fn read(options: &MemberMove) -> Result<Move, Failure> {
         let wrong = |why: String| Failure::new(exit::USAGE, why);
-        let read = |text: &str| {
-            let address = Address::read(text).and_then(Address::callable);
+        let read = |text: &str, port| {
+            let address = Address::read_at(text, port).and_then(Address::callable);
             address.map_err(|what| wrong(format!("'{}': expected {what}", text::plain(text))))
         };
-        let client = read(&options.client)?;
+        let client = read(&options.client, Address::DEFAULT_PORT)?;
         let peer = match &options.peer {
-            Some(peer) => read(peer)?,
+            Some(peer) => read(peer, client.port().saturating_add(PEER_PORT_OFFSET))?,
             None => {
                 let port = options::client_port(&client.port().to_string()).map_err(wrong)?;
                 client.with_port(port + PEER_PORT_OFFSET)
@@ -43,7 +43,7 @@ impl<'a> Move<'a> {
         if peer.is_same(&client) {
             return Err(wrong("--peer: expected another address than that for clients".to_owned()));
         }
-        Ok(Move { node: &options.node, client, peer })
+        Ok(Move { node: options.node.clone(), client, peer })
     }
 
     /// Checks the new addresses. Returns a line that shows them beside the present ones.
@@ -75,7 +75,7 @@ impl<'a> Move<'a> {
             exit::UNAVAILABLE => self.not_there(&failure.to_string()),
             _ => failure,
         })?;
-        if (&there.cluster, &*there.node) == (&status.cluster, self.node) {
+        if (&there.cluster, &there.node) == (&status.cluster, &self.node) {
             return Ok(());
         }
         let text = format!(

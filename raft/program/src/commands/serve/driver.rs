@@ -53,6 +53,7 @@ impl Driver {
                 true => Origin::Bootstrap(config.pinned()),
                 false => Origin::Created(config.cluster),
             },
+            is_standalone: config.is_standalone,
             readmits: config.readmit,
             replacement_interval: REPLACEMENT_INTERVAL,
             joins: options.join.is_some(),
@@ -104,6 +105,7 @@ impl Driver {
                 let answer = ask(&address, Duration::from_micros(timeout.0));
                 Fact::Answer { round, address, answer }
             }),
+            Action::Offer(..) if self.config.is_standalone => {} // no other node asks
             Action::Offer(offer, why) => self.offer(&offer, &why)?,
             Action::Create(new) => {
                 let mut disk =

@@ -1,8 +1,6 @@
 //! The list in `cluster.members`, which may have the first members or those of any later time. The
 //! log alone says who is a member.
 
-use std::net::SocketAddr;
-
 use client::cluster::Cluster;
 use client::status;
 use config::{Config, Member};
@@ -29,18 +27,4 @@ pub fn lacking(config: &Config, addresses: &str) -> Vec<Member> {
 pub fn others(config: &Config) -> String {
     let others = config.members.iter().filter(|member| member.name != config.name);
     Vec::from_iter(others.map(|member| &*member.client)).join(", ")
-}
-
-/// Warns if the node listens for others elsewhere than its entry says, as after half an edit. Names
-/// are not looked up, so they count as right.
-pub fn warn_if_elsewhere(config: &Config) {
-    let Some(Member { peer, .. }) = config.me() else { return };
-    let both = [&config.peer_listen, peer].map(|address| address.parse::<SocketAddr>());
-    let [Ok(listens), Ok(listed)] = both else { return };
-    if listens != listed && !(listens.ip().is_unspecified() && listens.port() == listed.port()) {
-        log::warn!(
-            "peer.listen is {listens}, but cluster.members has this node at {listed}: unless that is \
-             forwarded, no node reaches this one. Look at client.listen, too"
-        );
-    }
 }

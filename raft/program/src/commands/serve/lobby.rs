@@ -9,7 +9,7 @@ use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
 use anyhow::Context;
-use config::Config;
+use config::extended::Extended;
 use console::text;
 use messages::{ClusterId, Level, NodeId};
 use redis_server::parser::{Parser, Progress};
@@ -88,12 +88,12 @@ impl Drop for Joined {
 impl Lobby {
     /// Begins to answer, on a thread of its own.
     pub fn open(
-        config: &Config,
+        config: &Extended,
         tls: Option<&tls::Node>,
         offer: &Offer,
         why: &str,
     ) -> anyhow::Result<Lobby> {
-        let claimed = listen::for_clients(&config.client_listen, |_| Ok(()))?;
+        let claimed = listen::for_clients(config, |_| Ok(()))?;
         let encryption = tls.and_then(tls::Node::for_clients).context("there is no secret")?;
         let (replies, shown) = watch::channel(Replies::new(offer, why));
         let runtime = runtime::Builder::new_current_thread().enable_all().build()?;

@@ -3,9 +3,10 @@
 use std::collections::BTreeSet;
 
 use client::history::{Account, Past, What};
-use client::status::{ClusterStatus, TroubleStatus};
-use console::text;
+use client::status::ClusterStatus;
 use jiff::Timestamp;
+
+use crate::commands::survey;
 
 const START_OR_RECOVER: &str = "start the voters that do not answer; if their data is lost for good, see `raft recover --help`";
 
@@ -36,6 +37,7 @@ pub fn why_leader(accounts: &[Account], status: &ClusterStatus) -> Option<Vec<St
         lines.push(format!("it got the vote of {}", nodes(&voters)));
     }
     lines.extend(silent(accounts, status));
+    lines.extend(status.troubles.iter().filter(|it| survey::is_failure(it)).map(survey::line));
     Some(lines)
 }
 
@@ -107,9 +109,7 @@ pub fn why_no_leader(
              or is an older copy"
         )
     }));
-    let says =
-        |each: &TroubleStatus| format!("node {} says: {}", each.node, text::plain(&each.text));
-    lines.extend(status.troubles.iter().map(says));
+    lines.extend(status.troubles.iter().map(survey::line));
     // Before the first term, empty nodes may still elect each other, and nothing can be recovered.
     let lost = if status.term > 0 { forgetful.clone() } else { BTreeSet::new() };
     if voters - lost.len() < majority && !lost.is_empty() {
@@ -120,7 +120,7 @@ pub fn why_no_leader(
         );
         return lines;
     }
-    if answers < majority + lost.len() {
+    if answers < majority + lost.len() && silent(accounts, status).is_some() {
         lines.push(START_OR_RECOVER.to_owned());
     }
     // A recovering node asks for no votes, so the others miss it on a working network, too.
@@ -160,9 +160,12 @@ fn missed<'a>(nodes: &BTreeSet<&'a str>, status: &ClusterStatus) -> BTreeSet<&'a
     nodes.iter().copied().filter(is_missed).collect()
 }
 
-/// Returns a line about the members that do not answer, if there are any.
+/// Returns a line about the members that do not answer, if there are any for no known reason.
 fn silent(accounts: &[Account], status: &ClusterStatus) -> Option<String> {
-    let answers = |name: &str| accounts.iter().any(|account| account.node == name);
+    let answers = |name: &str| {
+        accounts.iter().any(|account| account.node == name)
+            || status.troubles.iter().any(|it| it.node == name && survey::is_failure(it))
+    };
     let names = status.members.iter().map(|member| &*member.name);
     let silent: BTreeSet<&str> = names.filter(|name| !answers(name)).collect();
     let verb = if silent.len() == 1 { "does" } else { "do" };
@@ -199,6 +202,8 @@ fn time(past: &Past) -> String {
 
 #[cfg(test)]
 mod tests {
+    use client::status::TroubleStatus;
+
     use super::*;
 
     fn status(leader: Option<&str>, term: u64) -> ClusterStatus {

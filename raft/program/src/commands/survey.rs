@@ -1,0 +1,96 @@
+//! Asks all members at once, for `raft status` and `raft why-leader`. Must never drop an error with
+//! which a node has answered.
+
+use std::io::{self, ErrorKind};
+use std::thread;
+use std::time::Duration;
+
+use client::status::{ClusterStatus, MemberStatus, TroubleStatus};
+use client::{Client, Reply, login};
+use servers::net::names;
+
+/// Maximum time to wait for a member. A slower one counts as silent.
+const TIMEOUT: Duration = Duration::from_secs(1);
+/// The kind of warning for a member that answers with an error.
+const ERROR: &str = "error";
+/// The kind of warning for a member whose name this host cannot resolve.
+const UNRESOLVED: &str = "unresolved";
+
+/// What the members have answered.
+pub struct Survey<T> {
+    /// The status of each that has told it, with its further answer.
+    pub answers: Vec<(ClusterStatus, Option<T>)>,
+    /// Why others have not, unless they are simply down or silent.
+    pub failures: Vec<TroubleStatus>,
+}
+
+/// Asks the members of `first`, which came from `address`, for their status and for `more`.
+pub fn ask<T: Send>(
+    first: &ClusterStatus,
+    address: &str,
+    more: fn(&mut Client) -> Option<T>,
+) -> Survey<T> {
+    let ask = |member: &MemberStatus| {
+        // Through a tunnel or in protected mode, a node may answer only where it was found.
+        let found = (member.name == first.node).then(|| status_at(address).ok()).flatten();
+        let found = found.filter(|(status, _)| status.node == member.name);
+        let (status, mut client) = found.map_or_else(|| status_at(&member.address), Ok)?;
+        Ok((status, more(&mut client)))
+    };
+    let mut survey = Survey { answers: Vec::new(), failures: Vec::new() };
+    thread::scope(|scope| {
+        let asked = first.members.iter().map(|member| (member, scope.spawn(|| ask(member))));
+        for (member, thread) in Vec::from_iter(asked) {
+            let result: Result<_, NoStatus> = thread.join().expect("a panic ends the process");
+            match result {
+                Ok(answer) if answer.0.cluster == first.cluster => survey.answers.push(answer),
+                Err(Some((kind, text))) => {
+                    let (node, kind) = (member.name.clone(), kind.to_owned());
+                    survey.failures.push(TroubleStatus {
+                        node,
+                        kind,
+                        about: None,
+                        lasts_ms: 0,
+                        text,
+                    });
+                }
+                Ok(_) | Err(None) => {}
+            }
+        }
+    });
+    survey
+}
+
+/// Returns whether a warning is one of the [failures](Survey::failures).
+pub fn is_failure(warning: &TroubleStatus) -> bool {
+    [ERROR, UNRESOLVED].contains(&&*warning.kind)
+}
+
+/// Formats a warning, or one of the [failures](Survey::failures).
+pub fn line(warning: &TroubleStatus) -> String {
+    let verb = if warning.kind == UNRESOLVED { "was not asked" } else { "says" };
+    console::text::plain(&format!("node {} {verb}: {}", warning.node, warning.text))
+}
+
+/// The kind and the text of a failure, if there is more to say than that the node is silent.
+type NoStatus = Option<(&'static str, String)>;
+
+fn status_at(address: &str) -> Result<(ClusterStatus, Client), NoStatus> {
+    let explain = |error: io::Error| match error.kind() {
+        ErrorKind::PermissionDenied | ErrorKind::ResourceBusy if error.raw_os_error().is_none() => {
+            Some((ERROR, error.to_string()))
+        }
+        _ => {
+            let error = names::resolve_within(address, TIMEOUT).err()?;
+            Some((UNRESOLVED, format!("this host cannot resolve {address}: {error}")))
+        }
+    };
+    let mut client = Client::connect(address, TIMEOUT).map_err(explain)?;
+    // A node that refuses a connection has replied, and closed it, before it is asked.
+    let _ = client.send(&["RAFT.STATUS"]);
+    match client.receive().map_err(explain)? {
+        Reply::Bulk(json) => Ok((serde_json::from_slice(&json).or(Err(None))?, client)),
+        Reply::Error(error) => Err(Some((ERROR, login::explained(&error)))),
+        _ => Err(None),
+    }
+}
