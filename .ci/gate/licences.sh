@@ -1,0 +1,3 @@
+step "licences and sources of the dependencies"
+conda tools/licences cargo-deny=0.19.0
+target/tools/licences/bin/cargo-deny --locked check licenses sources

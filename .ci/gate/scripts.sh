@@ -1,0 +1,10 @@
+step "lints of the scripts and the hosted workflow"
+conda tools/scripts actionlint=1.7.12 shellcheck=0.11.0
+tools=$PWD/target/tools/scripts/bin
+"$tools/shellcheck" .ci/run .ci/*.sh .ci/*/*.sh docs/book deploy/manual
+"$tools/actionlint" -shellcheck "$tools/shellcheck"
+lint_python .ci
+target/linters/bin/python -m mypy --strict --cache-dir target/mypy .ci/*.py
+
+step "tests of .ci"
+.ci/test_run.py

@@ -1,0 +1,92 @@
+# Functions for the checks in .ci/gate and .ci/slow.
+
+# Starts a step with this title. Its time is printed when it ends.
+step() {
+    end_step
+    step_title=$1 step_start=$SECONDS
+    printf '\n== %s\n' "$1"
+}
+end_step() { [ -z "${step_title:-}" ] || echo "-- $((SECONDS - step_start)) s: $step_title"; }
+trap end_step EXIT
+
+fail() {
+    echo "$0: $1" >&2
+    exit 1
+}
+
+# Queues a command that runs at idle priority while later checks wait for their clusters. The check passes only if it does.
+# It must have no deadline, and must not write to disk.
+defer() { echo "${*@Q}" >>"$DEFERRED"; }
+
+# Builds the tests and the programs in target/debug.
+build() {
+    step "build"
+    cargo test --locked --no-run
+}
+
+# ignored_tests CARGO_ARGUMENT...: prints "NAME REASON" for each ignored test. libtest shows a reason only when it skips the test.
+ignored_tests() {
+    cargo test "$@" -- --ignored --list | sed -n 's/: test$//p' | xargs -r cargo test "$@" -- --exact |
+        sed -n 's/^test \([^ ]*\) .*\.\.\. ignored,\?/\1/p'
+}
+
+# run_ignored CARGO_COMMAND...: runs the tests in the lines of `ignored_tests` that it reads.
+run_ignored() {
+    local names
+    mapfile -t names < <(cut -d ' ' -f 1)
+    [ ${#names[@]} -gt 0 ] || fail "found no tests to run"
+    "$@" --no-fail-fast -- --ignored --exact "${names[@]}"
+}
+
+as_root() {
+    if [ "$(id -u)" -eq 0 ]; then
+        "$@"
+    else
+        echo "Running with sudo: $*"
+        sudo --preserve-env env "PATH=$PATH:/usr/sbin:/sbin" "HOME=$HOME" "$@"
+    fi
+}
+
+# Installs those of these Debian packages that are missing.
+debian() {
+    local package missing=()
+    for package in "$@"; do
+        [ "$(dpkg-query -W -f '${db:Status-Status}' "$package" 2>/dev/null)" = installed ] || missing+=("$package")
+    done
+    [ ${#missing[@]} -gt 0 ] || return 0
+    echo "Installing system-wide with apt-get: ${missing[*]}"
+    as_root apt-get update -q
+    as_root env DEBIAN_FRONTEND=noninteractive apt-get install -q -y --no-install-recommends "${missing[@]}"
+    for package in "${missing[@]}"; do
+        if [[ -d /run/systemd/system && $package =~ ^(prometheus|redis-server) ]]; then
+            echo "Disabling the service $package that this has installed: the tests start their own"
+            as_root systemctl disable --now "$package"
+        fi
+    done
+}
+
+# conda DIRECTORY PACKAGE=VERSION...: installs from conda-forge into target/DIRECTORY, unless it has exactly these.
+conda() {
+    local prefix=$PWD/target/${1:?} packages=("${@:2}")
+    [ "$(cat "$prefix/pinned" 2>/dev/null)" != "${packages[*]}" ] || return 0
+    command -v micromamba >/dev/null || fail "needs micromamba, to install ${packages[*]}"
+    echo "Installing into target/$1 from conda-forge: ${packages[*]}"
+    rm -rf "$prefix"
+    micromamba create -q -y -p "$prefix" -c conda-forge "${packages[@]}"
+    echo "${packages[*]}" >"$prefix/pinned"
+}
+
+# pypi DIRECTORY ARGUMENT...: runs `pip install` in the virtual environment target/DIRECTORY.
+pypi() {
+    debian python3-venv
+    echo "Installing into target/$1 from PyPI: ${*:2}"
+    [ -x "target/$1/bin/python" ] || python3 -m venv "target/$1"
+    "target/$1/bin/python" -m pip install -q --disable-pip-version-check "${@:2}"
+}
+
+# Runs ruff in this directory. Leaves ruff and mypy in target/linters.
+lint_python() {
+    pypi linters -c languages/python/pinned.txt mypy ruff
+    env -C "$1" "$PWD/target/linters/bin/ruff" check --no-cache .
+    env -C "$1" "$PWD/target/linters/bin/ruff" format --no-cache --check .
+}

@@ -1,0 +1,20 @@
+# packages: raft behavioral_tests
+
+build
+program=(--raft "$PWD/target/debug/raft")
+
+step "20,000 counts while leaders are killed"
+target/debug/no_lost_counts --counts 20000 "${program[@]}"
+
+step "10,000 counts in sessions while leaders are killed"
+target/debug/no_lost_counts --counts 10000 --sessions "${program[@]}"
+
+step "leaders that are killed, paused and cut off, and clients that do not notice"
+target/debug/unnoticed_faults --times 5 "${program[@]}"
+
+step "partial network partitions"
+target/debug/half_networks --rounds 4 "${program[@]}"
+
+step "three minutes of faults on five processes"
+debian strace faketime
+target/debug/chaos --minutes 3 --nodes 5 --seed 1 "${program[@]}"

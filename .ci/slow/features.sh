@@ -1,0 +1,12 @@
+# tests: processes transport
+# paths: *.rs
+
+step "lints with other features"
+cargo clippy --workspace --all-targets --features raft/grpc -- -D warnings
+cargo clippy -p raft --no-default-features -- -D warnings
+cargo clippy -p raft --no-default-features --features program -- -D warnings
+RUSTDOCFLAGS="-D warnings" cargo doc --workspace --no-deps --lib --features raft/grpc
+
+step "interoperation with libzmq"
+debian g++
+cargo test --workspace --features raft/grpc,raft/libzmq,unit_tests/libzmq --test processes --test transport libzmq::

@@ -1,0 +1,24 @@
+# packages: raft
+# paths: *.rs
+
+step "type check for macOS, which links nothing and compiles no C"
+target=aarch64-apple-darwin
+version=1.96.0 # conda-forge has no standard library of 1.95 for that target
+folder=$PWD/target/macos
+
+# Without their dependencies, which are a second C toolchain.
+conda macos/rust --no-deps "rust=$version" "rust-std-$(rustc --print host-tuple)=$version" "rust-std-$target=$version"
+
+# The C compiler's stub only lists the headers of one file, by which Lua's build finds the source.
+cat >"$folder/cc" <<'END'
+#!/usr/bin/env bash
+while [ $# -gt 1 ]; do
+    [ "$1" != -o ] || object=$2
+    shift
+done
+[[ $1 != */lua-src*/lapi.c ]] || cc -MM -MP -MF "$object.d" "$1"
+END
+chmod +x "$folder/cc"
+
+PATH=$folder/rust/bin:$PATH TARGET_CC=$folder/cc TARGET_AR=true RUSTFLAGS="-D warnings" \
+    cargo check --locked --workspace --all-targets --keep-going --target "$target" --target-dir "$folder"

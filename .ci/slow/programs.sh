@@ -1,0 +1,13 @@
+# tests: processes
+# paths: docs/tls.md
+
+step "tests that are long, or need client libraries, Prometheus, strace, faketime, or to mount file systems"
+debian redis-server zstd xz-utils bzip2 lz4 strace faketime btrfs-progs iproute2 openssl prometheus prometheus-redis-exporter
+command -v npm >/dev/null || debian npm
+pypi clients/venv redis==8.2.1
+node_redis=6.4.0
+[ "$(node -p 'parseInt(process.versions.node)')" -ge 20 ] || node_redis=5.12.5 # for the Node of Debian 12
+echo "Installing into target/clients/node from npm: redis@$node_redis"
+npm install --silent --no-audit --no-fund --save-exact --prefix "$PWD/target/clients/node" "redis@$node_redis"
+ignored_tests --test processes | grep -Ev ' slow$|operator::|newer::|manual::' |
+    run_ignored as_root env "RAFT_CLIENTS=$PWD/target/clients" cargo test --test processes

@@ -1,0 +1,167 @@
+#!/usr/bin/env python3
+"""Tests `.ci/run` in a copy of the project: which checks are due, and what a run records."""
+
+import os
+import re
+import shutil
+import subprocess
+import tempfile
+import unittest
+from pathlib import Path
+
+ROOT = Path(__file__).resolve().parent.parent
+GATE = {script.stem for script in ROOT.glob(".ci/gate/*.sh")}
+SLOW = {script.stem for script in ROOT.glob(".ci/slow/*.sh")}
+RUN_NODES = SLOW - {"api", "fuzz", "seeds", "worlds"}
+
+
+class Project(unittest.TestCase):
+    """A copy in which all checks are recorded as passed, with the original's fingerprints."""
+
+    root: Path
+
+    @classmethod
+    def setUpClass(cls) -> None:
+        cls.root = Path(cls.enterClassContext(tempfile.TemporaryDirectory())) / "a copy"
+        listing = ["git", "ls-files", "-z", "--cached", "--others", "--exclude-standard"]
+        for file in subprocess.check_output(listing, cwd=ROOT, text=True).split("\0"):
+            if (ROOT / file).is_file():
+                (cls.root / file).parent.mkdir(parents=True, exist_ok=True)
+                shutil.copy(ROOT / file, cls.root / file, follow_symlinks=False)
+        subprocess.run(["git", "init", "-q"], cwd=cls.root, check=True)
+        fingerprints = subprocess.check_output([ROOT / ".ci/fingerprints.py"], text=True)
+        (cls.root / ".ci/passed").write_text(fingerprints)
+
+    def write(self, file: str, text: str, mode: str = "w") -> None:
+        """Changes a file until the test ends."""
+        path = self.root / file
+        if path.exists():
+            self.addCleanup(path.write_bytes, path.read_bytes())
+        else:
+            self.addCleanup(path.unlink)
+        path.parent.mkdir(exist_ok=True)
+        with path.open(mode) as opened:
+            opened.write(text)
+
+    def stub(self, program: str, script: str) -> None:
+        self.write(f"stubs/{program}", f"#!/bin/sh\n{script}\n")
+        (self.root / "stubs" / program).chmod(0o755)
+
+    def ci(self, *arguments: str, status: int = 0) -> str:
+        result = subprocess.run(
+            [self.root / ".ci/run", *arguments],
+            env=os.environ | {"PATH": f"{self.root}/stubs:{os.environ['PATH']}"},
+            stdout=subprocess.PIPE,
+            stderr=subprocess.STDOUT,
+            text=True,
+            check=False,
+        )
+        self.assertEqual(result.returncode, status, result.stdout)
+        return result.stdout
+
+    def due(self) -> set[str]:
+        return set(self.ci("due").split())
+
+
+class Due(Project):
+    def test_a_change_makes_the_checks_due_that_depend_on_it(self) -> None:
+        for file, expected in {
+            "kv/lua/build/meter.c": RUN_NODES | {"fuzz", "seeds"},
+            "kv/client/src/login.rs": RUN_NODES | {"fuzz"},
+            "kv/store/src/commands/lists.rs": RUN_NODES | {"fuzz", "seeds"},
+            "kv/redis_server/src/connection/replica.rs": RUN_NODES | {"fuzz"},
+            "tools/page/assets/page.css": RUN_NODES,
+            "states/src/voting.rs": SLOW - {"api"},
+            "Cargo.lock": SLOW - {"api"},
+            ".cargo/config.toml": SLOW - {"api"},
+            ".ci/run": SLOW,
+            ".ci/slow/newer.sh": {"newer"},
+            "deploy/compose.yaml": {"deploy"},
+        }.items():
+            with self.subTest(file):
+                self.assertTrue((ROOT / file).exists())
+                self.write(file, "\n", "a")
+                self.assertEqual(self.due(), expected)
+            self.doCleanups()
+
+    def test_prose_and_unrelated_files_make_none_due(self) -> None:
+        pages = ["README.md", "docs/production.md", "languages/README.md"]
+        for file in [*pages, "deny.toml", ".ci/gate/lints.sh"]:
+            self.write(file, "more\n", "a")
+        self.assertEqual(self.due(), set())
+
+    def test_commands_that_a_check_takes_from_a_page_count(self) -> None:
+        self.write("docs/production.md", "```console deploy\n$ raft status\n```\n", "a")
+        self.assertEqual(self.due(), {"deploy"})
+
+    def test_a_module_from_another_package_counts(self) -> None:
+        self.write("unit_tests/src/notation.rs", "\n", "a")
+        self.assertIn("worlds", self.due())
+
+    def test_another_compiler_makes_all_due(self) -> None:
+        self.stub("rustc", "echo rustc 9.0.0")
+        self.assertEqual(self.due(), SLOW)
+
+    def test_an_input_that_does_not_exist_is_an_error(self) -> None:
+        for line in ["paths: gone", "packages: gone", "tests: gone", "gone: raft"]:
+            self.write(".ci/slow/api.sh", f"# {line}\n")
+            self.assertRegex(self.ci("due", status=1), "api.sh names '?gone")
+
+    def test_upgrades_fail_without_the_history(self) -> None:
+        self.assertIn("git fetch --unshallow", self.ci("upgrades", status=1))
+
+
+class Driver(Project):
+    """Each check only prints its name."""
+
+    def setUp(self) -> None:
+        self.write(".ci/passed", "turn 4\n")
+        for script in self.root.glob(".ci/*/*.sh"):
+            script.write_text(f"step 'ran {script.stem}'\n")
+
+    def ran(self, *arguments: str, status: int = 0) -> set[str]:
+        return set(re.findall(r"-- \d+ s: ran (\w+)", self.ci(*arguments, status=status)))
+
+    def test_the_gate_runs_what_is_due_and_records_nothing(self) -> None:
+        self.assertEqual(self.ran("full"), GATE | SLOW)
+        self.write(".ci/slow/fuzz.sh", "\n", "a")
+        self.assertEqual(self.ran(), GATE | {"fuzz"})
+        self.assertEqual(self.due(), {"fuzz"})
+
+    def test_a_full_run_continues_after_failures_and_lists_them(self) -> None:
+        self.write(".ci/gate/tests.sh", "false | true\n")
+        self.write(".ci/slow/faults.sh", "false\ntrue\n")
+        self.write(".ci/slow/seeds.sh", "defer false\ndefer true\n")
+        self.write(".ci/slow/worlds.sh", "defer test 'a b' = 'a b'\n")
+        self.assertEqual(self.ci("full", status=1).splitlines()[-1], "FAILED: tests faults seeds")
+        self.assertEqual(self.due(), {"faults", "seeds"})
+
+    def test_the_gate_stops_at_a_failure(self) -> None:
+        self.write(".ci/gate/format.sh", "false\n", "a")
+        self.assertEqual(self.ran(status=1), {"format"})
+
+    def test_a_failure_withdraws_an_earlier_pass(self) -> None:
+        self.write(".ci/slow/faults.sh", "[ ! -f broken ]\n")
+        self.ci("faults")
+        self.write("broken", "")
+        self.ci("faults", status=1)
+        self.assertIn("faults", self.due())
+
+    def test_only_a_recorded_run_takes_the_next_defects(self) -> None:
+        self.write(".ci/slow/defects.sh", 'step "ran $TURN"\n')
+        self.assertIn("4", self.ran())
+        self.assertEqual([self.ran("defects"), self.ran("defects")], [{"5"}, {"6"}])
+
+    def test_an_unknown_check_runs_nothing(self) -> None:
+        self.assertEqual(self.ran("format", "sedes", status=2), set())
+
+    def test_an_installation_is_announced_and_uses_sudo(self) -> None:
+        self.stub("id", "echo 1000")
+        self.stub("sudo", 'echo "sudo $*"')
+        self.stub("apt-get", "exit 1")
+        self.write(".ci/gate/format.sh", "debian absent\n")
+        self.assertRegex(self.ci("format"), r"(?s)Installing .*absent\n.*\nsudo .*install .*absent")
+
+
+if __name__ == "__main__":
+    unittest.main()
