@@ -260,7 +260,7 @@ fn on_btrfs_a_full_disk_is_no_failure_either() {
         let ballast = fill_up(&btrfs);
         let mut serve = raft();
         serve.arg("serve").arg("--config").arg(cluster.data(1).with_extension("toml"));
-        let warning = " is on btrfs, which wants more room ";
+        let warning = " is on btrfs, which needs free space ";
         let line = Process::start(&mut serve)
             .log_where(|line| line.contains(warning) || line.contains(" ready: "));
         fs::remove_file(ballast).expect("it is there");

@@ -20,9 +20,9 @@ clusterDomain: cluster.local
 
 # A Secret of yours with the keys "secret" and "password". Without one, the chart generates both once.
 existingSecret: ""
-# The "cluster" of `raft status -o json`. With it, empty volumes never make a new, empty cluster.
+# The "cluster" of `raft status -o json`. With it, empty volumes never bootstrap a new, empty cluster.
 clusterId: ""
-# Variables of the nodes, as docs/configuration.md lists them.
+# Environment variables of the nodes, as docs/configuration.md lists them.
 settings:
   RAFT_CLIENT_MODE: master
 # A Secret that the pods get as files in /etc/raft, such as certificates.
@@ -33,7 +33,7 @@ maintenance: false
 backup:
   schedule: ""  # such as "0 3 * * *"; empty for no backups
   keep: 7
-  # A path of rclone, such as s3:bucket/raft. Without one, backups go to a volume of this size.
+  # An rclone path, such as s3:bucket/raft. Without one, backups go to a volume of this size.
   to: ""
   size: 50Gi
   # A Secret whose keys become variables, such as RCLONE_CONFIG_S3_TYPE.

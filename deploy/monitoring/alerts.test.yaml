@@ -10,7 +10,7 @@ tests:
         eval_time: 25m
         exp_alerts:
           - exp_labels: { job: "raft", instance: "a", severity: "warning" }
-            exp_annotations: { summary: "a does not answer. See whether it runs, and read its log." }
+            exp_annotations: { summary: "a is not responding. Check that it is running, and read its log." }
   - interval: 1m
     input_series:
       - { series: 'etcd_server_has_leader{job="raft",instance="a"}', values: 1x9 0x20 }
@@ -75,7 +75,7 @@ tests:
         eval_time: 25m
         exp_alerts:
           - exp_labels: { instance: "a", severity: "critical" }
-            exp_annotations: { summary: "The disk of a is full. Writes are refused when most disks are." }
+            exp_annotations: { summary: "The disk of a is full. Writes are refused when a majority of the disks is full." }
   - interval: 1m
     input_series:
       - { series: 'etcd_server_leader_changes_seen_total{job="raft",instance="a"}', values: 1x9 2+1x20 }
@@ -85,7 +85,7 @@ tests:
         eval_time: 25m
         exp_alerts:
           - exp_labels: { job: "raft", instance: "a", severity: "warning" }
-            exp_annotations: { summary: "a has seen many leaders. Run raft why-leader, and look at the network and the disks." }
+            exp_annotations: { summary: "a has seen frequent leader changes. Run raft why-leader, and check the network and the disks." }
   - interval: 1m
     input_series:
       - { series: 'raft_troubles{instance="a",kind="memory"}', values: 0x9 1x20 }
@@ -126,4 +126,4 @@ tests:
         eval_time: 25m
         exp_alerts:
           - exp_labels: { severity: "critical" }
-            exp_annotations: { summary: "No node answers." }
+            exp_annotations: { summary: "No node is responding." }

@@ -7,13 +7,13 @@ groups:
         for: 2m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.instance }} does not answer. See whether it runs, and read its log."
+          summary: "{{ $labels.instance }} is not responding. Check that it is running, and read its log."
       - alert: RaftClusterDown
         expr: absent(up{job="raft"} == 1)
         for: 1m
         labels: { severity: critical }
         annotations:
-          summary: "No node answers."
+          summary: "No node is responding."
       - alert: RaftNoLeader
         expr: etcd_server_has_leader{job="raft"} == 0
         for: 1m
@@ -37,13 +37,13 @@ groups:
         for: 1m
         labels: { severity: critical }
         annotations:
-          summary: "The disk of {{ $labels.instance }} is full. Writes are refused when most disks are."
+          summary: "The disk of {{ $labels.instance }} is full. Writes are refused when a majority of the disks is full."
       - alert: RaftFrequentElections
         expr: increase(etcd_server_leader_changes_seen_total{job="raft"}[15m]) > 8
         for: 1m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.instance }} has seen many leaders. Run raft why-leader, and look at the network and the disks."
+          summary: "{{ $labels.instance }} has seen frequent leader changes. Run raft why-leader, and check the network and the disks."
       - alert: RaftWarning
         expr: raft_troubles{kind!~"other-cluster|diverged|suspect-data|wrong-data"} > 0
         for: 5m

@@ -31,6 +31,7 @@ number! {
 number! {
     /// One run of one data folder: a counter in the high 32 bits (one more at each start, durable
     /// before the first frame) and a random part in the low 32.
+    #[doc(alias = "incarnation")]
     Boot
 }
 number! {

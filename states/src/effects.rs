@@ -147,6 +147,7 @@ pub enum Decision {
     /// This follower has everything that it may have forgotten, and counts again.
     Trusts(NodeId),
     /// This node may have forgotten votes and entries: it does not vote until a leader trusts it.
+    #[doc(alias = "recovering")]
     Forgetful,
     /// This node votes again, as a leader trusts it.
     Trusted,
@@ -210,12 +211,14 @@ pub enum Refusal {
     /// The candidate's log is less up-to-date than this node's (paper, section 5.4.1).
     LogBehind,
     /// This node may have forgotten a vote, or entries that the candidate lacks.
+    #[doc(alias = "recovering")]
     Forgetful,
 }
 
 impl Decision {
     /// The reason in [`Decision::Impossible`] if the sender's log lacks entries that are committed
     /// here.
+    #[doc(alias = "split_brain")]
     pub const TWO_PASTS: &'static str = "committed entries are never replaced";
 }
 

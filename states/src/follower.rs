@@ -288,7 +288,7 @@ pub(crate) fn splice(
         let last = replica.log.last().index;
         let before = replica.log.time_at(LogIndex(first.position.index.0 - 1));
         if before.is_some_and(|time| first.time < time) {
-            replica.decide(Decision::Impossible(from, "log time falls along the entries"));
+            replica.decide(Decision::Impossible(from, "log time decreases along the entries"));
             return None;
         }
         if first.position.index <= last {
@@ -339,10 +339,10 @@ fn check(replica: &Replica, request: &AppendEntries) -> Result<(), &'static str>
             return Err("a gap between entries");
         }
         if position.term < last.term || position.term > replica.term() {
-            return Err("terms fall along the entries, or pass their leader's");
+            return Err("terms decrease along the entries, or pass their leader's");
         }
         if *entry_time < time {
-            return Err("log time falls along the entries");
+            return Err("log time decreases along the entries");
         }
         (last, time) = (*position, *entry_time);
     }

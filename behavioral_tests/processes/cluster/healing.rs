@@ -80,8 +80,9 @@ fn local_read(cluster: &Cluster, node: usize, key: &str) -> Option<Reply> {
 }
 
 fn await_healed(cluster: &mut Cluster, node: usize) {
-    cluster
-        .log_where(node, |line| line.contains("gets everything again") && line.contains("aside-1"));
+    cluster.log_where(node, |line| {
+        line.contains("resyncs from the others") && line.contains("aside-1")
+    });
     cluster.log_where(node, |line| line.contains("this node has everything, and votes"));
     assert_eq!(cluster.ask(node, &["GET", "account"]), bulk(VALUE));
     assert_eq!(local_read(cluster, node, "logged"), Some(bulk(IN_THE_LOG)));
@@ -102,7 +103,7 @@ fn a_leader_whose_memory_flips_under_load_heals_and_no_write_is_lost() {
     let size = Size { clients: 2, keys: 4, bytes: 100 };
     let load = Load::start(&cluster, &cluster.others(leader), size);
     flip_in_memory(&mut cluster, leader);
-    cluster.log_where(leader, |line| line.contains("a majority holds other data"));
+    cluster.log_where(leader, |line| line.contains("a majority holds different data"));
     await_healed(&mut cluster, leader);
     assert!(load.check(&cluster).acknowledged > 0);
 }
@@ -169,7 +170,7 @@ fn a_node_that_starts_on_a_damaged_log_heals_also_if_a_crash_interrupts_that() {
     fs::create_dir(&under_way).expect("a new folder");
     fs::rename(cluster.data(2).join("superblock"), under_way.join("superblock")).expect("moved");
     cluster.start_node(2).expect("it starts");
-    cluster.log_where(2, |line| line.contains("gets everything again"));
+    cluster.log_where(2, |line| line.contains("resyncs from the others"));
     cluster.log_where(2, |line| line.contains("this node has everything, and votes"));
     await_healed(&mut cluster, 1);
 }
@@ -186,7 +187,7 @@ fn with_two_of_three_damaged_nothing_is_erased() {
     assert_eq!(verified.status.code(), Some(1));
     assert_eq!(String::from_utf8_lossy(&verified.stdout).matches("its log is damaged").count(), 2);
     for node in [1, 2] {
-        cluster.log_where(node, |line| line.contains("of 3 voters, only 1 besides it are well"));
+        cluster.log_where(node, |line| line.contains("of 3 voters, only 1 besides it are healthy"));
         assert_eq!(cluster.ask(node, &["GET", "account"]), bulk(VALUE), "it serves from memory");
     }
     cluster.kill_at_once(&[1, 2]);

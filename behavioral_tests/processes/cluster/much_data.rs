@@ -77,7 +77,7 @@ fn a_node_gets_all_even_if_that_log_is_damaged() {
     let file = fs::File::options().write(true).open(&segments[1]).unwrap();
     file.write_all_at(b"rot", 200_000).and_then(|()| file.sync_all()).unwrap();
     cluster.start(away);
-    cluster.log_where(leader, |line| line.contains("a batch is not what was written"));
+    cluster.log_where(leader, |line| line.contains("a batch is corrupt"));
     let mut client = cluster.client(away);
     ask(&mut client, &["READONLY"]);
     await_some("the last write", || {
@@ -140,7 +140,7 @@ fn a_copy_for_a_replica_that_reads_nothing_ends_before_the_memory_does() {
     stream.write_all(b"REPLCONF rdb-only 1\r\nSYNC\r\n").unwrap();
     cluster.log_where(1, |line| line.contains("sending a copy"));
     fill(&cluster, 1, 96);
-    cluster.log_where(1, |line| line.contains("memory is short for the copy"));
+    cluster.log_where(1, |line| line.contains("too little memory for the copy"));
 }
 
 #[test]

@@ -46,7 +46,9 @@ fn await_convergence(cluster: &Cluster, node: usize) -> Duration {
 fn restored(cluster: &mut Cluster, node: usize) -> usize {
     let log = cluster.log(node);
     let wrong = log.iter().find(|line| {
-        line.contains("threw away") || line.contains("cannot restore") || line.contains("stand in")
+        line.contains("threw away")
+            || line.contains("cannot restore")
+            || line.contains("are used instead")
     });
     assert_eq!(wrong, None);
     log.iter().filter(|line| line.contains("restored a snapshot")).count()
@@ -298,7 +300,7 @@ fn a_snapshot_of_which_a_byte_changes_while_it_is_received_is_thrown_away() {
     file.read_exact_at(&mut byte, place).expect("it is there");
     file.write_all_at(&[byte[0] ^ 1], place).expect("it can be written");
     let line = behind.cluster.log_where(behind.node, |line| line.contains("threw away"));
-    assert!(line.ends_with("is not what was written"), "{line}");
+    assert!(line.ends_with("is corrupt"), "{line}");
     let took = await_convergence(&behind.cluster, behind.node);
     println!("byte {place} of {whole} changed, converged {took:.2?} after that was noticed");
     println!("{}", behind.load.check(&behind.cluster));

@@ -54,7 +54,7 @@ fn a_node_says_whom_it_misses_and_when_they_are_back() {
     assert_eq!(cluster.status(leader)["troubles"][0]["about"], lost.to_string());
 
     cluster.start(lost);
-    let back = format!("node {lost} is heard again, after ");
+    let back = format!("node {lost} is responding again, after ");
     cluster.log_where(leader, |line| line.contains(" INFO ") && line.contains(&back));
     await_some("all is well", || (cluster.info(leader).number("raft_troubles") == 0).then_some(()));
 }

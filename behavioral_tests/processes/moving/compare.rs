@@ -55,7 +55,12 @@ const CASES: &[Case] = &[
     ("Stream", "xack K g 2100-1", "xack K g 2101-1", "pending entry 210"),
     ("Stream", "xclaim K g c 0 2100-1", "", "pending entry 2100-1"),
     // Redis 6 lacks these, so only the other server gets them.
-    ("Hash", "", "hpexpireat K 4000000000000 fields 1 2400", "the deadline of its field \"2400\""),
+    (
+        "Hash",
+        "",
+        "hpexpireat K 4000000000000 fields 1 2400",
+        "the expiry time of its field \"2400\"",
+    ),
     ("none", "", LIBRARY, "it is missing at"),
 ];
 

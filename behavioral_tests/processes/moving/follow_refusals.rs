@@ -42,7 +42,7 @@ fn what_is_no_master_is_named() {
         Some(text("redis_mode:sentinel\r\nmaster0:name=m,status=ok,address=10.0.0.1:6379,slaves=1"))
     });
     for (url, code, why) in [
-        (&*cluster.address(1), 1, "is a node of raft"),
+        (&*cluster.address(1), 1, "is a Raft node"),
         (&sentinel.address, 1, "is a Sentinel; give the address of its master, 10.0.0.1:6379"),
         (&nobody.address(0).to_string(), 69, "connection refused"),
         (&format!("redis://{}/3", sentinel.address), 2, "all databases move together"),

@@ -46,7 +46,7 @@ fn files_come_in_whole_or_not_at_all() {
     refused(
         &mut import(&cluster, file("text", b"hello")),
         65,
-        &["no file of Redis", "Nothing was"],
+        &["not a Redis or Valkey file", "Nothing was"],
     );
     refused(&mut import(&cluster, &cut), 65, &["cut.aof, at byte", "The cluster is empty now"]);
     refused(&mut import(&cluster, &unknown), 65, &["NONSENSE \"key\"", "is empty now"]);

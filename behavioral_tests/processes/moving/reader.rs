@@ -206,7 +206,7 @@ fn compressed_files_are_read_in_all_their_parts_and_refused_if_they_are_cut() {
         for bytes in [&both[..both.len() - 8], &both[..both.len() - 200], &flipped] {
             fs::write(&file, bytes).unwrap();
             let restored = Restored::of(1, &file, |it| it.args(["--drop", "torn-end"]));
-            restored.is_refused("cut short or damaged");
+            restored.is_refused("truncated or damaged");
         }
     }
 }

@@ -207,7 +207,7 @@ fn both_sides_may_have_tls_and_a_password_of_their_own() {
     };
     succeeds(&mut tool("cli dbsize"));
     let writes = writer(redis.client());
-    ends_with(&mut tool("follow OLD --plan"), 0, &["Nothing stands in the way"]);
+    ends_with(&mut tool("follow OLD --plan"), 0, &["Nothing blocks the migration"]);
     let mut follower = Process::start(&mut tool("follow OLD"));
     follower.log_where(|line| line.contains("caught up"));
     ends_with(tool("switch OLD --yes").arg(LONG), 0, &["Switched"]);
@@ -328,7 +328,7 @@ fn where_config_is_forbidden_the_user_fences() {
     it.ends_with(&["--yes"], 1, &["forbids CONFIG", "--fence-by-hand"]);
     let writes = writer(it.redis.client());
     let flags = ["--yes", LONG, "--fence-by-hand"];
-    it.ends_with(&flags, 1, &["still takes writes", "The cluster is not opened"]);
+    it.ends_with(&flags, 1, &["still accepts writes", "The cluster is not opened"]);
     it.is_as_before();
     run(&mut it.redis.client(), &["acl setuser default -eval"]);
     let count = writes.join().unwrap();
@@ -392,12 +392,12 @@ fn the_plan_tells_what_comes_and_what_cannot_and_changes_nothing() {
     run(&mut cluster.client(1), &["config set maxmemory 32mb", "set own 1"]);
     let changes = redis.info().number("rdb_changes_since_last_save");
     let texts = [
-        "Strings above 64.0 MiB cannot come: 1, such as key \"long\" in database 0",
+        "Strings above 64.0 MiB cannot be migrated: 1, such as key \"long\" in database 0",
         "1 in database 17",
         "maxmemory is 32.0 MiB. Give",
         "lacks: LOLWUT (1), MEMORY DOCTOR (1).",
         "users \"shop\", \"default\"",
-        "Cached scripts do not come: 1",
+        "Cached scripts are not migrated: 1",
         "config set maxmemory-policy allkeys-lru",
         "Sentinels watch",
         "forbids PSYNC",
@@ -412,7 +412,7 @@ fn the_plan_tells_what_comes_and_what_cannot_and_changes_nothing() {
     ends_with(
         &mut lenient,
         0,
-        &["removes the cluster's 1 keys", "cannot come", "1 in database 17"],
+        &["removes the cluster's 1 keys", "cannot be migrated", "1 in database 17"],
     );
     assert_eq!(redis.info().number("rdb_changes_since_last_save"), changes);
     assert_eq!((phase(&cluster), redis.info().number("sync_full")), (bulk("none"), 0));

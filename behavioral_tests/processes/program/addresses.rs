@@ -165,12 +165,12 @@ fn a_node_that_nobody_reaches_does_not_count_until_it_is_moved() {
     failed(&club.member(&["move", "9", &new]), 1, "no member called 9");
     failed(&club.member(&["move", &name, "0.0.0.0:7001"]), 2, "other hosts can reach");
     let other = Club::of(1);
-    failed(&club.member(&["move", &name, &other.address(1)]), 1, "answers node 1 of cluster");
+    failed(&club.member(&["move", &name, &other.address(1)]), 1, "is node 1 of cluster");
 
     assert_eq!(ask(&mut club.client(moved), &["SET", "a", "1"]), ok());
     club.relocate(moved, 5);
     club.restart(moved);
-    let unreached = format!("node {leader} says: node {moved} has not been reached");
+    let unreached = format!("node {leader} says: node {moved} has been unreachable");
     club.await_status(&at, |told| {
         assert!(!told.contains("disk hangs"), "{told}");
         told.contains(&unreached) && told.trim_end().ends_with("survives 0 more failures")
@@ -210,7 +210,7 @@ fn a_removed_node_serves_nothing_even_if_it_was_away() {
     club.leader();
     club.change(&["remove", "3"]);
     club.serve(3);
-    club.await_status(&club.address(3), |told| told.contains("removed while it was away"));
+    club.await_status(&club.address(3), |told| told.contains("removed while it was offline"));
     assert!(is_sent_away(&reads_locally(&mut club.client(3))));
 
     assert_eq!(ask(&mut club.client(1), &["SET", "a", "new"]), ok());

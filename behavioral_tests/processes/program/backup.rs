@@ -344,14 +344,14 @@ fn what_is_no_whole_backup_is_refused_before_anything_is_written() {
         (&bytes[..30], "is damaged at byte "),
         (&flipped, "is damaged at byte "),
         (b"", "is no backup: it is empty"),
-        (b"some text\n", "is no backup: "),
-        (b"REDIS0010", "it is cut short"),
+        (b"some text\n", "is not a backup: "),
+        (b"REDIS0010", "it is truncated"),
         (b"*3\r\n$3\r\nSET\r\n", "an incomplete command"),
     ] {
         fs::write(&bad, bytes).expect("room");
         failed(&restore(&bad), 65, what);
     }
-    failed(&restore(folder.path()), 1, "it is no regular file");
+    failed(&restore(folder.path()), 1, "it is not a regular file");
     failed(&restore(Path::new("nowhere")), 1, "cannot read nowhere: No such file");
     assert!(!new.exists());
     done(&restore(&snapshot)); // a snapshot in a node's folder has the same format
@@ -384,11 +384,11 @@ fn a_backup_that_fails_leaves_no_file() {
     let output = at(&dying.address);
     let lines = String::from_utf8(output.stderr).expect("text");
     assert_eq!(output.status.code(), Some(69), "{lines}");
-    assert_eq!(lines.matches("was lost; the backup begins anew\n").count(), 2, "{lines}");
+    assert_eq!(lines.matches("was lost; the backup starts over\n").count(), 2, "{lines}");
     assert!(lines.ends_with(" was lost; there is no backup\n"), "{lines}");
     failed(&run(&["backup", &format!("{file}/x")]), 73, "cannot be created: No such file");
     assert_eq!(names(folder.path()), [""; 0]);
-    failed(&run(&["backup", &format!("{file}/")]), 73, "/' is no name for a file");
+    failed(&run(&["backup", &format!("{file}/")]), 73, "/' is not a file name");
     fs::write(&file, "mine").expect("room");
     failed(&at("127.0.0.1:1"), 73, "backup already exists; nothing was changed");
     assert_eq!(fs::read(&file).expect("a file"), b"mine");

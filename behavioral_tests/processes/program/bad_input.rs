@@ -217,10 +217,10 @@ fn the_newest_snapshot_may_be_worth_nothing() {
         bytes
     };
     for (bytes, why) in [
-        (harm(FLIPPED), "is not what was written"),
-        (harm(CUT), "the snapshot is cut off"),
-        (harm(EMPTY), "the snapshot's head is not what was written"),
-        (harm(LONGER), "the snapshot does not end as it was written"),
+        (harm(FLIPPED), "is corrupt"),
+        (harm(CUT), "the snapshot is truncated"),
+        (harm(EMPTY), "the snapshot's header is corrupt"),
+        (harm(LONGER), "the end of the snapshot is corrupt"),
         (theirs, "the snapshot belongs to another cluster"),
         (healthy[&older].clone(), "is renamed"),
     ] {
@@ -232,7 +232,7 @@ fn the_newest_snapshot_may_be_worth_nothing() {
         assert_eq!(cluster.ask(1, &["DBSIZE"]), Reply::Integer(9), "{why}");
         let log = cluster.log(1);
         let said = |line: &&String| {
-            line.contains(&newest) && line.contains(why) && line.contains("stand in for it")
+            line.contains(&newest) && line.contains(why) && line.contains("are used instead")
         };
         assert_eq!(log.iter().filter(said).count(), 1, "{why}: {log:#?}");
         cluster.kill(1);

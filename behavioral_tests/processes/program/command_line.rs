@@ -256,8 +256,8 @@ fn init_writes_over_nothing() {
     let output = run(&["init", cluster.to_str().expect("text"), "--members", THREE]);
     let there = cluster.join("n1.toml");
     let line = format!(
-        "{} already exists; nothing was changed; start what is there with raft serve, or choose \
-         another folder",
+        "{} already exists; nothing was changed; start the existing nodes with raft serve, or \
+         choose another directory",
         there.display()
     );
     failed(&output, 73, &line);
@@ -677,7 +677,7 @@ fn snapshot_prints_one_line_or_says_why_there_is_none() {
         let node = Fake::start(move |_| Some(reply.to_vec()));
         let address = &node.address;
         let line = match text {
-            "" => format!("{address} takes no snapshot: is it a node of raft?"),
+            "" => format!("{address} takes no snapshot: is it a Raft node?"),
             text => format!("{address}: {text}"),
         };
         failed(&run(&["snapshot", "--at", address]), code, &line);

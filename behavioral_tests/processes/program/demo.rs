@@ -193,12 +193,12 @@ fn what_is_so_already_is_said_and_no_failure() {
     assert_eq!(played.code, Some(0), "{played:?}");
     let answers = answers(&played);
     for said in [
-        "node 1 runs already (process ",
-        "node 1 does not run; ",
+        "node 1 is already running (process ",
+        "node 1 is not running; ",
         "node 1 runs again (process ",
         "node 1 is not paused",
         "node 1 is paused already",
-        "node 1 goes on",
+        "node 1 resumed",
     ] {
         assert!(answers.iter().any(|line| line.starts_with(said)), "{said}: {answers:#?}");
     }
@@ -239,7 +239,8 @@ fn of_a_partition_the_majority_serves_and_healing_brings_all_together() {
         answers.iter().any(|line| refused.iter().any(|word| line.starts_with(word))),
         "the minority has answered: {answers:#?}"
     );
-    let healed = answers.iter().position(|line| line.starts_with("healed all links; all that run"));
+    let healed =
+        answers.iter().position(|line| line.starts_with("healed all links; all running nodes"));
     let reads = &answers[healed.unwrap_or_else(|| panic!("never healed: {answers:#?}")) + 1..];
     assert!(reads.len() == 3 && reads.iter().all(|read| *read == reads[0]), "{answers:#?}");
     assert!(["\"2\"", "\"3\""].contains(&reads[0].as_str()), "{answers:#?}");
@@ -280,7 +281,7 @@ fn a_slow_leader_takes_its_time_until_it_is_healed() {
     let played = play(script, &["--slow"]);
     assert_eq!(played.code, Some(0), "{played:?}");
     let answers = answers(&played);
-    let said = "says and hears comes 300 ms later";
+    let said = "is delayed by 300 ms";
     assert!(answers[0].ends_with(said), "{answers:#?}");
     // The delay counts twice: the followers' links to the leader are slow, too.
     let took = answers[2].rsplit_once(", ").expect("position and time").1;

@@ -115,9 +115,9 @@ fn no_client_gets_in_without_a_valid_certificate() {
         let mut ping = tool(&cluster, 1, &authority.file(), "cli ping");
         fails(ping.env("RAFT_AT", &address), "asks for a certificate");
         fails(ping.env("RAFT_CERT", authority.issue(&["shop"], 2000)), "has expired");
-        fails(ping.env("RAFT_CERT", other.issue(&["shop"], 4000)), "does not trust the authority");
+        fails(ping.env("RAFT_CERT", other.issue(&["shop"], 4000)), "does not trust the CA");
         assert!(succeeds(ping.env("RAFT_CERT", &valid)).contains("PONG"));
-        fails(ping.env("RAFT_CACERT", other.file()), "is of another authority");
+        fails(ping.env("RAFT_CACERT", other.file()), "is signed by an unknown CA");
     }
     fails(&mut tool(&cluster, 1, Path::new(""), "status"), "Set $RAFT_CACERT");
     cluster.log_where(1, |line| line.contains("refused a client at 127.0.0.1: TLS: "));
@@ -129,7 +129,8 @@ fn files_are_renewed_without_a_restart_and_only_by_valid_ones() {
     let mut cluster = found(1, &old);
     cluster.start_all();
     fs::copy(new.member("1"), own(&cluster, 1)).unwrap();
-    cluster.log_where(1, |line| line.contains("n1.pem: the certificate is of another authority"));
+    cluster
+        .log_where(1, |line| line.contains("n1.pem: the certificate is signed by an unknown CA"));
     succeeds(&mut tool(&cluster, 1, &old.file(), "cli ping"));
 
     fs::copy(new.file(), old.file()).unwrap();
@@ -145,11 +146,11 @@ fn a_node_does_not_start_with_files_that_others_would_refuse() {
     let expired = authority.issue(&["raft.internal", "1.raft.internal"], 2000);
     for (key, value, why) in [
         ("CERTIFICATE", expired, "has expired"),
-        ("CERTIFICATE", other.member("1"), "is of another authority"),
+        ("CERTIFICATE", other.member("1"), "is signed by an unknown CA"),
         ("CERTIFICATE", authority.member("2"), "does not name 1.raft.internal"),
         ("CERTIFICATE", authority.issue(&["shop"], 4000), "does not name raft.internal"),
         ("KEY", authority.member("1"), "belongs to another certificate"),
-        ("KEY", authority.file(), "expected a whole key"),
+        ("KEY", authority.file(), "expected a complete key"),
         ("AUTHORITY", file.clone(), "expected -----BEGIN CERTIFICATE-----"),
         ("AUTHORITY", file.with_extension("none"), "n1.none cannot be read"),
     ] {
@@ -285,7 +286,7 @@ fn applications_get_the_public_certificate_and_subcommands_the_nodes_own() {
 fn usual_mistakes_in_the_recipe_are_refused_with_their_cure() {
     for (change, cure) in [
         (("CA:FALSE", "CA:TRUE"), "make it with -addext basicConstraints=CA:FALSE"),
-        (("P-256", "P-521"), "take a key of P-256"),
+        (("P-256", "P-521"), "use a key of type P-256"),
         (("-noenc", "-noenc -sha512"), "sign with -sha256"),
         (("CA:FALSE", "CA:FALSE -addext extendedKeyUsage=clientAuth"), "needs serverAuth"),
         (("CA:FALSE", "CA:FALSE -addext 1.2.3=critical,DER:05:00"), "without that mark"),

@@ -131,7 +131,7 @@ fn a_majority_waits_for_the_last_member_and_says_so() {
     assert!(told().starts_with("READY=1\n"));
 
     let _b = site.start(1, &[]);
-    logs(&mut c, "have founded a cluster");
+    logs(&mut c, "have bootstrapped a cluster");
     site.await_voters(3);
     while !told().contains("STATUS=node c of cluster") {}
     c.signal(rustix::process::Signal::TERM);
@@ -157,7 +157,7 @@ fn later_and_emptied_nodes_join_and_a_removed_one_stays_out() {
 
     nodes[0].kill();
     site.awaits(0, &["member", "remove", "e", "--yes"], |_| true);
-    logs(&mut site.start(4, &[]), "it was removed while it was away");
+    logs(&mut site.start(4, &[]), "it was removed while it was offline");
     site.await_voters(4);
 }
 
@@ -169,8 +169,8 @@ fn nodes_whose_lists_or_secrets_differ_found_nothing() {
     logs(&mut a, "node c lists the members a, b, c, d, but this node a, b, c");
     c.kill();
     let mut c = site.start(2, &[("RAFT_CLUSTER_SECRET", "the secret of another cluster")]);
-    logs(&mut a, "does not take this cluster.secret");
-    logs(&mut c, "does not take this cluster.secret");
+    logs(&mut a, "does not accept this cluster.secret");
+    logs(&mut c, "does not accept this cluster.secret");
     assert!((0..3).all(|node| !site.data(node).join("superblock").exists()));
 }
 
@@ -195,11 +195,14 @@ fn no_empty_cluster_is_founded_beside_data_or_with_a_pinned_id() {
     c.kill();
     site.empty(2);
     let mut c = site.start(2, &[("RAFT_CLUSTER_ID", &id)]);
-    logs(&mut a, &format!("node c founds no new cluster, since its cluster.id is {id}"));
+    logs(&mut a, &format!("node c will not bootstrap a new cluster, since its cluster.id is {id}"));
     c.kill();
     fs::write(site.data(2).join("dump.rdb"), "REDIS").expect("a file");
     let _c = site.start(2, &[]);
-    logs(&mut a, "node c founds no new cluster, since its data folder holds \"dump.rdb\"");
+    logs(
+        &mut a,
+        "node c will not bootstrap a new cluster, since its data directory holds \"dump.rdb\"",
+    );
 }
 
 #[test]
@@ -209,7 +212,7 @@ fn a_foreign_or_unwritable_volume_is_refused() {
     c.kill();
     let with =
         |data: PathBuf| site.raft(2, &["serve"]).env("RAFT_DATA", data).output().expect("runs");
-    let expected = format!("belongs to cluster {foreign}, but most members are of cluster {id}");
+    let expected = format!("belongs to cluster {foreign}, but most members belong to cluster {id}");
     await_some("the others answer in time", || {
         let mut node = site.start(2, &[("RAFT_DATA", other.data(2).to_str().expect("text"))]);
         let line = node.log_where(|line| line.contains(" ready: ") || line.contains(&expected));

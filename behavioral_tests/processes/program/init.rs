@@ -185,8 +185,11 @@ fn what_is_no_data_folder_names_those_that_are() {
     assert!(init(&cluster, &["a:11001,b:11001"]).status.success());
     let shown = cluster.display();
     for (path, expected) in [
-        ("n1.toml", format!("{shown}/n1.toml is a configuration; its data folder is {shown}/n1")),
-        ("", format!("is no data folder, but these in it are: {shown}/n1, {shown}/n2")),
+        (
+            "n1.toml",
+            format!("{shown}/n1.toml is a configuration; its data directory is {shown}/n1"),
+        ),
+        ("", format!("is not a data directory, but contains these: {shown}/n1, {shown}/n2")),
     ] {
         let output = raft().arg("inspect").arg(cluster.join(path)).output().expect("it runs");
         assert_eq!(output.status.code(), Some(65));

@@ -159,7 +159,7 @@ fn is_noticed_after_a_stop(mut cluster: Cluster, [old, other]: [usize; 2], folde
     put_back(folders);
     cluster.start(old);
     cluster.start(other);
-    cluster.log_where(old, |line| line.contains("lacks what it had acknowledged"));
+    cluster.log_where(old, |line| line.contains("lacks entries that it had acknowledged"));
     let reply = cluster.client(other).call(&["GET", "key29"]).expect("an answer");
     assert!(reply.is_unavailable(), "{reply:?}");
     cluster.start_all();
@@ -213,7 +213,7 @@ fn a_node_keeps_answered_writes_from_a_leader_that_a_copy_has_elected() {
     cluster.start(old);
     fill(&cluster, 20..21);
     cluster.start(complete);
-    cluster.log_where(complete, |line| line.contains("answered writes that this node has"));
+    cluster.log_where(complete, |line| line.contains("acknowledged writes that this node has"));
     assert!(cluster.client(complete).call(&["GET", "key19"]).expect("a reply").is_unavailable());
     cluster.kill(complete);
     assert!(cluster.entries(complete).iter().any(|entry| entry.contains("key19")));
@@ -240,7 +240,7 @@ fn an_empty_folder_does_not_take_the_name_of_a_living_voter() {
     for node in nodes {
         let mut second = Process::start(&mut serve_beside(&cluster, node, &empty, &ports));
         let said = second.log_where(|line| {
-            line.contains("another process") || line.contains("takes this node in")
+            line.contains("another process") || line.contains("readmits this node")
         });
         assert!(said.contains("this node waits"), "{said}");
         assert_eq!(cluster.ask(node, &["SET", "still", "there"]), ok());
@@ -271,7 +271,7 @@ fn a_copy_of_a_node_refuses_to_run_beside_it() {
         copy(&cluster.data(node), &copied);
         let _ = fs::remove_file(copied.join("lock"));
         let mut serve = serve_beside(&cluster, node, &copied, &ports);
-        failed(&serve.output().expect("it runs"), 65, "runs already");
+        failed(&serve.output().expect("it runs"), 65, "is already running");
     }
     fill(&cluster, 10..20);
     assert_eq!(cluster.caught_up(), cluster.info(1).number("raft_last_index"));

@@ -160,7 +160,7 @@ fn a_leader_that_stops_hands_over() {
     assert_eq!(ask(&mut club.client(leader), &["SET", "a", "1"]), ok());
     let node = club.nodes[leader - 1].as_mut().expect("it runs");
     node.signal(Signal::TERM);
-    let said = node.log_where(|line| line.contains("hands over to node "));
+    let said = node.log_where(|line| line.contains("transfers leadership to node "));
     assert_eq!(node.exit_code(), Some(0));
     let next = said.rsplit(' ').next().and_then(|name| name.parse::<usize>().ok()).expect("a name");
     let next = club.nodes[next - 1].as_mut().expect("it runs");
@@ -212,7 +212,7 @@ fn bad_input_changes_no_member() {
 
     // A node of another cluster.
     let other = Club::start();
-    failed(&member(&["add", &other.address(1)]), 1, "is of cluster");
+    failed(&member(&["add", &other.address(1)]), 1, "belongs to cluster");
 
     // A majority must be left that answers.
     let leader = club.leader();
@@ -222,7 +222,7 @@ fn bad_input_changes_no_member() {
     await_some("a refusal", || {
         let output = member(&["remove", &third]);
         let error = String::from_utf8_lossy(&output.stderr).into_owned();
-        error.contains("most of the next voters").then_some(())
+        error.contains("most of the new voters").then_some(())
     });
     assert_eq!(list(&members()), before);
     let joined = fs::read_dir(club.folder.path()).expect("a folder").count();

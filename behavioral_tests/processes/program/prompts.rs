@@ -31,7 +31,7 @@ fn ctrl_c_ends_what_the_demonstration_does_and_not_the_cluster() {
     demo.shows(" counts in ");
     demo.shows("raft> ");
     demo.types(CTRL_C);
-    demo.shows("Ctrl-D or quit ends");
+    demo.shows("Ctrl-D or quit stops");
     demo.shows("raft> ");
     demo.types(CTRL_D);
     demo.ends_with(0);

@@ -48,9 +48,9 @@ fn a_cluster_is_made_of_the_log_before_a_flush_that_a_snapshot_covers() {
         );
     }
     for (until, code, cause) in [
-        ("9999", 65, "no folder has the entry"),
-        (&format!("{index}@77"), 65, "no folder has the entry"),
-        ("2001-01-01T00:00:00Z", 65, "it reaches back from"),
+        ("9999", 65, "no directory has the entry"),
+        (&format!("{index}@77"), 65, "no directory has the entry"),
+        ("2001-01-01T00:00:00Z", 65, "it can be recovered to any point from"),
         ("2027-01-31 14:05", 2, "needs its zone"),
         ("yesterday", 2, "expected a position"),
     ] {

@@ -98,7 +98,7 @@ fn every_directive_is_answered_and_no_password_is_shown() {
         "redis.conf:5: include: no such file",
         "the same here: databases",
         "redis.conf:7: proto-max-bulk-len: client.max_request takes a size from",
-        "before it is answered: save",
+        "before it is acknowledged: save",
         "redis.conf:9: loadmodule: there are no modules",
         "redis.conf:10: loadmodule: there are no modules",
         "redis.conf:11: flux: nothing here corresponds",

@@ -139,7 +139,10 @@ fn a_new_cluster_of_raft_run_rises_once_every_member_is_heard() {
 
     let refused = upgrade(ports.address(1));
     let missing = ports.port(2).to_string();
-    assert!(!refused.status.success() && said(&refused).contains("no way back"), "{refused:?}");
+    assert!(
+        !refused.status.success() && said(&refused).contains("cannot be rolled back"),
+        "{refused:?}"
+    );
     assert!(said(&refused).contains(&missing), "it names the missing node: {}", said(&refused));
     assert_eq!(level(ports.address(0)), 1);
 
@@ -150,7 +153,7 @@ fn a_new_cluster_of_raft_run_rises_once_every_member_is_heard() {
     let again = upgrade(ports.address(2));
     assert!(again.status.success() && said(&again).contains("already"), "{}", said(&again));
     for node in &mut nodes {
-        assert!(!node.log_so_far().concat().contains("may have forgotten"));
+        assert!(!node.log_so_far().concat().contains("may have lost entries"));
     }
 }
 

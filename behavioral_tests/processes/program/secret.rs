@@ -52,7 +52,7 @@ fn a_stranger_gets_nothing_and_changes_nothing(transport: &'static str) {
     cluster.start(2);
     assert_eq!(cluster.ask(1, &["SET", "a", "for members only"]), ok());
     for (secret, why) in
-        [("", "closes the connection"), (OTHER, "does not take this cluster.secret")]
+        [("", "closes the connection"), (OTHER, "does not accept this cluster.secret")]
     {
         cluster.set(3, SECRET, secret);
         cluster.start(3);
@@ -79,7 +79,7 @@ fn a_stranger_gets_nothing_and_changes_nothing(transport: &'static str) {
     cluster.set(3, SECRET, OTHER);
     cluster.start_node(3).unwrap();
     assert_eq!(cluster.exit_code(3), Some(65));
-    assert!(cluster.log(3).last().unwrap().contains("does not take this cluster.secret"));
+    assert!(cluster.log(3).last().unwrap().contains("does not accept this cluster.secret"));
     for node in cluster.all() {
         assert!(cluster.log(node).iter().all(|line| !line.contains(OURS) && !line.contains(OTHER)));
     }
@@ -174,7 +174,7 @@ fn one_flag_closes_a_cluster_and_new_files_carry_that_along() {
 
     let join = |folder: &str| format!("init {folder} --join {one} --member {two}");
     assert_eq!(fails(&mut run(&join("far")), "needs the secret"), Some(64));
-    fails(run(&join("far")).env(SECRET, OTHER), "does not take this cluster.secret");
+    fails(run(&join("far")).env(SECRET, OTHER), "does not accept this cluster.secret");
     fs::write(folder.join("secret"), format!("{secret}\n")).unwrap();
     let told = succeeds(within(folder, &join("far")).env("RAFT_CLUSTER_SECRET_FILE", "secret"));
     assert!(told.contains("left out of the new files: client.password;"), "{told}");

@@ -196,7 +196,7 @@ fn an_emptied_folder_makes_a_stranger_and_exits_65() {
     fs::create_dir(cluster.data(1)).expect("a folder");
     let (code, line) = cluster.refused(1, &[]);
     assert_eq!(code, Some(65), "{line}");
-    assert!(line.contains("is a stranger to its cluster"), "{line}");
+    assert!(line.contains("never held a node, or was emptied"), "{line}");
     assert!(!cluster.data(1).join("superblock").exists(), "nothing was created");
 }
 
@@ -280,8 +280,8 @@ fn listening_beyond_this_machine_is_warned_of_once() {
     let mut node = Process::start(serve.env("RAFT_CLIENT_PROTECTED", "false"));
     let line = node.log_where(|line| line.contains(" WARN "));
     let expected = format!(
-        "listening beyond this machine: clients at {everywhere} need no password; set client.password \
-         and cluster.secret, as `raft init --secure` does, or keep others out by other means"
+        "listening beyond this machine: clients at {everywhere} need no password; set \
+         client.password and cluster.secret, or restrict access to these ports"
     );
     assert!(line.ends_with(&expected), "{line}");
     let loopback = Cluster::found(1);

@@ -146,7 +146,7 @@ fn a_node_that_takes_nothing_of_a_snapshot_is_given_up_and_said() {
     }
     let line = cluster.log_where(leader, |line| line.contains("gives up sending"));
     assert!(line.contains(" WARN "), "{line}");
-    assert!(line.contains(&format!("a snapshot to node {gone}, which takes nothing")), "{line}");
+    assert!(line.contains(&format!("a snapshot to node {gone}, which accepts none")), "{line}");
     cluster.signal(gone, Signal::CONT);
     cluster.caught_up();
     assert!(cluster.info(gone).number("raft_snapshot_index") > 0, "it was sent one");

@@ -29,7 +29,7 @@ fn each_change_of_the_leader_has_its_reason() {
     cluster.caught_up();
     done(&run(&["transfer", "--at", &cluster.address(second)]));
     let said = says(&cluster, "why-leader");
-    assert!(said.contains(&format!("node {second} let it lead")), "{said}");
+    assert!(said.contains(&format!("node {second} transferred leadership")), "{said}");
 
     let left = cluster.leader();
     cluster.kill_at_once(&cluster.others(left));

@@ -235,10 +235,10 @@ fn stem(name: &str) -> String {
 fn refuse_to_overwrite(nodes: &[CreatedNode], beginning: &Beginning) -> Result<(), Failure> {
     let advice = match beginning {
         Beginning::Cluster(_) => {
-            "that node is no member: if it is new, add it first with `raft member add`; if it was \
-             removed, delete its file and its data folder"
+            "that node is not a member: if it is new, add it first with `raft member add`; if it \
+             was removed, delete its file and its data directory"
         }
-        _ => "start what is there with raft serve, or choose another folder",
+        _ => "start the existing nodes with raft serve, or choose another directory",
     };
     let mut paths = nodes.iter().flat_map(|node| [&node.file, &node.data]);
     match paths.find(|path| path.symlink_metadata().is_ok()) {

@@ -38,15 +38,15 @@ pub static KEYS: &[Key] = &[
         name: "node.data",
         short: "data",
         required: true,
-        comment: "the data folder; a relative path starts at this file's folder",
-        read: |config, value| set(&mut config.data, path(value).ok_or("the path of a folder")),
+        comment: "the data directory; a relative path starts at this file's directory",
+        read: |config, value| set(&mut config.data, path(value).ok_or("the path of a directory")),
         show: |config| quoted(&config.data.to_string_lossy()),
     },
     Key {
         name: "node.memory",
         short: "memory",
         required: false,
-        comment: "the memory that this node may take; with 0, the least of cgroup, ulimit and RAM",
+        comment: "the memory that this node may use; 0: the lowest of cgroup, ulimit and RAM",
         read: |config, value| set(&mut config.memory, size(value, 0..=1 << 50)),
         show: |config| quoted(&units::size_text(config.memory)),
     },
@@ -54,7 +54,7 @@ pub static KEYS: &[Key] = &[
         name: "node.priority",
         short: "priority",
         required: false,
-        comment: "of the voters that keep up, the one with the highest priority leads",
+        comment: "the up-to-date voter with the highest priority becomes leader",
         read: |config, value| set(&mut config.priority, whole_number(value, 0..=1_000_000)),
         show: |config| config.priority.to_string(),
     },
@@ -70,7 +70,7 @@ pub static KEYS: &[Key] = &[
         name: "cluster.id",
         short: "cluster-id",
         required: true,
-        comment: "the cluster's id, the same on every node; raft init creates it",
+        comment: "the cluster's id, the same on every node; generated when the cluster is created",
         read: |config, value| {
             config.cluster = ClusterId(cluster_id(value)?);
             Ok(())
@@ -81,7 +81,7 @@ pub static KEYS: &[Key] = &[
         name: "cluster.readmit",
         short: "cluster-readmit",
         required: false,
-        comment: "whether a node whose data folder is empty gets everything from the others again",
+        comment: "whether a node whose data directory is empty rejoins and resyncs from the others",
         read: |config, value| set(&mut config.readmit, yes_or_no(value)),
         show: |config| config.readmit.to_string(),
     },
@@ -89,7 +89,7 @@ pub static KEYS: &[Key] = &[
         name: secret::FIRST[0],
         short: "cluster-secret",
         required: false,
-        comment: "lets only nodes in that know it, and encrypts between them; empty for none",
+        comment: "the shared secret that authenticates nodes and encrypts their traffic; empty for none",
         read: |config, value| config.secret.read(value),
         show: |config| config.secret.show(),
     },
@@ -105,7 +105,7 @@ pub static KEYS: &[Key] = &[
         name: secret::SECOND[0],
         short: "cluster-second-secret",
         required: false,
-        comment: "is accepted, too, while the secret is changed; \"none\" lets nodes without a secret in",
+        comment: "a second secret to accept during a rotation; \"none\" admits nodes without a secret",
         read: |config, value| config.second_secret.read(value),
         show: |config| config.second_secret.show(),
     },
@@ -145,7 +145,7 @@ pub static KEYS: &[Key] = &[
         name: password::KEY,
         short: "client-password",
         required: false,
-        comment: "the password that this node asks its clients for; empty for none",
+        comment: "the password that this node requires from clients; empty for none",
         read: |config, value| set(&mut config.password, password::read(value)),
         show: |config| {
             password::show(config.password.as_ref().filter(|_| config.password_file.is_none()))
@@ -163,7 +163,7 @@ pub static KEYS: &[Key] = &[
         name: "client.protected",
         short: "client-protected",
         required: false,
-        comment: "whether clients of other hosts are refused while no password is set",
+        comment: "whether clients on other hosts are refused while no password is set",
         read: |config, value| set(&mut config.protected, yes_or_no(value)),
         show: |config| config.protected.to_string(),
     },
@@ -236,8 +236,8 @@ pub static KEYS: &[Key] = &[
         name: "client.sentinel",
         short: "client-sentinel",
         required: false,
-        comment: "the address at which clients of Redis Sentinel find the leader, or \"off\"; default: that \
-                  for clients, at the port + 20000",
+        comment: "the address at which Sentinel clients find the leader, or \"off\"; default: \
+                  the client address, with its port + 20000",
         read: |config, value| set(&mut config.sentinel, listen_address_or_off(value)),
         show: |config| quoted(&config.sentinel),
     },
@@ -245,7 +245,7 @@ pub static KEYS: &[Key] = &[
         name: "client.sentinel_name",
         short: "client-sentinel-name",
         required: false,
-        comment: "the name by which clients of Redis Sentinel ask for the leader",
+        comment: "the master name that Sentinel clients ask for",
         read: |config, value| set(&mut config.sentinel_name, name(value)),
         show: |config| quoted(&config.sentinel_name),
     },
@@ -261,7 +261,8 @@ pub static KEYS: &[Key] = &[
         name: "tls.clients",
         short: "tls-clients",
         required: false,
-        comment: "TLS for clients: \"off\" or \"required\"; \"allowed\" and \"preferred\" also accept none",
+        comment: "TLS for clients: \"off\" or \"required\"; \"allowed\" and \"preferred\" also \
+                  accept plaintext",
         read: |config, value| set(&mut config.tls.clients, choice(value, Mode::NAMES)),
         show: |config| quoted(config.tls.clients.name()),
     },
@@ -293,7 +294,7 @@ pub static KEYS: &[Key] = &[
         name: "tls.authority",
         short: "tls-authority",
         required: false,
-        comment: "a PEM file with the certificates of the authorities that this node trusts",
+        comment: "a PEM file with the CA certificates that this node trusts",
         read: |config, value| set(&mut config.tls.authority, optional_file(value)),
         show: |config| show_file(config.tls.authority.as_ref()),
     },
@@ -309,7 +310,8 @@ pub static KEYS: &[Key] = &[
         name: "tls.public_certificate",
         short: "tls-public-certificate",
         required: false,
-        comment: "a PEM file with a certificate of any authority, which applications get instead of the node's",
+        comment: "a PEM file with a certificate from any CA, which is presented to applications \
+                  instead of the node's",
         read: |config, value| set(&mut config.public_certificate, optional_file(value)),
         show: |config| show_file(config.public_certificate.as_ref()),
     },
@@ -357,7 +359,7 @@ pub static KEYS: &[Key] = &[
         name: "raft.max_busy",
         short: "max-busy",
         required: false,
-        comment: "a node that is busy with one request is waited for this long, and stays leader",
+        comment: "how long a node may be busy with one request before the others treat it as failed",
         read: |config, value| {
             set(&mut config.max_busy, duration(value, Duration::ZERO..=Duration::from_secs(600)))
         },
@@ -401,7 +403,7 @@ pub static KEYS: &[Key] = &[
         name: "storage.segment",
         short: "storage-segment",
         required: false,
-        comment: "the size of a log file",
+        comment: "the size of a segment of the write-ahead log",
         read: |config, value| set(&mut config.segment, size(value, 1 << 20..=1 << 30)),
         show: |config| quoted(&units::size_text(config.segment)),
     },
@@ -417,7 +419,7 @@ pub static KEYS: &[Key] = &[
         name: "storage.snapshot_rate",
         short: "storage-snapshot-rate",
         required: false,
-        comment: "maximum size of snapshot data sent to a follower or a backup per second; 0: as much as clients leave room for",
+        comment: "maximum size of snapshot data sent to a follower or a backup per second; 0: adapts to the client load",
         read: |config, value| {
             let rate = size(value, 0..=0).or_else(|_| size(value, 64 << 10..=1 << 40));
             set(&mut config.snapshot_rate, rate.map_err(|sizes| sizes + ", or 0"))
@@ -428,7 +430,7 @@ pub static KEYS: &[Key] = &[
         name: "storage.verify",
         short: "storage-verify",
         required: false,
-        comment: "all data is compared with the other nodes', and all files are checked, this often; 0: never",
+        comment: "how often data is compared between the nodes and files are scrubbed; 0: never",
         read: |config, value| {
             set(
                 &mut config.verify,

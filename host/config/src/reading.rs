@@ -162,8 +162,8 @@ impl Reading {
         }
         if self.config.secret == Secret::default() && !self.config.is_standalone {
             return Err(missing(
-                "cluster.secret is missing; nodes that form their cluster themselves need one, the \
-                 same on all, and `openssl rand -hex 32` draws it",
+                "cluster.secret is missing; all nodes need the same one to bootstrap a cluster; \
+                 generate it with `openssl rand -hex 32`",
             ));
         }
         self.config.protected |= self.is_unsaid("client.protected");

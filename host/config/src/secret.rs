@@ -77,7 +77,7 @@ impl Secret {
         }
         let expected = format!(
             "a secret that nobody can guess, of at least {} characters; `openssl rand -hex 32` \
-             draws one",
+             generates one",
             LEAST.0
         );
         Err((if self.file.is_some() { of_file } else { of_text }, expected))

@@ -57,7 +57,8 @@ fn line(key: &Key, value: &str, defaults: &Extended) -> String {
 
 fn members(config: &Config) -> String {
     let mut text = String::from(
-        "\n# The first or the present members: name, address for clients, address for other nodes.\n\
+        "\n\
+         # The initial or current members: name, address for clients, address for other nodes.\n\
          # raft member changes them.\n",
     );
     for member in &config.members {

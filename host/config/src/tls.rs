@@ -19,6 +19,7 @@ pub struct Tls {
     /// The file with its private key.
     pub key: Option<PathBuf>,
     /// The file with the certificates of trusted authorities.
+    #[doc(alias = "ca")]
     pub authority: Option<PathBuf>,
     /// Whether clients need a certificate.
     pub client_certificates: bool,

@@ -30,7 +30,7 @@ impl Pem {
         match Result::<Vec<_>, _>::from_iter(CertificateDer::pem_slice_iter(self.text.as_bytes())) {
             Ok(found) if !found.is_empty() => Ok(found),
             Ok(_) => Err(self.blame("expected -----BEGIN CERTIFICATE-----")),
-            Err(_) => Err(self.blame("it is damaged or cut short")),
+            Err(_) => Err(self.blame("it is damaged or truncated")),
         }
     }
 
@@ -46,7 +46,7 @@ impl Pem {
         PrivateKeyDer::from_pem_slice(self.text.as_bytes()).map_err(|_| {
             self.blame(match self.text.contains("ENCRYPTED") {
                 true => "the key has a passphrase; remove it with: openssl pkey",
-                false => "expected a whole key after -----BEGIN PRIVATE KEY-----",
+                false => "expected a complete key after -----BEGIN PRIVATE KEY-----",
             })
         })
     }

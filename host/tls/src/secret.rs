@@ -63,7 +63,7 @@ pub fn explain(error: io::Error) -> io::Error {
     use io::ErrorKind::{ConnectionReset, InvalidData, UnexpectedEof};
     match error.kind() {
         ConnectionReset | InvalidData | UnexpectedEof => refusal(
-            "the other end does not take this cluster.secret; it has another or none, or it \
+            "the other end does not accept this cluster.secret; it has another or none, or it \
              requires certificates",
         ),
         _ => error,

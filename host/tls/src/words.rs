@@ -3,20 +3,22 @@
 use rustls::{AlertDescription as Alert, CertificateError as Invalid, Error, PeerIncompatible};
 
 /// The kinds of keys that rustls with *ring* can use.
-const KEYS: &str = "take a key of P-256, P-384, Ed25519, or RSA with 2048 to 4096 bits";
+const KEYS: &str = "use a key of type P-256, P-384, Ed25519, or RSA with 2048 to 4096 bits";
 
 /// Describes an error for people.
 pub fn describe(error: &Error) -> String {
     let text = match error {
         Error::InvalidCertificate(invalid) => &format!("the certificate {}", fault(invalid)),
         Error::AlertReceived(alert) => &format!("the other end {}", complaint(*alert)),
-        Error::NoCertificatesPresented => "it has no certificate; give it one of tls.authority",
+        Error::NoCertificatesPresented => {
+            "it has no certificate; give it one signed by a CA in tls.authority"
+        }
         Error::InconsistentKeys(_) => "the key belongs to another certificate",
         Error::General(text) if text.contains("private key") => {
             &format!("this kind of key cannot be used; {KEYS}")
         }
         Error::PeerIncompatible(PeerIncompatible::NoSignatureSchemesInCommon) => {
-            "the other end cannot check this kind of key; take one of P-256 or RSA"
+            "the other end cannot check this kind of key; use P-256 or RSA"
         }
         Error::PeerIncompatible(_) => {
             "the other end has no version or cipher in common with this one; it needs TLS 1.3, or \
@@ -38,7 +40,7 @@ fn fault(invalid: &Invalid) -> String {
         Invalid::ExpiredContext { .. } | Invalid::Expired => "has expired; renew it",
         Invalid::NotValidYetContext { .. } => "is not valid yet; compare the clocks",
         Invalid::UnknownIssuer | Invalid::BadSignature => {
-            "is of another authority; trust that one, or put the intermediate certificates behind it"
+            "is signed by an unknown CA; trust that CA, or append the intermediate certificates"
         }
         Invalid::NotValidForNameContext { expected, .. } => {
             &format!("does not name {}; add that to its subjectAltName", expected.to_str())
@@ -49,16 +51,17 @@ fn fault(invalid: &Invalid) -> String {
         }
         Invalid::UnsupportedSignatureAlgorithmContext { .. }
         | Invalid::UnsupportedSignatureAlgorithmForPublicKeyContext { .. } => &format!(
-            "has a kind of key or signature that cannot be checked; {KEYS}, also for its authority, \
-             and sign with -sha256"
+            "has a kind of key or signature that cannot be checked; {KEYS}, also for its CA, and \
+             sign with -sha256"
         ),
-        Invalid::BadEncoding => "is damaged; make it again",
+        Invalid::BadEncoding => "is damaged; reissue it",
         Invalid::Other(other) => match other.0.downcast_ref() {
             Some(webpki::Error::CaUsedAsEndEntity) => {
-                "is marked as an authority; make it with -addext basicConstraints=CA:FALSE"
+                "is marked as a CA; make it with -addext basicConstraints=CA:FALSE"
             }
             Some(webpki::Error::EndEntityUsedAsCa | webpki::Error::PathLenConstraintViolated) => {
-                "was signed by one that may not sign it; see the basicConstraints of those above it"
+                "was signed by a certificate that may not sign it; check the basicConstraints of \
+                 its issuers"
             }
             Some(webpki::Error::UnsupportedCertVersion) => {
                 "is of X.509 version 1, and needs version 3; make it with an extension, such as \
@@ -68,14 +71,14 @@ fn fault(invalid: &Invalid) -> String {
                 "has an unknown extension that is marked as critical; make it without that mark"
             }
             Some(webpki::Error::NameConstraintViolation) => {
-                "has a name that the nameConstraints of its authority forbid; take another authority"
+                "has a name that the nameConstraints of its CA forbid; use another CA"
             }
             Some(webpki::Error::ExtensionValueInvalid | webpki::Error::MalformedExtensions) => {
-                "has an extension twice, or a damaged one; make it again"
+                "has an extension twice, or a damaged one; reissue it"
             }
-            _ => &format!("breaks a rule of X.509 ({other}); make it again"),
+            _ => &format!("breaks a rule of X.509 ({other}); reissue it"),
         },
-        other => &format!("breaks a rule of X.509 ({other}); make it again"),
+        other => &format!("breaks a rule of X.509 ({other}); reissue it"),
     };
     text.to_owned()
 }
@@ -85,18 +88,18 @@ fn complaint(alert: Alert) -> String {
         Alert::CertificateRequired => {
             "asks for a certificate; subcommands take one from $RAFT_CERT and $RAFT_KEY"
         }
-        Alert::CertificateExpired => "says that this one's certificate has expired; renew it",
+        Alert::CertificateExpired => "says that our certificate has expired; renew it",
         Alert::UnknownCA | Alert::DecryptError => {
-            "does not trust the authority of this one's certificate; give it that authority's file"
+            "does not trust the CA of our certificate; give it that CA's certificate"
         }
         Alert::BadCertificate
         | Alert::CertificateUnknown
         | Alert::UnsupportedCertificate
-        | Alert::DecodeError => "refuses this one's certificate; its own log says why",
+        | Alert::DecodeError => "refuses our certificate; its own log says why",
         Alert::HandshakeFailure | Alert::ProtocolVersion | Alert::InsufficientSecurity => {
             "has no version, cipher or kind of key in common with this one"
         }
-        other => &format!("has ended the connection with alert {}", u8::from(other)),
+        other => &format!("closed the connection with alert {}", u8::from(other)),
     };
     text.to_owned()
 }

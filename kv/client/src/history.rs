@@ -49,6 +49,7 @@ pub enum What {
     /// The node refused another one, as it had voted already.
     HasVoted,
     /// The node refused another one, since it may have forgotten something itself.
+    #[doc(alias = "recovering")]
     Forgetful,
     /// The node heard no majority, and led no more.
     LostMajority,

@@ -113,11 +113,13 @@ pub struct ClusterStatus {
     pub limits: Vec<Limit>,
     /// Lasting problems that the node has noticed.
     #[serde(default)]
+    #[doc(alias = "warnings")]
     pub troubles: Vec<TroubleStatus>,
 }
 
 /// A lasting problem.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[doc(alias = "warning")]
 pub struct TroubleStatus {
     /// The name of the node that reports the problem.
     pub node: String,
@@ -167,6 +169,7 @@ pub struct MemberStatus {
     pub level: Option<u64>,
     /// The member's newest start of which the node has heard: 16 hexadecimal digits that rise.
     #[serde(default)]
+    #[doc(alias = "incarnation")]
     pub boot: Option<String>,
     /// Number of frames that the leader has received from the member.
     #[serde(default)]

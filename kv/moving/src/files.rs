@@ -138,7 +138,7 @@ impl Files {
     fn read(self, drops: &Drops, sink: Sink) -> anyhow::Result<Summary> {
         if !self.is_of_redis() {
             let kind = other_kind(&self.sources[0].head);
-            let text = format!("{} is no file of Redis or Valkey: {kind}", self.name);
+            let text = format!("{} is not a Redis or Valkey file: {kind}", self.name);
             return Err(Failure::new(exit::DATA, text).into());
         }
         let (mut reading, count) = (Reading::new("", drops, sink), self.sources.len());
@@ -159,15 +159,15 @@ pub fn other_kind(head: &[u8]) -> &'static str {
     match head {
         [] => "it is empty",
         _ if snapshot::begins(head) || commands::begins(head) => {
-            "it is a file of Redis, which raft restore and raft import take"
+            "it is a Redis file, which raft restore and raft import take"
         }
         _ if unpacking::format_of(head).is_some() => {
             "it is compressed; unpack it into a pipe, and give - as the file"
         }
         [b'R', b'S', b'N', b'P', ..] => "it is a backup of this program, which raft restore takes",
         _ if head.starts_with(b"PK\x03\x04") || head.get(257..262) == Some(b"ustar") => {
-            "it is an archive; unpack it, and name the file or the folder that it holds"
+            "it is an archive; unpack it, and name the file or the directory that it holds"
         }
-        _ => "it begins otherwise",
+        _ => "its header is not recognized",
     }
 }

@@ -122,7 +122,7 @@ fn explain(error: anyhow::Error) -> anyhow::Result<()> {
         link::Error::Superseded(Status { source, .. }) => {
             let text = format!(
                 "another raft follow or raft import has taken over, with the data of {}; one is \
-                 enough, and the newer one goes on",
+                 enough, and the newer one continues",
                 plain(&source)
             );
             (exit::FAILED, text)

@@ -142,7 +142,8 @@ impl Link {
             }
             _ => None,
         };
-        let foreign = || format!("{} tells of no link; is it a Raft node?", self.cluster.address());
+        let foreign =
+            || format!("{} reports no migration link; is it a Raft node?", self.cluster.address());
         status.ok_or_else(|| Error::Refused(foreign()))
     }
 

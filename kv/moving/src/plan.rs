@@ -60,18 +60,19 @@ pub fn plan(order: Order) -> anyhow::Result<()> {
         plan.node.address()
     ))?;
     let parts = [
-        ("What will come", &plan.facts),
+        ("What will be migrated", &plan.facts),
         ("What to know", &plan.warnings),
-        ("What stands in the way", &plan.obstacles),
+        ("What blocks the migration", &plan.obstacles),
     ];
     for (heading, lines) in parts.into_iter().filter(|(_, lines)| !lines.is_empty()) {
         print::line(format!("\n{heading}:\n  - {}", lines.join("\n  - ")))?;
     }
     if !plan.obstacles.is_empty() {
-        bail!("the move is not possible as it is; nothing was changed");
+        bail!("the migration is blocked; nothing was changed");
     }
     Ok(print::line(
-        "\nNothing stands in the way, and nothing was changed. Without --plan, the move begins.",
+        "\nNothing blocks the migration, and nothing was changed. Without --plan, the migration \
+         starts.",
     )?)
 }
 
@@ -86,7 +87,7 @@ impl Plan<'_> {
             );
         }
         let Some(level) = info.number("raft_level") else {
-            bail!("{} is no node of raft; --at names the cluster", self.node.address());
+            bail!("{} is not a Raft node; --at names the cluster", self.node.address());
         };
         if level < Level::TENTH.0 {
             self.obstacles.push(format!("The cluster has level {level}; run raft upgrade."));
@@ -127,7 +128,10 @@ impl Plan<'_> {
                 "array" => ("Arrays".to_owned(), Loss::Arrays),
                 _ => (format!("Keys of a module's type {kind}"), Loss::Modules),
             };
-            self.lose(loss, format!("{what} cannot come: {count}, such as {}.", named(&first)));
+            self.lose(
+                loss,
+                format!("{what} cannot be migrated: {count}, such as {}.", named(&first)),
+            );
         }
         if let Some(text) = survey::further_databases(&mut self.old)? {
             self.lose(Loss::Databases, text);
@@ -138,7 +142,7 @@ impl Plan<'_> {
     fn lose(&mut self, loss: Loss, text: String) {
         match self.order.drops.allow(loss) {
             true => self.warnings.push(text),
-            false => self.obstacles.push(format!("{text} --drop {loss} goes on without them.")),
+            false => self.obstacles.push(format!("{text} --drop {loss} continues without them.")),
         }
     }
 
@@ -146,7 +150,7 @@ impl Plan<'_> {
     fn census(&mut self, databases: &[(u64, u64)]) -> anyhow::Result<BTreeMap<String, (u64, Key)>> {
         let (mut types, mut progress, mut seen) = (BTreeMap::new(), Progress::default(), 0);
         let total: u64 = databases.iter().map(|(_, keys)| keys).sum();
-        progress.begin("looking at the keys");
+        progress.begin("scanning the keys");
         for database in databases.iter().map(|(number, _)| *number as u8) {
             talk::select(&mut self.old, database)?;
             let mut scan = Scan::new();
@@ -155,7 +159,7 @@ impl Plan<'_> {
                 for (kind, key) in self.kinds(&keys)?.into_iter().zip(keys) {
                     types.entry(kind).or_insert((0, (database, key))).0 += 1;
                 }
-                progress.show(|| format!("looked at {seen} of about {total} keys"));
+                progress.show(|| format!("scanned {seen} of about {total} keys"));
             }
         }
         types.remove("none");
@@ -237,21 +241,22 @@ impl Plan<'_> {
     fn besides_keys(&mut self) -> anyhow::Result<()> {
         let libraries = items(&self.order.server.call(&mut self.old, &["FUNCTION", "LIST"])?).len();
         if libraries > 0 {
-            self.facts.push(format!("Libraries of functions: {libraries}."));
+            self.facts.push(format!("Function libraries: {libraries}."));
         }
         match accounts::lacking(&mut self.old, &mut self.node) {
             Ok(accounts) if accounts.is_empty() => {}
             Ok(accounts) => self.warnings.push(format!(
-                "The users {} come only with raft switch --users.",
+                "The users {} are migrated only with raft switch --users.",
                 accounts::names(&accounts)
             )),
             Err(error) => {
-                self.warnings.push(format!("Users do not come, and cannot be listed: {error}"))
+                self.warnings.push(format!("Users are not migrated, and cannot be listed: {error}"))
             }
         }
         if let Some(count @ 1..) = self.info.number("number_of_cached_scripts") {
             self.warnings.push(format!(
-                "Cached scripts do not come: {count}. Clients get NOSCRIPT, at which most send theirs again."
+                "Cached scripts are not migrated: {count}. Clients get NOSCRIPT, after which \
+                 most resend their scripts."
             ));
         }
         for name in SETTINGS {
@@ -263,7 +268,7 @@ impl Plan<'_> {
             {
                 let value = text::plain(&value);
                 self.warnings
-                    .push(format!("Settings do not come: raft cli config set {name} {value}"));
+                    .push(format!("Settings are not migrated: raft cli config set {name} {value}"));
             }
         }
         Ok(())
@@ -277,13 +282,14 @@ impl Plan<'_> {
             server.call(old, &[&b"ACL"[..], b"DRYRUN", bytes(&user), b"PSYNC", b"?", b"-1"])?;
         if is_renamed || matches!(trial, Reply::Bulk(_)) {
             self.obstacles.push(
-                "The old server forbids PSYNC, at least to this user. Allow it, or bring a file with raft import.".into(),
+                "The old server forbids PSYNC, at least to this user. Allow it, or load a file with raft import.".into(),
             );
         }
         if let Some(size @ ..SMALL_BACKLOG) = self.info.number("repl_backlog_size") {
             self.warnings.push(format!(
-                "Its repl-backlog-size is {}. If more is written while raft follow is away, the full \
-                 copy begins again. Send it CONFIG SET repl-backlog-size 256mb.",
+                "Its repl-backlog-size is {}. If more is written while raft follow is \
+                 disconnected, the full copy begins again. Send it CONFIG SET repl-backlog-size \
+                 256mb.",
                 rounded_size(size)
             ));
         }

@@ -38,10 +38,10 @@ pub struct Options {
     /// may be in $REDIS_PASSWORD instead
     #[structopt(value_name = "URL")]
     url: String,
-    /// Authorities that vouch for the old server [default: those of the system]
+    /// CA certificates to verify the old server with [default: the system's]
     #[structopt(long, value_name = "FILE", parse(from_os_str))]
     old_ca: Option<PathBuf>,
-    /// Certificate to show to the old server
+    /// Client certificate to present to the old server
     #[structopt(long, value_name = "FILE", parse(from_os_str))]
     old_cert: Option<PathBuf>,
     /// Key of that certificate [default: in the same file]
@@ -83,7 +83,7 @@ impl Options {
     fn tls(&self) -> Result<Foreign, String> {
         let of_system = || SYSTEM_AUTHORITIES.iter().map(Path::new).find(|path| path.exists());
         let authority = self.old_ca.as_deref().or_else(of_system);
-        let authority = authority.ok_or("this system trusts no authority; give --old-ca")?;
+        let authority = authority.ok_or("this system has no trusted CAs; give --old-ca")?;
         let own = self.old_cert.as_deref();
         Foreign::new(authority, own.map(|own| (own, self.old_key.as_deref().unwrap_or(own))))
     }
@@ -142,7 +142,7 @@ impl Server {
     pub fn info(&self, client: &mut Client, section: &str) -> Result<Info, Failure> {
         match self.call(client, &["INFO", section])? {
             Reply::Error(error) => Err(self.refusal("INFO", &error)),
-            reply => Info::of(&reply).ok_or_else(|| self.failure("answers INFO as no Redis does")),
+            reply => Info::of(&reply).ok_or_else(|| self.failure("sent an invalid reply to INFO")),
         }
     }
 
@@ -160,8 +160,8 @@ impl Server {
         let info = self.info(client, "server")?;
         if info.text("raft_version").is_some() {
             return Err(self.failure(
-                "is a node of raft, not a Redis. Our cluster is named by --at; to copy one \
-                 cluster into another, use raft backup and raft restore",
+                "is a Raft node, not a Redis. Our cluster is named by --at; to copy one cluster \
+                 into another, use raft backup and raft restore",
             ));
         }
         match info.text("redis_mode").or(info.text("server_mode")) {
@@ -202,7 +202,7 @@ impl Server {
     pub(crate) fn lost(&self, error: &io::Error) -> Failure {
         let is_of_tls = error.kind() == io::ErrorKind::PermissionDenied;
         let reason = client::reason(error).replace("$RAFT_CERT and $RAFT_KEY", "--old-cert");
-        let advice = if reason.contains("another authority") { " (--old-ca)" } else { "" };
+        let advice = if reason.contains("unknown CA") { " (--old-ca)" } else { "" };
         let code = if is_of_tls { exit::FAILED } else { exit::UNAVAILABLE };
         Failure::new(code, format!("the old server {self}: {reason}{advice}"))
     }

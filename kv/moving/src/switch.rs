@@ -44,25 +44,25 @@ pub struct Options {
     /// Only compares both sides, key by key
     #[structopt(long, conflicts_with_all = &["back", "yes", "users", "fence-by-hand"])]
     compare: bool,
-    /// Asks nothing
+    /// Does not ask for confirmation
     #[structopt(long)]
     yes: bool,
-    /// Carries users over, with their passwords and rights
+    /// Migrates the users, with their passwords and permissions
     #[structopt(long)]
     users: bool,
-    /// Longest time for which writes stand still; then the switch is given up
+    /// Maximum time that writes are paused; after that, the switch is aborted
     #[structopt(long, value_name = "DURATION", default_value = "2s", parse(try_from_str = words::duration))]
     pause: Duration,
-    /// Leaves keys that match, as KEYS takes it, out of the comparison; may be given several times
+    /// Excludes keys that match this pattern from the comparison; may be given several times
     #[structopt(long, value_name = "PATTERN", number_of_values = 1, parse(from_os_str))]
     except: Vec<OsString>,
     /// Changes nothing at the old server: you stop its writes when asked, or with --yes beforehand
     #[structopt(long, conflicts_with = "back")]
     fence_by_hand: bool,
-    /// The way back: makes the old server a replica of the cluster, and then the master
+    /// Rolls the migration back: makes the old server a replica of the cluster, and then the master
     #[structopt(long)]
     back: bool,
-    /// New RDB file for what the old server has, which it drops as a replica
+    /// New RDB file in which to save the old server's data before it becomes a replica
     #[structopt(long, value_name = "FILE", parse(from_os_str), requires = "back")]
     save: Option<PathBuf>,
     /// Address at which the old server reaches the node of --at [default: the same]
@@ -197,12 +197,12 @@ fn guide(way: &mut dyn Way, ours: &Ours, options: &Options, user: &User) -> anyh
     // This may shut out the connections that the switch needs, so it comes last.
     if let Some(default) = default {
         let created = way.clients().and_then(|[_, mut new]| default.create(&mut new));
-        created.context("switched, but without the user default")?;
+        created.context("switched, but without the default user")?;
         say(
-            "The user default is carried over, too: clients and raft itself need its password now.",
+            "The default user is carried over, too: clients and raft itself need its password now.",
         );
     }
-    Ok(print::line(format!("Switched. Writes stood still for {}.", seconds(took)))?)
+    Ok(print::line(format!("Switched. Writes were paused for {}.", seconds(took)))?)
 }
 
 /// Does all that comes before the fence. Returns the user `default`, if it is to be carried over.
@@ -243,7 +243,7 @@ fn wanted_accounts(way: &dyn Way, options: &Options, user: &User) -> anyhow::Res
     let lack = format!("{} lacks the users {}.", replica.address(), accounts::names(&accounts));
     if user.agrees {
         say(&format!("{lack} --users would carry them over."));
-    } else if user.ask(&format!("{lack} Carry them over, with their passwords and rights?"))? {
+    } else if user.ask(&format!("{lack} Carry them over, with their passwords and permissions?"))? {
         return Ok(accounts);
     }
     Ok(Vec::new())
@@ -270,8 +270,8 @@ fn behind_fence(
 fn tell_unfinished(Tally { unfinished, .. }: &Tally) {
     if !unfinished.is_empty() {
         say(&format!(
-            "Large keys that kept changing: {}. Their type, deadline and length are equal, and so is \
-             as much of their content as there was time for:",
+            "Large keys that kept changing: {}. Their type, expiry time and length are equal, \
+             and so is as much of their content as there was time for:",
             unfinished.len()
         ));
         unfinished.iter().take(NAMED).for_each(|key| say(&format!("  {}", named(key))));

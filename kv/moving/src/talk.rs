@@ -115,7 +115,7 @@ impl Scan {
         let Some(cursor) = self.cursor.take() else { return Ok(None) };
         let reply = ask(client, request!["SCAN", cursor, "COUNT", "1000"])?;
         let [Reply::Bulk(cursor), Reply::Array(keys)] = items(&reply) else {
-            bail!("{} answers SCAN as no Redis does", client.address());
+            bail!("{} sent an invalid reply to SCAN", client.address());
         };
         self.cursor = (cursor != b"0").then(|| cursor.clone());
         Ok(Some(keys.iter().map(|key| bytes(key).to_vec()).collect()))
@@ -125,5 +125,5 @@ impl Scan {
 /// Returns a section of `INFO`.
 pub fn info(client: &mut Client, section: &str) -> anyhow::Result<Info> {
     let reply = ask(client, request!["INFO", section])?;
-    Info::of(&reply).ok_or_else(|| anyhow!("{} answers INFO as no Redis does", client.address()))
+    Info::of(&reply).ok_or_else(|| anyhow!("{} sent an invalid reply to INFO", client.address()))
 }

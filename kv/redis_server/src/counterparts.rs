@@ -5,15 +5,15 @@ use store::reply;
 
 /// The commands in lower case, and what to do instead.
 const COUNTERPARTS: [(&[&str], &str); 6] = [
-    (&["save"], "every answered write is on disk already; `raft backup FILE` makes a copy"),
-    (&["bgrewriteaof"], "the log is shortened by itself; `raft snapshot` does it now"),
+    (&["save"], "every acknowledged write is on disk already; `raft backup FILE` makes a copy"),
+    (&["bgrewriteaof"], "the log is compacted automatically; `raft snapshot` does it now"),
     (&["migrate"], "`raft backup FILE --keys PATTERN --format redis` copies keys"),
     (&["shutdown"], "SIGTERM stops a node cleanly, as `systemctl stop` sends it"),
     (
         &["replicaof", "slaveof"],
-        "`raft member add` adds a node, and `raft transfer` lets another one lead",
+        "`raft member add` adds a node, and `raft transfer` transfers leadership",
     ),
-    (&["failover"], "`raft transfer` lets another node lead"),
+    (&["failover"], "`raft transfer` transfers leadership"),
 ];
 
 /// Appends the error for a command that has a counterpart. Returns whether it has one.

@@ -50,7 +50,7 @@ const HELP: &[&str] = &[
     "REPLICAS <name>, SLAVES <name>: the other members, and which of them are down.",
     "SENTINELS <name>: where the other nodes answer these questions.",
     "CKQUORUM <name>: whether enough nodes are there to elect a leader.",
-    "FAILOVER <name>: lets another node lead. Needs the right to RAFT.TRANSFER.",
+    "FAILOVER <name>: transfers leadership. Needs permission for RAFT.TRANSFER.",
     "MYID: this node's id.",
 ];
 

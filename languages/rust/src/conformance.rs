@@ -201,7 +201,7 @@ fn start(node: &str, mut process: Option<Box<dyn Process>>) -> anyhow::Result<Ki
         "the node must be one of three members, and it says that it is '{name}' of '{}'",
         members.join(" ")
     );
-    ensure!(last == 0, "the node has {last} entries: start it with an empty data folder");
+    ensure!(last == 0, "the node has {last} entries: start it with an empty data directory");
     let others: Vec<&String> = members.iter().filter(|member| **member != name).collect();
     let (sender, events) = unbounded_channel();
     let played = [others[0], others[1]].map(|address| {

@@ -348,7 +348,7 @@ pub(crate) async fn submit(
             Ok((replies.pop().expect("one reply for each operation"), position))
         }
         Outcome::NoLeader { members: 0, .. } => {
-            Err(ProposeError::NotApplied("this node is no member of the cluster".to_owned()))
+            Err(ProposeError::NotApplied("this node is not a member of the cluster".to_owned()))
         }
         Outcome::NoLeader { waited, heard, members } => {
             let waited = Duration::from_micros(waited);

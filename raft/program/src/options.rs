@@ -62,10 +62,10 @@ pub enum Options {
     Upgrade(Upgrade),
     Transfer(Transfer),
     Set(Set),
-    /// Tells why the present leader leads
+    /// Explains why the current leader was elected
     #[structopt(after_help = "EXAMPLE:\n    raft why-leader --at 127.0.0.1:7001")]
     WhyLeader(Why),
-    /// Tells what keeps the nodes from electing a leader
+    /// Explains why the nodes cannot elect a leader
     #[structopt(after_help = "EXAMPLE:\n    raft why-no-leader --at 127.0.0.1:7001")]
     WhyNoLeader(Why),
     Member(Member),
@@ -94,13 +94,13 @@ pub struct Demo {
         allow_hyphen_values = true
     )]
     pub lines: Vec<String>,
-    /// Keeps the nodes' data in DIR instead of a temporary folder
+    /// Keeps the nodes' data in DIR instead of a temporary directory
     #[structopt(long, value_name = "DIR", parse(from_os_str))]
     pub keep: Option<PathBuf>,
-    /// Slows the cluster down for watching: heartbeat 1 s, election 3 s, client time-out 15 s
+    /// Slows the cluster down for watching: heartbeat 1 s, election 3 s, client timeout 15 s
     #[structopt(long)]
     pub slow: bool,
-    /// Opens a live page of the cluster in the browser; after the last line of a script, runs on
+    /// Opens a live page of the cluster in the browser; keeps running after a script ends
     #[structopt(long)]
     pub web: bool,
     /// Transport between the nodes: zeromq or tcp [default: zeromq]
@@ -123,7 +123,7 @@ pub struct Run {
     /// Ports for clients of all other nodes; without any, the cluster has one node
     #[structopt(value_name = "PEER", parse(try_from_str = client_port))]
     pub peers: Vec<u16>,
-    /// Data folder [default: ./raft-data/PORT]
+    /// Data directory [default: ./raft-data/PORT]
     #[structopt(long, value_name = "DIR", parse(from_os_str))]
     pub data: Option<PathBuf>,
     /// Removes the node's old data first; use it on all nodes of the cluster or on none
@@ -165,17 +165,16 @@ impl FromStr for Protocol {
     }
 }
 
-/// Creates a cluster's configuration files and data folders
+/// Creates a cluster's config files and data directories
 #[derive(Debug, StructOpt)]
 #[structopt(
     after_help = "EXAMPLES:\n    raft init ./cluster --members 127.0.0.1:7001,127.0.0.1:7002,127.0.0.1:7003\n    raft init ./cluster --secure --members a.example:7001,b.example:7001\n    raft init ./cluster --join 127.0.0.1:7001 --member 127.0.0.1:7004"
 )]
 pub struct Init {
-    /// Folder in which the files are created; existing files are never overwritten
+    /// Directory in which the files are created; existing files are never overwritten
     #[structopt(value_name = "DIR", parse(from_os_str))]
     pub folder: Option<PathBuf>,
-    /// Addresses for clients, one for each node, with NAME= before it if the node is to have a name;
-    /// peers use each port + 10000
+    /// Client address of each node, optionally prefixed with NAME=; peers use each port + 10000
     #[structopt(long, value_name = "HOST:PORT,...", required_unless = "join")]
     pub members: Vec<String>,
     /// Creates one more node for the cluster at these addresses
@@ -186,7 +185,7 @@ pub struct Init {
         conflicts_with = "members"
     )]
     pub join: Option<String>,
-    /// Address for clients of the node that is to join, perhaps after NAME=; peers use the port + 10000
+    /// Client address of the new node, optionally prefixed with NAME=; peers use the port + 10000
     #[structopt(long, value_name = "HOST:PORT", requires = "join")]
     pub member: Option<String>,
     /// Transport between the nodes: zeromq or tcp [default: zeromq]
@@ -199,19 +198,26 @@ pub struct Init {
 // What keeps strangers out of new nodes. A doc comment would replace the help of the subcommand.
 #[derive(Debug, StructOpt)]
 pub struct Protection {
-    /// Draws a secret for the nodes and a password for clients
+    /// Generates a cluster secret and a client password
     #[structopt(long)]
     pub secure: bool,
-    /// Takes secret and password from this file of another node
+    /// Copies the secret and the password from another node's configuration file
     #[structopt(long, value_name = "FILE", parse(from_os_str))]
     pub like: Option<PathBuf>,
 }
 
 /// Runs a node in the foreground, as a service does
 #[derive(Debug, StructOpt)]
-#[structopt(
-    after_help = "Nodes with the same members and secret, and with empty data folders, form a cluster by themselves.\n\nEXAMPLES:\n    raft serve --standalone\n    raft serve --config ./cluster/n1.toml\n    RAFT_CLUSTER_MEMBERS=a.example,b.example,c.example RAFT_CLUSTER_SECRET_FILE=secret raft serve --data data\n\nPrecedence: flag, environment variable (RAFT_LOG_LEVEL for log.level), file, default."
-)]
+#[structopt(after_help = "\
+Nodes with the same members and secret, and with empty data directories, bootstrap
+a cluster automatically.
+
+EXAMPLES:
+    raft serve --standalone
+    RAFT_CLUSTER_MEMBERS=a.example,b.example,c.example RAFT_CLUSTER_SECRET_FILE=secret raft serve --data data
+    raft serve --config ./cluster/n1.toml
+
+Precedence: flag, environment variable (RAFT_LOG_LEVEL for log.level), file, default.")]
 pub struct Serve {
     /// Runs a single node at port 6379, with its data in ./raft-data/standalone
     #[structopt(long, conflicts_with = "join")]
@@ -237,11 +243,11 @@ pub struct Serve {
     /// Transport between the nodes, zeromq or tcp; overrides peer.transport
     #[structopt(long, value_name = "TRANSPORT")]
     pub peer_transport: Option<String>,
-    /// Also serves clients by languages/raft.proto, at this address
+    /// Also serves gRPC clients (languages/raft.proto) at this address
     #[cfg(feature = "grpc")]
     #[structopt(long, value_name = "HOST:PORT")]
     pub grpc: Option<String>,
-    /// Data folder; overrides node.data
+    /// Data directory; overrides node.data
     #[structopt(long, value_name = "DIR")]
     pub data: Option<String>,
     /// Log level: error, warn, info, debug, trace or off; overrides log.level
@@ -250,27 +256,27 @@ pub struct Serve {
     /// Log format: text or json; overrides log.format
     #[structopt(long, value_name = "FORMAT")]
     pub log_format: Option<String>,
-    /// Ends this process when its parent, the process PID, ends
+    /// Exits when the parent process PID exits
     #[structopt(long, value_name = "PID", hidden = true)]
     pub guarded: Option<u32>,
 }
 
-/// Prints each change of some keys, also through fail-overs
+/// Prints every change to matching keys, across failovers
 #[derive(Debug, StructOpt)]
 #[structopt(
     after_help = "Each line has a cursor, a database, an event and a key. The feed must be on:\nraft cli config set changes-max-bytes 16mb\n\nEXAMPLES:\n    raft watch 'user:*' --at 127.0.0.1:7001,127.0.0.1:7002\n    raft watch --from 1798761600000-42 --count 1"
 )]
 pub struct Watch {
-    /// Pattern of the keys, as KEYS takes it
+    /// Key pattern, as in KEYS
     #[structopt(value_name = "PATTERN", default_value = "*", parse(from_os_str))]
     pub pattern: OsString,
     /// Addresses of the cluster, tried in this order [default: $RAFT_AT, else the local node]
     #[structopt(long, value_name = "HOST:PORT,...")]
     pub at: Option<String>,
-    /// Goes on after the line with this cursor; 0 begins with the oldest change that is kept [default: now]
+    /// Resumes after this cursor; 0 starts at the oldest retained change [default: now]
     #[structopt(long, value_name = "CURSOR")]
     pub from: Option<String>,
-    /// Ends after so many changes
+    /// Exits after this many changes
     #[structopt(long, value_name = "NUMBER")]
     pub count: Option<NonZeroUsize>,
 }
@@ -343,16 +349,20 @@ pub struct Status {
     pub watch: bool,
 }
 
-/// Creates a cluster of what is left after a majority is lost
+/// Rebuilds a cluster after a majority of its nodes is lost
 #[derive(Debug, StructOpt)]
-#[structopt(
-    after_help = "Stop all nodes that are left, and copy their data folders to one host. The new\ncluster begins with the node that has most of the log. What only lost nodes had\nis gone. The old cluster's nodes and the new one's refuse each other.\n\nEXAMPLE:\n    raft recover ./new --secure --from n1 --from n3 --members a.example:7001"
-)]
+#[structopt(after_help = "\
+Stop all surviving nodes, and copy their data directories to one host. The new
+cluster starts from the most recent log. Entries that only the missing nodes had
+are lost. Nodes of the old and the new cluster reject each other.
+
+EXAMPLE:
+    raft recover ./new --secure --from n1 --from n3 --members a.example:7001")]
 pub struct Recover {
-    /// Empty or new folder in which the files are created
+    /// Empty or new directory in which the files are created
     #[structopt(value_name = "DIR", parse(from_os_str))]
     pub folder: Option<PathBuf>,
-    /// Data folder of a node that is left; may be given several times
+    /// Data directory of a surviving node; may be given several times
     #[structopt(
         long,
         value_name = "DIR",
@@ -361,14 +371,14 @@ pub struct Recover {
         parse(from_os_str)
     )]
     pub from: Vec<PathBuf>,
-    /// Addresses for clients, one for each node, with NAME= before it if the node is to have a name;
-    /// peers use each port + 10000
+    /// Client address of each node, optionally prefixed with NAME=; peers use each port + 10000
     #[structopt(long, value_name = "HOST:PORT,...", required_unless = "plan")]
     pub members: Vec<String>,
-    /// Keeps the log only up to this entry (41@3, 41) or time (2027-01-31T14:05:00Z)
+    /// Point-in-time recovery: keeps the log only up to this entry (41@3, 41) or time
+    /// (2027-01-31T14:05:00Z)
     #[structopt(long, value_name = "POSITION|TIME")]
     pub until: Option<Until>,
-    /// Shows what each node has and how far back it reaches, and creates nothing
+    /// Shows the range to which each node can be recovered, and creates nothing
     #[structopt(long)]
     pub plan: bool,
     /// Transport between the nodes: zeromq or tcp [default: zeromq]
@@ -381,9 +391,14 @@ pub struct Recover {
 /// Checks a node in any language against languages/raft.proto
 #[cfg(feature = "grpc")]
 #[derive(Debug, StructOpt)]
-#[structopt(
-    after_help = "The node is one of three members, all on this machine, with an empty data folder. This program plays\nthe other two, and listens at their addresses. Messages show a position in the log as index@term.\nRules of leaders fail on a node that never stands for election.\n\nEXAMPLES:\n    raft conformance 127.0.0.1:5001\n    raft conformance 127.0.0.1:5001 --start './node 5001 5002 5003 --data /tmp/new > node.log'"
-)]
+#[structopt(after_help = "\
+The node is one of three members, all on this machine, with an empty data directory. This program plays
+the other two, and listens at their addresses. Messages show a position in the log as index@term.
+Rules of leaders fail on a node that never stands for election.
+
+EXAMPLES:
+    raft conformance 127.0.0.1:5001
+    raft conformance 127.0.0.1:5001 --start './node 5001 5002 5003 --data /tmp/new > node.log'")]
 pub struct Conformance {
     /// Address of the node; a PORT alone is on this machine
     #[structopt(value_name = "HOST:PORT", parse(try_from_str = grpc::conformance::address))]
@@ -401,7 +416,7 @@ pub struct Conformance {
 #[derive(Debug, StructOpt)]
 #[structopt(setting = AppSettings::Hidden)]
 pub struct Guard {
-    /// Folder in which the temporary folder is created
+    /// Directory in which the temporary directory is created
     #[structopt(value_name = "DIR", parse(from_os_str))]
     pub within: Option<PathBuf>,
 }
@@ -410,7 +425,7 @@ pub struct Guard {
 #[derive(Debug, StructOpt)]
 #[structopt(after_help = "EXAMPLES:\n    raft inspect ./cluster/n1\n    raft inspect monday.raft")]
 pub struct Inspect {
-    /// Data folder of the node; or a backup, - for standard input
+    /// Data directory of the node; or a backup, - for standard input
     #[structopt(value_name = "DIR|FILE", parse(from_os_str))]
     pub folder: PathBuf,
     /// Shows the time of each entry

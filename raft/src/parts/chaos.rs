@@ -26,6 +26,7 @@ pub mod load {
         /// more and more.
         pub most: usize,
         /// Maximum time to wait for a reply. Must be longer than the nodes' client time-out.
+        #[doc(alias = "timeout")]
         pub patience: Duration,
         /// Seed of the random commands. Their effects differ from run to run.
         pub seed: u64,

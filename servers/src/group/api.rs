@@ -122,6 +122,7 @@ pub struct Status {
     /// The leader of that term, if known.
     pub leader: Option<NodeId>,
     /// The node may have forgotten what it promised, and does not vote until it has everything.
+    #[doc(alias = "recovering")]
     pub forgetful: bool,
     /// Last index that the node knows to be committed.
     pub commit_index: LogIndex,
@@ -155,6 +156,7 @@ pub struct Status {
     /// The log's level, as far as this node has applied the log.
     pub level: Level,
     /// Present problems that have lasted for a while.
+    #[doc(alias = "warnings")]
     pub troubles: Arc<[Trouble]>,
     /// Nodes whose wall clocks differ by more than a second from the median of all, according to
     /// the leader.
@@ -215,6 +217,7 @@ pub struct PeerStatus {
     /// The highest level that the peer's program knows; `None` unless this node leads.
     pub level: Option<Level>,
     /// The newest start of the peer that this node has heard of.
+    #[doc(alias = "incarnation")]
     pub boot: Option<Boot>,
     /// Number of frames from the peer since this node's start.
     pub frames: u64,

@@ -53,14 +53,16 @@ pub enum NotRaised {
 impl fmt::Display for NotRaised {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            NotRaised::NotLeader => f.write_str("this node does not lead"),
-            NotRaised::Unheard(_) => f.write_str("a member is not heard"),
+            NotRaised::NotLeader => f.write_str("this node is not the leader"),
+            NotRaised::Unheard(_) => f.write_str("a member is not responding"),
             NotRaised::Outdated(_, known) => {
                 write!(f, "a member runs an older program, which knows level {known} at most")
             }
-            NotRaised::Busy => f.write_str("too many writes wait"),
+            NotRaised::Busy => f.write_str("too many writes are pending"),
             NotRaised::Full => f.write_str("no space left on the disk"),
-            NotRaised::Uncertain => f.write_str("no majority has taken it yet; it may still come"),
+            NotRaised::Uncertain => {
+                f.write_str("it is not committed yet, but may still take effect")
+            }
             NotRaised::Stopped => f.write_str("the node is stopping"),
         }
     }

@@ -13,8 +13,10 @@ pub(crate) const ORDER: RequestId = RequestId(u64::MAX);
 
 /// An order to a leader.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[doc(alias = "admin_request")]
 pub enum Order {
     /// Let this voter lead, or the one that is best prepared.
+    #[doc(alias = "leadership_transfer")]
     HandOver(Option<NodeId>),
     /// Change the members to these, which were made from the present ones.
     Change(Arc<Membership>),
@@ -69,18 +71,18 @@ pub enum NotDone {
 impl fmt::Display for NotDone {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            NotDone::NotLeader => "this node does not lead",
-            NotDone::Unheard(_) => "a member is not heard",
+            NotDone::NotLeader => "this node is not the leader",
+            NotDone::Unheard(_) => "a member is not responding",
             NotDone::Outdated(..) => "not all nodes run this version, or the log was not upgraded",
             NotDone::NoSuccessor => "no such voter could lead now",
             NotDone::LeadsOn(_) => "the other node did not take over in time",
-            NotDone::Changing => "another change is under way, or the leader is new",
+            NotDone::Changing => "another membership change is in progress, or the leader is new",
             NotDone::OtherVersion(_) => "the members have changed meanwhile",
-            NotDone::Lags(_) => "most of the next voters must have the log and answer",
+            NotDone::Lags(_) => "most of the new voters must have the log and answer",
             NotDone::InvalidMembers => "a cluster needs a voter",
-            NotDone::Busy => "too many writes wait",
+            NotDone::Busy => "too many writes are pending",
             NotDone::Full => "no space left on the disk",
-            NotDone::Uncertain => "no majority has taken it yet; it may still come",
+            NotDone::Uncertain => "it is not committed yet, but may still take effect",
             NotDone::Stopped => "the node is stopping",
         })
     }

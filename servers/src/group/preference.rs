@@ -97,7 +97,10 @@ impl Preference {
         if now < since + STEADY || self.offers.values().any(is_better) || waits || is_busy {
             return false;
         }
-        info!("another node is to lead: its priority is {priority}, this one's {}", self.priority);
+        info!(
+            "transferring leadership to another node: its priority is {priority}, this one's {}",
+            self.priority
+        );
         self.tried = Some((replica.term(), now));
         true
     }

@@ -96,8 +96,9 @@ fn bootstrap(context: &mut Context, founder: &mut Founder, mut round: Round) -> 
             );
         }
         Step::Found(identity) => {
-            let text =
-                format!("all members were empty, and have founded a cluster: this is {identity}");
+            let text = format!(
+                "all members were empty, and have bootstrapped a cluster: this is {identity}"
+            );
             let creation = Creation { identity, level: Level::NEWEST, replaces: None };
             return Verdict::Create(creation, Action::Log(Info, text));
         }
@@ -122,7 +123,8 @@ fn come_back(context: &mut Context, round: &Round) -> Verdict {
     let why = match round.leader().map(|leader| (leader, leader.named(&settings.name))) {
         Some((leader, Some(member))) => return replace(context, round, leader, member.node),
         Some((_, None)) => format!(
-            "node {} is no member of the cluster any more; make a new one with `raft init --join`",
+            "node {} is not a member of the cluster any more; create a new node with `raft init \
+             --join`",
             settings.name
         ),
         None if settings.others.is_empty() => {
@@ -133,11 +135,11 @@ fn come_back(context: &mut Context, round: &Round) -> Verdict {
         }
         None if !context.is_alone() => return Verdict::Wait(round.why_no_leader().to_owned()),
         None if let Some(denial) = round.denial() => {
-            format!("the others keep this node out: {denial}")
+            format!("the other members reject this node: {denial}")
         }
         None => format!(
             "none of {} answers. If the members have changed, correct `cluster.members`. A new \
-             cluster gets its folders from `raft init`",
+             cluster gets its directories from `raft init`",
             Vec::from_iter(settings.others.iter().map(|host| &*host.address)).join(", ")
         ),
     };
@@ -178,11 +180,13 @@ fn replace(context: &mut Context, round: &Round, leader: &Report, node: NodeId) 
         return Verdict::Wait("the leader runs an older version".to_owned());
     }
     if leader.has_heard(node, Micros(settings.election.0 * 3 / 2)) {
-        return Verdict::Wait(format!("until just now, another process has run as node {name}"));
+        return Verdict::Wait(format!(
+            "until just now, another process was running as node {name}"
+        ));
     }
     if context.was_just_replaced(round, leader, node) {
-        let why = "its folder was empty within the last hour, too. Look at the disk; after an hour \
-                   this node is taken in again";
+        let why = "its directory was empty within the last hour, too. Check the disk; after an \
+                   hour this node is readmitted";
         return Verdict::Wait(why.to_owned());
     }
     // Until the members change, no entry of the log states them.
@@ -199,7 +203,7 @@ fn replace(context: &mut Context, round: &Round, leader: &Report, node: NodeId) 
         clock => clock.max(newest),
     };
     let text = format!(
-        "{directory} was empty: the cluster takes this node in again. It votes when it has everything"
+        "{directory} was empty: the cluster readmits this node. It votes once it has caught up"
     );
     let creation = Creation { identity, level: leader.level, replaces: Some(above) };
     Verdict::Create(creation, Action::Log(Warn, text))

@@ -79,12 +79,13 @@ impl OwnHealth {
                 (self.condition, self.is_suspect) = (Condition::WrongData, true);
                 reactions.push(Reaction::MarkWrong);
                 reactions.push(Reaction::Log(format!(
-                    "a majority holds other data after entry {index}: this node serves no more"
+                    "a majority holds different data after entry {index}: this node stops \
+                     serving clients"
                 )));
             }
             Finding::Damaged(damage) if self.condition == Condition::Well => {
                 self.condition = Condition::DamagedLog;
-                reactions.push(Reaction::Log(format!("{damage}: this node could not start again")));
+                reactions.push(Reaction::Log(format!("{damage}: this node would fail to restart")));
             }
             Finding::Outvoted(_) | Finding::Damaged(_) => {}
             // The mark keeps the files even if the log, which records the halt, is damaged later.

@@ -78,8 +78,8 @@ impl Intact {
         let is_rolled_back = round.has_counted_after(identity.node, boot);
         if is_rolled_back {
             let text = format!(
-                "{} is older than what this node had when it last ran: it votes for nobody until it \
-                 has everything from a leader",
+                "{} is older than what this node had when it last ran: it does not vote until it \
+                 has caught up with a leader",
                 context.settings.directory
             );
             context.actions.push(Action::Log(Warn, text));
@@ -116,8 +116,9 @@ impl Intact {
             None => &self.twin.as_ref().filter(|twin| context.now >= twin.since + BACKLOG)?.address,
         };
         Some(format!(
-            "node {} of this cluster runs already, and clients reach it at {address}: {} is a copy of \
-             its folder. It runs on; make a new node for this host with `raft init --join`",
+            "node {} of this cluster is already running, and clients reach it at {address}: {} \
+             is a copy of its directory. That node is not affected; to add this host, see \"Add \
+             a node\" in docs/members.md",
             context.settings.name, context.settings.directory
         ))
     }
@@ -129,8 +130,8 @@ impl Intact {
         let theirs = foreign()
             .find(|id| 2 * foreign().filter(|other| other == id).count() > others.len() + 1)?;
         Some(format!(
-            "{} belongs to cluster {:016x}, but most members are of cluster {:016x}; give this node \
-             its own volume, or an empty one",
+            "{} belongs to cluster {:016x}, but most members belong to cluster {:016x}; give \
+             this node its own volume, or an empty one",
             context.settings.directory, self.found.identity.cluster.0, theirs.0
         ))
     }

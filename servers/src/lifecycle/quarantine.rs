@@ -53,7 +53,7 @@ pub(super) fn blocker(context: &Context, round: &Round) -> Option<Blocker> {
         return Some(Blocker::Temporary(round.why_no_leader().to_owned()));
     };
     let Some(own) = leader.named(&context.settings.name) else {
-        return Some(Blocker::Permanent("it is no member"));
+        return Some(Blocker::Permanent("it is not a member"));
     };
     // The leader knows who holds its log; only the voter itself knows its condition without delay.
     let is_healthy = |voter: NodeId| {
@@ -64,11 +64,16 @@ pub(super) fn blocker(context: &Context, round: &Round) -> Option<Blocker> {
     };
     let why = if !quorum::is_majority(&leader.voters, is_healthy) {
         let healthy = leader.voters.iter().filter(|voter| is_healthy(**voter)).count();
-        format!("of {} voters, only {healthy} besides it are well and keep up", leader.voters.len())
+        format!(
+            "of {} voters, only {healthy} besides it are healthy and up to date",
+            leader.voters.len()
+        )
     } else if leader.is_changing {
-        "the members are being changed".to_owned()
+        "a membership change is in progress".to_owned()
     } else if context.was_just_replaced(round, leader, own.node) {
-        "it began anew within the last hour, too. Look at its disk and its memory".to_owned()
+        "it already started from an empty directory within the last hour. Check its disk and its \
+         memory"
+            .to_owned()
     } else {
         return None;
     };
@@ -81,7 +86,7 @@ pub(super) fn explain(context: &mut Context, blocker: &Blocker) {
         Blocker::Temporary(why) => why.as_str(),
     };
     context.wait(format!(
-        "this node keeps its files for now: {why}. If that lasts, a person must decide which copy \
-         counts; see \"When a node cannot heal\" in docs/healing.md"
+        "this node keeps its files for now: {why}. If that lasts, an operator must decide which \
+         copy to keep; see \"When a node cannot heal\" in docs/healing.md"
     ));
 }

@@ -75,7 +75,7 @@ impl Round {
         if self.answers().any(|answer| matches!(answer, Answer::Busy)) {
             "a member has no free connection; see client.max_clients"
         } else if self.denial().is_some() {
-            "a member does not let it in; see the warning above"
+            "a member denies it access; see the warning above"
         } else if self.reports().any(|report| report.leader.is_some()) {
             "the leader does not answer"
         } else if self.reports().next().is_some() {

@@ -21,8 +21,8 @@ const REMOVAL_INTERVAL: Micros = Micros(5_000_000);
 /// Time that listed hosts have to join before the node warns of them.
 const JOIN_GRACE: Micros = Micros(10_000_000);
 
-const REMOVED: &str = "this node is no member of the cluster: it was removed while it was away; stop \
-                       it, and delete its file and its data folder";
+const REMOVED: &str = "this node is not a member of the cluster: it was removed while it was \
+                       offline; stop it, and delete its configuration and its data directory";
 
 #[derive(Debug)]
 pub(super) struct Running {
@@ -121,7 +121,7 @@ impl Running {
         match result {
             Err(why) if self.joining == Joining::Asked => {
                 self.joining = Joining::Due;
-                context.wait(format!("not a member yet, and asks again: {why}"));
+                context.wait(format!("not a member yet, retrying: {why}"));
             }
             Ok(()) | Err(_) => self.joining = Joining::No,
         }

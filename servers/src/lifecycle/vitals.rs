@@ -55,7 +55,7 @@ impl fmt::Display for Unhealthy {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Unhealthy::NotIntact => "the node's data or files have failed a check",
-            Unhealthy::Uncounted => "the node is recovering, or is no member",
+            Unhealthy::Uncounted => "the node is recovering, or is not a member",
             Unhealthy::Leaderless => "no leader is known",
             Unhealthy::Behind => "the node has not caught up",
             Unhealthy::Unconnected => "the node is not yet connected with all running voters",

@@ -60,7 +60,7 @@ impl Claimed {
             Ok(addresses) => bind_patiently(&addresses, prepare)?,
             Err(error) => {
                 warn!(
-                    "cannot look up {address} to listen there: {error}; trying until it is known"
+                    "cannot look up {address} to listen there: {error}; retrying until it resolves"
                 );
                 Vec::new()
             }
@@ -140,7 +140,7 @@ async fn open(address: String, prepare: Prepare) -> Vec<TcpListener> {
         let found = names::ask(&address).await.unwrap_or_else(|_| Err(names::silent()));
         match found.and_then(|addresses| adopt(bind(&addresses, prepare)?)) {
             Ok(sockets) => {
-                info!("listening at {address}, which is known now");
+                info!("listening at {address}, which now resolves");
                 return sockets;
             }
             Err(error) => {

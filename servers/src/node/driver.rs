@@ -190,7 +190,8 @@ impl<M: StateMachine + 'static> Driver<M> {
             Some(machine) if server.is_vacant() => snapshot_thread.free(machine),
             Some(machine) => dispose(machine, 0),
             None if server.is_stranded() => {
-                let why = io::Error::other("the old data have left the memory; a start reads them");
+                let why =
+                    io::Error::other("the old data is no longer in memory; a restart reloads it");
                 return Err(WalError::new("the leader's snapshot".to_owned(), "restore", why));
             }
             None => {}

@@ -112,7 +112,7 @@ fn log_space(space: Space) {
              is, reads are served"
         ),
         Space::Exhausted => {
-            warn!("no space left on the disk for more than some votes: see to it that there is");
+            warn!("no space left on the disk except for a few votes: free some space");
         }
     }
 }

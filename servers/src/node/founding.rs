@@ -135,7 +135,7 @@ impl Founder {
         let content = names.iter().find(|name| is_content(name));
         let objection = match (pinned, content) {
             (Some(id), _) => Some(format!("its cluster.id is {:016x}", id.0)),
-            (None, Some(file)) => Some(format!("its data folder holds {file:?}")),
+            (None, Some(file)) => Some(format!("its data directory holds {file:?}")),
             (None, None) => None,
         };
         let (name, ticket) = (name.to_owned(), kept.unwrap_or(NodeId(random)));
@@ -172,14 +172,16 @@ impl Founder {
         }
         let members = BTreeMap::from_iter(offers.iter().map(|it| (it.ticket, it.name.clone())));
         if members.len() < offers.len() {
-            return Step::Wait("two members have copies of one data folder; empty them".to_owned());
+            return Step::Wait(
+                "two members have copies of one data directory; empty them".to_owned(),
+            );
         }
         let cluster = cluster_of(&members);
         let is_agreed = offers.iter().all(|offer| offer.seen == Some(cluster));
         self.offer.seen = Some(cluster);
         match is_agreed {
             true => Step::Found(self.identity(cluster, members)),
-            false => Step::Wait("not all members have heard each other yet".to_owned()),
+            false => Step::Wait("not all members have reached each other yet".to_owned()),
         }
     }
 
@@ -197,8 +199,8 @@ impl Founder {
             && let Some((other, its, _)) = running.find(|(_, its, _)| *its != cluster)
         {
             return Some(Step::Wait(format!(
-                "node {name} is of cluster {:016x}, but node {other} of {:016x}; set cluster.id to \
-                 the right one",
+                "node {name} belongs to cluster {:016x}, but node {other} to {:016x}; set \
+                 cluster.id to the right one",
                 cluster.0, its.0
             )));
         }
@@ -219,7 +221,9 @@ impl Founder {
         let offer = match answers.get(name) {
             _ if name == own.name => own,
             Some(Answer::Empty(offer)) => offer,
-            Some(Answer::Member(its, _)) => return Err(format!("is of cluster {:016x}", its.0)),
+            Some(Answer::Member(its, _)) => {
+                return Err(format!("belongs to cluster {:016x}", its.0));
+            }
             Some(Answer::Silence(why)) => return Err(format!("does not answer ({why})")),
             None => return Err("does not answer".to_owned()),
         };
@@ -231,7 +235,7 @@ impl Founder {
         } else if offer.level != own.level {
             Err("runs another version".to_owned())
         } else if let Some(why) = &offer.objection {
-            Err(format!("founds no new cluster, since {why}"))
+            Err(format!("will not bootstrap a new cluster, since {why}"))
         } else {
             Ok(offer)
         }

@@ -24,12 +24,12 @@ impl Notices {
     ) -> Option<String> {
         match decision {
             Decision::SnapshotFailed(to) if self.given_up.insert(*to) => Some(format!(
-                "gives up sending a snapshot to {}, which takes nothing of it: nothing is kept for it \
-                 any longer, and it is tried again",
+                "gives up sending a snapshot to {}, which accepts none of it: the log is no \
+                 longer retained for it, and the transfer will be retried",
                 name(*to)
             )),
             Decision::Unpinned(of) => Some(format!(
-                "keeps no more of the log for {}: too much was kept for it; it gets a newer snapshot",
+                "stops retaining the log for {}: it is too far behind; it gets a newer snapshot",
                 name(*of)
             )),
             Decision::Snapshotted(from, _) => {
@@ -80,25 +80,25 @@ impl Notices {
 /// Logs what happens to the members. `name` returns the name that people use for a node.
 pub fn tell(decision: &Decision, name: impl Fn(NodeId) -> String) {
     match decision {
-        Decision::HandsOver(to) => info!("hands over to {}", name(*to)),
-        Decision::LeadsOn(to) => warn!("leads on: {} did not take over in time", name(*to)),
+        Decision::HandsOver(to) => info!("transfers leadership to {}", name(*to)),
+        Decision::LeadsOn(to) => warn!("remains leader: {} did not take over in time", name(*to)),
         Decision::SlowDisk(true) => {
-            warn!("this node's disk is much slower than the others': another node is to lead")
+            warn!("this node's disk is much slower than the others': transferring leadership")
         }
         Decision::SlowDisk(false) => info!("this node's disk keeps up again"),
         Decision::Distrusts(who) => warn!(
-            "{} may have forgotten what it had acknowledged: its folder was empty or is an older \
-             copy. It does not count until it has everything",
+            "{} may have lost entries that it had acknowledged: its directory was empty or is an \
+             older copy. It does not count towards a majority until it has caught up",
             name(*who)
         ),
-        Decision::Trusts(who) => info!("{} has everything, and counts again", name(*who)),
+        Decision::Trusts(who) => info!("{} has caught up, and counts again", name(*who)),
         Decision::Forgetful => warn!(
-            "this node's folder lacks what it had acknowledged: it does not vote until it has \
-             everything"
+            "this node's directory lacks entries that it had acknowledged: it does not vote \
+             until it has caught up"
         ),
         Decision::Trusted => info!("this node has everything, and votes"),
         Decision::TakesChangeBack(_) => {
-            warn!("takes the change of the voters back: most of the next ones do not answer");
+            warn!("rolls back the membership change: most of the new voters do not answer");
         }
         _ => {}
     }

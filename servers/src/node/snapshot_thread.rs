@@ -356,7 +356,7 @@ pub fn perform<D: Disk>(
         Task::Store { from, part } => {
             let stored = snapshot_files.store(from, &part)?;
             if let Some(why) = &stored.lost {
-                warn!("threw away what node {from} had sent of a snapshot: {why}");
+                warn!("threw away a partial snapshot from node {from}: {why}");
             }
             let (term, meta) = (part.term, part.meta);
             Ok(Some(SnapshotEvent::Stored { from, term, meta, stored }))

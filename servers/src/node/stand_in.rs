@@ -105,7 +105,8 @@ impl StandIn {
                 } else if max_busy > Micros(0) && !std::mem::replace(&mut has_warned, true) {
                     let seconds = max_busy.0 as f64 / 1e6;
                     warn!(
-                        "busy with one request for over {seconds} s, or hanging: the others go on without this node"
+                        "busy with one request for over {seconds} s, or hanging: the others \
+                         continue without this node"
                     );
                 }
             }

@@ -307,7 +307,7 @@ where
     let mut on_leadership = settings.on_leadership;
     on_leadership(server.leadership()); // before the first line is logged
     for what in lost {
-        warn!("{what}; an older snapshot and the log stand in for it");
+        warn!("{what}; an older snapshot and the log are used instead");
     }
     match snapshot {
         Some(meta) => {
@@ -340,7 +340,7 @@ where
         });
         let ended = tokio::task::spawn_local(driver.run()).await.expect("the server's task lives");
         if tokio::time::timeout(LAST_REPLIES_LIMIT, serve).await.is_err() {
-            warn!("stopped before all replies were taken");
+            warn!("stopped before all replies were delivered");
         }
         ended
     }))

@@ -34,7 +34,10 @@ impl Throttle {
             self.next_look = server.now() + LOOK;
             self.is_braked = self.ceiling.get_or_insert_with(Ceiling::now).is_reached();
             if self.is_braked {
-                info!("memory is short: writes wait until a snapshot or a check of the data ends");
+                info!(
+                    "memory is low: writes are throttled until a snapshot or a check of the data \
+                     ends"
+                );
             }
         }
         server.brake(self.is_braked || thread.demand().is_outrun(server.due_of_leader()));

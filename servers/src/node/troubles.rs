@@ -45,6 +45,7 @@ const MANY_CHANGES: usize = 12;
 
 /// A problem that has lasted for a while.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[doc(alias = "warning")]
 pub struct Trouble {
     /// Kind of the problem, for programs.
     pub kind: &'static str,

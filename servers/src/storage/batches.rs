@@ -29,7 +29,7 @@ impl<'a, D: Disk, P: FnMut() -> bool> Batches<'a, D, P> {
     pub fn open(disk: &'a D, id: SegmentId, pause: P) -> Result<Batches<'a, D, P>, OpenError> {
         let bytes = disk.read_at(&id.name(), 0, HEAD).map_err(|error| failed(disk, id, error))?;
         let head = Head::decode(&bytes, id)
-            .map_err(|_| damage(disk, id, 0, "the segment's head is not what was written"))?;
+            .map_err(|_| damage(disk, id, 0, "the segment's header is corrupt"))?;
         Ok(Batches { disk, id, pause, next: (HEAD as u64, head.chain), head, ahead: (0, bytes) })
     }
 
@@ -41,11 +41,11 @@ impl<'a, D: Disk, P: FnMut() -> bool> Batches<'a, D, P> {
             disk.read_at(&id.name(), at, length).map_err(|error| failed(disk, id, error))
         };
         if read(self.head.length - 1, 2)?.len() != 1 {
-            return Err(damage(disk, id, 0, "the file has another length than it was made with"));
+            return Err(damage(disk, id, 0, "the file's length has changed"));
         }
         match batch {
             Some(at) if Header::decode(&read(at, HEADER)?, id.salt).is_none() => {
-                Err(damage(disk, id, at, "no batch is where one was"))
+                Err(damage(disk, id, at, "a batch is missing"))
             }
             _ => Ok(()),
         }
@@ -61,10 +61,10 @@ impl<'a, D: Disk, P: FnMut() -> bool> Batches<'a, D, P> {
         let (disk, id, (at, chain)) = (self.disk, self.id, self.next);
         let (header, chain) = Header::decode(self.peek(at, HEADER)?, id.salt)
             .filter(|(header, _)| (header.offset, header.chain) == (self.offset(), chain))
-            .ok_or_else(|| damage(disk, id, at, "no batch is where one was"))?;
+            .ok_or_else(|| damage(disk, id, at, "a batch is missing"))?;
         let (records, length) = (at + HEADER as u64, header.records.length);
         let (_, entries, _) = decode_records(self.peek(records, length as usize)?, header.records)
-            .map_err(|_| damage(disk, id, at, "a batch is not what was written"))?;
+            .map_err(|_| damage(disk, id, at, "a batch is corrupt"))?;
         self.next = (records + u64::from(length), chain);
         Ok(entries)
     }

@@ -150,10 +150,10 @@ impl fmt::Display for OpenError {
         match self {
             OpenError::Empty { file } => write!(
                 f,
-                "{file} does not exist: this folder never held a node, or was emptied; a node \
-                 without its folder is a stranger to its cluster. Create the cluster with `raft \
-                 init`, or put the folder back exactly as it was when the node last ran: an older copy \
-                 lacks what the node has promised to keep"
+                "{file} does not exist: this directory never held a node, or was emptied. Create \
+                 the cluster with `raft init`, or restore the directory exactly as it was when \
+                 the node last ran: an older copy lacks votes and entries that the node has \
+                 acknowledged"
             ),
             OpenError::Foreign { file, found, cluster, name }
                 if found.cluster == *cluster && found.members.len() == 1 =>
@@ -168,20 +168,20 @@ impl fmt::Display for OpenError {
             OpenError::Foreign { file, found, cluster, name } => write!(
                 f,
                 "{file} belongs to {found}, but node {name} of cluster {:016x} was expected. Use \
-                 another folder, or the configuration that belongs to this one",
+                 another directory, or the configuration that belongs to this one",
                 cluster.0
             ),
             OpenError::Damaged(damage) => write!(
                 f,
-                "{damage}. Nothing was changed. Look at it with `raft inspect`. If a majority runs \
-                 without this node, move its files away and start it: it gets everything again. \
-                 Otherwise `raft recover` saves what lies before the damage"
+                "{damage}. Nothing was changed. Examine it with `raft inspect`. If a majority \
+                 runs without this node, move its files away and start it: it resyncs from the \
+                 others. Otherwise `raft recover` saves the entries before the damage"
             ),
             OpenError::Unsupported { file, version, known } if version < known => write!(
                 f,
-                "{file} has format version {version}, of an older version of this program; this one \
-                 reads {known}. Nothing was changed. Start the program that wrote it; to go on with \
-                 this one, found another cluster and write the keys into it"
+                "{file} has format version {version}, of an older version of this program; this \
+                 one reads {known}. Nothing was changed. Start the program that wrote it; to use \
+                 this version, create a new cluster and write the keys into it"
             ),
             OpenError::Unsupported { file, version, known } => write!(
                 f,
@@ -200,16 +200,16 @@ impl fmt::Display for OpenError {
             OpenError::CannotCreate { file, error } => {
                 let advice = match error.kind() {
                     io::ErrorKind::PermissionDenied => {
-                        "Give the folder to this user (chown -R), or choose one that this user may \
-                         write to"
+                        "Give the directory to this user (chown -R), or choose one that this \
+                         user may write to"
                     }
                     io::ErrorKind::ReadOnlyFilesystem => {
-                        "Choose a folder that this user may write to"
+                        "Choose a directory that this user may write to"
                     }
-                    _ if is_no_space(error) => "Make room there, or choose another folder",
-                    _ => "Choose another folder",
+                    _ if is_no_space(error) => "Free some space there, or choose another directory",
+                    _ => "Choose another directory",
                 };
-                write!(f, "cannot make {file}: {error}. {advice}")
+                write!(f, "cannot create {file}: {error}. {advice}")
             }
             OpenError::Io(error) => error.fmt(f),
         }

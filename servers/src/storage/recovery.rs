@@ -205,10 +205,10 @@ impl Reader {
                 // The first head is always durable: the node got its identity, or lost the older
                 // segments, only after that. And a file has its full length before it gets its
                 // name.
-                return Err(damage(file, 0, "the segment's head is not what was written"));
+                return Err(damage(file, 0, "the segment's header is corrupt"));
             }
             Err(HeadFault::Changed) => {
-                return Err(self.stop(file, "the segment's head is not what was written", false));
+                return Err(self.stop(file, "the segment's header is corrupt", false));
             }
         };
         if self.log.segments.is_empty() {
@@ -251,11 +251,7 @@ impl Reader {
         bytes: &[u8],
     ) -> Result<(), Refused> {
         if bytes.len() as u64 != head.length {
-            return Err(damage(
-                file,
-                bytes.len() as u64,
-                "the file has another length than it was made with",
-            ));
+            return Err(damage(file, bytes.len() as u64, "the file's length has changed"));
         }
         if self.log.owner.is_some_and(|owner| owner != head.owner) {
             return Err(damage(file, 0, "the segment belongs to another node"));
@@ -296,7 +292,7 @@ impl Reader {
         loop {
             let rest = &bytes[at..];
             let Some((mut header, chain)) = Header::decode(rest, id.salt) else {
-                return Ok((at, "no batch is where one was"));
+                return Ok((at, "a batch is missing"));
             };
             if header.offset != head.base + at as u64 || header.chain != self.log.chain {
                 return Ok((at, "a batch does not follow the one before it"));
@@ -304,7 +300,7 @@ impl Reader {
             let (reset, entries, generation) = match decode_records(&rest[HEADER..], header.records)
             {
                 Ok(records) => records,
-                Err(RecordFault::Changed) => return Ok((at, "a batch is not what was written")),
+                Err(RecordFault::Changed) => return Ok((at, "a batch is corrupt")),
                 Err(RecordFault::Unknown) => {
                     return Err((at as u64, "it holds an entry that this version cannot read"));
                 }
@@ -326,7 +322,7 @@ impl Reader {
     ) -> Result<(), &'static str> {
         let (old, new) = (self.log.hard_state, header.hard_state);
         if new.term < old.term {
-            return Err("the term falls");
+            return Err("the term decreases");
         }
         if new.term == old.term && old.voted_for.is_some() && new.voted_for != old.voted_for {
             return Err("there are two votes in one term");
@@ -397,7 +393,7 @@ fn splice(log: &mut Examined, entries: Vec<Entry>) -> Result<(), &'static str> {
             return Err("there is a gap in the log");
         }
         if log.last.term > entry.position.term {
-            return Err("terms fall along the log");
+            return Err("terms decrease along the log");
         }
         log.last = entry.position;
         log.entries.push(entry);

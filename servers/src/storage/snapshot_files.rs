@@ -389,7 +389,7 @@ impl<D: Disk> SnapshotFiles<D> {
                 self.disk = self.disk.another();
                 return Ok(Stored { wanted, whole: Some(draft.into_whole()), lost: None });
             }
-            Ok(_) => "it stands for something else than was said".to_owned(),
+            Ok(_) => "it is not the snapshot that was announced".to_owned(),
             Err(OpenError::Io(error)) => return Err(error),
             Err(error) => error.of_received(),
         };

@@ -146,7 +146,7 @@ impl Superblock {
                 }
             }
         }
-        let what = "neither of its two slots is what was written";
+        let what = "both of its slots are corrupt";
         newest.ok_or_else(|| Damage { file, offset: 0, what }.into())
     }
 

@@ -401,7 +401,7 @@ impl<D: Disk> Wal<D> {
         let name = id.name();
         head.blank =
             self.disk.create(&name, head.length).map_err(|error| match is_no_space(&error) {
-                true => self.error(&name, "claim room for", error),
+                true => self.error(&name, "allocate space for", error),
                 false => self.fail(&name, "create", error),
             })?;
         self.write()?;

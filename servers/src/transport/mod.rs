@@ -191,8 +191,8 @@ impl fmt::Display for OpenError {
         match self {
             OpenError::Resolve { address, error } => write!(
                 f,
-                "cannot make out the address {address:?} to listen for peers at: {error}; \
-                 give host:port"
+                "cannot resolve the address {address:?} to listen for peers at: {error}; give \
+                 host:port"
             ),
             OpenError::Listen { address, error } if error.kind() == io::ErrorKind::AddrInUse => {
                 write!(
@@ -215,7 +215,8 @@ impl fmt::Display for OpenError {
             }
             OpenError::Sockets(error) => write!(
                 f,
-                "cannot make sockets for peers: {error}; raise the limit of open files (ulimit -n)"
+                "cannot create sockets for peers: {error}; raise the limit of open files (ulimit \
+                 -n)"
             ),
         }
     }

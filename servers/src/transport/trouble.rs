@@ -64,7 +64,7 @@ impl fmt::Display for Trouble {
                 write!(f, "another node answers at {address}: the one with the id {:016x}", node.0)
             }
             Trouble::AnotherService { address } => {
-                write!(f, "what answers at {address} is no node with this transport")
+                write!(f, "what answers at {address} is not a node with this transport")
             }
             Trouble::Closed { address } => write!(
                 f,

@@ -77,8 +77,8 @@ pub struct Compare {
     /// DIR
     #[structopt(long, value_name = "DIR", parse(from_os_str))]
     pub plots: Option<PathBuf>,
-    /// Folder for the servers' logs, on a real disk
-    /// [default: the system's folder for temporary files]
+    /// Directory for the servers' logs, on a real disk [default: the system's directory for
+    /// temporary files]
     #[structopt(long, value_name = "DIR", parse(from_os_str))]
     pub data: Option<PathBuf>,
     #[structopt(flatten)]
@@ -162,8 +162,8 @@ pub struct Output {
 // Options for clusters that are created for a measurement.
 #[derive(Clone, Debug, StructOpt)]
 pub struct Hosting {
-    /// Folder for the nodes' data, on a real disk
-    /// [default: the system's folder for temporary files]
+    /// Directory for the nodes' data, on a real disk [default: the system's directory for temporary
+    /// files]
     #[structopt(long, value_name = "DIR", parse(from_os_str))]
     pub data: Option<PathBuf>,
     /// Protocol between the nodes: zeromq or tcp
@@ -193,7 +193,7 @@ pub struct Load {
     /// Size of a value, in bytes
     #[structopt(long, value_name = "BYTES", default_value = "64", parse(try_from_str = size))]
     pub size: usize,
-    /// Number of different keys, drawn uniformly
+    /// Number of different keys, chosen uniformly
     #[structopt(long, value_name = "K", default_value = "10000", parse(try_from_str = keys))]
     pub keys: u64,
     /// How long to measure, in seconds or as in 1m

@@ -53,8 +53,8 @@ function chart(points, elections, [from, to], width) {
   return drawing(
     width,
     bottom + 20,
-    "The rate of requests and their times",
-    label("soft", [0, 12], "Requests a second"),
+    "Request rate and latency",
+    label("soft", [0, 12], "Requests per second"),
     level(ofRate(most), number(most)),
     level(ofRate(0), "0"),
     h("path.solid.area.main", { d: `M${x(points[0].at)} ${ofRate(0)}L${rates}V${ofRate(0)}` }),

@@ -19,7 +19,7 @@ function ofLeader([leader, ...others]) {
     return ["warn", "Elected.", `${leads}. It serves once its first entry is committed.`];
   }
   if (spare === null) return ["good", "Serves.", `${leads}.`];
-  if (spare < 0) return ["bad", "Does not serve.", `${leads}, but no majority takes its entries.`];
+  if (spare < 0) return ["bad", "Does not serve.", `${leads}, but no majority accepts its entries.`];
   if (spare === 0) return ["warn", "Serves.", `${leads}. No further node may fail.`];
   return ["good", "Serves.", `${leads}. ${spare === 1 ? "One more node" : `Up to ${spare} nodes`} may fail.`];
 }
@@ -37,7 +37,7 @@ function verdict(view) {
   const voters = view.members.filter((member) => member.voter);
   const able = known.filter((node) => !node.stand.forgetful && voters.some(({ name }) => name === node.name));
   const needed = Math.floor(voters.length / 2) + 1;
-  if (able.length >= needed) return ["bad", "No leader.", "The nodes try to elect one."];
+  if (able.length >= needed) return ["bad", "No leader.", "The nodes are trying to elect one."];
   const seen = `${able.length} of ${counted(voters.length, "voter")}`;
   return ["bad", "No leader.", `One needs ${needed} votes, and this page sees ${seen} that can give one.`];
 }
@@ -52,6 +52,6 @@ export function troubles(view) {
   return view.nodes.flatMap(({ name, isKnown, frame, why }) =>
     isKnown
       ? frame.troubles.map(([kind, text]) => warning(kind, `Node ${name} says: ${text}`))
-      : warning("unknown", `Node ${name} does not answer this page: ${why}. It may run all the same.`),
+      : warning("unknown", `Node ${name} does not answer this page: ${why}. It may still be running.`),
   );
 }

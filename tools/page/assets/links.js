@@ -29,7 +29,7 @@ function cell(from, to) {
 export function links({ nodes }) {
   const known = nodes.filter((node) => node.isKnown);
   const failures = known.flatMap((node) =>
-    node.frame.links.map(({ name, failure }) => failure && `Node ${node.name} does not reach ${name}: ${failure}.`),
+    node.frame.links.map(({ name, failure }) => failure && `Node ${node.name} cannot reach ${name}: ${failure}.`),
   );
   const versions = new Set(known.map(({ frame }) => `version ${frame.version} at level ${frame.level}`));
   const notes = [

@@ -133,7 +133,7 @@ function connectControls() {
 async function ask(method, path) {
   const headers = { authorization: `Bearer ${location.hash.slice(1)}` };
   const response = await fetch(path, { method, headers }).catch(() => {
-    throw new Error("The program that serves this page does not answer. This is the last that it has told.");
+    throw new Error("The program that serves this page does not answer. This is the last known state.");
   });
   if (!response.ok) throw new Error(await response.text());
   return response;

@@ -41,5 +41,5 @@ export function work(view) {
   const [leader] = view.leaders;
   if (!leader || !isCurrent(leader)) return h("p.soft", {}, "No leader has reported any.");
   const tasks = [...catchingUp(leader.frame, view), change(leader.frame)].filter(Boolean);
-  return [tasks.length ? tasks : h("p.soft", {}, "No node is catching up, and the members stay."), write(leader.frame)];
+  return [tasks.length ? tasks : h("p.soft", {}, "No node is catching up, and no membership change is in progress."), write(leader.frame)];
 }

@@ -153,7 +153,7 @@ impl Collector {
     }
 }
 
-const NO_RECORD: &str = "it keeps no record, as nodes of older versions do not";
+const NO_RECORD: &str = "it runs an older version, which records no events";
 
 impl Collected {
     /// Notes that a node is unknown since its last word. Returns whether it is still watched.

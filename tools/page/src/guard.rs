@@ -39,7 +39,9 @@ impl Guard {
         if !(is_number || is_name("localhost") || is_name(&self.host)) {
             Some("Use an IP address, localhost, or the name that was given to --listen.")
         } else {
-            header(request, ORIGIN).is_some_and(is_other).then_some("Other sites may not ask.")
+            header(request, ORIGIN)
+                .is_some_and(is_other)
+                .then_some("Cross-origin requests are not allowed.")
         }
     }
 

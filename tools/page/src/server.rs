@@ -84,7 +84,7 @@ impl Server {
                 response(StatusCode::OK, "text/html; charset=utf-8", &self.document)
             }
             _ if !self.guard.has_token(request) => {
-                let advice = "Open the whole address that the program has printed, with its end.";
+                let advice = "Open the full URL that the program printed, including its token.";
                 text(StatusCode::FORBIDDEN, advice)
             }
             (&Method::GET, "/items", buttons) => {

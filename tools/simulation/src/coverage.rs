@@ -62,6 +62,7 @@ named! {
         /// A leader that was removed let another one end the change.
         LeaderRemoved = "leader removes itself",
         /// A leader took a change back that had no majority of the next voters.
+        #[doc(alias = "rollback")]
         ChangeTakenBack = "change of the voters taken back",
         /// A node that had lost its disk got everything again, and voted.
         TakenInAgain = "emptied member taken in again",
@@ -189,6 +190,7 @@ named! {
         SessionPlacedAgain = "session: batch handed out again",
         // The gate.
         /// A frame of an earlier boot came, and was dropped.
+        #[doc(alias = "incarnation")]
         OlderBoot = "frame of an earlier boot dropped",
         /// A frame that was changed on its way was dropped.
         Garbage = "corrupt frame dropped",

@@ -22,6 +22,7 @@ named! {
         /// Second copies of frames arrive seconds later, when their boot or term may be over.
         Straggler = "straggler",
         /// Frames arrive again right after their sender or receiver was started again.
+        #[doc(alias = "incarnation")]
         EarlierBoot = "earlier-boot",
         /// Frames arrive with other bytes than were sent.
         Corruption = "corrupt-frame",
@@ -83,6 +84,7 @@ named! {
         /// A leader is asked to change the members.
         Change = "members-changed",
         /// A leader is asked to let another node lead.
+        #[doc(alias = "leadership_transfer")]
         HandOver = "handed-over",
         /// A leader that may hold a lease is cut off, and the others notice at once.
         CutOff = "leader-cut-off",

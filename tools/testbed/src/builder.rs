@@ -34,6 +34,7 @@ impl Pace {
 
     /// Returns the maximum time to wait for a leader, or for a state that the nodes reach once they
     /// have one. It is enough for several elections.
+    #[doc(alias = "timeout")]
     pub fn patience(self) -> Duration {
         match self {
             Pace::Usual => Duration::from_secs(15),
@@ -43,6 +44,7 @@ impl Pace {
 
     /// Returns the maximum time that a client waits for a reply. It is longer than the nodes'
     /// client time-out, within which they reply.
+    #[doc(alias = "client_timeout")]
     pub fn client_patience(self) -> Duration {
         match self {
             Pace::Usual => Duration::from_millis(4_500),
@@ -95,6 +97,7 @@ impl Builder {
     }
 
     /// Sets a permanent folder for configuration, data and logs.
+    #[doc(alias = "directory")]
     pub fn folder(self, folder: &Path) -> Builder {
         Builder { folder: Some(folder.to_owned()), ..self }
     }
@@ -111,6 +114,7 @@ impl Builder {
 
     /// Sets the maximum time to wait for a leader, or for a state that the nodes reach once they
     /// have one.
+    #[doc(alias = "timeout")]
     pub fn patience(self, patience: Duration) -> Builder {
         Builder { patience, ..self }
     }

@@ -37,6 +37,7 @@ pub struct Cluster {
     /// Ends every wait for the nodes when it is requested.
     pub interrupt: Interrupt,
     /// Maximum time to wait for a leader, or for a state that the nodes reach once they have one.
+    #[doc(alias = "timeout")]
     pub patience: Duration,
     /// Folder of the configuration files, data folders and logs.
     folder: PathBuf,
@@ -212,6 +213,7 @@ impl Cluster {
     }
 
     /// Returns the temporary folder, which is removed when the cluster ends.
+    #[doc(alias = "directory")]
     pub fn folder(&self) -> &Path {
         self.guard.folder()
     }

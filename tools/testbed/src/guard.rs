@@ -66,6 +66,7 @@ impl Guard {
     }
 
     /// Returns the temporary folder.
+    #[doc(alias = "directory")]
     pub fn folder(&self) -> &Path {
         &self.folder
     }
@@ -122,7 +123,7 @@ pub fn guard(within: Option<PathBuf>) -> anyhow::Result<()> {
     let input = io::stdin().lock();
     let _ = take_orders(folder.path(), input, &mut watched); // a broken pipe also means the end
     kill_all(&watched);
-    folder.close().context("cannot remove the temporary folder")
+    folder.close().context("cannot remove the temporary directory")
 }
 
 /// Prints why there is no folder. The parent process reads it from stdout, since stderr is
@@ -133,7 +134,8 @@ fn refuse(within: &Path, error: &io::Error) -> anyhow::Result<()> {
     let cause = error.split(" at path ").next().unwrap_or(&error);
     let within = console::text::plain(&within.display().to_string());
     let text = format!(
-        "cannot make a temporary folder in {within}: {cause}; let TMPDIR name another folder\n"
+        "cannot create a temporary directory in {within}: {cause}; let TMPDIR name another \
+         directory\n"
     );
     io::stdout().write_all(&[REFUSAL, text.as_bytes()].concat()).context("nobody listens")
 }

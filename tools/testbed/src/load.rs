@@ -71,6 +71,7 @@ pub struct Plan {
     /// and more.
     pub most: usize,
     /// Maximum time to wait for a reply. Must be longer than the nodes' client time-out.
+    #[doc(alias = "timeout")]
     pub patience: Duration,
     /// Seed of the random commands. Their effects differ from run to run.
     pub seed: u64,

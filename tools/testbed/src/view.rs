@@ -7,6 +7,7 @@ use client::Client;
 pub use client::info::Info;
 
 /// Maximum time to wait for a node's reply to `INFO`.
+#[doc(alias = "timeout")]
 pub const PATIENCE: Duration = Duration::from_secs(1);
 
 /// A node's state, as it reports it.

@@ -40,10 +40,10 @@ pub const TARGET: Target = Target {
         "committed entries are never replaced",
         "an append builds on a later term than its sender's",
         "a gap between entries",
-        "terms fall along the entries, or pass their leader's",
+        "terms decrease along the entries, or pass their leader's",
         "a snapshot of a later term than its sender's",
         "a snapshot beyond the leader's log",
-        "log time falls along the entries",
+        "log time decreases along the entries",
     ],
     longest: 700,
 };

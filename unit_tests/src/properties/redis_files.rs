@@ -29,7 +29,7 @@ pub const TARGET: Target = Target {
         "FUNCTION",
         "commands",
         "dropped",
-        "cut short",
+        "truncated",
         "damaged",
         "checksum",
         "newer",
@@ -98,7 +98,7 @@ fn file(bytes: &[u8], drops: &Drops) -> Marks {
         let files = Files::open(file.path()).expect("as before");
         match files.fill(drops, None, (AT.index, AT.time.0), &mut || ()) {
             Ok((filled, _)) => assert!(dump(&filled) == dump(&replayed(&requests))),
-            Err(error) => assert!(error.to_string().contains("a second time"), "{error}"),
+            Err(error) => assert!(error.to_string().contains("occurs twice"), "{error}"),
         }
     }
     let is_met = |mark: &&str| match *mark {

@@ -93,8 +93,8 @@ fn no_part_of_a_folder_passes_for_all() {
             &[BASE, SECOND, THIRD, "file a.4.incr.aof seq 4 type i"],
             "\"a.4.incr.aof\", which is missing",
         ),
-        (&[BASE, SECOND, "file a.3.incr.aof seq"], "line 3 is not like"),
-        (&["file ../a seq 1 type b"], "outside of the folder"),
+        (&[BASE, SECOND, "file a.3.incr.aof seq"], "line 3 does not have the form"),
+        (&["file ../a seq 1 type b"], "outside of the directory"),
     ] {
         refused(requests_of(listed(&lines.concat()).path(), "torn-end"), &[what]);
     }
@@ -134,8 +134,8 @@ fn users_come_with_hashed_passwords_and_errors_show_none() {
         ("user a on >top secret", "line 1: user \"a\": word 5 of the line is refused"),
         ("user a (>secret +get)", "a rule is refused"),
         ("user a (>secret", "parenthesis"),
-        ("user a\nuser a", "a second time"),
-        ("requirepass secret", "line 1: it is not like"),
+        ("user a\nuser a", "occurs twice"),
+        ("requirepass secret", "line 1: it does not have the form"),
     ] {
         refused(users(text, ""), &[what, "--drop users"]);
         assert!(!users(text, "").unwrap_err().contains("secret"), "{text}");

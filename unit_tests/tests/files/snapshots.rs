@@ -42,7 +42,7 @@ fn the_reader_stops_at_the_end_and_tells_the_database_of_the_stream() {
 fn a_file_that_is_cut_anywhere_is_refused() {
     let file = rdb(&[A, b"\x01\x04list\x02\x01x\x01y", Z]);
     for end in 5..file.len() {
-        refused(requests(&file[..end], "torn-end"), &["cut short"]);
+        refused(requests(&file[..end], "torn-end"), &["truncated"]);
     }
     refused(requests(&file[..22], ""), &["at byte 14: key \"list\" of database 0"]);
 }
@@ -67,7 +67,7 @@ fn faults_are_told_with_their_keys() {
     for (file, parts) in rows {
         refused(requests(&file, "modules arrays long-strings torn-end"), parts);
     }
-    refused(filled(&rdb(&[A, Z, A])), &[": key \"a\" of database 0 comes a second time"]);
+    refused(filled(&rdb(&[A, Z, A])), &[": key \"a\" of database 0 occurs twice"]);
 }
 
 #[test]

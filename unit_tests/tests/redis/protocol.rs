@@ -161,7 +161,7 @@ fn errors_promise_what_the_outcome_is() {
         get a";
     let no_leader = "-CLUSTERDOWN no leader for 2.5 s; not applied, safe to repeat; \
                      nodes heard: 1 of 3|";
-    let busy = "-TRYAGAIN too many writes wait; not applied, safe to repeat|";
+    let busy = "-TRYAGAIN too many writes are pending; not applied, safe to repeat|";
     let stopped = "-CLUSTERDOWN node is stopping; not applied, safe to repeat|";
     let known = "-UNCERTAIN INCR at 5@3 may or may not be applied; read the key before repeating|";
     let unknown = "-UNCERTAIN INCR may or may not be applied; read the key before repeating|";
@@ -479,7 +479,7 @@ fn a_backup_is_read_part_by_part() {
     let gone = Snapshot { position: LogPosition::new(9, 9), bytes: 1 };
     server.script.snapshots.lock().unwrap().push_back(Ok(gone));
     client.call("raft.backup begin");
-    let error = "-TRYAGAIN the snapshot is gone; begin the backup anew\r\n";
+    let error = "-TRYAGAIN the snapshot is gone; restart the backup\r\n";
     assert_eq!(client.text("raft.backup read"), error);
     server.script.outcomes.lock().unwrap().push_back(Outcome::Stopped);
     let error = "-CLUSTERDOWN node is stopping; not applied, safe to repeat\r\n";

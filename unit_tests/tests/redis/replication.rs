@@ -29,7 +29,7 @@ fn a_wrong_handshake_and_a_low_level_are_refused() {
     let mut client = server.connect();
     for (request, error) in [
         ("replconf listening-port 70000", "not an integer"),
-        ("replconf ip-address a,port=1", "is no host"),
+        ("replconf ip-address a,port=1", "is not a host"),
         ("replconf rdb-filter-only functions", "Unrecognized REPLCONF option"),
         ("config set replica-target memcached-1", "expected redis-6.2 or later"),
         ("config set replica-drop-unsupported 1", "'yes' or 'no'"),

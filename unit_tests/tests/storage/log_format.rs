@@ -64,7 +64,7 @@ fn the_bytes_are_the_documented_ones() {
 #[test]
 fn another_version_is_refused_and_said_to_be_older_or_newer() {
     for (version, whose, advice) in [
-        (1_u32, "an older version", "found another cluster and write the keys into it"),
+        (1_u32, "an older version", "create a new cluster and write the keys into it"),
         (3, "a newer version", "Start the program that wrote it"),
     ] {
         let fixture = Fixture::new(TINY);

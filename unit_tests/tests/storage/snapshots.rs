@@ -466,12 +466,12 @@ fn what_is_not_what_it_says_is_thrown_away() {
     let mut shorter = whole(&ours[..600], at(20, 3));
     shorter.size = 600;
     for (part, why) in [
-        (whole(&changed, at(20, 3)), "not what was written"),
+        (whole(&changed, at(20, 3)), "a chunk of the snapshot is corrupt"),
         (whole(&foreign, at(20, 3)), "another cluster"),
-        (whole(&ours, at(21, 3)), "something else than was said"),
-        (whole(&longer, at(20, 3)), "does not end as it was written"),
-        (shorter, "cut off"),
-        (SnapshotPart { size: 0, ..whole(b"", at(20, 3)) }, "head is not what was written"),
+        (whole(&ours, at(21, 3)), "not the snapshot that was announced"),
+        (whole(&longer, at(20, 3)), "the end of the snapshot is corrupt"),
+        (shorter, "truncated"),
+        (SnapshotPart { size: 0, ..whole(b"", at(20, 3)) }, "header is corrupt"),
     ] {
         let mut arriving = Arriving::new();
         let done = arriving.snapshot_files.store(OTHER, &part).expect("a healthy disk");
@@ -498,7 +498,7 @@ fn a_length_that_is_a_lie_is_no_harm() {
         lying[head..head + 4].copy_from_slice(&length.to_le_bytes());
         let part = part(&lying, at(20, 3), 0, lying.len());
         let done = arriving.snapshot_files.store(OTHER, &part).expect("a healthy disk");
-        assert!(done.lost.as_ref().is_some_and(|lost| lost.contains("cut off")), "{done:?}");
+        assert!(done.lost.as_ref().is_some_and(|lost| lost.contains("truncated")), "{done:?}");
     }
 }
 

@@ -52,7 +52,7 @@ fn a_certificate_of_another_authority_is_refused() {
     let (ours, theirs) = (Authority::default(), Authority::default());
     let both = [&ours, &theirs].map(|authority| std::fs::read(authority.file()).unwrap());
     std::fs::write(theirs.file(), both.concat()).unwrap(); // so that it is A that refuses
-    run(stays_out(&ours, "b", &theirs.settings(theirs.member("b")), "of another authority"));
+    run(stays_out(&ours, "b", &theirs.settings(theirs.member("b")), "signed by an unknown CA"));
 }
 
 #[test]

@@ -337,13 +337,13 @@ fn what_must_be_given_is_missed() {
     let cases = [
         (
             "data = \"n1\"\n",
-            "conf/n1.toml: node.data is missing; it is the data folder; a relative path starts at \
-             this file's folder",
+            "conf/n1.toml: node.data is missing; it is the data directory; a relative path \
+             starts at this file's directory",
         ),
         (
             "id = \"00000000000000c1\"\n",
-            "conf/n1.toml: cluster.id is missing; it is the cluster's id, the same on every node; raft \
-             init creates it",
+            "conf/n1.toml: cluster.id is missing; it is the cluster's id, the same on every \
+             node; generated when the cluster is created",
         ),
         (
             "client = \"127.0.0.1:7002\"\n",

@@ -110,7 +110,8 @@ impl Members {
                     _ => rules.missing_at(&format!("its element {}", name()), other),
                 });
             }
-            rules.same_deadline(|| format!("the deadline of its field {}", name()), deadlines)?;
+            rules
+                .same_deadline(|| format!("the expiry time of its field {}", name()), deadlines)?;
         }
         Ok(())
     }

@@ -84,7 +84,7 @@ pub fn read(input: &mut dyn BufRead, is_last: bool, reading: &mut Reading) -> an
     };
     let what = format!("the last {} bytes, an incomplete {torn}", commands.offset - reading.offset);
     if !is_last {
-        return Err(reading.fault(format_args!("{what}: the file is cut short, and others follow")));
+        return Err(reading.fault(format_args!("{what}: the file is truncated, and others follow")));
     }
     reading.lose(Loss::TornEnd, || what)
 }

@@ -64,7 +64,7 @@ impl Waiting {
         if !self.keys.is_empty() {
             store.adopt(self.at, self.database, &self.keys).map_err(|key| {
                 let key = shown_key(key, self.database.into());
-                Failure::new(exit::DATA, format!("{}: {key} comes a second time", self.file))
+                Failure::new(exit::DATA, format!("{}: {key} occurs twice", self.file))
             })?;
             self.keys.clear();
         }

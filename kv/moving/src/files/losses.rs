@@ -32,7 +32,7 @@ const KINDS: [(Loss, &str, &str); 7] = [
     (Loss::Databases, "databases", "there are only the databases 0 to 15 here"),
     (Loss::LongStrings, "long-strings", "a string or an element has at most 64 MiB here"),
     (Loss::Producers, "producers", "streams keep no ids of XADD IDMP here"),
-    (Loss::TornEnd, "torn-end", "the file is cut short, by a crash or in a copy"),
+    (Loss::TornEnd, "torn-end", "the file is truncated, by a crash or in a copy"),
     (Loss::Users, "users", ""),
 ];
 
@@ -57,7 +57,7 @@ impl Loss {
 
     /// Says why it stops the reading, and how to go on.
     pub fn advice(self) -> String {
-        format!("{}; --drop {self} goes on without that", KINDS[self as usize].2)
+        format!("{}; --drop {self} continues without that", KINDS[self as usize].2)
     }
 }
 
@@ -81,8 +81,8 @@ impl FromStr for Loss {
 #[allow(missing_docs)]
 #[derive(Clone, Debug, Default, StructOpt)]
 pub struct Drops {
-    /// Leaves out such data of Redis, which otherwise stop the command: modules, arrays, databases
-    /// (above 15), long-strings, producers, torn-end, users
+    /// Skips these kinds of Redis data instead of failing: modules, arrays, databases (above 15),
+    /// long-strings, producers, torn-end, users
     #[structopt(long = "drop", value_name = "KIND,...", require_delimiter = true)]
     pub kinds: Vec<Loss>,
 }

@@ -36,8 +36,8 @@ pub fn files(path: &Path) -> Result<Option<Vec<PathBuf>>, Failure> {
         return Ok(None);
     }
     let text = format!(
-        "{} is only a part of append-only files, whose data are in a base and its increments; name \
-         their folder, with its manifest. To take this part alone, give it through a pipe",
+        "{} is only a part of append-only files, whose data are in a base and its increments; \
+         name their directory, with its manifest. To take this part alone, give it through a pipe",
         path.display()
     );
     Err(Failure::new(exit::DATA, text))
@@ -83,8 +83,8 @@ fn manifest_in(folder: &Path) -> Result<PathBuf, Failure> {
     let cause = match found.len() {
         1 => return Ok(found.remove(0)),
         0 => {
-            "it is no regular file, and has no manifest of append-only files; name a file such as \
-             dump.rdb, or a folder such as appendonlydir"
+            "it is not a regular file, and has no manifest of append-only files; name a file \
+             such as dump.rdb, or a directory such as appendonlydir"
         }
         _ => "it has several manifests; name one of them",
     };
@@ -120,7 +120,7 @@ fn files_of(manifest: &Path) -> Result<Vec<PathBuf>, Failure> {
     };
     if let Some(path) = paths_in(&folder)?.iter().find(is_forgotten) {
         let name = shown(name_of(path));
-        return Err(wrong(format!("it lacks {name}: it is cut short, or older than that file")));
+        return Err(wrong(format!("it lacks {name}: it is truncated, or older than that file")));
     }
     if all.is_empty() {
         return Err(wrong("it lists no file".to_owned()));
@@ -130,7 +130,7 @@ fn files_of(manifest: &Path) -> Result<Vec<PathBuf>, Failure> {
 
 /// A line has pairs of words, in any order. Newer servers write more of them.
 fn parse(line: &[u8]) -> Result<Listed, &'static str> {
-    const INVALID: &str = "is not like: file NAME seq NUMBER type b";
+    const INVALID: &str = "does not have the form: file NAME seq NUMBER type b";
     let is_space = |byte: u8| byte.is_ascii_whitespace();
     let words = split::words(line, is_space, is_space).or(Err(INVALID))?;
     let (pairs, []) = words.as_chunks() else { return Err(INVALID) };
@@ -141,7 +141,7 @@ fn parse(line: &[u8]) -> Result<Listed, &'static str> {
     let (name, sequence) = (value(b"file")?.to_vec(), number(value(b"seq")?).ok_or(INVALID)?);
     let &[kind @ (BASE | INCREMENT | HISTORY)] = value(b"type")? else { return Err(INVALID) };
     if name.contains(&b'/') || name == b"-" {
-        return Err("names a file outside of the folder");
+        return Err("names a file outside of the directory");
     }
     Ok(Listed { name, sequence, kind })
 }

@@ -97,7 +97,7 @@ impl Snapshot<'_, '_, '_> {
         let cause = match flaw {
             Flaw::Unreadable(error) => return self.reading.unreadable(&error),
             Flaw::Cut => format!(
-                "the file ends after {} bytes: it is cut short, or a length in it is wrong",
+                "the file ends after {} bytes: it is truncated, or a length in it is wrong",
                 self.decoder.offset()
             ),
             Flaw::UnknownType(form) => format!(
@@ -142,7 +142,7 @@ impl Snapshot<'_, '_, '_> {
                      {NEWEST_OF_REDIS} (Redis 8.8), and {OF_VALKEY} (Valkey 9.1)"
                 ));
             }
-            _ => return self.refuse("it does not begin as an RDB does"),
+            _ => return self.refuse("it has no RDB header"),
         };
         Ok(())
     }

@@ -36,7 +36,7 @@ pub fn open(path: &Path) -> Result<(File, String), Failure> {
         true => io::stdin().as_fd().try_clone_to_owned().map(File::from),
         false if is_piped(path) || fs::metadata(path)?.is_file() => File::open(path),
         // To open a named pipe would wait for its writer.
-        false => Err(io::Error::other("it is no regular file")),
+        false => Err(io::Error::other("it is not a regular file")),
     };
     Ok((opened().map_err(|error| unreadable(&name, &error))?, name))
 }
@@ -111,7 +111,7 @@ pub fn lines(path: &Path) -> Result<Vec<(usize, Vec<u8>)>, Failure> {
     if text.len() as u64 > LONGEST {
         return refuse("it exceeds 16 MiB");
     } else if text.contains(&0) {
-        return refuse("it is no text in UTF-8; if it is in UTF-16, save it again");
+        return refuse("it is not UTF-8 text; if it is in UTF-16, save it again");
     }
     let text = text.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&text);
     let end = if text.contains(&b'\n') { b'\n' } else { b'\r' };

@@ -50,7 +50,7 @@ impl Read for Unpacked {
             }
             Err(error) if error.raw_os_error().is_some() => Err(error),
             Err(error) => {
-                let text = format!("it is cut short or damaged ({}: {error})", self.name);
+                let text = format!("it is truncated or damaged ({}: {error})", self.name);
                 Err(io::Error::new(io::ErrorKind::InvalidData, text))
             }
         }

@@ -31,15 +31,15 @@ impl Users {
         let (mut requests, mut seen) = (Vec::new(), BTreeSet::new());
         for (number, line) in &lines {
             let wrong = |cause: String| {
-                let advice = "change that, or go on without the file by --drop users";
+                let advice = "change that, or skip the file with --drop users";
                 Failure::new(exit::DATA, format!("{name}, line {number}: {cause}; {advice}"))
             };
             let words = line.split(u8::is_ascii_whitespace).filter(|word| !word.is_empty());
             let [b"user", user, ref rules @ ..] = Vec::from_iter(words)[..] else {
-                return Err(wrong("it is not like: user NAME RULE ...".to_owned()));
+                return Err(wrong("it does not have the form: user NAME RULE ...".to_owned()));
             };
             if !seen.insert(user) {
-                return Err(wrong(format!("user {} comes a second time", shown(user))));
+                return Err(wrong(format!("user {} occurs twice", shown(user))));
             }
             let request = request(user, rules);
             let request = request.map_err(|why| wrong(format!("user {}: {why}", shown(user))))?;

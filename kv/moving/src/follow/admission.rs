@@ -39,8 +39,8 @@ pub fn admit(
         Phase::None if !has_keys => return Ok(Start::Begin { replaces: replace }),
         Phase::Ended if !has_keys => return Ok(Start::Begin { replaces: false }),
         Phase::Ended => {
-            "the cluster has keys, and has taken writes since its last link was ended, \
-                         so not even --replace removes them. If they may go, send it FLUSHALL first"
+            "the cluster has keys, and has accepted writes since its last link was ended, so not \
+                         even --replace removes them. To discard them, send it FLUSHALL first"
                 .to_owned()
         }
         Phase::Fenced => {

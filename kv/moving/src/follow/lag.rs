@@ -50,7 +50,9 @@ impl Lag {
         }
         let outlook = match gap(first).saturating_sub(gap(last)) {
             _ if spent < LEVEL => "catching up".to_owned(),
-            _ if first.committed == last.committed => "our cluster takes nothing".to_owned(),
+            _ if first.committed == last.committed => {
+                "our cluster is not accepting data".to_owned()
+            }
             0 => format!("not catching up; {rate:.0} writes a second"),
             gained => {
                 let left = span(spent.mul_f64(gap(last) as f64 / gained as f64));
@@ -103,7 +105,7 @@ mod tests {
             ),
             (
                 &[(100, Some(0)), (100, Some(0))],
-                Some("1 s and 100 B behind, our cluster takes nothing"),
+                Some("1 s and 100 B behind, our cluster is not accepting data"),
             ),
         ];
         for (looks, text) in cases {

@@ -150,7 +150,7 @@ impl Master<'_> {
 
     fn strange(&self, line: &str) -> Failure {
         let line = text::quoted(line.as_bytes());
-        self.server.failure(format!("answers PSYNC as no Redis does: {line}"))
+        self.server.failure(format!("sent an invalid reply to PSYNC: {line}"))
     }
 }
 

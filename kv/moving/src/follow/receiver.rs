@@ -59,7 +59,7 @@ impl Receiver {
         match (answer, &self.spool) {
             (Answer::Stream(id), Some(spool)) => {
                 id.into_iter().for_each(|id| spool.rename(id));
-                self.report.say(format!("{server} goes on at offset {}", spool.reach().received));
+                self.report.say(format!("{server} resumes at offset {}", spool.reach().received));
                 master.stream(spool)
             }
             (Answer::Stream(_), None) => unreachable!("`ask` takes that only with a position"),

@@ -62,7 +62,7 @@ impl Folder {
 
     fn failure(&self, code: u8, error: &io::Error) -> Failure {
         let (folder, why) = (self.0.display(), io::Error::from(error.kind()));
-        let advice = "give a folder with room for the old server's data with --spool";
+        let advice = "give a directory with room for the old server's data with --spool";
         Failure::new(code, format!("cannot keep the stream in {folder}: {why}; {advice}"))
     }
 }

@@ -38,7 +38,7 @@ pub struct Changes {
 fn ask(cluster: &mut Cluster, words: &[&[u8]]) -> anyhow::Result<Reply> {
     match cluster.call(words).map_err(|error| error.failure())? {
         Reply::Error(error) if error.starts_with("COMPACTED") => bail!(
-            "keys have changed faster than the feed of changes was read; raise {SETTING}, and try \
+            "keys have changed faster than the change feed was read; raise {SETTING}, and try \
              again"
         ),
         Reply::Error(error) => bail!("{}: {}", cluster.address(), text::plain(&error)),
@@ -48,7 +48,7 @@ fn ask(cluster: &mut Cluster, words: &[&[u8]]) -> anyhow::Result<Reply> {
 
 fn newest(cluster: &mut Cluster) -> anyhow::Result<Vec<u8>> {
     let reply = ask(cluster, &[b"RAFT.CHANGES", b"$"])?;
-    Ok(bytes(items(&reply).first().context("the feed of changes gives no cursor")?).to_vec())
+    Ok(bytes(items(&reply).first().context("the change feed gives no cursor")?).to_vec())
 }
 
 /// Returns the number of changes before a cursor.
@@ -74,7 +74,7 @@ impl Drop for FeedOn {
             && ask(cluster, &[b"CONFIG", b"SET", SETTING.as_bytes(), b"0"]).is_err()
         {
             logging::say(&format!(
-                "raft: the feed of changes is still on; raft cli config set {SETTING} 0 turns it off"
+                "raft: the change feed is still on; raft cli config set {SETTING} 0 turns it off"
             ));
         }
     }
@@ -94,11 +94,11 @@ impl Changes {
             let reply =
                 ask(&mut self.cluster, &[b"RAFT.CHANGES", &self.cursor, b"COUNT", b"10000"])?;
             let [Reply::Bulk(next), Reply::Array(changes)] = items(&reply) else {
-                bail!("{} has no feed of changes", self.cluster.address());
+                bail!("{} has no change feed", self.cluster.address());
             };
             for change in changes {
                 let [_, _, Reply::Integer(database), event, key] = items(change) else {
-                    bail!("{} tells a change in an unknown form", self.cluster.address());
+                    bail!("{} reports a change in an unknown format", self.cluster.address());
                 };
                 let named = (u8::try_from(*database)?, bytes(key).to_vec());
                 if !REMOVALS.contains(&bytes(event)) {

@@ -49,7 +49,7 @@ fn check(status: &Status, server: &Server, replication: &Info) -> anyhow::Result
         }
         Phase::Broken => bail!("the link to {source} is broken: {}", text::plain(&status.reason)),
         Phase::Ended if follows(status, replication) => {
-            bail!("the cluster has switched from {server} already, and takes writes")
+            bail!("the cluster has switched from {server} already, and accepts writes")
         }
         _ => bail!("the cluster follows no server; run raft follow first, and leave it running"),
     }
@@ -60,7 +60,7 @@ pub fn sides(server: &Server, ours: &Ours) -> anyhow::Result<Sides> {
     let (mut link, mut run) = (Link::new(ours.cluster()?), None);
     let catch_up = move |[old, _]: &mut [&mut Client; 2]| {
         let replication = server.info(old, "replication")?;
-        let goal = replication.number("master_repl_offset").context("INFO tells no offset")?;
+        let goal = replication.number("master_repl_offset").context("INFO reports no offset")?;
         let mut last = (None, Instant::now());
         loop {
             let status = link.status()?;
@@ -76,7 +76,7 @@ pub fn sides(server: &Server, ours: &Ours) -> anyhow::Result<Sides> {
             } else if Some(status.serial) != last.0 {
                 last = (Some(status.serial), Instant::now());
             } else if last.1.elapsed() > STOPPED {
-                bail!("the cluster is behind {server} and gets nothing; does raft follow run?");
+                bail!("the cluster is behind {server} and gets nothing; is raft follow running?");
             }
             thread::sleep(LOOK);
         }
@@ -160,15 +160,15 @@ impl Way for Inward {
     fn lift(&mut self) -> String {
         let server = &self.server;
         match self.settings.as_deref() {
-            None => format!("The cluster is not opened; let the writes to {server} go on."),
+            None => format!("The cluster is not opened; resume the writes to {server}."),
             Some([]) => format!(
-                "{server} stays fenced, as it was before; CONFIG SET {} 0 lets it take writes.",
+                "{server} stays fenced, as it was before; CONFIG SET {} 0 lets it accept writes.",
                 FENCE.0
             ),
             Some(_) => match self.set(BEFORE) {
-                Ok(()) => format!("The fence is lifted: {server} takes writes as before."),
+                Ok(()) => format!("The fence is lifted: {server} accepts writes as before."),
                 Err(error) => format!(
-                    "The fence may still stand ({error}). Send {server} {}.",
+                    "The fence may still be in place ({error}). Send {server} {}.",
                     self.commands(BEFORE)
                 ),
             },
@@ -179,8 +179,8 @@ impl Way for Inward {
         self.link.end().map_err(|error| match error {
             link::Error::Unavailable(_) => {
                 let advice = format!(
-                    "When the cluster serves again, look at the phase in RAFT.LINK STATUS. If it is \
-                     ended, the switch is done. If not, switch again, or let {} take writes.",
+                    "When the cluster serves again, look at the phase in RAFT.LINK STATUS. If it \
+                     is ended, the switch is done. If not, switch again, or let {} accept writes.",
                     self.server
                 );
                 NotOpened::Perhaps(error.into(), advice)
@@ -193,8 +193,8 @@ impl Way for Inward {
         let until =
             if self.settings.is_some() { ", and refuses writes until it restarts" } else { "" };
         format!(
-            "The cluster takes writes: point all clients at it now. {} still answers reads with the \
-             old data{until}. raft switch --back returns to it.",
+            "The cluster accepts writes: point all clients at it now. {} still answers reads \
+             with the old data{until}. raft switch --back returns to it.",
             self.server
         )
     }

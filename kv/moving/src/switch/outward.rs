@@ -81,7 +81,8 @@ impl Outward {
         }
         let Some(fence) = server.setting(&mut old, FENCE.0)? else {
             bail!(
-                "{server} forbids CONFIG, so it cannot be guided; write a file for it with raft backup --format rdb"
+                "{server} forbids CONFIG, so it cannot be reconfigured; write a file for it with \
+                 raft backup --format rdb"
             );
         };
         let is_its_master = |address: &String| {
@@ -282,9 +283,11 @@ impl Way for Outward {
                 .to_owned();
         }
         match self.link.end() {
-            Ok(()) => "The fence is lifted: the cluster takes writes as before.".to_owned(),
+            Ok(()) => "The fence is lifted: the cluster accepts writes as before.".to_owned(),
             Err(error) => {
-                format!("The fence may still stand ({error}). Send the cluster RAFT.LINK END.")
+                format!(
+                    "The fence may still be in place ({error}). Send the cluster RAFT.LINK END."
+                )
             }
         }
     }
@@ -313,8 +316,8 @@ impl Way for Outward {
 
     fn farewell(&self) -> String {
         format!(
-            "{} takes writes: point all clients at it now. The cluster still answers reads with the \
-             old data, and refuses writes until it gets RAFT.LINK END.",
+            "{} accepts writes: point all clients at it now. The cluster still answers reads \
+             with the old data, and refuses writes until it gets RAFT.LINK END.",
             self.server
         )
     }

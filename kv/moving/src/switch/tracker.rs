@@ -90,7 +90,11 @@ impl Tracker<'_> {
         self.sync()?;
         match &self.changes.written {
             Some(key) => {
-                bail!("{} still takes writes, as to {}", self.pair.clients[0].address(), named(key))
+                bail!(
+                    "{} still accepts writes, as to {}",
+                    self.pair.clients[0].address(),
+                    named(key)
+                )
             }
             None => Ok(()),
         }

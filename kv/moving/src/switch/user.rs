@@ -22,8 +22,8 @@ impl User {
     /// Takes over the signals. Fails if there will be a question that nobody can answer.
     pub fn new(agrees: bool) -> anyhow::Result<User> {
         if !agrees && !io::stdin().is_terminal() {
-            let text = "a switch changes the old server, and there is no terminal to ask at; give \
-                        --yes, or --compare to change nothing";
+            let text = "a switch changes the old server, and there is no terminal to confirm it \
+                        on; give --yes, or --compare to change nothing";
             bail!(Failure::new(exit::USAGE, text));
         }
         Ok(User { stop: signals::take_over(Hangup::Stop)?, agrees })

@@ -128,7 +128,7 @@ impl<B: Backend> Connection<B> {
         match self.backend.submit(Batch { arrived: now, operations, stale: None }).await {
             Outcome::Done { replies, .. } if replies[0].starts_with(b"+") => {}
             Outcome::Done { .. } => return Err("replicas need level 10: run `raft upgrade`".into()),
-            _ => return Err("the cluster takes no entries at the moment".into()),
+            _ => return Err("the cluster accepts no writes at the moment".into()),
         }
         let copies = timeout(PATIENCE, poll_fn(|cx| replica.outlet.poll_copies(cx))).await;
         let copies = copies.or(Err("this node is behind the leader; ask another"))?;
@@ -154,7 +154,7 @@ fn is_permitted(server: &RedisServer, client: &Client) -> bool {
 fn reason(closed: &Closed, replica: &Replica) -> String {
     let Terms { target, most, .. } = replica.outlet.terms;
     match closed {
-        Closed::Left => "it has gone".into(),
+        Closed::Left => "it has disconnected".into(),
         Closed::Full => format!("more than {} MiB of changes wait for it", most >> 20),
         Closed::Gap => "this node has skipped changes, since it got a snapshot".into(),
         Closed::ClocksMoved => "the clocks have moved, so its times to live are off".into(),
@@ -190,7 +190,7 @@ async fn send_copy(
         while !ceiling.is_reached() {
             sleep(LOOK).await;
         }
-        server.replicas.note_trouble(address, "this node's memory is short for the copy");
+        server.replicas.note_trouble(address, "this node has too little memory for the copy");
         Err(io::ErrorKind::OutOfMemory.into())
     };
     tokio::select! {

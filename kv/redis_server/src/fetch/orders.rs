@@ -45,11 +45,11 @@ pub fn order(
     }
     let [version, words @ ..] = &words[..] else { return Err("ERR a version is missing".into()) };
     let mut wanted = roll.complete();
-    wanted.version = version.parse().map_err(|_| "ERR the version is no number".to_owned())?;
+    wanted.version = version.parse().map_err(|_| "ERR the version is not a number".to_owned())?;
     match (name, words) {
         ("raft.member|add", [id, name, peer, client, joins, replaced @ ..]) => {
             let node = u64::from_str_radix(id, 16).map(NodeId);
-            let node = node.map_err(|_| format!("ERR '{id}' is no id of a node"))?;
+            let node = node.map_err(|_| format!("ERR '{id}' is not a node id"))?;
             let replaces = replaced
                 .iter()
                 .map(|name| roll.member(name))
@@ -98,7 +98,7 @@ fn lease(words: &[&str]) -> std::result::Result<u64, String> {
     let micros = value.parse().ok().and_then(|millis: u64| millis.checked_mul(1_000));
     micros.filter(|micros| *micros <= LONGEST_LEASE).ok_or_else(|| {
         let most = LONGEST_LEASE / 1_000;
-        format!("ERR '{value}' is no lease; expected 0 to {most} milliseconds")
+        format!("ERR '{value}' is not a valid lease; expected 0 to {most} milliseconds")
     })
 }
 
@@ -148,8 +148,8 @@ impl Roll<'_> {
             let taken = [&known.peer, &known.client];
             if known.name == new.name {
                 return Err(format!(
-                    "ERR the name {} is taken, by the node at {}; delete this one, and create it \
-                     again with `raft init --join`",
+                    "ERR the name {} is taken, by the node at {}; create the new node again \
+                     under another name",
                     new.name, known.client
                 ));
             }

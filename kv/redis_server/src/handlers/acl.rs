@@ -15,7 +15,7 @@ pub const HELP: &[&str] = &[
     "USERS, LIST, GETUSER <name>: the names of all users, their rules, those of one.",
     "WHOAMI: the user of this connection.",
     "CAT [<category>]: the categories, or the commands in one.",
-    "DRYRUN <name> <command> [<argument> ...]: whether a user would be let in with a request.",
+    "DRYRUN <name> <command> [<argument> ...]: whether a user may run a command.",
     "GENPASS [<bits>]: a random password.",
     "LOG [<count> | RESET]: what this node has refused lately.",
     "SAVE: does nothing, since users are on disk already.",

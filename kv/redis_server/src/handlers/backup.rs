@@ -42,7 +42,7 @@ pub fn on_read(state: &mut ConnectionState, call: Call) {
         }
         (Some(_), Some((_, None))) => {
             state.backup = None;
-            reply::error(call.out, "TRYAGAIN the snapshot is gone; begin the backup anew");
+            reply::error(call.out, "TRYAGAIN the snapshot is gone; restart the backup");
         }
         _ => reply::error(call.out, "ERR this connection has begun no backup"),
     }

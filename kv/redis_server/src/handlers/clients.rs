@@ -20,7 +20,7 @@ pub const HELP: &[&str] = &[
     "KILL <host:port>: closes one of them.",
     "KILL <filter> <value> ...: closes all that match ID, ADDR, LADDR, USER, TYPE, MAXAGE",
     "    and SKIPME.",
-    "PAUSE <milliseconds> [WRITE | ALL], UNPAUSE: holds their requests up, at this node.",
+    "PAUSE <milliseconds> [WRITE | ALL], UNPAUSE: suspends their requests, at this node.",
     "UNBLOCK <id> [TIMEOUT | ERROR]: ends the wait of one of them.",
     "TRACKING ON | OFF [REDIRECT <id>] [BCAST] [PREFIX <prefix> ...] [OPTIN] [OPTOUT] [NOLOOP]:",
     "    tells this connection when a key that it has read changes.",

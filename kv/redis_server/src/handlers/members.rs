@@ -35,25 +35,29 @@ pub fn carried_out(_: &mut ConnectionState, call: Call) {
                 None => format!("{unavailable} no leader; nothing has changed"),
             }
         }
-        NotDone::Unheard(node) => format!("TRYAGAIN node {} is not heard", name(node)),
+        NotDone::Unheard(node) => format!("TRYAGAIN node {} is not responding", name(node)),
         NotDone::Outdated(_, level) => format!(
             "ERR the cluster is at level {level}: start this version on all nodes, then `raft upgrade`"
         ),
         NotDone::NoSuccessor if (call.node.status)().membership.voters.len() == 1 => {
             "ERR only this node votes, so no other can lead; see `raft member add`".into()
         }
-        NotDone::NoSuccessor => "TRYAGAIN no such voter is heard and has room on its disk".into(),
+        NotDone::NoSuccessor => {
+            "TRYAGAIN no such voter is responding and has free disk space".into()
+        }
         NotDone::LeadsOn(node) => format!("TRYAGAIN node {} did not take over in time", name(node)),
-        NotDone::Changing => "TRYAGAIN another change is under way, or the leader is new".into(),
+        NotDone::Changing => {
+            "TRYAGAIN another membership change is in progress, or the leader is new".into()
+        }
         NotDone::OtherVersion(version) => {
             format!("TRYAGAIN the members have changed meanwhile; they have version {version} now")
         }
         NotDone::Lags(node) => format!(
-            "TRYAGAIN most of the next voters must have the log and answer; node {} does not",
+            "TRYAGAIN most of the new voters must have the log and answer; node {} does not",
             name(node)
         ),
         NotDone::InvalidMembers => "ERR a cluster needs a voter".into(),
-        NotDone::Busy => "TRYAGAIN too many writes wait".into(),
+        NotDone::Busy => "TRYAGAIN too many writes are pending".into(),
         NotDone::Full => "OOM no space left on the disk".into(),
         NotDone::Uncertain => "UNCERTAIN no majority has it yet; see `raft member list`".into(),
         NotDone::Stopped => format!("{unavailable} the node is stopping; ask another"),

@@ -104,21 +104,23 @@ pub fn upgrade(_: &mut ConnectionState, call: Call) {
             let leader = status.leader.and_then(|leader| server.member(&status, leader));
             match leader {
                 Some(leader) => format!("ERR ask the leader, at {}", leader.client),
-                None => format!("{unavailable} no leader; the level is as it was"),
+                None => format!("{unavailable} no leader; the level is unchanged"),
             }
         }
         Err(NotRaised::Unheard(peer)) => format!(
-            "TRYAGAIN node {} is not heard: all nodes must run this version, and there is no way back; \
-             the level is as it was",
+            "TRYAGAIN node {} is not responding: all nodes must run this version, and the \
+             upgrade cannot be rolled back; the level is unchanged",
             name(peer)
         ),
         Err(NotRaised::Outdated(peer, known)) => format!(
-            "ERR node {} runs an older version, which knows level {known} at most: start this one there \
-             first, since there is no way back; the level is as it was",
+            "ERR node {} runs an older version, which knows level {known} at most: start this \
+             one there first, since the upgrade cannot be rolled back; the level is unchanged",
             name(peer)
         ),
-        Err(NotRaised::Busy) => "TRYAGAIN too many writes wait; the level is as it was".into(),
-        Err(NotRaised::Full) => "OOM no space left on the disk; the level is as it was".into(),
+        Err(NotRaised::Busy) => {
+            "TRYAGAIN too many writes are pending; the level is unchanged".into()
+        }
+        Err(NotRaised::Full) => "OOM no space left on the disk; the level is unchanged".into(),
         Err(NotRaised::Uncertain) => {
             "UNCERTAIN no majority has the new level yet; ask `raft status`".into()
         }

@@ -141,7 +141,10 @@ pub(crate) fn config_set(_: &mut ConnectionState, call: Call) {
         gauge.as_ref().map(|it| (it.capacity.setting, it.telling)).unwrap_or_default();
     let changed = [
         ("the memory limit", of_memory(of_cluster.or(in_force)) != of_memory(in_force)),
-        ("what is told of keys", of_telling(telling.or(told)) != of_telling(told)),
+        (
+            "the setting for notifications or the change feed",
+            of_telling(telling.or(told)) != of_telling(told),
+        ),
     ];
     if let Some(outcome) = new_limit {
         let mut replies = Replies::with(Some(outcome), server.settings.unavailable);

@@ -26,7 +26,9 @@ pub fn replconf(state: &mut ConnectionState, mut call: Call) {
             b"ip-address" if value.len() < 256 && value.chars().all(is_host) => {
                 handshake.host = Some(value.to_owned());
             }
-            b"ip-address" => return reply::error(call.out, "ERR REPLCONF ip-address is no host"),
+            b"ip-address" => {
+                return reply::error(call.out, "ERR REPLCONF ip-address is not a host");
+            }
             b"capa" if value == SINCE_REDIS_8 => handshake.target = Some(Target::Redis74),
             b"capa" => {}
             b"version" => handshake.target = format!("valkey-{value}").parse().ok(),

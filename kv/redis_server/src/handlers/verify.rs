@@ -56,11 +56,11 @@ fn lines(
     let verdict = if digests().min() != digests().max() {
         format!("the members hold different data after entry {index}; see `raft status`")
     } else if answers.values().any(|(_, condition)| *condition != Condition::Well) {
-        "not all members are well; see `raft status`".to_owned()
+        "not all members are healthy; see `raft status`".to_owned()
     } else if members.iter().any(|(_, id)| !answers.contains_key(id)) {
         "not all members have answered; see `raft status`".to_owned()
     } else {
-        format!("{ALL_WELL} after entry {index}, and their logs are whole")
+        format!("{ALL_WELL} after entry {index}, and their logs are intact")
     };
     members.iter().map(line).chain([verdict]).collect()
 }

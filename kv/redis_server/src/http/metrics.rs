@@ -27,7 +27,7 @@ pub fn page(
     clients(&mut page, server);
     requests(&mut page, &server.statistics.borrow());
     resources(&mut page, server);
-    page.gauge("raft_certificate_expiry_seconds", "When a file's certificates end, since 1970.")
+    page.gauge("raft_certificate_expiry_seconds", "Unix time when a file's certificates expire.")
         .by("of", certificate_ends);
     page.text
 }
@@ -117,7 +117,7 @@ fn limits(page: &mut Page, server: &RedisServer, Status { usage, .. }: &Status) 
         ("uncommitted", usage.uncommitted),
         ("in_flight", usage.in_flight),
     ];
-    page.gauge("raft_used_bytes", "Use of something that is limited.")
+    page.gauge("raft_used_bytes", "Usage of a limited resource.")
         .by("of", limited.map(|(name, filled)| (name, filled.used)));
     page.gauge("raft_limit_bytes", "The limit of raft_used_bytes.")
         .by("of", limited.map(|(name, filled)| (name, filled.limit)));
@@ -163,6 +163,6 @@ fn resources(page: &mut Page, server: &RedisServer) {
     if let Some((user, system)) = process::processor_time() {
         page.counter("process_cpu_seconds_total", "Processor time.").is(user + system);
     }
-    page.gauge("process_start_time_seconds", "When the node began to serve, since 1970.")
+    page.gauge("process_start_time_seconds", "Unix time when the node began to serve.")
         .is(seconds(server.started_at.0));
 }

@@ -158,7 +158,8 @@ impl Memory {
             then: then.into(),
         };
         let then = if capacity.policy().evicts() { "keys are evicted" } else { "refused: OOM" };
-        let (most, dropped) = (self.for_clients() as u64, "the client with most is disconnected");
+        let (most, dropped) =
+            (self.for_clients() as u64, "the client with the largest buffers is disconnected");
         [
             row("data", *used, capacity.limit(), "storage.maxmemory", then),
             row("buffers_of_clients", of_clients as u64, Some(most), "node.memory", dropped),

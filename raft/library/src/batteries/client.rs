@@ -55,6 +55,7 @@ impl Batteries {
     /// Sets for how long a call makes new attempts while the cluster is unavailable; 10 s by
     /// default. Each attempt can take [`Config::timeout`](crate::Config::timeout).
     #[must_use]
+    #[doc(alias = "with_timeout")]
     pub fn with_patience(self, patience: Duration) -> Batteries {
         Batteries { patience, ..self }
     }

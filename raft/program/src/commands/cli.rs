@@ -17,8 +17,10 @@ use rustyline::history::FileHistory;
 use super::typing::{self, Typed, Typing};
 use crate::options;
 
-const HELP: &str = "Any Redis command, such as: set a 1 · get a · incr hits · keys * · info raft\n\
-                    quit or Ctrl-D ends, Ctrl-C drops a line; the arrow keys go through older lines, Tab completes.";
+const HELP: &str = "Any Redis command, such as: set a 1 · get a · incr hits · keys * · info \
+                    raft\n\
+                    quit or Ctrl-D exits, Ctrl-C drops a line; the arrow keys go through older \
+                    lines, Tab completes.";
 
 /// Runs the subcommand.
 pub fn cli(mut options: options::Cli) -> anyhow::Result<()> {

@@ -102,7 +102,8 @@ impl Started {
     /// Prepares to start the node. Ctrl-C ends it, too, although it has a process group of its own.
     fn new(command: String) -> anyhow::Result<Started> {
         let running = Running::default();
-        let mut stop = signals::take_over(Hangup::Stop).context("cannot wait for signals")?;
+        let mut stop =
+            signals::take_over(Hangup::Stop).context("cannot install signal handlers")?;
         let runtime = tokio::runtime::Builder::new_current_thread().build()?;
         let ended = running.clone();
         thread::spawn(move || {
@@ -146,7 +147,7 @@ impl Process for Started {
         let _ = read.and_then(|_| self.said.read_to_end(&mut said));
         let said = String::from_utf8_lossy(&said);
         let last = said.lines().rfind(|line| !line.trim().is_empty()).unwrap_or("it said nothing");
-        Some(format!("the command of --start has ended ({how}): {last}"))
+        Some(format!("the command of --start has exited ({how}): {last}"))
     }
 }
 
@@ -185,6 +186,6 @@ mod tests {
                 None => thread::sleep(Duration::from_millis(5)),
             }
         };
-        assert_eq!(why, "the command of --start has ended (exit 3): no such module");
+        assert_eq!(why, "the command of --start has exited (exit 3): no such module");
     }
 }

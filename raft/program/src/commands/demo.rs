@@ -46,7 +46,7 @@ pub fn demo(options: options::Demo) -> anyhow::Result<()> {
     }
     let lines = lines(&options)?;
     let pace = if options.slow { Pace::Slow } else { Pace::Usual };
-    let interrupt = signals::end_at_first().context("cannot wait for signals")?;
+    let interrupt = signals::end_at_first().context("cannot install signal handlers")?;
     let transport = options.transport.unwrap_or_default();
     let cluster = Builder::new(nodes).pace(pace).transport(transport).links();
     let cluster = match &options.keep {

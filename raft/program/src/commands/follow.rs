@@ -21,6 +21,7 @@ pub fn follow(options: Follow) -> anyhow::Result<()> {
     }
     moving::follow::follow(order)?;
     Ok(print::line(format_args!(
-        "The link was ended, so the cluster follows {server} no longer. A new move needs --replace."
+        "The link was ended, so the cluster follows {server} no longer. A new migration needs \
+         --replace."
     ))?)
 }

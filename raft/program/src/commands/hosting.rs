@@ -78,8 +78,8 @@ pub fn start<M: StateMachine + 'static>(
     let listener = listen::for_clients(config, notice_vanished)?;
     if let Some(system) = storage::needs_room_to_overwrite(&config.data) {
         log::warn!(
-            "{} is on {system}, which wants more room for what is overwritten: when that is full, this \
-             node ends. Keep some free, by a reservation or by quotas for others",
+            "{} is on {system}, which needs free space even to overwrite data: if it fills up, \
+             this node exits. Keep space free with a reservation, or with quotas for other users",
             config.data.display()
         );
     }
@@ -256,7 +256,7 @@ async fn serve_clients(
     let listeners = match claimed.listen() {
         Ok(listeners) => listeners,
         Err(error) => {
-            log::error!("cannot let clients in, stopping: {error}");
+            log::error!("cannot accept clients, stopping: {error}");
             return mailbox.stop();
         }
     };

@@ -152,7 +152,7 @@ pub fn report(
     let hosts: BTreeSet<&str> =
         nodes.iter().filter_map(|node| Some(node.client.rsplit_once(':')?.0)).collect();
     if hosts.len() > 1 {
-        text.push_str("copy to each node's host, the folder beside the file:\n");
+        text.push_str("copy to each node's host, the directory next to the file:\n");
         for node in nodes {
             let (file, data) = (node.file.display(), node.data.display());
             text.push_str(&format!("  {}: {file} and {data}\n", node.client));
@@ -162,11 +162,14 @@ pub fn report(
     if !hosts.iter().all(is_local) {
         if protection.password.is_none() {
             text.push_str(
-                "set client.password in each file, or clients of other hosts are refused\n",
+                "set client.password in each file, or clients on other hosts are refused\n",
             );
         }
         if protection.secret.is_none() {
-            text.push_str("whoever reaches a port for nodes owns the data: --secure closes them\n");
+            text.push_str(
+                "anyone who can reach a peer port has full access to the data: --secure prevents \
+                 that\n",
+            );
         }
     }
     text.push_str(&protection::report(protection, nodes, was_on));

@@ -23,7 +23,7 @@ const LINES: usize = 1_000;
 /// Maximum number of bytes that are shown of an argument.
 const SHOWN: usize = 64;
 
-const WHOLE: &str = "whole: nothing is damaged";
+const WHOLE: &str = "intact: nothing is damaged";
 
 /// Runs the subcommand.
 pub fn inspect(options: options::Inspect) -> anyhow::Result<()> {
@@ -76,7 +76,7 @@ fn meant(path: &Path) -> Option<String> {
         let data = config::load(path, &[]).ok()?.config.data;
         let data = data.display();
         return Some(format!(
-            "{shown} is a configuration; its data folder is {data}: raft inspect {data}"
+            "{shown} is a configuration; its data directory is {data}: raft inspect {data}"
         ));
     }
     let is_data = |path: &Path| {
@@ -92,7 +92,8 @@ fn meant(path: &Path) -> Option<String> {
     let mut nodes: Vec<PathBuf> = inner.filter(|path| is_data(path)).collect();
     nodes.sort();
     let nodes: Vec<String> = nodes.iter().map(|path| path.display().to_string()).collect();
-    let several = format!("{shown} is no data folder, but these in it are: {}", nodes.join(", "));
+    let several =
+        format!("{shown} is not a data directory, but contains these: {}", nodes.join(", "));
     (!nodes.is_empty()).then_some(several)
 }
 
@@ -233,8 +234,8 @@ fn conclude(inspection: Inspection) -> anyhow::Result<()> {
     match inspection.verdict {
         Verdict::Whole => print::line(WHOLE)?,
         Verdict::Cut(cut) => print::line(format_args!(
-            "whole up to {} at byte {}; {} bytes after it lie beyond the last recorded sync, and the \
-             next start cuts them off",
+            "intact up to {} at byte {}; {} bytes after it lie beyond the last recorded sync, \
+             and the next start truncates them",
             cut.file, cut.offset, cut.bytes
         ))?,
         Verdict::Damaged(damage) => return Err(Failure::new(exit::DATA, damage.to_string()).into()),

@@ -36,7 +36,7 @@ pub fn status(cluster: &mut Cluster) -> Result<ClusterStatus, Failure> {
             Err(error) => failure = Some(error),
         }
     }
-    let text = "no leader, so that nothing can be changed; see `raft status`";
+    let text = "no leader, so nothing can be changed; see `raft status`";
     Err(failure.unwrap_or_else(|| Failure::new(exit::UNAVAILABLE, text)))
 }
 
@@ -91,6 +91,6 @@ pub fn lines<W: AsRef<[u8]>>(
             let code = if later { exit::UNAVAILABLE } else { exit::FAILED };
             Err(Failure::new(code, text::plain(&error)))
         }
-        _ => Err(Failure::new(exit::FAILED, format!("{leader} is no node of raft"))),
+        _ => Err(Failure::new(exit::FAILED, format!("{leader} is not a Raft node"))),
     }
 }

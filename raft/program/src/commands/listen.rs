@@ -80,8 +80,8 @@ pub fn warn_if_exposed(config: &Extended) {
         if config.protected {
             log::log!(
                 if config.is_standalone { log::Level::Info } else { log::Level::Warn },
-                "protected mode refuses clients of other hosts unless the user default has a password: \
-                 set client.password, or client.protected = false"
+                "protected mode refuses clients on other hosts unless the default user has a \
+                 password: set client.password, or client.protected = false"
             );
         } else {
             exposed.push(format!("clients at {} need no password", config.client_listen));
@@ -91,13 +91,16 @@ pub fn warn_if_exposed(config: &Extended) {
         && !config.needs_secret()
         && !is_loopback(&config.peer_listen)
     {
-        exposed.push(format!("peers at {} are neither encrypted nor checked", config.peer_listen));
+        exposed.push(format!(
+            "peers at {} are neither encrypted nor authenticated",
+            config.peer_listen
+        ));
     }
     if !exposed.is_empty() {
         let exposed = exposed.join(", and ");
         log::warn!(
             "listening beyond this machine: {exposed}; set client.password and cluster.secret, \
-             as `raft init --secure` does, or keep others out by other means"
+             or restrict access to these ports"
         );
     }
 }

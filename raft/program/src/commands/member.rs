@@ -134,8 +134,9 @@ impl Newcomer {
                 format!("the node at {address} is being added or removed; see `raft member list`")
             }
             None => format!(
-                "the node at {address} runs on the folder of a node that was removed: stop it, delete \
-                 its file and its data folder, and create a new one with `raft init --join`"
+                "the node at {address} runs on the directory of a node that was removed: stop \
+                 it, and start it with an empty data directory. If `raft init` created it, \
+                 delete its file and directory, and use `raft init --join`"
             ),
         };
         Err(Failure::new(exit::FAILED, text))
@@ -150,7 +151,8 @@ impl Newcomer {
     ) -> Result<Vec<String>, Failure> {
         if self.cluster != status.cluster {
             let text = format!(
-                "the node at {} is of cluster {}, not of {}; create one with `raft init --join`",
+                "the node at {} belongs to cluster {}, not to {}; see \"Add a node\" in \
+                 docs/members.md",
                 self.address,
                 text::plain(&self.cluster),
                 status.cluster

@@ -161,7 +161,7 @@ pub fn report(
         );
     }
     if secret {
-        text += "only nodes with the cluster.secret of the new files get in\n";
+        text += "only nodes with the cluster.secret of the new files can connect\n";
     }
     if let Some(node) = nodes.first().filter(|_| password) {
         let file = node.file.display().to_string().replace('\'', r"'\''");

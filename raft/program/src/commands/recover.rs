@@ -108,8 +108,8 @@ fn look(folder: &Path, until: Option<Until>) -> Result<Left<'_>, OpenError> {
 fn advise(error: OpenError) -> Failure {
     let OpenError::Empty { file } = error else { return error.into() };
     let text = format!(
-        "{file} does not exist: --from expects the data folders of nodes that are left; nothing was \
-         changed"
+        "{file} does not exist: --from expects the data directories of surviving nodes; nothing \
+         was changed"
     );
     Failure::new(exit::DATA, text)
 }
@@ -118,13 +118,13 @@ fn describe(node: &Left) -> String {
     let (folder, name) = (node.folder.display(), &node.name);
     let reach = node.reach.map_or_else(String::new, |[(first, begun), (_, ended)]| {
         let (begun, ended) = (inspect::time(begun), inspect::time(ended));
-        format!("    it reaches back from {ended} to {first}, at {begun}\n")
+        format!("    it can be recovered to any point from {first}, at {begun}, to {ended}\n")
     });
     let damage =
         node.damage.as_ref().map(|damage| format!("    it may have held more: {damage}\n"));
     let doubt = node.doubt.map(|doubt| format!("    {doubt}\n"));
     let notes: String = damage.into_iter().chain(doubt).collect();
-    format!("{folder}: node {name}, everything up to {}\n{reach}{notes}", node.last)
+    format!("{folder}: node {name}, all entries up to {}\n{reach}{notes}", node.last)
 }
 
 /// Returns the directories that are not marked as wrong; at least one.
@@ -149,7 +149,7 @@ fn without_wrong<'a>(left: &'a [Left<'a>]) -> anyhow::Result<Vec<&'a Left<'a>>> 
 fn require_intact(node: &Left) -> Result<(), Failure> {
     let Some(damage) = &node.damage else { return Ok(()) };
     let advice = match node.reach {
-        Some(_) => format!("To give up any later entries, add --until {}", node.last),
+        Some(_) => format!("To discard any later entries, add --until {}", node.last),
         None => "No entry lies before the damage: restore a backup".to_owned(),
     };
     Err(Failure::new(exit::DATA, format!("{damage}. Nothing was changed. {advice}")))
@@ -162,8 +162,8 @@ fn choose<'a>(left: &'a [Left<'a>], until: Option<Until>) -> anyhow::Result<&'a 
     if until.is_none() {
         require_intact(left[0])?;
         print::line(format_args!(
-            "{folder} has most. Gone is what only lost nodes had after {last}; its own last writes \
-             may never have been answered"
+            "{folder} has the most recent log. Entries after {last} are lost if only the missing \
+             nodes had them; its own last writes may never have been acknowledged"
         ))?;
         return Ok(left[0]);
     }
@@ -176,13 +176,13 @@ fn choose<'a>(left: &'a [Left<'a>], until: Option<Until>) -> anyhow::Result<&'a 
     let usable =
         left.iter().find_map(|node| Some((node, node.until.filter(|kept| is_whole(node, *kept))?)));
     let Some((chosen, kept)) = usable else {
-        let text = "no folder has the entry that --until names; nothing was changed. For what they \
-                    no longer reach, restore a backup";
+        let text = "no directory has the entry that --until names; nothing was changed. For an \
+                    earlier point in time, restore a backup";
         return Err(Failure::new(exit::DATA, text.to_owned()).into());
     };
     let (folder, gone) = (chosen.folder.display(), last.index.0.saturating_sub(kept.index.0));
     print::line(format_args!(
-        "{folder} is kept up to {kept}. Entries after it that are left out: {gone}"
+        "{folder} is kept up to {kept}. Later entries that are discarded: {gone}"
     ))?;
     Ok(chosen)
 }

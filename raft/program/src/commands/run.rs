@@ -57,7 +57,7 @@ pub fn run(options: options::Run) -> anyhow::Result<()> {
     folder::claim(&config.data, &identity, options.fresh)?;
     let start = prepare_hashed(&config.data, &identity, &log)?;
     logging::start(&config.name, config.log_level, config.log_format);
-    let stop = signals::take_over(Hangup::Stop).context("cannot wait for signals")?;
+    let stop = signals::take_over(Hangup::Stop).context("cannot install signal handlers")?;
     let (sender, changes) = unbounded_channel();
     let machine = |store| Watched::new(store, counter::question(), sender);
     let on_leadership =
@@ -145,7 +145,7 @@ fn first_lines(options: &options::Run, config: &Config, status: &Status) -> Stri
     let pid = std::process::id();
     let folder = config.data.display();
     let fresh = if options.fresh {
-        "--fresh: begins anew; start all nodes of the cluster so, or none\n"
+        "--fresh: discards the old data; use it on all nodes of the cluster, or on none\n"
     } else {
         ""
     };

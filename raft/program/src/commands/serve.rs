@@ -36,7 +36,7 @@ pub fn serve(options: options::Serve) -> anyhow::Result<()> {
     warn_of_members(&config);
     let readable = listen::readable_secrets(&config, &loaded);
     readable.iter().for_each(|line| log::warn!("{line}"));
-    let stop = signals::take_over(Hangup::GoOn).context("cannot take signals over")?;
+    let stop = signals::take_over(Hangup::GoOn).context("cannot install signal handlers")?;
     if let Some(cluster) = &options.join {
         let more = listed::lacking(&config, cluster);
         config.members.extend(more);
@@ -71,7 +71,9 @@ fn warn_of_members(config: &Config) {
     let addresses = config.members.iter().flat_map(|member| [&member.client, &member.peer]);
     let called = addresses.filter_map(|address| Address::read(address).ok());
     if let Some(expected) = called.filter_map(|address| address.callable().err()).next() {
-        log::warn!("cluster.members: expected {expected}; other machines cannot call that node");
+        log::warn!(
+            "cluster.members: expected {expected}; other machines cannot connect to that node"
+        );
     }
 }
 

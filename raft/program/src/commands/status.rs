@@ -247,7 +247,7 @@ fn summary(status: &ClusterStatus) -> String {
         return format!("term {}, no leader; writes wait for one", status.term);
     };
     let survives = match status.survives {
-        None => "; how many failures it survives only the leader knows".into(),
+        None => "; only the leader knows how many failures it survives".into(),
         Some(1) => "; survives 1 more failure".into(),
         Some(number) if number >= 0 => format!("; survives {number} more failures"),
         Some(_) => "; without a majority: writes wait".into(),
@@ -269,7 +269,7 @@ fn level(status: &ClusterStatus) -> String {
     let older: Vec<&str> = older.map(|member| member.name.as_str()).collect();
     match &older[..] {
         [] => format!(
-            "\nlevel {level} of {}: what is new in this version waits for `raft upgrade`",
+            "\nlevel {level} of {}: this version's new features need `raft upgrade`",
             Level::NEWEST
         ),
         older => format!(

@@ -21,12 +21,12 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 const ASKED: u32 = 40;
 const ASKED_EVERY: Duration = Duration::from_millis(50);
 
-const NO_WAY_BACK: &str = "There is no way back: older programs cannot take part any more";
+const NO_WAY_BACK: &str = "This cannot be rolled back: older versions can no longer join";
 
 /// Runs the subcommand.
 pub fn upgrade(options: options::Upgrade) -> anyhow::Result<()> {
     let status = status::ask(&mut Cluster::new(options.at.as_deref())?)?;
-    let no_leader = "no leader, so that nothing can be raised; see `raft status`";
+    let no_leader = "no leader, so the level cannot be raised; see `raft status`";
     let leader = status.leader_address.clone();
     let leader = leader.ok_or_else(|| Failure::new(exit::UNAVAILABLE, no_leader.to_owned()))?;
     let unreachable = |error: &dyn std::fmt::Display| {

@@ -24,7 +24,7 @@ pub fn verify(options: options::Verify) -> anyhow::Result<()> {
     let (begun, mut progress) = (Instant::now(), Progress::default());
     let lines = loop {
         let seconds = begun.elapsed().as_secs();
-        progress.begin(&format!("the nodes read their data and their files: {seconds} s"));
+        progress.begin(&format!("the nodes are checking their data and files: {seconds} s"));
         match replied.recv_timeout(Duration::from_secs(1)) {
             Err(RecvTimeoutError::Timeout) => {}
             result => break result??,

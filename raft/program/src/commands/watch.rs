@@ -98,5 +98,5 @@ fn line(change: &Reply) -> Option<String> {
 }
 
 fn foreign(address: &str) -> Failure {
-    Failure::new(exit::FAILED, format!("{address} has no feed of changes: is it a node of raft?"))
+    Failure::new(exit::FAILED, format!("{address} has no change feed: is it a Raft node?"))
 }

@@ -9,9 +9,17 @@ use structopt::StructOpt;
 
 /// Writes all data of a running cluster to a file
 #[derive(Debug, StructOpt)]
-#[structopt(
-    after_help = "The file has every write that was answered before the command began, as all data\nwas at one moment. Before it gets its name, it is on disk, all checksums are\nright, and a store has read it as a whole.\n\nEXAMPLES:\n    raft backup monday.raft --at 127.0.0.1:7002\n    raft backup - | gzip > monday.raft.gz\n    raft backup users.txt --keys 'user:*' --format redis\n    redis-cli --pipe < users.txt\n    raft backup dump.rdb --format rdb --target redis-8.0 --users users.acl"
-)]
+#[structopt(after_help = "\
+The backup is a consistent snapshot with every write that was acknowledged before
+the command began. The file gets its name only after it has been synced to disk,
+its checksums have been verified, and it has been loaded as a test.
+
+EXAMPLES:
+    raft backup monday.raft --at 127.0.0.1:7002
+    raft backup - | gzip > monday.raft.gz
+    raft backup users.txt --keys 'user:*' --format redis
+    redis-cli --pipe < users.txt
+    raft backup dump.rdb --format rdb --target redis-8.0 --users users.acl")]
 pub struct Backup {
     /// New file, or - for standard output; an existing file is never overwritten
     #[structopt(value_name = "FILE", parse(from_os_str))]
@@ -19,7 +27,7 @@ pub struct Backup {
     /// Address of the node, or several to try [default: $RAFT_AT, else the local node]
     #[structopt(long, value_name = "HOST:PORT,...")]
     pub at: Option<String>,
-    /// Takes only the keys that match, as `KEYS` does
+    /// Includes only the keys that match this pattern, as in KEYS
     #[structopt(long, value_name = "PATTERN", parse(from_os_str))]
     pub keys: Option<OsString>,
     /// raft; rdb: a file that Redis and Valkey load; or redis: commands for `redis-cli --pipe`
@@ -29,7 +37,7 @@ pub struct Backup {
     /// redis-7.0, whose files all later ones load]
     #[structopt(long, value_name = "NAME-VERSION")]
     pub target: Option<Target>,
-    /// For rdb: leaves out what the target cannot hold, such as times to live of fields
+    /// For rdb: leaves out what the target cannot hold, such as TTLs of hash fields
     #[structopt(long)]
     pub drop_unsupported: bool,
     /// For rdb: also writes the users to this new file, for `aclfile` in redis.conf

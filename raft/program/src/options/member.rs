@@ -16,7 +16,7 @@ pub enum Member {
     Move(MemberMove),
 }
 
-/// Shows the members, which of them vote, and how far each is
+/// Shows the members, which of them vote, and their replication progress
 #[derive(Debug, StructOpt)]
 pub struct MemberList {
     /// Addresses of the cluster, tried in this order [default: $RAFT_AT, else the local node]
@@ -34,25 +34,25 @@ pub struct Change {
     /// Shows the plan, and changes nothing
     #[structopt(long)]
     pub plan: bool,
-    /// Does not ask whether to go on
+    /// Does not ask for confirmation
     #[structopt(long, conflicts_with = "plan")]
     pub yes: bool,
 }
 
-/// Adds a node that runs, as `raft init --join` creates it
+/// Adds a running node; one that is configured by RAFT_CLUSTER_MEMBERS joins by itself
 #[derive(Debug, StructOpt)]
 pub struct MemberAdd {
     /// The new node's address for clients
     #[structopt(value_name = "HOST:PORT")]
     pub node: String,
-    /// The node gets the log and does not vote
+    /// Adds it as a learner, which replicates the log but does not vote
     #[structopt(long)]
     pub learner: bool,
     #[structopt(flatten)]
     pub change: Change,
 }
 
-/// Lets a learner vote
+/// Promotes a learner to a voter
 #[derive(Debug, StructOpt)]
 pub struct MemberPromote {
     /// The learner's name
@@ -62,7 +62,7 @@ pub struct MemberPromote {
     pub change: Change,
 }
 
-/// Removes nodes, all in one change
+/// Removes nodes, in one membership change
 #[derive(Debug, StructOpt)]
 pub struct MemberRemove {
     /// The nodes' names
@@ -72,7 +72,7 @@ pub struct MemberRemove {
     pub change: Change,
 }
 
-/// Puts a node that runs in the place of another, in one change
+/// Replaces a member with a running node, in one membership change
 #[derive(Debug, StructOpt)]
 pub struct MemberReplace {
     /// Name of the node that leaves
@@ -85,7 +85,7 @@ pub struct MemberReplace {
     pub change: Change,
 }
 
-/// Tells all nodes that a member is reached at other addresses, where it must run already
+/// Changes a member's addresses; it must already be running at the new ones
 #[derive(Debug, StructOpt)]
 pub struct MemberMove {
     /// The node's name

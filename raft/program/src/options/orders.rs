@@ -14,7 +14,7 @@ pub struct Snapshot {
     pub at: Option<String>,
 }
 
-/// Has all nodes compare their data and check their files now
+/// Compares the data of all nodes and scrubs their files
 #[derive(Debug, StructOpt)]
 #[structopt(after_help = "EXAMPLES:\n    raft verify\n    raft verify --at 127.0.0.1:7002")]
 pub struct Verify {
@@ -25,22 +25,29 @@ pub struct Verify {
 
 /// Raises the cluster's level after an upgrade; irreversible
 #[derive(Debug, StructOpt)]
-#[structopt(
-    after_help = "An upgraded cluster keeps the level that it had, so that nodes of the older version can serve in it,\nand come back. What needs a higher level is refused until then. `raft status` shows the level.\n\nEXAMPLE:\n    raft upgrade --at 127.0.0.1:7001"
-)]
+#[structopt(after_help = "\
+An upgraded cluster keeps the level that it had, so that nodes of the older
+version can serve in it, and you can roll back. Features of a higher level need
+this command. `raft status` shows the level.
+
+EXAMPLE:
+    raft upgrade --at 127.0.0.1:7001")]
 pub struct Upgrade {
     /// Addresses of the cluster, tried in this order [default: $RAFT_AT, else the local node]
     #[structopt(long, value_name = "HOST:PORT,...")]
     pub at: Option<String>,
 }
 
-/// Lets another node lead, without an election timeout
+/// Transfers leadership to another node
 #[derive(Debug, StructOpt)]
-#[structopt(
-    after_help = "A node that is stopped hands over by itself.\n\nEXAMPLES:\n    raft transfer\n    raft transfer 2 --at 127.0.0.1:7001"
-)]
+#[structopt(after_help = "\
+A leader that is shut down transfers leadership automatically.
+
+EXAMPLES:
+    raft transfer
+    raft transfer 2 --at 127.0.0.1:7001")]
 pub struct Transfer {
-    /// Name of the node that is to lead [default: the one that has most of the log]
+    /// Name of the new leader [default: the most up-to-date voter]
     #[structopt(value_name = "NODE")]
     pub node: Option<String>,
     /// Addresses of the cluster, tried in this order [default: $RAFT_AT, else the local node]
@@ -50,9 +57,14 @@ pub struct Transfer {
 
 /// Changes a setting of the whole cluster
 #[derive(Debug, StructOpt)]
-#[structopt(
-    after_help = "lease: for how long after a majority has answered the leader answers reads by itself;\n0 (the default) to 100ms. Reads get faster; after a leader's death, writes wait that much longer.\nThe nodes' clocks must run at nearly the same rate, also on virtual machines.\n\nEXAMPLE:\n    raft set lease 25ms"
-)]
+#[structopt(after_help = "\
+lease: how long the leader serves reads locally after a majority has confirmed
+it; 0 (the default) to 100ms. Reads get faster; after a leader fails, writes
+wait that much longer. The nodes' clocks must run at nearly the same rate,
+also on virtual machines.
+
+EXAMPLE:
+    raft set lease 25ms")]
 pub struct Set {
     /// The setting
     #[structopt(value_name = "SETTING", possible_values = &["lease"], case_insensitive = true, parse(from_str = words::in_lower_case))]

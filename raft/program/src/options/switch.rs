@@ -3,11 +3,17 @@
 use moving::{server, switch};
 use structopt::StructOpt;
 
-/// Lets the cluster take over from a Redis, or gives it back
+/// Completes a migration from Redis, or rolls it back
 #[derive(Debug, StructOpt)]
-#[structopt(
-    after_help = "Run it while `raft follow` runs. It compares both sides, asks, makes the old server\nrefuse writes, compares what has changed, and opens the cluster for writes. If\nanything fails, the old server takes writes as before.\n\nEXAMPLES:\n    raft switch redis://old.example:6379 --compare\n    raft switch redis://old.example:6379 --at 127.0.0.1:7001,127.0.0.1:7002\n    raft switch redis://old.example:6379 --back --save old.rdb"
-)]
+#[structopt(after_help = "\
+Run it while `raft follow` runs. It compares both sides, asks, makes the old server
+refuse writes, compares what has changed, and opens the cluster for writes. If
+anything fails, the old server accepts writes as before.
+
+EXAMPLES:
+    raft switch redis://old.example:6379 --compare
+    raft switch redis://old.example:6379 --at 127.0.0.1:7001,127.0.0.1:7002
+    raft switch redis://old.example:6379 --back --save old.rdb")]
 pub struct Switch {
     #[structopt(flatten)]
     pub old: server::Options,

@@ -135,7 +135,7 @@ fn outsider(view: &View<'_>) -> Vec<Finding> {
     if view.is_member() || view.status.forgetful {
         return Vec::new();
     }
-    let what = "this node is no member of the cluster".to_owned();
+    let what = "this node is not a member of the cluster".to_owned();
     let why = "add it with `raft member add`, or stop it if it was removed".to_owned();
     let over = "this node is a member of the cluster".to_owned();
     vec![Finding { what, why, over, ..Finding::new("no-member", None, SOON) }]
@@ -156,13 +156,13 @@ fn moved(view: &View<'_>) -> Vec<Finding> {
     }
     let (name, client, peer) = (&stated.name, &configured.client, &configured.peer);
     vec![Finding {
-        what: "this node has had other addresses in cluster.members than in the log".to_owned(),
+        what: "this node has had different addresses in cluster.members than in the log".to_owned(),
         why: format!(
             "the log has {} and {}. If the file is right, run `raft member move {name} {client} --peer \
              {peer}`; otherwise correct the file",
             stated.client, stated.peer
         ),
-        over: "this node is found at its addresses".to_owned(),
+        over: "this node's addresses match the log again".to_owned(),
         ..Finding::new("moved", None, SOON)
     }]
 }
@@ -184,10 +184,10 @@ fn no_leader(view: &View<'_>) -> Vec<Finding> {
         }
     }
     if view.status.forgetful {
-        why += "; this node's folder was empty when it started, or is an older copy: it votes for nobody until \
-                it has everything from a leader";
+        why += "; this node's directory was empty when it started, or is an older copy: it does \
+                not vote until it has caught up with a leader";
     } else if reasons == 0 {
-        why += "; none wins an election: see what the others say";
+        why += "; none wins an election: check the other nodes' logs";
     }
     vec![Finding {
         what: "no leader".to_owned(),
@@ -200,12 +200,12 @@ fn no_leader(view: &View<'_>) -> Vec<Finding> {
 /// Finds too many changes of role to log each.
 fn restless(view: &View<'_>) -> Vec<Finding> {
     let found = view.role_changes.map(|changes| Finding {
-        what: "this node has been restless".to_owned(),
+        what: "this node has been in an election storm".to_owned(),
         why: format!(
-            "it changed its role or its leader {changes} times in a few seconds; single changes are no \
-             longer told"
+            "it changed its role or its leader {changes} times in a few seconds; individual \
+             changes are no longer logged"
         ),
-        over: "this node keeps its role".to_owned(),
+        over: "this node's role is stable again".to_owned(),
         ..Finding::new("restless", None, AT_ONCE)
     });
     found.into_iter().collect()
@@ -231,15 +231,15 @@ fn silent(view: &View<'_>) -> Vec<Finding> {
     }
     let finding = |peer: &PeerStatus| {
         let node = view.node(peer.id);
-        let unknown = "nothing comes from it: it or the network stands still, or its own configuration \
-                       leads elsewhere";
+        let unknown = "no messages arrive from it: it or the network has stalled, or its \
+                       configuration has a wrong address";
         let reason = view.unreachable(peer.id).unwrap_or_else(|| unknown.to_owned());
         Finding {
             since: peer.heard_ago.map(|ago| Time(view.now.0.saturating_sub(ago))),
             office: view.office(),
             what: format!("{node} has been silent"),
             why: reason + &view.survives(),
-            over: format!("{node} is heard again"),
+            over: format!("{node} is responding again"),
             ..Finding::new("silent", Some(peer.id), SOON)
         }
     };
@@ -258,9 +258,9 @@ fn unreached(view: &View<'_>) -> Vec<Finding> {
         if let Some(why) = view.unreachable(peer.id) {
             let node = view.node(peer.id);
             findings.push(Finding {
-                what: format!("{node} has not been reached"),
+                what: format!("{node} has been unreachable"),
                 why: why + &view.survives(),
-                over: format!("{node} is reached again"),
+                over: format!("{node} is reachable again"),
                 ..Finding::new("unreached", Some(peer.id), SOON)
             });
         }
@@ -283,21 +283,21 @@ fn behind(view: &View<'_>) -> Vec<Finding> {
         let (patience, what, why) = if is_outdated {
             let why = "its program is too old for this cluster, whose level was raised: it takes no \
                        part until a newer one runs there";
-            (SOON, "has taken no entries", why.to_owned())
+            (SOON, "has accepted no entries", why.to_owned())
         } else if facts.is_full {
-            (SOON, "has taken no writes", "its disk has no room".to_owned())
+            (SOON, "has accepted no writes", "its disk is full".to_owned())
         } else if facts.needs_snapshot || view.signs.given_up.contains(&peer.id) {
             (
                 LATER,
                 "has been waiting for a snapshot",
-                "the log no longer holds what it lacks".into(),
+                "the log no longer holds the entries that it needs".into(),
             )
         } else if view.pace.moves(peer.id) {
-            let why = format!("it lacks {missing} entries: it catches up, or its disk is slow");
+            let why = format!("it lacks {missing} entries: it is catching up, or its disk is slow");
             (LATER, "has been behind", why)
         } else {
             let why = "it answers, but it is busy with a long request, its disk hangs, or it refuses them";
-            (SOON, "has taken no entries", why.to_owned())
+            (SOON, "has accepted no entries", why.to_owned())
         };
         Finding {
             office: view.office(),
@@ -316,13 +316,13 @@ fn forgetful(view: &View<'_>) -> Vec<Finding> {
         let node = view.node(*id);
         Finding {
             office: view.office(),
-            what: format!("{node} has lacked what it had acknowledged"),
+            what: format!("{node} has been missing acknowledged entries"),
             why: format!(
-                "its data folder is older than that, its log ends at {end}: an old copy was put back; \
-                 it is not counted{}",
+                "its data directory is out of date, and its log ends at {end}: an old copy was \
+                 restored; it does not count towards a majority{}",
                 view.survives()
             ),
-            over: format!("{node} has what it had acknowledged"),
+            over: format!("{node} has all acknowledged entries again"),
             ..Finding::new("older-folder", Some(*id), AT_ONCE)
         }
     };
@@ -337,12 +337,12 @@ fn lacking(view: &View<'_>) -> Vec<Finding> {
     };
     let (node, end) = (view.node(leader), view.status.last);
     vec![Finding {
-        what: format!("this node has lacked what {node} counts on"),
+        what: format!("this node has been missing entries that it acknowledged to {node}"),
         why: format!(
-            "its log ends at {end}, {node} counts on all up to {at}: its data folder is older than what \
-             it had acknowledged, an old copy was put back"
+            "its log ends at {end}, but {node} expects entries up to {at}: its data directory is \
+             out of date, because an old copy was restored"
         ),
-        over: "this node has what it lacked".to_owned(),
+        over: "this node has the missing entries again".to_owned(),
         ..Finding::new("own-older-folder", None, AT_ONCE)
     }]
 }
@@ -352,18 +352,18 @@ fn impossible(view: &View<'_>) -> Vec<Finding> {
         let node = view.node(*from);
         if *why == Decision::TWO_PASTS {
             return Finding {
-                what: format!("{node} has lacked answered writes that this node has"),
-                why: "an older copy of a folder has elected it. Stop all nodes; `raft recover` \
-                      from this node's folder alone keeps those writes"
+                what: format!("{node} has been missing acknowledged writes that this node has"),
+                why: "split brain: a node with an outdated data directory elected it. Stop all \
+                      nodes; `raft recover` from this node's directory alone keeps those writes"
                     .to_owned(),
-                over: format!("{node} no longer asks this node to give up answered writes"),
+                over: format!("{node} no longer asks this node to discard acknowledged writes"),
                 ..Finding::new("two-pasts", Some(*from), AT_ONCE)
             };
         }
         Finding {
-            what: format!("{node} has sent what no node should"),
+            what: format!("{node} has violated the protocol"),
             why: (*why).to_owned(),
-            over: format!("{node} sends what it should"),
+            over: format!("{node} follows the protocol again"),
             ..Finding::new("nonsense", Some(*from), AT_ONCE)
         }
     };
@@ -388,7 +388,10 @@ fn wrong_clocks(view: &View<'_>) -> Vec<Finding> {
         let by = Duration::from_micros(wrong.by);
         Finding {
             what: format!("{whose} has been wrong"),
-            why: format!("it is {by:.1?} {side} the median of all: set it, or have it set"),
+            why: format!(
+                "it is {by:.1?} {side} the median of all nodes: synchronize it, for example with \
+                 NTP"
+            ),
             over: format!("{whose} is right again"),
             ..Finding::new("wrong-clock", (!is_own).then_some(wrong.node), SOON)
         }
@@ -407,77 +410,81 @@ fn refused(view: &View<'_>) -> Vec<Finding> {
 }
 
 fn refusal_finding(view: &View<'_>, refusal: Refusal) -> Finding {
-    let copy_elsewhere = "a copy of its data folder runs elsewhere";
+    let copy_elsewhere = "a copy of its data directory runs elsewhere";
     let (kind, about, what, why) = match refusal {
         Refusal::Garbage => (
             "no-frames",
             None,
-            "the port for peers has been sent what no node sends".to_owned(),
-            "a client or something else calls it".to_owned(),
+            "the peer port has received invalid data".to_owned(),
+            "a client or another program connects to it".to_owned(),
         ),
         Refusal::Version => (
             "newer-frames",
             None,
-            "frames have come that this program cannot read".to_owned(),
-            "a newer one sends them: upgrade this node".to_owned(),
+            "this node has received messages that it cannot decode".to_owned(),
+            "a newer version sends them: upgrade this node".to_owned(),
         ),
         Refusal::Body(from) => (
             "newer-program",
             Some(from),
-            format!("{} has sent what this program cannot read", view.node(from)),
-            format!("it runs a newer one: upgrade this node{}", view.survives()),
+            format!("{} has sent messages that this node cannot decode", view.node(from)),
+            format!("it runs a newer version: upgrade this node{}", view.survives()),
         ),
         Refusal::OtherCluster(cluster) => (
             "other-cluster",
             None,
-            format!("a node of another cluster, {:016x}, has called this one", cluster.0),
-            "an address in its configuration leads here; what it sends is refused".to_owned(),
+            format!(
+                "a node of another cluster, {:016x}, has been connecting to this one",
+                cluster.0
+            ),
+            "an address in its configuration points to this node; its messages are rejected"
+                .to_owned(),
         ),
         Refusal::OtherReceiver { from, to } if from == view.status.id => (
             "own-address",
             Some(to),
-            format!("this node has reached itself where it looks for {}", view.node(to)),
-            "its configuration gives that node an address of its own".to_owned(),
+            format!("this node has been connecting to itself instead of {}", view.node(to)),
+            "its configuration gives that node this node's address".to_owned(),
         ),
         Refusal::OtherReceiver { from, to } => {
             let (from_name, to_name) = (view.node(from), view.node(to));
-            let what = format!("{from_name} has sent here what is meant for {to_name}");
+            let what = format!("{from_name} has sent this node messages meant for {to_name}");
             let why =
-                format!("in the configuration of {from_name} that address leads to this node");
+                format!("in the configuration of {from_name} that address points to this node");
             ("wrong-address", Some(from), what, why)
         }
         Refusal::FromMyself => (
             "own-name",
             None,
-            "frames have come that bear this node's own name".to_owned(),
+            "this node has received messages sent under its own name".to_owned(),
             copy_elsewhere.to_owned(),
         ),
         Refusal::OlderBoot(from) if runs_newer(view, from) => (
             "older-run",
             Some(from),
             format!("two processes have run as {}", view.node(from)),
-            format!("{copy_elsewhere}; what the one that started first sends is refused"),
+            format!("{copy_elsewhere}; messages from the older process are rejected"),
         ),
         Refusal::OlderBoot(from) => (
             "older-run",
             Some(from),
-            format!("what {} sends has been refused", view.node(from)),
+            format!("messages from {} have been rejected", view.node(from)),
             format!(
-                "a later run of it was here before: its data folder is older than that, an old copy was \
-                 put back{}",
+                "a later incarnation of it is known: its data directory is out of date, because \
+                 an old copy was restored{}",
                 view.survives()
             ),
         ),
         Refusal::TooManySenders => (
             "many-senders",
             None,
-            "more nodes have called than a cluster ever has".to_owned(),
-            "what new ones send is refused".to_owned(),
+            "more nodes have connected than a cluster can have".to_owned(),
+            "messages from further nodes are rejected".to_owned(),
         ),
     };
     let over = match about {
-        Some(about) => format!("nothing of {} is refused any longer", view.node(about)),
-        None => "nothing of that kind comes any longer".to_owned(),
+        Some(about) => format!("messages from {} are accepted again", view.node(about)),
+        None => "no more such messages arrive".to_owned(),
     };
     Finding { calm: SELDOM, what, why, over, ..Finding::new(kind, about, AT_ONCE) }
 }

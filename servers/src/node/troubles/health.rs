@@ -15,8 +15,8 @@ pub const DAMAGED_LOG: &str = "damaged-log";
 
 const SUSPECT: &str = "it serves no client until it agrees with them again, and keeps its files, since \
                        they may have copied wrong data. See \"A suspect node\" in docs/healing.md";
-const DIVERGED: &str = "the cluster has lost answered writes that this node has, so it takes no part \
-                        and keeps its files. See \"A diverged node\" in docs/healing.md";
+const DIVERGED: &str = "the cluster has lost acknowledged writes that this node has, so it takes \
+                        no part and keeps its files. See \"A diverged node\" in docs/healing.md";
 
 /// Time in which one of two nodes that differ has found out that it is the wrong one.
 const UNDECIDED: Micros = Micros(2_000_000);
@@ -28,7 +28,7 @@ pub(super) fn unwell(view: &View<'_>) -> Vec<Finding> {
         let who = about.map_or_else(|| "this node".to_owned(), |node| view.directory.node(node));
         let (kind, what, why) = match condition {
             _ if about.is_none() && view.facts.integrity == Integrity::Suspect => {
-                ("suspect-data", "other data than a majority", SUSPECT)
+                ("suspect-data", "different data than a majority", SUSPECT)
             }
             _ if about.is_none() && view.facts.integrity == Integrity::Diverged => {
                 ("diverged", "committed entries that its leader lacks", DIVERGED)
@@ -37,18 +37,18 @@ pub(super) fn unwell(view: &View<'_>) -> Vec<Finding> {
             Condition::DamagedLog => (
                 DAMAGED_LOG,
                 "a damaged log",
-                "it could not start again; its own log tells whether it heals by itself",
+                "it would fail to restart; its log output shows whether it heals by itself",
             ),
             Condition::WrongData => (
                 WRONG_DATA,
                 "wrong data",
-                "it serves no client; its own log tells whether it heals by itself",
+                "it serves no client; its log output shows whether it heals by itself",
             ),
         };
         Some(Finding {
             what: format!("{who} has had {what}"),
             why: why.to_owned(),
-            over: format!("{who} reports {what} no more"),
+            over: format!("{who} no longer reports {what}"),
             ..Finding::new(kind, about, Micros(0))
         })
     };
@@ -63,7 +63,7 @@ pub(super) fn undecided(view: &View<'_>) -> Vec<Finding> {
     let finding = |(node, index): (&NodeId, _)| {
         let who = view.directory.node(*node);
         Finding {
-            what: format!("{who} has held other data than this node"),
+            what: format!("{who} has held different data than this node"),
             why: format!(
                 "it differs after entry {index}, and no majority shows which is wrong. Compare them \
                  with `raft verify`; stop the wrong one, move its files away and start it"

@@ -188,7 +188,7 @@ fn a_silent_follower_is_told_once_with_the_reason_and_when_it_is_back() {
     assert_eq!(scene.status.troubles[0].lasts, 62_000_000);
     scene.is_heard_again(SECOND);
     scene.facts_of(SECOND).unreachable = None;
-    assert_eq!(scene.tells(60), ". node 2 is heard again, after 62 s");
+    assert_eq!(scene.tells(60), ". node 2 is responding again, after 62 s");
     assert_eq!((scene.kinds(), scene.status.survives), (vec![], Some(1)));
 }
 
@@ -201,8 +201,8 @@ fn a_wrong_clock_is_told_on_every_node() {
             assert_eq!(
                 scene.tells(60),
                 format!(
-                    "! {whose} has been wrong for 2 s: it is 86400.0s behind the median of all: set \
-                     it, or have it set"
+                    "! {whose} has been wrong for 2 s: it is 86400.0s behind the median of all \
+                     nodes: synchronize it, for example with NTP"
                 )
             );
             assert_eq!(scene.kinds(), ["wrong-clock"]);
@@ -233,7 +233,7 @@ fn without_a_leader_a_node_says_who_is_missing() {
     scene.follows(Some(THIRD));
     let told = scene.pass(10);
     assert_eq!(told[0], ". there is a leader, after 29 s");
-    assert!(told[1].starts_with("! node 2 has not been reached for"), "{told:?}");
+    assert!(told[1].starts_with("! node 2 has been unreachable for"), "{told:?}");
 }
 
 /// Node 2 comes and goes every few seconds, like a process that is restarted again and again.
@@ -250,7 +250,7 @@ fn what_comes_and_goes_is_not_told_each_time() {
     assert!(lines.len() <= 8, "an hour of it: {lines:#?}");
     assert!(lines.last().unwrap().starts_with("! "), "it is not over yet");
     let over = scene.pass(300);
-    assert!(over.len() == 1 && over[0].starts_with(". node 2 is heard again"), "{over:?}");
+    assert!(over.len() == 1 && over[0].starts_with(". node 2 is responding again"), "{over:?}");
 }
 
 #[test]
@@ -285,7 +285,7 @@ fn a_follower_that_takes_nothing_is_not_counted() {
     assert_eq!(scene.peer(SECOND).replicates, Some(false));
     assert_eq!(scene.peer(THIRD).replicates, Some(true));
     let told = scene.tells(60);
-    assert!(told.starts_with("! node 2 has taken no entries for"), "{told}");
+    assert!(told.starts_with("! node 2 has accepted no entries for"), "{told}");
     assert!(told.ends_with("the cluster survives 0 more failures"), "{told}");
     scene.peer(SECOND).matched = Some(LogIndex(71));
     let told = scene.tells(10);
@@ -313,9 +313,9 @@ fn a_follower_that_crawls_is_not_counted() {
 #[test]
 fn what_a_follower_waits_for_is_told() {
     for (level, full, waits, expected) in [
-        (Level::NEWEST, true, false, "has taken no writes for 2 s: its disk has no room"),
+        (Level::NEWEST, true, false, "has accepted no writes for 2 s: its disk is full"),
         (Level::NEWEST, false, true, "has been waiting for a snapshot for 10 s"),
-        (Level::FIRST, false, false, "has taken no entries for 2 s: its program is too old"),
+        (Level::FIRST, false, false, "has accepted no entries for 2 s: its program is too old"),
     ] {
         let mut scene = Scene::leader();
         scene.is_quiet(5);
@@ -335,11 +335,14 @@ fn an_old_copy_of_a_folder_is_named_and_not_counted() {
     let mut scene = Scene::leader();
     scene.decisions = vec![Decision::Forgot(SECOND, LogPosition::new(21, 2))];
     let told = scene.tells(60);
-    assert!(told.starts_with("! node 2 has lacked what it had acknowledged for 1 s"), "{told}");
-    assert!(told.contains("its data folder is older") && told.contains("ends at 21@2"), "{told}");
+    assert!(told.starts_with("! node 2 has been missing acknowledged entries for 1 s"), "{told}");
+    assert!(
+        told.contains("its data directory is out of date") && told.contains("ends at 21@2"),
+        "{told}"
+    );
     assert!(told.ends_with("the cluster survives 0 more failures"), "{told}");
     scene.decisions.clear();
-    assert!(scene.tells(10).starts_with(". node 2 has what it had acknowledged"));
+    assert!(scene.tells(10).starts_with(". node 2 has all acknowledged entries again"));
     assert_eq!(scene.status.survives, Some(1));
 }
 
@@ -348,8 +351,11 @@ fn a_node_says_itself_that_its_folder_is_old() {
     let mut scene = Scene::follower();
     scene.decisions = vec![Decision::Mismatched(SECOND, LogPosition::new(90, 3))];
     let told = scene.tells(60);
-    assert!(told.starts_with("! this node has lacked what node 2 counts on"), "{told}");
-    assert!(told.contains("ends at 70@3, node 2 counts on all up to 90"), "{told}");
+    assert!(
+        told.starts_with("! this node has been missing entries that it acknowledged to node 2"),
+        "{told}"
+    );
+    assert!(told.contains("ends at 70@3, but node 2 expects entries up to 90"), "{told}");
     scene.decisions = vec![Decision::Lacks(SECOND, LogIndex(90))];
     scene.is_quiet(20);
     scene.decisions.clear();
@@ -383,29 +389,32 @@ fn a_follower_says_whom_it_cannot_reach() {
     scene.facts_of(THIRD).unreachable =
         Some(transport::Trouble::AnotherNode { address, node: SECOND });
     let told = scene.tells(30);
-    assert_eq!(told, "! node 3 has not been reached for 2 s: node 2 answers at 127.0.0.1:17003");
+    assert_eq!(told, "! node 3 has been unreachable for 2 s: node 2 answers at 127.0.0.1:17003");
     scene.facts_of(THIRD).unreachable = None;
-    assert!(scene.tells(10).starts_with(". node 3 is reached again"));
+    assert!(scene.tells(10).starts_with(". node 3 is reachable again"));
 }
 
 #[test]
 fn refused_frames_are_told_with_the_reason() {
     let cases = [
-        (Refusal::Garbage, "the port for peers has been sent what no node sends"),
+        (Refusal::Garbage, "the peer port has received invalid data"),
         (Refusal::Version, "upgrade this node"),
-        (Refusal::Body(SECOND), "node 2 has sent what this program cannot read"),
-        (Refusal::OtherCluster(ClusterId(0xc1)), "another cluster, 00000000000000c1, has called"),
+        (Refusal::Body(SECOND), "node 2 has sent messages that this node cannot decode"),
+        (
+            Refusal::OtherCluster(ClusterId(0xc1)),
+            "another cluster, 00000000000000c1, has been connecting",
+        ),
         (
             Refusal::OtherReceiver { from: SECOND, to: THIRD },
-            "node 2 has sent here what is meant for node 3",
+            "node 2 has sent this node messages meant for node 3",
         ),
         (
             Refusal::OtherReceiver { from: OWN, to: THIRD },
-            "this node has reached itself where it looks for node 3",
+            "this node has been connecting to itself instead of node 3",
         ),
-        (Refusal::FromMyself, "bear this node's own name"),
+        (Refusal::FromMyself, "sent under its own name"),
         (Refusal::OlderBoot(SECOND), "two processes have run as node 2"),
-        (Refusal::TooManySenders, "more nodes have called than a cluster ever has"),
+        (Refusal::TooManySenders, "more nodes have connected than a cluster can have"),
     ];
     for (refusal, expected) in cases {
         let mut scene = Scene::follower();
@@ -447,7 +456,7 @@ fn strangers_do_not_fill_the_log() {
 fn a_follower_without_room_is_not_counted() {
     let mut scene = Scene::leader();
     scene.facts_of(SECOND).is_full = true;
-    assert!(scene.tells(20).contains("node 2 has taken no writes"));
+    assert!(scene.tells(20).contains("node 2 has accepted no writes"));
     assert_eq!(scene.status.survives, Some(0));
 }
 
@@ -461,7 +470,7 @@ fn a_refused_follower_is_no_silent_one() {
     let told = scene.pass(30);
     let last = told.last().unwrap();
     assert!(
-        last.contains("its data folder is older than that, an old copy was put back"),
+        last.contains("its data directory is out of date, because an old copy was restored"),
         "{told:?}"
     );
     assert!(last.ends_with("the cluster survives 0 more failures"), "{last}");
@@ -511,8 +520,8 @@ fn a_restless_node_is_told_of_once_instead_of_each_change() {
     }
     assert!(single <= 12, "{single}");
     let [Notice::Wrong(text)] = &told[..] else { panic!("{told:?}") };
-    assert!(text.starts_with("this node has been restless"), "{text}");
-    assert!(scene.tells(60).starts_with(". this node keeps its role"));
+    assert!(text.starts_with("this node has been in an election storm"), "{text}");
+    assert!(scene.tells(60).starts_with(". this node's role is stable again"));
     assert!(scene.troubles.changes_role());
 }
 

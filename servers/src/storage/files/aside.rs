@@ -22,7 +22,8 @@ pub fn is_half_aside(data: &Path) -> bool {
 /// If a process has the data folder open, or the disk fails.
 pub fn set_aside(data: &Path) -> Result<PathBuf, OpenError> {
     let _lock = folder::lock(data)?;
-    let failed = |error| WalError::new(data.display().to_string(), "set aside the files of", error);
+    let failed =
+        |error| WalError::new(data.display().to_string(), "quarantine the files of", error);
     let under_way = data.join(UNDER_WAY);
     folder::make(&under_way)?;
     // Without its identity, no version of the program takes the folder for that of a node.

@@ -165,12 +165,12 @@ impl<'a, D: Source> Reader<'a, D> {
         };
         let fixed = read(FIXED)?;
         if fixed.len() < FIXED || fixed[..4] != MAGIC {
-            return Err(damage("the snapshot's head is not what was written").into());
+            return Err(damage("the snapshot's header is corrupt").into());
         }
         let length = get_u32(&fixed, 12) as usize;
         let head = read(FIXED + length.min(LONGEST_META))?;
         if head.len() < FIXED + length || crc32c(&head[8..]) != get_u32(&head, 4) {
-            return Err(damage("the snapshot's head is not what was written").into());
+            return Err(damage("the snapshot's header is corrupt").into());
         }
         let version = get_u32(&head, 8);
         if !(VERSION_OF_FIRST_LEVEL..=VERSION).contains(&version) {
@@ -181,7 +181,7 @@ impl<'a, D: Source> Reader<'a, D> {
             return Err(damage("the snapshot belongs to another cluster").into());
         }
         let meta: SnapshotMeta =
-            decode(&head[FIXED..]).map_err(|_| damage("the snapshot's meta is no meta"))?;
+            decode(&head[FIXED..]).map_err(|_| damage("the snapshot's metadata is invalid"))?;
         if meta.level > Level::NEWEST {
             return Err(OpenError::Outdated { file, level: meta.level });
         }
@@ -225,7 +225,7 @@ impl<'a, D: Source> Reader<'a, D> {
         let length = get_u32(&head, 0) as usize;
         let chunk = self.peek(CHUNK_HEAD + length)?[CHUNK_HEAD..].to_vec();
         if crc32c(&chunk) != get_u32(&head, 4) {
-            return Err(self.damage("a chunk of the snapshot is not what was written"));
+            return Err(self.damage("a chunk of the snapshot is corrupt"));
         }
         self.encoder.checksum = crc32c_append(self.encoder.checksum, &head);
         self.encoder.chunks += 1;
@@ -243,7 +243,7 @@ impl<'a, D: Source> Reader<'a, D> {
         if whole && beyond.is_empty() {
             return Ok(());
         }
-        Err(self.damage("the snapshot does not end as it was written"))
+        Err(self.damage("the end of the snapshot is corrupt"))
     }
 
     /// Returns the next bytes without consuming them.
@@ -258,7 +258,7 @@ impl<'a, D: Source> Reader<'a, D> {
             None => Err(Damage {
                 file: self.disk.title(&self.name),
                 offset: self.at,
-                what: "the snapshot is cut off",
+                what: "the snapshot is truncated",
             }
             .into()),
         }

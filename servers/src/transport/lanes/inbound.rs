@@ -230,7 +230,7 @@ impl<P: Protocol> Inbound<P> {
                     ));
                 }
                 Poll::Ready(Err(error)) => {
-                    debug!("a connection could not be taken: {error}");
+                    debug!("a connection could not be accepted: {error}");
                     let mut pause = Box::pin(sleep(PAUSE));
                     if pause.as_mut().poll(context).is_pending() {
                         self.pause = Some(pause);
@@ -268,7 +268,7 @@ impl<P: Protocol> Inbound<P> {
         let place = self.named.iter().position(|other| other.name == connection.name);
         match place {
             Some(place) if !connection.follows(&self.named[place]) => {
-                return Err("a later one of the same node and lane is there");
+                return Err("a newer connection from the same node replaces it");
             }
             None if self.is_crowded(&connection.name) => {
                 return Err("too many unknown nodes are connected");
@@ -276,7 +276,7 @@ impl<P: Protocol> Inbound<P> {
             Some(_) | None => {}
         }
         if !connection.answer(self.own) {
-            return Err("it took no answer");
+            return Err("the reply to it could not be sent");
         }
         match place {
             Some(place) => {

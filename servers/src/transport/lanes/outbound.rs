@@ -299,7 +299,7 @@ impl<P: Protocol> Connection<P> {
             return Ok(());
         }
         if self.silent >= SILENT_BEATS {
-            return Err(io::Error::new(io::ErrorKind::TimedOut, "the peer says nothing"));
+            return Err(io::Error::new(io::ErrorKind::TimedOut, "the peer does not respond"));
         }
         self.silent += 1;
         self.say(P::ping())
@@ -330,7 +330,7 @@ impl<P: Protocol> Connection<P> {
                         self.say(pong)?;
                     }
                 }
-                _ => return Err(io::Error::other("the peer has nothing to say here")),
+                _ => return Err(io::Error::other("the peer sent unexpected data")),
             }
         }
     }
@@ -350,7 +350,7 @@ impl<P: Protocol> Connection<P> {
         }
         let stalled = |stall: &mut Pin<Box<Sleep>>| stall.as_mut().poll(context).is_ready();
         match self.stall.as_mut().is_some_and(stalled) {
-            true => Err(io::Error::new(io::ErrorKind::TimedOut, "the peer takes nothing")),
+            true => Err(io::Error::new(io::ErrorKind::TimedOut, "the peer is not reading")),
             false => Ok(()),
         }
     }

@@ -88,7 +88,7 @@ impl Content {
             Ok(_) if replicated.0.link().is_partial => {
                 let source = &replicated.0.link().source;
                 let text = format!("the data of {source} were only half loaded");
-                Err(Failure::new(exit::DATA, format!("{name} is no backup: {text}")))
+                Err(Failure::new(exit::DATA, format!("{name} is not a backup: {text}")))
             }
             Ok((cluster, meta)) => {
                 let file = (keys == Keys::InFile).then_some(file);
@@ -100,7 +100,7 @@ impl Content {
             Err(OpenError::Damaged(damage)) => {
                 let text = match &backup::beginning(file, 512).unwrap_or_default()[..] {
                     [b'R', b'S', b'N', b'P', ..] => damage.to_string(),
-                    head => format!("{name} is no backup: {}", files::other_kind(head)),
+                    head => format!("{name} is not a backup: {}", files::other_kind(head)),
                 };
                 Err(Failure::new(exit::DATA, format!("{text}. Nothing was changed")))
             }

@@ -61,7 +61,7 @@ pub fn fetch(
                 return Err(Failure::new(exit::UNAVAILABLE, format!("{why}; there is no backup")));
             }
             Err(Stopped::Broken(why)) => {
-                logging::say(&format!("raft: {why}; the backup begins anew"));
+                logging::say(&format!("raft: {why}; the backup starts over"));
             }
         }
     }
@@ -185,8 +185,8 @@ fn refused(reply: &Reply, address: &str) -> Failure {
 
 fn foreign(address: &str) -> Failure {
     let text = format!(
-        "{address} makes no backups: it is no node of raft, or runs an older version; ask an upgraded \
-         node with --at"
+        "{address} makes no backups: it is not a Raft node, or runs an older version; ask an \
+         upgraded node with --at"
     );
     Failure::new(exit::FAILED, text)
 }

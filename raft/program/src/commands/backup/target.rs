@@ -33,7 +33,7 @@ impl Target {
             return Err(exists(path));
         }
         if path.file_name().is_none() || path.as_os_str().as_bytes().ends_with(b"/") {
-            let text = format!("'{}' is no name for a file", path.display());
+            let text = format!("'{}' is not a file name", path.display());
             return Err(Failure::new(exit::CANNOT_CREATE, text));
         }
         let (file, unfinished) = create(path, "unfinished").map_err(|error| {
@@ -46,7 +46,7 @@ impl Target {
     /// Creates a temporary file, for standard output.
     pub fn piped() -> Result<Target, Failure> {
         if io::stdout().is_terminal() {
-            let text = "a backup is not for a terminal: name a file, or add a pipe";
+            let text = "cannot write a backup to a terminal: name a file, or add a pipe";
             return Err(Failure::new(exit::USAGE, text));
         }
         let path = std::env::temp_dir().join("raft-backup");

@@ -37,7 +37,9 @@ impl Session {
         // The thread lasts as long as the process: nodes that it starts end with it.
         thread::spawn(move || lines.iter().for_each(|line: String| run(&session, &line, &told)));
         let buttons = move |line: &str| match Line::parse(line, count)?.is_of_a_button() {
-            true => pressed.try_send(line.to_owned()).or(Err("earlier lines still run".to_owned())),
+            true => pressed
+                .try_send(line.to_owned())
+                .or(Err("earlier commands are still running".to_owned())),
             false => Err("that line is only for the prompt".to_owned()),
         };
         page::serve(LOOPBACK, collector, Some(Box::new(buttons)))

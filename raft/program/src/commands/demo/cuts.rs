@@ -62,7 +62,7 @@ impl Session {
             Duration::ZERO => format!("node {number} is no longer slow"),
             _ => {
                 let delay = show::duration(delay);
-                format!("all that node {number} says and hears comes {delay} later")
+                format!("all traffic of node {number} is delayed by {delay}")
             }
         })
     }
@@ -77,7 +77,7 @@ impl Session {
         }
         self.cluster.wait_until_all_follow()?;
         self.cluster.wait_until_applied(committed)?;
-        Ok(format!("healed all links; all that run have applied entry {committed}"))
+        Ok(format!("healed all links; all running nodes have applied entry {committed}"))
     }
 
     /// Returns `first` and, on the next line, which node leads the majority and how long there was

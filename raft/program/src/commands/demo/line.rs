@@ -107,17 +107,17 @@ any command      incr hits · set a 1 · get a: to the cluster, as with redis-cl
                  2@1, 14 ms below a write: log entry 2 of term 1, and its time
 at N COMMAND     asks node N
 subscribe news   listens in the background; likewise, blpop jobs 0 waits there
-unsubscribe      closes all that listen or wait
+unsubscribe      closes all subscribers and blocked commands
 web              opens a live page of the cluster in the browser
 status           every node: role, term, commit, applied, last, process id
 why              why the leader was elected, or why there is none
 log [N]          every node's last N entries (10), committed ones marked with *
 kill N|leader    SIGKILL; then how long there was no leader, and who leads
 wipe N|leader    kills it and removes its data, as when a disk is lost
-restart N        starts it again
+restart N        restarts it
 pause N|leader   SIGSTOP
 resume N         SIGCONT
-partition A | B  only nodes of one group hear each other: partition 1 | 2,3
+partition A | B  only nodes of one group reach each other: partition 1 | 2,3
 isolate N|leader cuts all its links
 unplug N|leader  likewise, but connections close, so the others notice at once
 cut A B          cuts the link from A to B, and not the one back
@@ -126,7 +126,7 @@ heal             restores all links; ends when all nodes are up to date
 load on|off      counts in the background; then the rate and the longest gap
 chaos 30s        random faults under load, then heals everything
 verify           were all answers linearizable? Of the lines, load and chaos
-quit, Ctrl-D     stops all nodes and removes their folder
+quit, Ctrl-D     stops all nodes and removes their directory
 Ctrl-C           drops the line, or ends chaos or load";
 
 impl Line {
@@ -213,7 +213,7 @@ fn groups(text: &str, nodes: usize) -> Result<Vec<Vec<usize>>, String> {
     }
     match groups[..] {
         [ref all] if nodes > 1 && all.len() == nodes => {
-            Err("nothing is parted so; expected groups, as in: partition 1 | 2,3".to_owned())
+            Err("that separates no nodes; expected groups, as in: partition 1 | 2,3".to_owned())
         }
         _ => Ok(groups),
     }

@@ -20,7 +20,7 @@ use super::line::{HELP, Line, Target};
 use super::show;
 use crate::commands::{screen, why};
 
-pub const NO_NODE: &str = "no node runs; 'restart 1' starts one";
+pub const NO_NODE: &str = "no node is running; 'restart 1' starts one";
 
 /// Result of a line.
 #[derive(Debug)]
@@ -125,7 +125,7 @@ impl Session {
     pub fn interrupt(&mut self) -> anyhow::Result<String> {
         match self.load {
             Some(_) => self.load_off(),
-            None => Ok("Ctrl-D or quit ends the cluster".to_owned()),
+            None => Ok("Ctrl-D or quit stops the cluster".to_owned()),
         }
     }
 
@@ -296,10 +296,10 @@ impl Session {
     fn must_be_awake(&mut self, number: usize) -> anyhow::Result<()> {
         let node = self.cluster.node(number);
         if node.is_paused() {
-            bail!("node {number} is paused; 'resume {number}' lets it go on");
+            bail!("node {number} is paused; 'resume {number}' resumes it");
         }
         if node.pid().is_none() {
-            bail!("node {number} does not run; 'restart {number}' starts it");
+            bail!("node {number} is not running; 'restart {number}' starts it");
         }
         Ok(())
     }
@@ -343,7 +343,7 @@ impl Session {
         let leader = self.cluster.leader();
         let number = resolve(target, leader.as_ref().map(|(number, _)| *number))?;
         let Some(pid) = self.cluster.node(number).pid() else {
-            return Ok(format!("node {number} does not run; 'restart {number}' starts it"));
+            return Ok(format!("node {number} is not running; 'restart {number}' starts it"));
         };
         self.disconnect(number);
         let start = Instant::now();
@@ -373,9 +373,9 @@ impl Session {
         let node = self.cluster.node(number);
         let first = match (node.pid(), node.is_paused()) {
             (Some(_), true) => {
-                return Ok(format!("node {number} is paused; 'resume {number}' lets it go on"));
+                return Ok(format!("node {number} is paused; 'resume {number}' resumes it"));
             }
-            (Some(pid), false) => format!("node {number} runs already (process {pid})"),
+            (Some(pid), false) => format!("node {number} is already running (process {pid})"),
             (None, _) => {
                 self.cluster.start_node(number)?;
                 let pid = self.cluster.node(number).pid().unwrap_or_default();
@@ -388,8 +388,8 @@ impl Session {
         self.cluster.wait_until_all_follow()?;
         self.cluster.wait_until_applied(committed)?;
         let cut_off = self.cluster.heard().len() < self.cluster.awake();
-        let heard = if cut_off { " and are not cut off" } else { "" };
-        Ok(format!("{first}; all that run{heard} have applied entry {committed}"))
+        let heard = if cut_off { " that are not cut off" } else { "" };
+        Ok(format!("{first}; all running nodes{heard} have applied entry {committed}"))
     }
 
     fn pause(&mut self, target: Target) -> anyhow::Result<String> {
@@ -415,7 +415,7 @@ impl Session {
             return Ok(format!("node {number} is not paused"));
         }
         node.resume()?;
-        Ok(format!("node {number} goes on"))
+        Ok(format!("node {number} resumed"))
     }
 
     /// Waits for a leader. Returns a text that names it and, unless `leader_stays`, says how long
@@ -455,6 +455,6 @@ impl Session {
 pub fn resolve(target: Target, leader: Option<usize>) -> anyhow::Result<usize> {
     match target {
         Target::Node(number) => Ok(number),
-        Target::Leader => leader.ok_or_else(|| anyhow!("nobody leads now")),
+        Target::Leader => leader.ok_or_else(|| anyhow!("there is no leader now")),
     }
 }

@@ -41,7 +41,9 @@ impl Move {
             }
         };
         if peer.is_same(&client) {
-            return Err(wrong("--peer: expected another address than that for clients".to_owned()));
+            return Err(wrong(
+                "--peer: expected an address other than the client address".to_owned(),
+            ));
         }
         Ok(Move { node: options.node.clone(), client, peer })
     }
@@ -79,7 +81,7 @@ impl Move {
             return Ok(());
         }
         let text = format!(
-            "at {} answers node {} of cluster {}, not node {} of {}",
+            "the process at {} is node {} of cluster {}, not node {} of {}",
             self.client, there.node, there.cluster, self.node, status.cluster
         );
         Err(Failure::new(exit::FAILED, text::plain(&text)))

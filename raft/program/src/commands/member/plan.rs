@@ -44,7 +44,7 @@ impl Plan {
             text.push_str("after:  the same nodes vote\n");
             return text;
         }
-        text.push_str("during: a majority of those before and of those after is needed\n");
+        text.push_str("during: needs a majority of both the old and the new voters\n");
         text.push_str(&format!("after:  {}\n", self.half(&self.after)));
         for node in &self.silent {
             text.push_str(&format!("node {node} is silent or behind\n"));
@@ -108,10 +108,10 @@ fn names(status: &ClusterStatus, of: impl Fn(&MemberStatus) -> bool) -> Vec<Stri
 /// If there is nobody to ask.
 pub fn confirm() -> anyhow::Result<bool> {
     if !io::stdin().is_terminal() {
-        let text = "nobody can be asked whether to go on: add --yes, or --plan to change nothing";
+        let text = "there is no terminal to confirm on: add --yes, or --plan to change nothing";
         return Err(Failure::new(exit::USAGE, text).into());
     }
-    print!("go on? [y/N] ");
+    print!("continue? [y/N] ");
     io::stdout().flush()?;
     let mut answer = String::new();
     io::stdin().read_line(&mut answer)?;

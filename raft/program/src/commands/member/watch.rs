@@ -34,7 +34,7 @@ pub fn until_it_ends(before: &ClusterStatus, plan: &Plan) -> anyhow::Result<()> 
             return Ok(print::line(format!("done after {seconds:.1} s: {voters}"))?);
         }
         if plan.was_taken_back(&status) {
-            let text = "most of the next voters did not answer, so the change was taken back";
+            let text = "most of the new voters did not answer, so the change was rolled back";
             return Err(Failure::new(exit::UNAVAILABLE, text).into());
         }
         let joins = |member: &&MemberStatus| member.change.as_deref() == Some("joins");

@@ -36,7 +36,7 @@ fn is_demonstration(identity: &Identity) -> bool {
 
 fn no_demonstration(folder: &Path, found: &Identity) -> Failure {
     let text = format!(
-        "{} belongs to {found}, which raft serve runs; choose another folder with --data",
+        "{} belongs to {found}, which raft serve runs; choose another directory with --data",
         folder.display()
     );
     Failure::new(exit::DATA, text)
@@ -44,8 +44,8 @@ fn no_demonstration(folder: &Path, found: &Identity) -> Failure {
 
 fn foreign(folder: &Path, found: &Identity, expected: &Identity) -> Failure {
     let text = format!(
-        "{} holds the data of raft run {}, not of raft run {}; start it with the same ports, choose \
-         another folder with --data, or begin anew with --fresh on all nodes",
+        "{} holds the data of raft run {}, not of raft run {}; start it with the same ports, \
+         choose another directory with --data, or start over with --fresh on all nodes",
         folder.display(),
         ports(found),
         ports(expected)

@@ -26,7 +26,7 @@ pub fn run(options: &options::Run) -> anyhow::Result<()> {
     let default = || PathBuf::from("raft-data").join(format!("grpc-{}", options.port));
     let data = options.data.clone().unwrap_or_else(default);
     logging::start(&options.port.to_string(), LevelFilter::Info, LogFormat::Text);
-    let mut stop = signals::take_over(Hangup::Stop).context("cannot wait for signals")?;
+    let mut stop = signals::take_over(Hangup::Stop).context("cannot install signal handlers")?;
     let name = options.port;
     let settings = Settings { own, peers, data };
     let running = node::start(&settings, move |now, leader| {

@@ -128,8 +128,8 @@ impl Driver {
                 self.disk = None;
                 let quarantine = storage::set_aside(&self.config.data)?;
                 log::warn!(
-                    "this node gets everything again from the others. Its old files are in {}; \
-                     delete them when you need them no more",
+                    "this node resyncs from the others. Its old files are quarantined in {}; \
+                     delete them when you no longer need them",
                     quarantine.display()
                 );
             }
@@ -230,7 +230,7 @@ fn ask(address: &str, timeout: Duration) -> Answer {
     match probe::status(address, timeout) {
         Ok(json) => (client::report::read(&json).map(Answer::Report))
             .or_else(|| lobby::offer_in(&json).map(Answer::Empty))
-            .unwrap_or_else(|| Answer::Silent("that is no node".to_owned())),
+            .unwrap_or_else(|| Answer::Silent("that is not a Raft node".to_owned())),
         Err(Unanswered::Down) => Answer::Down,
         Err(Unanswered::Busy) => Answer::Busy,
         Err(Unanswered::Silent(why)) => Answer::Silent(why),

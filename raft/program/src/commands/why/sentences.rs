@@ -61,20 +61,24 @@ fn end_of(old: &str, began: u64, accounts: &[Account], status: &ClusterStatus) -
     if old == leader {
         format!("it had led before, in term {began}")
     } else if own(What::HandsOver) && disk == Some(What::SlowDisk) {
-        format!("node {old} let it lead, as its own disk was much slower than the others")
+        format!(
+            "node {old} transferred leadership to it, as its own disk was much slower than the \
+             others"
+        )
     } else if own(What::HandsOver) {
         format!(
-            "node {old} let it lead: it was asked to, was stopped, or was to be no member any more"
+            "node {old} transferred leadership to it: on request, at shutdown, or before being \
+             removed"
         )
     } else if own(What::NoSpace) {
         format!("the disk of node {old}, which led before, was full")
     } else if own(What::LostMajority) {
-        format!("node {old}, which led before, heard no majority any more")
+        format!("node {old}, which led before, lost contact with the majority")
     } else if !lost.is_empty() {
         let has = if lost.len() == 1 { "has" } else { "have" };
         format!("{} {has} lost the connection to node {old}, which led before", nodes(&lost))
     } else {
-        format!("node {old}, which led before, was not heard for an election timeout")
+        format!("node {old}, which led before, was silent for an election timeout")
     }
 }
 
@@ -105,8 +109,8 @@ pub fn why_no_leader(
     lines.extend(silent(accounts, status));
     lines.extend(forgetful.iter().map(|node| {
         format!(
-            "node {node} votes for nobody: it may have forgotten what it promised, as its folder was empty \
-             or is an older copy"
+            "node {node} does not vote: it may have lost votes and entries, as \
+             its directory was empty or is an older copy"
         )
     }));
     lines.extend(status.troubles.iter().map(survey::line));
@@ -127,14 +131,16 @@ pub fn why_no_leader(
     let cut_off = missed(&(&answering - &lost), status);
     if !cut_off.is_empty() {
         lines.push(format!(
-            "clients reach {}, but not all nodes do: look at firewalls, at peer.listen and at the \
-             addresses for nodes in cluster.members",
+            "clients reach {}, but not all nodes do: check firewalls, peer.listen and the peer \
+             addresses in cluster.members",
             nodes(&cut_off)
         ));
         return lines; // votes were refused before that
     }
     if status.troubles.is_empty() && answers >= majority + forgetful.len() {
-        lines.push("no node has missed a leader for long: ask again in some seconds".to_owned());
+        lines.push(
+            "no node has been without a leader for long: try again in a few seconds".to_owned(),
+        );
     }
     let mut told = BTreeSet::new();
     for (node, past) in late() {
@@ -252,7 +258,7 @@ mod tests {
             account("2", &[(2, What::Leads, None)]),
         ];
         let lines = why_leader(&accounts, &status(Some("2"), 2)).expect("a leader");
-        assert!(lines[1].starts_with("node 1 let it lead"), "{lines:?}");
+        assert!(lines[1].starts_with("node 1 transferred leadership"), "{lines:?}");
         assert_eq!(lines[2], "node 3 does not answer now");
         assert_eq!(why_leader(&accounts, &status(None, 2)), None);
     }
