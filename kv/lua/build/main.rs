@@ -35,15 +35,30 @@ fn main() -> Result<()> {
     Ok(())
 }
 
-/// Returns the folder of Lua's source. `lua-src`, whose version is pinned, names it only when it
-/// cannot copy a header from there.
+/// Returns the directory of Lua's source. `lua-src` has no function for that, so this lets it build
+/// Lua, and reads the dependency file in which the C compiler lists the headers.
 fn original(scratch: &Path) -> Result<PathBuf> {
-    fs::create_dir_all(scratch.join("include/lauxlib.h"))?;
+    request_dependency_files();
+    if scratch.exists() {
+        fs::remove_dir_all(scratch)?; // the source may have moved since the last build
+    }
     let mut build = lua_src::Build::new();
-    let built = build.out_dir(scratch).opt_level("0").debug(false).try_build(lua_src::Lua51);
-    let error = built.err().context("lua-src has copied a file onto a folder")?.to_string();
-    let named = error.strip_prefix("Cannot copy '").and_then(|rest| rest.split_once("lauxlib.h'"));
-    Ok(named.with_context(|| format!("lua-src cannot build Lua: {error}"))?.0.into())
+    let built = build.out_dir(scratch).opt_level("0").debug(false).build(lua_src::Lua51);
+    let mut files = fs::read_dir(built.lib_dir())?.flatten().map(|file| file.path());
+    let file = files.find(|file| file.extension().is_some_and(|kind| kind == "d"));
+    let rules = fs::read_to_string(file.context("the C compiler has ignored -MMD")?)?;
+    let directory = rules.lines().find_map(|rule| rule.strip_suffix("/lua.h:"));
+    let escaped = directory.context("the C compiler has ignored -MP")?;
+    Ok(escaped.replace("\\ ", " ").replace("\\#", "#").replace("$$", "$").into())
+}
+
+/// Makes the C compiler write a Makefile rule for each header. The object code stays the same.
+#[allow(unsafe_code)]
+fn request_dependency_files() {
+    let mut flags = env::var_os("CFLAGS").unwrap_or_default();
+    flags.push(" -MMD -MP");
+    // SAFETY: the build script has not started another thread yet.
+    unsafe { env::set_var("CFLAGS", flags) };
 }
 
 fn apply(&(file, found, new): &Change, folder: &Path) -> Result<()> {
