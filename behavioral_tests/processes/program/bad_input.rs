@@ -35,6 +35,11 @@ fn seen(client: &mut Client) -> Vec<String> {
     asked.map(|line| say(client, line)).to_vec()
 }
 
+/// Compares a whole reply, or the beginning of an error.
+fn is_reply(got: &str, expected: &str) -> bool {
+    got == expected || expected.starts_with('-') && got.starts_with(expected)
+}
+
 #[test]
 fn what_clients_should_not_ask_is_answered_and_changes_nothing() {
     let cluster = Cluster::start_new(1, &[]);
@@ -43,7 +48,7 @@ fn what_clients_should_not_ask_is_answered_and_changes_nothing() {
     let id = say(&mut client, "RAFT.SESSION OPEN").trim_start_matches(':').to_owned();
     for (number, reply) in [(70, "-ERR number 70 is more than 64 above 0,"), (64, ":1")] {
         let got = say(&mut client, &format!("RAFT.DO {id} {number} INCR n"));
-        assert!(got.starts_with(reply), "{got}");
+        assert!(is_reply(&got, reply), "{got}");
     }
     let opened = cluster.client(1).call(&["RAFT.SESSION", "OPEN"]).expect("an answer");
     let Reply::Integer(other) = opened else { panic!("a number: {opened:?}") };
@@ -91,7 +96,7 @@ fn what_clients_should_not_ask_is_answered_and_changes_nothing() {
     for (line, expected) in rows {
         let line = line.replace("ID", &id).replace("NEXT", &(other + 1024 * 1000).to_string());
         let got = say(&mut client, &line);
-        assert!(got.starts_with(expected), "{line}: {got}");
+        assert!(is_reply(&got, expected), "{line}: {got}");
         assert_eq!(seen(&mut watcher), before, "{line}");
     }
     assert_eq!(say(&mut client, &format!("RAFT.DO {id} 65 INCR n")), ":2", "and it goes on");

@@ -45,14 +45,18 @@ fn run_with(
     run_on(engine, source, arguments, &Budget::new(steps))
 }
 
-/// Checks lines of `script => part of its reply`. A new engine and one that has run the lines
-/// before must agree to the step.
+/// Checks lines of `script => whole reply` or `script => part of a text in it`. A new engine and
+/// one that has run the lines before must agree to the step.
 fn check_on(lines: &str, budget: fn() -> Budget) {
     let warm = Engine::default();
     for line in lines.lines().chain(lines.lines()) {
         let (script, expected) = line.split_once(" => ").unwrap();
         let outcome = run_on(&warm, script, &[], &budget());
-        assert!(outcome.0.contains(expected), "{line}: {outcome:?}");
+        if expected.starts_with([':', '#', '$', '*']) {
+            assert_eq!(outcome.0.trim_end(), expected, "{script}");
+        } else {
+            assert!(outcome.0.contains(expected), "{line}: {outcome:?}");
+        }
         assert_eq!(outcome, run_on(&Engine::default(), script, &[], &budget()), "{line}");
     }
 }
@@ -84,24 +88,26 @@ fn a_run_leaves_nothing_for_the_next() {
         return _G['(charge)'] => nonexistent
         KEYS[#KEYS + 1] = 1 return #KEYS => :2
         cjson.encode_number_precision(1) redis.setresp(3) math.randomseed(5) return true => #t
-        return {cjson.encode(1.25), true, math.random(1000000)} => 1.25 :1",
+        return {cjson.encode(1.25), true, math.random(1000000)} => *3 $4 1.25 :1 :90",
     );
 }
 
 #[test]
 fn neither_addresses_nor_garbage_show() {
     check(
-        "return tostring({}) .. tostring(type) => table: 0x00000001function: 0x00000002
+        "return tostring({}) .. tostring(type) => $37 table: 0x00000001function: 0x00000002
         error(type) => ERR function: 0x00000001
         return _G[{}] => 'table: 0x00000001'
         return {[{}] = 1} => cannot be the key
         rawset({}, type, 1) => cannot be the key
         cmsgpack.unpack('\\129\\144\\1') => cannot be the key
         local t = {} for k in pairs(_G) do t[#t + 1] = k end return t => cjson
-        return {collectgarbage('count'), gcinfo()} => :0 :0
-        local w = setmetatable({{}}, {__mode = 'v'}) for i = 1, 20000 do local t = {} end return #w => :1
-        local n = 0 local function f() n = n + 1 f() end pcall(f) return n => :163",
+        return {collectgarbage('count'), gcinfo()} => *2 :0 :0
+        local w = setmetatable({{}}, {__mode = 'v'}) for i = 1, 20000 do local t = {} end return #w => :1",
     );
+    let depth = "local n = 0 local function f() n = n + 1 f() end pcall(f) return n";
+    check_on(&format!("{depth} => :16376"), || Budget::new(MAX_STEPS));
+    check_on(&format!("{depth} => :16378"), || Budget::metered(MAX_STEPS, 64 << 20));
 }
 
 #[test]
@@ -123,7 +129,7 @@ fn depth_and_odd_arguments_end_in_errors_on_half_the_stack_of_a_thread() {
         return string.dump => $-1
         unpack({}, 0, 2^31 - 1) => too many results
         unpack({}, -2^31, 2 - 2^31) => too many results
-        local t = {1} t[-2^31] = 2 return {t[-2^31], rawget(t, -2^31)} => :2 :2
+        local t = {1} t[-2^31] = 2 return {t[-2^31], rawget(t, -2^31)} => *2 :2 :2
         return #(''):rep(2^31) => :0
         coroutine.yield() => attempt to yield
         local t = {} for i = 1, 7999 do t[i] = ':1\\r\\n' end return redis.call(unpack(t)) => :1

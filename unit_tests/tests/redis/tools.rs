@@ -58,7 +58,10 @@ fn only_matching_clients_are_killed_even_while_they_wait() {
     let [mut admin, mut ann] = with_ann(&server, "+get ~*");
     let mut other = server.connect();
     talk(&mut other, "ping => +PONG");
-    talk(&mut ann, "client kill id 1 => -NOPERM");
+    talk(
+        &mut ann,
+        "client kill id 1 => -NOPERM this user has no permissions to run the 'client|kill' command",
+    );
     let before = server.batches().len();
     ann.send(&pipeline("get hold"));
     server.await_batches(before + 1);
@@ -108,14 +111,17 @@ fn a_pause_of_all_requests_ends_by_itself_and_spares_operators() {
     client.send(&pipeline("client pause 200 \n ping"));
     assert_eq!([client.reply(), client.reply()].concat(), b"+OK\r\n+PONG\r\n");
     assert!(clock() - begin >= Micros(200_000));
-    talk(&mut client, "client pause 600000 => +OK \n raft.log 1 => *1 \n client unpause => +OK");
+    talk(
+        &mut client,
+        "client pause 600000 => +OK \n raft.log 1 => *1 $3 6@3 \n client unpause => +OK",
+    );
 }
 
 #[test]
 fn only_idle_clients_are_closed_after_the_time_out() {
     let server = open(|_| {});
     let [mut subscriber, mut waiter, mut idle] = [(); 3].map(|()| server.connect());
-    talk(&mut subscriber, "subscribe c => *3");
+    talk(&mut subscriber, "subscribe c => *3 $9 subscribe $1 c :1");
     waiter.send(&pipeline("blpop q 0"));
     await_blocked(&mut idle, 1);
     let begin = clock();
@@ -124,7 +130,7 @@ fn only_idle_clients_are_closed_after_the_time_out() {
     assert!(clock() - begin >= Micros(1_000_000));
     talk(&mut server.connect(), "rpush q job => :1 \n client kill maxage 600 => :0");
     assert!(waiter.reply().ends_with(b"job\r\n"));
-    talk(&mut subscriber, "ping => *2");
+    talk(&mut subscriber, "ping => *2 $4 pong $0");
     talk(&mut server.connect(), "client kill maxage 1 type pubsub => :1");
 }
 
@@ -164,7 +170,7 @@ fn the_figures_of_the_memory_count_the_keys() {
 fn info_counts_the_keys_that_are_tracked() {
     let server = open(|_| {});
     let mut client = server.connect();
-    talk(&mut client, "get a => $-1 \n client tracking on => +OK \n mget b c b => *3");
+    talk(&mut client, "get a => $-1 \n client tracking on => +OK \n mget b c b => *3 $-1 $-1 $-1");
     tells(&mut client, "info", &["tracking_clients:1 ", "tracking_total_keys:2 "]);
 }
 
@@ -184,8 +190,8 @@ fn parameters_are_set_for_the_node_wholly_or_not_at_all() {
     talk(
         &mut server.connect(),
         "config set hash-max-ziplist-value 1kb => +OK
-         config set hash-max-ziplist-value 5 maxmemory 1 => -ERR CONFIG SET failed
-         config set hash-max-ziplist-value 5 requirepass x => -ERR Unknown option",
+         config set hash-max-ziplist-value 5 maxmemory 1 => -ERR CONFIG SET failed - the memory limit needs level 10: run `raft upgrade`
+         config set hash-max-ziplist-value 5 requirepass x => -ERR Unknown option or number of arguments for CONFIG SET - 'requirepass'",
     );
     tells(&mut server.connect(), "config get hash-max-listpack-value", &["$4 1024 "]);
 }
@@ -207,7 +213,11 @@ fn requests_and_errors_are_counted_until_a_reset() {
         "total_error_replies:3 ",
     ];
     tells(&mut admin, "info all", &counts);
-    talk(&mut admin, "latency histogram SET get => *2 $3 set *4 $5 calls :2 $14 histogram_usec");
+    tells(
+        &mut admin,
+        "latency histogram SET get",
+        &["*2 $3 set *4 $5 calls :2 $14 histogram_usec"],
+    );
     talk(&mut admin, "config resetstat => +OK \n latency histogram set => *0");
     admin.call("eval return(redis.error_reply('MY_CODE_2\\32text')) 0");
     tells(&mut admin, "info errorstats", &["errorstat_MY_CODE_2:count=1 "]);
@@ -258,8 +268,8 @@ fn spikes_of_latency_are_recorded() {
     talk(
         &mut client,
         "latency reset fork => :0
-         latency latest => *1 *4 $7 command
-         latency history command => *1 *2
+         latency latest => *1 *4 $7 command _ _ _
+         latency history command => *1 *2 _ _
          latency reset => :1
          latency latest => *0",
     );

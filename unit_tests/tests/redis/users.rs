@@ -17,15 +17,24 @@ use crate::resp_server::{Client, Open, open, open_at, pipeline};
 
 const NO_LEADER: Outcome = Outcome::NoLeader { waited: 0, heard: 1, members: 3 };
 
-/// Sends each `request => reply`, and checks that the reply begins so. A blank stands for a line
-/// end.
+/// Sends each `request => reply`, and compares the whole reply. A space stands for a line end, and
+/// `_` for any one word, such as a time.
 #[track_caller]
 pub fn talk(client: &mut Client<TcpStream>, lines: &str) {
     for line in lines.lines() {
         let (request, expected) = line.trim().split_once(" => ").expect("an arrow");
         let reply = client.text(request).replace("\r\n", " ");
-        assert!(reply.starts_with(expected), "{line}, but {reply}");
+        let mut wanted = expected.split(' ');
+        let mask = |word| if wanted.next() == Some("_") { "_" } else { word };
+        let masked = Vec::from_iter(reply.trim_end().split(' ').map(mask));
+        assert_eq!(masked.join(" "), expected, "{request}");
     }
+}
+
+#[test]
+#[should_panic = "incrby n 10"]
+fn talk_rejects_a_reply_that_only_begins_as_expected() {
+    talk(&mut open(|_| ()).connect(), "incrby n 10 => :1");
 }
 
 fn with_password() -> Open {
@@ -54,10 +63,10 @@ fn a_script_has_the_rights_of_its_user() {
     talk(
         &mut ann,
         "eval return(redis.call('incr','a')) 0 => :1
-         eval return(1) 1 b => -NOPERM
-         eval redis.call('incr','b') 0 => -ERR The user executing the script can't access
-         eval redis.call('del','a') 0 => -ERR The user executing the script can't run
-         eval redis.call('select',1) 0 => -ERR The user executing the script can't run
+         eval return(1) 1 b => -NOPERM this user has no permissions to access one of the keys used as arguments
+         eval redis.call('incr','b') 0 => -ERR The user executing the script can't access at least one of the keys mentioned in the command arguments script: _ on @user_script:1.
+         eval redis.call('del','a') 0 => -ERR The user executing the script can't run this command or subcommand script: _ on @user_script:1.
+         eval redis.call('select',1) 0 => -ERR The user executing the script can't run this command or subcommand script: _ on @user_script:1.
          eval return{redis.acl_check_cmd('incr','a'),redis.acl_check_cmd('incr','b')} 0 => *2 :1 $-1",
     );
 }
@@ -70,17 +79,18 @@ fn without_the_password_no_command_is_executed() {
         ["acl list", "acl setuser", "raft.backup begin", "raft.session open", "raft.do 1 1 get"];
     for name in redis_server::commands().into_iter().chain(subcommands) {
         for count in (0..5).filter(|_| !["auth", "quit", "reset"].contains(&name)) {
-            talk(&mut client, &format!("{name}{} => -", " 2".repeat(count)));
+            let reply = client.text(&format!("{name}{}", " 2".repeat(count)));
+            assert!(reply.starts_with('-'), "{name}: {reply}");
         }
     }
     assert!(server.batches().is_empty());
     talk(
         &mut client,
-        "auth default other => -WRONGPASS
-         hello 3 auth default Secret => -WRONGPASS
-         get a => -NOAUTH
-         hello 3 auth default secret => %7
-         auth other => -WRONGPASS
+        "auth default other => -WRONGPASS invalid username-password pair or user is disabled.
+         hello 3 auth default Secret => -WRONGPASS invalid username-password pair or user is disabled.
+         get a => -NOAUTH Authentication required.
+         hello 3 auth default secret => %7 $6 server $5 redis $7 version $6 7.0.15 $5 proto :3 $2 id :1 $4 mode $10 standalone $4 role $6 master $7 modules *0
+         auth other => -WRONGPASS invalid username-password pair or user is disabled.
          set a 1 => +OK",
     );
     client.send(&pipeline("get a\nreset\nget a\nauth secret\nmget a a a a a a a a a a a\nquit"));
@@ -108,7 +118,10 @@ fn a_thousand_wrong_passwords_write_nothing_and_lock_nobody_out() {
     let mut client = server.connect();
     client.send(&pipeline(&"auth guess\n".repeat(1000)));
     assert!((0..1000).all(|_| client.reply().starts_with(b"-WRONGPASS")));
-    talk(&mut client, "auth secret => +OK\nacl log => *1 *20 $5 count :1000");
+    talk(
+        &mut client,
+        "auth secret => +OK\nacl log => *1 *20 $5 count :1000 $6 reason $4 auth $7 context $8 toplevel $6 object $4 AUTH $8 username $7 default $11 age-seconds _ _ $11 client-info _ _ $8 entry-id :0 $17 timestamp-created _ $22 timestamp-last-updated _",
+    );
     assert!(server.batches().iter().all(|batch| batch.commands == 0));
 }
 
@@ -124,9 +137,12 @@ fn protected_mode_refuses_other_hosts_until_there_is_a_password() {
         stream.set_nonblocking(false).unwrap();
         Client::new(stream)
     };
-    talk(&mut stranger(), "set a 1 => -DENIED");
+    assert!(stranger().text("set a 1").starts_with("-DENIED "));
     talk(&mut server.connect(), "acl setuser default >pw => +OK\nget a => $-1");
-    talk(&mut stranger(), "get a => -NOAUTH\nauth pw => +OK\nget a => $-1");
+    talk(
+        &mut stranger(),
+        "get a => -NOAUTH Authentication required.\nauth pw => +OK\nget a => $-1",
+    );
 }
 
 #[test]
@@ -136,17 +152,20 @@ fn rights_are_checked_at_the_place_in_the_log() {
     unnoticed(&server, &mut admin, "acl setuser ann resetkeys ~b");
     talk(
         &mut ann,
-        "set a 1 => -NOPERM
-         get a => -NOPERM
+        "set a 1 => -NOPERM this user has no permissions to access one of the keys used as arguments
+         get a => -NOPERM this user has no permissions to access one of the keys used as arguments
          multi => +OK
          set b 1 => +QUEUED
          set a 1 => +QUEUED
-         exec => -NOPERM
+         exec => -NOPERM this user has no permissions to access one of the keys used as arguments
          get b => $-1
-         watch a => -NOPERM",
+         watch a => -NOPERM this user has no permissions to access one of the keys used as arguments",
     );
     unnoticed(&server, &mut admin, "acl setuser default off");
-    talk(&mut server.connect(), "ping => +PONG\nget a => -NOAUTH\nset a 1 => -NOAUTH");
+    talk(
+        &mut server.connect(),
+        "ping => +PONG\nget a => -NOAUTH Authentication required.\nset a 1 => -NOAUTH Authentication required.",
+    );
 }
 
 #[test]
@@ -156,7 +175,10 @@ fn a_node_that_lags_knows_new_passwords_and_rights() {
     unnoticed(&server, &mut admin, "acl setuser ann +get");
     talk(&mut ann, "get a => $-1");
     unnoticed(&server, &mut admin, "acl setuser ann <pw >new");
-    talk(&mut ann, "auth ann pw => -WRONGPASS\nauth ann new => +OK");
+    talk(
+        &mut ann,
+        "auth ann pw => -WRONGPASS invalid username-password pair or user is disabled.\nauth ann new => +OK",
+    );
 }
 
 #[test]
@@ -167,7 +189,7 @@ fn an_old_password_at_a_node_that_is_cut_off_reaches_no_data() {
     server.script.outcomes.lock().unwrap().extend([NO_LEADER, NO_LEADER]);
     talk(
         &mut server.connect(),
-        "auth ann pw => +OK\nping => +PONG\nget a => -CLUSTERDOWN\nget a => -NOAUTH",
+        "auth ann pw => +OK\nping => +PONG\nget a => -CLUSTERDOWN no leader for 0.0 s; not applied, safe to repeat; nodes heard: 1 of 3\nget a => -NOAUTH Authentication required.",
     );
 }
 
@@ -176,7 +198,7 @@ fn a_deleted_user_does_not_become_the_next_of_that_name() {
     let server = open(|_| {});
     let [mut admin, mut ann] = with_ann(&server, "~* +@all");
     talk(&mut admin, "acl deluser ann => :1\nacl setuser ann on >pw ~* +@all => +OK");
-    talk(&mut ann, "get a => -NOAUTH");
+    talk(&mut ann, "get a => -NOAUTH Authentication required.");
     assert_eq!(ann.rest(), b"");
 }
 
@@ -187,14 +209,22 @@ fn a_session_shows_a_reply_only_to_its_user() {
     let id = admin.text("raft.session open")[1..].trim().to_owned();
     let numbered = |lines: &str| lines.replace("ID", &id);
     talk(&mut admin, &numbered("raft.do ID 1 incr a => :1"));
-    let lines = "raft.do ID 1 get ann => -NOPERM another
-                 raft.outcome ID 1 => -NOPERM another
-                 raft.do ID 2 get a => -NOPERM this
+    let lines = "raft.do ID 1 get ann => -NOPERM another user has used this number of the session
+                 raft.outcome ID 1 => -NOPERM another user has used this number of the session
+                 raft.do ID 2 get a => -NOPERM this user has no permissions to access one of the keys used as arguments
                  raft.do ID 2 incr ann => :1
                  raft.outcome ID 2 => *2 +applied :1";
     talk(&mut ann, &numbered(lines));
-    talk(&mut admin, &numbered("raft.outcome ID 2 => -NOPERM\nraft.do ID 1 incr a => :1"));
-    talk(&mut server.connect(), &numbered("raft.outcome ID 1 => -NOPERM"));
+    talk(
+        &mut admin,
+        &numbered(
+            "raft.outcome ID 2 => -NOPERM another user has used this number of the session\nraft.do ID 1 incr a => :1",
+        ),
+    );
+    talk(
+        &mut server.connect(),
+        &numbered("raft.outcome ID 1 => -NOPERM another user has used this number of the session"),
+    );
 }
 
 #[test]
@@ -203,8 +233,8 @@ fn rules_may_name_commands_that_only_redis_has() {
         &mut open(|_| {}).connect(),
         "acl setuser ann +@all -debug +debug|object -config|rewrite +publish => +OK
          acl setuser ann -module|load -cluster|reset -hotkeys|start -vadd (-acl|load) => +OK
-         acl setuser ann (-module|lode) => -ERR Error in ACL SETUSER modifier '(-module|lode)': Unknown
-         acl setuser ann -debugg => -ERR Error in ACL SETUSER modifier '-debugg': Unknown command",
+         acl setuser ann (-module|lode) => -ERR Error in ACL SETUSER modifier '(-module|lode)': Unknown command or category name in ACL
+         acl setuser ann -debugg => -ERR Error in ACL SETUSER modifier '-debugg': Unknown command or category name in ACL",
     );
 }
 
@@ -215,17 +245,17 @@ fn a_key_that_may_only_be_written_tells_nothing_of_its_value() {
     talk(
         &mut ann,
         "set inbox secret => +OK
-         get inbox => -NOPERM
-         set inbox other get => -NOPERM
-         getdel inbox => -NOPERM
-         copy inbox in2 => -NOPERM
-         eval return(redis.call('get','inbox')) 0 => -ERR The user executing the script can't access
+         get inbox => -NOPERM this user has no permissions to access one of the keys used as arguments
+         set inbox other get => -NOPERM this user has no permissions to access one of the keys used as arguments
+         getdel inbox => -NOPERM this user has no permissions to access one of the keys used as arguments
+         copy inbox in2 => -NOPERM this user has no permissions to access one of the keys used as arguments
+         eval return(redis.call('get','inbox')) 0 => -ERR The user executing the script can't access at least one of the keys mentioned in the command arguments script: _ on @user_script:1.
          eval return(redis.call('del','inbox')) 0 => :1
          copy price inbox => :0
-         copy inbox price => -NOPERM
-         msetex 2 in2 a price b => -NOPERM
+         copy inbox price => -NOPERM this user has no permissions to access one of the keys used as arguments
+         msetex 2 in2 a price b => -NOPERM this user has no permissions to access one of the keys used as arguments
          msetex 1 in2 price ex 100 => :1
-         hgetex in3 fields 1 a => -NOPERM
+         hgetex in3 fields 1 a => -NOPERM this user has no permissions to access one of the keys used as arguments
          watch inbox => +OK
          multi => +OK
          rpush inbox a => +QUEUED
@@ -240,17 +270,20 @@ fn one_selector_must_allow_a_whole_request() {
     let [mut admin, mut ann] = with_ann(&server, rules);
     talk(
         &mut ann,
-        "mget a => *1
-         mget b => *1
-         mget a b => -NOPERM this user has no permissions to access one of the keys
-         set a 1 => -NOPERM
+        "mget a => *1 $-1
+         mget b => *1 $-1
+         mget a b => -NOPERM this user has no permissions to access one of the keys used as arguments
+         set a 1 => -NOPERM this user has no permissions to access one of the keys used as arguments
          eval return(redis.call('set','b',1)) 0 => +OK
-         eval return(redis.call('set','a',1)) 0 => -ERR The user executing the script can't access
-         sort a get * => -ERR GET option of SORT denied
-         subscribe sport => -NOPERM this user has no permissions to access one of the channels",
+         eval return(redis.call('set','a',1)) 0 => -ERR The user executing the script can't access at least one of the keys mentioned in the command arguments script: _ on @user_script:1.
+         sort a get * => -ERR GET option of SORT denied due to insufficient ACL permissions.
+         subscribe sport => -NOPERM this user has no permissions to access one of the channels used as arguments",
     );
     unnoticed(&server, &mut admin, "acl setuser ann clearselectors (+subscribe &news)");
-    talk(&mut ann, "set b 2 => -NOPERM \n subscribe news => *3");
+    talk(
+        &mut ann,
+        "set b 2 => -NOPERM this user has no permissions to run the 'set' command \n subscribe news => *3 $9 subscribe $4 news :1",
+    );
     talk(&mut admin, "acl setuser ann clearselectors => +OK");
     assert_eq!(ann.rest_or_reset(), b"");
 }
@@ -259,11 +292,14 @@ fn one_selector_must_allow_a_whole_request() {
 fn level_9_keeps_its_rules_for_keys() {
     let server = open_at(Level::NINTH, |_| {});
     let [mut admin, mut ann] = with_ann(&server, "+@all %R~a ~b");
-    talk(&mut ann, "copy a b => -NOPERM");
+    talk(
+        &mut ann,
+        "copy a b => -NOPERM this user has no permissions to access one of the keys used as arguments",
+    );
     talk(
         &mut admin,
-        "acl setuser ann %W~c => -ERR Error in ACL SETUSER modifier '%W~c': Keys that may be written
-         acl setuser ann (+get) => -ERR Error in ACL SETUSER modifier '(+get)': Selectors are not",
+        "acl setuser ann %W~c => -ERR Error in ACL SETUSER modifier '%W~c': Keys that may be written but not read are not supported
+         acl setuser ann (+get) => -ERR Error in ACL SETUSER modifier '(+get)': Selectors are not supported",
     );
 }
 
@@ -271,8 +307,14 @@ fn level_9_keeps_its_rules_for_keys() {
 fn nothing_runs_as_if_a_refused_select_or_watch_had_succeeded() {
     let server = open(|_| {});
     let [_, mut ann] = with_ann(&server, "~a +@all -select +select|1");
-    talk(&mut ann, "select 2 => -NOPERM\nset a 1 => -ERR DB index\nselect 1 => +OK");
-    talk(&mut ann, "watch b => -NOPERM\nmulti => +OK\nset a 1 => +QUEUED\nexec => *-1");
+    talk(
+        &mut ann,
+        "select 2 => -NOPERM this user has no permissions to run the 'select' command\nset a 1 => -ERR DB index is out of range\nselect 1 => +OK",
+    );
+    talk(
+        &mut ann,
+        "watch b => -NOPERM this user has no permissions to access one of the keys used as arguments\nmulti => +OK\nset a 1 => +QUEUED\nexec => *-1",
+    );
 }
 
 #[test]
@@ -280,12 +322,12 @@ fn the_password_of_the_node_is_the_way_back_in() {
     let server = with_password();
     talk(
         &mut server.connect(),
-        "auth secret => +OK\nacl users => *1\nacl setuser default reset => +OK",
+        "auth secret => +OK\nacl users => *1 $7 default\nacl setuser default reset => +OK",
     );
     talk(
         &mut server.connect(),
         "auth secret => +OK
-         get a => -NOPERM
+         get a => -NOPERM this user has no permissions to run the 'get' command
          acl setuser default ~* +@all => +OK
          get a => $-1",
     );

@@ -9,7 +9,7 @@ use redis_server::parser::{Parser, Progress};
 use servers::machine::StateMachine;
 use store::{Store, arguments};
 
-use crate::keyspace::{at, request, restored, run, upgraded, upgraded_to};
+use crate::keyspace::{at, is_reply, request, restored, run, upgraded, upgraded_to};
 
 const READS: [&str; 4] = ["hgetall h", "lrange l 0 -1", "smembers s", "zrange z 0 -1 withscores"];
 
@@ -205,7 +205,7 @@ fn what_is_too_much_is_refused_and_changes_nothing() {
         (&format!("sort s store l{}", " get #".repeat(7_000)), "-ERR the command would visit"),
         ("llen l", ":10005"),
     ] {
-        assert!(run(&mut store, line).starts_with(reply), "{line:.30}");
+        assert!(is_reply(&run(&mut store, line), reply), "{line:.30}");
     }
 }
 

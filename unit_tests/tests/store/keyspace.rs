@@ -50,6 +50,12 @@ pub fn run(store: &mut Store, line: &str) -> String {
     String::from_utf8_lossy(&reply).trim_end().replace("\r\n", " ")
 }
 
+/// Compares a whole reply. For an error, `expected` may be a part of the message.
+pub fn is_reply(reply: &str, expected: &str) -> bool {
+    let is_message = !expected.starts_with([':', '+', '$', '*']);
+    reply == expected || is_message && reply.starts_with('-') && reply.contains(expected)
+}
+
 fn with_keys(count: usize) -> Store {
     let mut store = Store::new();
     (0..count).for_each(|key| drop(run(&mut store, &format!("set k{key} 1"))));
@@ -169,6 +175,6 @@ fn strings_grow_in_place_up_to_their_limit() {
         ("incrbyfloat f 0.2", "$3 0.3"),
     ] {
         let replied = run(&mut store, line);
-        assert!(replied.starts_with(reply), "{line}: {replied}");
+        assert!(is_reply(&replied, reply), "{line}: {replied}");
     }
 }

@@ -5,7 +5,7 @@ use servers::machine::StateMachine;
 use store::capacity::Setting;
 use store::{Store, arguments, transactions, upkeep};
 
-use crate::keyspace::{at, restored, restored_at, upgraded, upgraded_to};
+use crate::keyspace::{at, is_reply, restored, restored_at, upgraded, upgraded_to};
 
 const COUNTING: &str = "function|load|#!lua name=lib\nlocal n = 0 redis.register_function{\
     function_name = 'Count', description = 'd', callback = function() n = n + 1 return n end}";
@@ -42,7 +42,7 @@ fn transaction(lines: &[&str]) -> Vec<u8> {
 
 #[test]
 fn a_node_that_serves_reads_and_one_that_restarts_agree_with_the_others() {
-    agree_at(Level::NINTH, "$2 2");
+    agree_at(Level::NINTH, "$2 25");
     agree_at(Level::NEWEST, "$-1");
 }
 
@@ -53,12 +53,15 @@ fn agree_at(level: Level, counted: &str) {
     nodes.iter_mut().for_each(|node| drop(apply(node, 1, &limit)));
     let steps = [
         ("eval|return redis.call('time')|0", "*2 $1 0 $4 2000"),
-        ("script|load|return 1", "e0e1f9fabfc9d4800c877a703b823ac0578ff8db"),
+        ("script|load|return 1", "$40 e0e1f9fabfc9d4800c877a703b823ac0578ff8db"),
         ("evalsha|e0e1f9fabfc9d4800c877a703b823ac0578ff8db|0", ":1"),
-        (COUNTING, "lib"),
+        (COUNTING, "$3 lib"),
         ("fcall|count|0", ":1"),
         ("fcall|COUNT|0", ":1"),
-        ("function|list", "Count $11 description $1 d"),
+        (
+            "function|list",
+            "*1 %3 $12 library_name $3 lib $6 engine $3 LUA $9 functions *1 %3 $4 name $5 Count $11 description $1 d $5 flags ~0",
+        ),
         ("eval|for i = 1, 50 do redis.call('set', math.random(), tostring({})) end|0", "$-1"),
         ("eval|return redis.call('mset', unpack(redis.call('scan', 0)[2]))|0", "+OK"),
         ("eval|redis.call('select', 1) redis.call('set', 'a', 1) error('late')|0", "late"),
@@ -84,7 +87,7 @@ fn agree_at(level: Level, counted: &str) {
             node.apply(at(index), &request(line), &mut reply);
             (text(&reply), node.digest())
         });
-        assert!(outcomes[0].0.contains(expected), "{line}: {outcomes:?}");
+        assert!(is_reply(&outcomes[0].0, expected), "{line}: {outcomes:?}");
         assert!(outcomes.iter().all(|outcome| *outcome == outcomes[0]), "{line}: {outcomes:?}");
     }
 }

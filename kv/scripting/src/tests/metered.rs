@@ -11,12 +11,12 @@ fn small() -> Budget {
 #[test]
 fn what_redis_allows_is_allowed() {
     check_on(
-        "return _G.KEYS[1] .. #_G['ARGV'] => key0
+        "return _G.KEYS[1] .. #_G['ARGV'] => $4 key0
         return _G.OTHER => nonexistent
         local t = {} for i = 1, 5000 do table.insert(t, 1, i) end return t[1] => :5000
         local t, pad = {}, ('x'):rep(1000) for i = 1001, 2500 do t[#t + 1] = pad .. i .. pad end return #t => :1500
         local sum = 0 for i = 1, 1e6 do sum = sum + i % 2 end return sum => :500000
-        return 'a' .. setmetatable({}, {__concat = type}) => string",
+        return 'a' .. setmetatable({}, {__concat = type}) => $6 string",
         small,
     );
     check_on("return _G.KEYS => nonexistent\n'a' => Invalid", || Budget::new(MAX_STEPS));
@@ -30,10 +30,10 @@ fn numbers_are_the_same_on_all_processors() {
     check_on(
         "return (1766000000 * 1103515245 + 12345) % 2147483647 => :877503744
         local a = 1766000000 return (a * 1103515245 + 12345) % 2147483647 => :877503744
-        local a = 1766000000123 return tostring(a % (1000 / 3)) .. '.' => 123.
-        return ('%x %u %d %d'):format(-1, 2^63, 2^63, 0 / 0) => ffffffffffffffff 9223372036854775808 -9223372036854775808 -9223372036854775808
-        return ('%x|%s|%g|'):format(2^64, 0 / 0, 0 / 0) => 0|-nan|-nan|
-        return {('%c.'):format(2^40 + 65), string.char(1e30):byte()} => $1 . :0",
+        local a = 1766000000123 return tostring(a % (1000 / 3)) .. '.' => $4 123.
+        return ('%x %u %d %d'):format(-1, 2^63, 2^63, 0 / 0) => $78 ffffffffffffffff 9223372036854775808 -9223372036854775808 -9223372036854775808
+        return ('%x|%s|%g|'):format(2^64, 0 / 0, 0 / 0) => $12 0|-nan|-nan|
+        return {('%c.'):format(2^40 + 65), string.char(1e30):byte()} => *2 $1 . :0",
         small,
     );
 }
