@@ -12,7 +12,7 @@ conda macos/rust --no-deps "rust=$version" "rust-std-$(rustc --print host-tuple)
 # The C compiler's stub only lists the headers of one file, by which Lua's build finds the source.
 cat >"$folder/cc" <<'END'
 #!/usr/bin/env bash
-[ "$1" != "-?" ] || exit 1 # or the crate `cc` takes this for MSVC
+case $1 in -E | "-?") exec cc "$@" ;; esac # these probes would take the stub for MSVC
 while [ $# -gt 1 ]; do
     [ "$1" != -o ] || object=$2
     shift
