@@ -19,7 +19,11 @@ while [ $# -gt 1 ]; do
 done
 [[ $1 != */lua-src*/lapi.c ]] || cc -MM -MP -MF "$object.d" "$1"
 END
-chmod +x "$folder/cc"
+cat >"$folder/ar" <<'END'
+#!/bin/sh
+echo '!<arch>' >"$2"
+END
+chmod +x "$folder/cc" "$folder/ar"
 
-PATH=$folder/rust/bin:$PATH TARGET_CC=$folder/cc TARGET_AR=true RUSTFLAGS="-D warnings" \
+PATH=$folder/rust/bin:$PATH TARGET_CC=$folder/cc TARGET_AR=$folder/ar RUSTFLAGS="-D warnings" \
     cargo check --locked --workspace --all-targets --keep-going --target "$target" --target-dir "$folder"

@@ -187,6 +187,10 @@ fn btrfs() -> Option<PathBuf> {
     None
 }
 
+fn sync_file_system(folder: &Path) -> bool {
+    Command::new("sync").arg("--file-system").arg(folder).status().expect("sync runs").success()
+}
+
 /// Fills the file system of a folder completely. Returns the ballast file.
 fn fill_up(folder: &Path) -> PathBuf {
     let path = folder.join("ballast");
@@ -194,7 +198,7 @@ fn fill_up(folder: &Path) -> PathBuf {
     let mut is_full = false;
     while !is_full {
         // btrfs allocates only now. It may then find more space, and that of removed files.
-        rustix::fs::syncfs(&ballast).ok();
+        sync_file_system(folder);
         is_full = true;
         for piece in [1 << 20, 4096] {
             while ballast.write_all(&vec![1; piece]).is_ok() {
@@ -246,8 +250,7 @@ fn on_btrfs_a_full_disk_is_no_failure_either() {
         cluster.start(1); // a start overwrites parts of files, too
         fs::remove_file(ballast).expect("it is there");
         // Without this btrfs reports the free space only half a minute later.
-        let folder = File::open(&btrfs).expect("a folder");
-        rustix::fs::syncfs(folder).expect("synced");
+        assert!(sync_file_system(&btrfs));
         let mut client = cluster.client(1);
         await_some("writes are served", || (set(&mut client, refused) == ok()).then_some(()));
         cluster.kill(1);
@@ -264,7 +267,7 @@ fn on_btrfs_a_full_disk_is_no_failure_either() {
         let line = Process::start(&mut serve)
             .log_where(|line| line.contains(warning) || line.contains(" ready: "));
         fs::remove_file(ballast).expect("it is there");
-        rustix::fs::syncfs(File::open(&btrfs).expect("a folder")).expect("synced");
+        assert!(sync_file_system(&btrfs));
         line.contains(warning).then_some(())
     });
 }

@@ -16,4 +16,5 @@ mod libzmq;
 mod log_replication;
 mod moving;
 mod names;
+mod portable;
 mod program;

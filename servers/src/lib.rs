@@ -8,12 +8,14 @@
 //! - [`node`]: one process: threads, timers, the queue for requests, and warnings;
 //! - [`storage`]: the log, snapshots and the node's identity on disk;
 //! - [`transport`]: frames between nodes;
-//! - [`net`]: names, addresses and ports, for peers and clients.
+//! - [`net`]: names, addresses and ports, for peers and clients;
+//! - [`os`]: what differs between Linux and macOS.
 
 pub mod group;
 pub mod lifecycle;
 pub mod net;
 pub mod node;
+pub mod os;
 pub mod storage;
 pub mod transport;
 

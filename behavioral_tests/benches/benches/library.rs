@@ -21,6 +21,7 @@ fn main() {
 }
 
 #[divan::bench(args = [1, 64, 1024], sample_size = 1, sample_count = 15)]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs /dev/shm")]
 fn in_memory(bencher: Bencher, callers: usize) {
     propose(bencher, Path::new("/dev/shm"), callers);
 }

@@ -97,6 +97,7 @@ fn assert_nothing_aside(cluster: &Cluster) {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs /proc")]
 fn a_leader_whose_memory_flips_under_load_heals_and_no_write_is_lost() {
     let mut cluster = filled(3, &[OFTEN]);
     let leader = cluster.leader();
@@ -199,6 +200,7 @@ fn with_two_of_three_damaged_nothing_is_erased() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs /proc")]
 fn a_wrong_node_that_may_not_heal_serves_nobody_but_votes_also_after_a_start() {
     let mut cluster = filled(3, &[("RAFT_CLUSTER_READMIT", "false")]);
     let wrong = cluster.leader();
@@ -230,6 +232,7 @@ fn a_wrong_node_that_may_not_heal_serves_nobody_but_votes_also_after_a_start() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs /proc")]
 fn two_nodes_that_differ_only_warn() {
     let mut cluster = filled(2, &[OFTEN]);
     flip_in_memory(&mut cluster, 2);

@@ -43,6 +43,7 @@ fn capped() -> (Cluster, tempfile::TempDir) {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux's ulimit -d")]
 fn a_forgotten_queue_is_refused_before_memory_ends() {
     let (mut cluster, _program) = capped();
     cluster.log_where(1, |line| line.contains("since the smallest voter has 160"));

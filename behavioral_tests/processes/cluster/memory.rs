@@ -5,7 +5,6 @@ use std::io::{Read, Write};
 use std::net::TcpStream;
 
 use client::{Client, Reply};
-use rustix::process::{Pid, Resource, Rlimit, prlimit};
 
 use super::limits::{MIB, await_limit, is_error};
 use super::sentinel::sentinel;
@@ -80,15 +79,17 @@ fn the_pressure_of_a_dead_node_ends() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs prlimit")]
 fn a_limit_that_changes_is_followed() {
     let mut cluster = Cluster::start_new(1, &[]);
-    let pid = Pid::from_raw(cluster.node(1).pid().unwrap() as i32);
-    prlimit(pid, Resource::Data, Rlimit { current: Some(1024 * MIB), maximum: Some(1024 * MIB) })
-        .unwrap();
+    let pid = cluster.node(1).pid().unwrap();
+    let arguments = [format!("--pid={pid}"), format!("--data={}", 1024 * MIB)];
+    assert!(std::process::Command::new("prlimit").args(arguments).status().unwrap().success());
     await_limit(&cluster, 1, 208 * MIB);
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs /proc")]
 fn the_holes_between_values_are_given_back_also_after_a_snapshot_was_installed() {
     let mut cluster = Cluster::start_new(3, &[PATIENT]);
     let for_each = |cluster: &Cluster, body: &str| {
@@ -121,6 +122,7 @@ fn the_holes_between_values_are_given_back_also_after_a_snapshot_was_installed()
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs /proc")]
 fn an_idle_connection_takes_at_most_10_kib() {
     let mut cluster = Cluster::start_new(1, &[]);
     let pipeline = vec![vec!["echo".to_owned(), "x".repeat(60)]; 300];

@@ -86,6 +86,7 @@ fn a_node_gets_all_even_if_that_log_is_damaged() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs /proc")]
 fn a_node_drops_its_old_data_before_it_loads_the_leaders() {
     let (mut cluster, leader, away) = with_a_node_away();
     cluster.ask(leader, &["RAFT.SNAPSHOT"]);
@@ -99,6 +100,7 @@ fn a_node_drops_its_old_data_before_it_loads_the_leaders() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs /proc")]
 fn a_backup_is_made_and_restored_in_less_memory_than_its_data() {
     let (cluster, folder) = (Cluster::start_new(1, &[]), tempfile::tempdir().unwrap());
     fill(&cluster, 1, 128);

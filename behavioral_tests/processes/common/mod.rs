@@ -8,16 +8,17 @@ pub mod namespace;
 pub mod terminal;
 
 use std::io::{BufRead, BufReader, PipeReader, PipeWriter, Read, Write};
-use std::os::fd::OwnedFd;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, channel};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use rustix::process::{Pid, PidfdFlags, pidfd_open};
+use rustix::io::ioctl_fionbio;
+use rustix::process::Pid;
+use servers::os::is_linux;
+use testbed::os::ProcessHandle;
 
-pub use testbed::guard::ends_within as ends;
 pub use testbed::ports::Ports;
 
 /// Time limit for any single step, long enough for a machine that is busy with other tests.
@@ -26,7 +27,7 @@ pub const PATIENCE: Duration = Duration::from_secs(30);
 /// The end of the line that `raft --version` prints.
 pub const BUILD: &str = if cfg!(debug_assertions) { " (debug build)" } else { "" };
 
-/// Returns a command for the program. The system kills the process when the thread that started it
+/// Returns a command for the program. Linux kills the process when the thread that started it
 /// ends, so that a killed test leaves no process behind.
 pub fn raft() -> Command {
     raft_at(env!("CARGO_BIN_EXE_raft"))
@@ -34,8 +35,10 @@ pub fn raft() -> Command {
 
 /// Like [`raft`], for the program of any version.
 pub fn raft_at(program: &str) -> Command {
-    let mut command = Command::new("setpriv");
-    command.args(["--pdeathsig", "KILL", "--", program]);
+    let mut command = Command::new(if is_linux() { "setpriv" } else { program });
+    if is_linux() {
+        command.args(["--pdeathsig", "KILL", "--", program]);
+    }
     command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
     command
 }
@@ -44,7 +47,12 @@ pub fn raft_at(program: &str) -> Command {
 /// Without this the process would inherit an ignored SIGHUP if the tests run under `nohup`.
 pub fn of_a_terminal(command: &Command) -> Command {
     let mut within = Command::new("env");
-    within.arg("--default-signal=HUP").arg(command.get_program()).args(command.get_args());
+    if is_linux() {
+        within.arg("--default-signal=HUP");
+    } else {
+        within.args(["perl", "-e", "$SIG{HUP} = 'DEFAULT'; exec @ARGV"]);
+    }
+    within.arg(command.get_program()).args(command.get_args());
     within.envs(command.get_envs().filter_map(|(name, value)| Some((name, value?))));
     if let Some(folder) = command.get_current_dir() {
         within.current_dir(folder);
@@ -174,7 +182,7 @@ impl Process {
 
     /// Waits until the process has ended. Returns its exit code, `None` if a signal ended it.
     pub fn exit_code(&mut self) -> Option<i32> {
-        assert!(ends(&descriptor(self.pid()), PATIENCE), "it never ends\n{}", self.last_words());
+        assert!(handle(self.pid()).ends_within(PATIENCE), "it never ends\n{}", self.last_words());
         self.child.wait().expect("it is a child").code()
     }
 
@@ -200,8 +208,9 @@ impl Drop for Process {
 /// Returns the two ends of a full pipe: writes to it block until something is read.
 pub fn full_pipe() -> (PipeReader, PipeWriter) {
     let (reader, mut writer) = std::io::pipe().expect("a pipe");
-    let size = rustix::pipe::fcntl_setpipe_size(&writer, 4096).expect("a page");
-    writer.write_all(&vec![b'.'; size]).expect("as much as it holds");
+    ioctl_fionbio(&writer, true).expect("a pipe");
+    while writer.write(b".").is_ok() {}
+    ioctl_fionbio(&writer, false).expect("a pipe");
     (reader, writer)
 }
 
@@ -218,8 +227,7 @@ fn follow(pipe: impl Read + Send + 'static) -> Receiver<String> {
     receiver
 }
 
-/// Opens a descriptor of a process. Unlike the process id, it never comes to mean another process.
-pub fn descriptor(pid: u32) -> OwnedFd {
-    let pid = i32::try_from(pid).ok().and_then(Pid::from_raw).expect("a process id");
-    pidfd_open(pid, PidfdFlags::empty()).expect("the process runs")
+/// Returns a handle to a running process.
+pub fn handle(pid: u32) -> ProcessHandle {
+    ProcessHandle::open(pid).expect("the process runs")
 }

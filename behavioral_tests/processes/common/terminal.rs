@@ -7,8 +7,9 @@ use std::sync::mpsc::{Receiver, channel};
 use std::thread;
 use std::time::Instant;
 
+use rustix::fs::{Mode, OFlags, open};
 use rustix::process::{Pid, Signal, kill_process};
-use rustix::pty::{OpenptFlags, grantpt, openpt, ptsname, unlockpt};
+use rustix::pty::{grantpt, ptsname, unlockpt};
 
 use super::PATIENCE;
 
@@ -23,8 +24,10 @@ pub struct Terminal {
 
 impl Terminal {
     pub fn start(command: &mut Command) -> Terminal {
-        let flags = OpenptFlags::RDWR | OpenptFlags::NOCTTY | OpenptFlags::CLOEXEC;
-        let ours = openpt(flags).expect("a terminal");
+        // Unlike `posix_openpt` on macOS, this closes the descriptor in children.
+        let ours =
+            open("/dev/ptmx", OFlags::RDWR | OFlags::NOCTTY | OFlags::CLOEXEC, Mode::empty());
+        let ours = ours.expect("a terminal");
         grantpt(&ours).and_then(|()| unlockpt(&ours)).expect("ours");
         let name = ptsname(&ours, Vec::new()).expect("a name").into_string().expect("text");
         let theirs = File::options().read(true).write(true).open(name).expect("its other end");

@@ -122,6 +122,7 @@ fn a_founder_without_its_folder_finds_those_that_joined_it() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs 127.0.0.2")]
 fn all_hosts_get_new_addresses_by_their_files() {
     let mut club = Club::start();
     club.create(4);

@@ -306,14 +306,22 @@ fn wrong_usage_exits_2_and_says_what_was_expected() {
         (&["--cluster", "3", "--transport", "pigeon"], "pigeon"),
         (&["--transport", "zeromq"], "--transport and --data need --cluster"),
         (&["--clients", "3", "compare"], "compare"),
-        (&["--cluster", "3", "--data", "/dev/shm"], "/dev/shm is on tmpfs, in memory"),
         (&["growth", "--only", "size,weather"], "weather"),
-        (&["growth", "--data", "/dev/shm"], "/dev/shm is on tmpfs, in memory"),
         (&["failover", "--fault", "fire"], "'fire': expected kill, pause or stop"),
     ] {
         let output = run(arguments);
         ended(&output, 2, line);
         assert_eq!(stdout(&output), "", "{arguments:?}");
+    }
+}
+
+#[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs /dev/shm")]
+fn a_folder_in_memory_is_refused() {
+    for mode in ["--cluster=3", "growth"] {
+        let output = run(&[mode, "--data", "/dev/shm"]);
+        ended(&output, 2, "/dev/shm is on tmpfs, in memory");
+        assert_eq!(stdout(&output), "", "{mode}");
     }
 }
 
@@ -437,7 +445,7 @@ fn nothing_of_a_killed_bench_is_left() {
     let nodes = nodes_within(folder.path());
     process.kill();
     for node in nodes {
-        assert!(crate::common::ends(&node, crate::common::PATIENCE), "a node outlives it");
+        assert!(node.ends_within(crate::common::PATIENCE), "a node outlives it");
     }
     let start = std::time::Instant::now();
     while std::fs::read_dir(folder.path()).expect("readable").count() > 0 {
@@ -447,21 +455,18 @@ fn nothing_of_a_killed_bench_is_left() {
 }
 
 /// Waits until three nodes run with their data in this folder, and returns their processes.
-fn nodes_within(folder: &Path) -> Vec<std::os::fd::OwnedFd> {
+fn nodes_within(folder: &Path) -> Vec<testbed::os::ProcessHandle> {
     let start = std::time::Instant::now();
     let prefix = folder.to_str().expect("text");
     loop {
-        let nodes: Vec<u32> = std::fs::read_dir("/proc")
-            .expect("Linux")
-            .filter_map(|entry| entry.ok()?.file_name().to_str()?.parse::<u32>().ok())
-            .filter(|id| {
-                let words = std::fs::read(format!("/proc/{id}/cmdline")).unwrap_or_default();
-                let words = String::from_utf8_lossy(&words).into_owned();
-                words.contains("\0serve\0") && words.contains(prefix)
-            })
-            .collect();
+        let mut nodes = testbed::os::ps(None, &["pid", "args"]).expect("ps runs");
+        nodes
+            .retain(|row| row.iter().any(|word| word == "serve") && row.join(" ").contains(prefix));
         if nodes.len() == 3 {
-            return nodes.into_iter().map(crate::common::descriptor).collect();
+            return nodes
+                .iter()
+                .map(|row| crate::common::handle(row[0].parse().unwrap()))
+                .collect();
         }
         assert!(start.elapsed() < crate::common::PATIENCE, "three nodes never run");
         thread::sleep(Duration::from_millis(5));

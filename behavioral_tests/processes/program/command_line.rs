@@ -180,6 +180,7 @@ fn a_closed_stdout_ends_every_subcommand_quietly() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs /dev/full")]
 fn a_full_stdout_is_a_failure() {
     let full = fs::OpenOptions::new().write(true).open("/dev/full").expect("/dev/full");
     let output = raft().arg("--version").stdout(full).output().expect("it runs");
@@ -233,12 +234,15 @@ fn init_writes_the_same_of_the_cluster_for_each_node() {
 /// The system uses such ports for outgoing connections, so that a node may find its own port in use
 /// when it starts.
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs /proc")]
 fn init_warns_of_ports_that_the_system_gives_away() {
     let range = std::fs::read_to_string("/proc/sys/net/ipv4/ip_local_port_range").expect("Linux");
     let first: u16 =
         range.split_whitespace().next().and_then(|port| port.parse().ok()).expect("two");
     let folder = tempfile::tempdir().expect("a folder");
-    for (name, client, warns) in [("low", 7001, false), ("high", first - 10_000, true)] {
+    for (name, client, warns) in
+        [("low", 7001, false), ("high", first - 10_000, servers::os::is_linux())]
+    {
         let folder = folder.path().join(name);
         let members = format!("127.0.0.1:{client}");
         let output = run(&["init", folder.to_str().expect("text"), "--members", &members]);

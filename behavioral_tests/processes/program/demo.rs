@@ -2,13 +2,13 @@
 
 use std::fs;
 use std::io::Write;
-use std::os::fd::OwnedFd;
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
 
 use rustix::process::Signal;
+use testbed::os::{ProcessHandle, ps};
 
-use crate::common::{PATIENCE, Process, descriptor, ends, of_a_terminal, raft};
+use crate::common::{PATIENCE, Process, handle, of_a_terminal, raft};
 
 /// Result of a demonstration.
 #[derive(Debug)]
@@ -42,40 +42,42 @@ fn answers(played: &Played) -> Vec<String> {
 
 /// The processes and the folder that belong to a running demonstration.
 struct Parts {
-    guard: OwnedFd,
-    nodes: Vec<OwnedFd>,
+    guard: ProcessHandle,
+    nodes: Vec<ProcessHandle>,
     folder: PathBuf,
 }
 
 impl Parts {
     /// Finds the parts of a demonstration with three running nodes.
     fn of(demo: &Process) -> Parts {
-        let pid = demo.pid();
-        let children = fs::read_to_string(format!("/proc/{pid}/task/{pid}/children"));
-        let children = children.expect("Linux tells the children");
-        let pids = children.split_whitespace().map(|pid| pid.parse().expect("a number"));
-        let (nodes, others): (Vec<u32>, Vec<u32>) = pids.partition(|pid| config_of(*pid).is_some());
+        let (nodes, others): (Vec<u32>, Vec<u32>) =
+            children(demo).into_iter().partition(|pid| config_of(*pid).is_some());
         assert_eq!(nodes.len(), 3);
         let [guard] = others[..] else { panic!("one guard: {others:?}") };
         let config = config_of(nodes[0]).expect("just seen");
         let folder = config.parent().expect("a file lies in a folder").to_owned();
         assert!(folder.exists());
-        let nodes = nodes.into_iter().map(descriptor).collect();
-        Parts { guard: descriptor(guard), nodes, folder }
+        let nodes = nodes.into_iter().map(handle).collect();
+        Parts { guard: handle(guard), nodes, folder }
     }
 
     fn must_go(&self) {
         for process in self.nodes.iter().chain([&self.guard]) {
-            assert!(ends(process, PATIENCE), "a process stays");
+            assert!(process.ends_within(PATIENCE), "a process stays");
         }
         assert!(!self.folder.exists(), "{} stays", self.folder.display());
     }
 }
 
+fn children(parent: &Process) -> Vec<u32> {
+    let all = ps(None, &["ppid", "pid"]).expect("ps runs");
+    let own = all.iter().filter(|row| row[0] == parent.pid().to_string());
+    own.map(|row| row[1].parse().expect("a number")).collect()
+}
+
 fn config_of(pid: u32) -> Option<PathBuf> {
-    let line = fs::read_to_string(format!("/proc/{pid}/cmdline")).ok()?;
-    let mut words = line.split('\0').skip_while(|word| *word != "--config");
-    words.nth(1).map(PathBuf::from)
+    let line = ps(Some(pid), &["args"]).expect("ps runs").pop()?.join(" ");
+    Some(line.split_once(" --config ")?.1.split(" --").next()?.into())
 }
 
 fn start_and_wait(arguments: &[&str]) -> Process {
@@ -364,11 +366,11 @@ fn nothing_outlives_a_killed_demonstration_not_even_a_paused_node() {
 fn no_node_outlives_the_demonstration_even_if_the_guard_is_gone() {
     let mut process = start_and_wait(&[]);
     let parts = Parts::of(&process);
-    rustix::process::pidfd_send_signal(&parts.guard, Signal::KILL).expect("it runs");
-    assert!(ends(&parts.guard, PATIENCE));
+    parts.guard.signal(Signal::KILL).expect("it runs");
+    assert!(parts.guard.ends_within(PATIENCE));
     process.kill();
     for node in &parts.nodes {
-        assert!(ends(node, PATIENCE), "a node stays");
+        assert!(node.ends_within(PATIENCE), "a node stays");
     }
     fs::remove_dir_all(&parts.folder).expect("nobody else removed it");
 }
@@ -399,7 +401,7 @@ fn nothing_outlives_a_session_that_is_closed() {
         let mut process = Process::start(of_a_terminal(&demo(&[])).stdin(Stdio::piped()));
         process.line_where(|line| line.starts_with("try: "));
         let parts = Parts::of(&process);
-        rustix::process::pidfd_send_signal(&parts.guard, signal).expect("it runs");
+        parts.guard.signal(signal).expect("it runs");
         process.signal(signal);
         parts.must_go();
     }

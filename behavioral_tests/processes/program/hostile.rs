@@ -1,7 +1,6 @@
 //! Invalid input at the ports for clients and for peers: it is refused and counted, takes no
 //! memory, and the node goes on serving.
 
-use std::fs;
 use std::io::{Read, Write};
 use std::net::TcpStream;
 
@@ -24,9 +23,7 @@ const FEW_MIB: u64 = 16 << 10;
 /// Returns the resident memory of a node's process, in KiB.
 fn resident(cluster: &mut Cluster, node: usize) -> u64 {
     let pid = cluster.node(node).pid().expect("it runs");
-    let status = fs::read_to_string(format!("/proc/{pid}/status")).expect("it runs");
-    let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:")).expect("Linux tells");
-    line.trim().trim_end_matches(" kB").parse().expect("a number")
+    benchmark::machine::resident(pid).expect("it runs") >> 10
 }
 
 fn check_memory(cluster: &mut Cluster, node: usize, before: u64) {

@@ -89,6 +89,7 @@ fn a_signal_ends_it_with_0_and_what_was_answered_is_there_again() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs /proc")]
 fn an_idle_node_gives_back_the_memory_of_its_former_log() {
     let cluster = Cluster::found(1);
     let mut command = cluster.serve(1);

@@ -1,5 +1,7 @@
 //! The program's allocator, mimalloc 2, and when it gives free memory back to the kernel.
 
+pub mod os;
+
 use std::ffi::{c_int, c_long, c_void};
 use std::ops::Range;
 

@@ -233,6 +233,7 @@ mod tests {
     }
 
     #[test]
+    #[cfg_attr(not(target_os = "linux"), ignore = "needs /dev/full")]
     fn a_full_disk_costs_lines_and_no_more() {
         let full = File::options().write(true).open("/dev/full").expect("Linux has it");
         let outlet =

@@ -3,11 +3,13 @@
 //! service. A thread of its own handles the signals, so that a node that hangs can be ended.
 
 use std::collections::BTreeMap;
+use std::process::Command;
 use std::sync::atomic::{AtomicU8, Ordering};
 use std::sync::{Arc, mpsc};
 use std::time::{Duration, Instant};
-use std::{fs, future, io, thread};
+use std::{future, io, thread};
 
+use servers::os;
 use tokio::runtime;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::watch;
@@ -188,10 +190,15 @@ fn install() -> io::Result<(runtime::Runtime, Signals)> {
     Ok((runtime, signals))
 }
 
-/// Returns whether the process was started with a signal ignored; false if the system does not
-/// report it as Linux does.
+/// Returns whether the process was started with a signal ignored.
 fn is_ignored(kind: SignalKind) -> bool {
-    let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
+    if !os::is_linux() {
+        // A child inherits that, and then survives the signal.
+        let script = format!("kill -{} $$", kind.as_raw_value());
+        let shell = Command::new("/bin/sh").args(["-c", &script]).output();
+        return shell.is_ok_and(|shell| shell.status.success());
+    }
+    let status = os::kernel_file("/proc/self/status").unwrap_or_default();
     let ignored = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
     let ignored = ignored.and_then(|bits| u64::from_str_radix(bits.trim(), 16).ok());
     ignored.is_some_and(|bits| bits >> (kind.as_raw_value() - 1) & 1 == 1)

@@ -337,8 +337,12 @@ impl Client {
 }
 
 fn set_timeout(socket: &TcpStream, timeout: Duration) -> io::Result<()> {
-    socket.set_read_timeout(Some(timeout))?;
-    socket.set_write_timeout(Some(timeout))
+    const EINVAL: i32 = 22;
+    match socket.set_read_timeout(Some(timeout)).and(socket.set_write_timeout(Some(timeout))) {
+        // macOS refuses options once the connection is shut down. The next read or write tells why.
+        Err(error) if error.raw_os_error() == Some(EINVAL) => Ok(()),
+        set => set,
+    }
 }
 
 /// Returns whether messages follow the reply to a command.

@@ -58,6 +58,8 @@ pub use server::access::Access;
 pub use server::felt::Felt;
 #[doc(hidden)]
 pub use server::pressure::Measured;
+#[doc(hidden)]
+pub use server::process::Gauges;
 pub use server::settings::{Member, Settings};
 
 /// Returns the names of all commands that clients can use, in alphabetical order.

@@ -1,6 +1,5 @@
 //! The memory that this process may take: the least of its cgroups, its `ulimit` and the RAM.
 
-use std::fs;
 use std::path::Path;
 use std::rc::Rc;
 use std::time::Duration;
@@ -8,6 +7,8 @@ use std::time::Duration;
 use redis_server::{Measured, RedisServer};
 use rustix::process::{Resource, getrlimit};
 use servers::machine::headroom;
+
+use crate::os::{ram, resident};
 
 /// Address space that a node has mapped and does not use: stacks, and the allocator's segments of
 /// 32 MiB for each thread. Only `ulimit` counts it.
@@ -29,7 +30,7 @@ pub struct Allowance {
 impl Allowance {
     /// Returns the node's memory in bytes.
     pub fn memory(self) -> u64 {
-        let share = || ram(&read).map_or(u64::MAX, |bytes| bytes / self.nodes.max(1));
+        let share = || ram().map_or(u64::MAX, |bytes| bytes / self.nodes.max(1));
         self.configured.unwrap_or_else(|| share().min(enforced()))
     }
 
@@ -59,7 +60,7 @@ impl Allowance {
 }
 
 fn read(path: &Path) -> String {
-    fs::read_to_string(path).unwrap_or_default()
+    servers::os::kernel_file(path).unwrap_or_default()
 }
 
 /// Returns the bytes beyond which the system ends or stalls the process.
@@ -69,21 +70,8 @@ fn enforced() -> u64 {
     of_process.into_iter().chain([cgroups(&read)]).flatten().min().unwrap_or(u64::MAX)
 }
 
-/// Returns the memory that the process has now, without files, in bytes (proc_pid_statm(5)).
-pub fn resident() -> u64 {
-    let text = read("/proc/self/statm".as_ref());
-    let pages = |place| text.split(' ').nth(place).and_then(|it| it.parse().ok()).unwrap_or(0);
-    u64::saturating_sub(pages(1), pages(2)) * rustix::param::page_size() as u64
-}
-
 fn usable(mapped: u64) -> u64 {
     mapped - UNUSED.clamp(mapped / 8, mapped / 2)
-}
-
-fn ram(read: &impl Fn(&Path) -> String) -> Option<u64> {
-    let text = read("/proc/meminfo".as_ref());
-    let total = text.lines().find_map(|line| line.strip_prefix("MemTotal:"))?;
-    Some(total.split_whitespace().next()?.parse::<u64>().ok()? << 10)
 }
 
 /// Returns the least limit of the process's cgroup and those above it, in version 1 or 2. In a

@@ -10,7 +10,7 @@ use servers::machine::defrag::Pass;
 use servers::node::mailbox::Mailbox;
 use tokio::time::sleep;
 
-use crate::allowance::resident;
+use crate::os::resident;
 
 /// Time between two looks at the process.
 const LOOK: Duration = Duration::from_millis(250);

@@ -5,6 +5,7 @@ mod allowance;
 mod commands;
 mod defrag;
 mod options;
+mod os;
 mod trimming;
 
 use std::ffi::OsString;
@@ -21,6 +22,7 @@ use options::Options;
 /// Runs the subcommand that the command line names. Returns the exit code of the process.
 pub fn run() -> ExitCode {
     die_of_panics();
+    os::provide_gauges();
     let (code, line) = match parse().and_then(dispatch) {
         Ok(()) => (0, None),
         Err(error) => exit::verdict(&error),

@@ -2,8 +2,6 @@
 //! sometimes finds the port in use, without a process to blame. Must never fail if the system does
 //! not tell its settings.
 
-#![allow(clippy::disallowed_methods, reason = "a setting of the system, no data")]
-
 use std::ops::RangeInclusive;
 
 /// Returns a hint for the error that a port is in use, or an empty string if the system does not
@@ -21,7 +19,7 @@ pub fn about(address: &str) -> String {
 
 /// Returns the range of ports for outgoing connections if this port is in it and not reserved.
 pub fn range_with(port: u16) -> Option<RangeInclusive<u16>> {
-    let setting = |name| std::fs::read_to_string(format!("/proc/sys/net/ipv4/{name}")).ok();
+    let setting = |name| crate::os::kernel_file(format!("/proc/sys/net/ipv4/{name}"));
     let range = setting("ip_local_port_range")?;
     let mut numbers = range.split_whitespace().map_while(|number| number.parse::<u16>().ok());
     let range = numbers.next()?..=numbers.next()?;

@@ -4,13 +4,13 @@
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use rustix::time::{ClockId, clock_gettime};
+use rustix::time::clock_gettime;
 use states::{Time, WallTime};
 
 /// Returns the present moment by a clock that never goes back and continues while the machine is
 /// suspended.
 pub fn now() -> Time {
-    let time = clock_gettime(ClockId::Boottime);
+    let time = clock_gettime(crate::os::clock_with_sleep());
     Time(time.tv_sec as u64 * 1_000_000 + time.tv_nsec as u64 / 1_000)
 }
 

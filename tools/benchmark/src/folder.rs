@@ -104,6 +104,7 @@ mod tests {
     use super::*;
 
     #[test]
+    #[cfg_attr(not(target_os = "linux"), ignore = "needs /dev/shm")]
     fn a_folder_in_memory_is_refused_even_before_it_is_made() {
         let failure = Place::at(Path::new("/dev/shm/is not there/at all")).expect_err("in memory");
         assert_eq!(failure.code(), exit::USAGE);

@@ -8,24 +8,19 @@
 use std::collections::VecDeque;
 use std::io;
 use std::net::SocketAddr;
-use std::os::fd::{AsRawFd, OwnedFd};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use console::exit::{self, Failure};
 use mio::event::Event;
-use mio::unix::SourceFd;
 use mio::{Events, Interest, Poll, Token};
-use rustix::time::{
-    Itimerspec, TimerfdClockId, TimerfdFlags, TimerfdTimerFlags, Timespec, timerfd_create,
-    timerfd_settime,
-};
 
 use crate::connection::{Connection, Lost};
 use crate::descriptors;
 use crate::findings::Findings;
 use crate::machine::{Others, Reading};
 use crate::options::Load;
+use crate::os::Timer;
 use crate::requests::Requests;
 
 /// Time limit for a server to accept a connection.
@@ -75,7 +70,7 @@ pub struct Generator {
     alive: usize,
     /// Number of requests so far.
     issued: u64,
-    timer: OwnedFd,
+    timer: Timer,
     /// Time to which `timer` was last set, in nanoseconds since `began`.
     timer_at: u64,
     poll: Poll,
@@ -98,11 +93,7 @@ impl Generator {
             registered.map_err(failed)?;
             connections.push(Some(connection));
         }
-        let flags = TimerfdFlags::NONBLOCK | TimerfdFlags::CLOEXEC;
-        let timer = timerfd_create(TimerfdClockId::Monotonic, flags);
-        let timer = timer.map_err(|error| failed(error.into()))?;
-        let mut source = SourceFd(&timer.as_raw_fd());
-        poll.registry().register(&mut source, TIMER, Interest::READABLE).map_err(failed)?;
+        let timer = Timer::new(&poll, TIMER).map_err(failed)?;
         Ok(Generator {
             load: load.clone(),
             began: Instant::now(),
@@ -218,7 +209,7 @@ impl Generator {
 
     /// Waits for events for at most this many nanoseconds, and handles them.
     fn wait(&mut self, events: &mut Events, most: u64) -> io::Result<()> {
-        match self.poll.poll(events, Some(Duration::from_nanos(most))) {
+        match self.poll.poll(events, Some(self.timer.timeout(Duration::from_nanos(most)))) {
             Err(error) if error.kind() == io::ErrorKind::Interrupted => return Ok(()),
             polled => polled?,
         }
@@ -281,19 +272,12 @@ impl Generator {
         }
     }
 
-    /// Sets the timer. It is needed because the time limit of a poll has a resolution of only a
-    /// millisecond.
     fn set_timer(&mut self, at: u64, now: u64) {
         if at == self.timer_at {
             return;
         }
         self.timer_at = at;
-        let after = Duration::from_nanos(at - now);
-        let value =
-            Timespec { tv_sec: after.as_secs() as i64, tv_nsec: after.subsec_nanos().into() };
-        let once = Itimerspec { it_interval: Timespec { tv_sec: 0, tv_nsec: 0 }, it_value: value };
-        let set = timerfd_settime(&self.timer, TimerfdTimerFlags::empty(), &once);
-        set.expect("a timer takes every time above zero");
+        self.timer.set(Duration::from_nanos(at - now));
     }
 
     fn lose(&mut self, number: usize, lost: &Lost) {

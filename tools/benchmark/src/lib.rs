@@ -25,6 +25,7 @@ mod growth;
 mod hosted;
 pub mod machine;
 mod options;
+mod os;
 mod plots;
 mod redis;
 pub mod replies;

@@ -1,5 +1,6 @@
 //! Measures the use of the machine by the generator, by the servers, and by all other processes,
 //! whose work makes a measurement worthless. Reads `/proc`, where times are in ticks of 10 ms.
+//! Other systems have `ps`, which tells nothing of the whole machine, of children or of peaks.
 
 use std::fs;
 use std::io;
@@ -7,6 +8,7 @@ use std::time::{Duration, Instant};
 
 use rustix::param::{clock_ticks_per_second, page_size};
 use rustix::time::{ClockId, clock_gettime};
+use servers::os::{is_linux, kernel_file};
 
 /// Share of a core above which other work makes a measurement noisy.
 pub const MOST_FOREIGN: f64 = 0.15;
@@ -70,8 +72,12 @@ impl Reading {
         let servers = Some(&processes.servers[..]).filter(|servers| !servers.is_empty());
         Ok(Reading {
             at: Instant::now(),
-            machine: machine(&fs::read_to_string("/proc/stat")?)
-                .ok_or_else(|| io::Error::other("/proc/stat is not as Linux writes it"))?,
+            machine: if is_linux() {
+                machine(&fs::read_to_string("/proc/stat")?)
+                    .ok_or_else(|| io::Error::other("/proc/stat is not as Linux writes it"))?
+            } else {
+                [0; 3]
+            },
             generator: Duration::new(time.tv_sec.unsigned_abs(), time.tv_nsec as u32),
             servers: servers.and_then(Process::sum),
             aside: Process::sum(&processes.aside).unwrap_or_default().own,
@@ -130,13 +136,9 @@ impl Others {
     /// that the sum never falls because a process ends.
     pub fn take(ours: &Processes) -> Others {
         let mut others = Others { at: Instant::now(), processes: 0, kernel: 0 };
-        let folders = fs::read_dir("/proc").into_iter().flatten().flatten();
-        for id in folders.filter_map(|folder| folder.file_name().to_str()?.parse().ok()) {
+        for (id, process) in Process::all() {
             let is_ours = id == std::process::id() || ours.servers.contains(&id);
-            if let Some(process) = Process::of(id)
-                && !is_ours
-                && !ours.aside.contains(&id)
-            {
+            if !is_ours && !ours.aside.contains(&id) {
                 let sum =
                     if process.is_kernel { &mut others.kernel } else { &mut others.processes };
                 *sum += process.own + process.children;
@@ -173,17 +175,25 @@ pub(crate) fn peak(id: u32) -> Option<u64> {
 
 /// Lets [`peak`] begin anew (proc_pid_clear_refs(5)).
 pub(crate) fn forget_peak(id: u32) -> std::io::Result<()> {
-    fs::write(format!("/proc/{id}/clear_refs"), "5")
+    if is_linux() { fs::write(format!("/proc/{id}/clear_refs"), "5") } else { Ok(()) }
 }
 
 fn size_in(file: &str, name: &str) -> Option<u64> {
-    let text = fs::read_to_string(file).ok()?;
+    let text = kernel_file(file)?;
     let rest = text.lines().find_map(|line| line.strip_prefix(name))?;
     rest.trim().strip_suffix(" kB")?.parse().ok().map(|kibibytes: u64| kibibytes << 10)
 }
 
 fn in_seconds(ticks: u64) -> f64 {
     ticks as f64 / clock_ticks_per_second() as f64
+}
+
+/// Reads a time of `ps`: `[[days-]hours:]minutes:seconds`.
+fn ticks(time: &str) -> Option<u64> {
+    let parts = time.rsplit([':', '-']).zip([1.0, 60.0, 3_600.0, 86_400.0]);
+    let seconds: Option<f64> =
+        parts.map(|(part, unit)| Some(part.parse::<f64>().ok()? * unit)).sum();
+    Some((seconds? * clock_ticks_per_second() as f64).round() as u64)
 }
 
 fn machine(stat: &str) -> Option<[u64; 3]> {
@@ -209,7 +219,29 @@ struct Process {
 
 impl Process {
     fn of(id: u32) -> Option<Process> {
+        if !is_linux() {
+            return Process::listed(Some(id)).pop().map(|(_, process)| process);
+        }
         Process::read(&fs::read_to_string(format!("/proc/{id}/stat")).ok()?)
+    }
+
+    fn all() -> Vec<(u32, Process)> {
+        if !is_linux() {
+            return Process::listed(None);
+        }
+        let folders = fs::read_dir("/proc").into_iter().flatten().flatten();
+        let ids = folders.filter_map(|folder| folder.file_name().to_str()?.parse().ok());
+        ids.filter_map(|id| Some((id, Process::of(id)?))).collect()
+    }
+
+    /// Asks `ps` about one process, or all.
+    fn listed(id: Option<u32>) -> Vec<(u32, Process)> {
+        let read = |row: Vec<String>| {
+            let (own, memory) = (ticks(&row[1])?, row[2].parse::<u64>().ok()? << 10);
+            Some((row[0].parse().ok()?, Process { own, memory, ..Process::default() }))
+        };
+        let rows = testbed::os::ps(id, &["pid", "time", "rss"]).unwrap_or_default();
+        rows.into_iter().filter_map(read).collect()
     }
 
     fn read(stat: &str) -> Option<Process> {
@@ -249,9 +281,16 @@ mod tests {
         let memory = 777 * page_size() as u64;
         let process = Process { own: 33, children: 77, memory, is_kernel: false };
         assert_eq!(Process::read(stat), Some(process));
-        assert!(available() > Some(0) && resident(std::process::id()) > Some(0));
+        assert_eq!(available() > Some(0), is_linux());
+        assert!(resident(std::process::id()) > Some(0));
         let gone = Processes { servers: vec![u32::MAX], aside: vec![] };
-        assert_eq!(Reading::take(&gone).expect("Linux").servers, None);
+        assert_eq!(Reading::take(&gone).expect("counters").servers, None);
+    }
+
+    #[test]
+    fn times_are_read_as_ps_writes_them_on_macos_and_linux() {
+        let seconds = ["61:02.25", "1-02:00:03", "-"].map(|time| ticks(time).map(in_seconds));
+        assert_eq!(seconds, [Some(3_662.25), Some(93_603.0), None]);
     }
 
     #[test]

@@ -1,9 +1,8 @@
 //! Measures how long the check of large histories takes: `cargo run --release -p raft-linearizability
 //! --example measure [OPERATIONS [SEEDS]]`.
 
-use std::fs;
-
 use linearizability::kv;
+use rustix::time::{ClockId, clock_gettime};
 
 use generator::{Random, Shape};
 
@@ -12,10 +11,8 @@ mod generator;
 
 /// Processor time of this thread in milliseconds, so that other load does not count.
 fn on_processor() -> f64 {
-    let statistics = fs::read_to_string("/proc/thread-self/schedstat").expect("Linux");
-    let nanoseconds: f64 =
-        statistics.split(' ').next().and_then(|word| word.parse().ok()).expect("a number");
-    nanoseconds / 1e6
+    let time = clock_gettime(ClockId::ThreadCPUTime);
+    time.tv_sec as f64 * 1e3 + time.tv_nsec as f64 / 1e6
 }
 
 fn main() {

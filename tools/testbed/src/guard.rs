@@ -1,7 +1,7 @@
 //! Kills a cluster's processes when the program that started them ends, however it ends: a guard
 //! process holds the reading end of a pipe, and when the pipe closes, it kills the nodes and
 //! removes their folder. Each node also asks the system to kill it when its parent ends. The guard
-//! refers to processes by descriptors, because process ids are reused.
+//! refers to processes by handles, because process ids are reused.
 
 use std::ffi::OsString;
 use std::fs;
@@ -17,10 +17,9 @@ use anyhow::{Context, bail};
 use console::exit::{self, Failure};
 use console::signals;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
-use rustix::process::{
-    Pid, PidfdFlags, Signal, getppid, pidfd_open, pidfd_send_signal,
-    set_parent_process_death_signal,
-};
+use rustix::process::{Signal, getppid};
+
+use crate::os::{self, ProcessHandle};
 
 /// Start of the guard's answer if it cannot create a folder. No absolute path begins like this.
 const REFUSAL: &[u8] = b"refused: ";
@@ -140,16 +139,20 @@ fn refuse(within: &Path, error: &io::Error) -> anyhow::Result<()> {
     io::stdout().write_all(&[REFUSAL, text.as_bytes()].concat()).context("nobody listens")
 }
 
-fn take_orders(folder: &Path, input: impl BufRead, watched: &mut Vec<OwnedFd>) -> io::Result<()> {
+fn take_orders(
+    folder: &Path,
+    input: impl BufRead,
+    watched: &mut Vec<ProcessHandle>,
+) -> io::Result<()> {
     let mut output = io::stdout();
     output.write_all(&[folder.as_os_str().as_bytes(), b"\n"].concat())?;
     output.flush()?;
     for line in input.lines() {
         let line = line?;
-        watched.retain(|process| !ends_within(process, Duration::ZERO));
-        if let Some(pid) = line.parse().ok().and_then(Pid::from_raw) {
+        watched.retain(|process| !process.ends_within(Duration::ZERO));
+        if let Ok(id) = line.parse() {
             // Fails if the process has already ended: then there is nothing to guard.
-            watched.extend(pidfd_open(pid, PidfdFlags::empty()));
+            watched.extend(ProcessHandle::open(id));
         }
         writeln!(output, "{line}")?;
         output.flush()?;
@@ -164,18 +167,18 @@ fn remove(folder: &Path) -> io::Result<()> {
     }
 }
 
-fn kill_all(watched: &[OwnedFd]) {
+fn kill_all(watched: &[ProcessHandle]) {
     for process in watched {
         // Fails only if it has ended. A stopped process is killed too.
-        let _ = pidfd_send_signal(process, Signal::KILL);
+        let _ = process.signal(Signal::KILL);
     }
     let start = Instant::now();
     for process in watched {
-        ends_within(process, PATIENCE.saturating_sub(start.elapsed()));
+        process.ends_within(PATIENCE.saturating_sub(start.elapsed()));
     }
 }
 
-/// Waits until a process has ended. Returns whether it ended in time.
+/// Waits until the process of a pidfd has ended. Returns whether it ended in time.
 pub fn ends_within(process: &OwnedFd, patience: Duration) -> bool {
     let timeout = Timespec::try_from(patience).ok();
     let mut ready = [PollFd::new(process, PollFlags::IN)];
@@ -185,8 +188,7 @@ pub fn ends_within(process: &OwnedFd, patience: Duration) -> bool {
 /// Asks the system to kill this process when its parent ends. A node calls this first. Fails if the
 /// parent has already ended.
 pub fn die_with_parent(parent: u32) -> anyhow::Result<()> {
-    set_parent_process_death_signal(Some(Signal::KILL))
-        .context("cannot ask to be killed with the parent process")?;
+    os::kill_when_orphaned().context("cannot ask to be killed with the parent process")?;
     // The parent may have ended before the system was asked.
     match getppid() {
         Some(present) if present.as_raw_nonzero().get() as u32 == parent => Ok(()),

@@ -11,11 +11,10 @@ use std::process::{Child, Command, ExitStatus, Stdio};
 use std::time::Duration;
 
 use anyhow::{Context, bail, ensure};
-use rustix::process::{
-    Pid, PidfdFlags, Signal, WaitId, WaitIdOptions, kill_process, pidfd_open, waitid,
-};
+use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, kill_process, waitid};
 
-use super::guard::{self, Guard};
+use super::guard::Guard;
+use super::os::ProcessHandle;
 
 /// Maximum time that a node takes to stop after SIGTERM.
 const STOP: Duration = Duration::from_secs(6);
@@ -105,9 +104,9 @@ impl Node {
     /// running, or was not running at all.
     pub fn wait(&mut self, patience: Duration) -> anyhow::Result<Option<ExitStatus>> {
         let Some(process) = &self.process else { return Ok(None) };
-        let process = pidfd_open(Pid::from_child(process), PidfdFlags::empty());
+        let process = ProcessHandle::open(process.id());
         let process = process.with_context(|| format!("cannot wait for node {}", self.number))?;
-        if !guard::ends_within(&process, patience) {
+        if !process.ends_within(patience) {
             return Ok(None);
         }
         // Blocks while strace, if it follows the process, has not yet seen the end.

@@ -1,8 +1,8 @@
 //! Finds free ports for the nodes of a cluster. Parallel tests and other clusters do not use them.
 
-use std::net::{Ipv4Addr, SocketAddr, TcpListener};
-use std::os::linux::net::SocketAddrExt;
-use std::os::unix::net::{self, UnixListener};
+use std::io;
+use std::net::{Ipv4Addr, SocketAddr, TcpListener, UdpSocket};
+use std::os::fd::OwnedFd;
 
 use config::create::PEER_PORT_OFFSET;
 
@@ -17,12 +17,13 @@ const LAST: u16 = 22000;
 #[derive(Debug)]
 pub struct Ports {
     first: u16,
-    _claims: Vec<UnixListener>,
+    _claims: Vec<OwnedFd>,
 }
 
 impl Ports {
     /// Claims the first free ports from 7001 on. Returns `None` if there are not `count` in a row.
     pub fn claim(count: u16) -> Option<Ports> {
+        servers::os::raise_low_file_limit(); // every cluster begins here
         (FIRST..=LAST - count).find_map(|first| {
             let claims = (first..first + count).map(claim_one).collect::<Option<_>>()?;
             Some(Ports { first, _claims: claims })
@@ -45,13 +46,28 @@ impl Ports {
     }
 }
 
-/// Claims a port for this process if it and its peer port are free. The claim is the name of an
-/// abstract socket, which the system releases even after SIGKILL.
-fn claim_one(port: u16) -> Option<UnixListener> {
-    let name = net::SocketAddr::from_abstract_name(format!("raft demo {port}")).ok()?;
-    let claim = UnixListener::bind_addr(&name).ok()?;
+/// Claims a port for this process if it and its peer port are free.
+fn claim_one(port: u16) -> Option<OwnedFd> {
+    let claim = lock_port(port).ok()?;
     let free = |port| TcpListener::bind((Ipv4Addr::LOCALHOST, port)).is_ok();
     (free(port) && free(port + PEER_PORT_OFFSET)).then_some(claim)
+}
+
+/// Takes a lock on the number of a TCP port, which the system releases even after SIGKILL: the name
+/// of an abstract socket, or else the UDP port of that number.
+fn lock_port(port: u16) -> io::Result<OwnedFd> {
+    #[cfg(target_os = "linux")]
+    if servers::os::is_linux() {
+        use std::os::linux::net::SocketAddrExt;
+        use std::os::unix::net::{SocketAddr, UnixListener};
+        let name = SocketAddr::from_abstract_name(format!("raft demo {port}"))?;
+        return Ok(UnixListener::bind_addr(&name)?.into());
+    }
+    // macOS would let a node take 127.0.0.1 away from a program that listens at all addresses.
+    let probe = tokio::net::TcpSocket::new_v4()?;
+    probe.set_reuseaddr(true)?;
+    probe.bind((Ipv4Addr::UNSPECIFIED, port).into())?;
+    Ok(UdpSocket::bind((Ipv4Addr::LOCALHOST, port))?.into())
 }
 
 #[cfg(test)]

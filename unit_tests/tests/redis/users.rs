@@ -126,6 +126,7 @@ fn a_thousand_wrong_passwords_write_nothing_and_lock_nobody_out() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs 127.0.0.2")]
 fn protected_mode_refuses_other_hosts_until_there_is_a_password() {
     let server = open(|settings| settings.access.protected = true);
     let runtime = tokio::runtime::Builder::new_current_thread().enable_io().build().unwrap();

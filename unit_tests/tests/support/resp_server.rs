@@ -260,6 +260,7 @@ pub fn open_upgraded() -> Open {
 
 /// Like [`open`], with a store at this level.
 pub fn open_at(level: Level, adjust: impl FnOnce(&mut Settings)) -> Open {
+    servers::os::raise_low_file_limit();
     let listener = (11_000..21_000)
         .cycle()
         .skip(std::process::id() as usize * 7 % 10_000)

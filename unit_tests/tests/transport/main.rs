@@ -165,6 +165,9 @@ impl Place {
 
 /// Maximum number of bytes that the kernel holds for a connection, at both ends together.
 fn kernels() -> u64 {
+    if cfg!(target_os = "macos") {
+        return 16 << 20; // kern.ipc.maxsockbuf at each end
+    }
     let settings = std::fs::read_to_string("/proc/sys/net/ipv4/tcp_rmem").expect("Linux");
     let most = settings.split_whitespace().last().and_then(|number| number.parse::<u64>().ok());
     most.expect("three numbers") + (2 << 20)

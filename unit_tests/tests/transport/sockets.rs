@@ -180,6 +180,7 @@ fn a_port_that_is_in_use_for_a_moment_is_waited_for() {
 
 /// Such a use of a port is hard to find otherwise.
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs /proc")]
 fn of_a_port_that_the_system_gives_to_connections_the_error_says_so() {
     let range = std::fs::read_to_string("/proc/sys/net/ipv4/ip_local_port_range").expect("Linux");
     let first = range.split_whitespace().next().expect("two numbers");
@@ -187,7 +188,8 @@ fn of_a_port_that_the_system_gives_to_connections_the_error_says_so() {
         address: format!("127.0.0.1:{port}"),
         error: std::io::ErrorKind::AddrInUse.into(),
     };
-    assert!(error(first).to_string().contains("outgoing connection"), "{}", error(first));
+    let has_hint = error(first).to_string().contains("outgoing connection");
+    assert_eq!(has_hint, servers::os::is_linux(), "{}", error(first));
     assert!(!error("7001").to_string().contains("outgoing connection"), "{}", error("7001"));
 }
 

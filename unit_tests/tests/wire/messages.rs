@@ -354,7 +354,6 @@ fn numbers_are_read_in_any_form() {
 }
 
 /// The largest virtual memory size that this process ever had, in bytes.
-#[cfg(target_os = "linux")]
 fn peak_memory() -> u64 {
     let status = std::fs::read_to_string("/proc/self/status").unwrap();
     let line = status.lines().find(|line| line.starts_with("VmPeak:")).unwrap();
@@ -362,7 +361,7 @@ fn peak_memory() -> u64 {
 }
 
 #[test]
-#[cfg(target_os = "linux")]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs /proc")]
 fn a_claimed_length_allocates_nothing_much() {
     fn claims<T: Decode + Debug>(before: &[u8], claim: &[u8]) {
         let bytes = [before, claim, b"\x91\x01"].concat();

@@ -49,7 +49,7 @@ pub(crate) fn on_this_host(members: &[Member]) -> Option<String> {
         let mut fitting = members.iter().filter(|member| fits(member));
         fitting.next().filter(|_| fitting.next().is_none()).map(|member| member.name.clone())
     };
-    let host = short(&std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default());
+    let host = short(&servers::os::host_name());
     let has_address = |member: &Member| {
         let found = names::resolve_within(&member.client, LOOK_UP).unwrap_or_default();
         found.iter().any(|address| UdpSocket::bind((address.ip(), 0)).is_ok())

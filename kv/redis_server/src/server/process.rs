@@ -1,10 +1,33 @@
 //! What this process uses, as the kernel counts it.
 
 use std::fs;
+use std::sync::OnceLock;
+
+static FALLBACK: OnceLock<Gauges> = OnceLock::new();
+
+/// Measures the process where there is no `/proc`. That takes the program's allocator, which a
+/// library must not link.
+#[derive(Debug)]
+pub struct Gauges {
+    /// Returns the present and the peak resident memory, in bytes.
+    pub memory: fn() -> (u64, u64),
+    /// Returns the user and the system time, in seconds.
+    pub processor_time: fn() -> (f64, f64),
+}
+
+impl Gauges {
+    /// Makes all servers of this process fall back on these.
+    pub fn install(self) {
+        FALLBACK.get_or_init(|| self);
+    }
+}
 
 /// Returns the resident memory in bytes: now, and at its highest.
 pub fn memory() -> Option<(u64, u64)> {
-    let status = fs::read_to_string("/proc/self/status").ok()?;
+    // Read even if the fallbacks are forced, since on Linux this one is only an estimate.
+    let Ok(status) = fs::read_to_string("/proc/self/status") else {
+        return FALLBACK.get().map(|gauges| (gauges.memory)());
+    };
     let bytes = |field| {
         let rest = status.lines().find_map(|line| line.strip_prefix(field))?;
         Some(rest.split_whitespace().next()?.parse::<u64>().ok()? << 10)
@@ -14,7 +37,9 @@ pub fn memory() -> Option<(u64, u64)> {
 
 /// Returns the processor time in seconds: in the program, and in the kernel.
 pub fn processor_time() -> Option<(f64, f64)> {
-    let stat = fs::read_to_string("/proc/self/stat").ok()?;
+    let Some(stat) = servers::os::kernel_file("/proc/self/stat") else {
+        return FALLBACK.get().map(|gauges| (gauges.processor_time)());
+    };
     // The program's name, in parentheses, may contain spaces.
     let mut fields = stat.rsplit_once(')')?.1.split_whitespace().skip(11);
     let ticks = rustix::param::clock_ticks_per_second() as f64;

@@ -32,10 +32,16 @@ fn numbers_are_the_same_on_all_processors() {
         local a = 1766000000 return (a * 1103515245 + 12345) % 2147483647 => :877503744
         local a = 1766000000123 return tostring(a % (1000 / 3)) .. '.' => $4 123.
         return ('%x %u %d %d'):format(-1, 2^63, 2^63, 0 / 0) => $78 ffffffffffffffff 9223372036854775808 -9223372036854775808 -9223372036854775808
-        return ('%x|%s|%g|'):format(2^64, 0 / 0, 0 / 0) => $12 0|-nan|-nan|
+        return ('%x'):format(2^64) => $1 0
         return {('%c.'):format(2^40 + 65), string.char(1e30):byte()} => *2 $1 . :0",
         small,
     );
+}
+
+#[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs a printf that shows the sign of NaN")]
+fn nan_has_the_same_sign_on_all_processors() {
+    check_on("return ('%s|%g|'):format(0 / 0, 0 / 0) => $10 -nan|-nan|", small);
 }
 
 #[test]

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::io::{self, IsTerminal};
 use std::process::{Command, Stdio};
-use std::{env, thread};
+use std::thread;
 
 use client::cluster::Cluster;
 use client::status;
@@ -48,9 +48,10 @@ pub fn web(options: options::Web) -> anyhow::Result<()> {
 
 /// Opens a page in the browser, if a person is at a desktop. Returns the line that tells its address.
 pub fn open(url: &str) -> String {
-    let has_desktop = ["DISPLAY", "WAYLAND_DISPLAY"].iter().any(|name| env::var_os(name).is_some());
-    if has_desktop && io::stdout().is_terminal() {
-        let mut opener = Command::new("xdg-open");
+    if let Some(program) = crate::os::opener()
+        && io::stdout().is_terminal()
+    {
+        let mut opener = Command::new(program);
         opener.arg(url).stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
         thread::spawn(move || opener.status()); // if that fails, there is the line
     }

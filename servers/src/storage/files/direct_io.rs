@@ -9,11 +9,10 @@ use std::num::NonZeroU64;
 use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
-use rustix::fs::{Advice, FallocateFlags, OFlags, fadvise, fallocate};
 use rustix::io::{pwritev, retry_on_intr};
 
+use crate::os;
 use crate::storage::files::disk::is_refusal;
-use crate::storage::files::in_place;
 
 /// Alignment of unbuffered writes in memory and in the file, in bytes.
 const BLOCK: usize = 4096;
@@ -45,7 +44,7 @@ impl Output {
     pub fn create(path: &Path, length: u64) -> io::Result<Output> {
         let file = super::folder::private_file().create(true).truncate(true).open(path)?;
         if length > 0 {
-            in_place::ask(&file); // other files are written only once
+            os::disable_copy_on_write(&file); // other files are written only once
         }
         Output::with_length(path, length)
     }
@@ -60,7 +59,10 @@ impl Output {
         let mut options = OpenOptions::new();
         options.write(true);
         let is_blocks = length > 0 && length.is_multiple_of(BLOCK as u64);
-        if is_blocks && let Ok(file) = unbuffered(&options).open(path) {
+        if is_blocks
+            && let Some(flag) = os::direct_flag()
+            && let Ok(file) = options.clone().custom_flags(flag).open(path)
+        {
             let direct = Direct { length, last: None, room: Vec::new() };
             return Ok(Output { path: path.to_owned(), file, direct: Some(direct) });
         }
@@ -85,9 +87,7 @@ impl Output {
     /// Extends the file by space that reads as zeros, without writing them. Returns false if the
     /// file system cannot do that.
     pub fn reserve(&self, offset: u64, length: u64) -> io::Result<bool> {
-        match fallocate(&self.file, FallocateFlags::empty(), offset, length)
-            .map_err(io::Error::from)
-        {
+        match os::allocate(&self.file, offset, length) {
             Err(error) if is_refusal(&error) || error.kind() == io::ErrorKind::Interrupted => {
                 Ok(false)
             }
@@ -104,7 +104,7 @@ impl Output {
     pub fn uncache(&self, end: u64) {
         // A page that is dropped before it is full would be read again for the next write.
         if let Some(length) = NonZeroU64::new(end - end % BLOCK as u64) {
-            let _ = fadvise(&self.file, 0, Some(length), Advice::DontNeed); // only advice
+            os::uncache(&self.file, length);
         }
     }
 }
@@ -212,11 +212,4 @@ fn write_all(file: &File, mut offset: u64, parts: [&[u8]; 3]) -> io::Result<()> 
         }
     }
     Ok(())
-}
-
-fn unbuffered(options: &OpenOptions) -> OpenOptions {
-    let flags = i32::try_from(OFlags::DIRECT.bits()).expect("a flag of open");
-    let mut options = options.clone();
-    options.custom_flags(flags);
-    options
 }

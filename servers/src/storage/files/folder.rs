@@ -67,8 +67,10 @@ fn make_durable(folder: &Path) -> io::Result<()> {
 /// system needs no sync for that; such an answer counts as success, as in PostgreSQL
 /// (`fsync_fname`).
 pub fn sync(folder: &Path) -> io::Result<()> {
-    let is_refused =
-        |error: &io::Error| is_refusal(error) || Errno::from_io_error(error) == Some(Errno::BADF);
+    let is_refused = |error: &io::Error| {
+        is_refusal(error)
+            || matches!(Errno::from_io_error(error), Some(Errno::BADF | Errno::NOTSUP))
+    };
     match File::open(folder)?.sync_all() {
         Err(error) if is_refused(&error) => Ok(()),
         synced => synced,

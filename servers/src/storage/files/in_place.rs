@@ -7,8 +7,9 @@ use std::fs::{self, File};
 use std::io::{self, Read, Write};
 use std::path::Path;
 
-use rustix::fs::{IFlags, ioctl_getflags, ioctl_setflags, statfs};
+use rustix::fs::statfs;
 
+use crate::os;
 use crate::storage::files::folder;
 use crate::storage::format::segment::SegmentId;
 use crate::storage::superblock;
@@ -17,31 +18,14 @@ const BTRFS: u32 = 0x9123_683e;
 /// File systems that never overwrite in place, with their numbers in Linux.
 const ELSEWHERE: [(u32, &str); 4] =
     [(BTRFS, "btrfs"), (0x2fc1_2fc1, "zfs"), (0xca45_1a4e, "bcachefs"), (0x3434, "nilfs2")];
-/// The flag that forbids compression (`FS_NOCOMP_FL`).
-const UNCOMPRESSED: IFlags = IFlags::from_bits_retain(0x400);
 /// Number of bytes that are copied at once.
 const CHUNK: usize = 1 << 20;
-
-/// Asks the file system to overwrite a file in place, which is only possible while the file is
-/// empty. btrfs then keeps no checksums of the file; the log and the superblock have their own.
-/// Other file systems do so anyway, or refuse.
-pub(in crate::storage) fn ask(file: &File) {
-    let Ok(flags) = ioctl_getflags(file) else { return };
-    let compression = IFlags::COMPRESSED | UNCOMPRESSED;
-    // Files inherit the flags of their folder, and btrfs cannot change directly from one to the
-    // other.
-    if flags.intersects(compression) {
-        let _ = ioctl_setflags(file, flags.difference(compression));
-    }
-    let _ = ioctl_setflags(file, flags.difference(compression) | IFlags::NOCOW);
-}
 
 /// Returns the name of the file system if it does not overwrite this file in place.
 pub(in crate::storage) fn written_elsewhere(path: &Path) -> Option<&'static str> {
     let number = statfs(path).ok()?.f_type as u32;
     let (_, name) = ELSEWHERE.iter().find(|(known, _)| *known == number)?;
-    let is_told = File::open(path)
-        .is_ok_and(|file| ioctl_getflags(file).is_ok_and(|flags| flags.contains(IFlags::NOCOW)));
+    let is_told = File::open(path).is_ok_and(os::is_copy_on_write_disabled);
     (!is_told).then_some(*name)
 }
 
@@ -92,7 +76,7 @@ pub(in crate::storage) fn renew(folder: &Path, unfinished: &str) -> io::Result<(
 fn copy_to(path: &Path, copy: &Path) -> io::Result<()> {
     let mut from = File::open(path)?;
     let mut to = folder::private_file().create(true).truncate(true).open(copy)?;
-    ask(&to);
+    os::disable_copy_on_write(&to);
     to.set_permissions(from.metadata()?.permissions())?;
     let mut bytes = vec![0; CHUNK];
     loop {

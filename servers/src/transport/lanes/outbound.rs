@@ -13,7 +13,6 @@ use std::time::Duration;
 
 use log::debug;
 use messages::NodeId;
-use rustix::net::sockopt;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpSocket, TcpStream};
 use tokio::sync::Mutex;
@@ -438,7 +437,7 @@ async fn open(address: SocketAddr) -> io::Result<TcpStream> {
     }
     stream.set_nodelay(true)?;
     keep_alive(&stream)?;
-    sockopt::set_tcp_user_timeout(&stream, HOST_LIMIT.as_millis() as u32)?;
+    crate::os::limit_unacknowledged(&stream, HOST_LIMIT)?;
     Ok(stream)
 }
 

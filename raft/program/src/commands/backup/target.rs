@@ -4,17 +4,16 @@
 
 use std::fs::{self, File};
 use std::io::{self, IsTerminal, Seek};
-use std::os::fd::{AsFd, AsRawFd};
+use std::os::fd::AsFd;
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 
 use console::exit::{self, Failure};
-use rustix::fs::{AtFlags, CWD, Mode, OFlags, RenameFlags, linkat, open, renameat_with};
+use rustix::fs::{CWD, RenameFlags, renameat_with};
 use rustix::io::Errno;
 use servers::storage;
 
-/// Folder by which a file without a name can be given one.
-const DESCRIPTORS: &str = "/proc/self/fd";
+use crate::os;
 
 /// A file that is being written.
 pub struct Target {
@@ -100,12 +99,9 @@ impl Target {
         }
         self.sync()?;
         let named = match &self.unfinished {
-            None => {
-                let own = format!("{DESCRIPTORS}/{}", self.file.as_raw_fd());
-                linkat(CWD, own, CWD, &self.path, AtFlags::SYMLINK_FOLLOW)
-            }
+            None => os::name(&self.file, &self.path),
             Some(name) => match renameat_with(CWD, name, CWD, &self.path, RenameFlags::NOREPLACE) {
-                Err(Errno::INVAL) if self.path.symlink_metadata().is_err() => {
+                Err(Errno::INVAL | Errno::NOTSUP) if self.path.symlink_metadata().is_err() => {
                     rustix::fs::rename(name, &self.path) // a network file system
                 }
                 renamed => renamed,
@@ -160,12 +156,7 @@ fn folder(path: &Path) -> &Path {
 /// Creates a file without a name in the folder of `path`, or else one with a temporary name, which
 /// ends with `ending`.
 fn create(path: &Path, ending: &str) -> io::Result<(File, Option<PathBuf>)> {
-    let flags = OFlags::TMPFILE | OFlags::RDWR | OFlags::CLOEXEC;
-    let opened = match Path::new(DESCRIPTORS).exists() {
-        true => open(folder(path), flags, Mode::from_raw_mode(0o600)),
-        false => Err(Errno::OPNOTSUPP),
-    };
-    match opened {
+    match os::create_unnamed(folder(path)) {
         Ok(file) => Ok((file.into(), None)),
         // ISDIR: as of a system that does not know the flag.
         Err(Errno::OPNOTSUPP | Errno::ISDIR | Errno::INVAL) => {

@@ -1,0 +1,69 @@
+//! What the program does differently on Linux and on macOS.
+
+use std::os::fd::{AsRawFd, OwnedFd};
+use std::path::Path;
+use std::{env, fs};
+
+use rustix::fs::{AtFlags, CWD, linkat};
+use rustix::io::{Errno, Result};
+use servers::os::{is_linux, kernel_file};
+
+/// Folder by which a file without a name can be given one.
+const DESCRIPTORS: &str = "/proc/self/fd";
+
+/// Returns the machine's RAM in bytes.
+pub fn ram() -> Option<u64> {
+    if !is_linux() {
+        return allocator::os::physical_memory();
+    }
+    let text = kernel_file("/proc/meminfo")?;
+    let total = text.lines().find_map(|line| line.strip_prefix("MemTotal:"))?;
+    Some(total.split_whitespace().next()?.parse::<u64>().ok()? << 10)
+}
+
+/// Returns the memory that the process has now, in bytes; on Linux without files (proc_pid_statm(5)).
+pub fn resident() -> u64 {
+    // Never forced on Linux, where the fallback is only an estimate.
+    if cfg!(not(target_os = "linux")) {
+        return allocator::os::memory().0;
+    }
+    let text = fs::read_to_string("/proc/self/statm").unwrap_or_default();
+    let pages = |place| text.split(' ').nth(place).and_then(|it| it.parse().ok()).unwrap_or(0);
+    u64::saturating_sub(pages(1), pages(2)) * rustix::param::page_size() as u64
+}
+
+/// Gives `INFO` and the metrics their figures where there is no `/proc`.
+pub fn provide_gauges() {
+    if !is_linux() {
+        use allocator::os::{memory, processor_time};
+        redis_server::Gauges { memory, processor_time }.install();
+    }
+}
+
+/// Returns the program that opens an address in the browser, if the user is at a desktop.
+pub fn opener() -> Option<&'static str> {
+    let is_set = |name| env::var_os(name).is_some();
+    if cfg!(target_os = "macos") {
+        (!is_set("SSH_CONNECTION")).then_some("open")
+    } else {
+        (is_set("DISPLAY") || is_set("WAYLAND_DISPLAY")).then_some("xdg-open")
+    }
+}
+
+/// Creates a file without a name in a folder, if the system can [`name`] it later.
+#[cfg_attr(not(target_os = "linux"), expect(unused_variables, reason = "only Linux can"))]
+pub fn create_unnamed(folder: &Path) -> Result<OwnedFd> {
+    #[cfg(target_os = "linux")]
+    if is_linux() && Path::new(DESCRIPTORS).exists() {
+        use rustix::fs::{Mode, OFlags, open};
+        let flags = OFlags::TMPFILE | OFlags::RDWR | OFlags::CLOEXEC;
+        return open(folder, flags, Mode::from_raw_mode(0o600));
+    }
+    Err(Errno::OPNOTSUPP)
+}
+
+/// Gives a file of [`create_unnamed`] a name that does not exist yet.
+pub fn name(file: &fs::File, path: &Path) -> Result<()> {
+    let own = format!("{DESCRIPTORS}/{}", file.as_raw_fd());
+    linkat(CWD, own, CWD, path, AtFlags::SYMLINK_FOLLOW)
+}
