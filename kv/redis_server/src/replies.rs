@@ -101,10 +101,7 @@ impl<'a> Replies<'a> {
                 reply::error(out, &text);
             }
             Outcome::Busy => {
-                reply::error(
-                    out,
-                    "TRYAGAIN too many writes are pending; not applied, safe to repeat",
-                );
+                reply::error(out, "TRYAGAIN too many writes wait; not applied, safe to repeat");
             }
             Outcome::Full => {
                 let text = "OOM no space left on the disk of the leader, or of too many others; not \

@@ -58,7 +58,7 @@ impl fmt::Display for NotRaised {
             NotRaised::Outdated(_, known) => {
                 write!(f, "a member runs an older program, which knows level {known} at most")
             }
-            NotRaised::Busy => f.write_str("too many writes are pending"),
+            NotRaised::Busy => f.write_str("too many writes wait"),
             NotRaised::Full => f.write_str("no space left on the disk"),
             NotRaised::Uncertain => {
                 f.write_str("it is not committed yet, but may still take effect")

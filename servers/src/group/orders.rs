@@ -80,7 +80,7 @@ impl fmt::Display for NotDone {
             NotDone::OtherVersion(_) => "the members have changed meanwhile",
             NotDone::Lags(_) => "most of the new voters must have the log and answer",
             NotDone::InvalidMembers => "a cluster needs a voter",
-            NotDone::Busy => "too many writes are pending",
+            NotDone::Busy => "too many writes wait",
             NotDone::Full => "no space left on the disk",
             NotDone::Uncertain => "it is not committed yet, but may still take effect",
             NotDone::Stopped => "the node is stopping",

@@ -161,7 +161,7 @@ fn errors_promise_what_the_outcome_is() {
         get a";
     let no_leader = "-CLUSTERDOWN no leader for 2.5 s; not applied, safe to repeat; \
                      nodes heard: 1 of 3|";
-    let busy = "-TRYAGAIN too many writes are pending; not applied, safe to repeat|";
+    let busy = "-TRYAGAIN too many writes wait; not applied, safe to repeat|";
     let stopped = "-CLUSTERDOWN node is stopping; not applied, safe to repeat|";
     let known = "-UNCERTAIN INCR at 5@3 may or may not be applied; read the key before repeating|";
     let unknown = "-UNCERTAIN INCR may or may not be applied; read the key before repeating|";

@@ -369,7 +369,7 @@ fn outcomes_that_nobody_knows_name_session_and_number() {
     let refused = Outcome::NoLeader { waited: 2_500_000, heard: 1, members: 3 };
     for (outcome, begin) in [
         (refused, "-CLUSTERDOWN no leader for 2.5 s; not applied, safe to repeat"),
-        (Outcome::Busy, "-TRYAGAIN too many writes are pending; not applied, safe to repeat"),
+        (Outcome::Busy, "-TRYAGAIN too many writes wait; not applied, safe to repeat"),
         (Outcome::Stopped, "-CLUSTERDOWN node is stopping; not applied, safe to repeat"),
         // Replies of another node that no session gives.
         (Outcome::Done { replies: vec![":1\r\n".into()], position: None }, "-UNCERTAIN INCR may"),

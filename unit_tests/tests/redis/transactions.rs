@@ -427,7 +427,7 @@ fn one_error_is_said_for_all_of_a_transaction_which_is_over_then() {
     let position = Some(LogPosition::new(5, 3));
     let no_leader = "-CLUSTERDOWN no leader for 2.5 s; not applied, safe to repeat; \
                      nodes heard: 1 of 3|";
-    let busy = "-TRYAGAIN too many writes are pending; not applied, safe to repeat|";
+    let busy = "-TRYAGAIN too many writes wait; not applied, safe to repeat|";
     let known = "-UNCERTAIN EXEC at 5@3 may or may not be applied; read the key before repeating|";
     let unread = "-TRYAGAIN not read, safe to repeat; \
                   the writes sent with it may or may not be applied|";

@@ -57,7 +57,7 @@ pub fn carried_out(_: &mut ConnectionState, call: Call) {
             name(node)
         ),
         NotDone::InvalidMembers => "ERR a cluster needs a voter".into(),
-        NotDone::Busy => "TRYAGAIN too many writes are pending".into(),
+        NotDone::Busy => "TRYAGAIN too many writes wait".into(),
         NotDone::Full => "OOM no space left on the disk".into(),
         NotDone::Uncertain => "UNCERTAIN no majority has it yet; see `raft member list`".into(),
         NotDone::Stopped => format!("{unavailable} the node is stopping; ask another"),

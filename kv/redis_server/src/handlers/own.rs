@@ -117,9 +117,7 @@ pub fn upgrade(_: &mut ConnectionState, call: Call) {
              one there first, since the upgrade cannot be rolled back; the level is unchanged",
             name(peer)
         ),
-        Err(NotRaised::Busy) => {
-            "TRYAGAIN too many writes are pending; the level is unchanged".into()
-        }
+        Err(NotRaised::Busy) => "TRYAGAIN too many writes wait; the level is unchanged".into(),
         Err(NotRaised::Full) => "OOM no space left on the disk; the level is unchanged".into(),
         Err(NotRaised::Uncertain) => {
             "UNCERTAIN no majority has the new level yet; ask `raft status`".into()
