@@ -51,7 +51,7 @@ fn accepted_by(key: &Key) -> String {
     let error = config::read(Path::new("n1.toml"), FILE, wrong, &[]).expect_err("no value");
     let text = error.to_string();
     let (_, expected) = text.split_once("expected ").expect("what was expected");
-    expected.trim_end_matches(": the port is missing").to_owned()
+    expected.trim_end_matches(": the port is missing").replace("HOST:PORT", "HOST or HOST:PORT")
 }
 
 #[test]

@@ -21,6 +21,7 @@ fn nothing_is_broken_in_the_smallest_world() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn nothing_is_broken_at_the_beginning_of_the_others() {
     for setting in models::SETTINGS {
         let explored = explore(setting, 500);

@@ -1,5 +1,4 @@
-//! `ROLE`, by which applications choose a node, and the replies to clients while there is no
-//! leader.
+//! What applications see: `ROLE`, the replies while there is no leader, and their data afterwards.
 
 use std::time::{Duration, Instant};
 
@@ -65,6 +64,7 @@ fn only_the_leader_calls_itself_master_and_all_name_the_addresses_for_clients() 
 /// `LOADING` and `CLUSTERDOWN` promise the same: the request was not applied. `raft init` chooses
 /// `LOADING`; nodes whose configuration is older than the setting still say `CLUSTERDOWN`.
 #[test]
+#[ignore = "slow"]
 fn without_a_majority_only_the_first_request_of_a_connection_waits() {
     let mut cluster = Cluster::found(3, &SETTINGS);
     cluster.set(2, "RAFT_CLIENT_UNAVAILABLE", "clusterdown");
@@ -92,5 +92,19 @@ fn without_a_majority_only_the_first_request_of_a_connection_waits() {
             assert_eq!(client.call(&["INCR", "n"]).expect("an answer"), Reply::Integer(1));
             cluster.kill_all();
         }
+    }
+}
+
+#[test]
+fn what_a_script_writes_to_each_type_outlives_the_leader() {
+    let mut cluster = Cluster::start_new(3, &[]);
+    let (leader, term) = cluster.leader_after(0);
+    let script = "redis.call('hset', 'h', 'f', 1) redis.call('rpush', 'l', 1) redis.call('sadd', 's', 1) \
+                  redis.call('zadd', 'z', 1, 1) return redis.call('xadd', 'x', '5-1', 'f', 1)";
+    assert_eq!(cluster.ask(leader, &["EVAL", script, "0"]), bulk("5-1"));
+    cluster.kill(leader);
+    let (next, _) = cluster.leader_after(term);
+    for count in [["HLEN", "h"], ["LLEN", "l"], ["SCARD", "s"], ["ZCARD", "z"], ["XLEN", "x"]] {
+        assert_eq!(cluster.ask(next, &count), Reply::Integer(1), "{count:?}");
     }
 }

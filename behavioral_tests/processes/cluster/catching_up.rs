@@ -8,6 +8,7 @@ use crate::common::cluster::{Cluster, ask, await_some, bulk, ok};
 use crate::common::{Ports, http};
 
 #[test]
+#[ignore = "slow"]
 fn an_empty_node_forwards_or_refuses() {
     let slow = [("RAFT_STORAGE_SNAPSHOT", "64KiB"), ("RAFT_STORAGE_SNAPSHOT_RATE", "64KiB")];
     let mut cluster = Cluster::start_new(3, &slow);

@@ -16,6 +16,7 @@ use crate::common::cluster::builder;
 const QUICK: [(&str, &str); 2] = [("RAFT_HEARTBEAT", "50ms"), ("RAFT_ELECTION", "300ms")];
 
 #[test]
+#[ignore = "slow"]
 fn what_clients_see_while_links_and_processes_fail_is_linearizable() {
     let folder = tempfile::tempdir().expect("a folder");
     let report = chaos::run(&Plan {

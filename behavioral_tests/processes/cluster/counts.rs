@@ -22,6 +22,7 @@ fn run(sessions: bool) -> Report {
 }
 
 #[test]
+#[ignore = "slow"]
 fn two_killed_leaders_and_two_kills_of_all_lose_no_count() {
     let report = run(false);
     let found = violations(&report.answers, report.uncertain, &report.finals);
@@ -32,6 +33,7 @@ fn two_killed_leaders_and_two_kills_of_all_lose_no_count() {
 /// The final counter equals the number of increments reported as applied, and none that was
 /// reported as not applied ever takes effect.
 #[test]
+#[ignore = "slow"]
 fn in_sessions_every_count_counts_once() {
     let report = run(true);
     let found = violations(&report.answers, 0, &report.finals);

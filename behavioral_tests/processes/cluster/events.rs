@@ -125,6 +125,7 @@ impl Copy {
 
 /// `TEST_KILLS=100` in the environment makes it longer.
 #[test]
+#[ignore = "slow"]
 fn a_copy_that_is_kept_by_the_feed_alone_ends_with_the_keys_of_the_store() {
     let kills = env::var("TEST_KILLS").map_or(6, |text| text.parse().unwrap());
     let mut cluster = Cluster::start_new(3, &[]);
@@ -227,6 +228,7 @@ impl Cache {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_cache_at_any_node_ends_with_the_last_value_though_the_leader_dies() {
     const LAST: i64 = 400;
     let mut cluster = Cluster::start_new(3, &[("RAFT_CLIENT_TIMEOUT", "20s")]);
@@ -261,6 +263,7 @@ fn a_cache_at_any_node_ends_with_the_last_value_though_the_leader_dies() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_cache_at_a_node_that_is_cut_off_is_wrong_no_longer_than_the_manual_says() {
     /// `client.timeout`, the quarter of a second that the manual adds, and time for a busy machine.
     const LONGEST: Duration = Duration::from_millis(2_000 + 250 + 1_000);

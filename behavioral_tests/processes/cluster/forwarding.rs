@@ -20,6 +20,7 @@ fn unhurried() -> Cluster {
 }
 
 #[test]
+#[ignore = "slow"]
 fn what_was_written_through_any_node_is_read_through_every_node() {
     let cluster = unhurried();
     let mut clients: Vec<Client> = cluster.all().iter().map(|at| cluster.client(*at)).collect();
@@ -69,6 +70,7 @@ fn pipelined_commands_are_answered_in_order_with_what_came_before_them() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn ten_thousand_pipelined_commands_through_the_leader_and_through_a_follower() {
     let cluster = unhurried();
     let leader = cluster.leader();
@@ -113,6 +115,7 @@ fn long_values(keys: &[String]) -> Vec<Reply> {
 /// Replies that are larger than a frame between nodes: of reads, of transactions, and of `GETDEL`
 /// with and without a session. `GETDEL` removes what it returns, so its reply must not be lost.
 #[test]
+#[ignore = "slow"]
 fn what_the_leader_can_answer_every_node_can() {
     let cluster = unhurried();
     let leader = cluster.leader();
@@ -154,6 +157,7 @@ fn what_the_leader_can_answer_every_node_can() {
 
 /// The replies are more than the queue of one connection between nodes holds.
 #[test]
+#[ignore = "slow"]
 fn long_answers_of_many_clients_all_arrive() {
     let settings = [("RAFT_CLIENT_TIMEOUT", "20s"), ("RAFT_PEER_TRANSPORT", "tcp")];
     let cluster = Cluster::start_new(3, &settings);
@@ -251,11 +255,13 @@ fn without_a_majority(survivor: impl FnOnce(&Cluster) -> usize) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_leader_without_a_majority_acknowledges_nothing_and_keeps_its_words() {
     without_a_majority(Cluster::leader);
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_follower_without_a_majority_acknowledges_nothing_and_keeps_its_words() {
     without_a_majority(|cluster| cluster.others(cluster.leader())[0]);
 }
@@ -263,6 +269,7 @@ fn a_follower_without_a_majority_acknowledges_nothing_and_keeps_its_words() {
 /// The other nodes are only paused: forwarded requests wait in the leader's socket, and it still
 /// leads when it is resumed.
 #[test]
+#[ignore = "slow"]
 fn requests_of_a_follower_whose_others_are_paused_keep_their_words() {
     let mut cluster = Cluster::start_new(3, &IMPATIENT);
     assert_eq!(cluster.ask(1, &["SET", "before", "1"]), ok());

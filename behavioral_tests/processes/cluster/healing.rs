@@ -98,6 +98,7 @@ fn assert_nothing_aside(cluster: &Cluster) {
 
 #[test]
 #[cfg_attr(not(target_os = "linux"), ignore = "needs /proc")]
+#[cfg_attr(target_os = "linux", ignore = "slow")]
 fn a_leader_whose_memory_flips_under_load_heals_and_no_write_is_lost() {
     let mut cluster = filled(3, &[OFTEN]);
     let leader = cluster.leader();
@@ -110,6 +111,7 @@ fn a_leader_whose_memory_flips_under_load_heals_and_no_write_is_lost() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_leader_whose_log_rots_heals() {
     let mut cluster = filled(3, &[OFTEN]);
     let leader = cluster.leader();
@@ -120,6 +122,7 @@ fn a_leader_whose_log_rots_heals() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn deleted_files_are_noticed_long_before_the_next_scrub() {
     let mut cluster = filled(3, &[]);
     let node = cluster.others(cluster.leader())[0];
@@ -135,6 +138,7 @@ fn deleted_files_are_noticed_long_before_the_next_scrub() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_snapshot_that_rots_is_replaced_from_memory() {
     let mut cluster = filled(3, &[OFTEN]);
     let leader = cluster.leader();
@@ -177,6 +181,7 @@ fn a_node_that_starts_on_a_damaged_log_heals_also_if_a_crash_interrupts_that() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn with_two_of_three_damaged_nothing_is_erased() {
     let mut cluster = filled(3, &[]);
     cluster.ask(1, &["SET", "a later page", &"x".repeat(8192)]);
@@ -201,6 +206,7 @@ fn with_two_of_three_damaged_nothing_is_erased() {
 
 #[test]
 #[cfg_attr(not(target_os = "linux"), ignore = "needs /proc")]
+#[cfg_attr(target_os = "linux", ignore = "slow")]
 fn a_wrong_node_that_may_not_heal_serves_nobody_but_votes_also_after_a_start() {
     let mut cluster = filled(3, &[("RAFT_CLUSTER_READMIT", "false")]);
     let wrong = cluster.leader();
@@ -233,6 +239,7 @@ fn a_wrong_node_that_may_not_heal_serves_nobody_but_votes_also_after_a_start() {
 
 #[test]
 #[cfg_attr(not(target_os = "linux"), ignore = "needs /proc")]
+#[cfg_attr(target_os = "linux", ignore = "slow")]
 fn two_nodes_that_differ_only_warn() {
     let mut cluster = filled(2, &[OFTEN]);
     flip_in_memory(&mut cluster, 2);

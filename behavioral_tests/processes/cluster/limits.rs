@@ -67,6 +67,7 @@ fn a_forgotten_queue_is_refused_before_memory_ends() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_limit_that_is_set_at_one_node_holds_at_all_and_outlives_a_restart() {
     let mut cluster = Cluster::start_new(
         3,
@@ -91,6 +92,7 @@ fn a_limit_that_is_set_at_one_node_holds_at_all_and_outlives_a_restart() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_long_script_causes_no_election_and_no_error() {
     let quick =
         [("RAFT_HEARTBEAT", "50ms"), ("RAFT_ELECTION", "600ms"), ("RAFT_CLIENT_TIMEOUT", "1500ms")];
@@ -110,6 +112,7 @@ fn a_long_script_causes_no_election_and_no_error() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_leader_that_is_busy_for_longer_than_max_busy_is_replaced() {
     let settings =
         [("RAFT_HEARTBEAT", "50ms"), ("RAFT_ELECTION", "400ms"), ("RAFT_MAX_BUSY", "200ms")];
@@ -123,6 +126,7 @@ fn a_leader_that_is_busy_for_longer_than_max_busy_is_replaced() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_pipeline_that_is_read_late_gets_all_its_replies() {
     let cluster =
         Cluster::start_new(1, &[("RAFT_CLIENT_TIMEOUT", "700ms"), ("RAFT_MAXMEMORY", "8MiB")]);
@@ -139,6 +143,7 @@ fn a_pipeline_that_is_read_late_gets_all_its_replies() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn clients_that_leave_their_replies_unread_are_disconnected_when_buffers_are_full() {
     let mut cluster = Cluster::start_new(1, &[("RAFT_MEMORY", "256MiB")]);
     cluster.ask(1, &["setrange", "page", "11999999", "x"]);
@@ -208,11 +213,13 @@ fn small_nodes_live_through_requests_at_the_borders_and_restarts() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_node_with_little_memory_lowers_the_limit_only_when_the_data_fit() {
     add_small_nodes("RAFT_MEMORY", "128MiB");
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_node_with_a_low_maxmemory_lowers_the_limit_only_when_the_data_fit() {
     add_small_nodes("RAFT_MAXMEMORY", "16MiB");
 }

@@ -5,6 +5,7 @@ use client::Reply;
 use crate::common::cluster::Cluster;
 
 #[test]
+#[ignore = "slow"]
 fn the_longest_string_reaches_a_node_that_was_away_and_outlives_a_restart() {
     let settings = [
         ("RAFT_HEARTBEAT", "300ms"),

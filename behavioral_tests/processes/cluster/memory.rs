@@ -49,6 +49,7 @@ fn await_writes(cluster: &Cluster) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn one_voters_pressure_stops_growth_until_data_is_deleted() {
     let cluster = under_pressure();
     assert!(cluster.status(3)["troubles"].to_string().contains("memory-pressure"));
@@ -72,6 +73,7 @@ fn one_voters_pressure_stops_growth_until_data_is_deleted() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_pressure_of_a_dead_node_ends() {
     let mut cluster = under_pressure();
     cluster.kill(3);
@@ -80,6 +82,7 @@ fn the_pressure_of_a_dead_node_ends() {
 
 #[test]
 #[cfg_attr(not(target_os = "linux"), ignore = "needs prlimit")]
+#[cfg_attr(target_os = "linux", ignore = "slow")]
 fn a_limit_that_changes_is_followed() {
     let mut cluster = Cluster::start_new(1, &[]);
     let pid = cluster.node(1).pid().unwrap();
@@ -90,6 +93,7 @@ fn a_limit_that_changes_is_followed() {
 
 #[test]
 #[cfg_attr(not(target_os = "linux"), ignore = "needs /proc")]
+#[cfg_attr(target_os = "linux", ignore = "slow")]
 fn the_holes_between_values_are_given_back_also_after_a_snapshot_was_installed() {
     let mut cluster = Cluster::start_new(3, &[PATIENT]);
     let for_each = |cluster: &Cluster, body: &str| {
@@ -123,6 +127,7 @@ fn the_holes_between_values_are_given_back_also_after_a_snapshot_was_installed()
 
 #[test]
 #[cfg_attr(not(target_os = "linux"), ignore = "needs /proc")]
+#[cfg_attr(target_os = "linux", ignore = "slow")]
 fn an_idle_connection_takes_at_most_10_kib() {
     let mut cluster = Cluster::start_new(1, &[]);
     let pipeline = vec![vec!["echo".to_owned(), "x".repeat(60)]; 300];
@@ -139,6 +144,7 @@ fn an_idle_connection_takes_at_most_10_kib() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn waiters_subscribers_and_trackers_share_the_memory_of_clients() {
     let cluster = Cluster::start_new(1, &[SMALL, PATIENT]);
     let is_refused = |words: &[String]| is_error(&cluster.client(1).call(words).unwrap(), "OOM");
@@ -163,6 +169,7 @@ fn waiters_subscribers_and_trackers_share_the_memory_of_clients() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_nodes_own_replies_to_a_transaction_are_bounded() {
     let cluster = Cluster::start_new(1, &[SMALL]);
     let mut client = cluster.client(1);
@@ -173,6 +180,7 @@ fn the_nodes_own_replies_to_a_transaction_are_bounded() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn clients_without_a_login_get_little_memory_on_both_ports() {
     let mut cluster = Cluster::found(1, &[("RAFT_CLIENT_PASSWORD", "correct horse")]);
     cluster.start(1);

@@ -28,6 +28,7 @@ fn owners(cluster: &Cluster, node: usize) -> Vec<String> {
 }
 
 #[test]
+#[ignore = "slow"]
 fn every_node_calls_itself_master_if_it_is_to() {
     let cluster = Cluster::start_new(3, &[("RAFT_CLIENT_MODE", "Master")]);
     for node in cluster.all() {
@@ -81,6 +82,7 @@ fn the_nodes_are_one_shard_whose_master_is_the_leader() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn all_slots_have_a_master_whoever_is_killed() {
     let mut cluster = Cluster::start_new(3, &[("RAFT_CLIENT_MODE", "cluster")]);
     let first = cluster.leader();
@@ -102,6 +104,7 @@ fn all_slots_have_a_master_whoever_is_killed() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn readonly_hides_no_write_from_the_clients_of_a_former_master() {
     let mut cluster = Cluster::start_new(3, &[("RAFT_CLIENT_MODE", "cluster")]);
     let former = cluster.leader();

@@ -28,6 +28,7 @@ fn metrics_follow_requests_and_leaders() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_node_without_a_majority_lives_but_is_not_ready() {
     let (mut cluster, http) = monitored(3);
     let ready = |node| await_some("ready", || (get(http(node), "/readyz").0 == 200).then_some(()));
@@ -44,6 +45,7 @@ fn a_node_without_a_majority_lives_but_is_not_ready() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn bad_requests_and_idle_connections_keep_no_probe_out() {
     let (_cluster, http) = monitored(1);
     let idle: Vec<_> = (0..100).map(|_| TcpStream::connect(http(1)).expect("it listens")).collect();
@@ -59,6 +61,7 @@ fn bad_requests_and_idle_connections_keep_no_probe_out() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_node_whose_port_is_taken_says_so_and_ends() {
     let taken = TcpListener::bind("127.0.0.1:0").expect("a free port");
     let mut cluster = Cluster::found(1, &[]);

@@ -62,6 +62,7 @@ fn returns(cluster: &mut Cluster, node: usize) -> bool {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_node_gets_what_it_has_missed_from_the_leaders_disk() {
     let (mut cluster, leader, away) = with_a_node_away();
     assert!(cluster.info(leader).number("raft_log_bytes") < MIB);
@@ -69,6 +70,7 @@ fn a_node_gets_what_it_has_missed_from_the_leaders_disk() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_node_gets_all_even_if_that_log_is_damaged() {
     let (mut cluster, leader, away) = with_a_node_away();
     let files = cluster.data(leader).read_dir().unwrap().map(|file| file.unwrap().path());
@@ -87,6 +89,7 @@ fn a_node_gets_all_even_if_that_log_is_damaged() {
 
 #[test]
 #[cfg_attr(not(target_os = "linux"), ignore = "needs /proc")]
+#[cfg_attr(target_os = "linux", ignore = "slow")]
 fn a_node_drops_its_old_data_before_it_loads_the_leaders() {
     let (mut cluster, leader, away) = with_a_node_away();
     cluster.ask(leader, &["RAFT.SNAPSHOT"]);
@@ -101,6 +104,7 @@ fn a_node_drops_its_old_data_before_it_loads_the_leaders() {
 
 #[test]
 #[cfg_attr(not(target_os = "linux"), ignore = "needs /proc")]
+#[cfg_attr(target_os = "linux", ignore = "slow")]
 fn a_backup_is_made_and_restored_in_less_memory_than_its_data() {
     let (cluster, folder) = (Cluster::start_new(1, &[]), tempfile::tempdir().unwrap());
     fill(&cluster, 1, 128);
@@ -134,6 +138,7 @@ fn a_backup_is_made_and_restored_in_less_memory_than_its_data() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_copy_for_a_replica_that_reads_nothing_ends_before_the_memory_does() {
     let mut cluster = Cluster::start_new(1, &[("RAFT_MEMORY", "192MiB")]);
     assert_eq!(cluster.ask(1, &["CONFIG", "SET", "maxmemory", "128mb"]), ok());

@@ -42,6 +42,7 @@ fn run(cluster: &Cluster, node: usize, line: &str) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_listener_hears_nothing_after_it_has_lost_its_permission() {
     let cluster = Cluster::start_new(3, &[]);
     let (leader, node) = (cluster.leader(), cluster.others(cluster.leader())[0]);

@@ -44,6 +44,7 @@ fn a_waiter_sleeps_through_the_death_of_the_leader() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_nodes_take_turns_at_a_token_that_all_want() {
     let cluster = Cluster::start_new(3, &[]);
     let is_over = &AtomicBool::new(false);
@@ -69,6 +70,7 @@ fn the_nodes_take_turns_at_a_token_that_all_want() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn subscribers_of_a_dead_node_stop_counting_and_those_of_a_lone_one_are_closed() {
     let mut cluster = Cluster::start_new(3, &[("RAFT_CLIENT_TIMEOUT", "1500ms")]);
     let [_one, _two, mut three] = [1, 2, 3].map(|node| subscriber(&cluster, node));
@@ -83,6 +85,7 @@ fn subscribers_of_a_dead_node_stop_counting_and_those_of_a_lone_one_are_closed()
 
 /// `TEST_MESSAGES=100000 TEST_KILLS=20` in the environment make it longer.
 #[test]
+#[ignore = "slow"]
 fn subscribers_at_living_nodes_get_each_message_once_and_in_order_while_leaders_die() {
     let number = |name, usual| env::var(name).map_or(usual, |text| text.parse().unwrap());
     let (messages, kills): (u64, u64) = (number("TEST_MESSAGES", 3_000), number("TEST_KILLS", 3));

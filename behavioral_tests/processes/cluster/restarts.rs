@@ -25,6 +25,7 @@ fn count_up(mut client: Client, key: &str, is_over: &AtomicBool) -> (i64, bool) 
 }
 
 #[test]
+#[ignore = "slow"]
 fn every_node_is_restarted_in_turn_and_no_client_is_left_in_doubt() {
     let mut cluster = Cluster::start_new(3, &[]);
     for node in cluster.all() {

@@ -71,6 +71,7 @@ fn leave_alone(cluster: &mut Cluster, leader: usize) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn every_node_names_the_leader_and_the_others() {
     let cluster = Cluster::start_new(3, &[]);
     let leader = cluster.leader();
@@ -125,6 +126,7 @@ fn a_new_leader_is_announced() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_node_without_a_majority_waits_for_an_election_and_then_names_nobody() {
     let mut cluster = Cluster::start_new(3, &[]);
     let leader = cluster.leader();
@@ -147,6 +149,7 @@ fn a_node_without_a_majority_waits_for_an_election_and_then_names_nobody() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_client_that_came_while_nobody_led_hears_of_the_leader() {
     let mut cluster = Cluster::start_new(3, &[]);
     let alone = cluster.leader();
@@ -161,6 +164,7 @@ fn a_client_that_came_while_nobody_led_hears_of_the_leader() {
 /// The nodes compare no data here, which is the usual reason for followers to report to each other.
 /// Plain TCP keeps its connections to a paused node, so only its silence tells.
 #[test]
+#[ignore = "slow"]
 fn a_follower_knows_and_announces_that_another_one_is_down() {
     let mut cluster =
         Cluster::start_new(3, &[("RAFT_STORAGE_VERIFY", "0s"), ("RAFT_PEER_TRANSPORT", "tcp")]);
@@ -197,6 +201,7 @@ fn a_follower_knows_and_announces_that_another_one_is_down() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn other_sentinels_are_named_where_they_listen() {
     let (mut cluster, spare) = (Cluster::found(3, &[]), Ports::claim(1).expect("a free port"));
     let elsewhere = spare.address(0).to_string();
@@ -215,6 +220,7 @@ fn other_sentinels_are_named_where_they_listen() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn any_node_has_the_leader_replaced_for_those_who_may() {
     let cluster = Cluster::start_new(3, &[]);
     let fail_over = ["SENTINEL", "FAILOVER", "mymaster"];

@@ -55,6 +55,7 @@ fn restored(cluster: &mut Cluster, node: usize) -> usize {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_node_that_was_down_through_five_snapshots_comes_back_under_load() {
     let settings = [("RAFT_STORAGE_SNAPSHOT", "64KiB")];
     let mut cluster = Cluster::start_new(3, &settings);
@@ -254,6 +255,7 @@ const LATE: Duration = Duration::from_millis(300);
 const SEED: u64 = 6;
 
 #[test]
+#[ignore = "slow"]
 fn a_node_that_is_killed_while_it_receives_a_snapshot_converges() {
     kill_while_receiving(4);
 }
@@ -290,6 +292,7 @@ fn kill_while_receiving(times: usize) {
 
 /// A node notices a damaged snapshot, discards it, and receives it again.
 #[test]
+#[ignore = "slow"]
 fn a_snapshot_of_which_a_byte_changes_while_it_is_received_is_thrown_away() {
     let mut behind = Behind::new(Cluster::start_new(3, &SLOW));
     behind.cluster.start(behind.node);
@@ -359,6 +362,7 @@ fn resumes() -> bool {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_snapshot_is_resumed_where_the_connection_broke() {
     assert!((0..10).any(|_| resumes()), "a newer one came between each time");
 }

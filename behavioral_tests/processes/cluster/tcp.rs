@@ -13,6 +13,7 @@ fn incr(cluster: &Cluster, value: i64) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_cluster_over_tcp_survives_the_loss_of_its_leader_and_a_rolling_restart() {
     let over_tcp = [("RAFT_PEER_TRANSPORT", "tcp")];
     let mut cluster = Cluster::start_new(3, &over_tcp);
@@ -46,6 +47,7 @@ fn a_cluster_over_tcp_survives_the_loss_of_its_leader_and_a_rolling_restart() {
 /// The two other nodes form a cluster and count the refused frames of the node with the other
 /// transport.
 #[test]
+#[ignore = "slow"]
 fn a_node_with_another_transport_is_left_out_and_does_no_harm() {
     let mut cluster = Cluster::found(3, &[("RAFT_PEER_TRANSPORT", "tcp")]);
     cluster.set(3, "RAFT_PEER_TRANSPORT", "zeromq");

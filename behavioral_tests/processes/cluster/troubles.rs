@@ -30,6 +30,7 @@ fn copy(from: &Path, to: &Path) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_node_says_whom_it_misses_and_when_they_are_back() {
     let mut cluster = Cluster::found(3, &[]);
     cluster.start(1);
@@ -60,6 +61,7 @@ fn a_node_says_whom_it_misses_and_when_they_are_back() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn an_old_copy_of_a_folder_does_not_stay_unnoticed() {
     let mut cluster = Cluster::start_new(3, &[]);
     let leader = cluster.leader();
@@ -85,6 +87,7 @@ fn an_old_copy_of_a_folder_does_not_stay_unnoticed() {
 
 /// The copy cannot ask the others before it starts. Otherwise it would refuse to.
 #[test]
+#[ignore = "slow"]
 fn a_folder_that_runs_twice_is_told_by_the_others() {
     let mut cluster = Cluster::start_new(3, &[]);
     let leader = cluster.leader();

@@ -29,6 +29,7 @@ fn exec(client: &mut Client, commands: &[&str]) -> Reply {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_transaction_through_any_node_is_one_entry_and_seen_through_all() {
     let mut cluster = unhurried();
     for node in cluster.all() {
@@ -59,6 +60,7 @@ fn a_transaction_through_any_node_is_one_entry_and_seen_through_all() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_watched_key_that_is_changed_through_another_node_stops_the_transaction() {
     let cluster = unhurried();
     let leader = cluster.leader();
@@ -145,6 +147,7 @@ fn count(mut client: Client, rounds: usize) -> Counted {
 }
 
 #[test]
+#[ignore = "slow"]
 fn no_count_is_lost_between_clients_that_watch_while_the_leader_dies() {
     let mut cluster = Cluster::start_new(3, &[]);
     let (leader, term) = cluster.leader_after(0);
@@ -186,6 +189,7 @@ fn no_count_is_lost_between_clients_that_watch_while_the_leader_dies() {
 /// A client with several addresses switches to the next one, but must never execute only a part of
 /// a transaction there.
 #[test]
+#[ignore = "slow"]
 fn a_transaction_whose_node_dies_is_not_continued_on_another() {
     let mut cluster = unhurried();
     let all: Vec<String> = cluster.all().into_iter().map(|node| cluster.address(node)).collect();

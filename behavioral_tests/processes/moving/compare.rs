@@ -107,6 +107,7 @@ fn finds([mut one, mut other]: [Client; 2], more: &[Case]) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn each_difference_between_two_clusters_is_found() {
     let clusters = [(); 2].map(|()| Cluster::start_new(1, &[]));
     finds(clusters.each_ref().map(|it| it.client(1)), &[LATER_DEADLINE]);

@@ -36,6 +36,7 @@ fn master(copy: &[u8], commands: &str) -> Fake {
 }
 
 #[test]
+#[ignore = "slow"]
 fn what_is_no_master_is_named() {
     let (cluster, nobody) = (Cluster::start_new(1, &[]), Ports::claim(1).unwrap());
     let sentinel = Fake::start(|_| {
@@ -74,6 +75,7 @@ fn data_are_only_replaced_by_a_flag_and_by_a_sound_copy() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn no_command_is_left_out_unless_a_flag_says_so() {
     let cluster = Cluster::start_new(1, &[]);
     let stream =
@@ -93,6 +95,7 @@ fn no_command_is_left_out_unless_a_flag_says_so() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_command_that_fails_breaks_the_link_until_a_new_copy() {
     let (cluster, failing) = (Cluster::start_new(1, &[]), master(COPY, "lpush a 1"));
     for _ in 0..2 {

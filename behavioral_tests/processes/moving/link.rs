@@ -39,6 +39,7 @@ pub fn is_error(reply: Reply, beginning: &str) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn nothing_is_lost_or_counts_twice_while_each_node_dies() {
     let mut cluster = Cluster::start_new(3, &[("RAFT_CLIENT_MAX_REQUEST", "8KiB")]);
     let (mut link, mut feeder) = following(&cluster);
@@ -67,6 +68,7 @@ fn nothing_is_lost_or_counts_twice_while_each_node_dies() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn clients_read_and_listen_and_are_told_why_they_cannot_write() {
     let (cluster, http) = monitored(3);
     let node = cluster.others(cluster.leader())[0];
@@ -106,6 +108,7 @@ fn clients_read_and_listen_and_are_told_why_they_cannot_write() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_feeder_gets_round_limits_and_goes_on_when_there_is_memory() {
     let cluster = Cluster::start_new(1, &[]);
     assert_eq!(cluster.ask(1, &["config", "set", "maxmemory", "8mb"]), ok());

@@ -68,6 +68,7 @@ fn files_come_in_whole_or_not_at_all() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn after_a_killed_import_nothing_is_served_and_the_same_command_goes_on() {
     let (cluster, folder) = (Cluster::start_new(1, &[]), tempfile::tempdir().unwrap());
     let all = commands(&["INCR n"; 60_000].join("; "));

@@ -76,6 +76,7 @@ fn is_sent_away(reply: &Reply) -> bool {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_file_may_list_the_present_members_or_the_first_ones() {
     let mut club = Club::start();
     club.nodes[1] = None; // misses all changes
@@ -103,6 +104,7 @@ fn a_file_may_list_the_present_members_or_the_first_ones() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_founder_without_its_folder_finds_those_that_joined_it() {
     let mut club = Club::of(1);
     for number in [2, 3] {
@@ -123,6 +125,7 @@ fn a_founder_without_its_folder_finds_those_that_joined_it() {
 
 #[test]
 #[cfg_attr(not(target_os = "linux"), ignore = "needs 127.0.0.2")]
+#[cfg_attr(target_os = "linux", ignore = "slow")]
 fn all_hosts_get_new_addresses_by_their_files() {
     let mut club = Club::start();
     club.create(4);
@@ -152,6 +155,7 @@ fn all_hosts_get_new_addresses_by_their_files() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_node_that_nobody_reaches_does_not_count_until_it_is_moved() {
     let mut club = Club::start();
     let leader = club.leader();
@@ -190,6 +194,7 @@ fn a_node_that_nobody_reaches_does_not_count_until_it_is_moved() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_removed_node_serves_nothing_even_if_it_was_away() {
     let club = Club::start();
     for number in 1..=3 {
@@ -222,6 +227,7 @@ fn a_removed_node_serves_nothing_even_if_it_was_away() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn blocked_ports_for_nodes_are_why_there_is_no_leader() {
     let (mut cluster, elsewhere) = (Cluster::found(3, &[]), Ports::claim(3).expect("free ports"));
     for node in cluster.all() {
@@ -238,6 +244,7 @@ fn blocked_ports_for_nodes_are_why_there_is_no_leader() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_single_node_says_what_to_do_instead() {
     let mut club = Club::of(1);
     failed(&run(&["transfer", "--at", &club.address(1)]), 1, "only this node votes");

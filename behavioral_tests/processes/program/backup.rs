@@ -91,6 +91,7 @@ fn index(line: &str) -> u64 {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_restored_cluster_keeps_the_limit_that_was_set_and_forgets_the_memory_of_the_old_voters() {
     let cluster = Cluster::start_new(1, &[("RAFT_MEMORY", "128MiB")]);
     let small = |info: Info| info.number("raft_memory_of_smallest_voter") == 128 << 20;
@@ -120,6 +121,7 @@ fn a_restored_cluster_keeps_the_feed_on_and_refuses_the_cursors_of_the_old_one()
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_backup_under_load_has_all_that_was_answered_as_it_was_at_one_moment() {
     let settings = [
         ("RAFT_STORAGE_SNAPSHOT", "64KiB"),
@@ -173,6 +175,7 @@ fn a_backup_under_load_has_all_that_was_answered_as_it_was_at_one_moment() {
 
 /// A node that is cut off from the others has an old state, and does not know it.
 #[test]
+#[ignore = "slow"]
 fn a_node_that_is_cut_off_makes_no_backup() {
     let mut cluster = Cluster::create(&builder(3, &[]).links());
     cluster.start_all();
@@ -227,6 +230,7 @@ fn check(client: &mut Client) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn times_to_live_go_on_and_only_the_keys_that_match_are_taken() {
     let (cluster, folder, file) = small();
     check(&mut Restored::start(&file, &[]).client(0));
@@ -270,6 +274,7 @@ fn a_backup_as_commands_can_be_sent_to_a_cluster() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_times_to_live_of_fields_go_on_after_either_kind_of_backup() {
     let (cluster, empty) = (Cluster::start_new(1, &[]), Cluster::start_new(1, &[]));
     for line in [
@@ -326,6 +331,7 @@ fn redis_cli_sends_a_backup_to_a_cluster_and_to_redis() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn what_is_no_whole_backup_is_refused_before_anything_is_written() {
     let (cluster, folder, file) = small();
     let bytes = fs::read(&file).expect("a backup");

@@ -105,6 +105,7 @@ fn what_clients_should_not_ask_is_answered_and_changes_nothing() {
 /// The limit is 10,000 sessions. Beyond it the oldest are removed: a command in one of those is
 /// answered with `UNCERTAIN` and has no effect.
 #[test]
+#[ignore = "slow"]
 fn of_a_hundred_thousand_sessions_of_one_client_the_newest_are_there() {
     const ALL: usize = 100_000;
     let cluster = Cluster::start_new(1, &[]);
@@ -208,6 +209,7 @@ const LONGER: Harm = |bytes| bytes.push(b'?');
 /// The older snapshot and the log after it replace the newest snapshot: nothing is lost, and the
 /// node logs which file is unusable, and why.
 #[test]
+#[ignore = "slow"]
 fn the_newest_snapshot_may_be_worth_nothing() {
     let foreign = with_snapshots();
     let theirs = snapshots(&foreign.data(1)).pop().expect("a snapshot");
@@ -247,6 +249,7 @@ fn the_newest_snapshot_may_be_worth_nothing() {
 /// Nothing can replace the entries that the log no longer holds, so the node refuses to start, and
 /// leaves all files as they are.
 #[test]
+#[ignore = "slow"]
 fn a_node_without_the_snapshot_that_its_log_follows_does_not_start() {
     let cluster = with_snapshots();
     let data = cluster.data(1);

@@ -97,6 +97,7 @@ fn number_after(reader: &mut impl BufRead, kind: char) -> Option<usize> {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_cluster_of_its_own_is_loaded_and_leaves_nothing_behind() {
     let folder = tempfile::tempdir().expect("a folder");
     let made = folder.path().join("made");
@@ -137,6 +138,7 @@ fn a_load_is_told_in_words_and_the_open_loop_sends_what_is_due() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_leader_is_killed_paused_and_stopped_and_no_client_of_the_others_gets_an_error() {
     for fault in ["kill", "pause", "stop"] {
         let output = run(&["failover", "--times", "2", "--fault", fault, "-o", "json"]);
@@ -155,6 +157,7 @@ fn a_leader_is_killed_paused_and_stopped_and_no_client_of_the_others_gets_an_err
 }
 
 #[test]
+#[ignore = "slow"]
 fn cost_is_measured_along_its_causes_and_drawn() {
     let folder = tempfile::tempdir().expect("a folder");
     let plots = folder.path().join("made/plots");
@@ -200,6 +203,7 @@ fn much_data_is_measured_beside_redis_idle_and_under_load() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn snapshots_and_sessions_are_measured_on_nodes_that_have_them() {
     let only = "once,sessions,snapshot,catchup,time";
     let output = run(&["growth", "--quick", "--only", only, "-o", "json"]);
@@ -239,6 +243,7 @@ fn snapshots_and_sessions_are_measured_on_nodes_that_have_them() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn what_was_measured_is_kept_when_descriptors_end_a_series() {
     let program = env!("CARGO_BIN_EXE_raft");
     let script = format!(
@@ -253,6 +258,7 @@ fn what_was_measured_is_kept_when_descriptors_end_a_series() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn without_redis_our_column_is_printed_and_how_to_install_it() {
     let empty = tempfile::tempdir().expect("a folder");
     let mut command = Command::new(env!("CARGO_BIN_EXE_raft"));
@@ -290,6 +296,7 @@ fn a_server_that_cannot_be_reached_is_named() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn wrong_usage_exits_2_and_says_what_was_expected() {
     let none = u32::MAX.to_string();
     for (arguments, line) in [
@@ -390,6 +397,7 @@ fn what_is_no_redis_is_told_so() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_server_that_stalls_shows_in_what_was_due_meanwhile() {
     const STALL: Duration = Duration::from_millis(300);
     let address = server(|stream| {
@@ -425,6 +433,7 @@ fn a_server_that_stalls_shows_in_what_was_due_meanwhile() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_server_that_never_answers_is_given_up() {
     let address = server(|stream| {
         let _ = stream.read_to_end(&mut Vec::new());

@@ -127,6 +127,7 @@ fn a_failed_line_makes_the_exit_code_1_and_the_rest_runs() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_subscriber_and_a_waiter_outlive_the_leader_while_the_prompt_goes_on() {
     let mut process = start_and_wait(&[]);
     for (lines, shown) in [
@@ -160,6 +161,7 @@ fn a_refusal_under_at_is_an_answer() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn lines_from_arguments_and_from_a_file() {
     let played = play("", &["--nodes", "1", "-e", "incr a", "-e", "quit", "-e", "incr a"]);
     assert_eq!(played.code, Some(0), "{played:?}");
@@ -175,6 +177,7 @@ fn lines_from_arguments_and_from_a_file() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn without_a_majority_nothing_is_counted_and_restarts_heal() {
     let script = "incr hits\nkill leader\nkill leader\nincr hits\n\
                   restart 1\nrestart 2\nrestart 3\nget hits\n";
@@ -207,6 +210,7 @@ fn what_is_so_already_is_said_and_no_failure() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_paused_leader_is_replaced_and_follows_when_it_goes_on() {
     let script = "incr hits\npause leader\nincr hits\nstatus\n";
     let played = play(script, &[]);
@@ -225,6 +229,7 @@ fn table(answers: &[String]) -> Vec<Vec<&str>> {
 }
 
 #[test]
+#[ignore = "slow"]
 fn of_a_partition_the_majority_serves_and_healing_brings_all_together() {
     let script = "incr hits\npartition 1 | 2,3\nincr hits\nstatus\nat 1 incr hits\nheal\n\
                   at 1 get hits\nat 2 get hits\nat 3 get hits\n";
@@ -249,6 +254,7 @@ fn of_a_partition_the_majority_serves_and_healing_brings_all_together() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn an_isolated_leader_is_replaced_and_follows_when_it_is_healed() {
     let script = "incr hits\nisolate leader\nincr hits\nheal\nincr hits\nstatus\n";
     let played = play(script, &["--nodes", "5"]);
@@ -263,6 +269,7 @@ fn an_isolated_leader_is_replaced_and_follows_when_it_is_healed() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn where_no_group_has_a_majority_nobody_serves() {
     let script = "partition 1\nincr hits\nstatus\nheal\nincr hits\n";
     let played = play(script, &[]);
@@ -277,6 +284,7 @@ fn where_no_group_has_a_majority_nobody_serves() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_slow_leader_takes_its_time_until_it_is_healed() {
     // With `--slow` the election timeouts are so long that the delay causes no election.
     let script = "slow leader 300ms\nincr hits\nstatus\nheal\nstatus\n";
@@ -298,6 +306,7 @@ fn a_slow_leader_takes_its_time_until_it_is_healed() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn chaos_under_load_is_survived_and_checked() {
     let script =
         "incr hits\nkill 2\nload on\nchaos 8s\nload off\nincr hits\nstatus\nlog\nhelp\nverify\n";
@@ -353,6 +362,7 @@ fn nothing_outlives_the_end_of_the_input() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn nothing_outlives_a_killed_demonstration_not_even_a_paused_node() {
     let mut process = start_and_wait(&[]);
     let parts = Parts::of(&process);
@@ -376,6 +386,7 @@ fn no_node_outlives_the_demonstration_even_if_the_guard_is_gone() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn nothing_outlives_a_demonstration_that_is_killed_amid_chaos() {
     let mut process = start_and_wait(&[]);
     let parts = Parts::of(&process);
@@ -396,6 +407,7 @@ fn nothing_outlives_ctrl_c() {
 /// Closing a terminal session sends SIGHUP, and stopping a service SIGTERM, to all of its
 /// processes, the guard included.
 #[test]
+#[ignore = "slow"]
 fn nothing_outlives_a_session_that_is_closed() {
     for signal in [Signal::HUP, Signal::TERM] {
         let mut process = Process::start(of_a_terminal(&demo(&[])).stdin(Stdio::piped()));
@@ -448,6 +460,7 @@ fn kept_data_stays() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_transaction_is_one_command_and_one_that_is_lost_lets_nothing_through() {
     let script = "multi\nincr hits\nincr hits\nexec\nget hits\nset a 1\nget a\nverify\n\
                   multi\nincr hits\nkill leader\nincr hits\nexec\nget hits\n";

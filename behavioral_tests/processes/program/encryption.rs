@@ -63,6 +63,7 @@ pub fn fails(command: &mut Command, why: &str) -> Option<i32> {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_cluster_serves_and_mends_a_lost_disk_over_tls() {
     let authority = Authority::default();
     let (mut cluster, trusted) = (found(3, &authority), authority.file());
@@ -85,6 +86,7 @@ fn a_cluster_serves_and_mends_a_lost_disk_over_tls() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_memory_limit_follows_the_voters_over_tls_and_whatever_the_default_user_may_do() {
     let authority = Authority::default();
     let (mut cluster, trusted) = (found(3, &authority), authority.file());
@@ -124,6 +126,7 @@ fn no_client_gets_in_without_a_valid_certificate() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn files_are_renewed_without_a_restart_and_only_by_valid_ones() {
     let (old, new) = (Authority::default(), Authority::default());
     let mut cluster = found(1, &old);
@@ -139,6 +142,7 @@ fn files_are_renewed_without_a_restart_and_only_by_valid_ones() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_node_does_not_start_with_files_that_others_would_refuse() {
     let (authority, other) = (Authority::default(), Authority::default());
     let cluster = found(1, &authority);
@@ -187,6 +191,7 @@ fn redis_cli_gets_in_with_and_without_tls_where_it_is_allowed() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_end_of_an_authority_is_a_trouble_until_it_is_renewed() {
     let (old, new, spare) =
         (Authority::until(2001), Authority::default(), Ports::claim(1).unwrap());

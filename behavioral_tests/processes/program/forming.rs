@@ -139,6 +139,7 @@ fn a_majority_waits_for_the_last_member_and_says_so() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn later_and_emptied_nodes_join_and_a_removed_one_stays_out() {
     let mut site = Site { authority: Some(Authority::default()), ..Site::new() };
     let ([a, mut b, c], id) = site.found();
@@ -162,6 +163,7 @@ fn later_and_emptied_nodes_join_and_a_removed_one_stays_out() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn nodes_whose_lists_or_secrets_differ_found_nothing() {
     let site = Site::new();
     let (mut a, _b) = (site.start(0, &[]), site.start(1, &[]));
@@ -175,6 +177,7 @@ fn nodes_whose_lists_or_secrets_differ_found_nothing() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn no_empty_cluster_is_founded_beside_data_or_with_a_pinned_id() {
     let site = Site::new();
     let (nodes, id) = site.found();
@@ -206,6 +209,7 @@ fn no_empty_cluster_is_founded_beside_data_or_with_a_pinned_id() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_foreign_or_unwritable_volume_is_refused() {
     let (site, other) = (Site::new(), Site::new());
     let ((_, foreign), ([_a, _b, mut c], id)) = (other.found(), site.found());
@@ -223,6 +227,7 @@ fn a_foreign_or_unwritable_volume_is_refused() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_restored_node_is_joined_by_the_empty_ones() {
     let site = Site::new();
     let (nodes, _) = site.found();
@@ -238,6 +243,7 @@ fn a_restored_node_is_joined_by_the_empty_ones() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn hosts_that_have_restored_one_backup_do_not_serve_side_by_side() {
     let site = Site::new();
     let (nodes, _) = site.found();
@@ -263,6 +269,7 @@ fn hosts_that_have_restored_one_backup_do_not_serve_side_by_side() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_password_changes_without_an_outage() {
     let site = Site::new();
     let ([mut a, _b, _c], _) = site.found();
@@ -276,6 +283,7 @@ fn the_password_changes_without_an_outage() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn subcommands_fall_back_on_the_certificates_and_the_secret_of_the_node() {
     let site = Site { authority: Some(Authority::default()), ..Site::new() };
     let _nodes =
@@ -364,6 +372,7 @@ fn a_standalone_node_and_its_subcommands_share_an_env_file() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_demonstration_takes_no_settings_of_a_node() {
     let output = Site::new().run(0, &["demo", "-e", "set kept yes"]);
     assert!(output.status.success(), "{output:?}");

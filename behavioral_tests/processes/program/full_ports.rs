@@ -30,6 +30,7 @@ fn returns_after_a_lost_disk(mut cluster: Cluster) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn an_emptied_member_returns_through_full_ports() {
     for settings in [&[MAX_CLIENTS][..], &[MAX_CLIENTS, PASSWORD], &[MAX_CLIENTS, SECRET]] {
         let mut cluster = Cluster::found(3, settings);
@@ -41,6 +42,7 @@ fn an_emptied_member_returns_through_full_ports() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn an_emptied_member_returns_through_full_ports_with_tls() {
     let authority = Authority::default();
     let mut cluster = encryption::found(3, &authority);
@@ -51,6 +53,7 @@ fn an_emptied_member_returns_through_full_ports_with_tls() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_reserve_is_bounded_and_serves_no_application() {
     let mut cluster = Cluster::found(1, &[MAX_CLIENTS, SECRET]);
     cluster.start_all();

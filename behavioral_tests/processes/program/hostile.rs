@@ -145,6 +145,7 @@ const FORM: &[u8] = b"POST / HTTP/1.1\r\nHost: localhost\r\nContent-Type: text/p
     SET key lost\r\nFLUSHALL\r\n";
 
 #[test]
+#[ignore = "slow"]
 fn a_web_page_can_do_nothing_at_either_port() {
     for transport in ["zeromq", "tcp"] {
         let settings = [ALONE[0], ALONE[1], ("RAFT_PEER_TRANSPORT", transport)];
@@ -183,6 +184,7 @@ fn ready(name: &str) -> Vec<u8> {
 }
 
 #[test]
+#[ignore = "slow"]
 fn noise_on_the_peers_port_stops_nothing() {
     let mut cluster = Cluster::start_new(3, &PATIENT);
     cluster.caught_up();
@@ -332,6 +334,7 @@ fn refused_frames(client: &mut Client) -> u64 {
 }
 
 #[test]
+#[ignore = "slow"]
 fn frames_of_which_anything_is_wrong_are_dropped_and_counted() {
     let mut cluster = Cluster::start_new(3, &PATIENT);
     assert_eq!(cluster.ask(1, &["SET", "key", "0"]), ok());

@@ -127,6 +127,7 @@ fn names(folder: &Path) -> Vec<String> {
 /// Kills `raft init` at different moments. Run again it must succeed, or find the cluster complete,
 /// and leave no other files.
 #[test]
+#[ignore = "slow"]
 fn an_interrupted_init_is_no_obstacle() {
     let folder = tempfile::tempdir().expect("a folder");
     let expected = ["n1", "n1.toml", "n2", "n2.toml"];

@@ -49,6 +49,7 @@ fn votes_again(cluster: &mut Cluster, node: usize) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_node_whose_folder_was_removed_gets_everything_again() {
     let mut cluster = Cluster::start_new(3, &[]);
     fill(&cluster, 0..200);
@@ -81,6 +82,7 @@ fn a_node_whose_folder_was_removed_gets_everything_again() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_node_with_an_older_folder_gets_what_it_lacks() {
     let (mut cluster, [_, old, _]) = filled();
     let folders = copy_folder(&mut cluster, old);
@@ -97,6 +99,7 @@ fn a_node_with_an_older_folder_gets_what_it_lacks() {
 /// The leader that knows what the older folder lacks is gone. With the vote of that node, one might
 /// lead that lacks it, too.
 #[test]
+#[ignore = "slow"]
 fn a_node_with_an_older_folder_elects_nobody() {
     let (mut cluster, [leader, old, other]) = filled();
     let folders = copy_folder(&mut cluster, old);
@@ -168,6 +171,7 @@ fn is_noticed_after_a_stop(mut cluster: Cluster, [old, other]: [usize; 2], folde
 }
 
 #[test]
+#[ignore = "slow"]
 fn an_older_folder_is_noticed_though_all_nodes_had_stopped() {
     let (mut cluster, [_, old, other]) = filled();
     let folders = copy_folder(&mut cluster, old);
@@ -175,6 +179,7 @@ fn an_older_folder_is_noticed_though_all_nodes_had_stopped() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_copy_of_a_running_leader_is_noticed_though_all_nodes_had_stopped() {
     let (mut cluster, [old, other, _]) = filled();
     let folders = copy_running(&mut cluster, old);
@@ -185,6 +190,7 @@ fn a_copy_of_a_running_leader_is_noticed_though_all_nodes_had_stopped() {
 /// Nobody has had the time to remember anything. The node with the last writes is too slow to be
 /// elected.
 #[test]
+#[ignore = "slow"]
 fn a_copy_that_nobody_notices_loses_nothing_if_all_nodes_start() {
     let (mut cluster, [old, other, complete]) = filled();
     let folders = copy_running(&mut cluster, old);
@@ -200,6 +206,7 @@ fn a_copy_that_nobody_notices_loses_nothing_if_all_nodes_start() {
 
 /// The only node that could have noticed the copy comes too late.
 #[test]
+#[ignore = "slow"]
 fn a_node_keeps_answered_writes_from_a_leader_that_a_copy_has_elected() {
     let (mut cluster, [old, other, complete]) = filled();
     let folders = copy_running(&mut cluster, old);
@@ -234,6 +241,7 @@ fn serve_beside(cluster: &Cluster, node: usize, data: &Path, ports: &Ports) -> C
 }
 
 #[test]
+#[ignore = "slow"]
 fn an_empty_folder_does_not_take_the_name_of_a_living_voter() {
     let (cluster, nodes) = filled();
     let (empty, ports) = (cluster.folder().join("empty"), Ports::claim(2).expect("free ports"));
@@ -248,6 +256,7 @@ fn an_empty_folder_does_not_take_the_name_of_a_living_voter() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn late_frames_of_its_last_run_do_not_make_a_node_a_copy() {
     let mut cluster = Cluster::create(&builder(3, &[]).links());
     cluster.start_all();
@@ -261,6 +270,7 @@ fn late_frames_of_its_last_run_do_not_make_a_node_a_copy() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_copy_of_a_node_refuses_to_run_beside_it() {
     let cluster = Cluster::start_new(3, &[]);
     fill(&cluster, 0..10);
@@ -278,6 +288,7 @@ fn a_copy_of_a_node_refuses_to_run_beside_it() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn two_emptied_folders_of_three_elect_nobody() {
     let mut cluster = Cluster::start_new(3, &[]);
     fill(&cluster, 0..20);
@@ -323,6 +334,7 @@ fn two_emptied_folders_of_three_elect_nobody() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn an_emptied_folder_is_refused_if_nobody_is_there_or_it_is_not_wanted() {
     let mut cluster = Cluster::create(&builder(3, &[("RAFT_CLUSTER_READMIT", "false")]));
     fs::remove_dir_all(cluster.data(1)).expect("a folder");

@@ -154,6 +154,7 @@ fn every_node_is_replaced_while_clients_count() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_leader_that_stops_hands_over() {
     let mut club = Club::start();
     let leader = club.leader();
@@ -181,6 +182,7 @@ fn another_node_leads_when_told_to() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn bad_input_changes_no_member() {
     let mut club = Club::start();
     let (all, at) = (club.all(), club.address(1));

@@ -83,6 +83,7 @@ fn only_the_page_itself_reads_the_data_and_presses_buttons() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_cluster_without_a_leader_is_shown_with_password_and_tls_but_none_of_its_data() {
     let authority = Authority::default();
     let (mut cluster, trusted) = (found(3, &authority), authority.file());

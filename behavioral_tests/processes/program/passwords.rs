@@ -63,6 +63,7 @@ fn subcommands_and_an_emptied_node_log_in_with_the_password() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_node_that_starts_alone_or_has_missed_the_users_lets_no_stranger_in() {
     let mut cluster = Cluster::start_new(3, &[]);
     assert_eq!(cluster.ask(1, &["SET", "a", "1"]), ok());

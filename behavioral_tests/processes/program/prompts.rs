@@ -8,6 +8,7 @@ const CTRL_C: &str = "\x03";
 const CTRL_D: &str = "\x04";
 
 #[test]
+#[ignore = "slow"]
 fn ctrl_c_ends_what_the_demonstration_does_and_not_the_cluster() {
     let mut demo = Terminal::start(raft().arg("demo"));
     demo.shows("raft> ");

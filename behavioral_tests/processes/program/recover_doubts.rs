@@ -64,6 +64,7 @@ fn recover(from: &[&Path], words: &[&str], code: i32, part: &str) -> String {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_wrong_directory_is_skipped() {
     let (_cluster, [wrong, other]) = killed();
     fs::write(wrong.join(storage::WRONG_DATA), "").unwrap();
@@ -74,6 +75,7 @@ fn a_wrong_directory_is_skipped() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_suspect_directory_is_named_and_is_the_second_choice() {
     let (_cluster, [suspect, other]) = killed();
     let disk = FolderDisk::open(&suspect).unwrap();
@@ -91,6 +93,7 @@ fn a_suspect_directory_is_named_and_is_the_second_choice() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_log_that_has_lost_its_end_is_recovered_only_on_request() {
     let (_cluster, [damaged, other]) = killed();
     let (segment, mut bytes, at) = last_value(&damaged);

@@ -199,6 +199,7 @@ fn requests_are_drawn_into_slots() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_benchmark_measures_a_node() {
     use raft::bench::{Load, fill, generator, machine, probe::Probe, requests::Operation};
 

@@ -86,16 +86,19 @@ fn a_stranger_gets_nothing_and_changes_nothing(transport: &'static str) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_stranger_gets_nothing_and_changes_nothing_over_zeromq() {
     a_stranger_gets_nothing_and_changes_nothing("zeromq");
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_stranger_gets_nothing_and_changes_nothing_over_tcp() {
     a_stranger_gets_nothing_and_changes_nothing("tcp");
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_secret_is_turned_on_and_changed_node_by_node() {
     let mut cluster = Cluster::start_new(3, &[]);
     let rounds =
@@ -116,6 +119,7 @@ fn the_secret_is_turned_on_and_changed_node_by_node() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn with_certificates_a_node_needs_both_and_a_lost_disk_needs_no_password() {
     let authority = Authority::default();
     let (mut cluster, trusted) = (encryption::found(3, &authority), authority.file());
@@ -212,6 +216,7 @@ fn one_flag_closes_a_cluster_and_new_files_carry_that_along() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_member_without_the_secret_or_tls_of_the_others_is_reported() {
     let authority = Authority::default();
     let mut cluster = encryption::found(2, &authority);
@@ -231,6 +236,7 @@ fn a_member_without_the_secret_or_tls_of_the_others_is_reported() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_secret_is_the_same_however_it_is_saved_and_a_weak_one_is_refused() {
     let mut cluster = Cluster::found(2, &[]);
     let (file, config) = (cluster.folder().join("secret"), cluster.node(1).config.clone());

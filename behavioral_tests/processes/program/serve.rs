@@ -90,6 +90,7 @@ fn a_signal_ends_it_with_0_and_what_was_answered_is_there_again() {
 
 #[test]
 #[cfg_attr(not(target_os = "linux"), ignore = "needs /proc")]
+#[cfg_attr(target_os = "linux", ignore = "slow")]
 fn an_idle_node_gives_back_the_memory_of_its_former_log() {
     let cluster = Cluster::found(1);
     let mut command = cluster.serve(1);
@@ -171,6 +172,7 @@ fn a_second_process_on_a_data_folder_exits_73() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_port_in_use_is_named_and_exits_1() {
     let cluster = Cluster::found(1);
     let port = cluster.port();

@@ -165,6 +165,7 @@ fn a_backup_goes_through_pipes_onto_a_new_volume() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn nodes_have_the_names_that_they_were_given() {
     let (folder, ports) = (tempfile::tempdir().expect("a folder"), Ports::claim(3).expect("ports"));
     let path = folder.path().to_str().expect("text");

@@ -86,6 +86,7 @@ fn limit(cluster: &Cluster, node: usize, name: &str) -> (u64, Option<u64>) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn what_a_node_holds_stays_within_its_limits() {
     let small = [("RAFT_STORAGE_SNAPSHOT", "64KiB"), ("RAFT_STORAGE_SEGMENT", "1MiB")];
     let cluster = Cluster::start_new(3, &small);
@@ -133,6 +134,7 @@ fn what_a_node_holds_stays_within_its_limits() {
 /// The leader stops sending a snapshot to a follower that takes nothing for two seconds. It logs
 /// this once, however long the follower is away.
 #[test]
+#[ignore = "slow"]
 fn a_node_that_takes_nothing_of_a_snapshot_is_given_up_and_said() {
     let small = [("RAFT_STORAGE_SNAPSHOT", "64KiB")];
     let mut cluster = Cluster::start_new(3, &small);

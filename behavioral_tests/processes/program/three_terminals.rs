@@ -110,6 +110,7 @@ fn a_counter_in_three_terminals() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_first_terminal_says_what_it_waits_for() {
     let ports = Ports::claim(10).expect("free ports");
     let folder = tempfile::tempdir().expect("a folder");
@@ -237,6 +238,7 @@ fn a_terminal_that_is_held_back_holds_nothing_else() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_closed_terminal_ends_it_unless_it_was_started_to_outlive_that() {
     let ports = Ports::claim(10).expect("free ports");
     let folder = tempfile::tempdir().expect("a folder");

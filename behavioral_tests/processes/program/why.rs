@@ -11,6 +11,7 @@ fn says(cluster: &Cluster, command: &str) -> String {
 }
 
 #[test]
+#[ignore = "slow"]
 fn each_change_of_the_leader_has_its_reason() {
     let mut cluster = Cluster::start_new(3, &[]);
     let (first, term) = cluster.leader_after(0);

@@ -99,7 +99,7 @@ impl Detector {
                 let programs = workspace.tests(&BTreeSet::from([target.as_str()]))?;
                 let program = &programs[target];
                 let mut command = Command::new(&program.executable);
-                command.current_dir(&program.folder).args([name, "--exact"]);
+                command.current_dir(&program.folder).args([name, "--exact", "--include-ignored"]);
                 Ok(verdict::of_test(name, &end_of(command, &output)?))
             }
         }

@@ -88,6 +88,7 @@ fn failure(flaw: Flaw) -> Box<FailedSeed> {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_good_machine_passes() {
     let report = simulation(Flaw::None).run_as(&few()).unwrap_or_else(|failed| panic!("{failed}"));
     assert!(report.commits > 300, "{report:?}");

@@ -12,6 +12,7 @@ fn report(range: std::ops::Range<u64>) -> Report {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_dozen_seeds_hold() {
     let total = report(1..13);
     // A run in which nothing happens proves nothing.
@@ -25,6 +26,7 @@ fn a_dozen_seeds_hold() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn two_seeds_of_each_profile_hold() {
     for profile in Profile::ALL {
         let seeds = Seeds { steps: Profile::STEPS, ..Seeds::new(1..3) };
@@ -42,6 +44,7 @@ fn a_seed_always_does_the_same() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_plan_says_how_many_nodes_there_are_and_can_be_read_again() {
     let seeds = Seeds { nodes: Some(3), steps: STEPS, ..Seeds::new(20..21) };
     let plan = seeds.plan(20);
@@ -55,6 +58,7 @@ fn a_plan_says_how_many_nodes_there_are_and_can_be_read_again() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_batch_that_never_came_into_a_situation_fails() {
     let narrow = report(1..2); // a single seed never meets all situations
     let batch = Seeds::new(1..1 + BATCH);

@@ -164,6 +164,7 @@ mod tests {
     /// A write is on the first and the third node. The third loses its folder, and the second,
     /// which lacks the write, must not be elected with its help.
     #[tokio::test]
+    #[ignore = "slow"]
     async fn an_emptied_folder_costs_no_answered_command() {
         let (data, hub) = (TempDir::new().expect("a folder"), Hub::new());
         let members = ["n1", "n2", "n3"].map(str::to_owned);

@@ -3,7 +3,7 @@
 
 use std::path::Path;
 
-use config::{Config, ConfigError, KEYS, Loaded};
+use config::{Address, Config, ConfigError, KEYS, Loaded};
 
 use super::{Choices, Marks, Target, within};
 
@@ -19,6 +19,7 @@ pub const TARGET: Target = Target {
         "a member is wrong",
         "a missing key",
         "an odd value in force",
+        "variables in force",
     ],
     longest: 400,
 };
@@ -77,10 +78,16 @@ fn check(bytes: &[u8]) -> Marks {
     let text = match choices.below(4) {
         0 => String::from_utf8_lossy(choices.rest()).into_owned(),
         1 => return an_unknown_key(&mut choices),
+        2 if bytes.len().is_multiple_of(2) => variables(&mut choices),
         _ => changed(&mut choices),
     };
     let mut marks = Marks::new();
     match read(&text) {
+        Ok(loaded) if text.to_uppercase().contains("RAFT_") => {
+            Address::read(&loaded.config.client_listen).expect("a host and a port");
+            Address::read(&loaded.config.peer_listen).expect("a host and a port");
+            marks.insert("variables in force");
+        }
         Ok(loaded) => {
             survives(&loaded);
             let names_only = text == BASE;
@@ -136,6 +143,19 @@ fn changed(choices: &mut Choices) -> String {
         }
     }
     lines.iter().map(|line| format!("{line}\n")).collect()
+}
+
+/// An env file of a standalone node, with further variables and stray bytes.
+fn variables(choices: &mut Choices) -> String {
+    let mut text = "RAFT_STANDALONE=true\n".to_owned();
+    for _ in 0..choices.below(4) {
+        text += choices.one_of(&["", "export "]);
+        text +=
+            &format!("{}={}", KEYS[choices.below(KEYS.len())].variable(), choices.one_of(&VALUES));
+        text += &String::from_utf8_lossy(choices.bytes(2));
+        text.push('\n');
+    }
+    text
 }
 
 /// An otherwise valid file with an unknown key is refused.

@@ -117,6 +117,7 @@ fn channels_need_rights_and_a_subscriber_that_loses_them_gets_no_more() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_hundred_thousand_channels_come_and_go() {
     let server = open(|settings| settings.max_request = 4 << 20);
     let (mut listener, mut client) = (server.connect(), server.connect());

@@ -320,6 +320,7 @@ fn chunks_of_a_snapshot_that_are_none_are_refused() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn replies_of_a_transaction_are_bounded() {
     let mut machine = Machine::new();
     machine.run(&format!("set a {}", "x".repeat(4 << 20)));

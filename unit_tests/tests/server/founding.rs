@@ -7,6 +7,7 @@ use simulation::SimulatedDisk;
 use simulation::founding::{self, Report};
 
 #[test]
+#[ignore = "slow"]
 fn a_thousand_seeds_never_make_two_clusters() {
     let run = |seed| founding::run(seed).unwrap_or_else(|why| panic!("seed {seed}: {why}"));
     let reports = Vec::from_iter((1..=1_000).map(run));

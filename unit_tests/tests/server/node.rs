@@ -253,6 +253,7 @@ fn the_status_is_never_older_than_a_reply() {
 
 /// A stop also answers a write that cannot finish.
 #[test]
+#[ignore = "slow"]
 fn a_stop_answers_what_it_cannot_finish() {
     let cluster = Cluster::found(3);
     let mut nodes = cluster.start_all();

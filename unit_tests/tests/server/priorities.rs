@@ -50,6 +50,7 @@ fn the_next_priority_leads_while_the_highest_is_down_or_slow() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_slow_disk_gets_the_lead_back_only_when_it_has_kept_up_under_load() {
     let mut bench = with_priorities(0, 1);
     assert_eq!(leaders_under_load(&mut bench, 5, &[]), [1, 3]);

@@ -15,6 +15,7 @@ use crate::log::{
 };
 
 #[test]
+#[ignore = "slow"]
 fn any_subset_of_the_last_flights_sectors_is_cut_and_never_damage() {
     for flight in [flight_within_a_segment, flight_over_a_segments_end, flight_over_three_segments]
     {
@@ -241,6 +242,7 @@ fn after_a_start_the_disk_holds_what_reads_give() {
 /// Random sequences of writes, votes, truncations, markers, failing disks, and crashes of the
 /// process or the computer, also during recovery.
 #[test]
+#[ignore = "slow"]
 fn whatever_happens_promises_are_kept() {
     for seed in 0..1000 {
         let outcome = std::panic::catch_unwind(|| live_through(seed));

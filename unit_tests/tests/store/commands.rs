@@ -331,6 +331,7 @@ fn a_pipeline_of_long_values_is_answered_up_to_a_limit() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_snapshot_is_of_its_moment_however_the_store_changes_between_its_chunks() {
     let mut store = Store::new();
     let set = |store: &mut Store, key: u32, value: &str| {

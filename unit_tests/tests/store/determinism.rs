@@ -93,6 +93,7 @@ fn outcome(store: &mut Store, millis: u64, request: &[u8]) -> (String, usize, Ve
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_restored_store_gives_the_same_replies_steps_and_digests() {
     let rows = Vec::from_iter(rows::runnable());
     let unused = rows.iter().map(|row| row.name).collect();

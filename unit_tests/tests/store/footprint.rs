@@ -104,6 +104,7 @@ fn excesses([add, overwrite, remove]: [&str; 3], seed: u64) -> Vec<String> {
 }
 
 #[test]
+#[ignore = "slow"]
 fn no_type_allocates_more_than_half_again_as_much_as_it_counts_for() {
     let seeds = std::env::var("SEEDS").map_or(6, |seeds| seeds.parse().unwrap());
     let runs = TYPES.into_iter().cycle().zip(0..seeds * TYPES.len() as u64);

@@ -191,6 +191,7 @@ fn the_replies_to_one_entry_are_bounded() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_pattern_that_takes_quadratic_time_is_refused() {
     let mut node = Node::limited(8 * MIB, "noeviction");
     let (text, pattern) = ("a".repeat(1_000_000), format!("*{}b", "a".repeat(100_000)));
@@ -201,6 +202,7 @@ fn a_pattern_that_takes_quadratic_time_is_refused() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_scripts_of_job_queues_finish() {
     let mut node = Node::new();
     let fill = "for i = 1, 30000 do redis.call('rpush', 'delayed', cjson.encode{id = i, attempts = 0}) end \

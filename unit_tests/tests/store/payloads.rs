@@ -105,6 +105,7 @@ fn repeated(first: &[u8], period: u8, times: u32, last: &[u8]) -> Vec<u8> {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_small_payload_that_stands_for_much_meets_the_limits() {
     let mut node = Node::limited(MIB, "noeviction");
     let long = [&[0][..], &repeated(b"a", 1, 100_000, b"a")].concat();

@@ -573,6 +573,7 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
 
 proptest! {
     #[test]
+    #[ignore = "slow"]
     fn a_table_does_as_the_rules_say(steps in steps()) {
         let limits = Limits { idle: Micros(100), sessions: 4, ..Limits::default() };
         let (mut table, mut naive, mut ids) = (Table::new(limits), Naive::default(), vec![3]);

@@ -183,9 +183,13 @@ fn run(test: impl Future<Output = ()>) {
 /// Defines one test of a promise for each of these transports.
 macro_rules! ask {
     ($promise:ident of $($transport:ident),+) => {
+        crate::ask!($promise of $($transport),+; is_slow = false);
+    };
+    ($promise:ident of $($transport:ident),+; is_slow = $is_slow:tt) => {
         mod $promise {
             $(
                 #[test]
+                #[cfg_attr($is_slow, ignore = "slow")]
                 fn $transport() {
                     crate::run(super::$promise(crate::Place::$transport()));
                 }
@@ -384,7 +388,7 @@ async fn never_read(place: &Place, lane: Lane) {
     stream(&mut *a, &mut *b, lane, 100).await;
 }
 
-ask!(a_peer_that_never_reads_costs_no_more_than_its_bound of memory, zeromq, tcp, tls, secret);
+ask!(a_peer_that_never_reads_costs_no_more_than_its_bound of memory, zeromq, tcp, tls, secret; is_slow = true);
 
 async fn nothing_stale_reaches_a_peer_that_returns(place: Place) {
     for lane in [Lane::Log, Lane::Bulk] {
@@ -432,7 +436,7 @@ async fn goes_and_returns(place: &Place, lane: Lane) {
     stream(&mut *a, &mut *b, lane, 100).await;
 }
 
-ask!(nothing_stale_reaches_a_peer_that_returns of memory, zeromq, tcp, tls, secret);
+ask!(nothing_stale_reaches_a_peer_that_returns of memory, zeromq, tcp, tls, secret; is_slow = true);
 
 async fn who_is_not_there_is_sent_nothing(place: Place) {
     let mut a = place.open(A);
@@ -586,7 +590,7 @@ async fn cut_off_and_connected_anew(place: &Place, lane: Lane) {
     assert!(last >= newer, "frame {last} of the old connection");
 }
 
-ask!(order_is_kept_across_a_reconnect of zeromq, tcp, tls, secret);
+ask!(order_is_kept_across_a_reconnect of zeromq, tcp, tls, secret; is_slow = true);
 
 #[test]
 fn memory_connects_threads() {

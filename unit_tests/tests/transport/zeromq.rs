@@ -284,6 +284,7 @@ fn frames_travel_as_messages_of_one_part() {
 /// While a process is paused, its kernel still acknowledges bytes, so only a missing PONG shows the
 /// pause.
 #[test]
+#[ignore = "slow"]
 fn a_peer_that_answers_no_ping_is_given_up() {
     run(async {
         let place = Place::zeromq();

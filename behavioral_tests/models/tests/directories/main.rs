@@ -20,11 +20,13 @@ fn both_processes_of_one_id_stand() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_member_is_replaced_twice() {
     holds("D5");
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_removal_is_rolled_back() {
     holds("D7");
 }

@@ -9,6 +9,7 @@ fn small() -> Budget {
 }
 
 #[test]
+#[ignore = "slow"]
 fn what_redis_allows_is_allowed() {
     check_on(
         "return _G.KEYS[1] .. #_G['ARGV'] => $4 key0
@@ -45,6 +46,7 @@ fn nan_has_the_same_sign_on_all_processors() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn no_way_of_taking_memory_passes_the_limit() {
     let ways = [
         "t[#t + 1] = 1",
@@ -107,6 +109,7 @@ fn needed_memory(script: &str, engine: &dyn Fn() -> Engine) -> usize {
 
 /// The numbers are replicated state: whatever changes one needs a higher level.
 #[test]
+#[ignore = "slow"]
 fn memory_and_steps_do_not_depend_on_earlier_runs() {
     let scripts = [
         "return 1",

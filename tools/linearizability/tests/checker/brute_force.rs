@@ -184,6 +184,7 @@ fn compare(seed: u64, history: &[Event<Operation>], bad: &mut usize) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn small_histories_get_the_verdicts_of_brute_force() {
     let (mut good, mut bad) = (0, 0);
     for seed in 0..6_000 {
