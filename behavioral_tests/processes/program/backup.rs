@@ -349,7 +349,7 @@ fn what_is_no_whole_backup_is_refused_before_anything_is_written() {
         (&bytes[..bytes.len() - 1], "is damaged at byte "),
         (&bytes[..30], "is damaged at byte "),
         (&flipped, "is damaged at byte "),
-        (b"", "is no backup: it is empty"),
+        (b"", "is not a backup: it is empty"),
         (b"some text\n", "is not a backup: "),
         (b"REDIS0010", "it is truncated"),
         (b"*3\r\n$3\r\nSET\r\n", "an incomplete command"),

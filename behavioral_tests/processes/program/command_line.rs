@@ -99,7 +99,8 @@ fn usage_errors_exit_2_with_one_line() {
         ),
         (
             &["check-config"],
-            "expected a configuration file, or $RAFT_CLUSTER_MEMBERS; see raft check-config --help",
+            "expected a configuration file, or $RAFT_CLUSTER_MEMBERS; for a single node, use raft \
+             serve --standalone or RAFT_STANDALONE=true; see raft check-config --help",
         ),
     ];
     for (arguments, line) in cases {

@@ -159,7 +159,7 @@ fn a_cluster_of_one_goes_on_where_it_was() {
     fs::write(data.join("notes"), "not of raft").expect("a file");
     let mut node =
         Process::start(&mut run(folder.path(), ports.port(0), &[], &["--fresh", "--every", "0"]));
-    node.line_where(|line| line.starts_with("--fresh: starts over"));
+    node.line_where(|line| line.starts_with("--fresh: discards the old data"));
     assert_eq!(next_told(&mut node).value, 0);
     assert!(data.join("notes").exists(), "it removes nothing but its own");
 }

@@ -162,7 +162,7 @@ fn a_flag_counts_more_than_the_environment_that_more_than_the_file_that_more_tha
 
 #[test]
 fn a_data_folder_counts_from_the_file_only_if_the_file_names_it() {
-    let flags = [("data", "7001".to_owned())];
+    let flags = [("data", "here".to_owned())];
     let file = Path::new("conf/n1.toml");
     let loaded = crate::read(file, FILE, |_| None, &flags).expect("good");
     assert_eq!(loaded.config.data, PathBuf::from("here"));
@@ -414,7 +414,7 @@ fn a_mistake_in_the_environment_or_a_flag_names_it() {
         "environment RAFT_ELECTION: raft.election = \"soon\": expected a duration from \"10ms\" to \
          \"60s\""
     );
-    let flags = [("client-listen", "here".to_owned())];
+    let flags = [("client-listen", "7001".to_owned())];
     let error = crate::read(file, FILE, |_| None, &flags).expect_err("a mistake");
     assert_eq!(
         error.to_string(),

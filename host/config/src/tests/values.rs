@@ -87,10 +87,7 @@ fn addresses_that_nobody_could_use_are_refused_with_their_cause() {
         ("redis://node1:7001", "without \"redis://\""),
         ("::1:7001", "in brackets: \"[::1]:7001\""),
         ("2001:db8::5:7001", "in brackets: \"[2001:db8::5]:7001\""),
-        ("::1", "in brackets"),
-        ("[::1]", "the port is missing"),
         ("[node1]:7001", "an IPv6 address between the brackets"),
-        ("node1", "the port is missing"),
         ("7001", "the host is missing"),
         (":7001", "\"0.0.0.0:7001\""),
         ("*:7001", "\"0.0.0.0:7001\""),
@@ -111,6 +108,10 @@ fn addresses_that_nobody_could_use_are_refused_with_their_cause() {
         let of_file = read(&file).expect_err(text);
         assert!(of_file.ends_with(&format!(": expected {error}")), "the same rule: {of_file}");
     }
+    for (host, complete) in [("::1", "[::1]:7"), ("[::1]", "[::1]:7"), (" node1", "node1:7")] {
+assert!(Address::read(host).expect_err(host).contains("port"));
+assert_eq!(Address::read_at(host, 7).expect(host).to_string(), complete);
+}
 }
 
 /// Earlier versions accepted members with an address like 0.0.0.0, which works on a single host.

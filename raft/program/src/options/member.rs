@@ -111,7 +111,7 @@ mod tests {
         Member::clap().write_help(&mut help).expect("memory");
         let help = String::from_utf8(help).expect("text");
         for purpose in
-            ["Adds a node", "Lets a learner vote", "Removes nodes", "in the place of another"]
+            ["Adds a ", "Promotes a learner", "Removes nodes", "Replaces a member"]
         {
             assert!(help.contains(purpose), "{help}");
         }
