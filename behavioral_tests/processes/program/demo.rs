@@ -302,7 +302,7 @@ fn a_slow_leader_takes_its_time_until_it_is_healed() {
     };
     assert!(millis >= 600.0, "{answers:#?}");
     assert_eq!(answers.iter().filter(|line| line.contains("300 ms later")).count(), 3);
-assert!(answers.iter().any(|line| line.ends_with("is delayed by 300 ms")), "{answers:#?}");
+    assert!(answers.iter().any(|line| line.ends_with("is delayed by 300 ms")), "{answers:#?}");
     assert!(table(&answers).iter().all(|row| row.len() == 7), "{answers:#?}");
 }
 

@@ -30,6 +30,8 @@ fn directives_become_keys_with_the_meaning_that_they_have_in_redis() {
             "port 5000\nrequirepass own\nSENTINEL MONITOR shop a 6380 2\nsentinel monitor b b 1 2\nsentinel auth-pass b hush",
             &[r#"client.sentinel = "0.0.0.0:5000""#, r#"client.sentinel_name = "shop""#],
         ),
+        ("port 0\nprotected-mode no", &["client.protected = true"]),
+        ("user default on >hush\nprotected-mode no", &["client.protected = true"]),
         ("maxmemory 1gb\n\tmaxmemory 2G", &[r#"storage.maxmemory = "1953125KiB""#]),
         ("loglevel warning\ntls-auth-clients yes", &[r#"log.level = "warn""#]),
         (
@@ -92,7 +94,7 @@ fn every_directive_is_answered_and_no_password_is_shown() {
     let told = done(&check(&[("redis.conf", main), ("more.conf", more)]));
     for line in [
         "client.password = ",
-        "client.max_clients = 7  # more.conf:2",
+        "client.max_clients = 7  # RAFT_CLIENT_MAX_CLIENTS, from more.conf:2",
         "config set notify-keyspace-events \"Ex\"",
         "redis.conf:3: user: users are kept",
         "redis.conf:5: include: no such file",

@@ -183,3 +183,11 @@ fn nodes_have_the_names_that_they_were_given() {
     await_some("the new node as the leader", leads);
     assert!(done(&typed(&two, "member list")).contains("\nberlin "));
 }
+
+#[test]
+fn a_second_at_is_refused_without_a_port_too() {
+    for host in ["localhost", "127.0.0.1"] {
+        let output = raft().args(["cli", "--at", "127.0.0.1:1", "del", "k", "--at", host]).output();
+        failed(&output.expect("it runs"), 2, "nothing was sent");
+    }
+}

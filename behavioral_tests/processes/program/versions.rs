@@ -75,3 +75,27 @@ fn status_shows_the_version_that_each_member_names() {
     assert_eq!(table, ["0.2.0", RELEASED, "-", "-"]);
     assert_eq!(json, json!(["0.2.0", RELEASED, null, null]));
 }
+
+#[test]
+fn an_upgrade_never_goes_to_another_cluster_at_the_address_that_the_leader_states() {
+    let other = Cluster::start_new(1, &[]);
+    let stated = other.address(other.leader());
+    for count in [1, 2] {
+        let row = json!({"name": "1", "id": "0", "address": stated, "voter": true});
+        let status = json!({
+            "cluster": "ours", "node": "1", "role": "leader", "leader_address": stated, "term": 1,
+            "refused_frames": 0, "members": vec![row; count],
+        });
+        let mapped = Fake::start(move |words| match &*words[0] {
+            "RAFT.STATUS" => Some(bulk(&status.to_string()).into_bytes()),
+            _ => Some(b"-ERR it has arrived\r\n".to_vec()),
+        });
+        for command in ["upgrade", "verify"] {
+            super::output::failed(
+                &super::output::run(&[command, "--at", &mapped.address]),
+                1,
+                "it has arrived",
+            );
+        }
+    }
+}

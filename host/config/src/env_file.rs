@@ -25,9 +25,8 @@ pub fn parse(file: &str, text: &str) -> Result<Document, ConfigError> {
     for (number, line) in file::lines(text).filter(|(_, line)| !line.starts_with(';')) {
         let wrong = |why| ConfigError::new(format!("{file}:{number}"), why);
         for assignment in assignments(line).map_err(wrong)? {
-            let (name, value) =
-                assignment.split_once('=').ok_or_else(|| wrong("expected NAME=VALUE"))?;
-            variables.insert(name.trim().to_owned(), (value.trim().to_owned(), number));
+            let (name, value) = name_and_value(&assignment).map_err(wrong)?;
+            variables.insert(name.to_owned(), (value.to_owned(), number));
         }
     }
     let value_of = |name: &str| {
@@ -54,8 +53,39 @@ fn assignments(line: &str) -> Result<Vec<String>, &'static str> {
     if line.ends_with('\\') {
         return Err("expected one line for each variable, without a backslash at its end");
     }
-    let Some(rest) = exported(line) else { return Ok(vec![line.to_owned()]) };
-    let words = split::words(rest.as_bytes(), |byte| byte.is_ascii_whitespace(), |_| true)?;
-    let words = words.iter().map(|word| String::from_utf8_lossy(word).into_owned());
-    Ok(words.take_while(|word| !word.starts_with('#')).collect())
+    let shell = exported(line).map(without_comment);
+    let expands = |part: &str| match shell {
+        Some(_) => part.contains(['$', '`']),
+        None => ["$(", "${", "=$", "=\"$", "=`"].iter().any(|begin| part.contains(begin)),
+    };
+    if line.contains("RAFT_") && shell.unwrap_or(line).split('\'').step_by(2).any(expands) {
+        return Err(
+            "variables and commands are not expanded; write the value itself, in single quotes if it has a $",
+        );
+    }
+    let Some(shell) = shell else { return Ok(vec![line.to_owned()]) };
+    let words = split::words(shell.as_bytes(), |byte| byte.is_ascii_whitespace(), |_| true)?;
+    Ok(words.iter().map(|word| String::from_utf8_lossy(word).into_owned()).collect())
+}
+
+fn without_comment(line: &str) -> &str {
+    let mut quote = None;
+    for (at, letter) in line.char_indices() {
+        match (letter, quote) {
+            ('#', None) if line[..at].ends_with(char::is_whitespace) => return &line[..at],
+            ('"' | '\'', None) => quote = Some(letter),
+            _ if quote == Some(letter) => quote = None,
+            _ => {}
+        }
+    }
+    line
+}
+
+fn name_and_value(assignment: &str) -> Result<(&str, &str), &'static str> {
+    let is_name = |name: &str| name.chars().all(|c| c.is_ascii_alphanumeric() || c == '_');
+    match assignment.split_once('=') {
+        Some((_, value)) if value.contains(" RAFT_") => Err("expected one variable in each line"),
+        Some((name, value)) if is_name(name.trim()) => Ok((name.trim(), value.trim())),
+        _ => Err("expected NAME=VALUE, with a name such as RAFT_CLIENT_PASSWORD"),
+    }
 }

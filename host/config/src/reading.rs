@@ -210,6 +210,11 @@ impl Reading {
     }
 
     fn check_required(&self) -> Result<(), ConfigError> {
+        if self.config.members.is_empty()
+            && matches!(self.key("node.standalone").1, Origin::Environment(_))
+        {
+            return Err(self.wrong("node.standalone", "true, since cluster.members is missing"));
+        }
         for (key, origin) in KEYS.iter().zip(&self.origins) {
             let is_found_out = match key.name {
                 "node.data" => !self.config.data.as_os_str().is_empty(),
@@ -264,6 +269,11 @@ impl Reading {
             return Err(
                 self.wrong("peer.listen", "a loopback address, until cluster.secret is set")
             );
+        }
+        if config.sentinel != OFF
+            && let Err(expected) = Address::read(&config.sentinel)
+        {
+            return Err(self.wrong("client.sentinel", &expected));
         }
         if config.election < 2 * config.heartbeat {
             return Err(self.heartbeats_too_rare());

@@ -87,13 +87,13 @@ impl Directives {
     }
 }
 
-/// Returns a key with a value as a line of TOML, or what the key takes instead.
+/// Returns a key with a value as a line of TOML that names its variable, or what the key takes instead.
 fn setting(name: &str, value: String) -> Result<String, String> {
     let key = KEYS.iter().find(|key| key.name == name).expect("the table names keys");
     let mut config = Extended::from(Config::default());
     (key.read)(&mut config, &Value::Given(value))
         .map_err(|taken| format!("{name} takes {taken}"))?;
-    Ok(format!("{name} = {}", (key.show)(&config)))
+    Ok(format!("{name} = {}  # {}", (key.show)(&config), key.variable()))
 }
 
 /// The port belongs into the list: nodes find each other by it, and name it to clients of Sentinel.
@@ -134,13 +134,14 @@ pub fn translate(path: &Path) -> Result<String, String> {
                 for (key, value) in *mapped {
                     match value(first, &read).map(|value| setting(key, value)) {
                         Some(Ok(line)) => {
-                            let todo = if line.contains(HIDDEN) { "copy it from " } else { "" };
-                            keys.insert(*key, format!("{line}  # {todo}{place}"));
+                            let todo = if line.contains(HIDDEN) { "copy it " } else { "" };
+                            keys.insert(*key, format!("{line}, {todo}from {place}"));
                         }
                         Some(Err(taken)) => differs(&taken),
-                        None if mapped.len() == 1 => {
-                            needless.entry("the default is right").or_default().push(&name[..])
-                        }
+                        None if mapped.len() == 1 => needless
+                            .entry("no setting follows from it")
+                            .or_default()
+                            .push(&name[..]),
                         None => {}
                     }
                 }

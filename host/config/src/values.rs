@@ -48,8 +48,9 @@ pub(super) fn address(value: &Value, port: u16) -> Result<Address, String> {
 pub(super) fn listen_address(value: &Value) -> Result<String, String> {
     let text = text(value).unwrap_or_default();
     Address::read(text).map(|address| address.to_string()).or_else(|expected| {
-        let host =
-            address(value, Address::DEFAULT_PORT).ok().filter(|_| named(text, &TRUTHS).is_none());
+        let is_word =
+            named(text, &TRUTHS).or(named(text, &[("none", false), ("disabled", false)])).is_some();
+        let host = address(value, Address::DEFAULT_PORT).ok().filter(|_| !is_word);
         host.map(|address| address.host().to_owned()).ok_or(expected)
     })
 }

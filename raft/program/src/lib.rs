@@ -43,6 +43,8 @@ fn dispatch(options: Options) -> anyhow::Result<()> {
             | Options::Init(_)
             | Options::Serve(_)
             | Options::CheckConfig(_)
+            | Options::Inspect(_)
+            | Options::Completions(_)
     ) {
         client::login::enable_by_environment()?;
     }

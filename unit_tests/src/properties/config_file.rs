@@ -76,7 +76,7 @@ const VALUES: [&str; 27] = [
 fn check(bytes: &[u8]) -> Marks {
     let mut choices = Choices::new(bytes);
     let text = match choices.below(4) {
-0 if bytes.len() % 2 == 1 => variables(&mut choices),
+        0 if bytes.len() % 2 == 1 => variables(&mut choices),
         0 => String::from_utf8_lossy(choices.rest()).into_owned(),
         1 => return an_unknown_key(&mut choices),
         _ => changed(&mut choices),

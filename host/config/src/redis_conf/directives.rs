@@ -28,7 +28,7 @@ const OF_NODE: &str = "at each node, after each start";
 #[rustfmt::skip]
 pub(super) const ROWS: &[(&str, Meaning)] = &[
     ("port", Needless("the port is part of cluster.members")),
-    ("bind", Differs(None, "a node listens at all addresses, since the other members call its client port; a password keeps strangers out")),
+    ("bind", Differs(None, "a node listens at all addresses, since the other members call its client port; clients on other hosts need a password, or client.protected = false")),
     ("tls-port", Keys(&[("tls.clients", tls_mode), ("tls.client_certificates", asks_certificates)])),
     ("tls-auth-clients", Keys(&[("tls.client_certificates", asks_certificates)])),
     ("tls-cert-file", Keys(&[("tls.certificate", with_tls)])),
@@ -131,11 +131,14 @@ pub(super) fn client_port(all: &Directives) -> &str {
     secure.or(plain).unwrap_or("6379")
 }
 
-/// `bind` is not carried over, so a server that relied on it stays protected.
+/// `bind`, Unix sockets and users are not carried over, so a server that relied on them stays protected.
 fn protected(word: &str, all: &Directives) -> Option<String> {
     let is_everywhere =
         |host: &str| ["*", "::*", "::", "0.0.0.0"].contains(&host.trim_start_matches('-'));
-    Some((is_yes(word) || !all.value("bind").is_none_or(is_everywhere)).to_string())
+    let is_open = all.value("bind").is_none_or(is_everywhere)
+        && ports(all) != [None, None]
+        && all.value("user").or(all.value("aclfile")).is_none();
+    Some((is_yes(word) || !is_open).to_string())
 }
 
 /// A node refuses files that it would not use.

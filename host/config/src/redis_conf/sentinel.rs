@@ -12,7 +12,9 @@ pub const DIRECTIVE: &str = "sentinel";
 pub const ROWS: &[(&str, Meaning)] = &[
     ("monitor", Keys(&[("client.sentinel_name", same), ("client.sentinel", address)])),
     ("port tls-port", Keys(&[("client.sentinel", address)])),
-    ("auth-pass", Keys(&[("client.password", |word, all| all.value("auth-user").is_none().then(|| word.into()))])),
+    ("auth-pass", Keys(&[("client.password", |word, all| all.value("auth-user").is_none_or(|user| user == "default").then(|| word.into()))])),
+    ("auth-user", Differs(Some("default"), "nodes need no user to reach each other; create those of your applications with ACL SETUSER")),
+    ("bind", Differs(None, "the Sentinel port is open at all addresses, unless client.sentinel names one")),
     (DIRECTIVE, Differs(None, "a cluster stands for one master; each further master needs a cluster of its own")),
     ("down-after-milliseconds", Differs(None, "raft.election decides when a leader is replaced; keep its default, since a failover loses nothing")),
     ("requirepass user aclfile", Differs(None, "the Sentinel port needs no password, except for SENTINEL FAILOVER")),

@@ -53,7 +53,7 @@ fn an_env_file_means_the_same_however_it_is_saved() {
     for text in [
         "\u{feff}RAFT_STANDALONE = Yes\r\n\r\n; a\r\nRAFT_STORAGE_SNAPSHOT='4Gi'\r\nRAFT_CLIENT_PASSWORD=\"a #b\"",
         "# a\nOPTIONS=\nRAFT_STANDALONE=0\n\
-         export RAFT_STANDALONE=true RAFT_STORAGE_SNAPSHOT=4096Mi RAFT_CLIENT_PASSWORD='a #b' # c",
+         export RAFT_STANDALONE=true RAFT_STORAGE_SNAPSHOT=4096Mi RAFT_CLIENT_PASSWORD='a #b' # it's $5",
     ] {
         assert_eq!(read(text).as_ref(), Ok(&clean), "{text}");
     }
@@ -82,6 +82,13 @@ fn mistakes_name_their_cause_and_no_password() {
         ("RAFT_HTTP_LISTEN=true", "f:2: http.listen = \"true\": expected HOST:PORT"),
         ("RAFT_HTTP_LISTEN=9001", "the host is missing"),
         ("RAFT_HTTP_LISTEN=::1:9001", "in brackets"),
+        ("RAFT_CLIENT_PASSWORD: hush==", "expected NAME=VALUE"),
+        ("client.password = 'hush'", "expected NAME=VALUE"),
+        ("RAFT_MEMORY=4Gi RAFT_CLIENT_PASSWORD=hush", "one variable in each line"),
+        ("RAFT_CLUSTER_SECRET=$(openssl rand -hex 32)", "not expanded"),
+        ("export RAFT_CLIENT_PASSWORD=a$hush", "not expanded"),
+        ("RAFT_CLIENT_SENTINEL=none", "expected HOST:PORT"),
+        ("RAFT_CLIENT_LISTEN=a:50000\nRAFT_CLIENT_SENTINEL=a", "the port is missing"),
         ("RAFT_CLIENT_PASSWORD hush", "f:2: expected NAME=VALUE"),
         ("RAFT_CLIENT_PASSWORD=hush\nRAFT_CLIENT_PASSWORD_FILE=p", "since client.password is set"),
         ("RAFT_CLIENT_PASSWORD_FILE=missing", "cannot be read"),

@@ -109,9 +109,9 @@ fn addresses_that_nobody_could_use_are_refused_with_their_cause() {
         assert!(of_file.ends_with(&format!(": expected {error}")), "the same rule: {of_file}");
     }
     for (host, complete) in [("::1", "[::1]:7"), ("[::1]", "[::1]:7"), (" node1", "node1:7")] {
-assert!(Address::read(host).expect_err(host).contains("port"));
-assert_eq!(Address::read_at(host, 7).expect(host).to_string(), complete);
-}
+        assert!(Address::read(host).expect_err(host).contains("port"));
+        assert_eq!(Address::read_at(host, 7).expect(host).to_string(), complete);
+    }
 }
 
 /// Earlier versions accepted members with an address like 0.0.0.0, which works on a single host.

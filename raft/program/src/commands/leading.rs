@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use client::cluster::Cluster;
 use client::status::{self, ClusterStatus};
-use client::{CallError, Client, Reply};
+use client::{CallError, Client, Reply, probe};
 use console::exit::{self, Failure};
 use console::text;
 
@@ -43,8 +43,14 @@ pub fn status(cluster: &mut Cluster) -> Result<ClusterStatus, Failure> {
 /// Returns a leader's status with the address at which it was asked, if it is not found at the one
 /// that it states. That one is preferred, since a proxy may lead to another node next time.
 fn reached_at(status: ClusterStatus, address: String) -> ClusterStatus {
+    let answers = |stated: &str| {
+        let json = probe::status(stated, CONNECTING).unwrap_or_default();
+        serde_json::from_slice(&json)
+            .is_ok_and(|there: ClusterStatus| there.cluster == status.cluster)
+    };
+    // A standalone node states a loopback address, at which this host may run another server.
     let is_found =
-        |stated: &String| *stated == address || Client::connect(stated, CONNECTING).is_ok();
+        |stated: &String| *stated == address || (status.members.len() > 1 && answers(stated));
     match status.leader_address.as_ref().is_some_and(is_found) {
         true => status,
         false => ClusterStatus { leader_address: Some(address), ..status },

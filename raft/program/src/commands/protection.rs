@@ -73,6 +73,9 @@ pub fn ask(address: &str, cluster: &str) -> Locks {
 /// Returns a trouble for each member that is open where another is not. `newcomer` has the name
 /// and the address of a node that is to become one.
 pub fn open_members(status: &ClusterStatus, newcomer: Option<(&str, &str)>) -> Vec<TroubleStatus> {
+    if status.members.len() == 1 && newcomer.is_none() {
+        return Vec::new();
+    }
     let members = status.members.iter().map(|member| (&*member.name, &*member.address));
     let nodes: Vec<(&str, Locks)> = thread::scope(|scope| {
         let ask = |(name, address)| scope.spawn(move || (name, ask(address, &status.cluster)));

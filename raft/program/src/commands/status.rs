@@ -75,7 +75,7 @@ fn show(cluster: &mut Cluster, options: &options::Status) -> anyhow::Result<()> 
 /// Completes the status of the node that answered: adds each member's own report on its role and
 /// its log, and the leader's report on the followers.
 fn whole_view(mut status: ClusterStatus, address: &str) -> (ClusterStatus, Versions) {
-    let Survey { answers, failures } = survey::ask(&status, address, version);
+    let Survey { answers, failures } = survey::ask(&status, address, |client| Ok(version(client)));
     let ours: Vec<&ClusterStatus> = answers.iter().map(|(status, _)| status).collect();
     let leader = ours.iter().filter(|answer| answer.role == "leader").max_by_key(|a| a.term);
     if let Some(leader) = leader.filter(|leader| leader.term >= status.term) {

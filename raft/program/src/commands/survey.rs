@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use client::status::{ClusterStatus, MemberStatus, TroubleStatus};
 use client::{Client, Reply, login};
+use serde::de::DeserializeOwned;
 use servers::net::names;
 
 /// Maximum time to wait for a member. A slower one counts as silent.
@@ -19,7 +20,7 @@ const UNRESOLVED: &str = "unresolved";
 /// What the members have answered.
 pub struct Survey<T> {
     /// The status of each that has told it, with its further answer.
-    pub answers: Vec<(ClusterStatus, Option<T>)>,
+    pub answers: Vec<(ClusterStatus, T)>,
     /// Why others have not, unless they are simply down or silent.
     pub failures: Vec<TroubleStatus>,
 }
@@ -28,22 +29,28 @@ pub struct Survey<T> {
 pub fn ask<T: Send>(
     first: &ClusterStatus,
     address: &str,
-    more: fn(&mut Client) -> Option<T>,
+    more: fn(&mut Client) -> Result<T, NoAnswer>,
 ) -> Survey<T> {
     let ask = |member: &MemberStatus| {
         // Through a tunnel or in protected mode, a node may answer only where it was found.
         let found = (member.name == first.node).then(|| status_at(address).ok()).flatten();
         let found = found.filter(|(status, _)| status.node == member.name);
         let (status, mut client) = found.map_or_else(|| status_at(&member.address), Ok)?;
-        Ok((status, more(&mut client)))
+        if status.cluster != first.cluster {
+            return Err(Some((
+                ERROR,
+                format!("{} belongs to another cluster, {}", member.address, status.cluster),
+            )));
+        }
+        Ok((status, more(&mut client)?))
     };
     let mut survey = Survey { answers: Vec::new(), failures: Vec::new() };
     thread::scope(|scope| {
         let asked = first.members.iter().map(|member| (member, scope.spawn(|| ask(member))));
         for (member, thread) in Vec::from_iter(asked) {
-            let result: Result<_, NoStatus> = thread.join().expect("a panic ends the process");
+            let result: Result<_, NoAnswer> = thread.join().expect("a panic ends the process");
             match result {
-                Ok(answer) if answer.0.cluster == first.cluster => survey.answers.push(answer),
+                Ok(answer) => survey.answers.push(answer),
                 Err(Some((kind, text))) => {
                     let (node, kind) = (member.name.clone(), kind.to_owned());
                     survey.failures.push(TroubleStatus {
@@ -54,7 +61,7 @@ pub fn ask<T: Send>(
                         text,
                     });
                 }
-                Ok(_) | Err(None) => {}
+                Err(None) => {}
             }
         }
     });
@@ -73,9 +80,9 @@ pub fn line(warning: &TroubleStatus) -> String {
 }
 
 /// The kind and the text of a failure, if there is more to say than that the node is silent.
-type NoStatus = Option<(&'static str, String)>;
+pub type NoAnswer = Option<(&'static str, String)>;
 
-fn status_at(address: &str) -> Result<(ClusterStatus, Client), NoStatus> {
+fn status_at(address: &str) -> Result<(ClusterStatus, Client), NoAnswer> {
     let explain = |error: io::Error| match error.kind() {
         ErrorKind::PermissionDenied | ErrorKind::ResourceBusy if error.raw_os_error().is_none() => {
             Some((ERROR, error.to_string()))
@@ -86,11 +93,16 @@ fn status_at(address: &str) -> Result<(ClusterStatus, Client), NoStatus> {
         }
     };
     let mut client = Client::connect(address, TIMEOUT).map_err(explain)?;
+    Ok((json(&mut client, "RAFT.STATUS")?, client))
+}
+
+/// Sends a command whose reply is JSON.
+pub fn json<T: DeserializeOwned>(client: &mut Client, command: &str) -> Result<T, NoAnswer> {
     // A node that refuses a connection has replied, and closed it, before it is asked.
-    let _ = client.send(&["RAFT.STATUS"]);
-    match client.receive().map_err(explain)? {
-        Reply::Bulk(json) => Ok((serde_json::from_slice(&json).or(Err(None))?, client)),
-        Reply::Error(error) => Err(Some((ERROR, login::explained(&error)))),
+    let _ = client.send(&[command]);
+    match client.receive() {
+        Ok(Reply::Bulk(json)) => serde_json::from_slice(&json).or(Err(None)),
+        Ok(Reply::Error(error)) => Err(Some((ERROR, login::explained(&error)))),
         _ => Err(None),
     }
 }

@@ -4,13 +4,14 @@
 use std::time::Duration;
 
 use client::cluster::Cluster;
-use client::status::{self, ClusterStatus};
+use client::status::ClusterStatus;
 use client::{Client, Reply};
 use console::exit::{self, Failure};
 use console::print;
 use console::{text, units};
 use messages::Level;
 
+use super::leading;
 use crate::options;
 
 /// Maximum time to wait for the leader. Its `client.timeout` is shorter, except in unusual
@@ -25,10 +26,8 @@ const NO_WAY_BACK: &str = "This cannot be rolled back: older versions can no lon
 
 /// Runs the subcommand.
 pub fn upgrade(options: options::Upgrade) -> anyhow::Result<()> {
-    let status = status::ask(&mut Cluster::new(options.at.as_deref())?)?;
-    let no_leader = "no leader, so the level cannot be raised; see `raft status`";
-    let leader = status.leader_address.clone();
-    let leader = leader.ok_or_else(|| Failure::new(exit::UNAVAILABLE, no_leader.to_owned()))?;
+    let status = leading::status(&mut Cluster::new(options.at.as_deref())?)?;
+    let leader = status.leader_address.clone().unwrap_or_default();
     let unreachable = |error: &dyn std::fmt::Display| {
         Failure::new(
             exit::UNAVAILABLE,

@@ -5,16 +5,16 @@ mod sentences;
 
 use std::collections::BTreeSet;
 
+use client::Client;
 use client::cluster::Cluster;
 use client::history::{Account, What};
 use client::info::Info;
 use client::status::{self, ClusterStatus, TroubleStatus};
-use client::{Client, Reply};
 use console::exit::{self, Failure};
 use console::print;
 
 use self::sentences::{why_leader, why_no_leader};
-use super::survey::{self, Survey};
+use super::survey::{self, NoAnswer, Survey};
 use crate::options;
 
 /// Runs `raft why-leader`.
@@ -58,9 +58,8 @@ fn ask(at: Option<&str>) -> anyhow::Result<Answers> {
     let mut cluster = Cluster::new(at)?;
     let first = status::ask(&mut cluster)?;
     let Survey { answers, failures } = survey::ask(&first, cluster.address(), history);
-    let ours = answers.into_iter().filter_map(|(status, history)| Some((status, history?)));
     let (mut statuses, mut accounts, mut recovering) = (Vec::new(), Vec::new(), BTreeSet::new());
-    for (status, (account, is_recovering)) in ours {
+    for (status, (account, is_recovering)) in answers {
         recovering.extend(is_recovering.then(|| status.node.clone()));
         statuses.push(status);
         accounts.push(account);
@@ -77,14 +76,13 @@ fn ask(at: Option<&str>) -> anyhow::Result<Answers> {
 }
 
 /// Returns a node's history, and whether it is recovering.
-fn history(client: &mut Client) -> Option<(Account, bool)> {
-    let Reply::Bulk(json) = client.call(&["RAFT.HISTORY"]).ok()? else { return None };
-    let account: Account = serde_json::from_slice(&json).ok()?;
+fn history(client: &mut Client) -> Result<(Account, bool), NoAnswer> {
+    let account: Account = survey::json(client, "RAFT.HISTORY")?;
     let info = Info::ask(client, "raft").ok().flatten();
     let is_recovering = match info.and_then(|info| info.number("raft_recovering")) {
         Some(flag) => flag == 1,
         // Before 0.3.0, only the history tells.
         None => account.events.last().is_some_and(|past| past.what == What::Forgetful),
     };
-    Some((account, is_recovering))
+    Ok((account, is_recovering))
 }

@@ -110,9 +110,7 @@ mod tests {
         let mut help = Vec::new();
         Member::clap().write_help(&mut help).expect("memory");
         let help = String::from_utf8(help).expect("text");
-        for purpose in
-            ["Adds a ", "Promotes a learner", "Removes nodes", "Replaces a member"]
-        {
+        for purpose in ["Adds a ", "Promotes a learner", "Removes nodes", "Replaces a member"] {
             assert!(help.contains(purpose), "{help}");
         }
     }

@@ -1,6 +1,7 @@
 //! Which cluster the command line of `raft cli` means. Must never send a command to one cluster
 //! while its words seem to name another, unless `--` says that they are data.
 
+use std::net::{Ipv4Addr, Ipv6Addr};
 use std::num::NonZeroU16;
 use std::os::unix::ffi::OsStringExt;
 
@@ -33,7 +34,7 @@ fn host_and_port(options: &Cli) -> Result<Option<String>, Failure> {
     let port = options.port.map_or(usual.port(), NonZeroU16::get);
     let text = match options.host.as_deref().map(str::trim) {
         None => return Ok(options.port.map(|_| usual.with_port(port).to_string())),
-        Some(host) if host.parse::<std::net::Ipv6Addr>().is_ok() => format!("[{host}]:{port}"),
+        Some(host) if host.parse::<Ipv6Addr>().is_ok() => format!("[{host}]:{port}"),
         Some(host) => format!("{host}:{port}"),
     };
     let wrong = |_| usage("-h: expected a host alone; -p takes the port, and -u a URL");
@@ -54,7 +55,16 @@ fn take_last_at(command: &mut Vec<String>) -> Option<String> {
 }
 
 fn names_nodes(text: &str) -> bool {
-    is_url(text) || Address::list(text).is_ok()
+    let is_host = || {
+        looks_like_host(text) && text.contains(|c: char| !c.is_ascii_digit() && c != '.')
+            || text.parse::<Ipv4Addr>().is_ok()
+    };
+    is_url(text) || (is_host() && Address::list_at(text, Address::DEFAULT_PORT).is_ok())
+}
+
+/// A plain word, as in `--at noon`, is more likely data.
+fn looks_like_host(text: &str) -> bool {
+    text.contains(['.', ':']) || text.eq_ignore_ascii_case("localhost")
 }
 
 fn is_url(text: &str) -> bool {
@@ -75,7 +85,7 @@ fn refuse_options(command: &[String], is_placed: bool) -> Result<(), Failure> {
             "--" => break,
             "--at" => !is_placed || names_nodes(value),
             _ if is_placed => false,
-            "-h" => value.contains(['.', ':']) || value.eq_ignore_ascii_case("localhost"),
+            "-h" => looks_like_host(value),
             "-p" => value.parse::<NonZeroU16>().is_ok(),
             "-u" => is_url(value),
             _ => false,
