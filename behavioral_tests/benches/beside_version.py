@@ -24,6 +24,8 @@ import time
 import urllib.parse
 from collections.abc import Callable, Iterator
 
+from release_build import release_build
+
 # Operation, clients, requests in flight on each: the rows of `raft bench compare`, and HSET.
 Load = tuple[str, int, int]
 HEAVIEST: Load = ("set", 256, 16)
@@ -158,8 +160,8 @@ def share(rates: list[tuple[float, float]]) -> str:
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("old")
-    parser.add_argument("new")
+    parser.add_argument("old", type=release_build)
+    parser.add_argument("new", type=release_build)
     parser.add_argument("--transport", choices=["zeromq", "tcp"], default="tcp")
     parser.add_argument("--set", action="append", default=[], metavar="VARIABLE=VALUE", help="for the new nodes")
     parser.add_argument("--viewers", type=int, default=0, help="of the live page of the new nodes")

@@ -21,6 +21,7 @@ from pathlib import Path
 
 from connection import Connection
 from jobs.servers import HOSTS, PORT, SENTINEL_PORT, Raft, go_apart, until
+from release_build import release_build
 
 GAPS = Path(__file__).resolve().parent / "gaps"
 PAGE = GAPS.parents[2] / "docs/internals/benchmarks.md"
@@ -141,14 +142,15 @@ def play(raft: str, kind: str, rows: list[tuple[str, str]]) -> dict[tuple[str, s
 
 def main() -> None:
     words = set(sys.argv[2:])
-    if len(sys.argv) < 2 or not os.path.isfile(sys.argv[1]) or words - {*CLIENTS, *MODES}:
+    if len(sys.argv) < 2 or words - {*CLIENTS, *MODES}:
         sys.exit(f"{__doc__}\nWords: {' '.join([*CLIENTS, *MODES])}")
+    raft = release_build(sys.argv[1])
     go_apart(GAPS / "install", "GAPS_INSTALLED")
     rows = [(name, way) for name, (_, ways) in CLIENTS.items() for way in ways if name in (words & {*CLIENTS} or CLIENTS)]
     played: dict[tuple[str, str], str] = {}
     for kind in words & {*MODES} or MODES:
         if of_kind := [(name, way) for name, way in rows if way.startswith(kind)]:
-            played |= play(os.path.realpath(sys.argv[1]), kind, of_kind)
+            played |= play(raft, kind, of_kind)
     head = ["| client | version | finds the cluster by | longest gap | failed commands |", "|---|---|---|---:|---:|"]
     table = "".join(line + "\n" for line in [*head, *(played[row] for row in rows if row in played)])
     print(table, end="")

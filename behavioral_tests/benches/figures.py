@@ -14,6 +14,7 @@ from pathlib import Path
 
 from page import costs, disk, requests
 from page.servers import Bed, Server, output
+from release_build import release_build
 
 HERE = Path(__file__).resolve().parent
 Options = argparse.Namespace
@@ -79,7 +80,7 @@ def main() -> None:
     # Fail-over comes before the sections that leave the disk with gigabytes to free.
     sections = {each.__name__: each for each in (machine, small, failover, dear, gigabytes, moving)}
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("raft", type=os.path.realpath)
+    parser.add_argument("raft", type=release_build)
     parser.add_argument("--only", action="append", choices=sections)
     valkey = shutil.which("valkey-server")
     parser.add_argument("--valkey", type=os.path.abspath, default=valkey, required=not valkey, help="valkey-server")

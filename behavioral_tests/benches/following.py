@@ -17,6 +17,7 @@ import time
 
 from beside_version import cluster, is_free, leader
 from connection import Connection
+from release_build import release_build
 
 # Batches of writes in a second.
 BATCHES = 200
@@ -52,7 +53,7 @@ def lag(old: Connection, ours: Connection) -> float:
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("raft")
+    parser.add_argument("raft", type=release_build)
     parser.add_argument("--rate", type=int, default=50_000, help="writes a second")
     parser.add_argument("--seconds", type=int, default=30)
     parser.add_argument("--keys", type=int, default=1_000_000, help="in the full copy")

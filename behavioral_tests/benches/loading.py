@@ -16,6 +16,8 @@ import tempfile
 import time
 from pathlib import Path
 
+from release_build import release_build
+
 # Lua that makes the key `key`. `text(n)` gives n bytes that hardly compress.
 SHAPES = {
     "strings": "redis.call('set', key, text(100))",
@@ -116,7 +118,7 @@ def measure(options: argparse.Namespace, folder: Path, shape: str) -> None:
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("raft")
+    parser.add_argument("raft", type=release_build)
     parser.add_argument("shapes", nargs="*", help=f"among mixed, {', '.join(SHAPES)}; default: mixed strings")
     parser.add_argument("--redis", default="redis-server")
     parser.add_argument("--megabytes", type=int, default=1000)

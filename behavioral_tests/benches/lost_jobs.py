@@ -7,7 +7,6 @@ the right to make user namespaces: all runs in a network of its own.
 
 import collections
 import itertools
-import os
 import sys
 import tempfile
 import time
@@ -17,6 +16,7 @@ from pathlib import Path
 from connection import Connection
 from jobs.programs import JOBS, Program
 from jobs.servers import HOSTS, PORT, SENTINELS, Raft, Redis, Servers, go_apart, until
+from release_build import release_build
 
 ROUNDS = [3334, 3333, 3333]
 RATE = 400  # jobs a second, which is more than a worker does: a queue that is always empty has nothing to lose
@@ -93,13 +93,14 @@ def play(row: Row, raft: str) -> str:
 def main() -> None:
     if len(sys.argv) < 2:
         sys.exit(__doc__)
+    raft = release_build(sys.argv[1])
     go_apart(JOBS / "install", "JOBS_INSTALLED")
     print("| queue | servers | the leader is | worker | accepted | done | lost | done twice | longest pause |")
     print("|---|---|---|---|---:|---:|---:|---:|---:|")
     for row in TABLE:
         if set(sys.argv[2:]) <= set(vars(row).values()):
             print("|", *(f"{word} |" for word in vars(row).values()), end=" ", flush=True)
-            print(play(row, os.path.realpath(sys.argv[1])), "|", flush=True)
+            print(play(row, raft), "|", flush=True)
 
 
 main()

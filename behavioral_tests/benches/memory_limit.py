@@ -22,6 +22,7 @@ from pathlib import Path
 
 from beside_version import is_free
 from connection import Connection
+from release_build import release_build
 
 MIB = 1 << 20
 # A node's port for clients of Sentinel is this far above that for others.
@@ -215,7 +216,7 @@ def figures(nodes: list[Node]) -> None:
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("raft")
+    parser.add_argument("raft", type=release_build)
     parser.add_argument("--memory", type=int, default=256, help="of each node, in MiB")
     parser.add_argument("--minutes", type=float, default=15)
     parser.add_argument("--figures", action="store_true")

@@ -3,7 +3,7 @@
 
 jobs:  a running BullMQ application with 10,000 waiting jobs is moved. Fails unless each job is done.
 pause: prints for how long a client could not write; with numbers, only the rows that have them all.
-Flags go to `raft switch`: a debug build may need --pause=20s.
+Flags, such as --pause=20s, go to `raft switch`.
 
 Needs redis-server, iproute2, what jobs/install needs, and the right to make user namespaces: all runs in a network of its own.
 """
@@ -25,6 +25,7 @@ from pathlib import Path
 from connection import Connection
 from jobs.programs import JOBS, Program
 from jobs.servers import HOSTS, PORT, Raft, go_apart, until
+from release_build import release_build
 
 PAGE = Path(__file__).resolve().parents[2] / "docs/from-redis.md"
 OLD, NEW = ("127.0.0.1", 6379), (HOSTS[1], PORT)  # a node that does not lead
@@ -179,7 +180,7 @@ def pause(move: Move, keys: int, rate: int, fields: int) -> str:
 def main() -> None:
     if len(sys.argv) < 3 or sys.argv[2] not in ("jobs", "pause"):
         sys.exit(__doc__)
-    raft = os.path.realpath(sys.argv[1])
+    raft = release_build(sys.argv[1])
     go_apart(JOBS / "install", "JOBS_INSTALLED")
     if sys.argv[2] == "jobs":
         with servers(raft) as move:
