@@ -10,7 +10,6 @@ The programs in gaps/ print their client's version. Then they repeat SET, GET an
 
 import itertools
 import os
-import re
 import subprocess
 import sys
 import tempfile
@@ -19,12 +18,11 @@ import time
 from collections.abc import Callable
 from pathlib import Path
 
-from connection import Connection
-from jobs.servers import HOSTS, PORT, SENTINEL_PORT, Raft, go_apart, until
+from jobs.servers import HOSTS, PORT, SENTINEL_PORT, Raft, go_apart
+from page import sections
 from release_build import release_build
 
 GAPS = Path(__file__).resolve().parent / "gaps"
-PAGE = GAPS.parents[2] / "docs/internals/benchmarks.md"
 ROUNDS = 2
 AWAY = 2  # seconds for which a node stays dead at least,
 PATIENCE = 10  # and at most, while a client does not go on
@@ -105,12 +103,8 @@ def kill_leader(servers: Raft, victim: str, clients: list[Client]) -> None:
     for client in clients:
         client.has_stayed |= not client.works(killed)
     servers.start(victim)
-    until(lambda: Connection(PORT, leader()).info("raft_survives") == "1")
+    servers.leader()
     time.sleep(1)
-
-
-def leader() -> str:
-    return Connection(PORT, HOSTS[0]).info("raft_leader_address").split(":")[0]
 
 
 def play(raft: str, kind: str, rows: list[tuple[str, str]]) -> dict[tuple[str, str], str]:
@@ -122,7 +116,7 @@ def play(raft: str, kind: str, rows: list[tuple[str, str]]) -> dict[tuple[str, s
         servers = Raft(Path(folder), raft)
         for host in HOSTS:
             servers.start(host)
-        servers.leader(0)
+        servers.transfer(HOSTS[0])
         clients = [Client(name, way, addresses) for name, way in rows]
         wait(lambda: all(client.works(0) for client in clients), 60)
         begun = time.monotonic()
@@ -130,7 +124,7 @@ def play(raft: str, kind: str, rows: list[tuple[str, str]]) -> dict[tuple[str, s
             left = list(victims)
             while left:
                 # Clients that are at the leader are hit hardest, and stay at their node when another takes over.
-                victim = leader() if leader() in left else servers.leader(HOSTS.index(left[0]))
+                victim = leader if (leader := servers.leader()) in left else servers.transfer(left[0])
                 left.remove(victim)
                 time.sleep(0.5)
                 kill_leader(servers, victim, clients)
@@ -155,7 +149,7 @@ def main() -> None:
     table = "".join(line + "\n" for line in [*head, *(played[row] for row in rows if row in played)])
     print(table, end="")
     if not words:
-        PAGE.write_text(re.sub(r"(?s)(?<=<!-- gaps -->\n).*(?=<!-- end of gaps -->)", lambda _: table, PAGE.read_text()))
+        sections.write("internals/benchmarks.md", "gaps", table, {"Raft": raft})
 
 
 main()

@@ -1,10 +1,9 @@
 #!/usr/bin/env python3
-"""Measures beside Redis, Valkey and etcd, and prints a page of figures. docs/internals/benchmarks.md says what it needs."""
+"""Compares with Redis, Valkey and etcd, and updates the tables of docs/figures.md, which says what this needs."""
 
 import argparse
-import datetime
+import json
 import os
-import platform
 import re
 import shutil
 import subprocess
@@ -12,87 +11,91 @@ import sys
 from collections.abc import Iterator
 from pathlib import Path
 
-from page import costs, disk, requests
-from page.servers import Bed, Server, output
+from page import costs, disk, requests, sections
+from page.servers import Bed, Server
 from release_build import release_build
 
 HERE = Path(__file__).resolve().parent
 Options = argparse.Namespace
-
-
-def version(program: str) -> str:
-    return str(re.findall(r"\d+\.\d+\.\d+", output(program, "--version"))[0])
+FAULTS = {
+    "stop": "shuts down cleanly (`SIGTERM`)",
+    "kill": "is killed, and its host stays up (`SIGKILL`)",
+    "pause": "goes silent, like a dead host (`SIGSTOP`)",
+}
+SERIES = {
+    "gigabyte": "work | time | Redis time | ratio | memory | Redis memory | throughput kept | by Redis | p99 factor | in Redis",
+    "gigabytes": "keys and work | time | memory",
+}
 
 
 def script(name: str, *words: str) -> str:
     return subprocess.check_output([HERE / name, *words], text=True)
 
 
-def bench(options: Options, *lines: str) -> str:
-    said = (f"$ raft bench {line}\n{script(options.raft, 'bench', *line.split()).strip()}" for line in lines)
-    return "```console example\n" + "\n\n".join(said) + "\n```"
-
-
-def machine(options: Options) -> Iterator[str]:
-    """The machine"""
-    processor = re.findall(r"model name\s*: (.*)", Path("/proc/cpuinfo").read_text())[:1] or [platform.machine()]
-    peers = [("Redis", "redis-server"), ("Valkey", options.valkey), ("etcd", options.etcd)]
-    yield f"All servers and the load share {os.cpu_count()} cores ({processor[0]}) and one disk, under Linux {platform.release().split('-')[0]}."
-    yield f"The others are {', '.join(f'{name} {version(program)}' for name, program in peers if program)}. The disk takes:\n"
-    yield from disk.table()
-
-
 def small(options: Options) -> Iterator[str]:
-    """Small requests"""
-    yield "Raft and etcd have three nodes, Redis and Valkey one. The CPU time is that of the leader alone.\n"
     with Bed(options.raft) as bed:
-        servers = [bed.redis("Redis"), bed.redis("Valkey", options.valkey), bed.ours("Raft")]
-        servers += [bed.ours("Raft with a lease of 25 ms", lease="25ms"), bed.ours("Raft with TLS", tls=True)]
-        servers += [bed.redis("Redis with TLS", tls=True), *([bed.etcd(options.etcd)] if options.etcd else [])]
-        servers += [Server(name, int(port), int(pid)) for name, port, pid in options.peer]
-        yield from requests.table(options.raft, servers)
-
-
-def dear(options: Options) -> Iterator[str]:
-    """Dear commands"""
-    yield "Times are those of the CPU, on a single node. They include its snapshots; Redis takes none here.\n"
-    yield from costs.table(options.raft)
-
-
-def gigabytes(options: Options) -> Iterator[str]:
-    """Gigabytes"""
-    yield bench(options, "growth --only gigabyte,gigabytes")
+        baselines = [bed.redis(f"Redis `{fsync}`", fsync=fsync) for fsync in ("always", "everysec")]
+        others = [bed.ours("Raft"), bed.ours("Raft with a lease of 25 ms", lease="25ms"), bed.ours("Raft with TLS", tls=True)]
+        others += [bed.redis("Redis `always` with TLS", tls=True), bed.redis("Valkey `always`", options.valkey)]
+        others += [bed.etcd(options.etcd)] if options.etcd else []
+        others += [Server(name, int(port), int(pid)) for name, port, pid in options.peer]
+        yield from requests.table(options.raft, baselines, others)
 
 
 def failover(options: Options) -> Iterator[str]:
-    """Fail-over"""
-    yield bench(options, *(f"failover --times 20 --fault {fault}" for fault in ("kill", "stop", "pause")))
+    yield "| the leader | failover: median | p90 | worst | longest client wait: median | worst | errors |"
+    yield "|---|---:|---:|---:|---:|---:|---:|"
+    for fault, name in FAULTS.items():
+        found = json.loads(script(options.raft, "bench", "failover", "--times", "20", "--fault", fault, "-o", "json"))
+        waits = found["longest_wait_ms"]
+        times = found["median_ms"], found["p90_ms"], found["worst_ms"], waits["median"], waits["worst"]
+        yield f"| {name} | {' | '.join(f'{time:.0f} ms' for time in times)} | {sum(found['errors'].values())} |"
 
 
-def moving(options: Options) -> Iterator[str]:
-    """Moving from Redis"""
-    yield f"An RDB file becomes the folders of three nodes:\n\n{script('loading.py', options.raft)}"
-    yield f"Three nodes follow a Redis:\n\n```text\n{script('following.py', options.raft)}```\n"
-    yield f"A client writes during the switch and the way back:\n\n{script('switching.py', options.raft, 'pause').strip()}"
+def markdown(head: str, report: str) -> str:
+    """Converts the table in a report of `raft bench growth`, whose columns are at least two spaces apart."""
+    _, *rows = (re.sub(" {2,}", " | ", line) for line in report.splitlines() if "  " in line)
+    assert {row.count("|") for row in rows} == {head.count("|")}, report
+    return f"| {head} |\n|---|{'---:|' * head.count('|')}\n" + "".join(f"| {row} |\n" for row in rows)
+
+
+def large(options: Options) -> Iterator[str]:
+    for series, head in SERIES.items():
+        yield markdown(head, script(options.raft, "bench", "growth", "--only", series))
+
+
+def migration(options: Options) -> Iterator[str]:
+    yield f"Importing an RDB file into the data directories of three nodes:\n\n{script('loading.py', options.raft)}"
+    yield f"Replicating from a running Redis with `raft follow`:\n\n```text\n{script('following.py', options.raft)}```\n"
+    yield f"Switching over and rolling back while a client writes:\n\n{script('switching.py', options.raft, 'pause')}"
+
+
+# Each section's tables, and the programs in them. Failover comes before those that leave the disk with gigabytes to free.
+SECTIONS = {
+    "disk": (lambda _: disk.table(), []),
+    "failover": (failover, ["Raft"]),
+    "small": (small, ["Raft", "Redis", "Valkey", "etcd"]),
+    "expensive": (lambda options: costs.table(options.raft), ["Raft", "Redis"]),
+    "large": (large, ["Raft", "Redis"]),
+    "migration": (migration, ["Raft", "Redis"]),
+}
 
 
 def main() -> None:
-    # Fail-over comes before the sections that leave the disk with gigabytes to free.
-    sections = {each.__name__: each for each in (machine, small, failover, dear, gigabytes, moving)}
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("raft", type=release_build)
-    parser.add_argument("--only", action="append", choices=sections)
+    parser.add_argument("--only", action="append", choices=SECTIONS, help="leaves the other sections as they are")
     valkey = shutil.which("valkey-server")
     parser.add_argument("--valkey", type=os.path.abspath, default=valkey, required=not valkey, help="valkey-server")
-    parser.add_argument("--etcd", type=os.path.abspath, default=shutil.which("etcd"), help="with etcdctl beside it")
+    parser.add_argument("--etcd", type=os.path.abspath, default=shutil.which("etcd"), help="with etcdctl in the same directory")
     running = "a server of Redis's protocol that runs on this machine, such as the leader of RedisRaft"
     parser.add_argument("--peer", action="append", default=[], nargs=3, metavar=("NAME", "PORT", "PID"), help=running)
     options = parser.parse_args()
-    print(f"# Figures\n\nThese are of one run of `behavioral_tests/benches/figures.py`, on {datetime.date.today():%B %-d, %Y}.")
-    print("[Benchmarks](benchmarks.md) has the method, and says what bounds them.")
-    for name in options.only or sections:
+    paths = {"Raft": options.raft, "Redis": "redis-server", "Valkey": options.valkey, "etcd": options.etcd}
+    for name in options.only or SECTIONS:
         print(f"measuring: {name}", file=sys.stderr)
-        print(f"\n## {sections[name].__doc__}\n", *sections[name](options), sep="\n", flush=True)
+        measure, programs = SECTIONS[name]
+        sections.write("figures.md", name, "\n".join(measure(options)), {each: paths[each] for each in programs if paths[each]})
 
 
 if __name__ == "__main__":

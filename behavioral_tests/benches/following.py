@@ -82,7 +82,7 @@ def main() -> None:
         while writer.is_alive():
             lags.append(1000 * lag(old, ours))
             time.sleep(0.05)
-        print(f"behind: {statistics.median(lags):.0f} ms in the median, and at most {max(lags):.0f} ms")
+        print(f"replication lag: median {statistics.median(lags):.0f} ms, maximum {max(lags):.0f} ms")
 
 
 if __name__ == "__main__":

@@ -125,7 +125,7 @@ def main() -> None:
     parser.add_argument("--nodes", type=int, default=3)
     parser.add_argument("--folder", default="/var/tmp")
     options = parser.parse_args()
-    print("| keys | file | Redis | raft restore | ratio | disk alone | memory of Redis | of raft restore |")
+    print("| keys | file | Redis | `raft restore` | ratio | disk alone | Redis memory | `raft restore` memory |")
     print("|---|---:|---:|---:|---:|---:|---:|---:|")
     for shape in options.shapes or ["mixed", "strings"]:
         with tempfile.TemporaryDirectory(dir=options.folder) as folder:

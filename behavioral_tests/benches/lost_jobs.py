@@ -1,8 +1,8 @@
 #!/usr/bin/env python3
 """lost_jobs.py RAFT [WORD...]: sends jobs through BullMQ and Celery while servers fail, and counts what becomes of them.
 
-Prints a table; with words, only the rows that have them all. Needs redis-server, iproute2, what jobs/install needs, and
-the right to make user namespaces: all runs in a network of its own.
+Prints a table; with words, such as `Celery partitioned`, only the rows that have them all. Reports on stderr when jobs were lost.
+Needs redis-server, iproute2, what jobs/install needs, and permission to create user namespaces: it runs in a network of its own.
 """
 
 import collections
@@ -14,35 +14,59 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from connection import Connection
+from jobs.network import RoutedNetwork
 from jobs.programs import JOBS, Program
-from jobs.servers import HOSTS, PORT, SENTINELS, Raft, Redis, Servers, go_apart, until
+from jobs.servers import PORT, SENTINEL_PORT, Raft, Redis, Servers, go_apart, until
 from release_build import release_build
 
-ROUNDS = [3334, 3333, 3333]
-RATE = 400  # jobs a second, which is more than a worker does: a queue that is always empty has nothing to lose
-AWAY = 5  # seconds that a fault lasts
+QUEUES = "BullMQ", "Celery"
+JOBS_PER_ROUND = 1000
+RATE = 100  # jobs a second
+JOB_MS = 11  # so the worker is slower than the producer: a queue that is always empty has nothing to lose
+FAULT_AFTER = 300  # acknowledged jobs
+FAULT_SECONDS = 5
+IDLE_SECONDS = 8  # longer than either queue waits before it redelivers a job
+# A lag of one second is the strictest setting, since 0 turns the check off.
+REDIS_SETTINGS = {"Redis": "", "Redis+min-replicas": "min-replicas-to-write 1\nmin-replicas-max-lag 1\n"}
 
 
 @dataclass
 class Row:
+    fault: str
     queue: str
     servers: str
-    fault: str
-    worker: str  # where it is connected
+    worker: str = "leader"  # where it is connected
 
 
 TABLE = [
-    Row(queue, servers, fault, worker)
-    for queue in ("BullMQ", "Celery")
-    for servers, fault, worker in [
-        ("Raft", "killed", "elsewhere"),
-        ("Raft", "killed", "there"),
-        ("Raft", "cut", "there"),
-        ("Redis", "killed", "there"),
-        ("Redis", "cut", "there"),
-    ]
-    if (queue, worker) != ("BullMQ", "elsewhere")
+    *(Row("partitioned", queue, servers) for queue in QUEUES for servers in ("Raft", "Redis+min-replicas", "Redis")),
+    *(Row("killed", queue, servers) for queue in QUEUES for servers in ("Raft", "Redis+min-replicas")),
+    Row("killed", "Celery", "Raft", "follower"),
 ]
+
+
+class Worker:
+    """A worker that is restarted when it exits, as by a service manager."""
+
+    def __init__(self, queue: str, address: str) -> None:
+        self.words = queue, "work", address, str(JOB_MS)
+        self.programs = [Program(*self.words)]
+        self.exits = 0
+
+    def restart(self) -> None:
+        self.programs[-1].stop()
+        self.programs.append(Program(*self.words))
+
+    def jobs(self) -> list[tuple[float, str]]:
+        return [job for program in self.programs for job in program.jobs]
+
+    def supervise(self, seconds: float) -> None:
+        end = time.monotonic() + seconds
+        while time.monotonic() < end:
+            if self.programs[-1].process.poll() is not None:
+                self.exits += 1
+                self.restart()
+            time.sleep(0.02)
 
 
 def has_jobs(host: str) -> bool:
@@ -50,57 +74,68 @@ def has_jobs(host: str) -> bool:
     return Connection(PORT, host).send(lengths) != [b"0"] * len(lengths)
 
 
-def play_round(row: Row, servers: Servers, turn: int) -> tuple[list[str], list[str], float]:
-    """Returns the jobs that were accepted, those that were done, and the longest time in which none was done."""
-    victim = servers.leader(turn)
-    address = SENTINELS if row.worker == "there" else f"{HOSTS[turn - 1]}:{PORT}"
-    workers = [Program(row.queue, "work", address)]
-    producer = Program(row.queue, "produce", SENTINELS, str(turn), str(ROUNDS[turn]), str(RATE))
-    until(lambda: len(workers[0].jobs) >= RATE)
-    begin, end = (servers.kill, servers.start) if row.fault == "killed" else (servers.cut, servers.heal)
-    begin(victim)
-    time.sleep(AWAY)
-    end(victim)
-    producer.reader.join()
+def drain(worker: Worker, servers: Servers) -> None:
+    restarted = 0.0
+    while has_jobs(servers.leader()):
+        worker.supervise(0.5)
+        if time.monotonic() > max(restarted, worker.jobs()[-1][0]) + IDLE_SECONDS:
+            worker.restart()  # Celery looks for the jobs of lost connections at its start, and then only seldom
+            restarted = time.monotonic()
+    worker.programs[-1].stop()
+
+
+def play_round(row: Row, servers: Servers, network: RoutedNetwork, turn: int) -> tuple[int, int, int, float]:
+    """Returns the jobs lost, the jobs done twice, the worker's exits, and the longest time in which no job was acknowledged."""
+    victim = servers.leader()
+    others = [host for host in network.hosts if host != victim]
+    # Clients ask the Sentinels in order, and a partitioned one may name the old leader. So it takes each position once.
+    sentinels = ",".join(f"{host}:{SENTINEL_PORT}" for host in [*others[:turn], victim, *others[turn:]])
+    worker = Worker(row.queue, sentinels if row.worker == "leader" else f"{others[0]}:{PORT}")
+    until(lambda: worker.programs[0].is_ready)
+    producer = Program(row.queue, "produce", sentinels, str(turn), str(JOBS_PER_ROUND), str(RATE))
+    until(lambda: len(producer.jobs) >= FAULT_AFTER)
+    assert servers.leader() == victim, "the leader changed before the fault: the machine is too busy"
+    with servers.killed(victim) if row.fault == "killed" else network.partitioned(victim):
+        fault = time.monotonic()
+        worker.supervise(FAULT_SECONDS)
+    while producer.reader.is_alive():
+        worker.supervise(0.1)
     assert producer.process.wait() == 0, "the producer has failed"
-    produced, host = time.monotonic(), servers.leader(turn)
-    while has_jobs(host):
-        count = len(workers[-1].jobs)
-        time.sleep(0.5 if count else 8)
-        if len(workers[-1].jobs) == count and (not count or time.monotonic() > workers[-1].jobs[-1][0] + 8):
-            workers[-1].stop()  # Celery looks for the jobs of lost connections at its start, and then only seldom
-            workers.append(Program(row.queue, "work", address))
-    workers[-1].stop()
-    times = [moment for moment, _ in workers[0].jobs if moment < produced] + [produced]
-    pause = max(later - earlier for earlier, later in itertools.pairwise(times))
-    return [job for _, job in producer.jobs], [job for worker in workers for _, job in worker.jobs], pause
+    drain(worker, servers)
+    done = collections.Counter(job for _, job in worker.jobs())
+    lost = [(moment - fault, job.strip()) for moment, job in producer.jobs if job not in done]
+    if lost:
+        (begin, first), (end, last) = lost[0], lost[-1]
+        reached = max(each for each in worker.jobs() if each[0] < fault)[1].strip()
+        span = f"{len(lost)} from job {first} to {last}, acknowledged {begin:+.2f} to {end:+.2f} s from the fault"
+        print(f"{row}: lost {span}, at which the worker had finished job {reached}", file=sys.stderr)
+    pause = max(later - earlier for (earlier, _), (later, _) in itertools.pairwise(producer.jobs))
+    return len(lost), sum(times > 1 for times in done.values()), worker.exits, pause
 
 
-def play(row: Row, raft: str) -> str:
-    with tempfile.TemporaryDirectory() as folder:
-        servers = Raft(Path(folder), raft) if row.servers == "Raft" else Redis(Path(folder))
-        for host in HOSTS:
+def play(row: Row, raft: str, network: RoutedNetwork) -> list[str]:
+    with tempfile.TemporaryDirectory() as name:
+        folder = Path(name)
+        servers = Raft(folder, raft, network) if row.servers == "Raft" else Redis(folder, network, REDIS_SETTINGS[row.servers])
+        for host in network.hosts:
             servers.start(host)
-        rounds = [play_round(row, servers, turn) for turn in range(len(ROUNDS))]
-        for host in HOSTS:
+        lost, twice, exits, pauses = zip(*(play_round(row, servers, network, turn) for turn in range(len(network.hosts))))
+        for host in network.hosts:
             servers.kill(host)
-    accepted = {job for jobs, _, _ in rounds for job in jobs}
-    done = collections.Counter(job for _, jobs, _ in rounds for job in jobs)
-    counts = len(accepted), len(accepted & done.keys()), len(accepted - done.keys()), sum(n > 1 for n in done.values())
-    return " | ".join(f"{count:,}" for count in counts) + f" | {max(pause for _, _, pause in rounds):.1f} s"
+    return [f"{sum(lost):,}", ", ".join(map(str, lost)), f"{sum(twice):,}", str(sum(exits)), f"{max(pauses):.1f} s"]
 
 
 def main() -> None:
-    if len(sys.argv) < 2:
+    rows = [row for row in TABLE if set(sys.argv[2:]) <= set(vars(row).values())]
+    if len(sys.argv) < 2 or not rows:
         sys.exit(__doc__)
     raft = release_build(sys.argv[1])
     go_apart(JOBS / "install", "JOBS_INSTALLED")
-    print("| queue | servers | the leader is | worker | accepted | done | lost | done twice | longest pause |")
+    network = RoutedNetwork()
+    print("| the leader is | queue | servers | worker at | lost | by round | done twice | worker exits | producer's longest wait |")
     print("|---|---|---|---|---:|---:|---:|---:|---:|")
-    for row in TABLE:
-        if set(sys.argv[2:]) <= set(vars(row).values()):
-            print("|", *(f"{word} |" for word in vars(row).values()), end=" ", flush=True)
-            print(play(row, raft), "|", flush=True)
+    for row in rows:
+        print("|", " | ".join([*vars(row).values(), *play(row, raft, network)]), "|", flush=True)
 
 
 main()

@@ -32,6 +32,7 @@ OLD, NEW = ("127.0.0.1", 6379), (HOSTS[1], PORT)  # a node that does not lead
 FLAGS = [word for word in sys.argv[3:] if word.startswith("--")]
 WAITING = 10_000
 RATE = 400  # jobs a second, which is more than a worker does
+JOB_MS = "3"
 # Keys, writes a second to any of them, and fields of one hash that gets every tenth write.
 ROWS = [(10_000, 1_000, 0), (1_000_000, 1_000, 0), (1_000_000, 20_000, 0), (10_000, 1_000, 2_000_000)]
 
@@ -74,7 +75,7 @@ def servers(raft: str) -> Iterator[Move]:
         redis = subprocess.Popen(["redis-server", *settings], cwd=folder, stdout=subprocess.DEVNULL)
         for host in HOSTS:
             cluster.start(host)
-        cluster.leader(0)
+        cluster.transfer(HOSTS[0])
         until(lambda: connect(OLD).text("PING"))
         try:
             yield Move(Path(folder), raft)
@@ -100,7 +101,7 @@ def jobs(move: Move) -> None:
     for turn, (here, there) in enumerate([(OLD, NEW), (NEW, OLD)], 1):
         producers.append(start(here, "produce", str(turn), "1000000", str(RATE)))
         until(lambda: count(here, "wait") > WAITING + RATE)  # noqa: B023
-        workers.append(start(here, "work"))
+        workers.append(start(here, "work", JOB_MS))
         until(lambda: workers[-1].jobs)
         if here == OLD:
             move.copy()
@@ -108,7 +109,7 @@ def jobs(move: Move) -> None:
         print(f"moved to port {there[1]} with {count(there, 'wait'):,} jobs waiting and {count(there, 'active')} active")
         producers[-1].stop()
         workers[-1].stop()
-    workers += [start(OLD, "work") for _ in range(3)]
+    workers += [start(OLD, "work", JOB_MS) for _ in range(3)]
     until(lambda: count(OLD, "wait") + count(OLD, "active") == 0)
     for worker in workers:
         worker.stop()
@@ -185,7 +186,7 @@ def main() -> None:
     if sys.argv[2] == "jobs":
         with servers(raft) as move:
             return jobs(move)
-    print("| keys | writes a second | fields of a busy hash | the switch takes | longest pause | the way back | longest pause |")
+    print("| keys | writes/s | fields of a busy hash | switchover | its longest pause | rollback | its longest pause |")
     print("|---:|---:|---:|---:|---:|---:|---:|")
     for row in ROWS:
         if set(sys.argv[3:]) <= {*map(str, row), *FLAGS}:

@@ -26,8 +26,11 @@ const actions = {
     }
   },
 
-  async work() {
-    const worker = work((job) => sleep(15).then(() => console.log(job.data)), { concurrency: 5 });
+  // Finishes at most one job per `milliseconds`, on average.
+  async work(milliseconds) {
+    const worker = work((job) => sleep(5 * milliseconds).then(() => console.log(job.data)), { concurrency: 5 });
+    await worker.waitUntilReady();
+    console.log("ready");
     await new Promise((end) => process.on("SIGTERM", end));
     await worker.close();
   },

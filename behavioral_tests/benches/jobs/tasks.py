@@ -5,8 +5,9 @@ import os
 import sys
 import time
 
-from celery import Celery
+from celery import Celery, signals
 from kombu.exceptions import OperationalError
+from redis import RedisError
 
 addresses = sys.argv[2].split(",")
 scheme = "sentinel" if len(addresses) > 1 else "redis"
@@ -21,7 +22,7 @@ app.conf.update(
 
 @app.task(name="job")
 def job(name: str) -> None:
-    time.sleep(0.002)
+    time.sleep(int(sys.argv[3]) / 1000)
     os.write(1, f"{name}\n".encode())
 
 
@@ -32,7 +33,7 @@ def produce(name: str, count: int, rate: int) -> None:
         time.sleep(max(due - time.monotonic(), 0))
         try:
             job.delay(own := f"{name}.{next(numbers)}")
-        except OperationalError:
+        except (OperationalError, RedisError):  # Celery passes some on, such as NOREPLICAS
             continue
         print(own, flush=True)
         count -= 1
@@ -41,4 +42,5 @@ def produce(name: str, count: int, rate: int) -> None:
 if sys.argv[1] == "produce":
     produce(sys.argv[3], int(sys.argv[4]), int(sys.argv[5]))
 else:
+    signals.worker_ready.connect(lambda **_: os.write(1, b"ready\n"), weak=False)
     app.worker_main(["--quiet", "worker", "--pool=solo", "--without-mingle", "--without-gossip"])

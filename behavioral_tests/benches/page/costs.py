@@ -1,4 +1,4 @@
-"""What dear commands cost one node, beside Redis: the CPU time of the whole process, or its memory."""
+"""What expensive commands cost one node, compared with Redis: the CPU time of the whole process, or its memory."""
 
 import socket
 import threading
@@ -40,7 +40,7 @@ def calm(server: Server) -> Server:
 def rows(server: Server) -> Iterator[tuple[str, float, str]]:
     scored = [encode("zadd", "z", str(number * 7919 % MILLION), f"member:{number}") for number in range(MILLION)]
     yield "`ZADD` of a million members, one by one", cpu(server, scored), "s"
-    yield "the most memory meanwhile", server.peak(), "MiB"
+    yield "peak memory during those writes", server.peak(), "MiB"
     yield "`ZREMRANGEBYSCORE` of them all", cpu(calm(server), [encode("zremrangebyscore", "z", "0", "inf")]), "s"
     for key, first in ("a", 0), ("b", MILLION // 2):
         starts = range(first, first + MILLION, 1000)
@@ -59,6 +59,6 @@ def table(raft: str) -> Iterator[str]:
         ours = list(rows(bed.ours("Raft", nodes=1)))
     with Bed(raft) as bed:
         theirs = list(rows(bed.redis("Redis")))
-    yield "| work | here | Redis | ratio |\n|---|---:|---:|---:|"
+    yield "| work | Raft | Redis | ratio |\n|---|---:|---:|---:|"
     for (name, one, unit), (_, other, _) in zip(ours, theirs):
         yield f"| {name} | {one:.3g} {unit} | {other:.3g} {unit} | {one / other:.2f} |"

@@ -28,7 +28,7 @@ def write(size: int) -> list[float]:
 
 
 def table() -> Iterator[str]:
-    yield "| writers | each write | syncs a second | MB/s | median | p99 | p99.9 |\n|---:|---:|---:|---:|---:|---:|---:|"
+    yield "| writers | write size | syncs/s | MB/s | median | p99 | p99.9 |\n|---:|---:|---:|---:|---:|---:|---:|"
     for writers, size in (1, 4 << 10), (3, 4 << 10), (1, 256 << 10), (3, 1 << 20):
         with ProcessPoolExecutor(writers) as pool:
             times = sorted(each for of_one in pool.map(write, [size] * writers) for each in of_one)

@@ -1,6 +1,7 @@
 """SET and GET on several servers in turn: the rate, the leader's CPU for a request, and the p99."""
 
 import json
+import os
 import statistics
 import tempfile
 from collections.abc import Iterator
@@ -38,21 +39,31 @@ def of_etcd(server: Server, load: Load) -> Sample:
     return len(times), (server.cpu() - before) * 1e6 / len(times), times[len(times) * 99 // 100]
 
 
-def table(raft: str, servers: list[Server]) -> Iterator[str]:
-    """The first server is the one that the others are held against."""
+def sample(raft: str, server: Server, load: Load) -> Sample:
+    os.sync()  # or this server would pay for what `appendfsync everysec` has left in the page cache
+    return of_etcd(server, load) if server.name == "etcd" else of_redis_protocol(raft, server, load)
+
+
+def ratio(samples: list[Sample], baseline: list[Sample]) -> str:
+    ratios = [one[0] / other[0] for one, other in zip(samples, baseline)]
+    return f"{statistics.median(ratios):.2f} ({min(ratios):.2f}–{max(ratios):.2f})"
+
+
+def table(raft: str, baselines: list[Server], others: list[Server]) -> Iterator[str]:
+    servers = baselines + others
     for server in servers:
         if server.name != "etcd":
             of_redis_protocol(raft, server, ("set", 256, 16), 4)  # a young log is still filling its files
-    yield f"| load | server | a second | of {servers[0].name} | CPU for each | p99 |\n|---|---|---:|---|---:|---:|"
+    yield f"| load | server | requests/s | {' | '.join(f'ratio to {it.name}' for it in baselines)} | CPU per request | p99 |"
+    yield f"|---|---|---:|{'---|' * len(baselines)}---:|---:|"
     for load in LOADS:
         some = [it for it in servers if load[0] == "get" or "lease" not in it.name]
-        rounds = [
-            [of_etcd(it, load) if it.name == "etcd" else of_redis_protocol(raft, it, load) for it in some]
-            for _ in range(ROUNDS)
-        ]
-        for place, server in enumerate(some):
-            rate, cpu, p99 = map(statistics.median, zip(*(each[place] for each in rounds)))
-            low, middle, high = sorted(each[place][0] / each[0][0] for each in rounds)
-            name = "" if place else f"**{load[0].upper()} {load[1]} × {load[2]}**"
-            share = f"{middle:.2f} ({low:.2f}–{high:.2f})" if place else ""
-            yield f"| {name} | {server.name} | {rate:,.0f} | {share} | {cpu:.1f} µs | {p99 / 1000:.2f} ms |"
+        samples: list[list[Sample]] = [[] for _ in some]
+        for _ in range(ROUNDS):
+            for server, own in zip(some, samples):
+                own.append(sample(raft, server, load))
+        for server, own in zip(some, samples):
+            rate, cpu, p99 = map(statistics.median, zip(*own))
+            name = f"**{load[0].upper()} {load[1]} × {load[2]}**" if server is some[0] else ""
+            ratios = " | ".join("" if base is own else ratio(own, base) for base in samples[: len(baselines)])
+            yield f"| {name} | {server.name} | {rate:,.0f} | {ratios} | {cpu:.1f} µs | {p99 / 1000:.2f} ms |"

@@ -1,4 +1,4 @@
-"""The servers that are measured side by side. Each syncs a write before it answers, and ends with its `ExitStack`."""
+"""The servers that are measured side by side. Each is killed with its `ExitStack`."""
 
 import contextlib
 import json
@@ -95,9 +95,9 @@ class Bed(contextlib.ExitStack):
             subprocess.check_output([self.raft, "set", "lease", lease, "--at", members])
         return leader
 
-    def redis(self, name: str, program: str = "redis-server", tls: bool = False) -> Server:
+    def redis(self, name: str, program: str = "redis-server", tls: bool = False, fsync: str = "always") -> Server:
         port = next(FREE)
-        settings = "--bind 127.0.0.1 --appendonly yes --appendfsync always --auto-aof-rewrite-percentage 0"
+        settings = f"--bind 127.0.0.1 --appendonly yes --appendfsync {fsync} --auto-aof-rewrite-percentage 0"
         words: list[object] = [program, *settings.split(), "--save", "", "--port", 0 if tls else port]
         if tls:
             own, key, authority = self.certificate("redis")

@@ -1,0 +1,47 @@
+"""Three hosts on one machine. Call `go_apart` first, so that the machine's own network stays untouched."""
+
+import contextlib
+import itertools
+import subprocess
+from collections.abc import Iterator
+from pathlib import Path
+
+
+def ip(*commands: str, prefix: tuple[str, ...] = ()) -> None:
+    subprocess.run([*prefix, "ip", "-batch", "-"], input="\n".join(commands), text=True, check=True)
+
+
+class Network:
+    """Hosts that are only loopback addresses."""
+
+    hosts = ("127.0.1.1", "127.0.1.2", "127.0.1.3")
+
+    def prefix(self, host: str) -> tuple[str, ...]:
+        """Returns the words that make a command run on this host."""
+        return ()
+
+
+class RoutedNetwork(Network):
+    """Each host is a network namespace. The caller's namespace routes between them, and holds the clients."""
+
+    hosts = ("10.0.1.2", "10.0.2.2", "10.0.3.2")
+
+    def __init__(self) -> None:
+        subprocess.run(["mount", "-t", "tmpfs", "tmpfs", "/run"], check=True)  # `ip netns` writes there
+        Path("/proc/sys/net/ipv4/ip_forward").write_text("1")
+        for number, host in enumerate(self.hosts, 1):
+            link, router = f"host{number}", f"10.0.{number}.1"
+            ip(f"netns add {host}", f"link add {link} up type veth peer name eth0 netns {host}", f"address add {router}/24 dev {link}")
+            setup = "link set lo up", "link set eth0 up", f"address add {host}/24 dev eth0", f"route add default via {router}"
+            ip(*setup, prefix=self.prefix(host))
+
+    def prefix(self, host: str) -> tuple[str, ...]:
+        return "nsenter", f"--net=/run/netns/{host}"
+
+    @contextlib.contextmanager
+    def partitioned(self, host: str) -> Iterator[None]:
+        """Silently drops all packets between this host and the others. Clients still reach every host."""
+        rules = [f"from {one} to {other} blackhole" for one, other in itertools.permutations(self.hosts, 2) if host in (one, other)]
+        ip(*(f"rule add {rule}" for rule in rules))
+        yield
+        ip(*(f"rule del {rule}" for rule in rules))
