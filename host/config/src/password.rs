@@ -33,6 +33,11 @@ impl Password {
         let lines = Vec::from_iter(
             text.trim_start_matches('\u{feff}').lines().filter(|line| !line.trim().is_empty()),
         );
+        if lines.iter().any(|line| line.trim() != *line) {
+            return Err(
+                "a password without spaces around it; they may or may not belong to it".to_owned()
+            );
+        }
         read(&Value::Given(lines.join("\n")))
             .map_err(|_| format!("a file with one line of at most {LONGEST} bytes"))?
             .ok_or_else(|| "a password in it; it is empty".to_owned())

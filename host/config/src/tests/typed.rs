@@ -69,7 +69,9 @@ fn a_password_file_has_one_line_and_never_leaves_the_node_open() {
     for text in ["a b", "a b\n", "\u{feff}\r\na b\r\n\r\n"] {
         assert_eq!(with(text).expect(text).password, Password::new("a b"));
     }
-    for (text, cause) in [("\n", "it is empty"), ("a\nb", "one line"), ("a\0b\0", "UTF-16")] {
+    for (text, cause) in
+        [("\n", "it is empty"), ("a\nb", "one line"), ("a \n", "spaces"), ("a\0b\0", "UTF-16")]
+    {
         assert!(with(text).expect_err(text).contains(cause), "{text}");
     }
 }
