@@ -39,7 +39,7 @@ pub struct Change {
     pub yes: bool,
 }
 
-/// Adds a running node; one that is configured by RAFT_CLUSTER_MEMBERS joins by itself
+/// Adds a running node made by `raft init --join`; one with RAFT_CLUSTER_MEMBERS joins by itself
 #[derive(Debug, StructOpt)]
 pub struct MemberAdd {
     /// The new node's address for clients
