@@ -40,8 +40,12 @@ fn log_file(data: &Path) -> PathBuf {
 /// Checks that a node exited with 74, and that its last log line, and no other, names the file.
 fn check_end(cluster: &mut Cluster, node: usize, doing: &str, error: &str) {
     assert_eq!(cluster.exit_code(node), Some(74));
-    let file = log_file(&cluster.data(node));
     let log = cluster.log(node);
+    // The periodic update of the superblock may meet the failing disk before the log does.
+    let (file, doing) = match log.last().is_some_and(|line| line.contains("/superblock: ")) {
+        true => (cluster.data(node).join("superblock"), "write"),
+        false => (log_file(&cluster.data(node)), doing),
+    };
     let naming: Vec<&String> =
         log.iter().filter(|line| line.contains(&*file.to_string_lossy())).collect();
     let expected = format!("raft: cannot {doing} {}: {error}", file.display());
