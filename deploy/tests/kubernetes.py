@@ -140,6 +140,7 @@ class Chart(Containers):
         self.shell(grow)
         self.await_voters(5)
         self.assertLess(upgraded, set(self.running))
+        until("all are healthy", lambda: "survives 2 more" in self.shell("kubectl exec raft-0 -- raft status"))
         self.shell(shrink)
         self.await_voters(3)
         self.shell(stop_and_start)
