@@ -3,6 +3,8 @@
 #[doc(hidden)]
 pub mod defrag;
 #[doc(hidden)]
+pub mod disk;
+#[doc(hidden)]
 pub mod disposal;
 #[doc(hidden)]
 pub mod headroom;
