@@ -75,6 +75,9 @@ pub enum Item {
     /// The first item of a batch that may be in the log several times, as it was handed from one
     /// leader to the next, and takes effect once. Exists from [`Level::NINTH`] on.
     Origin(Origin),
+    /// Raises the version of the embedding application, alone in its batch. Exists from
+    /// [`Level::ELEVENTH`] on.
+    Version(u32),
 }
 
 /// Where a batch comes from: it is the same in all its copies.
@@ -116,6 +119,7 @@ impl Item {
             Item::Session { command, .. } => SESSION_BYTES + command.len(),
             Item::OpenSession | Item::Outcome { .. } | Item::CloseSession(_) => SESSION_BYTES,
             Item::Origin(_) => ORIGIN_BYTES,
+            Item::Version(_) => size_of::<u32>(),
         }
     }
 
@@ -123,9 +127,11 @@ impl Item {
     pub fn command(&self) -> Option<&Bytes> {
         match self {
             Item::Command(command) | Item::Session { command, .. } => Some(command),
-            Item::OpenSession | Item::Outcome { .. } | Item::CloseSession(_) | Item::Origin(_) => {
-                None
-            }
+            Item::OpenSession
+            | Item::Outcome { .. }
+            | Item::CloseSession(_)
+            | Item::Origin(_)
+            | Item::Version(_) => None,
         }
     }
 }

@@ -67,6 +67,8 @@ pub struct Health {
     pub sentinel: String,
     /// The other voters that the sender hears; empty from programs before 0.3.0.
     pub heard: Vec<NodeId>,
+    /// The version of the sender's application; zero unless the library's builder has started it.
+    pub version: u32,
 }
 
 impl Check {

@@ -329,6 +329,18 @@ impl Decode for u64 {
     }
 }
 
+impl Encode for u32 {
+    fn write(&self, out: &mut Vec<u8>) {
+        u64::from(*self).write(out);
+    }
+}
+
+impl Decode for u32 {
+    fn read<'de, D: Deserializer<'de>>(deserializer: D, _: Source<'_>) -> Result<Self, D::Error> {
+        serde::Deserialize::deserialize(deserializer)
+    }
+}
+
 impl Encode for bool {
     fn write(&self, out: &mut Vec<u8>) {
         encoder::boolean(out, *self);

@@ -55,7 +55,7 @@ impl Servers {
             self.keys += 1;
             let operations = vec![Operation::Command(samples::set(self.keys % 10_000))];
             let batch = Batch { arrived: self.now, operations, stale: None };
-            self.nodes[0].events.push(Event::Batch { token: Token(client as u64), batch });
+            self.nodes[0].events.push(Event::batch(Token(client as u64), batch));
         }
         self.run();
         assert_eq!(self.nodes[0].done - before, clients, "all have their replies");

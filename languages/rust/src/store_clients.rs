@@ -14,6 +14,7 @@ use bytes::Bytes;
 use messages::Operation;
 use prost::Message;
 use servers::group::api::{Batch, Outcome};
+use servers::group::requests::Placement;
 use servers::lifecycle::Standing;
 use servers::machine::StateMachine;
 use servers::node::{clock, mailbox::Mailbox};
@@ -84,7 +85,7 @@ pub fn start(
 impl StoreClients {
     async fn submit(&self, operations: Vec<Operation>) -> Result<Vec<Bytes>, Status> {
         let batch = Batch { arrived: clock::now(), operations, stale: None };
-        match self.mailbox.submit_if_serving(&self.standing, batch).await {
+        match self.mailbox.submit_if_serving(&self.standing, batch, Placement::Anywhere).await {
             Outcome::Done { replies, .. } => {
                 let is_denial =
                     |reply: &Bytes| reply.starts_with(b"-NOAUTH") || reply.starts_with(b"-NOPERM");

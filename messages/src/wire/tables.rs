@@ -36,6 +36,7 @@ kinds! { Item {
     4 [session, number] (Outcome { session, number })
     5 [session] (CloseSession(session))
     6 [node, boot, number, floor] (Origin(Origin { node, boot, number, floor }))
+    7 [version] (Version(version))
 } }
 
 record! { Membership [voters; version, next_voters, learners, contacts; lease] }
@@ -66,8 +67,8 @@ kinds! { Content {
         (Recognition(Recognition { boot, missing, kept, generation, fence, is_harmless }))
     10 [position] (Kept(position))
     11 [priority] (Offer(priority))
-    12 [checks, digests, is_confirmed, condition, wants_check, is_checking, sentinel = String::new(); heard]
-        (Health(Health { checks, digests, is_confirmed, condition, wants_check, is_checking, sentinel, heard }))
+    12 [checks, digests, is_confirmed, condition, wants_check, is_checking, sentinel = String::new(); heard, version]
+        (Health(Health { checks, digests, is_confirmed, condition, wants_check, is_checking, sentinel, heard, version }))
     13 [] (AskHeld)
     14 [held] (Held(held))
 } }

@@ -42,6 +42,9 @@ pub const NO_MEMBER: Outcome = Outcome::NoLeader { waited: 0, heard: 1, members:
 /// The outcome of every batch at a node that must not serve beside another cluster.
 pub const OTHER_CLUSTER: Outcome = Outcome::NoLeader { waited: 0, heard: 2, members: 0 };
 
+/// The outcome of a batch that is bound to a term which its node does not lead.
+pub const DEPOSED: Outcome = Outcome::NoLeader { waited: 0, heard: 3, members: 0 };
+
 /// Result of a batch.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Outcome {

@@ -6,6 +6,7 @@
 //! Invariant: `applied ≤ commit`. While `progress` is set, entry `applied + 1` is half applied, and
 //! only the queries of that entry's own batch may see the state machine.
 
+mod items;
 mod reads;
 mod replies;
 
@@ -14,10 +15,12 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use messages::{
     Boot, Entry, Item, Level, LogIndex, LogPosition, LogTime, NodeId, Operation, Origin, Payload,
-    SessionId, SnapshotMeta, Term, split_origin,
+    SnapshotMeta, Term, split_origin,
 };
 use states::{Log, Micros, RequestId};
 
+pub use self::items::Change;
+use self::items::apply_item;
 use self::replies::Replies;
 use crate::group::overtime::Overtime;
 use crate::group::requests::{Request, Requests};
@@ -112,6 +115,10 @@ pub struct Applier<M> {
     prefetched: usize,
     /// Likewise of the next batches of a single query.
     prefetched_reads: usize,
+    /// The version of this program's application.
+    pub(super) version: u32,
+    /// What subscribers have not been told; `None` if there are none.
+    pub(super) changes: Option<Vec<Change>>,
 }
 
 /// Progress within the entry after `applied`.
@@ -147,6 +154,8 @@ impl<M: StateMachine> Applier<M> {
             replies: Replies::default(),
             prefetched: 0,
             prefetched_reads: 0,
+            version: u32::MAX,
+            changes: None,
         }
     }
 
@@ -253,6 +262,7 @@ impl<M: StateMachine> Applier<M> {
         (self.logged, self.worked) = (0, Micros(0));
         (self.progress, self.is_vacant) = (None, false);
         self.prefetched = 0;
+        self.changes.iter_mut().for_each(|changes| changes.push(Change::Reset));
         self.replies.clear();
         let covered = self.proposals.range(..=(applied, Term(u64::MAX)));
         covered.map(|(_, id)| *id).collect()
@@ -396,7 +406,8 @@ impl<M: StateMachine> Applier<M> {
                     }
                     self.prefetched = self.prefetched.saturating_sub(1);
                     let reply = &mut self.replies.buffer;
-                    apply_item(&mut self.machine, &mut self.sessions, at, item, reply);
+                    let state = (&mut self.machine, &mut self.sessions);
+                    apply_item(state, at, item, reply, &mut self.changes);
                     progress.items += 1;
                 }
                 (_, None) => {} // a command without an item: another batch was appended
@@ -475,24 +486,4 @@ fn items_of(entry: &Entry) -> &[Item] {
 /// Returns the command that the state machine will get for an item, or nothing.
 fn command_of(item: &Item) -> &[u8] {
     item.command().map_or(&[], |command| command)
-}
-
-/// Executes an item and appends its reply.
-fn apply_item<M: StateMachine>(
-    machine: &mut M,
-    sessions: &mut Sessions,
-    at: Applied,
-    item: &Item,
-    reply: &mut Vec<u8>,
-) {
-    match item {
-        Item::Command(command) => machine.apply(at, command, reply),
-        Item::Session { session, number, command } => {
-            sessions.execute(*session, *number, reply, |reply| machine.apply(at, command, reply));
-        }
-        Item::OpenSession => sessions.open(SessionId(at.revision()), reply),
-        Item::Outcome { session, number } => sessions.outcome(*session, *number, reply),
-        Item::CloseSession(session) => sessions.close(*session, reply),
-        Item::Origin(_) => {} // only the first item of a batch has a meaning
-    }
 }

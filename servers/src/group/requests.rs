@@ -33,6 +33,8 @@ pub struct Request {
     is_plain: bool,
     /// The leader runs this read, not this node.
     pub is_for_leader: bool,
+    /// Where the batch may run.
+    pub placement: Placement,
     /// An earlier copy may still take effect, although this request no longer waits for it.
     pub may_still_apply: bool,
     /// Number of copies sent so far, at most `MOST_DOUBLINGS`. Stays zero if the batch does not
@@ -49,6 +51,17 @@ pub struct Request {
     /// Size of the batch, as it counts towards the limit.
     pub bytes: usize,
     wake: Time,
+}
+
+/// Where a client's batch may run.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Placement {
+    /// On any node, and under any leader.
+    Anywhere,
+    /// On this node, which then has applied all that was committed before. Only for reads.
+    Here,
+    /// On this node, while it leads this term.
+    InTerm(Term),
 }
 
 /// Recipient of a reply.
@@ -168,6 +181,7 @@ impl Request {
             repeatable,
             is_plain: false,
             is_for_leader: false,
+            placement: Placement::Anywhere,
             may_still_apply: false,
             copies: 0,
             first: None,
@@ -181,7 +195,7 @@ impl Request {
 
     /// Returns whether the batch may be placed again although an earlier copy may take effect.
     pub fn may_repeat(&self) -> bool {
-        self.repeatable || !self.is_plain
+        (self.repeatable || !self.is_plain) && !matches!(self.placement, Placement::InTerm(_))
     }
 
     /// Returns whether a client of this node sent the batch, and it enters the log.

@@ -14,6 +14,7 @@ mod memory;
 mod requests;
 mod snapshots;
 pub mod status;
+mod versions;
 mod vitals;
 
 use messages::{Content, Level, LogTime, NodeId, Term};
@@ -22,7 +23,7 @@ use states::{Effects, Input, Raft, Replica, Role, Time, WallTime};
 pub use self::events::Event;
 use crate::group::answers::Answers;
 use crate::group::api::Outcome;
-use crate::group::applier::Applier;
+use crate::group::applier::{Applier, Change};
 use crate::group::due::{NO_OP, NoOps};
 use crate::group::forward::Copies;
 use crate::group::health::Digests;
@@ -74,6 +75,8 @@ pub struct Server<M> {
     compares: bool,
     /// When this node next tries to hand over if it leads with wrong data.
     resigns_at: Time,
+    /// When this node may next propose a version of the application.
+    raises_version_at: Time,
     /// Leader and term when requests were last placed.
     led_by: Option<(NodeId, Term)>,
     /// A request came back during the turn, and the next turn may be able to place it.
@@ -114,6 +117,7 @@ impl<M: StateMachine> Server<M> {
         let (heartbeat, timeout) = (replica.config.heartbeat, settings.client_timeout);
         let mut applier = Applier::new(replicated, replica.snapshot());
         applier.set_node(replica.id, settings.boot);
+        applier.version = settings.version.max(1);
         let mut server = Server {
             requests: Requests::new(settings.waiting_bytes),
             copies: Copies::new(settings.boot, heartbeat, timeout),
@@ -133,6 +137,7 @@ impl<M: StateMachine> Server<M> {
             health,
             compares: false,
             resigns_at: now,
+            raises_version_at: now,
             outbox: Outbox::default(),
             raft: Raft::new(replica, now, wall),
             led_by: None,
@@ -177,6 +182,7 @@ impl<M: StateMachine> Server<M> {
         self.exceed_logged_incarnation();
         self.end_vacancy();
         self.rise();
+        self.raise_version();
         self.wake_requests();
         self.place_requests();
         self.advance_transfer();
@@ -247,6 +253,11 @@ impl<M: StateMachine> Server<M> {
         self.update_vitals();
         let log = self.raft.replica.log();
         self.outbox.tasks.extend(self.snapshots.take_if_due(self.now, log, &mut self.applier));
+    }
+
+    /// Returns where changes of the state machine are recorded, if they are.
+    pub fn changes(&mut self) -> &mut Option<Vec<Change>> {
+        &mut self.applier.changes
     }
 
     /// Returns the work that is to be done. The driver empties it during each turn and after it.

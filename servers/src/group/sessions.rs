@@ -88,6 +88,8 @@ pub struct Sessions {
     /// Size of the remembered replies, as [`Limits::bytes`] counts it.
     bytes: usize,
     origins: Origins,
+    /// The version of the application; zero until the log has stated one.
+    version: u32,
 }
 
 /// Log time without its steps between terms.
@@ -161,6 +163,16 @@ impl Sessions {
     /// Returns the newest incarnation of a node whose writes were applied.
     pub(crate) fn newest_boot(&self, node: NodeId) -> Option<Boot> {
         self.origins.newest_boot(node)
+    }
+
+    /// Returns the version of the application that the log has reached.
+    pub fn version(&self) -> u32 {
+        self.version.max(1)
+    }
+
+    /// Raises that version, unless it is higher already.
+    pub fn raise_version(&mut self, version: u32) {
+        self.version = self.version.max(version);
     }
 
     /// Opens the session `id` and appends the answer.

@@ -56,6 +56,8 @@ pub struct Settings {
     /// [`Health::sentinel`](messages::health::Health::sentinel). With that, it reports once a
     /// second even if it compares no data.
     pub sentinel: Option<String>,
+    /// See [`Health::version`](messages::health::Health::version).
+    pub version: u32,
 }
 
 impl Default for Settings {
@@ -81,6 +83,7 @@ impl Default for Settings {
             rises: false,
             priority: 0,
             sentinel: None,
+            version: 0,
         }
     }
 }

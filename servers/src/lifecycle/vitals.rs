@@ -98,6 +98,19 @@ pub struct SelfCheck {
     pub emptied_ago: BTreeMap<NodeId, Micros>,
     /// For members whose newest incarnation has not counted, the newest one that may have.
     pub counted_boots: BTreeMap<NodeId, Boot>,
+    /// The versions of an embedding application.
+    pub versions: Versions,
+}
+
+/// The versions of an embedding application, as one node knows them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Versions {
+    /// That of this node's program; zero unless the library's builder has started it.
+    pub own: u32,
+    /// That of the applied log. Commands of a higher one must not be proposed.
+    pub applied: u32,
+    /// While the log's is below this node's, the lowest among the members that it hears.
+    pub lowest: u32,
 }
 
 /// How much of its log a leader expects of healthy members. Under load, the slowest follower always

@@ -181,11 +181,14 @@ impl<M: StateMachine + 'static> Driver<M> {
                 Report::Restored(meta, restored) => server.restored(meta, restored),
             }
         }
+        *server.changes() = Some(Vec::new());
         let (waiting, lookout) = (&mut self.waiting, &mut self.lookout);
         let boot = server.boot();
         let mut edges =
             RealEdges { stand_in, gate, boot, writer, mailbox, waiting, lookout, drained: false };
         turn::take(server, &mut edges, &mut self.events)?;
+        // Only now, since whoever has submitted one of this turn's batches may have subscribed before.
+        server.changes().take_if(|_| !mailbox.feed().has_subscribers());
         match server.take_replaced() {
             Some(machine) if server.is_vacant() => snapshot_thread.free(machine),
             Some(machine) => dispose(machine, 0),
@@ -314,6 +317,7 @@ impl<M: StateMachine + 'static> Driver<M> {
         }
         self.parts.mailbox.observer().after_turn(&self.parts.server);
         self.parts.mailbox.publish(status, self.parts.server.self_check(), leadership);
+        self.parts.mailbox.feed().publish(&self.parts.server.changes().take().unwrap_or_default());
         if leadership != self.leadership {
             (self.parts.on_leadership)(leadership);
             self.log_change(leadership);

@@ -45,9 +45,9 @@ impl Edges for RealEdges<'_> {
         let transport = &mut self.stand_in.lock().transport;
         // Promises that the disk has released go first: others wait for them.
         release(self.writer, transport.as_mut(), (self.gate, self.boot, self.mailbox), events)?;
-        for (batch, sender) in self.mailbox.take() {
+        for (batch, placement, sender) in self.mailbox.take() {
             let token = self.waiting.add(sender);
-            events.push(Event::Batch { token, batch });
+            events.push(Event::Batch { token, batch, placement });
         }
         for _ in 0..FRAMES_A_TURN {
             let Some(frame) = transport.receive() else {

@@ -13,11 +13,13 @@ use crate::group::api::{Batch, NoSnapshot, Outcome, Snapshot, Status};
 use crate::group::health::{NotVerified, Verified};
 use crate::group::levels::NotRaised;
 use crate::group::orders::{Done, NotDone, Order};
+use crate::group::requests::Placement;
 use crate::group::status::Leadership;
-use crate::lifecycle::vitals::SelfCheck;
+use crate::lifecycle::vitals::{SelfCheck, Versions};
 use crate::machine::defrag::Pass;
 use crate::node::admin::AdminRequest;
 use crate::node::clock::now;
+use crate::node::feed::Feed;
 use crate::node::held::{HeldSnapshot, PartRequest};
 use crate::node::history::History;
 use crate::node::observer::Observer;
@@ -30,7 +32,7 @@ pub struct Mailbox {
 }
 
 /// A batch, and the channel for its outcome.
-pub type Letter = (Batch, oneshot::Sender<Outcome>);
+pub type Letter = (Batch, Placement, oneshot::Sender<Outcome>);
 
 #[derive(Debug)]
 struct Shared {
@@ -41,6 +43,7 @@ struct Shared {
     /// Wakes those who wait for the next status.
     turns: Notify,
     history: Mutex<History>,
+    feed: Feed,
     observer: Mutex<Observer>,
     leadership: watch::Sender<Leadership>,
     presence: watch::Sender<Presence>,
@@ -65,6 +68,7 @@ impl Mailbox {
             status: Mutex::new((status, check)),
             turns: Notify::new(),
             history: Mutex::default(),
+            feed: Feed::default(),
             observer: Mutex::default(),
             leadership: watch::Sender::new(leadership),
             presence: watch::Sender::default(),
@@ -76,9 +80,13 @@ impl Mailbox {
     /// Submits a batch and waits for its outcome. Has no time-out of its own: the server keeps that
     /// of the clients. If the returned future is dropped, the batch is executed all the same.
     pub async fn submit(&self, batch: Batch) -> Outcome {
+        self.submit_at(batch, Placement::Anywhere).await
+    }
+
+    pub(super) async fn submit_at(&self, batch: Batch, placement: Placement) -> Outcome {
         let writes = batch.operations.iter().any(Operation::is_command);
         let (sender, outcome) = oneshot::channel();
-        if !self.put((batch, sender)) {
+        if !self.put((batch, placement, sender)) {
             return Outcome::Stopped;
         }
         let lost = if writes { Outcome::Uncertain { position: None } } else { Outcome::Stopped };
@@ -108,6 +116,16 @@ impl Mailbox {
             }
             turn.await;
         }
+    }
+
+    /// Returns the application's versions after the node's last turn.
+    pub fn versions(&self) -> Versions {
+        lock(&self.shared.status).1.versions
+    }
+
+    /// Returns the source of applied commands.
+    pub fn feed(&self) -> &Feed {
+        &self.shared.feed
     }
 
     /// Returns what the node remembers of elections.
@@ -288,7 +306,7 @@ impl Mailbox {
         let letters = mem::take(&mut queue.letters);
         queue.admin_requests.clear(); // dropping the channels tells those who wait
         drop(queue);
-        for (_, sender) in letters {
+        for (.., sender) in letters {
             let _ = sender.send(Outcome::Stopped); // the receiver may be gone
         }
     }
@@ -325,6 +343,6 @@ impl Mailbox {
 
 /// Locks a mutex even if it is poisoned by a panic elsewhere: its content is consistent between any
 /// two statements.
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+pub(super) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

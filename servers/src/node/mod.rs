@@ -4,7 +4,7 @@
 //! - [`creation`]: creates a cluster's data folders; `founding`: lets empty nodes agree on that;
 //!   [`start`]: opens a folder and starts the threads;
 //! - [`mailbox`]: takes clients' requests, and those of `admin`; [`held`]: snapshots that they
-//!   read;
+//!   read; [`feed`]: applied commands for subscribers;
 //! - [`directory`]: the other nodes; [`gate`]: checks their frames; [`presence`]: which are down;
 //! - [`turn`]: the order in which every driver runs a server; [`driver`]: the driver of real nodes,
 //!   `edges`: its sockets and disk, [`clock`]: its clocks, `alarm`: its timer, `polling`: when it
@@ -22,6 +22,7 @@ pub mod directory;
 pub mod driver;
 mod edges;
 mod ending;
+pub mod feed;
 #[doc(hidden)]
 pub mod founding;
 pub mod gate;

@@ -3,6 +3,7 @@
 use tokio::sync::watch;
 
 use crate::group::api::{Batch, NO_MEMBER, OTHER_CLUSTER, Outcome};
+use crate::group::requests::Placement;
 use crate::lifecycle::{Service, Standing};
 use crate::node::mailbox::Mailbox;
 
@@ -12,13 +13,14 @@ impl Mailbox {
         &self,
         standing: &watch::Receiver<Standing>,
         batch: Batch,
+        placement: Placement,
     ) -> Outcome {
         let mut service = standing.borrow().service;
         if service == Service::Pending {
             service = Box::pin(self.decided_service(standing.clone())).await;
         }
         match service {
-            Service::Open => self.submit(batch).await,
+            Service::Open => self.submit_at(batch, placement).await,
             Service::Pending => Outcome::Stopped,
             Service::Removed => NO_MEMBER,
             Service::OtherCluster => OTHER_CLUSTER,

@@ -208,7 +208,7 @@ impl<M: StateMachine> Node<M> {
         let token = Token(up.next_token);
         up.next_token += 1;
         up.waiting.insert(token, client);
-        up.mailbox.push(Event::Batch { token, batch });
+        up.mailbox.push(Event::batch(token, batch));
     }
 
     /// Receives the change of a connection. Returns false if the run that it belongs to is over.

@@ -87,7 +87,7 @@ impl Once {
     pub fn executes(&mut self, place: usize, item: &Item) -> bool {
         match item {
             _ if self.is_void => false,
-            Item::Origin(_) => false,
+            Item::Origin(_) | Item::Version(_) => false,
             Item::Command(_) => true,
             Item::OpenSession => {
                 let id = self.last.0.index.0 * 1024 + place as u64;

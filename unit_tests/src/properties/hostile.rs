@@ -304,7 +304,7 @@ pub fn operations(choices: &mut Choices) -> Vec<Operation> {
         Item::OpenSession => Operation::OpenSession,
         Item::Outcome { session, number } => Operation::Outcome { session, number },
         Item::CloseSession(session) => Operation::CloseSession(session),
-        Item::Origin(_) => unreachable!("only whole batches have one"),
+        Item::Origin(_) | Item::Version(_) => unreachable!("only whole batches have one"),
     };
     (0..choices.below(4)).map(|_| operation(choices)).collect()
 }

@@ -65,7 +65,7 @@ impl Turned {
                     let told = envelopes.iter().map(|envelope| told(&envelope.content)).max();
                     turned.told = turned.told.max(told.unwrap_or(0));
                 }
-                Event::Batch { token, batch } => {
+                Event::Batch { token, batch, .. } => {
                     turned.asked.push((*token, batch.operations.len()));
                 }
                 Event::Written(_)
@@ -374,7 +374,7 @@ fn commands(entries: &[Entry]) -> Vec<Vec<u8>> {
                 Item::OpenSession => sessions.open(SessionId(at.revision()), out),
                 Item::Outcome { session, number } => sessions.outcome(*session, *number, out),
                 Item::CloseSession(session) => sessions.close(*session, out),
-                Item::Origin(_) => {}
+                Item::Origin(_) | Item::Version(_) => {}
                 Item::Session { session, number, command } => {
                     sessions.execute(*session, *number, out, |_| executed.push(command.to_vec()));
                 }

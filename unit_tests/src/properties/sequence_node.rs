@@ -323,7 +323,7 @@ impl Node {
         let stale = choices.one_in(4) && !operations.iter().any(|each| each.is_command());
         let stale = stale.then_some(ANY_AGE);
         let batch = Batch { arrived: Time(self.now), operations, stale };
-        self.inbox.push(Event::Batch { token: Token(self.next_token), batch });
+        self.inbox.push(Event::batch(Token(self.next_token), batch));
         self.next_token += 1;
     }
 

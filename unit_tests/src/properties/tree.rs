@@ -190,6 +190,7 @@ fn item(item: &Item) -> Tree {
         Item::OpenSession => kind(3, []),
         Item::Outcome { session, number } => kind(4, [Number(session.0), Number(number.0)]),
         Item::CloseSession(session) => kind(5, [Number(session.0)]),
+        Item::Version(version) => kind(7, [Number((*version).into())]),
         Item::Origin(Origin { node, boot, number, floor }) => {
             kind(6, [Number(node.0), Number(boot.0), Number(*number), Number(*floor)])
         }

@@ -158,6 +158,7 @@ VALUES = {
     "envelope/snapshot_part": envelope(SNAPSHOT_PART),
     "envelope/snapshot_part_reply": envelope(SNAPSHOT_PART_REPLY, group=3),
     "payload/fence": (6, 300, True),
+    "item/version": (7, 300),
     "snapshot_meta/fenced": (*SNAPSHOT_META, [(2, 300, 70_000)]),
     "message/stamped": (17, 300, (6, (1, 70_000))),
     "message/fenced": (18, 300),
@@ -168,7 +169,7 @@ VALUES = {
     "message/request_vote_reply/last": (4, 8, True, 0, 11, position(5, 3)),
     "message/heartbeat/start": (7, 99, 0, 0, [], (300, 70_000, True)),
     "content/forward/generation": (*FORWARD, 300),
-    "content/health/heard": (12, [], [], False, (1,), False, False, b"", [2, 300]),
+    "content/health/heard": (12, [], [], False, (1,), False, False, b"", [2, 300], 300),
 }
 
 OLDER = {

@@ -344,7 +344,7 @@ fn server_cases() -> Vec<Case> {
         case("content/health/damaged_log", checking(Condition::DamagedLog)),
         case("content/health/heard", {
             let heard = vec![NodeId(2), NodeId(300)];
-            Content::Health(Health { heard, ..Health::default() })
+            Content::Health(Health { heard, version: 300, ..Health::default() })
         }),
         case("content/ask_held", Content::AskHeld),
         case("content/held", Content::Held(vec![LogIndex(70_000), LogIndex(300)])),
@@ -372,6 +372,7 @@ fn fencing_cases() -> Vec<Case> {
     let Content::Forward(plain) = forward(11, true) else { unreachable!() };
     vec![
         case("payload/fence", Payload::Fence { node: NodeId(300), emptied: true }),
+        case("item/version", Item::Version(300)),
         case("snapshot_meta/fenced", meta),
         case("message/stamped", Message::Stamped(Stamped { generation: index, reply: reply() })),
         case("message/fenced", Message::Fenced(index)),
@@ -429,6 +430,7 @@ fn health(sentinel: &str) -> Content {
         wants_check: true,
         is_checking: false,
         heard: Vec::new(),
+        version: 0,
         sentinel: sentinel.to_owned(),
     })
 }

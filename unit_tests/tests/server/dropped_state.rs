@@ -19,7 +19,7 @@ const LEADER: NodeId = NodeId(2);
 /// Returns whether a read that takes data of any age is answered in the turn after this event.
 fn answers_after(server: &mut Server<Counter>, event: Event) -> bool {
     let batch = Batch { arrived: NOW, operations: vec![query("x")], stale: Some(ANY_AGE) };
-    for event in [event, Event::Batch { token: Token(1), batch }] {
+    for event in [event, Event::batch(Token(1), batch)] {
         server.receive(NOW, WallTime(NOW.0), vec![event]);
         server.apply();
     }

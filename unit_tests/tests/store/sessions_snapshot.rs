@@ -50,7 +50,7 @@ fn asked(item: &Item) -> Operation {
         Item::OpenSession => Operation::OpenSession,
         Item::Outcome { session, number } => Operation::Outcome { session, number },
         Item::CloseSession(session) => Operation::CloseSession(session),
-        Item::Origin(_) => unreachable!("no client sends one"),
+        Item::Origin(_) | Item::Version(_) => unreachable!("no client sends one"),
     }
 }
 

@@ -159,7 +159,7 @@ impl World {
             operations: vec![operation],
             stale: stale.then_some(ANY_AGE),
         };
-        self.nodes.get_mut(&at).unwrap().inbox.push(Event::Batch { token, batch });
+        self.nodes.get_mut(&at).unwrap().inbox.push(Event::batch(token, batch));
         self.run_for(20);
         match self.replies.remove(&token) {
             Some(Outcome::Done { replies, .. }) => {

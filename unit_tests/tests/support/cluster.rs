@@ -289,7 +289,7 @@ impl Bench {
     fn submit_batch(&mut self, at: u64, batch: Batch) -> Token {
         let token = Token(self.next_token);
         self.next_token += 1;
-        self.nodes.get_mut(&at).unwrap().inbox.push(Event::Batch { token, batch });
+        self.nodes.get_mut(&at).unwrap().inbox.push(Event::batch(token, batch));
         token
     }
 

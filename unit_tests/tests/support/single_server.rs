@@ -84,7 +84,7 @@ impl Alone {
             self.token += 1;
             let operations = vec![Operation::Command(Bytes::from(vec![b'x'; 200]))];
             let batch = Batch { arrived: self.now, operations, stale: None };
-            self.events.push(Event::Batch { token: Token(self.token), batch });
+            self.events.push(Event::batch(Token(self.token), batch));
             self.now = self.now + Micros(1_000);
             self.turn();
             self.turn(); // the entry is durable

@@ -191,6 +191,7 @@ fn command(item: &Item) -> String {
         Item::OpenSession => "RAFT.SESSION OPEN".into(),
         Item::Outcome { session, number } => format!("RAFT.OUTCOME {session} {number}"),
         Item::CloseSession(session) => format!("RAFT.SESSION CLOSE {session}"),
+        Item::Version(version) => format!("(version {version} of the application)"),
         Item::Origin(origin) => format!("(batch {} of {})", origin.number, origin.node),
     }
 }

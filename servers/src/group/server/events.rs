@@ -6,6 +6,7 @@ use states::{Input, Space, WriteId};
 use super::Server;
 use crate::group::api::{Batch, Token};
 use crate::group::holders;
+use crate::group::requests::Placement;
 use crate::group::snapshots::SnapshotEvent;
 use crate::machine::StateMachine;
 
@@ -18,6 +19,8 @@ pub enum Event {
         token: Token,
         /// The batch.
         batch: Batch,
+        /// Where it may run.
+        placement: Placement,
     },
     /// The content of a frame that the gate has admitted.
     Envelopes {
@@ -40,10 +43,17 @@ pub enum Event {
     Snapshot(SnapshotEvent),
 }
 
+impl Event {
+    /// Returns the event of a batch that may run anywhere.
+    pub fn batch(token: Token, batch: Batch) -> Event {
+        Event::Batch { token, batch, placement: Placement::Anywhere }
+    }
+}
+
 impl<M: StateMachine> Server<M> {
     pub(super) fn on_event(&mut self, event: Event) {
         match event {
-            Event::Batch { token, batch } => self.on_batch(token, batch),
+            Event::Batch { token, batch, placement } => self.on_batch(token, batch, placement),
             Event::Envelopes { from, boot, envelopes } => {
                 // Also of a node that is no member yet: it may lead, and have an entry that makes
                 // it one.

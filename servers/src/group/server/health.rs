@@ -103,7 +103,8 @@ impl<M: StateMachine> Server<M> {
 
     /// Returns whether all members report once a second. Otherwise only those do that are not intact.
     pub(super) fn exchanges_reports(&self) -> bool {
-        self.compares || (self.applier.level() >= Level::TENTH && self.settings.sentinel.is_some())
+        let has_more_to_tell = self.settings.sentinel.is_some() || self.settings.version > 0;
+        self.compares || (self.applier.level() >= Level::TENTH && has_more_to_tell)
     }
 
     /// Does what is due after entries were applied.
@@ -154,6 +155,7 @@ impl<M: StateMachine> Server<M> {
         let report = Health {
             heard: members.others(id).filter(|voter| self.hears(*voter, REPORT_GAP)).collect(),
             sentinel: self.settings.sentinel.clone().unwrap_or_default(),
+            version: self.settings.version,
             ..report
         };
         let leads = self.state().role() == Role::Leader;

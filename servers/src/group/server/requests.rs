@@ -9,22 +9,25 @@ use messages::{
 use states::{Answer, RequestId, Role, Time};
 
 use super::Server;
-use crate::group::api::{Batch, NO_MEMBER, Outcome, Token, WRONG_DATA};
+use crate::group::api::{Batch, DEPOSED, NO_MEMBER, Outcome, Token, WRONG_DATA};
 use crate::group::applier::{AsOf, Finished};
 use crate::group::forward::Replied;
 use crate::group::proposals::{ask, refused, timed_out};
 use crate::group::read_index::{NEVER, end_of_patience, may_run_here};
-use crate::group::requests::{PeerCopy, Request, Requester, Stage};
+use crate::group::requests::{PeerCopy, Placement, Request, Requester, Stage};
 use crate::machine::StateMachine;
 
 impl<M: StateMachine> Server<M> {
-    pub(super) fn on_batch(&mut self, token: Token, batch: Batch) {
+    pub(super) fn on_batch(&mut self, token: Token, batch: Batch, placement: Placement) {
         let Batch { arrived, operations, stale } = batch;
         if self.stopping {
             return self.outbox.replies.push((token, Outcome::Stopped));
         }
         if self.health.withholds_data() {
             return self.outbox.replies.push((token, WRONG_DATA));
+        }
+        if self.is_deposed(placement) {
+            return self.outbox.replies.push((token, DEPOSED));
         }
         if stale.is_none()
             && let Some(replies) = self.read_by_lease(&operations)
@@ -39,7 +42,8 @@ impl<M: StateMachine> Server<M> {
             return self.outbox.replies.push((token, NO_MEMBER));
         }
         let expires = arrived + self.settings.client_timeout;
-        let request = Request::new(Requester::Client(token), operations, arrived, expires);
+        let mut request = Request::new(Requester::Client(token), operations, arrived, expires);
+        request.placement = placement;
         let is_fresh = |age| self.questions.is_fresh(age, self.now, self.applied());
         let local = !request.writes && stale.is_some_and(is_fresh) && !self.is_vacant();
         match self.requests.add(request) {
@@ -47,6 +51,11 @@ impl<M: StateMachine> Server<M> {
             Some(_) => {}
             None => self.outbox.replies.push((token, Outcome::Busy)),
         }
+    }
+
+    fn is_deposed(&self, placement: Placement) -> bool {
+        let Placement::InTerm(term) = placement else { return false };
+        term != self.replica().term() || self.state().role() != Role::Leader
     }
 
     /// Returns the number of nodes that are known to hold a committed entry on their disks. A
@@ -116,11 +125,13 @@ impl<M: StateMachine> Server<M> {
             let (request, replica) = (&self.requests[id], &self.raft.replica);
             if request.requester == Requester::Reads && (leads || replica.is_forgetful()) {
                 self.release(id);
+            } else if self.is_deposed(request.placement) {
+                self.reply(id, refused(request, DEPOSED));
             } else if leads {
                 self.pass_to_rules(id);
             } else if may_run_here(request, replica, self.applier.level()) && !self.is_vacant() {
                 reads.push(id);
-            } else {
+            } else if request.placement != Placement::Here {
                 self.forward(id, leader, term);
             }
         }
@@ -206,7 +217,8 @@ impl<M: StateMachine> Server<M> {
                 let until = end_of_patience(self.now, self.replica());
                 self.questions.on_index(self.requests[question].arrived, index);
                 for read in self.questions.close(&self.requests, question) {
-                    self.read_at(read, index, AsOf::Then(time), until);
+                    let stays = self.requests[read].placement == Placement::Here;
+                    self.read_at(read, index, AsOf::Then(time), if stays { NEVER } else { until });
                 }
                 self.release(question);
             }

@@ -25,6 +25,7 @@ impl<M: StateMachine> Server<M> {
             readiness: self.health.readiness(self.own_vitals()),
             emptied_ago: emptied_ago.collect(),
             counted_boots: counted_boots.collect(),
+            versions: self.versions(),
         }
     }
 

@@ -3,7 +3,8 @@
 //! of their ids. A session is its id, the time of its last use, its highest number, the number of
 //! slots (one byte), and the slots as they are in memory: the kind (0 unseen, 1 answered, 2 reply
 //! not kept, 3 closed), and for an answered one the length (two bytes) and the bytes of its reply.
-//! After them comes the table of origins, unless it is empty.
+//! After them comes the table of origins, unless it is empty, and then 4 and the application's
+//! version (four bytes), if the log has stated one.
 //! Must never accept a table that no log can lead to.
 
 use std::collections::vec_deque;
@@ -18,6 +19,7 @@ use crate::machine::{Chunks, Unreadable};
 
 const CLOCK: u8 = 1;
 const SESSIONS: u8 = 2;
+const VERSION: u8 = 4;
 
 /// Size of a chunk after which the next one begins, in bytes.
 const CHUNK: usize = 64 << 10;
@@ -29,6 +31,7 @@ struct TableChunks {
     clock: Option<Clock>,
     sessions: vec_deque::IntoIter<(SessionId, Arc<Session>)>,
     origins: Origins,
+    version: u32,
 }
 
 impl Chunks for TableChunks {
@@ -45,7 +48,10 @@ impl Chunks for TableChunks {
             return Some(chunk);
         }
         let origins = std::mem::take(&mut self.origins);
-        (!origins.is_empty()).then(|| origins_chunk(&origins))
+        if !origins.is_empty() {
+            return Some(origins_chunk(&origins));
+        }
+        version_chunk(std::mem::take(&mut self.version))
     }
 }
 
@@ -53,7 +59,8 @@ impl Sessions {
     /// Returns a copy of the table at this moment, which can be written while the table changes.
     pub fn snapshot(&self) -> Box<dyn Chunks> {
         let sessions = self.table.clone().into_iter();
-        Box::new(TableChunks { clock: Some(self.clock), sessions, origins: self.origins.clone() })
+        let (origins, version) = (self.origins.clone(), self.version);
+        Box::new(TableChunks { clock: Some(self.clock), sessions, origins, version })
     }
 
     /// Restores the next chunk of a snapshot. Before the first chunk the table must be
@@ -78,6 +85,10 @@ impl Sessions {
             }
             origins::KIND if self.origins.is_empty() => {
                 self.origins = Origins::read(rest)?;
+                Ok(())
+            }
+            VERSION => {
+                self.version = u32::from_le_bytes(rest.try_into().map_err(|_| UNREADABLE)?);
                 Ok(())
             }
             _ => Err(UNREADABLE),
@@ -108,7 +119,11 @@ pub fn digest(sessions: &Sessions) -> u64 {
     if !sessions.origins.is_empty() {
         digest = mix(digest, &origins_chunk(&sessions.origins));
     }
-    digest
+    version_chunk(sessions.version).map_or(digest, |chunk| mix(digest, &chunk))
+}
+
+fn version_chunk(version: u32) -> Option<Vec<u8>> {
+    (version > 0).then(|| [&[VERSION][..], &version.to_le_bytes()].concat())
 }
 
 fn origins_chunk(origins: &Origins) -> Vec<u8> {

@@ -15,6 +15,7 @@ use servers::group::api::{Batch, Filled, NoSnapshot, Outcome, Snapshot, Status, 
 use servers::group::health::{NotVerified, Verified};
 use servers::group::levels::NotRaised;
 use servers::group::orders::{Done, NotDone, Order};
+use servers::group::requests::Placement;
 use servers::lifecycle::{Service, Standing, Warning};
 use servers::node::clock;
 use servers::node::held::HeldSnapshot;
@@ -86,7 +87,7 @@ impl Clients {
 
 impl Backend for Clients {
     async fn submit(&self, batch: Batch) -> Outcome {
-        self.mailbox.submit_if_serving(&self.standing, batch).await
+        self.mailbox.submit_if_serving(&self.standing, batch, Placement::Anywhere).await
     }
 
     fn why_not_ready(&self) -> Option<String> {

@@ -1,0 +1,47 @@
+//! Versions of an embedding application. The log states the one whose commands may be proposed.
+//! Must never raise it before every member has reported that version since its last start.
+
+use messages::{Item, Level, NodeId};
+use states::{Input, Role};
+
+use super::Server;
+use super::incarnation::REPORT_GAP;
+use crate::group::due::NO_OP;
+use crate::lifecycle::vitals::Versions;
+use crate::machine::StateMachine;
+
+impl<M: StateMachine> Server<M> {
+    pub(super) fn versions(&self) -> Versions {
+        let (own, applied) = (self.settings.version, self.applier.sessions().version());
+        let reported = self.replica().membership().all().filter_map(|node| self.version_of(node));
+        let lowest = if own > applied { reported.fold(own, u32::min) } else { own };
+        Versions { own, applied, lowest }
+    }
+
+    /// Returns the version of a member that is heard.
+    fn version_of(&self, node: NodeId) -> Option<u32> {
+        if node == self.replica().id {
+            return Some(self.settings.version);
+        }
+        let report = self.peers.present_report(node)?;
+        self.hears(node, REPORT_GAP).then_some(report.version)
+    }
+
+    /// Lets a leader raise the log's version to the highest that all members have.
+    pub(super) fn raise_version(&mut self) {
+        let applied = self.applier.sessions().version();
+        if self.settings.version <= applied
+            || self.state().role() != Role::Leader
+            || self.applier.level() < Level::ELEVENTH
+            || self.now < self.raises_version_at
+        {
+            return;
+        }
+        let versions = self.replica().membership().all().map(|node| self.version_of(node));
+        if let Some(common) = versions.min().flatten().filter(|common| *common > applied) {
+            self.raises_version_at = self.now + self.replica().config.election;
+            let items = vec![Item::Version(common)];
+            self.step(Input::Propose { id: NO_OP, leader_term: None, items });
+        }
+    }
+}
