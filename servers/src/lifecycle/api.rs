@@ -227,9 +227,20 @@ pub struct Standing {
     pub service: Service,
     /// Its gravest problem.
     pub warning: Option<Warning>,
+    /// The first members of a cluster of `Node::start` that are not known to use the builder.
+    pub unmigrated: Vec<String>,
 }
 
 impl Standing {
+    /// Returns why the members must not change yet. If a node of `Node::start` loses its directory,
+    /// it assumes the first members, whoever has replaced them.
+    pub fn why_members_are_fixed(&self) -> Option<String> {
+        let names = self.unmigrated.join(", ");
+        (!names.is_empty()).then(|| {
+            format!("members change only once all use Node::builder, and these have not reported so: {names}")
+        })
+    }
+
     /// Returns why the cluster cannot rely on the node while another one restarts, if that is so.
     pub fn why_not_ready(&self, check: &SelfCheck) -> Option<String> {
         match (self.service, &self.warning, check.readiness) {

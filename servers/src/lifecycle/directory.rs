@@ -1,6 +1,7 @@
 //! The lifecycle's operations on a data directory, for real and simulated disks. Must never decide
 //! anything.
 
+use std::io;
 use std::path::Path;
 
 use messages::{Boot, Payload};
@@ -12,8 +13,9 @@ use super::{
 };
 use crate::node::founding::{self, Founder};
 use crate::node::{clock, creation};
+use crate::storage::application::{self, Application};
 use crate::storage::{
-    self, Disk, Expected, FolderDisk, Identity, OpenError, Options, Superblock, Wal,
+    self, Disk, Expected, FolderDisk, Identity, OpenError, Options, Superblock, Wal, WalError,
 };
 
 /// Performs [`Action::Inspect`]. An empty directory that may bootstrap gets a ticket from `random`.
@@ -125,7 +127,7 @@ pub fn create(
 /// asks nobody, and returns damage to its caller, who owns the only state machine.
 ///
 /// # Errors
-/// If the directory is damaged, in use, or belongs to another node.
+/// If the directory is damaged, in use, or belongs to another node or to a named application.
 pub fn prepare_hashed(
     path: &Path,
     identity: &Identity,
@@ -145,6 +147,10 @@ pub fn prepare_hashed(
         heartbeat,
         election,
     });
+    if let Some(found @ Application::Named(_)) = application::at(path) {
+        let why = io::Error::other(format!("it belongs to {found}. Nothing was changed"));
+        return Err(WalError::new(path.display().to_string(), "use", why).into());
+    }
     let mut disk = FolderDisk::create(path)?;
     loop {
         let found = inspect(&mut disk, lifecycle.settings(), creation::seed())?;

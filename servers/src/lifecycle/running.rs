@@ -5,13 +5,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use log::Level::Warn;
-use messages::ClusterId;
+use messages::{ClusterId, NodeId};
 use states::{Micros, Time};
 
 use super::round::Round;
 use super::{
     Action, Answer, Context, Host, Origin, Phase, Report, Service, Standing, Warning, quarantine,
 };
+use crate::node::creation::has_hashed_ids;
 use crate::storage::Identity;
 
 /// Interval at which the node looks at its own report.
@@ -40,6 +41,8 @@ pub(super) struct Running {
     /// A round has ended that began when this node answered others. So of two clusters that start
     /// at the same time, at least one finds the other.
     has_asked: bool,
+    /// See [`Standing::unmigrated`]. Only nodes of the builder answer questions.
+    unmigrated: BTreeMap<NodeId, String>,
     standing: Standing,
 }
 
@@ -66,7 +69,12 @@ impl Running {
         let leader = round.leader().cloned();
         let is_member = leader.as_ref().is_none_or(|leader| leader.member(identity.node).is_some());
         let service = if is_pinned && is_member { Service::Open } else { Service::Pending };
-        let standing = Standing { service, warning: None };
+        let migrates =
+            matches!(context.settings.origin, Origin::Bootstrap(_)) && has_hashed_ids(identity);
+        let mut unmigrated = identity.members.clone();
+        unmigrated.retain(|node, _| migrates && *node != identity.node);
+        let standing =
+            Standing { service, warning: None, unmigrated: unmigrated.values().cloned().collect() };
         context.actions.push(Action::Publish(standing.clone()));
         Running {
             started: None,
@@ -76,6 +84,7 @@ impl Running {
             seen_members: BTreeSet::new(),
             neighbours: BTreeMap::new(),
             has_asked: false,
+            unmigrated,
             standing,
         }
     }
@@ -91,7 +100,8 @@ impl Running {
         } else {
             context.begin_round(context.timeout(), false);
             for host in context.settings.others.clone() {
-                if host.member_in(&own).is_none() || !has_precedence(context, &own) {
+                let is_unknown = |node| self.unmigrated.contains_key(&node);
+                if host.member_in(&own).is_none_or(is_unknown) || !has_precedence(context, &own) {
                     context.ask(host.address);
                 }
             }
@@ -131,6 +141,9 @@ impl Running {
         context.wake_in(POLL_INTERVAL);
         let own = round.own.as_ref()?;
         self.has_asked = true;
+        for report in round.reports() {
+            self.unmigrated.retain(|node, _| *node != report.node && report.members_version == 0);
+        }
         self.leader = round.leader().cloned().or(self.leader.take());
         for Host { name, address } in &context.settings.others {
             let is_new = !self.neighbours.contains_key(name);
@@ -173,7 +186,8 @@ impl Running {
             }
             Warning { kind, since: known.map_or(context.now, |known| known.since), text }
         });
-        let standing = Standing { service, warning };
+        let unmigrated = self.unmigrated.values().cloned().collect();
+        let standing = Standing { service, warning, unmigrated };
         if standing != self.standing {
             self.standing = standing.clone();
             context.actions.push(Action::Publish(standing));

@@ -102,7 +102,10 @@ fn ticket_in(name: &str) -> Option<NodeId> {
 
 /// Returns whether a file may hold data: those that healing has set aside, or those of a Redis.
 fn is_content(name: &str) -> bool {
-    !(ticket_in(name).is_some() || name.starts_with('.') || ["lock", "lost+found"].contains(&name))
+    !(ticket_in(name).is_some()
+        || storage::application::name_in(name).is_some()
+        || name.starts_with('.')
+        || ["lock", "lost+found"].contains(&name))
 }
 
 /// Returns the cluster whose first members these are.

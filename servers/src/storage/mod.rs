@@ -10,11 +10,13 @@
 //! - [`snapshot_files`]: snapshots that are being written, received or read;
 //! - [`superblock`]: the folder's owner (`identity`), the starts that it knows ([`Lineage`]), and
 //!   how far the log was synced;
+//! - [`application`]: whose state machine the folder holds;
 //! - `inspect`: reads the folder of a stopped node; [`reread`]: that of a running one, which
 //!   must hold what the `manifest` lists;
 //! - `fetcher`: finds entries for followers; `batches`: reads a segment for it and for `reread`;
 //! - [`backup`]: snapshots outside of any data folder.
 
+pub mod application;
 pub mod backup;
 mod batches;
 pub mod error;

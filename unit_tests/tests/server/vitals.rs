@@ -85,7 +85,8 @@ fn a_learner_is_promoted_only_when_it_is_healthy() {
 #[test]
 fn a_node_whose_requests_wait_for_the_listed_hosts_is_not_ready() {
     let check = Bench::newest(3).server(1).self_check();
-    let is_ready = |service| Standing { service, warning: None }.why_not_ready(&check).is_none();
+    let is_ready =
+        |service| Standing { service, ..Standing::default() }.why_not_ready(&check).is_none();
     assert_eq!([Service::Open, Service::Pending].map(is_ready), [true, false]);
 }
 

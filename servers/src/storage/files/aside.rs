@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::{fs, io};
 
 use crate::storage::files::folder;
-use crate::storage::{OpenError, WRONG_DATA, WalError, is_identity, is_ours};
+use crate::storage::{OpenError, WRONG_DATA, WalError, application, is_identity, is_ours};
 
 /// Name of the folder until all files are in it.
 const UNDER_WAY: &str = "aside-under-way";
@@ -26,6 +26,7 @@ pub fn set_aside(data: &Path) -> Result<PathBuf, OpenError> {
         |error| WalError::new(data.display().to_string(), "quarantine the files of", error);
     let under_way = data.join(UNDER_WAY);
     folder::make(&under_way)?;
+    copy_application(data, &under_way).map_err(failed)?;
     // Without its identity, no version of the program takes the folder for that of a node.
     move_files(data, &under_way, is_identity).map_err(failed)?;
     move_files(data, &under_way, |name| is_ours(name) || name == WRONG_DATA).map_err(failed)?;
@@ -33,6 +34,17 @@ pub fn set_aside(data: &Path) -> Result<PathBuf, OpenError> {
     let aside = names.find(|name| !name.exists()).expect("fewer folders than numbers");
     fs::rename(&under_way, &aside).and_then(|()| folder::sync(data)).map_err(failed)?;
     Ok(aside)
+}
+
+/// Both directories must name the application, or the old files would pass for the store's.
+fn copy_application(from: &Path, to: &Path) -> io::Result<()> {
+    for file in fs::read_dir(from)? {
+        let name = file?.file_name();
+        if application::name_in(&name.to_string_lossy()).is_some() {
+            folder::private_file().create(true).open(to.join(name))?;
+        }
+    }
+    Ok(())
 }
 
 fn move_files(from: &Path, to: &Path, is_moved: impl Fn(&str) -> bool) -> io::Result<()> {

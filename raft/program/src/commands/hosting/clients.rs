@@ -96,7 +96,7 @@ impl Backend for Clients {
 
     fn status(&self) -> Status {
         let mut status = self.mailbox.status();
-        let Standing { service, warning } = self.standing.borrow().clone();
+        let Standing { service, warning, .. } = self.standing.borrow().clone();
         if service == Service::Removed {
             status.troubles = [].into(); // it has no leader to miss
         }
