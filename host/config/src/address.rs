@@ -8,6 +8,12 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use crate::document::Value;
 use crate::values;
 
+/// Difference between a node's port for peers and its port for clients.
+pub const PEER_PORT_OFFSET: u16 = 10_000;
+/// Distance from a node's port for clients to that at which it answers as a sentinel. With it, a
+/// node at Redis's usual port 6379 has Sentinel's usual one.
+pub const SENTINEL_PORT_OFFSET: u16 = 20_000;
+
 /// Description of a valid address, for errors.
 const FORM: &str = "HOST:PORT, such as \"127.0.0.1:7001\"";
 

@@ -16,14 +16,9 @@ use servers::storage;
 
 #[doc(hidden)]
 pub use self::protection::Protection;
+pub use crate::address::{PEER_PORT_OFFSET, SENTINEL_PORT_OFFSET};
 use crate::extended::Extended;
 use crate::{Address, Config, Member, Transport, Unavailable};
-
-/// Difference between a node's port for peers and its port for clients.
-pub const PEER_PORT_OFFSET: u16 = 10_000;
-/// Distance from a node's port for clients to that at which it answers as a sentinel. With it, a
-/// node at Redis's usual port 6379 has Sentinel's usual one.
-pub const SENTINEL_PORT_OFFSET: u16 = 20_000;
 
 /// A new cluster.
 #[derive(Clone, Debug)]

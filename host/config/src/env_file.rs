@@ -6,12 +6,12 @@ use std::collections::BTreeMap;
 use console::split;
 
 use crate::document::{Document, Found, Value};
-use crate::{ConfigError, KEYS, MEMBERS_VARIABLE, environment, file, strangers, unquoted};
+use crate::{ConfigError, KEYS, MEMBERS_VARIABLE, file, strangers, unquoted};
 
 /// Returns whether a text sets variables of this program, and has no section of TOML.
 pub fn is_one(text: &str) -> bool {
     let lines = || file::lines(text).map(|(_, line)| exported(line).unwrap_or(line));
-    lines().any(|line| environment::has_prefix(line) && line.contains('='))
+    lines().any(|line| strangers::has_prefix(line) && line.contains('='))
         && !lines().any(|line| line.starts_with('['))
 }
 

@@ -37,6 +37,7 @@ pub fn read(file: &Path) -> Result<String, String> {
 }
 
 /// Returns the lines that say something, each with its number.
+#[cfg(feature = "files")]
 pub(crate) fn lines(text: &str) -> impl Iterator<Item = (usize, &str)> {
     let all = (1..).zip(text.trim_start_matches('\u{feff}').lines().map(str::trim));
     all.filter(|(_, line)| !line.is_empty() && !line.starts_with('#'))

@@ -3,8 +3,12 @@
 //! was expected.
 
 mod address;
+#[cfg(feature = "files")]
 pub mod create;
 mod document;
+#[doc(hidden)]
+pub mod embedded;
+#[cfg(feature = "files")]
 mod env_file;
 mod environment;
 #[doc(hidden)]
@@ -13,16 +17,25 @@ pub mod file;
 mod key;
 mod keys;
 pub mod limits;
+#[cfg(feature = "files")]
+mod loading;
 #[doc(hidden)]
+#[cfg(feature = "files")]
 pub mod local;
 mod members;
+#[cfg(feature = "files")]
+mod parsing;
 mod password;
 mod reading;
 #[doc(hidden)]
+#[cfg(feature = "files")]
 pub mod redis_conf;
 #[doc(hidden)]
 pub mod secret;
 mod standalone;
+#[cfg(feature = "files")]
+mod strangers;
+#[cfg(feature = "files")]
 mod template;
 #[cfg(test)]
 mod tests;
@@ -31,11 +44,11 @@ mod unavailable;
 mod values;
 
 use std::fmt;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::str::FromStr;
 use std::time::Duration;
 
-pub use console::logging::LogFormat;
+pub use console::log_format::LogFormat;
 pub use log::LevelFilter;
 use messages::ClusterId;
 use states::Micros;
@@ -43,16 +56,19 @@ use states::Micros;
 pub use address::{Address, NoAddress};
 #[doc(hidden)]
 pub use environment::MEMBERS_VARIABLE;
-pub use environment::{PASSWORD_VARIABLE, USER_VARIABLE, strangers, unquoted};
+pub use environment::{PASSWORD_VARIABLE, USER_VARIABLE, unquoted};
 pub use key::Key;
 pub use keys::{KEYS, OFF};
+#[cfg(feature = "files")]
+pub use loading::{check, load, load_extended, read};
 pub use password::Password;
+#[cfg(feature = "files")]
+pub use strangers::strangers;
+#[cfg(feature = "files")]
 pub use template::template;
 pub use unavailable::Unavailable;
 
-use document::{Document, Value};
-use extended::Extended;
-use reading::Reading;
+use document::Value;
 
 /// The configuration of a node.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -258,62 +274,6 @@ impl Config {
             ..states::Config::default()
         }
     }
-}
-
-/// Reads a file and this process's environment. `flags` are pairs of a flag's name without dashes,
-/// which is a key's [`Key::short`], and its value.
-pub fn load(file: &Path, flags: &[(&str, String)]) -> Result<Loaded, ConfigError> {
-    Ok(load_extended(Some(file), flags)?.1)
-}
-
-/// Like [`load`], with all keys, and with warnings. Without a file, the environment has to state
-/// everything.
-#[doc(hidden)]
-pub fn load_extended(
-    file: Option<&Path>,
-    flags: &[(&str, String)],
-) -> Result<(Extended, Loaded, Vec<String>), ConfigError> {
-    read_here(file, &Document::open(file)?, flags, members::line::on_this_host)
-}
-
-/// Like [`load_extended`]. All members share an env file, so it is also checked on other hosts.
-#[doc(hidden)]
-pub fn check(file: Option<&Path>) -> Result<(Extended, Loaded, Vec<String>), ConfigError> {
-    let mut document = Document::open(file)?;
-    match read_here(file, &document, &[], members::line::on_this_host) {
-        Err(_) if document.is_env_file => {
-            let warning = "this host is not one of cluster.members, so these are the settings of the \
-                           first member; a node here would need RAFT_NAME";
-            document.warnings.push(warning.to_owned());
-            read_here(file, &document, &[], |members| {
-                members::line::on_this_host(members).or_else(|| Some(members.first()?.name.clone()))
-            })
-        }
-        read => read,
-    }
-}
-
-fn read_here(
-    file: Option<&Path>,
-    document: &Document,
-    flags: &[(&str, String)],
-    own: fn(&[Member]) -> Option<String>,
-) -> Result<(Extended, Loaded, Vec<String>), ConfigError> {
-    let file = file.unwrap_or(Path::new(""));
-    let reading = Reading::of(file, document, environment::variable, flags, own)?;
-    let warnings = [document.warnings.clone(), strangers(std::env::vars_os())].concat();
-    Ok((reading.config.clone(), reading.finish(document), warnings))
-}
-
-/// Like [`load`], with the file's text and the environment given by the caller.
-pub fn read(
-    file: &Path,
-    text: &str,
-    environment: impl Fn(&str) -> Option<String>,
-    flags: &[(&str, String)],
-) -> Result<Loaded, ConfigError> {
-    let document = document::parse(&file.display().to_string(), text)?;
-    Ok(Reading::of(file, &document, environment, flags, |_| None)?.finish(&document))
 }
 
 impl Setting {

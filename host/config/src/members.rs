@@ -2,8 +2,8 @@
 
 pub(crate) mod line;
 
+use super::address::PEER_PORT_OFFSET;
 use super::address::are_same;
-use super::create::PEER_PORT_OFFSET;
 use super::document::{Document, Found, MEMBER_KEYS, MemberTable};
 use super::extended::Extended;
 use super::{Address, Config, ConfigError, MEMBERS_VARIABLE, Member, values};
@@ -31,7 +31,7 @@ pub(super) fn read(
     members.into_iter().try_for_each(|member| add(config, member, &place))
 }
 
-fn add(config: &mut Config, member: Member, place: &str) -> Result<(), ConfigError> {
+pub(crate) fn add(config: &mut Config, member: Member, place: &str) -> Result<(), ConfigError> {
     let Member { name, client, peer } = &member;
     let why = if config.members.len() == MOST {
         format!("expected at most {MOST} members")

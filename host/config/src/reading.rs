@@ -2,12 +2,14 @@
 
 use std::path::{Path, PathBuf};
 
-use crate::create::SENTINEL_PORT_OFFSET;
+use crate::address::SENTINEL_PORT_OFFSET;
 use crate::document::{Document, Value};
 use crate::extended::Extended;
 use crate::secret::Secret;
-use crate::{Address, Config, ConfigError, KEYS, Key, Loaded, MEMBERS_VARIABLE, Member, OFF};
-use crate::{Origin, Password, Setting, Unavailable};
+use crate::{Address, Config, ConfigError, KEYS, Key, MEMBERS_VARIABLE, Member, OFF};
+#[cfg(feature = "files")]
+use crate::{Loaded, Setting};
+use crate::{Origin, Password, Unavailable};
 #[cfg(feature = "libzmq")]
 use crate::{Transport, tls};
 use crate::{address, environment, members, password, secret, standalone};
@@ -30,12 +32,15 @@ pub(crate) struct Reading {
     folder: PathBuf,
     file: String,
     pub config: Extended,
+    /// An application embeds the node, and has its own rule for when it needs a secret.
+    pub is_embedded: bool,
     /// One for each of [`KEYS`].
     origins: Vec<Origin>,
 }
 
 impl Reading {
     /// `own` tells which of the members this host is, if the node has no name.
+    #[cfg(feature = "files")]
     pub fn of(
         file: &Path,
         document: &Document,
@@ -46,15 +51,20 @@ impl Reading {
         let mut reading = Reading::new(file, document);
         reading.take_all(|_| true, document, &environment, flags)?;
         reading.take_members(document, &environment)?;
-        reading.complete_secrets()?;
-        reading.complete_password()?;
-        if reading.config.forms_itself {
-            reading.complete_forming(own)?;
-        }
-        reading.complete_addresses();
-        reading.check_required()?;
-        reading.check_relations()?;
+        reading.complete(own)?;
         Ok(reading)
+    }
+
+    /// Derives what no source has stated, and checks how the values go together.
+    pub fn complete(&mut self, own: fn(&[Member]) -> Option<String>) -> Result<(), ConfigError> {
+        self.complete_secrets()?;
+        self.complete_password()?;
+        if self.config.forms_itself {
+            self.complete_forming(own)?;
+        }
+        self.complete_addresses();
+        self.check_required()?;
+        self.check_relations()
     }
 
     /// Begins with the defaults.
@@ -67,6 +77,7 @@ impl Reading {
             folder: folder.unwrap_or(Path::new("")).to_owned(),
             file: document.file.clone(),
             config: Config { data: data.into(), ..Config::default() }.into(),
+            is_embedded: false,
             origins: vec![Origin::Default; KEYS.len()],
         }
     }
@@ -160,7 +171,10 @@ impl Reading {
             );
             self.config.name = own(&self.config.members).ok_or_else(|| missing(&text))?;
         }
-        if self.config.secret == Secret::default() && !self.config.is_standalone {
+        if self.config.secret == Secret::default()
+            && !self.config.is_standalone
+            && !self.is_embedded
+        {
             return Err(missing(
                 "cluster.secret is missing; all nodes need the same one to bootstrap a cluster; \
                  generate it with `openssl rand -hex 32`",
@@ -191,7 +205,9 @@ impl Reading {
             true => &self.config.members[0].client,
             false => &self.config.client_listen,
         });
-        self.complete_address("client.sentinel", |config| &mut config.sentinel, sentinel);
+        if !self.is_embedded {
+            self.complete_address("client.sentinel", |config| &mut config.sentinel, sentinel);
+        }
         add_port(&mut self.config.http_listen, HTTP_PORT);
     }
 
@@ -316,7 +332,7 @@ impl Reading {
         }
     }
 
-    fn wrong(&self, name: &str, expected: &str) -> ConfigError {
+    pub fn wrong(&self, name: &str, expected: &str) -> ConfigError {
         let (key, origin) = self.key(name);
         let value = Value::Source((key.show)(&self.config));
         ConfigError::value(origin.place(&self.file), key.name, &value, expected)
@@ -327,6 +343,7 @@ impl Reading {
         (&KEYS[position], self.origins[position])
     }
 
+    #[cfg(feature = "files")]
     pub fn finish(self, document: &Document) -> Loaded {
         let settings = KEYS
             .iter()

@@ -1,14 +1,18 @@
 //! Exit codes, and the error that carries one through `anyhow` up to `main`, which ends the process
 //! after every destructor has run.
 
-#[cfg(test)]
+#[cfg(all(test, feature = "process"))]
 mod tests;
+#[cfg(feature = "process")]
+mod verdict;
 
 use std::error::Error;
 use std::fmt;
 
-use servers::node::start::StartError;
-use servers::storage::{OpenError, WalError};
+use servers::storage::OpenError;
+
+#[cfg(feature = "process")]
+pub use self::verdict::verdict;
 
 /// The command failed while running.
 pub const FAILED: u8 = 1;
@@ -59,37 +63,6 @@ impl fmt::Display for Failure {
 
 impl Error for Failure {}
 
-/// Returns the exit code for an error, and the line to print, if any.
-pub fn verdict(error: &anyhow::Error) -> (u8, Option<String>) {
-    let quiet = error.downcast_ref::<Failure>().is_some_and(|failure| failure.text.is_none());
-    let code = error.chain().find_map(code_of).unwrap_or(FAILED);
-    (code, (!quiet).then(|| one_line(&join_causes(error))))
-}
-
-/// Joins an error and its causes, without those that the text before already ends with.
-fn join_causes(error: &anyhow::Error) -> String {
-    let mut join_causes = error.to_string();
-    for cause in error.chain().skip(1).map(ToString::to_string) {
-        if !join_causes.ends_with(&cause) {
-            join_causes.push_str(": ");
-            join_causes.push_str(&cause);
-        }
-    }
-    join_causes
-}
-
-fn code_of(error: &(dyn Error + 'static)) -> Option<u8> {
-    if let Some(failure) = error.downcast_ref::<Failure>() {
-        Some(failure.code)
-    } else if let Some(error) = error.downcast_ref::<OpenError>() {
-        Some(code_of_folder(error))
-    } else if let Some(StartError::Storage(error)) = error.downcast_ref::<StartError>() {
-        Some(code_of_folder(error))
-    } else {
-        error.downcast_ref::<WalError>().map(|_| STORAGE)
-    }
-}
-
 fn code_of_folder(error: &OpenError) -> u8 {
     match error {
         OpenError::Empty { .. }
@@ -106,8 +79,4 @@ impl From<OpenError> for Failure {
     fn from(error: OpenError) -> Failure {
         Failure::new(code_of_folder(&error), error.to_string())
     }
-}
-
-fn one_line(text: &str) -> String {
-    text.split_whitespace().collect::<Vec<_>>().join(" ")
 }

@@ -2,11 +2,14 @@
 //! durations and sizes.
 
 pub mod exit;
+pub mod log_format;
+#[cfg(feature = "process")]
 pub mod logging;
 pub mod outlet;
 pub mod print;
 #[doc(hidden)]
 pub mod progress;
+#[cfg(feature = "process")]
 pub mod signals;
 pub mod split;
 pub mod text;

@@ -2,7 +2,6 @@
 //! Control characters are escaped. Requests must not be logged at `info`, and logging never waits
 //! for the reader of stderr.
 
-use std::fmt;
 use std::fs::File;
 use std::io::{self, Write};
 use std::os::fd::AsFd;
@@ -16,26 +15,9 @@ use log::{Level, LevelFilter, Log, Record};
 use messages::Term;
 use states::Role;
 
+pub use crate::log_format::LogFormat;
 use crate::outlet::Outlet;
 use crate::text;
-
-/// The form of log lines.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum LogFormat {
-    /// Plain text.
-    Text,
-    /// One JSON object for each line.
-    Json,
-}
-
-impl fmt::Display for LogFormat {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            LogFormat::Text => "text",
-            LogFormat::Json => "json",
-        })
-    }
-}
 
 /// The node's name. A process runs only one node, and one logger for it.
 static NODE: OnceLock<String> = OnceLock::new();

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use servers::net::names;
 
-use crate::create::PEER_PORT_OFFSET;
+use crate::address::PEER_PORT_OFFSET;
 use crate::document::Value;
 use crate::{Address, Member, values};
 
@@ -15,9 +15,17 @@ const LOOK_UP: Duration = Duration::from_secs(2);
 
 /// Parses the line. The error names the entry, and what was expected.
 pub(crate) fn parse(line: &str) -> Result<Vec<Member>, String> {
+    parse_with(line, |_| None)
+}
+
+/// Like [`parse`], except for the addresses whose members are `known`.
+pub(crate) fn parse_with(
+    line: &str,
+    known: impl Fn(&Address) -> Option<Member>,
+) -> Result<Vec<Member>, String> {
     let addresses = Address::named_list(line).map_err(|why| why.to_string())?;
     let member = |address| member(address).map_err(|what| format!("'{address}': expected {what}"));
-    addresses.iter().map(member).collect()
+    addresses.iter().map(|address| known(address).map_or_else(|| member(address), Ok)).collect()
 }
 
 fn member(address: &Address) -> Result<Member, String> {

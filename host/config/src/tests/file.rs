@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use crate::{Config, Loaded, Member, Origin, Transport, Unavailable};
-use console::logging::LogFormat;
+use console::log_format::LogFormat;
 use messages::ClusterId;
 
 /// Three nodes. The name is on line 2, the cluster's id on line 5; the members begin on lines 7, 11

@@ -1,0 +1,227 @@
+//! The configuration of a node that an application embeds. The builder's setters take the place of
+//! flags, so defaults, ranges and checks are those of `raft serve`.
+
+use std::path::{Path, PathBuf};
+
+use servers::node::creation;
+
+use crate::document::{Document, Value};
+use crate::extended::Extended;
+use crate::members::{self, line};
+use crate::reading::Reading;
+use crate::tls::Mode;
+use crate::{Address, ConfigError, KEYS, Member, Origin, Transport};
+use crate::{environment, password, values};
+
+/// The beginnings of the keys that only `raft serve` uses. Files and variables may have them.
+const OF_THE_PROGRAM: [&str; 9] = [
+    "client.max_clients",
+    "client.max_request",
+    "client.mode",
+    "client.protected",
+    "client.sentinel",
+    "client.stall",
+    "client.unavailable",
+    "log.",
+    "storage.maxmemory",
+];
+
+/// What the builder was told.
+#[derive(Clone, Default)]
+pub struct Sources {
+    /// Of two values for one key, the later one counts.
+    pub values: Vec<Given>,
+    /// The data directory.
+    pub data: Option<PathBuf>,
+    /// This node's entry among the members.
+    pub address: Option<String>,
+    /// The members.
+    pub members: Option<Vec<String>>,
+    /// The members with which `Node::start` has created the cluster.
+    pub first_members: Option<Vec<String>>,
+    /// Other hosts may connect without a secret or a certificate.
+    pub is_insecure: bool,
+    /// A configuration file.
+    #[cfg(feature = "files")]
+    pub file: Option<PathBuf>,
+    /// The variables of this process count.
+    pub reads_environment: bool,
+}
+
+/// The value that a setter has given to a key.
+#[derive(Clone)]
+pub struct Given {
+    /// The method of the builder, for errors.
+    pub setter: &'static str,
+    /// The key, such as `client.timeout`.
+    pub key: String,
+    /// The value, as in a variable.
+    pub value: String,
+}
+
+/// Checks the name of an application, which becomes part of a file name.
+pub fn check_application(name: &str) -> Result<(), ConfigError> {
+    if values::name(&Value::Given(name.to_owned())).is_ok_and(|read| read == name) {
+        return Ok(());
+    }
+    let text = format!("the application's name {name:?}: expected {}", values::NAME);
+    Err(ConfigError::new("Node::builder", text))
+}
+
+impl Sources {
+    /// Returns the configuration, and logs warnings about the sources.
+    pub fn read(&self) -> Result<Extended, ConfigError> {
+        let latest_first = || self.values.iter().rev();
+        let flags = latest_first().map(Given::flag).collect::<Result<Vec<_>, _>>()?;
+        self.read_with(&flags).map_err(|error| {
+            let places = flags.iter().map(|(flag, _)| Origin::Flag(flag).place(""));
+            match places.zip(latest_first()).find(|(place, _)| *place == error.place) {
+                Some((_, given)) => wrong(given.setter, error.text),
+                None => error,
+            }
+        })
+    }
+
+    fn read_with(&self, flags: &[(&str, String)]) -> Result<Extended, ConfigError> {
+        let (file, document) = self.document()?;
+        document.warnings.iter().for_each(|warning| log::warn!("{warning}"));
+        let variable = |name: &str| self.reads_environment.then(|| environment::variable(name))?;
+        let mut reading = Reading::new(file, &document);
+        reading.is_embedded = true;
+        // These defaults depend on Cargo features, and on the package of the program.
+        (reading.config.transport, reading.config.data) = (Transport::Tcp, PathBuf::new());
+        reading.take_all(applies, &document, &variable, flags)?;
+        if let Some(data) = &self.data {
+            reading.config.data.clone_from(data);
+        }
+        if reading.config.data.as_os_str().is_empty() {
+            return Err(wrong("data", "the data directory is missing"));
+        }
+        if self.members.is_none() {
+            reading.take_members(&document, &variable)?;
+        }
+        let is_alone = self.take_members(&mut reading.config)?;
+        reading.complete(line::on_this_host)?;
+        if reading.config.password.is_some() {
+            let expected = "none, since an embedded node is protected by cluster.secret";
+            let is_in_file = reading.config.password_file.is_some();
+            let key = if is_in_file { password::FILE_KEY } else { password::KEY };
+            return Err(reading.wrong(key, expected));
+        }
+        reading.config.is_standalone |= is_alone;
+        self.check_exposure(&reading.config)?;
+        Ok(reading.config)
+    }
+
+    fn document(&self) -> Result<(&Path, Document), ConfigError> {
+        #[cfg(feature = "files")]
+        {
+            if self.reads_environment {
+                crate::strangers(std::env::vars_os()).iter().for_each(|line| log::warn!("{line}"));
+            }
+            if let Some(file) = &self.file {
+                return Ok((file, Document::open(Some(file))?));
+            }
+        }
+        Ok((Path::new(""), Document { file: "Node::builder".to_owned(), ..Document::default() }))
+    }
+
+    /// Completes the members, and names this node. Returns whether nobody has listed any.
+    fn take_members(&self, config: &mut Extended) -> Result<bool, ConfigError> {
+        let own =
+            self.address.as_ref().map(|address| self.parse("address", address)).transpose()?;
+        let mut listed = std::mem::take(&mut config.members);
+        config.forms_itself |= listed.is_empty();
+        if let Some(members) = &self.members {
+            listed = self.parse("members", &members.join(","))?;
+        }
+        if let Some(first) = &self.first_members {
+            let parsed = self.parse("migrate_from", &first.join(","))?;
+            if !parsed.iter().map(|member| &member.name).eq(first) {
+                return Err(wrong("migrate_from", "expected HOST:PORT for each member"));
+            }
+            (config.cluster, config.rises) = (creation::by_names(first, &first[0]).cluster, true);
+            if listed.is_empty() {
+                listed = parsed;
+            }
+        }
+        let is_alone = listed.is_empty();
+        if is_alone {
+            listed =
+                own.clone().ok_or_else(|| wrong("address", "this node's address is missing"))?;
+        }
+        for member in listed {
+            members::add(config, self.migrated(member), "Builder::members")?;
+        }
+        if let Some(own) = own {
+            config.name = name_among(&config.members, &own)?;
+        }
+        Ok(is_alone)
+    }
+
+    fn parse(&self, setter: &str, text: &str) -> Result<Vec<Member>, ConfigError> {
+        line::parse_with(text, |address| self.first_member(address))
+            .map_err(|why| wrong(setter, why))
+    }
+
+    /// Corrects a member of a file or a variable, if it is one of `Node::start`.
+    fn migrated(&self, member: Member) -> Member {
+        Address::read(&member.client).ok().and_then(|it| self.first_member(&it)).unwrap_or(member)
+    }
+
+    /// A member of `Node::start` is named by its address, at which its peers still reach it. So its
+    /// two ports are swapped.
+    fn first_member(&self, address: &Address) -> Option<Member> {
+        let is_it = |name: &&String| Address::read(name).is_ok_and(|it| it.is_same(address));
+        let name = self.first_members.iter().flatten().find(is_it)?.clone();
+        let client = address.with_port(members::peer_port(address.port())).to_string();
+        Some(Member { name, client, peer: address.to_string() })
+    }
+
+    /// Whoever reaches a port can read or replace all data.
+    fn check_exposure(&self, config: &Extended) -> Result<(), ConfigError> {
+        let ports = [
+            (&config.client_listen, config.tls.client_certificates),
+            (&config.peer_listen, config.tls.peers == Mode::Required),
+        ];
+        let is_local = |address| Address::read(address).is_ok_and(|it| it.is_loopback());
+        match ports.iter().find(|(address, is_certified)| !is_certified && !is_local(address)) {
+            Some((address, _)) if !config.needs_secret() && !self.is_insecure => Err(wrong(
+                "secret",
+                format!(
+                    "other hosts could read and change all data at {address}. Require a secret or \
+                     certificates (feature `tls`), or call Builder::insecure on a trusted network"
+                ),
+            )),
+            _ => Ok(()),
+        }
+    }
+}
+
+impl Given {
+    fn flag(&self) -> Result<(&'static str, String), ConfigError> {
+        let why = match KEYS.iter().find(|key| key.name == self.key) {
+            None => "there is no such key",
+            Some(key) if !applies(key.name) => "only `raft serve` has this key",
+            // An unset variable of the application must not turn protection off.
+            Some(_) if crate::unquoted(&self.value).is_none() => "the value is empty",
+            Some(key) => return Ok((key.short, self.value.clone())),
+        };
+        Err(wrong(self.setter, format!("{}: {why}", self.key)))
+    }
+}
+
+fn name_among(members: &[Member], own: &[Member]) -> Result<String, ConfigError> {
+    let [own] = own else { return Err(wrong("address", "expected one address")) };
+    let found = members.iter().find(|it| crate::address::are_same(&it.client, &own.client));
+    let text = "this address is not among the members; a node that joins lists itself, too";
+    Ok(found.ok_or_else(|| wrong("address", text))?.name.clone())
+}
+
+fn applies(key: &str) -> bool {
+    !OF_THE_PROGRAM.iter().any(|beginning| key.starts_with(beginning))
+}
+
+fn wrong(setter: &str, text: impl Into<String>) -> ConfigError {
+    ConfigError::new(format!("Builder::{setter}"), text)
+}
