@@ -8,6 +8,8 @@ use console::units;
 use log::LevelFilter;
 use messages::ClusterId;
 
+use servers::node::checks;
+
 use super::document::quoted;
 use super::extended::{ClientMode, POLICIES};
 use super::tls::Mode;
@@ -173,8 +175,7 @@ pub static KEYS: &[Key] = &[
         required: false,
         comment: "every request is answered within this time, including the wait for a leader",
         read: |config, value| {
-            let range = Duration::from_millis(50)..=Duration::from_secs(600);
-            config.client_timeout = duration(value, range)?;
+            config.client_timeout = duration(value, checks::TIMEOUT)?;
             Ok(())
         },
         show: |config| show_duration(config.client_timeout),
@@ -337,8 +338,7 @@ pub static KEYS: &[Key] = &[
         required: false,
         comment: "the interval between a leader's heartbeats",
         read: |config, value| {
-            let range = Duration::from_millis(1)..=Duration::from_secs(10);
-            config.heartbeat = duration(value, range)?;
+            config.heartbeat = duration(value, checks::HEARTBEAT)?;
             Ok(())
         },
         show: |config| show_duration(config.heartbeat),
@@ -349,8 +349,7 @@ pub static KEYS: &[Key] = &[
         required: false,
         comment: "a leader is replaced when it has been silent for 1 to 1.5 times this long, and steps down when no majority has answered it for this long",
         read: |config, value| {
-            let range = Duration::from_millis(10)..=Duration::from_secs(60);
-            config.election = duration(value, range)?;
+            config.election = duration(value, checks::ELECTION)?;
             Ok(())
         },
         show: |config| show_duration(config.election),

@@ -291,7 +291,7 @@ impl Reading {
         {
             return Err(self.wrong("client.sentinel", &expected));
         }
-        if config.election < 2 * config.heartbeat {
+        if servers::node::checks::are_heartbeats_too_rare(config.heartbeat, config.election) {
             return Err(self.heartbeats_too_rare());
         }
         if address::are_same(&config.client_listen, &config.peer_listen) {

@@ -71,6 +71,7 @@ fn code_of_folder(error: &OpenError) -> u8 {
         | OpenError::Unsupported { .. }
         | OpenError::Outdated { .. } => DATA,
         OpenError::Locked { .. } | OpenError::CannotCreate { .. } => CANNOT_CREATE,
+        OpenError::Io(error) if error.is_unreadable() => DATA,
         OpenError::Io(_) => STORAGE,
     }
 }

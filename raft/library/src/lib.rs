@@ -15,7 +15,9 @@ pub use servers::group::api::{
 };
 pub use servers::group::levels::NotRaised;
 pub use servers::group::status::Leadership;
-pub use servers::machine::{Applied as At, Chunks, StateMachine, Unreadable, one_chunk};
+pub use servers::machine::{
+    Applied as At, Chunks, DigestSteps, StateMachine, Unreadable, one_chunk,
+};
 #[allow(deprecated, reason = "old names go on working")]
 pub use servers::machine::{Pieces, one_piece};
 pub use servers::storage::WalError;

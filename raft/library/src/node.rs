@@ -14,9 +14,9 @@ use servers::group::status::Leadership;
 use servers::lifecycle::directory::prepare_hashed;
 use servers::machine::StateMachine;
 use servers::node::clock::now;
-use servers::node::creation;
 use servers::node::mailbox::Mailbox;
 use servers::node::start::{NodeSettings, VERIFY_EVERY};
+use servers::node::{checks, creation};
 use servers::storage::{Identity, Options, WalError};
 #[cfg(feature = "zeromq")]
 use servers::transport::zeromq;
@@ -152,12 +152,14 @@ impl Node {
     ///
     /// # Errors
     /// If the data folder is damaged, in use or belongs to another node, or the node cannot listen
-    /// at its address.
+    /// at its address. Also if the machine cannot restore the snapshot, or a setting cannot work;
+    /// settings that are only unwise are logged as warnings.
     #[cfg(feature = "zeromq")]
     pub async fn start<M>(config: Config, machine: M) -> Result<Node, StartError>
     where
         M: StateMachine + 'static,
     {
+        check(&config)?;
         let listen = config.listen.clone();
         let peers = config.members.iter().map(|member| (member.clone(), member.clone())).collect();
         Node::start_over(config, machine, zeromq::network(listen, peers)).await
@@ -168,11 +170,13 @@ impl Node {
     ///
     /// # Errors
     /// If the data folder is damaged, in use or belongs to another node, or the node cannot listen
-    /// at its address.
+    /// at its address. Also if the machine cannot restore the snapshot, or a setting cannot work;
+    /// settings that are only unwise are logged as warnings.
     pub async fn start_over_tcp<M>(config: Config, machine: M) -> Result<Node, StartError>
     where
         M: StateMachine + 'static,
     {
+        check(&config)?;
         let listen = config.listen.clone();
         let peers = config.members.iter().map(|member| (member.clone(), member.clone())).collect();
         Node::start_over(config, machine, tcp::network(listen, peers)).await
@@ -249,7 +253,7 @@ impl Node {
     /// waits until it is complete. The node also takes snapshots by itself as the log grows.
     ///
     /// # Errors
-    /// If nothing was applied yet, the disk is full, or the node stops.
+    /// If nothing was applied yet, the disk is full, the machine's chunks fail, or the node stops.
     pub async fn snapshot(&self) -> Result<Snapshot, NoSnapshot> {
         self.inner.mailbox().snapshot().await
     }
@@ -271,14 +275,38 @@ impl Node {
         self.inner.mailbox().leadership()
     }
 
+    /// Resolves when the node has ended, and its port and data directory are free. Such a node is a
+    /// follower without a leader, and fails all calls. The future does not borrow the node.
+    ///
+    /// # Errors
+    /// If a write or sync has failed, or the state machine has panicked.
+    pub fn ended(&self) -> impl Future<Output = Result<(), WalError>> + Send + use<> {
+        let mailbox = self.mailbox().clone();
+        async move { mailbox.ended().await }
+    }
+
     /// Finishes the work in progress, syncs, and stops.
     ///
     /// # Errors
-    /// If a write or sync has failed.
+    /// As for [`ended`](Node::ended), also if the node has ended before.
     pub async fn shutdown(self) -> Result<(), WalError> {
-        let Node { inner } = self;
-        aside(move || inner.shutdown()).await.expect("a thread to wait on")
+        let ended = self.ended();
+        drop(aside(move || drop(self)).await); // without a thread, the node is dropped here
+        ended.await
     }
+}
+
+fn check(config: &Config) -> Result<(), StartError> {
+    let mut flaws = checks::times(config.heartbeat, config.election, config.timeout);
+    flaws.extend(checks::members(&config.members));
+    if let Some(flaw) = flaws.iter().find(|flaw| flaw.is_fatal) {
+        return Err(StartError::System(io::Error::new(
+            io::ErrorKind::InvalidInput,
+            flaw.to_string(),
+        )));
+    }
+    flaws.iter().for_each(|flaw| log::warn!("{flaw}"));
+    Ok(())
 }
 
 fn open<M>(

@@ -73,6 +73,9 @@ async fn until_trusted(nodes: &[Node]) -> io::Result<()> {
     let end = Instant::now() + PATIENCE;
     for node in nodes {
         while node.status().forgetful || node.status().level < messages::Level::NEWEST {
+            if node.mailbox().is_stopping() {
+                node.ended().await.map_err(io::Error::other)?;
+            }
             if Instant::now() > end {
                 return Err(io::Error::new(io::ErrorKind::TimedOut, "the nodes do not meet"));
             }
@@ -87,7 +90,7 @@ impl Cluster {
     /// Waits until one of the nodes leads, and returns it.
     ///
     /// # Panics
-    /// If a node stops meanwhile.
+    /// If so many nodes have ended that none can be elected.
     pub async fn leader(&self) -> &Node {
         let mut watches: Vec<_> = self.nodes.iter().map(Node::watch_role).collect();
         loop {
@@ -95,6 +98,9 @@ impl Cluster {
             {
                 return leading;
             }
+            let ended = Vec::from_iter(self.nodes.iter().filter(|it| it.mailbox().is_stopping()));
+            let why = Vec::from_iter(ended.iter().map(|node| node.status().troubles));
+            assert!(2 * ended.len() < self.nodes.len(), "no majority is running: {why:?}");
             // Watch all nodes: others may report the new leader before it reports its own role.
             let mut changes: Vec<_> =
                 watches.iter_mut().map(|watch| Box::pin(watch.changed())).collect();
@@ -108,9 +114,12 @@ impl Cluster {
     }
 
     /// Stops all nodes.
+    ///
+    /// # Panics
+    /// If a node has failed, so that a test notices it.
     pub async fn shutdown(self) {
         for node in self.nodes {
-            node.shutdown().await.expect("a healthy disk");
+            node.shutdown().await.expect("no node has failed");
         }
     }
 }

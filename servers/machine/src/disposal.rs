@@ -1,5 +1,6 @@
 //! Frees large values on a thread of its own, so that no client waits for that.
 
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicUsize};
 use std::sync::mpsc::{self, Sender};
@@ -26,7 +27,8 @@ static THREAD: LazyLock<Option<Sender<Garbage>>> = LazyLock::new(|| {
     let (sender, all) = mpsc::channel::<Garbage>();
     let free = move || {
         for (value, bytes) in all {
-            drop(value);
+            // The panic was printed. The thread serves all nodes of the process, and must go on.
+            drop(catch_unwind(AssertUnwindSafe(|| drop(value))));
             WAITING.fetch_sub(bytes, Relaxed);
         }
     };

@@ -53,6 +53,9 @@ impl Applied {
 /// A deterministic state machine: the same commands in the same order lead to the same state and
 /// the same replies on every node. So it must not read a clock, random numbers or files, and
 /// nothing may depend on the iteration order of a randomly seeded hash map.
+///
+/// A panic ends the node: it gives up its role, fails all calls and reports the panic's message.
+/// Only a panic in a digest is just a warning.
 pub trait StateMachine: Send {
     /// Executes a committed command and appends its reply to `reply`. The buffer may hold earlier
     /// replies, so only append, and let nothing depend on its content. A command can be any bytes,
@@ -148,24 +151,40 @@ pub trait StateMachine: Send {
     fn restore(&mut self, chunk: &[u8]) -> Result<(), Unreadable>;
 
     /// Returns a number that (very probably) differs when the states of two machines differ, so
-    /// that diverged replicas are noticed.
+    /// that diverged replicas are noticed. Nodes compare it after a start, after a snapshot from the
+    /// leader, and periodically. Commands wait meanwhile, so a large machine should also implement
+    /// [`deep_digest`](StateMachine::deep_digest).
     fn digest(&self) -> u64;
+
+    /// Returns whether equal states have equal digests in every version and build of the program,
+    /// which `DefaultHasher` does not guarantee. If so, a node that differs from a majority stops
+    /// serving. By default a difference only causes a warning.
+    fn has_stable_digest(&self) -> bool {
+        self.quick_digest().is_some()
+    }
+
+    /// Returns why the machine cannot continue, from its first error on. The node then ends, and no
+    /// reply, digest or snapshot of that state leaves it. Called several times in each turn.
+    #[doc(hidden)]
+    fn failure(&self) -> Option<String> {
+        None
+    }
 
     /// Is called when this machine, restored from a snapshot, begins to serve: at a start, or in the
     /// place of a running one.
     #[doc(hidden)]
     fn on_installed(&self) {}
 
-    /// Returns at once a digest of a part of the state, if running nodes are to compare their
-    /// machines. What it returns for a state must never change at a level.
+    /// Returns at once a digest of a part of the state, which nodes compare each second.
+    /// What it returns for a state must never change at a level.
     #[doc(hidden)]
     fn quick_digest(&self) -> Option<u64> {
         None
     }
 
-    /// Returns a digest of the whole present state, to be computed while commands go on. It too
-    /// must never change at a level.
-    #[doc(hidden)]
+    /// Returns a digest of the whole present state, to be computed on another thread while commands
+    /// go on. Like a snapshot, it must not show later changes. Nodes compare it in place of
+    /// [`digest`](StateMachine::digest).
     fn deep_digest(&mut self) -> DigestSteps {
         Box::new(std::iter::once(self.digest()))
     }
@@ -175,8 +194,7 @@ pub trait StateMachine: Send {
     fn defragment(&mut self, _: &mut defrag::Pass) {}
 }
 
-/// The numbers whose wrapping sum is a digest. Each takes about a millisecond to compute.
-#[doc(hidden)]
+/// The numbers whose wrapping sum is a digest. Each should take about a millisecond to compute.
 pub type DigestSteps = Box<dyn Iterator<Item = u64> + Send>;
 
 /// The state of a machine at one moment, to be written to a file on another thread.
@@ -185,8 +203,8 @@ pub trait Chunks: Send {
     /// a single element is larger.
     fn next(&mut self) -> Option<Vec<u8>>;
 
-    /// Returns why the chunks have ended early, if they come from a file.
-    #[doc(hidden)]
+    /// Returns why the chunks have ended early. Called once `next` has returned `None`. After an
+    /// error the node discards the snapshot, keeps its log, warns, and tries again later.
     fn take_read_error(&mut self) -> Option<std::io::Error> {
         None
     }

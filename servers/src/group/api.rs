@@ -95,7 +95,8 @@ pub struct Snapshot {
 pub enum NoSnapshot {
     /// Nothing was applied yet.
     NothingApplied,
-    /// The disk has no space for a snapshot.
+    /// The disk has no space for a snapshot. Also returned if the state machine's chunks end with an
+    /// error, which the node's log and warnings then show.
     NoSpace,
     /// The node has stopped, or stops before the snapshot is in place.
     Stopped,
@@ -112,6 +113,26 @@ impl fmt::Display for NoSnapshot {
 }
 
 impl std::error::Error for NoSnapshot {}
+
+/// [`NoSnapshot`], whose variants are fixed, or a further reason.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum SnapshotError {
+    /// A reason of the node.
+    NotTaken(NoSnapshot),
+    /// The state machine's chunks have ended with this error.
+    Machine(String),
+}
+
+impl fmt::Display for SnapshotError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            SnapshotError::NotTaken(why) => why.fmt(f),
+            SnapshotError::Machine(why) => write!(f, "the state machine has failed: {why}"),
+        }
+    }
+}
+
+impl std::error::Error for SnapshotError {}
 
 /// A node's view of itself and its peers at one moment.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -1,7 +1,8 @@
 //! Finds out whether this node holds the same data as the others ("Nodes that differ" in
 //! `docs/internals/design.md`). A leader names an entry; each node takes a digest when it has applied exactly
 //! that far, and tells all others. Each node judges only itself, and only by deep digests: a quick
-//! one that differs makes the leader ask for those.
+//! one that differs makes the leader ask for those. A machine without quick digests gets deep
+//! checks at a rate that their cost allows.
 //!
 //! Must never find a node outvoted, which gives up its files, by nodes whose data may be the copy of
 //! a wrong one.
@@ -20,6 +21,34 @@ const TICK: Micros = Micros(1_000_000);
 const REMEMBERED: usize = 64;
 /// Time without a report after which a node is not waited for.
 const PATIENCE: Micros = Micros(3_500_000);
+/// Without quick digests: how many times its duration must pass after a deep check before the next
+/// one that a node wants, and before the next one that only new entries call for.
+const REST_IF_WANTED: u64 = 20;
+const REST_IF_CHANGED: u64 = 1_000;
+/// Minimum interval of the latter.
+const LEAST_REST_IF_CHANGED: Micros = Micros(10_000_000);
+
+/// What the digests of a state machine are good for.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Comparison {
+    /// It has quick digests.
+    pub is_quick: bool,
+    /// A difference shows that a node is wrong. Otherwise it only causes a warning.
+    pub is_stable: bool,
+}
+
+/// What a state machine cannot do although its node goes on.
+#[derive(Clone, Debug, Default)]
+pub struct MachineWarnings {
+    /// Why its last snapshot has failed.
+    pub snapshot: Option<String>,
+    /// Why its last digest has failed.
+    pub digest: Option<String>,
+    /// The node needs its leader's snapshot, and could not restore it.
+    pub cannot_restore: bool,
+    /// Its digests may differ for equal states.
+    pub has_unstable_digest: bool,
+}
 
 /// The outcome of a deep check that a person has asked for.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -35,7 +64,7 @@ pub struct Verified {
 pub enum NotVerified {
     /// This node does not lead.
     NotLeader,
-    /// The log's level is too low, or the state machine has no digests for running nodes.
+    /// The log's level is too low, or checks are turned off.
     Unsupported,
     /// The node is stopping.
     Stopped,
@@ -71,6 +100,10 @@ pub(crate) struct Digests {
     is_up_to_date: bool,
     /// When a deep check was last taken.
     last_deep: Time,
+    /// How long it took, once that is known.
+    took: Option<Micros>,
+    /// Why it gave no digest.
+    failure: Option<String>,
     /// The newest quick digests.
     quick: VecDeque<Digest>,
     /// The nodes whose last quick digest differed.
@@ -151,17 +184,21 @@ impl Digests {
 
     /// Asks for the checks that are due. `last` is the end of the log if this node leads: no node
     /// has applied more.
-    pub fn ask(&mut self, now: Time, term: Term, last: Option<LogIndex>) {
+    pub fn ask(&mut self, now: Time, term: Term, last: Option<LogIndex>, is_quick: bool) {
         self.follow(term);
+        if self.computing.is_none() && self.deep().is_some() {
+            self.took.get_or_insert(now - self.last_deep);
+        }
         let Some(index) = last else { return self.wanted = None };
         let is_tick = now >= self.next_tick;
         let mut depth = self.wanted.take_if(|depth| is_tick || *depth == Depth::Files);
         if is_tick && depth.is_none() {
             let mut heard = self.peers.values().filter(|peer| now < peer.heard + TICK + TICK);
             let is_wanted = !self.is_up_to_date || heard.any(|peer| peer.report.wants_check);
-            let is_due = is_wanted || now >= self.last_deep + self.interval;
+            let is_early = if is_quick { is_wanted } else { self.is_worth(is_wanted, index, now) };
+            let is_due = is_early || now >= self.last_deep + self.interval;
             let is_busy = self.computing.is_some() || self.awaited.iter().any(|it| it.is_deep());
-            let is_new = self.own.checks.iter().all(|check| check.index != index);
+            let is_new = is_quick && self.own.checks.iter().all(|check| check.index != index);
             depth = (is_due && !is_busy).then_some(Depth::Deep).or(is_new.then_some(Depth::Quick));
         }
         let Some(depth) = depth else { return };
@@ -169,6 +206,14 @@ impl Digests {
         self.own.checks.retain(|other| other.is_deep() != check.is_deep());
         self.own.checks.push(check);
         self.hear(check);
+    }
+
+    /// Returns whether a deep check at `index` is worth its cost before the interval has passed.
+    fn is_worth(&self, is_wanted: bool, index: LogIndex, now: Time) -> bool {
+        let (took, rested) = (self.took.map_or(0, |took| took.0), now - self.last_deep);
+        let has_changed = self.deep().is_some_and(|last| last.check.index != index);
+        let rest = Micros(took * REST_IF_CHANGED).max(LEAST_REST_IF_CHANGED);
+        (is_wanted && rested.0 >= took * REST_IF_WANTED) || (has_changed && rested >= rest)
     }
 
     /// Returns how far the log may be applied before a check is taken.
@@ -185,7 +230,7 @@ impl Digests {
                 continue;
             }
             if check.is_deep() {
-                (self.computing, self.last_deep) = (Some(check), now);
+                (self.computing, self.last_deep, self.took) = (Some(check), now, None);
             }
             return Some(check);
         }
@@ -198,10 +243,24 @@ impl Digests {
             push_bounded(&mut self.quick, digest);
         } else if self.computing.take_if(|check| *check == digest.check).is_none() {
             return; // a newer check or a snapshot has come meanwhile
+        } else {
+            self.failure = None;
         }
         self.own.digests.retain(|other| other.check.is_deep() != digest.check.is_deep());
         self.own.digests.push(digest);
         self.compare();
+    }
+
+    /// Handles a deep check for which this node has no digest.
+    pub fn on_failure(&mut self, check: Check, why: String) {
+        if self.computing.take_if(|computing| *computing == check).is_some() {
+            self.own.digests.retain(|older| !older.check.is_deep());
+            self.failure = Some(why);
+        }
+    }
+
+    pub fn failure(&self) -> Option<&str> {
+        self.failure.as_deref()
     }
 
     fn deep(&self) -> Option<Digest> {

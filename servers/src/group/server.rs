@@ -17,7 +17,7 @@ pub mod status;
 mod versions;
 mod vitals;
 
-use messages::{Content, Level, LogTime, NodeId, Term};
+use messages::{Content, Level, LogIndex, LogTime, NodeId, Term};
 use states::{Effects, Input, Raft, Replica, Role, Time, WallTime};
 
 pub use self::events::Event;
@@ -26,7 +26,7 @@ use crate::group::api::Outcome;
 use crate::group::applier::{Applier, Change};
 use crate::group::due::{NO_OP, NoOps};
 use crate::group::forward::Copies;
-use crate::group::health::Digests;
+use crate::group::health::{Comparison, Digests};
 use crate::group::holders::Holders;
 use crate::group::introductions::Introductions;
 use crate::group::levels;
@@ -71,8 +71,10 @@ pub struct Server<M> {
     watermark: Watermark,
     health: OwnHealth,
     outbox: Outbox,
-    /// The nodes compare their data.
-    compares: bool,
+    /// How the nodes compare their data, if they do.
+    comparison: Option<Comparison>,
+    /// The commit index when the leader's last snapshot could not be restored.
+    unrestored_at: Option<LogIndex>,
     /// When this node next tries to hand over if it leads with wrong data.
     resigns_at: Time,
     /// When this node may next propose a version of the application.
@@ -135,7 +137,8 @@ impl<M: StateMachine> Server<M> {
             rereading: Rereading::new(settings.verify_every, now),
             watermark: Watermark::default(),
             health,
-            compares: false,
+            comparison: None,
+            unrestored_at: None,
             resigns_at: now,
             raises_version_at: now,
             outbox: Outbox::default(),

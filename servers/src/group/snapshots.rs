@@ -15,6 +15,7 @@ use messages::health::{Check, Digest};
 use messages::{Entry, LogIndex, LogPosition, NodeId, SnapshotMeta, SnapshotPart, Term};
 use states::{Fetch, Log, Micros, Time};
 
+use crate::group::api::{NoSnapshot, SnapshotError};
 use crate::group::applier::Applier;
 use crate::group::settings::Settings;
 use crate::machine::{Chunks, DigestSteps, StateMachine};
@@ -32,8 +33,10 @@ pub(crate) use self::obsolete::Obsolete;
 pub(crate) use self::receiving::Receiving;
 pub(crate) use self::sending::Sending;
 
-/// Time without another attempt after a snapshot failed for lack of disk space.
+/// Time without another attempt after a snapshot has failed.
 const RETRY: Micros = Micros(1_000_000);
+/// While the state machine keeps failing, that time doubles up to this, unless somebody waits.
+const LONGEST_RETRY: Micros = Micros(60_000_000);
 /// Factor by which the log must have grown less for a snapshot in a lull.
 const EARLIER_IN_A_LULL: u64 = 16;
 /// For a snapshot in a lull, the log must have grown by `storage.snapshot` divided by this.
@@ -102,7 +105,7 @@ pub enum Task {
 /// Result of a [`Task`], or of putting a snapshot in place.
 #[derive(Debug)]
 pub enum SnapshotEvent {
-    /// A snapshot of this node's state machine is complete, or the disk has no space for it.
+    /// A snapshot of this node's state machine is complete, or has failed.
     Taken(Taken),
     /// A part was written, or was not the next one.
     Stored {
@@ -134,6 +137,8 @@ pub enum SnapshotEvent {
     InPlace(InPlace),
     /// A deep digest is computed.
     Digested(Digest),
+    /// The state machine has panicked in a deep digest.
+    NotDigested(Check, String),
     /// The snapshot up to this position was read again, or else all files.
     Reread(Option<LogPosition>, Found),
     /// Files are missing or were replaced.
@@ -161,10 +166,12 @@ pub(crate) struct Snapshots {
     newest: Option<(SnapshotMeta, u64)>,
     file: File,
     taking: Option<Taking>,
-    /// Time before which no snapshot is taken, because the last one found no disk space.
-    retry: Time,
-    /// A snapshot failed for lack of disk space since the last `take_found_no_room`.
-    found_no_room: bool,
+    /// When a snapshot has last failed.
+    failed_at: Option<Time>,
+    /// Why a snapshot has failed since the last `take_error`.
+    error: Option<SnapshotError>,
+    /// The state machine's last error and the pause after it, until a snapshot is in place.
+    failure: Option<(String, Micros)>,
     /// Index that a requested snapshot must cover, whatever the growth of the log.
     wanted: LogIndex,
     /// Configured growth of the log after which a snapshot is taken, in bytes.
@@ -307,8 +314,12 @@ impl Snapshots {
         (!older.is_empty()).then_some(Task::Remove(older))
     }
 
-    pub fn take_found_no_room(&mut self) -> bool {
-        std::mem::take(&mut self.found_no_room)
+    pub fn take_error(&mut self) -> Option<SnapshotError> {
+        self.error.take()
+    }
+
+    pub fn failure(&self) -> Option<&str> {
+        self.failure.as_ref().map(|(why, _)| why.as_str())
     }
 
     /// Takes a snapshot if the log has grown enough since the last one, in bytes or in work, or if
@@ -327,8 +338,11 @@ impl Snapshots {
         let is_due = grown >= due_after
             || self.wanted > newest.index
             || is_damaged
+            || self.failure.is_some()
             || self.is_overdue(applier.logged());
-        if self.taking.is_some() || now < self.retry || !is_due {
+        let pause = self.failure.as_ref().filter(|_| self.wanted <= newest.index);
+        let retry = self.failed_at.map(|at| at + pause.map_or(RETRY, |(_, pause)| *pause));
+        if self.taking.is_some() || Some(now) < retry || !is_due {
             return None;
         }
         let index = applier.applied();
@@ -355,20 +369,25 @@ impl Snapshots {
     /// Returns the job that puts a snapshot in place. It goes through the writer's queue: the
     /// entries that the snapshot covers are in it already.
     pub fn on_taken(&mut self, taken: Taken, now: Time) -> Option<Job> {
-        match taken {
+        self.error = Some(match taken {
             Taken::NoSpace { why } => {
                 warn!("no space left for a snapshot: {why}");
-                self.taking = None;
-                self.retry = now + RETRY;
-                self.wanted = LogIndex(0); // those who wait for one are told
-                self.found_no_room = true;
-                None
+                SnapshotError::NotTaken(NoSnapshot::NoSpace)
+            }
+            Taken::Failed { why } => {
+                warn!("discarded a snapshot, since the state machine has failed: {why}");
+                let pause = self.failure.take().map_or(RETRY, |(_, last)| Micros(2 * last.0));
+                self.failure = Some((why.clone(), pause.min(LONGEST_RETRY)));
+                SnapshotError::Machine(why)
             }
             Taken::Whole(whole) => {
                 self.taking = Some(Taking::Whole(whole.clone()));
-                Some(Job { keep: Some(whole), ..Job::default() })
+                return Some(Job { keep: Some(whole), ..Job::default() });
             }
-        }
+        });
+        (self.taking, self.failed_at) = (None, Some(now));
+        self.wanted = LogIndex(0); // those who wait for one are told
+        None
     }
 
     /// Notes that a snapshot is in place, whether it was taken here or received. Returns the
@@ -379,7 +398,7 @@ impl Snapshots {
         if self.newest_position().index > whole.meta.position.index {
             return None;
         }
-        self.uncovered = 0;
+        (self.uncovered, self.failure) = (0, None);
         let (before, _) = self.newest.replace((whole.meta.clone(), whole.size)).unzip();
         let was_damaged = std::mem::take(&mut self.file) == File::Damaged;
         before.filter(|_| was_damaged).map(|meta| meta.position)

@@ -5,7 +5,7 @@ use messages::{LogIndex, LogPosition};
 use states::{Log, Time};
 use tokio::sync::oneshot::Sender;
 
-use crate::group::api::{NoSnapshot, Snapshot};
+use crate::group::api::{NoSnapshot, Snapshot, SnapshotError};
 use crate::group::health::{NotVerified, Verified};
 use crate::group::orders::{Done, NotDone, Order};
 use crate::group::server::Server;
@@ -22,7 +22,7 @@ pub enum AdminRequest {
     /// The number of nodes that hold a committed entry.
     Holders(LogIndex, Sender<usize>),
     /// A snapshot of what is applied now.
-    Snapshot(Sender<Result<Snapshot, NoSnapshot>>),
+    Snapshot(Sender<Result<Snapshot, SnapshotError>>),
     /// A part of a snapshot's file.
     Part(PartRequest),
     /// An order to the leader.
@@ -39,7 +39,7 @@ pub enum AdminRequest {
 #[derive(Default)]
 pub struct OpenAdminRequests {
     /// Each with the index that its snapshot must cover.
-    snapshots: Vec<(LogIndex, Sender<Result<Snapshot, NoSnapshot>>)>,
+    snapshots: Vec<(LogIndex, Sender<Result<Snapshot, SnapshotError>>)>,
     /// Each with the number of its order, which several may share.
     orders: Vec<(u64, Sender<Result<Done, NotDone>>)>,
     /// Each with the time at which it was asked for.
@@ -59,7 +59,7 @@ impl OpenAdminRequests {
             AdminRequest::Holders(index, to) => send(to, server.count_holders(index)),
             AdminRequest::Snapshot(to) => match server.want_snapshot() {
                 Some(index) => self.snapshots.push((index, to)),
-                None => send(to, Err(NoSnapshot::NothingApplied)),
+                None => send(to, Err(SnapshotError::NotTaken(NoSnapshot::NothingApplied))),
             },
             AdminRequest::Part(part) => snapshot_thread.read(part),
             AdminRequest::Order(order, to) => self.orders.push((server.order(order), to)),
@@ -77,8 +77,8 @@ impl OpenAdminRequests {
 
     /// Answers the requests for which the server has results.
     pub fn answer<M: StateMachine>(&mut self, server: &mut Server<M>) {
-        if server.take_found_no_room() {
-            self.snapshots.drain(..).for_each(|(_, to)| send(to, Err(NoSnapshot::NoSpace)));
+        if let Some(error) = server.take_snapshot_error() {
+            self.snapshots.drain(..).for_each(|(_, to)| send(to, Err(error.clone())));
         }
         if let Some(snapshot) = server.sound_snapshot() {
             let done =

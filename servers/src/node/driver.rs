@@ -32,6 +32,7 @@ use crate::node::stand_in::StandIn;
 use crate::node::throttle::Throttle;
 use crate::node::troubles::{Facts, Notice, Troubles};
 use crate::node::turn;
+use crate::panics::{catch, catch_async};
 use crate::storage::{WalError, Writer};
 use crate::transport::Lane;
 
@@ -103,16 +104,36 @@ impl<M: StateMachine + 'static> Driver<M> {
         }
     }
 
-    /// Runs until the mailbox is told to stop or the disk fails. A leader hands over first, while
-    /// clients' connections still answer what they have read.
+    /// Runs until the mailbox is told to stop, the disk or the state machine fails, or a thread
+    /// panics. In each case the node gives up its role before it fails the requests under way.
     pub async fn run(mut self) -> Result<(), WalError> {
+        let turns = catch_async(self.take_turns()).await;
+        let is_consistent = turns.is_ok();
+        let mut result = turns.flatten();
+        self.parts.mailbox.close(&result);
+        if is_consistent {
+            result = result.and(catch(|| self.abandon()).flatten());
+        }
+        drop((self.waiting, self.admin_requests)); // writes that are left get `Uncertain`
+        let Parts { server, stand_in, gate, writer, snapshot_thread, mailbox, .. } = self.parts;
+        if result.is_ok() {
+            result = writer.stop().map(|done| {
+                let transport = &mut stand_in.lock().transport;
+                send_all(transport.as_mut(), (&gate, server.boot(), &mailbox), &done.promises);
+                transport.flush();
+            });
+        }
+        drop(stand_in); // no signs of life while the rest is freed
+        result.and(catch(|| drop(server))).and(catch(|| drop(snapshot_thread)))
+    }
+
+    /// Takes turns until a stop is complete. A leader hands over first, while clients' connections
+    /// still answer what they have read.
+    async fn take_turns(&mut self) -> Result<(), WalError> {
         let mut ending: Option<Ending> = None;
         loop {
             self.wait(ending.as_ref().map(Ending::deadline)).await;
-            if let Err(error) = self.turn() {
-                self.end();
-                return Err(error);
-            }
+            self.turn()?;
             if !self.parts.mailbox.is_stopping() {
                 continue;
             }
@@ -122,17 +143,10 @@ impl<M: StateMachine + 'static> Driver<M> {
                 self.parts.server.stop();
                 self.deliver();
                 if self.parts.server.is_idle() || now() >= ending.deadline() {
-                    break;
+                    return Ok(());
                 }
             }
         }
-        self.end();
-        let done = self.parts.writer.stop()?;
-        let transport = &mut self.parts.stand_in.lock().transport;
-        let sender = (&self.parts.gate, self.parts.server.boot(), &self.parts.mailbox);
-        send_all(transport.as_mut(), sender, &done.promises);
-        transport.flush();
-        Ok(())
     }
 
     /// Waits for news or a deadline. Always lets the clients' connections run before it returns, so
@@ -172,7 +186,7 @@ impl<M: StateMachine + 'static> Driver<M> {
     fn turn(&mut self) -> Result<(), WalError> {
         let Parts { server, stand_in, gate, writer, mailbox, snapshot_thread, .. } =
             &mut self.parts;
-        if stand_in.begin_turn() {
+        if stand_in.begin_turn()? {
             server.note_busy(now());
         }
         for report in snapshot_thread.take()? {
@@ -187,6 +201,7 @@ impl<M: StateMachine + 'static> Driver<M> {
         let mut edges =
             RealEdges { stand_in, gate, boot, writer, mailbox, waiting, lookout, drained: false };
         turn::take(server, &mut edges, &mut self.events)?;
+        WalError::check(server.machine())?;
         // Only now, since whoever has submitted one of this turn's batches may have subscribed before.
         server.changes().take_if(|_| !mailbox.feed().has_subscribers());
         match server.take_replaced() {
@@ -207,6 +222,7 @@ impl<M: StateMachine + 'static> Driver<M> {
             self.admin_requests.add(request, &mut self.parts.server, &self.parts.snapshot_thread);
         }
         self.apply()?;
+        WalError::check(self.parts.server.machine())?;
         self.publish(); // before the replies: a client with a reply can see its effects
         self.deliver();
         self.admin_requests.answer(&mut self.parts.server);
@@ -363,13 +379,14 @@ impl<M: StateMachine + 'static> Driver<M> {
         }
     }
 
-    /// Ends the server: replies to all clients that still wait.
-    fn end(&mut self) {
+    /// Replies to all clients that still wait, unless the outbox may hold what a failed machine made.
+    fn abandon(&mut self) -> Result<(), WalError> {
+        WalError::check(self.parts.server.machine())?;
         if !self.parts.server.is_idle() {
             warn!("stopped before all requests were answered");
         }
         self.parts.server.abandon();
         self.deliver();
-        self.parts.mailbox.close();
+        Ok(())
     }
 }

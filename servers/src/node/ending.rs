@@ -1,10 +1,15 @@
-//! The time limits of a node's stop.
+//! The time limits of a node's stop, and the status of a node that has ended.
 
 use std::time::Duration;
 
-use states::Time;
+use states::{Role, Time};
 
+use crate::group::api::{Status, Trouble};
+use crate::group::status::Leadership;
+use crate::lifecycle::vitals::{SelfCheck, Unhealthy};
 use crate::node::mailbox::Mailbox;
+use crate::node::troubles::plain;
+use crate::storage::WalError;
 
 /// Maximum time that a stop waits for requests under way.
 const LIMIT: Duration = Duration::from_millis(3_500);
@@ -39,4 +44,25 @@ impl Ending {
     pub fn deadline(&self) -> Time {
         if self.has_clients { self.left_at } else { self.over_at }
     }
+}
+
+/// Turns a node's last status into that of a node that has ended with `result`.
+pub(super) fn withdraw(
+    status: &mut Status,
+    check: &mut SelfCheck,
+    result: &Result<(), WalError>,
+) -> Leadership {
+    let text = match result {
+        Ok(()) => "this node has stopped".to_owned(),
+        Err(error) => plain(&format!("this node has stopped: {error}")),
+    };
+    status.troubles = [Trouble { kind: "stopped", about: None, lasts: 0, text }].into();
+    (status.role, status.leader) = (Role::Follower, None);
+    (status.replicates, status.survives) = (None, None);
+    for peer in &mut status.peers {
+        (peer.matched, peer.level, peer.replicates) = (None, None, None);
+        (peer.clock_ahead, peer.snapshot) = (None, None);
+    }
+    check.readiness = Err(Unhealthy::Leaderless);
+    Leadership { role: status.role, term: status.term, leader: None }
 }

@@ -9,7 +9,7 @@ use messages::{Level, LogIndex, LogPosition, Operation};
 use states::Time;
 use tokio::sync::{Notify, oneshot, watch};
 
-use crate::group::api::{Batch, NoSnapshot, Outcome, Snapshot, Status};
+use crate::group::api::{Batch, NoSnapshot, Outcome, Snapshot, SnapshotError, Status};
 use crate::group::health::{NotVerified, Verified};
 use crate::group::levels::NotRaised;
 use crate::group::orders::{Done, NotDone, Order};
@@ -19,11 +19,13 @@ use crate::lifecycle::vitals::{SelfCheck, Versions};
 use crate::machine::defrag::Pass;
 use crate::node::admin::AdminRequest;
 use crate::node::clock::now;
+use crate::node::ending;
 use crate::node::feed::Feed;
 use crate::node::held::{HeldSnapshot, PartRequest};
 use crate::node::history::History;
 use crate::node::observer::Observer;
 use crate::node::presence::Presence;
+use crate::storage::WalError;
 
 /// A handle to a running server. Clones share one queue.
 #[derive(Clone, Debug)]
@@ -48,6 +50,7 @@ struct Shared {
     leadership: watch::Sender<Leadership>,
     presence: watch::Sender<Presence>,
     stopping: watch::Sender<bool>,
+    ended: watch::Sender<Option<Result<(), WalError>>>,
 }
 
 #[derive(Debug, Default)]
@@ -73,6 +76,7 @@ impl Mailbox {
             leadership: watch::Sender::new(leadership),
             presence: watch::Sender::default(),
             stopping: watch::Sender::new(false),
+            ended: watch::Sender::new(None),
         };
         Mailbox { shared: Arc::new(shared) }
     }
@@ -167,9 +171,18 @@ impl Mailbox {
     /// until it is in place. A snapshot that covers more also counts.
     ///
     /// # Errors
-    /// If nothing was applied yet, the disk is full, or the node stops.
+    /// If nothing was applied yet, the disk is full, the state machine fails, or the node stops.
+    pub async fn try_snapshot(&self) -> Result<Snapshot, SnapshotError> {
+        let stopped = SnapshotError::NotTaken(NoSnapshot::Stopped);
+        self.ask(AdminRequest::Snapshot).await.unwrap_or(Err(stopped))
+    }
+
+    /// Like [`try_snapshot`](Mailbox::try_snapshot), with the error of the released API.
     pub async fn snapshot(&self) -> Result<Snapshot, NoSnapshot> {
-        self.ask(AdminRequest::Snapshot).await.unwrap_or(Err(NoSnapshot::Stopped))
+        self.try_snapshot().await.map_err(|error| match error {
+            SnapshotError::NotTaken(why) => why,
+            SnapshotError::Machine(_) => NoSnapshot::NoSpace,
+        })
     }
 
     /// Reads at most `length` bytes at `offset` of a snapshot's file, on the snapshot thread.
@@ -256,6 +269,27 @@ impl Mailbox {
         *self.shared.stopping.borrow()
     }
 
+    /// Resolves when the node has ended, and its port and data directory are free.
+    ///
+    /// # Errors
+    /// If its disk or its state machine has failed, or one of its threads has panicked.
+    pub async fn ended(&self) -> Result<(), WalError> {
+        // This handle keeps the sender alive, so waiting cannot fail.
+        drop(self.shared.ended.subscribe().wait_for(Option::is_some).await);
+        self.result()
+    }
+
+    /// Returns the error with which the node has ended, if it has.
+    pub(super) fn result(&self) -> Result<(), WalError> {
+        self.shared.ended.borrow().clone().unwrap_or(Ok(()))
+    }
+
+    /// Publishes the node's end, as the last act of its thread.
+    pub(super) fn end(&self, result: Result<(), WalError>) {
+        self.close(&result);
+        self.shared.ended.send_replace(Some(result));
+    }
+
     /// Tells the server that all clients' connections have ended.
     pub fn leave(&self) {
         lock(&self.shared.queue).is_left = true;
@@ -296,10 +330,14 @@ impl Mailbox {
             .send_if_modified(|known| mem::replace(known, leadership) != leadership);
     }
 
-    /// Closes the mailbox when the server has ended: batches in it, and later ones, get the outcome
-    /// `Stopped`.
-    pub fn close(&self) {
+    /// Closes the mailbox when the server has ended: the node gives up its role, and batches that
+    /// wait here or come later get the outcome `Stopped`.
+    pub(super) fn close(&self, result: &Result<(), WalError>) {
+        let (mut status, mut check) = self.checked_status();
+        let leadership = ending::withdraw(&mut status, &mut check, result);
+        self.publish(status, check, leadership);
         self.shared.stopping.send_replace(true);
+        self.shared.leadership.send_replace(leadership); // also if it had no leader before
         self.shared.turns.notify_waiters();
         let mut queue = lock(&self.shared.queue);
         queue.closed = true;

@@ -1,6 +1,7 @@
 //! One process: threads, timers and the queue for requests around a group's server.
 //!
 //! In reading order:
+//! - [`checks`]: which settings a node accepts;
 //! - [`creation`]: creates a cluster's data folders; `founding`: lets empty nodes agree on that;
 //!   [`start`]: opens a folder and starts the threads;
 //! - [`mailbox`]: takes clients' requests, and those of `admin`; [`held`]: snapshots that they
@@ -16,6 +17,7 @@
 pub mod addresses;
 mod admin;
 mod alarm;
+pub mod checks;
 pub mod clock;
 pub mod creation;
 pub mod directory;

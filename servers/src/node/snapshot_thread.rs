@@ -21,6 +21,7 @@ use crate::machine::{DigestSteps, StateMachine};
 use crate::node::clock::now;
 use crate::node::held::PartRequest;
 use crate::node::pace::{Demand, FAR_BEHIND, LONGEST_GAP, Pace};
+use crate::panics::catch;
 use crate::storage::reread::Found;
 use crate::storage::snapshot_files::{SnapshotFiles, Whole};
 use crate::storage::{Disk, OpenError, WalError};
@@ -137,7 +138,7 @@ impl<M: StateMachine + 'static> SnapshotThread<M> {
     /// Returns the results since the last call. An error is final.
     ///
     /// # Errors
-    /// If the disk failed.
+    /// If the disk has failed, or the thread has panicked.
     pub fn take(&self) -> Result<VecDeque<Report<M>>, WalError> {
         let mut shared = lock(&self.shared);
         match &shared.failed {
@@ -178,7 +179,7 @@ where
     W: Fn() + Send + Sync + 'static,
 {
     fn run(mut self) {
-        if let Err(error) = self.work() {
+        if let Err(error) = catch(|| self.work()).flatten() {
             lock(&self.shared).failed = Some(error);
             (self.wake)();
         }
@@ -259,11 +260,14 @@ where
                 self.beside(move || {
                     let _copy = copy;
                     let is_newest = |begun: Arc<AtomicU64>| begun.load(Ordering::Relaxed) == number;
-                    digest(check, steps, || {
+                    let goes_on = || {
                         if !demand.is_urgent(None) {
                             std::thread::sleep(REST);
                         }
                         checks.upgrade().is_some_and(is_newest)
+                    };
+                    catch(|| digest(check, steps, goes_on)).unwrap_or_else(|panic| {
+                        Some(SnapshotEvent::NotDigested(check, panic.error.to_string()))
                     })
                 });
             }
@@ -290,8 +294,10 @@ where
     fn beside(&self, check: impl FnOnce() -> Option<SnapshotEvent> + Send + 'static) {
         let (shared, wake) = (Arc::clone(&self.shared), Arc::clone(&self.wake));
         let begun = std::thread::Builder::new().name("check".to_owned()).spawn(move || {
-            let told = check();
-            lock(&shared).reports.extend(told.map(Report::Event));
+            match catch(check) {
+                Ok(told) => lock(&shared).reports.extend(told.map(Report::Event)),
+                Err(panic) => lock(&shared).failed = Some(panic),
+            }
             wake();
         });
         if let Err(error) = begun {
@@ -401,7 +407,7 @@ pub fn restored<M: StateMachine, D: Disk>(
             info!("restored a snapshot up to {}, {} bytes", whole.meta.position, whole.size);
             Ok(Some(replicated))
         }
-        Err(OpenError::Io(error)) => Err(error),
+        Err(OpenError::Io(error)) if !error.is_unreadable() => Err(error),
         Err(error) => {
             warn!("cannot restore a snapshot that was received: {}", error.of_received());
             Ok(None)

@@ -17,6 +17,8 @@ use tokio::runtime::Handle;
 
 use crate::group::overtime::Overtime;
 use crate::node::clock::now;
+use crate::panics::catch;
+use crate::storage::WalError;
 use crate::transport::{Lane, Transport};
 
 /// What the node's thread is doing. Clones share it.
@@ -57,7 +59,7 @@ pub struct Shared {
 pub struct StandIn {
     shared: Arc<Mutex<Shared>>,
     pulse: Pulse,
-    thread: Option<(mpsc::Sender<()>, JoinHandle<()>)>,
+    thread: Option<(mpsc::Sender<()>, JoinHandle<Result<(), WalError>>)>,
 }
 
 fn lock(shared: &Mutex<Shared>) -> MutexGuard<'_, Shared> {
@@ -111,16 +113,24 @@ impl StandIn {
                 }
             }
         };
-        self.thread =
-            Some((end, std::thread::Builder::new().name("stand-in".into()).spawn(watch)?));
+        self.thread = Some((
+            end,
+            std::thread::Builder::new().name("stand-in".into()).spawn(|| catch(watch))?,
+        ));
         Ok(())
     }
 
     /// Notes that a turn begins. Returns whether the stand-in has spoken since the last one.
-    pub fn begin_turn(&self) -> bool {
+    ///
+    /// # Errors
+    /// If its thread has panicked.
+    pub fn begin_turn(&mut self) -> Result<bool, WalError> {
+        if let Some((_, thread)) = self.thread.take_if(|(_, thread)| thread.is_finished()) {
+            thread.join().expect("it catches its panics")?;
+        }
         self.pulse.beat();
         let was_busy = &self.pulse.0.was_busy;
-        was_busy.load(Relaxed) && was_busy.swap(false, Relaxed)
+        Ok(was_busy.load(Relaxed) && was_busy.swap(false, Relaxed))
     }
 
     /// Returns the transport, and what is sent for the node.

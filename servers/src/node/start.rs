@@ -10,12 +10,11 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 use std::{fmt, io};
 
-use log::{info, warn};
+use log::{error, info, warn};
 use messages::Boot;
 use rand::Rng;
 use states::{Config, Micros};
 use tokio::runtime::{self, LocalOptions, LocalRuntime};
-use tokio::sync::oneshot;
 
 use crate::group::api::Status;
 use crate::group::server::Settings;
@@ -28,6 +27,7 @@ use crate::node::mailbox::Mailbox;
 use crate::node::snapshot_thread::SnapshotThread;
 use crate::node::stand_in::{Pulse, StandIn};
 use crate::node::turn;
+use crate::panics::{catch, catch_async};
 use crate::storage::{self, Expected, FolderDisk, Identity, Opened, WalError, Writer};
 use crate::transport::{self, Network};
 
@@ -88,7 +88,6 @@ pub struct Node {
     mailbox: Mailbox,
     identity: Identity,
     boot: Boot,
-    ended: Option<oneshot::Receiver<Result<(), WalError>>>,
     thread: Option<JoinHandle<()>>,
 }
 
@@ -104,7 +103,8 @@ pub enum StartError {
         /// The member's name.
         member: String,
     },
-    /// The system refused a thread or a runtime.
+    /// The system refused a thread or a runtime, the state machine has panicked, or a setting cannot
+    /// work ([`io::ErrorKind::InvalidInput`]).
     System(io::Error),
 }
 
@@ -116,7 +116,7 @@ impl fmt::Display for StartError {
             StartError::NoAddress { member } => {
                 write!(f, "the configuration gives no peer address for member {member}; add it")
             }
-            StartError::System(error) => write!(f, "cannot start the node's thread: {error}"),
+            StartError::System(error) => write!(f, "cannot start the node: {error}"),
         }
     }
 }
@@ -147,22 +147,33 @@ impl Node {
         F: Future<Output = ()> + 'static,
     {
         let (started, start) = mpsc::channel();
-        let (end, ended) = oneshot::channel();
         let thread = std::thread::Builder::new()
             .name("node".to_owned())
             .spawn(move || {
-                let result = live(settings, machine, serve, &started);
-                // Either receiver may be gone: the error of the start was sent already, or the
-                // handle was dropped.
-                let _ = match result {
-                    Ok(result) => end.send(result).map_err(|_| ()),
-                    Err(error) => started.send(Err(error)).map_err(|_| ()),
+                let mut running = None;
+                let on_started = |node: Started| {
+                    running = Some(node.0.clone());
+                    drop(started.send(Ok(node)));
                 };
+                let result = match catch(|| live(settings, machine, serve, on_started)) {
+                    Ok(Err(error)) => return drop(started.send(Err(error))),
+                    Ok(Ok(result)) => result,
+                    Err(panic) => Err(panic),
+                };
+                if let Some(mailbox) = running {
+                    if let Err(error) = &result {
+                        // The panic may have come from the logger.
+                        drop(catch(|| error!("this node has stopped: {error}")));
+                    }
+                    mailbox.end(result);
+                } else if let Err(panic) = result {
+                    drop(started.send(Err(StartError::System(io::Error::other(panic.error)))));
+                }
             })
             .map_err(StartError::System)?;
         let lost = || StartError::System(io::Error::other("the node's thread has panicked"));
         let (mailbox, identity, boot) = start.recv().unwrap_or_else(|_| Err(lost()))?;
-        Ok(Node { mailbox, identity, boot, ended: Some(ended), thread: Some(thread) })
+        Ok(Node { mailbox, identity, boot, thread: Some(thread) })
     }
 
     /// Returns the queue for requests.
@@ -190,27 +201,18 @@ impl Node {
         self.mailbox.stop();
     }
 
-    /// Resolves when the node has ended, after `stop` or because its disk failed. May be called
-    /// only once.
-    ///
-    /// # Panics
-    /// If the node's thread has panicked, or when called again.
+    /// Resolves when the node has ended: see [`Mailbox::ended`].
     pub async fn ended(&mut self) -> Result<(), WalError> {
-        let ended = self.ended.take().expect("the end is told once");
-        let result = ended.await.expect("the node's thread lives to tell");
+        let result = self.mailbox.ended().await;
         self.join_thread();
         result
     }
 
-    /// Stops the node and waits until it has ended.
-    ///
-    /// # Panics
-    /// If the node's thread has panicked.
+    /// Stops the node and waits until it has ended. Returns the same as [`Mailbox::ended`].
     pub fn shutdown(mut self) -> Result<(), WalError> {
         self.stop();
-        let ended = self.ended.take();
         self.join_thread();
-        ended.map_or(Ok(()), |mut ended| ended.try_recv().expect("the node's thread lived to tell"))
+        self.mailbox.result()
     }
 
     fn join_thread(&mut self) {
@@ -227,14 +229,14 @@ impl Drop for Node {
     }
 }
 
-type Started = Result<(Mailbox, Identity, Boot), StartError>;
+type Started = (Mailbox, Identity, Boot);
 
 /// Runs the node's thread from opening the folder to the end.
 fn live<M, D, F>(
     settings: NodeSettings,
     machine: M,
     serve: D,
-    started: &mpsc::Sender<Started>,
+    on_started: impl FnOnce(Started),
 ) -> Result<Result<(), WalError>, StartError>
 where
     M: StateMachine + 'static,
@@ -257,7 +259,7 @@ where
     let opened = storage::open_at(settings.above, disk, &settings.expected, &settings.log, seed)
         .map_err(StartError::Storage)?;
     let opened = Opened { is_older: settings.is_older, ..opened };
-    run((&runtime, pulse), settings, opened, machine, serve, started)
+    run((&runtime, pulse), settings, opened, machine, serve, on_started)
 }
 
 /// Runs the server and the clients' connections until the node ends.
@@ -267,7 +269,7 @@ fn run<M, D, F>(
     opened: Opened<FolderDisk>,
     machine: M,
     serve: D,
-    started: &mpsc::Sender<Started>,
+    on_started: impl FnOnce(Started),
 ) -> Result<Result<(), WalError>, StartError>
 where
     M: StateMachine + 'static,
@@ -303,6 +305,7 @@ where
     let started_node = turn::start(opened, server_settings, settings.config, seed, machine, moment);
     let turn::Started { server, mut gate, boot, wal, identity } =
         started_node.map_err(StartError::Storage)?;
+    WalError::check(server.machine()).map_err(|error| StartError::Storage(error.into()))?;
     gate.directory.addresses = Addresses::of(configured);
     let mut on_leadership = settings.on_leadership;
     on_leadership(server.leadership()); // before the first line is logged
@@ -331,17 +334,19 @@ where
         mailbox: mailbox.clone(),
         on_leadership,
     });
-    let _ = started.send(Ok((mailbox.clone(), identity, boot))); // the handle may be gone already
+    on_started((mailbox.clone(), identity, boot));
     Ok(runtime.block_on(async move {
         let serving = serve(mailbox.clone());
         let serve = tokio::task::spawn_local(async move {
-            serving.await;
+            let served = catch_async(serving).await.inspect_err(|_| mailbox.stop());
             mailbox.leave();
+            served
         });
         let ended = tokio::task::spawn_local(driver.run()).await.expect("the server's task lives");
-        if tokio::time::timeout(LAST_REPLIES_LIMIT, serve).await.is_err() {
+        let Ok(Ok(served)) = tokio::time::timeout(LAST_REPLIES_LIMIT, serve).await else {
             warn!("stopped before all replies were delivered");
-        }
-        ended
+            return ended;
+        };
+        ended.and(served)
     }))
 }

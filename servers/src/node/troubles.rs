@@ -22,8 +22,10 @@ use states::{Decision, Micros, Time};
 
 use self::checks::View;
 use self::episodes::Episodes;
+pub(super) use self::episodes::plain;
 use self::pace::Pace;
 use crate::group::api::Status;
+use crate::group::health::MachineWarnings;
 use crate::group::server::Server;
 use crate::group::status::survives;
 use crate::lifecycle::vitals::Integrity;
@@ -81,6 +83,8 @@ pub struct Facts {
     pub integrity: Integrity,
     /// The nodes whose data differed from this one's when last compared, and at which index.
     pub differing: BTreeMap<NodeId, LogIndex>,
+    /// What the state machine cannot do.
+    pub machine: MachineWarnings,
 }
 
 /// What a node knows about another one in addition to its status.
@@ -156,6 +160,7 @@ impl Facts {
             conditions: server.conditions(),
             integrity: server.integrity(),
             differing: server.differing().clone(),
+            machine: server.machine_warnings(),
         }
     }
 }

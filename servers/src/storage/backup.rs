@@ -33,7 +33,7 @@ pub fn beginning(file: &LooseFile, length: usize) -> io::Result<Vec<u8>> {
 /// Writes a backup. Returns its size in bytes.
 ///
 /// # Errors
-/// If `out` fails.
+/// If `out` or the chunks fail. What was written then lacks its end, and is no valid backup.
 pub fn write(
     out: &mut impl Write,
     cluster: ClusterId,
@@ -49,6 +49,7 @@ pub fn write(
         size += bytes.len() as u64;
         bytes.clear();
     }
+    chunks.take_read_error().map_or(Ok(()), Err)?;
     encoder.end(&mut bytes);
     out.write_all(&bytes)?;
     Ok(size + bytes.len() as u64)

@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use messages::{ClusterId, Level};
 
+use crate::machine::StateMachine;
 use crate::storage::Identity;
 use crate::storage::files::disk::is_no_space;
 
@@ -60,7 +61,8 @@ pub enum OpenError {
         /// The system's error.
         error: Arc<io::Error>,
     },
-    /// A file cannot be read or written (exit 74).
+    /// A file cannot be read or written (exit 74), or the state machine does not accept an intact
+    /// snapshot (exit 65).
     Io(WalError),
 }
 
@@ -90,7 +92,8 @@ pub struct Cut {
 }
 
 /// A read, write or sync that has failed. For the log it is final: the content of the disk is then
-/// unknown, so the operation is never repeated.
+/// unknown, so the operation is never repeated. Also describes a panic, or a failure of the state
+/// machine, that has ended a node.
 #[derive(Clone, Debug)]
 pub struct WalError {
     /// The file.
@@ -112,7 +115,41 @@ impl OpenError {
     }
 }
 
+/// What a state machine has expected in an intact snapshot.
+#[derive(Debug)]
+struct Expected(&'static str);
+
+impl fmt::Display for Expected {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(
+            f,
+            "the file is intact, but another application or version wrote it (this one expected \
+             {}). Nothing was changed. Use the program that wrote it",
+            self.0
+        )
+    }
+}
+
+impl std::error::Error for Expected {}
+
 impl WalError {
+    pub(crate) fn unreadable(file: String, expected: &'static str) -> WalError {
+        let error = io::Error::new(io::ErrorKind::InvalidData, Expected(expected));
+        WalError::new(file, "restore", error)
+    }
+
+    /// Returns whether the file is an intact snapshot that the state machine does not accept.
+    #[doc(hidden)]
+    pub fn is_unreadable(&self) -> bool {
+        self.error.get_ref().is_some_and(|error| error.is::<Expected>())
+    }
+
+    /// Returns the failure of a state machine, if it has one.
+    pub(crate) fn check(machine: &impl StateMachine) -> Result<(), WalError> {
+        let Some(why) = machine.failure() else { return Ok(()) };
+        Err(WalError::new("the state machine".to_owned(), "run", io::Error::other(why)))
+    }
+
     /// Returns whether the disk is full, or the user's quota is used up.
     pub(crate) fn is_full(&self) -> bool {
         is_no_space(&self.error)

@@ -133,7 +133,7 @@ impl<D: Disk, P: FnMut() -> bool> Rereader<D, P> {
     fn snapshot(&mut self, name: &str) -> Result<(), OpenError> {
         let mut reader = Reader::open(&self.disk, name, self.cluster)?;
         if snapshot::name(reader.meta().position) != name {
-            return Err(reader.unreadable("the file holds another snapshot"));
+            return Err(reader.damage("the file holds another snapshot"));
         }
         let mut since_pause = 0;
         while let Some(chunk) = reader.next_chunk()? {

@@ -70,6 +70,11 @@ pub enum Taken {
         /// The system's error message.
         why: String,
     },
+    /// The state machine could not provide all chunks. What was written is removed.
+    Failed {
+        /// The machine's error message.
+        why: String,
+    },
 }
 
 impl Taken {
@@ -77,7 +82,7 @@ impl Taken {
     pub fn whole(self) -> Option<Whole> {
         match self {
             Taken::Whole(whole) => Some(whole),
-            Taken::NoSpace { .. } => None,
+            Taken::NoSpace { .. } | Taken::Failed { .. } => None,
         }
     }
 }
@@ -283,13 +288,15 @@ impl<D: Disk> SnapshotFiles<D> {
     ) -> Result<Option<Taken>, WalError> {
         match done {
             Err(error) if error.is_full() => {
-                if let Some(taking) = self.taking.take() {
-                    self.remove(&taking.draft.name)?;
-                }
+                self.drop_taken()?;
                 Ok(Some(Taken::NoSpace { why: error.to_string() }))
             }
             done => done,
         }
+    }
+
+    fn drop_taken(&mut self) -> Result<(), WalError> {
+        self.taking.take().map_or(Ok(()), |taking| self.remove(&taking.draft.name))
     }
 
     fn begin(&mut self, kind: &str, meta: &SnapshotMeta) -> Result<Draft, WalError> {
@@ -337,6 +344,9 @@ impl<D: Disk> SnapshotFiles<D> {
                 self.disk.uncache(&draft.name, draft.end); // the same pages serve the next chunks
             }
             return Ok(None);
+        }
+        if let Some(error) = taking.chunks.take_read_error() {
+            return self.drop_taken().map(|()| Some(Taken::Failed { why: error.to_string() }));
         }
         taking.encoder.end(bytes);
         taking.draft.write(&mut self.disk, bytes)?;

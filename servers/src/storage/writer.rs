@@ -12,6 +12,7 @@ use std::time::Duration;
 use messages::{Envelope, NodeId};
 use states::{Space, Write, WriteId};
 
+use crate::panics::catch;
 use crate::storage::snapshot_files::{InPlace, Whole};
 use crate::storage::{Disk, Lineage, Wal, WalError};
 use crate::transport::Lane;
@@ -242,16 +243,12 @@ impl Writer {
     }
 
     /// Returns the results since the last call. An error is final: the log must not be used again.
-    ///
-    /// # Panics
-    /// If the writer thread has panicked.
     pub fn take(&self) -> Result<Done, WalError> {
         let mut queues = self.shared.lock();
         queues.told = false;
         if let Some(error) = &queues.failed {
             return Err(error.clone());
         }
-        assert!(!queues.ended, "the writer's thread lives");
         Ok(mem::take(&mut queues.done))
     }
 
@@ -273,7 +270,7 @@ impl Writer {
         queues.asleep = false;
         drop(queues);
         self.shared.work.notify_one();
-        drop(thread.join()); // a panic was printed, and shows as `ended`
+        drop(thread.join()); // a panic shows as `failed`
     }
 }
 
@@ -308,7 +305,7 @@ struct Waits {
 
 impl<W: Fn()> Side<W> {
     fn run<D: Disk>(self, mut rounds: GroupCommit<D>) {
-        if let Err(error) = self.work(&mut rounds) {
+        if let Err(error) = catch(|| self.work(&mut rounds)).flatten() {
             self.shared.lock().failed = Some(error);
         }
     }

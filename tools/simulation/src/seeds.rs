@@ -3,6 +3,7 @@
 
 use std::any::Any;
 use std::fmt;
+use std::io::{self, Write};
 use std::num::NonZero;
 use std::ops::{Range, RangeInclusive};
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -110,6 +111,9 @@ impl Seeds {
         });
         if let Some((plan, failure)) = failed.into_inner().expect("no panic under it") {
             let smaller = if self.shrinking {
+                // Shrinking can take minutes, and a test harness would hold back `eprintln!`.
+                let told = format!("{plan} fails: {}", failure.violation);
+                drop(writeln!(io::stderr(), "{told}\nlooking for a smaller plan that fails"));
                 let bounded = Plan { steps: failure.steps.min(plan.steps), ..plan.clone() };
                 shrink(&bounded, |smaller| Seeds::attempt(&workload, smaller).is_err())
             } else {

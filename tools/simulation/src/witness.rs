@@ -43,6 +43,10 @@ impl Chunks for WitnessChunks {
     fn next(&mut self) -> Option<Vec<u8>> {
         self.first.take().or_else(|| self.machine.next())
     }
+
+    fn take_read_error(&mut self) -> Option<std::io::Error> {
+        self.machine.take_read_error()
+    }
 }
 
 /// The list of commands as an operation saw it, its own command included.
@@ -228,6 +232,10 @@ impl<M: StateMachine> StateMachine for Witness<M> {
         let seen = chain(self.seen.hash, &self.level.0.to_le_bytes());
         let quick = self.machine.quick_digest().filter(|_| self.level >= Level::TENTH);
         chain(seen ^ quick.unwrap_or(0), &self.machine.digest().to_le_bytes())
+    }
+
+    fn failure(&self) -> Option<String> {
+        self.machine.failure()
     }
 
     fn on_installed(&self) {

@@ -15,7 +15,7 @@ use self::blocks::Blocks;
 use self::object::Object;
 use self::snapshot::Records;
 use super::wire::{self, MAX_NAME, MAX_VALUE, Read, Refusal, Request, Write};
-use crate::{At, Chunks, Level, LogTime, StateMachine, Unreadable};
+use crate::{At, Chunks, DigestSteps, Level, LogTime, StateMachine, Unreadable};
 
 /// Maximum number of leases that one entry ends. Further locks count as absent meanwhile.
 const REMOVED_AT_ONCE: usize = 64;
@@ -135,5 +135,11 @@ impl StateMachine for Objects {
             hasher.write(&chunk);
         }
         hasher.finish()
+    }
+
+    fn deep_digest(&mut self) -> DigestSteps {
+        let mut records = Records::of(self);
+        let chunks = std::iter::from_fn(move || records.next()).zip(0..);
+        Box::new(chunks.map(|(chunk, place)| SipHasher13::new_with_keys(place, 0).hash(&chunk)))
     }
 }

@@ -48,7 +48,7 @@ impl<const N: usize> Nodes<N> {
         for _ in 0..seconds {
             self.second += 1;
             let (now, last) = (Time(self.second * TICK.0), LogIndex(self.second));
-            self.nodes[0].ask(now, Term(1), Some(last));
+            self.nodes[0].ask(now, Term(1), Some(last), true);
             for &place in &there {
                 let (node, (quick, deep)) = (&mut self.nodes[place], self.states[place]);
                 while let Some(check) = node.take(last, false, now) {

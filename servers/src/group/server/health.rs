@@ -2,6 +2,7 @@
 //! rules and the outbox.
 
 use std::collections::BTreeMap;
+use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 
 use log::error;
 use messages::health::{Check, Condition, Depth, Digest, Health};
@@ -10,7 +11,7 @@ use states::{Input, Micros, Role, Time, WriteId};
 
 use super::Server;
 use super::incarnation::REPORT_GAP;
-use crate::group::health::{NotVerified, Verified};
+use crate::group::health::{Comparison, MachineWarnings, NotVerified, Verified};
 use crate::group::orders::Order;
 use crate::group::snapshots::Task;
 use crate::lifecycle::health::{Finding, Reaction};
@@ -39,7 +40,7 @@ impl<M: StateMachine> Server<M> {
                 self.settings.sentinel.as_deref().unwrap_or_default(),
             ));
         }
-        self.peers.report(node).filter(|_| self.exchanges_reports())
+        self.peers.report(node).filter(|_| self.sends_reports())
     }
 
     pub(super) fn on_report(&mut self, from: NodeId, report: Health) {
@@ -47,7 +48,7 @@ impl<M: StateMachine> Server<M> {
             return; // it is repeated
         }
         self.peers.note_report(from, &report);
-        if self.compares {
+        if self.comparison.is_some() {
             self.digests.on_report(from, report, self.raft.replica.term(), self.now);
         }
     }
@@ -55,6 +56,15 @@ impl<M: StateMachine> Server<M> {
     /// Returns the nodes whose data differed from this one's when last compared, and at which index.
     pub fn differing(&self) -> &BTreeMap<NodeId, LogIndex> {
         self.digests.differing()
+    }
+
+    pub(crate) fn machine_warnings(&self) -> MachineWarnings {
+        MachineWarnings {
+            snapshot: self.snapshots.failure().map(str::to_owned),
+            digest: self.digests.failure().map(str::to_owned),
+            cannot_restore: self.unrestored_at == Some(self.replica().commit_index()),
+            has_unstable_digest: self.comparison.is_some_and(|it| !it.is_stable),
+        }
     }
 
     /// Has all nodes compare their data and read their files. Returns what
@@ -66,7 +76,7 @@ impl<M: StateMachine> Server<M> {
         if self.state().role() != Role::Leader {
             return Err(NotVerified::NotLeader);
         }
-        if !self.compares {
+        if self.comparison.is_none() {
             return Err(NotVerified::Unsupported);
         }
         self.digests.verify();
@@ -101,23 +111,35 @@ impl<M: StateMachine> Server<M> {
         }
     }
 
-    /// Returns whether all members report once a second. Otherwise only those do that are not intact.
+    fn has_more_to_tell(&self) -> bool {
+        self.settings.sentinel.is_some() || self.settings.version > 0
+    }
+
+    /// Returns whether this node reports once a second. Otherwise it only does if it is not intact.
+    fn sends_reports(&self) -> bool {
+        self.comparison.is_some()
+            || (self.applier.level() >= Level::TENTH && self.has_more_to_tell())
+    }
+
+    /// Returns whether all members must report. Embedded nodes of version 0.2.0 never do.
     pub(super) fn exchanges_reports(&self) -> bool {
-        let has_more_to_tell = self.settings.sentinel.is_some() || self.settings.version > 0;
-        self.compares || (self.applier.level() >= Level::TENTH && has_more_to_tell)
+        let is_quick = || self.machine().quick_digest().is_some();
+        self.sends_reports()
+            && ((self.applier.level() >= Level::ELEVENTH && self.has_more_to_tell())
+                || self.comparison.map_or_else(is_quick, |it| it.is_quick))
     }
 
     /// Does what is due after entries were applied.
     pub(super) fn look_after_health(&mut self) {
-        let has_level = self.applier.level() >= Level::TENTH;
-        self.compares = self.compares
-            || (self.settings.verify_every > Micros(0)
-                && has_level
-                && self.machine().quick_digest().is_some());
-        if self.compares {
-            self.compare();
+        if self.settings.verify_every > Micros(0) && self.applier.level() >= Level::TENTH {
+            let machine = self.applier.machine();
+            let comparison = *self.comparison.get_or_insert_with(|| Comparison {
+                is_quick: machine.quick_digest().is_some(),
+                is_stable: machine.has_stable_digest(),
+            });
+            self.compare(comparison);
         }
-        if self.exchanges_reports() || self.integrity() != Integrity::Intact {
+        if self.sends_reports() || self.integrity() != Integrity::Intact {
             self.report();
         }
         self.outbox.tasks.extend(self.rereading.task(self.now));
@@ -133,14 +155,16 @@ impl<M: StateMachine> Server<M> {
         }
     }
 
-    fn compare(&mut self) {
+    fn compare(&mut self, Comparison { is_quick, is_stable }: Comparison) {
         let (replica, leads) = (&self.raft.replica, self.state().role() == Role::Leader);
-        self.digests.ask(self.now, replica.term(), leads.then(|| replica.log().last().index));
+        let last = leads.then(|| replica.log().last().index);
+        self.digests.ask(self.now, replica.term(), last, is_quick);
         let has_no_state = self.is_within_entry() || self.is_vacant();
         while let Some(check) = self.digests.take(self.applied(), has_no_state, self.now) {
             self.take_digest(check);
         }
         if let Some(finding) = self.digests.finding(self.replica().id, self.replica().membership())
+            && (is_stable || finding == Finding::Agreed)
         {
             self.find(finding);
         }
@@ -172,7 +196,11 @@ impl<M: StateMachine> Server<M> {
             self.rereading.want();
         }
         if check.is_deep() {
-            self.outbox.tasks.push(Task::Digest { check, steps: self.applier.deep_digest() });
+            // Version 0.2.0 never called `digest`, so a stub that panics must not end the node.
+            let steps = catch_unwind(AssertUnwindSafe(|| self.applier.deep_digest()));
+            let steps = steps
+                .unwrap_or_else(|panic| Box::new(std::iter::once_with(|| resume_unwind(panic))));
+            self.outbox.tasks.push(Task::Digest { check, steps });
         } else if let Some(value) = self.machine().quick_digest() {
             self.digests.on_digest(Digest { check, value });
         }

@@ -4,7 +4,7 @@ use messages::{Content, LogIndex, LogPosition, NodeId, SnapshotMeta, SnapshotPar
 use states::{Input, Space};
 
 use super::Server;
-use crate::group::api::Snapshot;
+use crate::group::api::{Snapshot, SnapshotError};
 use crate::group::snapshots::{Replicated, SnapshotEvent, Task};
 use crate::machine::StateMachine;
 use crate::storage::format::snapshot;
@@ -37,9 +37,9 @@ impl<M: StateMachine> Server<M> {
         self.snapshot().filter(|_| self.snapshots.is_sound())
     }
 
-    /// Returns whether a snapshot failed for lack of disk space since the last call.
-    pub fn take_found_no_room(&mut self) -> bool {
-        self.snapshots.take_found_no_room()
+    /// Returns why a snapshot has failed since the last call, if one has.
+    pub fn take_snapshot_error(&mut self) -> Option<SnapshotError> {
+        self.snapshots.take_error()
     }
 
     pub(super) fn on_snapshot_event(&mut self, event: SnapshotEvent) {
@@ -86,6 +86,7 @@ impl<M: StateMachine> Server<M> {
             }
             SnapshotEvent::Restored => self.on_restored(),
             SnapshotEvent::Digested(digest) => self.digests.on_digest(digest),
+            SnapshotEvent::NotDigested(check, why) => self.digests.on_failure(check, why),
             SnapshotEvent::Reread(only, found) => {
                 self.rereading.on_read(only, self.now);
                 self.on_reread(only, found);
@@ -169,6 +170,7 @@ impl<M: StateMachine> Server<M> {
             // Another snapshot was received meanwhile and is being restored.
             return self.receiving.keep_restored(None);
         }
+        self.unrestored_at = restored.is_none().then(|| self.raft.replica.commit_index());
         let is_needed = restored.is_some() && self.is_vacant();
         self.step(restored.cloned().map(Input::SnapshotRestored));
         if self.raft.effects().install.is_none() && !is_needed {

@@ -2,14 +2,16 @@
 //! state machine and sessions are never confused.
 
 use std::collections::VecDeque;
+use std::io;
 
 use messages::{ClusterId, SnapshotMeta};
 
 use crate::group::sessions::Sessions;
 use crate::machine::{Chunks, StateMachine, Unreadable};
+use crate::panics::catch;
 use crate::storage::files::disk::Source;
 use crate::storage::format::snapshot::{Encoder, Reader};
-use crate::storage::{OpenError, format};
+use crate::storage::{OpenError, WalError, format};
 
 /// The replicated state: the state machine and the clients' sessions.
 pub type Replicated<M> = (M, Sessions);
@@ -20,26 +22,34 @@ const MACHINE: u8 = 1;
 const SESSIONS: u8 = 2;
 
 /// All chunks of a snapshot with their marks: first the sessions, then the state machine.
-pub(crate) struct Marked(VecDeque<(u8, Box<dyn Chunks>)>);
+pub(crate) struct Marked {
+    parts: VecDeque<(u8, Box<dyn Chunks>)>,
+    error: Option<io::Error>,
+}
 
 impl Marked {
     /// Combines sessions and state machine, which must be copies from the same moment.
     pub fn new(sessions: Box<dyn Chunks>, machine: Box<dyn Chunks>) -> Marked {
-        Marked([(SESSIONS, sessions), (MACHINE, machine)].into())
+        Marked { parts: [(SESSIONS, sessions), (MACHINE, machine)].into(), error: None }
     }
 }
 
 impl Chunks for Marked {
     fn next(&mut self) -> Option<Vec<u8>> {
-        while let Some((kind, chunks)) = self.0.front_mut() {
+        while let Some((kind, chunks)) = self.parts.front_mut() {
             if let Some(mut chunk) = chunks.next() {
                 chunk.reserve_exact(1); // mostly in place, and in the processor's cache
                 chunk.insert(0, *kind);
                 return Some(chunk);
             }
-            self.0.pop_front();
+            self.error = self.error.take().or_else(|| chunks.take_read_error());
+            self.parts.pop_front();
         }
         None
+    }
+
+    fn take_read_error(&mut self) -> Option<io::Error> {
+        self.error.take()
     }
 }
 
@@ -72,12 +82,12 @@ pub fn machine_chunks(file: &[u8]) -> Option<Vec<&[u8]>> {
 ///
 /// # Errors
 /// If the snapshot cannot be read, or holds something that this version of the state machine does
-/// not know.
+/// not know, or if the machine fails.
 pub fn restore<M: StateMachine, D: Source>(
     reader: &mut Reader<D>,
     replicated: &mut Replicated<M>,
 ) -> Result<(), OpenError> {
-    restore_by(reader, replicated, M::restore)
+    catch(|| restore_by(reader, replicated, M::restore))?
 }
 
 /// Returns the content of a snapshot's chunk if it is one of the state machine.
@@ -98,6 +108,7 @@ pub fn restore_by<M: StateMachine, D: Source>(
             Some((&SESSIONS, chunk)) => sessions.restore(chunk),
             Some(_) | None => Err(Unreadable("a kind of chunk that this version knows")),
         };
+        WalError::check(machine)?;
         taken.map_err(|Unreadable(wanted)| reader.unreadable(wanted))?;
     }
     Ok(())

@@ -50,7 +50,7 @@ pub(super) struct View<'a> {
 
 type Check = fn(&View<'_>) -> Vec<Finding>;
 
-const CHECKS: [Check; 14] = [
+const CHECKS: [Check; 15] = [
     outsider,
     moved,
     no_leader,
@@ -65,6 +65,7 @@ const CHECKS: [Check; 14] = [
     wrong_clocks,
     health::unwell,
     health::undecided,
+    health::machine,
 ];
 
 /// Returns the findings of all checks. Of several nodes that are no members, only one is reported

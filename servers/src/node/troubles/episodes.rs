@@ -164,7 +164,7 @@ fn span(Micros(micros): Micros) -> String {
 
 /// Escapes line breaks and everything else that could control a terminal: names and reasons come
 /// from outside.
-fn plain(text: &str) -> String {
+pub(crate) fn plain(text: &str) -> String {
     let escape = |c: char| match c.is_control() {
         true => c.escape_default().collect(),
         false => vec![c],

@@ -1,4 +1,4 @@
-//! The problems of nodes whose data is wrong or whose log is damaged.
+//! The problems of nodes whose data is wrong, whose log is damaged, or whose state machine fails.
 
 use messages::NodeId;
 use messages::health::Condition;
@@ -59,14 +59,19 @@ pub(super) fn unwell(view: &View<'_>) -> Vec<Finding> {
 pub(super) fn undecided(view: &View<'_>) -> Vec<Finding> {
     let is_right =
         |node| view.facts.conditions.get(node).is_some_and(|it| *it != Condition::WrongData);
+    let doubt = if view.facts.machine.has_unstable_digest {
+        "unless their programs compute digests differently. Both keep serving"
+    } else {
+        "and no majority shows which is wrong"
+    };
     let differing = view.facts.differing.iter();
     let finding = |(node, index): (&NodeId, _)| {
         let who = view.directory.node(*node);
         Finding {
             what: format!("{who} has held different data than this node"),
             why: format!(
-                "it differs after entry {index}, and no majority shows which is wrong. Compare them \
-                 with `raft verify`; stop the wrong one, move its files away and start it"
+                "it differs after entry {index}, {doubt}. Compare them with `raft verify`; stop \
+                 the wrong one, move its files away and start it"
             ),
             over: format!("{who} is no longer known to differ from this node"),
             ..Finding::new("differs", Some(*node), UNDECIDED)
@@ -76,4 +81,28 @@ pub(super) fn undecided(view: &View<'_>) -> Vec<Finding> {
         .filter(|(node, _)| is_right(*node) && is_right(&view.status.id))
         .map(finding)
         .collect()
+}
+
+/// Finds what this node's state machine fails to do.
+pub(super) fn machine(view: &View<'_>) -> Vec<Finding> {
+    let machine = &view.facts.machine;
+    let finding = |kind, task, why: String| Finding {
+        what: format!("this node has been unable to {task}"),
+        why,
+        over: format!("this node no longer fails to {task}"),
+        ..Finding::new(kind, None, Micros(0))
+    };
+    let snapshot = machine.snapshot.as_ref().map(|why| {
+        let why = format!("{why}. It tries again, and its log grows meanwhile");
+        finding("snapshot-failed", "take a snapshot", why)
+    });
+    let digest = machine.digest.as_ref().map(|why| {
+        let why = format!("{why}. Its data is not compared with that of the others");
+        finding("digest-failed", "compute a digest", why)
+    });
+    let restore = machine.cannot_restore.then(|| {
+        let why = "its log output shows why. Run the same application and version as the leader";
+        finding("restore-failed", "restore its leader's snapshot", why.to_owned())
+    });
+    [snapshot, digest, restore].into_iter().flatten().collect()
 }

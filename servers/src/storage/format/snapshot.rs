@@ -264,12 +264,14 @@ impl<'a, D: Source> Reader<'a, D> {
         }
     }
 
-    /// Returns the error for a chunk whose content its reader does not accept.
-    pub(crate) fn unreadable(&self, wanted: &'static str) -> OpenError {
-        self.damage(wanted)
+    /// Returns the error for a chunk whose content its reader does not accept. Reads the rest of the
+    /// file, to tell whether it is intact.
+    pub(crate) fn unreadable(&mut self, wanted: &'static str) -> OpenError {
+        let damage = std::iter::from_fn(|| self.next_chunk().transpose()).find_map(Result::err);
+        damage.unwrap_or_else(|| WalError::unreadable(self.disk.title(&self.name), wanted).into())
     }
 
-    fn damage(&self, what: &'static str) -> OpenError {
+    pub(crate) fn damage(&self, what: &'static str) -> OpenError {
         Damage { file: self.disk.title(&self.name), offset: self.at, what }.into()
     }
 

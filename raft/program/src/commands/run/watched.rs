@@ -3,7 +3,7 @@
 
 use messages::{Level, LogIndex, LogTime};
 use servers::machine::defrag::Pass;
-use servers::machine::{Applied, Chunks, StateMachine, Unreadable};
+use servers::machine::{Applied, Chunks, DigestSteps, StateMachine, Unreadable};
 use tokio::sync::mpsc::UnboundedSender;
 
 /// A change of the reply to the query.
@@ -100,6 +100,10 @@ impl<M: StateMachine> StateMachine for Watched<M> {
 
     fn digest(&self) -> u64 {
         self.machine.digest()
+    }
+
+    fn deep_digest(&mut self) -> DigestSteps {
+        self.machine.deep_digest()
     }
 
     fn defragment(&mut self, pass: &mut Pass) {
