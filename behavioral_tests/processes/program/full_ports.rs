@@ -4,7 +4,8 @@ use std::io::{ErrorKind, Write};
 use std::net::{TcpListener, TcpStream};
 use std::{fs, thread};
 
-use client::probe::{self, Unanswered};
+use admin::Unanswered;
+use client::login;
 use client::{Client, Reply};
 use tls::Connector;
 use tls::testing::Authority;
@@ -63,7 +64,7 @@ fn the_reserve_is_bounded_and_serves_no_application() {
         assert!(matches!(client.call(&["RAFT.STATUS"]), Ok(Reply::Bulk(_))));
         client
     });
-    assert_eq!(probe::status(&address, PATIENCE), Err(Unanswered::Busy));
+    assert_eq!(login::dialer().status(&address, PATIENCE), Err(Unanswered::Busy));
     let member = Connector::default().with_secret(&config::Password::new(SECRET.1).unwrap());
     let refused = Client::open_with(&address, PATIENCE, |_, socket| member.connect(socket));
     assert_eq!(Unanswered::from(refused.unwrap_err()), Unanswered::Busy);
@@ -84,7 +85,7 @@ fn only_the_error_code_makes_a_denial() {
     ] {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let address = listener.local_addr().unwrap().to_string();
-        let asking = thread::spawn(move || probe::status(&address, PATIENCE));
+        let asking = thread::spawn(move || login::dialer().status(&address, PATIENCE));
         let (mut socket, _) = listener.accept().unwrap();
         socket.peek(&mut [0]).unwrap();
         write!(socket, "-{error}\r\n").unwrap();

@@ -78,13 +78,26 @@ pub struct Clients {
 /// Returns all limits of a node, in the order in which they are shown. `segment` is the size of a
 /// file of the log.
 pub fn limits(status: &Status, files: Option<Files>, segment: u64, clients: Clients) -> Vec<Limit> {
+    let stall = units::duration_text(clients.stall);
+    let disconnected = format!("a client that reads nothing for {stall} is disconnected");
+    let mut limits = of_node(status, files, segment);
+    limits.extend([
+        Limit { limit: None, ..bytes("replies_not_taken", filled(clients.unsent, 0)) }
+            .by("client.stall", &disconnected),
+        counted("clients", "clients", Some(clients.connected.used), clients.connected.limit)
+            .by("client.max_clients", "refused: ERR max number of clients reached"),
+    ]);
+    limits
+}
+
+/// Returns the limits of a node without a server for clients.
+#[doc(hidden)]
+pub fn of_node(status: &Status, files: Option<Files>, segment: u64) -> Vec<Limit> {
     let usage = &status.usage;
     let entries = Some(plural(usage.log_entries, "entry", "entries"));
     let segments = files.map(|files| plural(files.segments, "segment", "segments"));
     let newest = status.snapshot.map(|newest| units::rounded_size(newest.bytes));
     let newest = newest.map(|size| format!("the newest {size}"));
-    let stall = units::duration_text(clients.stall);
-    let disconnected = format!("a client that reads nothing for {stall} is disconnected");
     // The log grows by up to `since_snapshot` from the older snapshot to the newest, again until
     // the next one begins, and again while that is written. Segments are removed and prepared as a
     // whole: one more at either end, and one ahead of need.
@@ -113,10 +126,6 @@ pub fn limits(status: &Status, files: Option<Files>, segment: u64, clients: Clie
             .by("raft.max_uncommitted", "refused: TRYAGAIN"),
         bytes("in_flight_to_a_follower", usage.in_flight)
             .by("raft.max_in_flight", "no more is sent until it replies"),
-        Limit { limit: None, ..bytes("replies_not_taken", filled(clients.unsent, 0)) }
-            .by("client.stall", &disconnected),
-        counted("clients", "clients", Some(clients.connected.used), clients.connected.limit)
-            .by("client.max_clients", "refused: ERR max number of clients reached"),
     ]
 }
 

@@ -167,10 +167,7 @@ impl Cluster {
         }
         for _ in 0..self.addresses.len() {
             let address = self.addresses[self.next].clone();
-            let connected = Client::logged_in(|tls| {
-                let client = Client::open_with(&address, CONNECT_TIMEOUT, login::encrypt(tls))?;
-                client.set_timeout(self.timeout).map(|()| client)
-            });
+            let connected = Client::connect_within(&address, CONNECT_TIMEOUT, self.timeout);
             let called = connected.map_err(CallError::NotSent).and_then(|mut client| {
                 self.choices.repeat(words, |choice| client.call(choice))?;
                 client.call(words).map(|reply| (client, reply))

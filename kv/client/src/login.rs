@@ -1,10 +1,11 @@
 //! How this process logs in to the nodes that it connects to. Until [`enable`] is called it does
 //! not, so that a password never goes to a server that the process has started for itself.
 
+use std::io;
 use std::net::TcpStream;
 use std::sync::OnceLock;
-use std::{fmt, io};
 
+use admin::{Dialer, Unanswered};
 use config::local::{LocalNode, PASSWORD_FILE_VARIABLE, path_in};
 use config::{PASSWORD_VARIABLE, Password, USER_VARIABLE};
 use console::exit::{self, Failure};
@@ -162,20 +163,16 @@ pub fn explained(error: &str) -> String {
     format!("{} {advice} ${variable}", text::plain(error))
 }
 
-/// The error reply by which a node has refused a connection.
-#[derive(Debug)]
-pub(crate) struct Denial(pub String);
-
-impl fmt::Display for Denial {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&explained(&self.0))
-    }
+pub(crate) fn denied(error: &str) -> io::Error {
+    io::Error::new(io::ErrorKind::PermissionDenied, Unanswered::of_reply(error, explained))
 }
 
-impl std::error::Error for Denial {}
-
-pub(crate) fn denied(error: &str) -> io::Error {
-    io::Error::new(io::ErrorKind::PermissionDenied, Denial(error.to_owned()))
+/// Returns a dialer that logs in as this process does.
+#[doc(hidden)]
+pub fn dialer() -> Dialer {
+    Dialer::new(explained, |address, set_up, timeout, words| {
+        Client::connect_within(address, set_up, timeout).map_err(CallError::NotSent)?.call(words)
+    })
 }
 
 impl Client {

@@ -12,8 +12,8 @@ use store::users::Claim;
 
 use crate::fetch::Fetch;
 use crate::handlers::{
-    acl, backup, clients, cluster, durability, info, latency, members, memory, own, parameters,
-    replication, role, slowlog, tracking, verify,
+    acl, backup, clients, cluster, durability, info, latency, memory, own, parameters, replication,
+    role, slowlog, tracking,
 };
 use crate::state::{Call, ConnectionState};
 
@@ -152,11 +152,11 @@ pub static COMMANDS: &[Command] = &[
     command("raft.position", 1, CONNECTION.and(FAST), Plain, own::position),
     command("raft.log", 2, ADMIN, Kind::Fetch(Fetch::Log), own::log),
     command("raft.snapshot", 1, ADMIN, Kind::Fetch(Fetch::Snapshot), own::snapshot),
-    command("raft.verify", 1, ADMIN, Kind::Fetch(Fetch::Verified), verify::verify),
+    command("raft.verify", 1, ADMIN, Kind::Fetch(Fetch::Verified), own::verify),
     command("raft.backup", -2, NONE, Container(BACKUP), ConnectionState::done),
     command("raft.upgrade", 1, ADMIN, Kind::Fetch(Fetch::Level), own::upgrade),
-    command("raft.transfer", -1, ADMIN, Kind::Fetch(Fetch::Order), members::carried_out),
-    command("raft.set", 3, ADMIN, Kind::Fetch(Fetch::Order), members::carried_out),
+    command("raft.transfer", -1, ADMIN, Kind::Fetch(Fetch::Order), own::carried_out),
+    command("raft.set", 3, ADMIN, Kind::Fetch(Fetch::Order), own::carried_out),
     command("raft.member", -2, NONE, Container(MEMBER), ConnectionState::done),
     command("raft.session", -2, NONE, Container(SESSION), ConnectionState::done),
     command("raft.do", -4, DANGEROUS, Session(SessionCommand::Do), ConnectionState::done),
@@ -279,10 +279,10 @@ const SESSION: &[Command] = &[
 ];
 
 const MEMBER: &[Command] = &[
-    command("raft.member|add", -8, ADMIN, Kind::Fetch(Fetch::Order), members::carried_out),
-    command("raft.member|remove", -4, ADMIN, Kind::Fetch(Fetch::Order), members::carried_out),
-    command("raft.member|promote", 4, ADMIN, Kind::Fetch(Fetch::Order), members::carried_out),
-    command("raft.member|move", 6, ADMIN, Kind::Fetch(Fetch::Order), members::carried_out),
+    command("raft.member|add", -8, ADMIN, Kind::Fetch(Fetch::Order), own::carried_out),
+    command("raft.member|remove", -4, ADMIN, Kind::Fetch(Fetch::Order), own::carried_out),
+    command("raft.member|promote", 4, ADMIN, Kind::Fetch(Fetch::Order), own::carried_out),
+    command("raft.member|move", 6, ADMIN, Kind::Fetch(Fetch::Order), own::carried_out),
 ];
 
 const fn command(

@@ -4,11 +4,13 @@ pub mod backup;
 pub mod chores;
 pub mod errands;
 pub mod memory;
-pub mod orders;
 pub mod users;
 
 use std::sync::LazyLock;
 
+use admin::Reply;
+use admin::backup::{Backup, Part};
+use admin::commands::MOST_ENTRIES;
 use config::limits::Files;
 use messages::{Level, LogPosition};
 use servers::group::api::{ANY_AGE, NoSnapshot, Outcome, Snapshot};
@@ -20,11 +22,7 @@ use store::upkeep::Gauge;
 use crate::backend::Backend;
 use crate::replies;
 use crate::server::RedisServer;
-use backup::{Backup, Begun, Part};
-use orders::Refused;
-
-/// Maximum number of entries of the log that `RAFT.LOG` shows.
-pub const MOST_ENTRIES: usize = 1000;
+use backup::Begun;
 
 /// Information that a command needs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -66,7 +64,7 @@ pub struct Fetched {
     pub keyspace: Option<String>,
     pub level: Option<Result<Level, NotRaised>>,
     pub verified: Option<Result<Verified, NotVerified>>,
-    pub order: Option<orders::Result>,
+    pub order: Option<Reply>,
     /// The cluster's parameters, if a leader has confirmed them.
     pub gauge: Option<Gauge>,
     pub new_limit: Option<Outcome>,
@@ -132,13 +130,12 @@ impl Fetched {
         server: &RedisServer,
         backend: &B,
     ) {
-        let order = orders::order(name, arguments, &backend.status(), server);
-        self.order = Some(match order {
-            Ok(order) => backend.order(order).await.map_err(Refused::NotDone),
-            Err(_) if !server.has_data(|| backend.status()) => {
-                Err(Refused::Wrong(server.not_caught_up()))
+        self.order = Some(match server.view(backend.status()).order(name, arguments) {
+            Ok(order) => {
+                let result = backend.order(order).await;
+                server.view(backend.status()).carried_out(result)
             }
-            Err(error) => Err(Refused::Wrong(error)),
+            Err(error) => error,
         });
     }
 }

@@ -48,18 +48,13 @@ use commands::{Kind, SessionCommand};
 #[doc(hidden)]
 pub use fetch::memory::keep_memory_limit;
 pub use handlers::parameters;
-pub use handlers::verify::ALL_WELL;
 #[doc(hidden)]
 pub use listener::on_measured;
 pub use listener::serve;
 pub use server::RedisServer;
 pub use server::access::Access;
 #[doc(hidden)]
-pub use server::felt::Felt;
-#[doc(hidden)]
 pub use server::pressure::Measured;
-#[doc(hidden)]
-pub use server::process::Gauges;
 pub use server::settings::{Member, Settings};
 
 /// Returns the names of all commands that clients can use, in alphabetical order.

@@ -4,13 +4,11 @@
 pub mod access;
 pub mod adjustable;
 mod denials;
-pub mod felt;
 mod link;
 pub mod listeners;
 pub mod login;
 mod memory;
 pub mod pressure;
-pub mod process;
 pub mod replicas;
 pub mod reserve;
 pub mod roster;
@@ -27,6 +25,9 @@ use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::time::Duration;
 
+use admin::commands::{self, View};
+use admin::record::Felt;
+use admin::status::Name;
 use config::extended::ClientMode;
 use config::limits::Limit;
 use hub::Hub;
@@ -91,7 +92,7 @@ pub struct RedisServer {
     pub(crate) statistics: RefCell<Statistics>,
     pub(crate) slowlog: RefCell<SlowLog>,
     pub(crate) spikes: RefCell<Spikes>,
-    pub(crate) felt: RefCell<felt::Felt>,
+    pub(crate) felt: RefCell<Felt>,
     pub(crate) saves: Saves,
     /// The last `CLIENT PAUSE`, until a connection finds it ended.
     pub(crate) pause: Cell<Option<Pause>>,
@@ -372,20 +373,23 @@ impl RedisServer {
         peers.iter().filter(move |peer| peer.heard_ago.is_some_and(|ago| Micros(ago) < silence))
     }
 
-    /// Returns whether this node's state is the cluster's, however old. While it is empty or being
-    /// refilled, no reply about the cluster may rest on it.
+    /// Returns whether this node was seen to [have data](commands::has_data).
     pub(crate) fn has_data(&self, status: impl FnOnce() -> Status) -> bool {
         if !self.had_data.get() {
-            let Status { forgetful, applied_index, .. } = status();
-            self.had_data.set(!forgetful && applied_index.0 > 0);
+            self.had_data.set(commands::has_data(&status()));
         }
         self.had_data.get()
     }
 
-    /// Returns the error for a request that this node cannot judge by its own state.
     pub(crate) fn not_caught_up(&self) -> String {
-        let word = self.settings.unavailable.word();
-        format!("{word} this node has not caught up with a leader; not applied, safe to repeat")
+        commands::not_caught_up(self.settings.unavailable)
+    }
+
+    pub(crate) fn view(&self, status: Status) -> View {
+        let name = |(id, Member { name, client, peer })| Name { id, name, client, peer };
+        let configured = self.settings.members.clone().into_iter().map(name).collect();
+        let has_data = self.has_data(|| status.clone());
+        View { status, configured, unavailable: self.settings.unavailable, has_data }
     }
 
     pub(crate) fn is_led(&self) -> bool {
@@ -467,7 +471,7 @@ impl RedisServer {
 
     /// Returns how long clients have waited since the last call.
     #[doc(hidden)]
-    pub fn take_felt(&self) -> felt::Felt {
+    pub fn take_felt(&self) -> Felt {
         self.felt.take()
     }
 

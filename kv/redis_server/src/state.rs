@@ -3,6 +3,7 @@
 use std::cell::Cell;
 use std::rc::Rc;
 
+use admin::backup::Backup;
 use config::limits::Files;
 use messages::{LogIndex, LogPosition};
 use servers::group::api::{ANY_AGE, Status};
@@ -12,7 +13,6 @@ use store::export::Target;
 use store::{databases, reply};
 
 use crate::fetch::Fetched;
-use crate::fetch::backup::Backup;
 use crate::protocol::Protocol;
 use crate::server::RedisServer;
 use crate::server::login::Login;

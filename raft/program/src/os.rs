@@ -1,15 +1,8 @@
 //! What the program does differently on Linux and on macOS.
 
-use std::os::fd::{AsRawFd, OwnedFd};
-use std::path::Path;
 use std::{env, fs};
 
-use rustix::fs::{AtFlags, CWD, linkat};
-use rustix::io::{Errno, Result};
 use servers::os::{is_linux, kernel_file};
-
-/// Folder by which a file without a name can be given one.
-const DESCRIPTORS: &str = "/proc/self/fd";
 
 /// Returns the machine's RAM in bytes.
 pub fn ram() -> Option<u64> {
@@ -36,7 +29,7 @@ pub fn resident() -> u64 {
 pub fn provide_gauges() {
     if !is_linux() {
         use allocator::os::{memory, processor_time};
-        redis_server::Gauges { memory, processor_time }.install();
+        admin::metrics::process::Gauges { memory, processor_time }.install();
     }
 }
 
@@ -48,22 +41,4 @@ pub fn opener() -> Option<&'static str> {
     } else {
         (is_set("DISPLAY") || is_set("WAYLAND_DISPLAY")).then_some("xdg-open")
     }
-}
-
-/// Creates a file without a name in a folder, if the system can [`name`] it later.
-#[cfg_attr(not(target_os = "linux"), expect(unused_variables, reason = "only Linux can"))]
-pub fn create_unnamed(folder: &Path) -> Result<OwnedFd> {
-    #[cfg(target_os = "linux")]
-    if is_linux() && Path::new(DESCRIPTORS).exists() {
-        use rustix::fs::{Mode, OFlags, open};
-        let flags = OFlags::TMPFILE | OFlags::RDWR | OFlags::CLOEXEC;
-        return open(folder, flags, Mode::from_raw_mode(0o600));
-    }
-    Err(Errno::OPNOTSUPP)
-}
-
-/// Gives a file of [`create_unnamed`] a name that does not exist yet.
-pub fn name(file: &fs::File, path: &Path) -> Result<()> {
-    let own = format!("{DESCRIPTORS}/{}", file.as_raw_fd());
-    linkat(CWD, own, CWD, path, AtFlags::SYMLINK_FOLLOW)
 }

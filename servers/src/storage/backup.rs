@@ -1,18 +1,57 @@
 //! A snapshot as a file of its own, outside of any data folder: a backup. It has the same bytes as
 //! in a node's folder. Only a new cluster may begin with it.
+//!
+//! The backup of an embedded application has a label before those bytes:
+//!
+//! ```text
+//! 0 magic "RAPP" · 4 CRC32C from byte 8 on, little-endian · 8 length u8 · 9 the application's name
+//! ```
 
 use std::io::{self, Write};
 
+use crc32c::crc32c;
 use messages::{ClusterId, SnapshotMeta};
 
 use crate::machine::Chunks;
-use crate::storage::OpenError;
 use crate::storage::files::disk::Source;
 use crate::storage::format::snapshot::{Encoder, Reader};
+use crate::storage::{Damage, OpenError, WalError};
 
 #[doc(hidden)]
 pub use crate::storage::files::loose::Growth;
 pub use crate::storage::files::loose::LooseFile;
+
+const LABEL: &[u8] = b"RAPP";
+/// Size of a label without the name, in bytes.
+const LABEL_HEAD: usize = 9;
+
+/// Returns the label for the backups of an application.
+pub fn label(application: &str) -> Vec<u8> {
+    let length = u8::try_from(application.len()).expect("it is part of a file's name");
+    let name = [&[length], application.as_bytes()].concat();
+    [LABEL, &crc32c(&name).to_le_bytes(), &name].concat()
+}
+
+/// Returns the application that a backup's label names. Later reads begin after the label.
+///
+/// # Errors
+/// If the file cannot be read, or its label was changed.
+pub fn take_label(file: &mut LooseFile) -> Result<Option<String>, OpenError> {
+    let head = beginning(file, LABEL_HEAD + usize::from(u8::MAX));
+    let head = head.map_err(|error| WalError::new(file.title(""), "read", error))?;
+    if !head.starts_with(LABEL) {
+        return Ok(None);
+    }
+    let name = head
+        .get(LABEL_HEAD - 1)
+        .and_then(|length| str::from_utf8(head[LABEL_HEAD..].get(..usize::from(*length))?).ok());
+    let Some(name) = name.filter(|name| head.starts_with(&label(name))) else {
+        let what = "the backup's label is corrupt";
+        return Err(Damage { file: file.title(""), offset: 0, what }.into());
+    };
+    file.skip((LABEL_HEAD + name.len()) as u64);
+    Ok(Some(name.to_owned()))
+}
 
 /// Returns a reader for the backup of any cluster.
 ///

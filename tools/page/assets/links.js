@@ -26,12 +26,16 @@ function cell(from, to) {
   return h("td", { "data-state": state, "data-link": `${from.name}>${to.name}`, title: state }, text);
 }
 
+function program({ application, version }) {
+  return application ? `${application.name} version ${application.version} on raft ${version}` : `version ${version}`;
+}
+
 export function links({ nodes }) {
   const known = nodes.filter((node) => node.isKnown);
   const failures = known.flatMap((node) =>
     node.frame.links.map(({ name, failure }) => failure && `Node ${node.name} cannot reach ${name}: ${failure}.`),
   );
-  const versions = new Set(known.map(({ frame }) => `version ${frame.version} at level ${frame.level}`));
+  const versions = new Set(known.map(({ frame }) => `${program(frame)} at level ${frame.level}`));
   const notes = [
     "✓ heard, ✕ silent, ? unknown. The leader has the round trip of its heartbeats.",
     ...failures,

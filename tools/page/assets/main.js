@@ -61,7 +61,8 @@ function drawControls(at) {
   byId("time").value = isLive ? 1000 : (1000 * (at - record.begin)) / (record.end - record.begin);
   const tense = player.replays ? "100 times slower" : "the past";
   const source = recording ? `recorded ${new Date(record.end / 1e3).toDateString()}` : isLive ? "live" : tense;
-  show(byId("source"), record.cluster && `cluster ${record.cluster} · ${source}`);
+  const application = [...record.nodes.values()].map(({ frames }) => frames.at(-1)?.application?.name).find(Boolean);
+  show(byId("source"), record.cluster && [application, `cluster ${record.cluster}`, source].filter(Boolean).join(" · "));
   const lost = record.end - record.lost?.at < TOLD && `${counted(record.lost.count, "event")} came too late for this page, and are missing.`;
   show(byId("notice"), failure || lost);
 }

@@ -6,11 +6,10 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread;
 use std::time::Duration;
 
+use admin::record::Ring;
 use client::{CallError, Client, Reply, login, reason};
 use serde_json::{Value, json};
 use servers::node::clock;
-
-use crate::ring::Ring;
 
 /// Pause between two questions to a node, and after one without an answer.
 const PAUSE: Duration = Duration::from_millis(60);

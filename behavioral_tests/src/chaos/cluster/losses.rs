@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Result, ensure};
 use client::info::Info;
 use client::status::ClusterStatus;
-use client::{Client, Reply, probe};
+use client::{Client, Reply, login};
 use testbed::faults::Victims;
 
 use super::FaultyCluster;
@@ -172,7 +172,8 @@ impl FaultyCluster {
 
     fn status_of_leader(&mut self) -> Option<(usize, ClusterStatus)> {
         let leader = self.leader()?;
-        let json = probe::status(&self.cluster.node(leader).address, POLL_INTERVAL).ok()?;
+        let json =
+            login::dialer().status(&self.cluster.node(leader).address, POLL_INTERVAL).ok()?;
         let status: ClusterStatus = serde_json::from_slice(&json).ok()?;
         (status.role == "leader").then_some((leader, status))
     }

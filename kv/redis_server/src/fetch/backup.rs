@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use admin::backup::{Backup, Part};
 use messages::{LogIndex, Operation};
 use servers::group::api::{Batch, NoSnapshot, Outcome};
 use servers::machine::Applied;
@@ -21,19 +22,8 @@ const PATIENCE: Micros = Micros(10_000_000);
 /// Interval at which it looks.
 const LOOK: Duration = Duration::from_millis(1);
 
-/// A backup that a client reads.
-#[derive(Debug)]
-pub struct Backup {
-    pub held: HeldSnapshot,
-    /// Offset of the next part.
-    pub next: u64,
-}
-
 /// Result of beginning a backup.
 pub type Begun = Result<HeldSnapshot, NoBackup>;
-
-/// The next part of a backup with its offset; no bytes if the snapshot no longer exists.
-pub type Part = (u64, Option<Vec<u8>>);
 
 /// Reason why no backup was begun.
 #[derive(Clone, Debug)]

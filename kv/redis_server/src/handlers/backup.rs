@@ -1,9 +1,10 @@
 //! `RAFT.BACKUP`: a client reads a snapshot of this node, part by part.
 
+use admin::backup::{self, Backup};
 use store::reply;
 
-use super::own::answer_snapshot;
-use crate::fetch::backup::{Backup, NoBackup};
+use super::own::view;
+use crate::fetch::backup::NoBackup;
 use crate::replies::{Asked, Replies};
 use crate::state::{Call, ConnectionState};
 
@@ -13,9 +14,9 @@ pub fn on_begin(state: &mut ConnectionState, call: Call) {
     match begun.expect("a batch that begins a backup waits for it") {
         Ok(held) => {
             state.backup = Some(Backup { held: held.clone(), next: 0 });
-            answer_snapshot(Ok(held.snapshot), call);
+            view(&call).snapshot(Ok(held.snapshot)).encode(call.out);
         }
-        Err(NoBackup::NoSnapshot(why)) => answer_snapshot(Err(*why), call),
+        Err(NoBackup::NoSnapshot(why)) => view(&call).snapshot(Err(*why)).encode(call.out),
         Err(NoBackup::Behind) => {
             reply::error(
                 call.out,
@@ -30,20 +31,7 @@ pub fn on_begin(state: &mut ConnectionState, call: Call) {
     }
 }
 
-/// Executes `RAFT.BACKUP READ`: replies with the offset of the next part and its bytes. After the
-/// last part there are none.
+/// Executes `RAFT.BACKUP READ`.
 pub fn on_read(state: &mut ConnectionState, call: Call) {
-    match (&mut state.backup, &call.node.fetched.part) {
-        (Some(backup), Some((offset, Some(bytes)))) => {
-            backup.next = offset + bytes.len() as u64;
-            reply::array(call.out, 2);
-            reply::integer(call.out, i64::try_from(*offset).unwrap_or(i64::MAX));
-            reply::bulk(call.out, bytes);
-        }
-        (Some(_), Some((_, None))) => {
-            state.backup = None;
-            reply::error(call.out, "TRYAGAIN the snapshot is gone; restart the backup");
-        }
-        _ => reply::error(call.out, "ERR this connection has begun no backup"),
-    }
+    backup::advance(&mut state.backup, call.node.fetched.part.clone()).encode(call.out);
 }

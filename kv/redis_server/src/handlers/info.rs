@@ -3,6 +3,7 @@
 
 use std::fmt::Write;
 
+use admin::metrics::process;
 use config::extended::ClientMode;
 use messages::LogIndex;
 use servers::group::api::Status;
@@ -12,7 +13,6 @@ use store::upkeep::Gauge;
 
 use super::role;
 use crate::protocol::redis_version;
-use crate::server::process;
 use crate::server::statistics::Calls;
 use crate::server::topology::Host;
 use crate::state::{Call, ConnectionState, Node};

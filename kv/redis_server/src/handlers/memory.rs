@@ -1,9 +1,9 @@
 //! `MEMORY STATS`: those of Redis's figures that a node measures. The store executes `MEMORY USAGE`.
 
+use admin::metrics::process;
 use store::reply;
 
 use crate::replies;
-use crate::server::process;
 use crate::state::{Call, ConnectionState};
 
 pub fn stats(state: &mut ConnectionState, call: Call) {

@@ -5,11 +5,11 @@ pub mod content;
 mod copying;
 mod fetching;
 mod rdb;
-mod target;
 
 use std::io::{BufWriter, Write};
 use std::os::unix::ffi::OsStrExt;
 
+use admin::backup::Target;
 use client::cluster::Cluster;
 use console::exit::{self, Failure};
 use console::progress::Progress;
@@ -18,7 +18,6 @@ use servers::storage::backup;
 use store::{dump, export};
 
 use self::content::{Content, Keys};
-use self::target::Target;
 use crate::options::{self, Format};
 
 /// Runs the subcommand.
@@ -31,7 +30,11 @@ pub fn backup(options: options::Backup) -> anyhow::Result<()> {
     }
     let mut cluster = Cluster::new(options.at.as_deref())?;
     let is_piped = ["-", "/dev/stdout"].iter().any(|name| options.file.as_os_str() == *name);
-    let target = if is_piped { Target::piped()? } else { Target::create(&options.file)? };
+    let target = if is_piped {
+        Target::piped(content::temporary()?)?
+    } else {
+        Target::create(&options.file)?
+    };
     let users = options.users.as_deref().map(Target::create).transpose()?;
     let as_it_is = options.keys.is_none() && options.format == Format::Raft;
     let shown =

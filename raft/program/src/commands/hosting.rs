@@ -3,7 +3,6 @@
 
 mod clients;
 
-use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::io;
 use std::net::TcpListener;
@@ -36,7 +35,7 @@ use store::users::mirror::Mirror;
 use tokio::sync::watch;
 
 use self::clients::Clients;
-use super::{listen, protection};
+use super::listen;
 use crate::allowance::Allowance;
 
 /// Time without data from a client after which the system checks whether it is still there. Redis
@@ -87,18 +86,31 @@ pub fn start<M: StateMachine + 'static>(
     let told = if sentinel.is_some() { config.sentinel_for_others() } else { OFF.to_owned() };
     let sentinel = sentinel.map(|claimed| (claimed, config.sentinel_name.clone()));
     let http = listen::for_http(&config.http_listen)?;
-    let names = names(config, identity);
-    let (data, segment, rate) = (config.data.clone(), config.segment, config.snapshot_rate);
     let (host, patience, mode) = (host(config), config.client_timeout, config.mode);
-    let (locks, own_tls) = (protection::locks(config), tls.cloned());
-    let listed = config.members.len();
+    let (own_tls, listed) = (tls.cloned(), config.members.len());
+    let admin = admin::Settings {
+        application: None,
+        names: names(config, identity),
+        data: config.data.clone(),
+        segment: config.segment,
+        snapshot_rate: config.snapshot_rate,
+        listed,
+        locks: admin::locks::of(config),
+        certificates: Box::new(move || {
+            let ends = own_tls.as_ref().map(tls::Node::ends).unwrap_or_default();
+            let warning = tls::expiry::trouble(&ends);
+            admin::Certificates {
+                ends: ends.iter().map(|end| (end.key, end.at)).collect(),
+                warning,
+            }
+        }),
+        dialer: client::login::dialer(),
+    };
     let serve = move |mailbox: Mailbox| {
         let server = RedisServer::new(server).on_host(host).with_events(events, patience);
         let server = server.with_listed(listed).with_unique_ids();
         let server = Rc::new(server.appearing(mode, mailbox.presence()));
-        let (tls, recorder) = (own_tls, RefCell::default());
-        let clients =
-            Clients { mailbox, server, names, data, segment, rate, standing, locks, tls, recorder };
+        let clients = Clients { admin: admin::Admin::new(admin, mailbox, standing), server };
         serve_clients(listener, sentinel, http, clients, allowance)
     };
     let mut settings = node_settings(config, start, tls, on_leadership);
@@ -252,7 +264,7 @@ async fn serve_clients(
     clients: Clients,
     allowance: Allowance,
 ) {
-    let mailbox = clients.mailbox.clone();
+    let mailbox = clients.admin.mailbox.clone();
     let listeners = match claimed.listen() {
         Ok(listeners) => listeners,
         Err(error) => {

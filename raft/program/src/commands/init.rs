@@ -4,9 +4,10 @@
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
+use admin::locks;
+use admin::report::id;
 use client::cluster::Cluster;
 use client::login;
-use client::report::id;
 use client::status::{self, ClusterStatus, MemberStatus};
 use config::create::{Created, Existing, Protection, create_joining_protected, create_protected};
 use config::{Address, Member};
@@ -44,7 +45,7 @@ fn join(options: &options::Init, cluster: &str, member: &str) -> anyhow::Result<
     let has = |key: &str| locks.get(key) == Some(&true);
     let beside = || protection::found_in(protection::files_in(&folder), cluster.cluster);
     let protection = options.protection.like.is_none().then(beside).flatten().unwrap_or(given);
-    if protection.secret.is_none() && (has(protection::SECRET) || options.protection.secure) {
+    if protection.secret.is_none() && (has(locks::SECRET) || options.protection.secure) {
         let text = "a new node needs the secret of its cluster: name a member's file with --like, or \
                     set $RAFT_CLUSTER_SECRET or $RAFT_CLUSTER_SECRET_FILE. Nothing was changed";
         return Err(Failure::new(exit::CONFIGURATION, text).into());
@@ -54,8 +55,8 @@ fn join(options: &options::Init, cluster: &str, member: &str) -> anyhow::Result<
     // Released versions tell no locks, and a new node knows no users yet.
     let has_used = |variable| std::env::var_os(variable).is_some();
     let was_on = |key: &str| match key {
-        protection::PASSWORD => has(key) || has_used(config::PASSWORD_VARIABLE),
-        protection::TLS_CLIENTS => has(key) || has_used(config::tls::VARIABLES[0]),
+        locks::PASSWORD => has(key) || has_used(config::PASSWORD_VARIABLE),
+        locks::TLS_CLIENTS => has(key) || has_used(config::tls::VARIABLES[0]),
         _ => has(key),
     };
     let (node, at) = (&nodes[0], &cluster.members[0].1.client);
@@ -72,7 +73,7 @@ fn join(options: &options::Init, cluster: &str, member: &str) -> anyhow::Result<
 }
 
 /// Asks a cluster who its members are, and for the locks of the one that answers.
-fn existing(addresses: &str) -> Result<(Existing, protection::Locks), Failure> {
+fn existing(addresses: &str) -> Result<(Existing, locks::Locks), Failure> {
     let mut cluster = Cluster::new(Some(addresses))?;
     let status = status::ask(&mut cluster)?;
     let wrong = || {

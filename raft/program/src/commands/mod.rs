@@ -12,7 +12,6 @@ mod hosting;
 pub mod import;
 pub mod init;
 pub mod inspect;
-mod leading;
 mod listen;
 pub mod member;
 mod protection;

@@ -2,16 +2,14 @@
 //! protection of new nodes. Must never show a password or a secret, and never leave one out
 //! without saying so.
 
-use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::thread;
 use std::time::Duration;
 
+use admin::locks::{Locks, PASSWORD, SECRET, TLS_CLIENTS, TLS_PEERS, USERS};
 use client::status::{ClusterStatus, TroubleStatus};
 use client::{Client, Reply, login};
 use config::create::{CreatedNode, Protection};
-use config::extended::Extended;
-use config::tls::Mode;
 use console::exit::{self, Failure};
 use messages::ClusterId;
 
@@ -21,35 +19,6 @@ use crate::options;
 const TIMEOUT: Duration = Duration::from_secs(1);
 /// The field of `RAFT.STATUS` that has a node's [`Locks`].
 const FIELD: &str = "protection";
-/// The lock that all members share by their log: the user `default` has a password, or is off.
-const USERS: &str = "users";
-pub const PASSWORD: &str = "client.password";
-pub const SECRET: &str = "cluster.secret";
-pub const TLS_CLIENTS: &str = "tls.clients";
-const TLS_PEERS: &str = "tls.peers";
-const CERTIFICATES: &str = "tls.client_certificates";
-
-/// Whether a node insists on each kind of protection, as far as that is known.
-pub type Locks = BTreeMap<String, bool>;
-
-/// Returns what a node with this configuration insists on.
-pub fn locks(config: &Extended) -> Locks {
-    let locks = [
-        (PASSWORD, config.password.is_some()),
-        (SECRET, config.needs_secret()),
-        (TLS_CLIENTS, config.tls.clients == Mode::Required),
-        (TLS_PEERS, config.tls.peers == Mode::Required),
-        (CERTIFICATES, config.tls.client_certificates),
-    ];
-    locks.into_iter().map(|(key, is_on)| (key.to_owned(), is_on)).collect()
-}
-
-/// Adds a node's locks to its status in JSON, whose public type can get no field.
-pub fn add_locks(status: &str, locks: &Locks, by_users: bool) -> String {
-    let mut locks = serde_json::json!(locks);
-    locks[USERS] = by_users.into();
-    format!("{},\"{FIELD}\":{locks}}}", status.strip_suffix('}').expect("an object"))
-}
 
 /// Asks a node of this cluster for its locks. A refusal tells of one, too.
 pub fn ask(address: &str, cluster: &str) -> Locks {

@@ -2,10 +2,10 @@
 //! it.
 
 use client::cluster::Cluster;
+use client::{login, status};
 use console::exit::{self, Failure};
 use console::print;
 
-use super::leading;
 use crate::options;
 
 /// Runs the subcommand.
@@ -16,8 +16,8 @@ pub fn set(options: options::Set) -> anyhow::Result<()> {
         let text = format!("{lease:?}: expected whole milliseconds");
         return Err(Failure::new(exit::USAGE, text).into());
     }
-    let status = leading::status(&mut Cluster::new(options.at.as_deref())?)?;
-    leading::call(&status, &["RAFT.SET", &options.setting, &millis.to_string()])?;
+    let status = status::ask_leader(&mut Cluster::new(options.at.as_deref())?)?;
+    login::dialer().order(&status, &["RAFT.SET", &options.setting, &millis.to_string()])?;
     Ok(print::line(match millis {
         0 => "for each read, the leader asks a majority again".to_owned(),
         _ => format!(

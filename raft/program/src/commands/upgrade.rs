@@ -4,14 +4,13 @@
 use std::time::Duration;
 
 use client::cluster::Cluster;
-use client::status::ClusterStatus;
+use client::status::{self, ClusterStatus};
 use client::{Client, Reply};
 use console::exit::{self, Failure};
 use console::print;
 use console::{text, units};
 use messages::Level;
 
-use super::leading;
 use crate::options;
 
 /// Maximum time to wait for the leader. Its `client.timeout` is shorter, except in unusual
@@ -26,7 +25,7 @@ const NO_WAY_BACK: &str = "This cannot be rolled back: older versions can no lon
 
 /// Runs the subcommand.
 pub fn upgrade(options: options::Upgrade) -> anyhow::Result<()> {
-    let status = leading::status(&mut Cluster::new(options.at.as_deref())?)?;
+    let status = status::ask_leader(&mut Cluster::new(options.at.as_deref())?)?;
     let leader = status.leader_address.clone().unwrap_or_default();
     let unreachable = |error: &dyn std::fmt::Display| {
         Failure::new(

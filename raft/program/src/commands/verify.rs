@@ -6,11 +6,11 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use client::cluster::Cluster;
+use client::{login, status};
 use console::exit::{self, Failure};
 use console::print;
 use console::progress::Progress;
 
-use super::leading;
 use crate::options;
 
 /// Maximum time to wait for the leader's reply. Large files are read slowly.
@@ -18,9 +18,9 @@ const TIMEOUT: Duration = Duration::from_secs(86_400);
 
 /// Runs the subcommand.
 pub fn verify(options: options::Verify) -> anyhow::Result<()> {
-    let status = leading::status(&mut Cluster::new(options.at.as_deref())?)?;
+    let status = status::ask_leader(&mut Cluster::new(options.at.as_deref())?)?;
     let (reply, replied) = mpsc::channel();
-    thread::spawn(move || reply.send(leading::lines(&status, &["RAFT.VERIFY"], TIMEOUT)));
+    thread::spawn(move || reply.send(login::dialer().lines(&status, &["RAFT.VERIFY"], TIMEOUT)));
     let (begun, mut progress) = (Instant::now(), Progress::default());
     let lines = loop {
         let seconds = begun.elapsed().as_secs();
@@ -33,7 +33,7 @@ pub fn verify(options: options::Verify) -> anyhow::Result<()> {
     drop(progress);
     lines.iter().try_for_each(print::line)?;
     match lines.last() {
-        Some(verdict) if verdict.starts_with(redis_server::ALL_WELL) => Ok(()),
+        Some(verdict) if verdict.starts_with(admin::commands::ALL_WELL) => Ok(()),
         Some(_) | None => Err(Failure::quiet(exit::FAILED).into()),
     }
 }

@@ -13,6 +13,8 @@ pub struct LooseFile {
     file: File,
     title: String,
     growth: Option<Arc<Growth>>,
+    /// Where offset 0 is in the file.
+    start: u64,
 }
 
 /// The size of a file that another thread is still writing.
@@ -44,18 +46,23 @@ impl Growth {
 impl LooseFile {
     /// Takes an open file.
     pub fn new(file: File, title: String) -> LooseFile {
-        LooseFile { file, title, growth: None }
+        LooseFile { file, title, growth: None, start: 0 }
     }
 
     /// Takes a file that is being written. Reads wait for their bytes.
     #[doc(hidden)]
     pub fn growing(file: File, title: String, growth: Arc<Growth>) -> LooseFile {
-        LooseFile { file, title, growth: Some(growth) }
+        LooseFile { file, title, growth: Some(growth), start: 0 }
+    }
+
+    pub(crate) fn skip(&mut self, bytes: u64) {
+        self.start += bytes;
     }
 }
 
 impl Source for LooseFile {
     fn read_part(&self, _: &str, offset: u64, length: usize) -> io::Result<Vec<u8>> {
+        let offset = self.start + offset;
         if let Some(growth) = &self.growth {
             growth.wait_for(offset.saturating_add(length as u64));
         }

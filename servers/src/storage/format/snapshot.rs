@@ -32,6 +32,8 @@ const LONGEST_META: usize = 1 << 16;
 /// Size of a read in bytes, unless a chunk is longer.
 const READ: usize = 256 << 10;
 
+const CORRUPT_CHUNK: &str = "a chunk of the snapshot is corrupt";
+
 const PREFIX: &str = "snapshot-";
 const SUFFIX: &str = ".snap";
 
@@ -225,13 +227,47 @@ impl<'a, D: Source> Reader<'a, D> {
         let length = get_u32(&head, 0) as usize;
         let chunk = self.peek(CHUNK_HEAD + length)?[CHUNK_HEAD..].to_vec();
         if crc32c(&chunk) != get_u32(&head, 4) {
-            return Err(self.damage("a chunk of the snapshot is corrupt"));
+            return Err(self.damage(CORRUPT_CHUNK));
         }
-        self.encoder.checksum = crc32c_append(self.encoder.checksum, &head);
-        self.encoder.chunks += 1;
-        self.used += CHUNK_HEAD + length;
-        self.at += (CHUNK_HEAD + length) as u64;
+        self.pass_head(&head);
+        self.pass(length);
         Ok(Some(chunk))
+    }
+
+    /// Reads the rest of the file, and checks only its checksums. Needs little memory, however long
+    /// a chunk is. `progress` gets the number of bytes that are read. Returns a checksum of all chunks.
+    ///
+    /// # Errors
+    /// If the file cannot be read or was changed.
+    pub fn verify(&mut self, mut progress: impl FnMut(u64)) -> Result<u32, OpenError> {
+        loop {
+            let head: [u8; CHUNK_HEAD] = *self.peek(CHUNK_HEAD)?.first_chunk().expect("as asked");
+            if get_u32(&head, 0) == END_MARK {
+                return self.end().map(|()| self.encoder.checksum);
+            }
+            let (length, mut checksum) = (get_u32(&head, 0) as usize, 0);
+            let corrupt = self.damage(CORRUPT_CHUNK);
+            self.pass_head(&head);
+            for part in (0..length).step_by(READ).map(|done| READ.min(length - done)) {
+                checksum = crc32c_append(checksum, self.peek(part)?);
+                self.pass(part);
+                progress(self.at);
+            }
+            if checksum != get_u32(&head, 4) {
+                return Err(corrupt);
+            }
+        }
+    }
+
+    fn pass_head(&mut self, head: &[u8; CHUNK_HEAD]) {
+        self.encoder.checksum = crc32c_append(self.encoder.checksum, head);
+        self.encoder.chunks += 1;
+        self.pass(CHUNK_HEAD);
+    }
+
+    fn pass(&mut self, length: usize) {
+        self.used += length;
+        self.at += length as u64;
     }
 
     fn end(&mut self) -> Result<(), OpenError> {

@@ -19,7 +19,6 @@ use store::Store;
 use store::passing::Passed;
 
 use super::copying::Copying;
-use super::target;
 
 /// Where the keys of a backup are after it was read.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -142,7 +141,7 @@ pub fn unchanged(failure: Failure) -> Failure {
 
 /// Copies a pipe to a temporary file, which can be read at any offset.
 pub fn spool(mut pipe: impl Read, name: &str) -> Result<File, Failure> {
-    let mut file = target::temporary()?;
+    let mut file = temporary()?;
     io::copy(&mut pipe, &mut file).map_err(|error| {
         unchanged(match error.kind() {
             io::ErrorKind::InvalidData => files::unreadable(name, &error),
@@ -153,4 +152,13 @@ pub fn spool(mut pipe: impl Read, name: &str) -> Result<File, Failure> {
         })
     })?;
     Ok(file)
+}
+
+/// Creates a file without a name, through which a backup passes on its way to or from a pipe.
+pub fn temporary() -> Result<File, Failure> {
+    tempfile::tempfile().map_err(|error| {
+        let folder = std::env::temp_dir();
+        let text = format!("no file can be created in {}: {error}; set $TMPDIR", folder.display());
+        Failure::new(exit::CANNOT_CREATE, text)
+    })
 }

@@ -8,6 +8,7 @@ use std::sync::mpsc::{self, Receiver, SyncSender};
 use std::thread;
 use std::time::Duration;
 
+use admin::backup::Target;
 use client::Reply;
 use client::cluster::{Cluster, ClusterError};
 use console::exit::{self, Failure};
@@ -16,7 +17,6 @@ use console::{logging, text, units};
 use servers::storage::backup::{Growth, LooseFile};
 
 use super::content::{Content, Keys};
-use super::target::Target;
 
 /// Maximum time until the node has a snapshot. A large memory may take long to write.
 const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(3_600);

@@ -3,6 +3,7 @@
 
 use std::io::Write;
 
+use admin::backup::Target;
 use console::exit::{self, Failure};
 use console::{logging, text};
 use store::Store;
@@ -10,7 +11,6 @@ use store::export::{self, Target as Server};
 use store::users::DEFAULT_NAME;
 use store::users::user::User;
 
-use super::target::Target;
 use crate::options::Backup;
 
 /// Fails if the store has what the target cannot hold, unless the options drop that.

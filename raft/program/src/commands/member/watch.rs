@@ -3,14 +3,11 @@
 use std::thread;
 use std::time::{Duration, Instant};
 
+use admin::members::{self, Plan};
 use client::cluster::Cluster;
-use client::status::{ClusterStatus, MemberStatus};
-use console::exit::{self, Failure};
+use client::status::{self, ClusterStatus, MemberStatus};
 use console::print;
 use console::units::rounded_size;
-
-use super::plan::{self, Plan};
-use crate::commands::leading;
 
 /// Interval between two looks.
 const LOOK: Duration = Duration::from_millis(100);
@@ -22,20 +19,16 @@ const TOLD: Duration = Duration::from_secs(2);
 /// # Errors
 /// If the leader has taken the change back.
 pub fn until_it_ends(before: &ClusterStatus, plan: &Plan) -> anyhow::Result<()> {
-    let mut cluster = Cluster::new(Some(&plan.addresses(before)))?;
+    let mut cluster = Cluster::new(Some(&plan.addresses(before).join(",")))?;
     let (begun, mut told) = (Instant::now(), Instant::now());
     let mut first: Option<(Instant, Progress)> = None;
     loop {
         thread::sleep(LOOK);
         // While a leader is removed, there may be none for a moment.
-        let Ok(status) = leading::status(&mut cluster) else { continue };
-        if plan.is_done(&status) {
-            let (seconds, voters) = (begun.elapsed().as_secs_f64(), plan::voters(&status));
+        let Ok(status) = status::ask_leader(&mut cluster) else { continue };
+        if plan.is_done(&status)? {
+            let (seconds, voters) = (begun.elapsed().as_secs_f64(), members::voters(&status));
             return Ok(print::line(format!("done after {seconds:.1} s: {voters}"))?);
-        }
-        if plan.was_taken_back(&status) {
-            let text = "most of the new voters did not answer, so the change was rolled back";
-            return Err(Failure::new(exit::UNAVAILABLE, text).into());
         }
         let joins = |member: &&MemberStatus| member.change.as_deref() == Some("joins");
         let Some(new) = status.members.iter().find(joins) else { continue };

@@ -5,7 +5,7 @@ use std::future::pending;
 use std::thread;
 use std::time::Duration;
 
-use client::probe::{self, Unanswered};
+use admin::Unanswered;
 use config::extended::Extended;
 use console::exit::{self, Failure};
 use console::signals::Stop;
@@ -24,7 +24,7 @@ use tokio::sync::{mpsc, watch};
 
 use super::lobby::{self, Lobby};
 use super::{listed, service};
-use crate::commands::{hosting, member};
+use crate::commands::hosting;
 use crate::options;
 
 /// The process of `raft serve`.
@@ -119,7 +119,9 @@ impl Driver {
                     self.options.join.clone().unwrap_or_else(|| listed::others(&self.config));
                 let own = self.config.me().map(|own| own.client.clone()).unwrap_or_default();
                 self.in_background(move || {
-                    Fact::Joined(member::join(cluster, &own).map_err(|error| error.to_string()))
+                    let joined = client::cluster::Cluster::new(Some(&cluster))
+                        .and_then(|it| client::login::dialer().join(it.addresses(), &own));
+                    Fact::Joined(joined.map_err(|error| error.to_string()))
                 });
             }
             Action::Publish(standing) => drop(self.standing.send_replace(standing)),
@@ -227,8 +229,8 @@ async fn stopping(node: Option<&Node>) {
 }
 
 fn ask(address: &str, timeout: Duration) -> Answer {
-    match probe::status(address, timeout) {
-        Ok(json) => (client::report::read(&json).map(Answer::Report))
+    match client::login::dialer().status(address, timeout) {
+        Ok(json) => (admin::report::read(&json).map(Answer::Report))
             .or_else(|| lobby::offer_in(&json).map(Answer::Empty))
             .unwrap_or_else(|| Answer::Silent("that is not a Raft node".to_owned())),
         Err(Unanswered::Down) => Answer::Down,

@@ -1,10 +1,10 @@
 //! What a change of the members will do: who votes before and after it, and how many failures the
 //! cluster survives.
 
-use std::io::{self, IsTerminal, Write};
-
-use client::status::{ClusterStatus, MemberStatus, more_failures};
 use console::exit::{self, Failure};
+use messages::Level;
+
+use crate::status::{ClusterStatus, MemberStatus, more_failures};
 
 /// A change of the voters.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -14,11 +14,22 @@ pub struct Plan {
     /// Voters that the leader does not know to be healthy.
     silent: Vec<String>,
     version: u64,
+    order: Vec<String>,
 }
 
 impl Plan {
-    /// Plans a change. `edit` changes the names of the voters.
-    pub fn new(status: &ClusterStatus, edit: impl FnOnce(&mut Vec<String>)) -> Plan {
+    /// Plans a subcommand of `RAFT.MEMBER`. `edit` changes the names of the voters.
+    pub(super) fn new(
+        status: &ClusterStatus,
+        subcommand: &str,
+        arguments: &[&str],
+        edit: impl FnOnce(&mut Vec<String>),
+    ) -> Result<Plan, Failure> {
+        if status.level.is_none_or(|level| level < Level::NINTH.0) {
+            let text = "the cluster's level is too low: run this version on all nodes, then \
+                        `raft upgrade`";
+            return Err(Failure::new(exit::FAILED, text));
+        }
         let before = names(status, |member| member.voter);
         let is_silent = |member: &MemberStatus| {
             member.role.as_deref() == Some("silent") || member.replicates != Some(true)
@@ -28,13 +39,18 @@ impl Plan {
         edit(&mut after);
         after.sort();
         after.dedup();
+        if after.is_empty() {
+            return Err(Failure::new(exit::FAILED, "a cluster needs a voter; nothing was changed"));
+        }
         let version = status.members_version.unwrap_or(0);
-        Plan { before, after, silent, version }
+        let head = ["RAFT.MEMBER", subcommand, &version.to_string()];
+        let order = head.iter().chain(arguments).map(|word| (*word).to_owned()).collect();
+        Ok(Plan { before, after, silent, version, order })
     }
 
-    /// Whether any node votes after the change.
-    pub fn leaves_a_voter(&self) -> bool {
-        !self.after.is_empty()
+    /// Returns the command for the leader.
+    pub fn order(&self) -> &[String] {
+        &self.order
     }
 
     /// Describes the plan in a few lines.
@@ -66,22 +82,28 @@ impl Plan {
     }
 
     /// Returns the addresses of the members, those that stay first, and where the leader answered.
-    pub fn addresses(&self, status: &ClusterStatus) -> String {
+    pub fn addresses(&self, status: &ClusterStatus) -> Vec<String> {
         let stays = |member: &&MemberStatus| self.after.contains(&member.name);
         let (stay, leave): (Vec<_>, Vec<_>) = status.members.iter().partition(stays);
         let addresses = stay.iter().chain(&leave).map(|member| member.address.as_str());
-        addresses.chain(status.leader_address.as_deref()).collect::<Vec<_>>().join(",")
+        addresses.chain(status.leader_address.as_deref()).map(str::to_owned).collect()
     }
 
-    /// Whether the members are as planned.
-    pub fn is_done(&self, status: &ClusterStatus) -> bool {
+    /// Whether the members are as planned. Fails if the leader has rolled the change back.
+    pub fn is_done(&self, status: &ClusterStatus) -> Result<bool, Failure> {
         let is_newer = status.members_version.is_some_and(|version| version > self.version);
-        is_newer && !status.changing && names(status, |member| member.voter) == self.after
+        let is_done =
+            is_newer && !status.changing && names(status, |member| member.voter) == self.after;
+        if !is_done && self.was_taken_back(status) {
+            let text = "most of the new voters did not answer, so the change was rolled back";
+            return Err(Failure::new(exit::UNAVAILABLE, text));
+        }
+        Ok(is_done)
     }
 
     /// Whether the leader has given the change up: at least two entries later, the voters are those
     /// before it, and none is to join.
-    pub fn was_taken_back(&self, status: &ClusterStatus) -> bool {
+    fn was_taken_back(&self, status: &ClusterStatus) -> bool {
         let is_over = status.members_version.is_some_and(|version| version >= self.version + 2);
         let rests = !status.changing && status.members.iter().all(|member| member.change.is_none());
         is_over && rests && names(status, |member| member.voter) == self.before
@@ -100,20 +122,4 @@ fn names(status: &ClusterStatus, of: impl Fn(&MemberStatus) -> bool) -> Vec<Stri
     let mut names: Vec<String> = members.map(|member| member.name.clone()).collect();
     names.sort();
     names
-}
-
-/// Asks whether to go on.
-///
-/// # Errors
-/// If there is nobody to ask.
-pub fn confirm() -> anyhow::Result<bool> {
-    if !io::stdin().is_terminal() {
-        let text = "there is no terminal to confirm on: add --yes, or --plan to change nothing";
-        return Err(Failure::new(exit::USAGE, text).into());
-    }
-    print!("continue? [y/N] ");
-    io::stdout().flush()?;
-    let mut answer = String::new();
-    io::stdin().read_line(&mut answer)?;
-    Ok(matches!(answer.trim().to_lowercase().as_str(), "y" | "yes"))
 }

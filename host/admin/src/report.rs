@@ -11,6 +11,7 @@ use servers::lifecycle::{PeerReport, Report};
 use servers::node::troubles::health::{DAMAGED_LOG, WRONG_DATA};
 use states::Micros;
 
+use crate::locks::Locks;
 use crate::status::{ClusterStatus, MemberStatus};
 
 #[derive(Serialize, Deserialize)]
@@ -18,6 +19,10 @@ struct Reply {
     #[serde(flatten)]
     status: ClusterStatus,
     lifecycle: Option<Extension>,
+    #[serde(default)]
+    protection: Locks,
+    #[serde(flatten)]
+    embedded: Option<Embedded>,
 }
 
 #[derive(Default, Serialize, Deserialize)]
@@ -42,12 +47,31 @@ enum IntegrityName {
     Diverged,
 }
 
+/// What an embedded node adds to its status. The store has none of it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Embedded {
+    /// The application's name.
+    pub application: String,
+    /// The application's version in this node's program.
+    pub application_version: u32,
+    /// The application's version in the log, as far as this node has applied it.
+    pub cluster_version: u32,
+    /// The library's version.
+    pub raft_version: String,
+}
+
+/// Returns the application in a reply to `RAFT.STATUS`, or `None` for the store.
+pub fn application(json: &[u8]) -> Option<String> {
+    serde_json::from_slice(json).ok().map(|it: Embedded| it.application)
+}
+
 /// Returns the reply to `RAFT.STATUS`.
-pub fn write(
+pub(crate) fn write(
     named: ClusterStatus,
-    status: &Status,
-    check: &SelfCheck,
+    (status, check): (&Status, &SelfCheck),
     needed_capacity: u64,
+    protection: Locks,
+    embedded: Option<Embedded>,
 ) -> String {
     let hex = |number: u64| format!("{number:016x}");
     let in_ms = |(node, ago): (&NodeId, &Micros)| (hex(node.0), ago.0 / 1_000);
@@ -59,12 +83,13 @@ pub fn write(
         counted_boots: check.counted_boots.iter().map(in_hex).collect(),
         needed_capacity,
     });
-    serde_json::to_string(&Reply { status: named, lifecycle }).expect("strings and numbers only")
+    serde_json::to_string(&Reply { status: named, lifecycle, protection, embedded })
+        .expect("strings and numbers only")
 }
 
 /// Reads the reply of any version to `RAFT.STATUS`.
 pub fn read(json: &[u8]) -> Option<Report> {
-    let Reply { status, lifecycle } = serde_json::from_slice(json).ok()?;
+    let Reply { status, lifecycle, .. } = serde_json::from_slice(json).ok()?;
     let rows = status.members.iter().map(|row| Some((NodeId(id(&row.id)?), row)));
     let rows: BTreeMap<NodeId, &MemberStatus> = rows.collect::<Option<_>>()?;
     let named = |name: &str| rows.iter().find(|(_, row)| row.name == name).map(|(node, _)| *node);

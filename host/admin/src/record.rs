@@ -1,16 +1,20 @@
 //! A node's record of its last minutes: a frame each second, and the steps between them. Runs on
 //! the node's thread, so no call may take long. Times are microseconds of the node's own clock.
 
-use client::status::ClusterStatus;
+mod felt;
+mod ring;
+
 use messages::NodeId;
-use redis_server::Felt;
 use serde_json::{Map, Value, json};
 use servers::group::api::Status;
 use servers::node::clock;
 use servers::node::observer::{Observer, Stand, Step};
 use states::{Space, Time};
 
-use crate::ring::Ring;
+pub use self::felt::Felt;
+pub use self::ring::Ring;
+use crate::report::Embedded;
+use crate::status::ClusterStatus;
 
 /// Maximum size of the record, in bytes.
 const MOST_BYTES: usize = 2 << 20;
@@ -20,18 +24,20 @@ const REPLY: usize = 64 << 10;
 const OF_LINK: &str = "a link to another server is open, so writes are refused; see `raft status`";
 
 /// All that a node knows of itself at one moment.
-pub struct Sight<'a> {
+pub(crate) struct Sight<'a> {
     /// Its status.
     pub status: &'a Status,
     /// The same with names and limits.
     pub named: &'a ClusterStatus,
+    /// Its application, unless that is the store.
+    pub embedded: Option<Embedded>,
     /// What it has seen of the protocol.
     pub observer: &'a mut Observer,
 }
 
 /// The record of one run of a node.
 #[derive(Debug)]
-pub struct Recorder {
+pub(crate) struct Recorder {
     /// Tells readers that the numbers of the items have begun anew.
     run: u32,
     ring: Ring,
@@ -127,7 +133,7 @@ impl Sight<'_> {
             let committed = trail.committed.map(|took| took.0);
             json!({ "index": trail.index.0, "synced": Vec::from_iter(synced), "committed": committed })
         });
-        json!({
+        let mut frame = json!({
             "kind": "frame",
             "at": now.0,
             "stand": self.stand(&observer.stand),
@@ -141,7 +147,11 @@ impl Sight<'_> {
             "troubles": Vec::from_iter(troubles),
             "limits": Vec::from_iter(limits),
             "write": write,
-        })
+        });
+        if let Some(Embedded { application, application_version, .. }) = &self.embedded {
+            frame["application"] = json!({ "name": application, "version": application_version });
+        }
+        frame
     }
 
     fn links(&self, now: Time) -> Vec<Map<String, Value>> {

@@ -42,14 +42,14 @@ impl Target {
         Ok(Target { path: path.to_owned(), file, unfinished, is_piped: false })
     }
 
-    /// Creates a temporary file, for standard output.
-    pub fn piped() -> Result<Target, Failure> {
+    /// Takes a temporary file, for standard output.
+    pub fn piped(file: File) -> Result<Target, Failure> {
         if io::stdout().is_terminal() {
             let text = "cannot write a backup to a terminal: name a file, or add a pipe";
             return Err(Failure::new(exit::USAGE, text));
         }
         let path = std::env::temp_dir().join("raft-backup");
-        Ok(Target { path, file: temporary()?, unfinished: None, is_piped: true })
+        Ok(Target { path, file, unfinished: None, is_piped: true })
     }
 
     /// Creates a file in the same folder that vanishes when it is closed.
@@ -125,15 +125,6 @@ impl Target {
         }
         Ok(size)
     }
-}
-
-/// Creates a file without a name, through which a backup passes on its way to or from a pipe.
-pub fn temporary() -> Result<File, Failure> {
-    tempfile::tempfile().map_err(|error| {
-        let folder = std::env::temp_dir();
-        let text = format!("no file can be created in {}: {error}; set $TMPDIR", folder.display());
-        Failure::new(exit::CANNOT_CREATE, text)
-    })
 }
 
 impl Drop for Target {

@@ -1,4 +1,4 @@
-//! How long this node's clients have waited for the store, since somebody last asked.
+//! How long this node's clients have waited, since somebody last asked.
 
 use states::Micros;
 
@@ -25,7 +25,8 @@ impl Default for Felt {
 
 impl Felt {
     /// Counts the requests of a batch.
-    pub(crate) fn note(&mut self, requests: usize, took: Micros, is_done: bool) {
+    #[inline]
+    pub fn note(&mut self, requests: usize, took: Micros, is_done: bool) {
         let time = took.0.max(FINE.into());
         let shift = time.ilog2() - FINE.ilog2();
         let bucket = (shift * FINE) as usize + (time >> shift) as usize - FINE as usize;

@@ -5,21 +5,25 @@ use std::fmt::Display;
 /// A page of metrics. Samples belong to the metric that was begun last.
 #[derive(Default)]
 pub struct Page {
+    /// The page so far.
     pub text: String,
     name: &'static str,
 }
 
 impl Page {
+    /// Begins a metric of any kind.
     pub fn begin(&mut self, kind: &str, name: &'static str, help: &str) -> &mut Page {
         self.text += &format!("# HELP {name} {help}\n# TYPE {name} {kind}\n");
         self.name = name;
         self
     }
 
+    /// Begins a gauge.
     pub fn gauge(&mut self, name: &'static str, help: &str) -> &mut Page {
         self.begin("gauge", name, help)
     }
 
+    /// Begins a counter.
     pub fn counter(&mut self, name: &'static str, help: &str) -> &mut Page {
         self.begin("counter", name, help)
     }
@@ -40,6 +44,7 @@ impl Page {
         }
     }
 
+    /// Adds a sample, with a suffix to the metric's name.
     pub fn sample(&mut self, suffix: &str, labels: &[(&str, &str)], value: impl Display) {
         let label = |(name, text): &(&str, &str)| {
             let text = text.replace('\\', r"\\").replace('"', "\\\"").replace('\n', r"\n");

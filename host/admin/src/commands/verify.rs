@@ -3,37 +3,32 @@
 use messages::NodeId;
 use messages::health::Condition;
 use servers::group::health::{NotVerified, Verified};
-use store::reply;
 
-use crate::state::{Call, ConnectionState};
+use super::{View, not_caught_up};
+use crate::resp::Reply;
 
 /// The beginning of the reply's last line if nothing is amiss.
-#[doc(hidden)]
 pub const ALL_WELL: &str = "all members hold the same data";
 
-/// Executes `RAFT.VERIFY`: replies with a line for each member, and one with the verdict.
-pub fn verify(_: &mut ConnectionState, call: Call) {
-    let (server, status) = (call.node.server, (call.node.status)());
-    let unavailable = server.settings.unavailable.word();
-    let refusal = match call.node.fetched.verified.as_ref().expect("the batch has waited for it") {
-        Ok(verified) => {
-            let name = |id| server.member(&status, id).map_or_else(String::new, |each| each.name);
-            let members = status.membership.all().map(|id| (name(id), id)).collect();
-            return reply::bulk(call.out, lines(verified, members).join("\n").as_bytes());
-        }
-        Err(NotVerified::NotLeader) => {
-            match status.leader.and_then(|leader| server.member(&status, leader)) {
-                Some(leader) => format!("ERR ask the leader, at {}", leader.client),
-                None => format!("{unavailable} no leader; nothing was compared"),
+const UNSUPPORTED: &str =
+    "ERR nodes compare their data from level 10 on, unless storage.verify is 0; see `raft upgrade`";
+
+impl View {
+    /// Replies to `RAFT.VERIFY` with a line for each member, and one with the verdict.
+    pub fn verified(&self, verified: &Result<Verified, NotVerified>) -> Reply {
+        Reply::Error(match verified {
+            Ok(verified) => {
+                let members = self.status.membership.all().map(|id| (self.name(id), id)).collect();
+                return Reply::text(lines(verified, members).join("\n"));
             }
-        }
-        Err(NotVerified::Unsupported) if !server.has_data(call.node.status) => server.not_caught_up(),
-        Err(NotVerified::Unsupported) => {
-            "ERR nodes compare their data from level 10 on, unless storage.verify is 0; see `raft upgrade`".into()
-        }
-        Err(NotVerified::Stopped) => format!("{unavailable} the node is stopping; see `raft status`"),
-    };
-    reply::error(call.out, &refusal);
+            Err(NotVerified::NotLeader) => self.not_leader("nothing was compared"),
+            Err(NotVerified::Unsupported) if !self.has_data => not_caught_up(self.unavailable),
+            Err(NotVerified::Unsupported) => UNSUPPORTED.into(),
+            Err(NotVerified::Stopped) => {
+                format!("{} the node is stopping; see `raft status`", self.unavailable.word())
+            }
+        })
+    }
 }
 
 fn lines(

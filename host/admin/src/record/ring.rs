@@ -9,6 +9,7 @@ use serde_json::Value;
 /// Time for which an item is kept.
 const KEPT: Duration = Duration::from_secs(600);
 
+/// A bounded list of items in JSON, which readers follow at their own pace.
 #[derive(Debug)]
 pub struct Ring {
     items: VecDeque<(Instant, Box<str>)>,
@@ -19,10 +20,12 @@ pub struct Ring {
 }
 
 impl Ring {
+    /// Creates an empty list for items of this total size.
     pub fn new(most_bytes: usize) -> Ring {
         Ring { items: VecDeque::new(), first: 1, bytes: 0, most_bytes }
     }
 
+    /// Adds an item, and drops those that are too old or too many.
     pub fn push(&mut self, item: &Value) {
         let (now, text) = (Instant::now(), item.to_string());
         self.bytes += text.len();

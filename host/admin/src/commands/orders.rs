@@ -5,58 +5,37 @@
 use std::collections::BTreeSet;
 
 use messages::{Contact, LONGEST_LEASE, Learner, Membership, NodeId};
-use servers::group::api::Status;
-use servers::group::orders::{Done, NotDone, Order};
-use store::arguments::Arguments;
+use servers::group::orders::Order;
 
-use crate::server::RedisServer;
+use super::{View, not_caught_up};
+use crate::resp::Reply;
 
-/// Result of an order, or the error for one that makes no sense.
-pub type Result = std::result::Result<Done, Refused>;
-
-/// Reason why an order was not carried out.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Refused {
-    /// The request is wrong; contains the error.
-    Wrong(String),
-    /// The node did not carry it out.
-    NotDone(NotDone),
-}
-
-/// Returns the order that a request gives, by its subcommand and arguments.
-pub fn order(
+fn parse<'a>(
     name: &str,
-    mut arguments: Arguments,
-    status: &Status,
-    server: &RedisServer,
-) -> std::result::Result<Order, String> {
-    let mut words = Vec::new();
-    for argument in arguments.by_ref() {
-        let word = std::str::from_utf8(argument).map_err(|_| "ERR expected text".to_owned())?;
-        words.push(word);
-    }
-    let roll = Roll { status, server };
+    arguments: impl Iterator<Item = &'a [u8]>,
+    view: &View,
+) -> Result<Order, String> {
+    let words: Result<Vec<_>, _> = arguments.map(str::from_utf8).collect();
+    let words = words.map_err(|_| "ERR expected text".to_owned())?;
     if name == "raft.transfer" {
-        let to = words.first().map(|name| roll.member(name)).transpose()?;
+        let to = words.first().map(|name| view.id_of(name)).transpose()?;
         return Ok(Order::HandOver(to));
     }
     if name == "raft.set" {
-        return Ok(Order::Change(Membership { lease: lease(&words)?, ..roll.complete() }.into()));
+        return Ok(Order::Change(Membership { lease: lease(&words)?, ..view.complete() }.into()));
     }
     let [version, words @ ..] = &words[..] else { return Err("ERR a version is missing".into()) };
-    let mut wanted = roll.complete();
+    let mut wanted = view.complete();
     wanted.version = version.parse().map_err(|_| "ERR the version is not a number".to_owned())?;
     match (name, words) {
         ("raft.member|add", [id, name, peer, client, joins, replaced @ ..]) => {
             let node = u64::from_str_radix(id, 16).map(NodeId);
             let node = node.map_err(|_| format!("ERR '{id}' is not a node id"))?;
-            let replaces = replaced
-                .iter()
-                .map(|name| roll.member(name))
-                .collect::<std::result::Result<_, _>>()?;
+            let replaces =
+                replaced.iter().map(|name| view.id_of(name)).collect::<Result<_, _>>()?;
             let [name, peer, client] = [name, peer, client].map(|word| (*word).to_owned());
             let contact = Contact { node, name, peer, client };
-            roll.refuse_taken(&wanted, &contact, &replaces)?;
+            view.refuse_taken(&wanted, &contact, &replaces)?;
             wanted.contacts.retain(|known| known.node != node);
             wanted.contacts.insert(contact);
             wanted.learners.retain(|learner| learner.node != node);
@@ -64,24 +43,24 @@ pub fn order(
         }
         ("raft.member|remove", names) if !names.is_empty() => {
             for name in names {
-                let node = roll.member(name)?;
+                let node = view.id_of(name)?;
                 wanted.voters.remove(&node);
                 wanted.learners.retain(|learner| learner.node != node);
             }
         }
         ("raft.member|promote", [name]) => {
-            let node = roll.member(name)?;
+            let node = view.id_of(name)?;
             let learner = wanted.learners.iter().find(|learner| learner.node == node).cloned();
             let learner = learner.ok_or_else(|| format!("ERR node {name} votes already"))?;
             wanted.learners.remove(&learner);
             wanted.learners.insert(Learner { joins: true, ..learner });
         }
         ("raft.member|move", [name, peer, client]) => {
-            let node = roll.member(name)?;
+            let node = view.id_of(name)?;
             let [name, peer, client] = [name, peer, client].map(|word| (*word).to_owned());
             wanted.contacts.retain(|known| known.node != node);
             let contact = Contact { node, name, peer, client };
-            roll.refuse_taken(&wanted, &contact, &BTreeSet::new())?;
+            view.refuse_taken(&wanted, &contact, &BTreeSet::new())?;
             wanted.contacts.insert(contact);
         }
         _ => return Err("ERR wrong number of arguments".to_owned()),
@@ -90,7 +69,7 @@ pub fn order(
 }
 
 /// Returns the lease that a request sets, in microseconds.
-fn lease(words: &[&str]) -> std::result::Result<u64, String> {
+fn lease(words: &[&str]) -> Result<u64, String> {
     let [setting, value] = words else { return Err("ERR wrong number of arguments".to_owned()) };
     if !setting.eq_ignore_ascii_case("lease") {
         return Err(format!("ERR there is no setting '{setting}'; expected lease"));
@@ -102,13 +81,18 @@ fn lease(words: &[&str]) -> std::result::Result<u64, String> {
     })
 }
 
-/// The members as this node knows them.
-struct Roll<'a> {
-    status: &'a Status,
-    server: &'a RedisServer,
-}
+impl View {
+    /// Returns the order that a command such as `raft.member|add` gives, or its error.
+    pub fn order<'a>(
+        &self,
+        name: &str,
+        arguments: impl Iterator<Item = &'a [u8]>,
+    ) -> Result<Order, Reply> {
+        parse(name, arguments, self).map_err(|error| {
+            Reply::Error(if self.has_data { error } else { not_caught_up(self.unavailable) })
+        })
+    }
 
-impl Roll<'_> {
     /// Returns the present members with the name and the addresses of each, so that a node which
     /// joins finds all others.
     fn complete(&self) -> Membership {
@@ -116,7 +100,7 @@ impl Roll<'_> {
         let all: Vec<NodeId> = members.all().collect();
         for node in all {
             if members.contact(node).is_none()
-                && let Some(member) = self.server.member(self.status, node)
+                && let Some(member) = self.member(node)
             {
                 let (name, peer, client) = (member.name, member.peer, member.client);
                 members.contacts.insert(Contact { node, name, peer, client });
@@ -125,11 +109,9 @@ impl Roll<'_> {
         members
     }
 
-    fn member(&self, name: &str) -> std::result::Result<NodeId, String> {
+    fn id_of(&self, name: &str) -> Result<NodeId, String> {
         let mut all = self.status.membership.all();
-        let is_it = |node: &NodeId| {
-            self.server.member(self.status, *node).is_some_and(|member| member.name == name)
-        };
+        let is_it = |node: &NodeId| self.member(*node).is_some_and(|member| member.name == name);
         all.find(is_it).ok_or_else(|| format!("ERR there is no member called {name}"))
     }
 
@@ -139,7 +121,7 @@ impl Roll<'_> {
         members: &Membership,
         new: &Contact,
         replaced: &BTreeSet<NodeId>,
-    ) -> std::result::Result<(), String> {
+    ) -> Result<(), String> {
         if members.is_voter(new.node) && members.contact(new.node).is_some() {
             return Err(format!("ERR node {} is a member already", new.name));
         }

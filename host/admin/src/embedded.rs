@@ -1,0 +1,141 @@
+//! The administrative port of an embedded node. With a secret, it must tell nothing to those who
+//! have not proved it. Certificates are checked before, by the port's encryption.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use servers::group::orders::Order;
+use servers::net::listen::Listeners;
+use servers::net::socket::Encryption;
+
+use crate::backup::{self, Backup};
+use crate::commands::{self, MOST_ENTRIES};
+use crate::node::Admin;
+use crate::port::{self, Connection};
+use crate::resp::Reply;
+use crate::{locks, metrics};
+
+/// Maximum size of a request, in bytes. The longest have a few names and addresses.
+const MAX_REQUEST: usize = 4 << 10;
+
+const DENIED: &str =
+    "DENIED this node answers only those who know its secret. Set $RAFT_CLUSTER_SECRET";
+
+impl Admin {
+    /// Answers at an embedded node's administrative port, and keeps its record, until it stops.
+    pub async fn serve(
+        self: Arc<Self>,
+        listeners: Listeners,
+        encryption: Option<Arc<dyn Encryption>>,
+    ) {
+        let shared = Arc::clone(&self);
+        let answer = move |connection| Arc::clone(&shared).answer(connection);
+        let take_felt = || std::mem::take(&mut self.counters().felt);
+        let count_leader = || self.counters().leaders_seen += 1;
+        tokio::select! {
+            () = port::serve(listeners, encryption, answer) => {}
+            () = self.record_frames(|| self.status_and_limits(None), take_felt) => {}
+            () = metrics::count_leaders(self.mailbox.leadership(), count_leader) => {}
+            () = self.mailbox.stopping() => {}
+        }
+    }
+
+    /// Sets the cluster's lease, as `RAFT.SET` does. Returns whether that was done.
+    pub async fn set_lease(&self, lease: Duration) -> bool {
+        let words = ["lease".into(), lease.as_millis().to_string().into_bytes()];
+        !matches!(self.order("raft.set", &words).await, Reply::Error(_))
+    }
+
+    async fn answer(self: Arc<Self>, mut connection: Connection) -> Option<()> {
+        connection.max_request = MAX_REQUEST;
+        let mut backup = None;
+        loop {
+            let words = connection.request().await?;
+            if self.settings.locks[locks::SECRET] && !connection.knows_secret() {
+                return connection.reply(&Reply::Error(DENIED.into())).await;
+            }
+            let Some((name, arguments)) = words.split_first() else {
+                return connection.reply(&self.refusal()).await;
+            };
+            connection.admit();
+            let reply = self.execute(&lower_case(name), arguments, &mut backup).await;
+            connection.reply(&reply).await?;
+        }
+    }
+
+    async fn execute(
+        &self,
+        name: &str,
+        arguments: &[Vec<u8>],
+        backup: &mut Option<Backup>,
+    ) -> Reply {
+        match (name, arguments) {
+            ("ping", []) => Reply::Status("PONG".into()),
+            ("raft.status" | "raft.offer", []) => {
+                Reply::text(self.describe(self.status_and_limits(self.files().await), 0, false))
+            }
+            ("raft.history", []) => Reply::text(self.history()),
+            ("raft.record", [from]) => {
+                commands::record(from, |from| Some(self.record(self.status_and_limits(None), from)))
+            }
+            ("raft.log", [count]) => {
+                commands::log(count, &self.mailbox.log_tail(MOST_ENTRIES).await)
+            }
+            ("raft.snapshot", []) => {
+                let snapshot = self.mailbox.snapshot().await;
+                self.view().snapshot(snapshot)
+            }
+            ("raft.verify", []) => {
+                let verified = self.mailbox.verify().await;
+                self.view().verified(&verified)
+            }
+            ("raft.upgrade", []) => {
+                let level = self.mailbox.raise_level().await;
+                self.view().upgraded(level)
+            }
+            ("raft.backup", [step]) if step.eq_ignore_ascii_case(b"begin") => {
+                let (begun, reply) = self.begin_backup().await;
+                *backup = begun;
+                reply
+            }
+            ("raft.backup", [step]) if step.eq_ignore_ascii_case(b"read") => {
+                let part = match backup {
+                    Some(backup) => Some((backup.next, self.read_backup(backup).await)),
+                    None => None,
+                };
+                backup::advance(backup, part)
+            }
+            ("raft.transfer" | "raft.set", _) => self.order(name, arguments).await,
+            ("raft.member", [subcommand, arguments @ ..]) => {
+                self.order(&format!("{name}|{}", lower_case(subcommand)), arguments).await
+            }
+            _ => self.refusal(),
+        }
+    }
+
+    async fn order(&self, name: &str, arguments: &[Vec<u8>]) -> Reply {
+        let order = match self.view().order(name, arguments.iter().map(Vec::as_slice)) {
+            Ok(order) => order,
+            Err(error) => return error,
+        };
+        if let Order::Change(_) = order
+            && let Some(why) = self.standing.borrow().why_members_are_fixed()
+        {
+            return Reply::Error(format!("TRYAGAIN {why}"));
+        }
+        let result = self.mailbox.order(order).await;
+        self.view().carried_out(result)
+    }
+
+    fn refusal(&self) -> Reply {
+        Reply::Error(format!(
+            "ERR this node runs the application \"{}\", not the key-value store, and answers only \
+             valid administrative commands, such as RAFT.STATUS",
+            self.settings.application.as_deref().unwrap_or_default()
+        ))
+    }
+}
+
+fn lower_case(word: &[u8]) -> String {
+    String::from_utf8_lossy(word).to_ascii_lowercase()
+}

@@ -1,0 +1,32 @@
+//! The administration of a node with any state machine, by the `RAFT.*` commands. The Redis server
+//! answers them at its port for clients, an embedded node at its administrative port. Must never
+//! interpret a machine's data, and never hold credentials for the whole process.
+//!
+//! - what is sent: [`resp`], and within it [`status`], [`report`], [`locks`], [`history`] and
+//!   [`record`];
+//! - the side that asks: [`Dialer`], which also finds the [`leader`], and changes the [`members`];
+//! - the side that answers: [`Admin`], with [`commands`], [`backup`], [`metrics`] and `http`;
+//! - [`port`]: a small server, at which `embedded` executes the commands.
+
+pub mod backup;
+pub mod commands;
+pub mod dialer;
+mod embedded;
+pub mod history;
+#[cfg(feature = "http")]
+pub mod http;
+pub mod leader;
+pub mod locks;
+pub mod members;
+pub mod metrics;
+mod node;
+mod os;
+pub mod port;
+pub mod record;
+pub mod report;
+pub mod resp;
+pub mod status;
+
+pub use dialer::{Dialer, Unanswered};
+pub use node::{Admin, Certificates, Settings};
+pub use resp::Reply;

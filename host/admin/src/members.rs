@@ -1,0 +1,127 @@
+//! Membership changes, as `raft member`, the library and a joining node ask for them.
+
+mod plan;
+
+use config::Address;
+use console::exit::{self, Failure};
+use console::text;
+
+pub use self::plan::{Plan, voters};
+use crate::dialer::Dialer;
+use crate::status::{ClusterStatus, MemberStatus};
+
+/// Returns the member with this name, or else the only one at this host or address.
+pub fn named<'a>(status: &'a ClusterStatus, name: &str) -> Result<&'a MemberStatus, Failure> {
+    let is_there = |member: &&MemberStatus| {
+        Address::read(&member.address).is_ok_and(|own| {
+            Address::read_at(name, own.port()).is_ok_and(|given| given.is_same(&own))
+        })
+    };
+    let mut there = status.members.iter().filter(is_there);
+    let only_there = there.next().filter(|_| there.next().is_none());
+    status.members.iter().find(|member| member.name == name).or(only_there).ok_or_else(|| {
+        Failure::new(exit::FAILED, format!("there is no member called {}", text::plain(name)))
+    })
+}
+
+impl Dialer {
+    /// Asks the cluster at these addresses to add the node at `own`, unless that is a member.
+    pub fn join(&self, cluster: &[String], own: &str) -> Result<(), Failure> {
+        let status = self.find_leader(None, cluster)?;
+        let new = Newcomer::new(self.ask(own)?, own, || Ok(status.clone()))?;
+        if !status.members.iter().any(|member| member.id == new.member.id) {
+            self.order(&status, Plan::add(&status, &new, true, None)?.order())?;
+        }
+        Ok(())
+    }
+}
+
+/// A node that is to be added.
+pub struct Newcomer {
+    /// Where it has answered.
+    pub address: String,
+    cluster: String,
+    /// What it says of itself.
+    pub member: MemberStatus,
+}
+
+impl Newcomer {
+    /// Takes the status of the node at an address. `present` asks the leader for its own.
+    pub fn new(
+        status: ClusterStatus,
+        address: &str,
+        present: impl Fn() -> Result<ClusterStatus, Failure>,
+    ) -> Result<Newcomer, Failure> {
+        let (address, cluster) = (address.to_owned(), status.cluster);
+        let is_own = |member: &MemberStatus| member.name == status.node;
+        let text = match status.members.into_iter().find(is_own) {
+            Some(member) if member.peer.is_some() => {
+                return Ok(Newcomer { address, cluster, member });
+            }
+            Some(_) => format!("the node at {address} runs an older version; start this one there"),
+            // On its way through the log, a new member passes the members before it.
+            None if present()?.members.iter().any(is_own) => {
+                format!("the node at {address} is being added or removed; see `raft member list`")
+            }
+            None => format!(
+                "the node at {address} runs on the directory of a node that was removed: stop \
+                 it, and start it with an empty data directory. If `raft init` created it, \
+                 delete its file and directory, and use `raft init --join`"
+            ),
+        };
+        Err(Failure::new(exit::FAILED, text))
+    }
+}
+
+impl Plan {
+    /// Plans to add a node, perhaps in the place of another.
+    pub fn add(
+        status: &ClusterStatus,
+        new: &Newcomer,
+        votes: bool,
+        old: Option<&str>,
+    ) -> Result<Plan, Failure> {
+        let old = old.map(|old| named(status, old)).transpose()?.map(|member| &*member.name);
+        if new.cluster != status.cluster {
+            let text = format!(
+                "the node at {} belongs to cluster {}, not to {}; see \"Add a node\" in \
+                 docs/members.md",
+                new.address,
+                text::plain(&new.cluster),
+                status.cluster
+            );
+            return Err(Failure::new(exit::FAILED, text));
+        }
+        let MemberStatus { id, name, address, peer, .. } = &new.member;
+        let (peer, how) =
+            (peer.as_deref().unwrap_or_default(), if votes { "votes" } else { "learns" });
+        let words = Vec::from_iter([&**id, name, peer, address, how].into_iter().chain(old));
+        Plan::new(status, "ADD", &words, |voters| {
+            voters.retain(|voter| Some(voter.as_str()) != old);
+            voters.extend(votes.then(|| name.clone()));
+        })
+    }
+
+    /// Plans to let a learner vote.
+    pub fn promote(status: &ClusterStatus, node: &str) -> Result<Plan, Failure> {
+        let node = &named(status, node)?.name;
+        Plan::new(status, "PROMOTE", &[node], |voters| voters.push(node.clone()))
+    }
+
+    /// Plans to give the member with this name other addresses.
+    pub fn relocate(
+        status: &ClusterStatus,
+        name: &str,
+        peer: &Address,
+        client: &Address,
+    ) -> Result<Plan, Failure> {
+        Plan::new(status, "MOVE", &[name, &peer.to_string(), &client.to_string()], |_| {})
+    }
+
+    /// Plans to remove members.
+    pub fn remove(status: &ClusterStatus, nodes: &[String]) -> Result<Plan, Failure> {
+        let names = nodes.iter().map(|node| named(status, node).map(|member| &*member.name));
+        let names = names.collect::<Result<Vec<_>, _>>()?;
+        Plan::new(status, "REMOVE", &names, |voters| voters.retain(|it| !names.contains(&&**it)))
+    }
+}

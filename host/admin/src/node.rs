@@ -1,0 +1,260 @@
+//! What administration gets of a running node, whichever server receives its commands.
+
+use std::path::PathBuf;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use config::Unavailable;
+use config::limits::{self, Files, Limit};
+use servers::group::api::{Batch, Outcome, Status, Trouble};
+use servers::group::requests::Placement;
+use servers::lifecycle::{Service, Standing, Warning};
+use servers::node::clock;
+use servers::node::held::HeldSnapshot;
+use servers::node::mailbox::Mailbox;
+use states::{Time, WallTime};
+use tokio::sync::watch;
+
+use crate::commands::{self, View};
+use crate::dialer::Dialer;
+use crate::history::history_json;
+use crate::locks::{self, Locks};
+use crate::metrics;
+use crate::record::{Felt, Recorder, Sight};
+use crate::report::{self, Embedded};
+use crate::status::{self, ClusterStatus, Names};
+
+/// Maximum time to determine the size of the node's files.
+const FILES_LIMIT: Duration = Duration::from_millis(100);
+/// Maximum size of a part of a backup, in bytes. The node's thread copies a part at once.
+const PART: usize = 512 << 10;
+
+/// What administration needs of a node's configuration.
+pub struct Settings {
+    /// The application's name; `None` for the store.
+    pub application: Option<String>,
+    /// The cluster and its members.
+    pub names: Names,
+    /// The data directory.
+    pub data: PathBuf,
+    /// Maximum size of a file of the log, in bytes.
+    pub segment: u64,
+    /// Maximum number of bytes a second that a client reads of a snapshot; 0 for no limit.
+    pub snapshot_rate: u64,
+    /// Number of hosts that the configuration lists, members or not.
+    pub listed: usize,
+    /// The node's protection.
+    pub locks: Locks,
+    /// Describes the certificates that are in use now.
+    pub certificates: Box<dyn Fn() -> Certificates + Send + Sync>,
+    /// How the node calls the others.
+    pub dialer: Dialer,
+}
+
+/// When a node's certificates expire.
+#[derive(Default)]
+pub struct Certificates {
+    /// The configuration key of each file, with the time in seconds since 1970.
+    pub ends: Vec<(&'static str, u64)>,
+    /// The warning, if that is soon.
+    pub warning: Option<Trouble>,
+}
+
+/// The administration of one incarnation of a node.
+pub struct Admin {
+    /// Its configuration.
+    pub settings: Settings,
+    /// The node.
+    pub mailbox: Mailbox,
+    /// What its lifecycle has found.
+    pub standing: watch::Receiver<Standing>,
+    started_at: WallTime,
+    recorder: Mutex<Recorder>,
+    counters: Mutex<Counters>,
+}
+
+/// What an embedded node counts. The Redis server counts for itself, without a lock.
+#[derive(Default)]
+pub(crate) struct Counters {
+    pub felt: Felt,
+    pub leaders_seen: u64,
+    failed_proposals: u64,
+    failed_reads: u64,
+}
+
+impl Admin {
+    /// Begins with an empty record.
+    pub fn new(
+        settings: Settings,
+        mailbox: Mailbox,
+        standing: watch::Receiver<Standing>,
+    ) -> Arc<Admin> {
+        let (started_at, (recorder, counters)) = (clock::wall(), Default::default());
+        Arc::new(Admin { settings, mailbox, standing, started_at, recorder, counters })
+    }
+
+    /// Returns the node's status, with these warnings and those of its lifecycle and certificates.
+    pub fn status(&self, more: impl IntoIterator<Item = Option<Trouble>>) -> Status {
+        let mut status = self.mailbox.status();
+        let Standing { service, warning, .. } = self.standing.borrow().clone();
+        if service == Service::Removed {
+            status.troubles = [].into(); // it has no leader to miss
+        }
+        let warning = warning.map(|Warning { kind, since, text }| Trouble {
+            kind,
+            about: None,
+            lasts: (clock::now() - since).0,
+            text,
+        });
+        let own = [(self.settings.certificates)().warning, warning];
+        for trouble in more.into_iter().chain(own).flatten() {
+            status.troubles = status.troubles.iter().cloned().chain([trouble]).collect();
+        }
+        status
+    }
+
+    /// Completes a status with names and limits.
+    fn named(&self, status: &Status, limits: Vec<Limit>) -> ClusterStatus {
+        ClusterStatus { limits, ..status::cluster_status(status, &self.settings.names) }
+    }
+
+    /// Returns the reply to `RAFT.STATUS`.
+    pub fn describe(
+        &self,
+        (status, limits): (Status, Vec<Limit>),
+        needed_capacity: u64,
+        is_locked_by_users: bool,
+    ) -> String {
+        let (_, check) = self.mailbox.checked_status();
+        let mut locks = self.settings.locks.clone();
+        locks.insert(locks::USERS.to_owned(), is_locked_by_users);
+        report::write(
+            self.named(&status, limits),
+            (&status, &check),
+            needed_capacity,
+            locks,
+            self.embedded(),
+        )
+    }
+
+    /// Returns the reply to `RAFT.HISTORY`.
+    pub fn history(&self) -> String {
+        history_json(&self.mailbox.history(), &self.mailbox.status(), &self.settings.names)
+    }
+
+    /// Returns the reply to `RAFT.RECORD`.
+    pub fn record(&self, now: (Status, Vec<Limit>), from: u64) -> String {
+        self.recording(now, |recorder, sight| recorder.read(sight, from))
+    }
+
+    /// Adds a frame to the record in the middle of each second, so that those of all nodes line up.
+    pub async fn record_frames(
+        &self,
+        now: impl Fn() -> (Status, Vec<Limit>),
+        take_felt: impl Fn() -> Felt,
+    ) {
+        loop {
+            self.recording(now(), |recorder, sight| recorder.add_frame(sight, &take_felt()));
+            let passed = (clock::wall().0 + 500_000) % 1_000_000;
+            tokio::time::sleep(Duration::from_micros(1_000_000 - passed)).await;
+        }
+    }
+
+    fn recording<T>(
+        &self,
+        (status, limits): (Status, Vec<Limit>),
+        act: impl FnOnce(&mut Recorder, &mut Sight) -> T,
+    ) -> T {
+        let (named, embedded) = (&self.named(&status, limits), self.embedded());
+        let observer = &mut self.mailbox.observer();
+        let mut recorder = self.recorder.lock().unwrap_or_else(PoisonError::into_inner);
+        act(&mut recorder, &mut Sight { status: &status, named, embedded, observer })
+    }
+
+    /// Returns why the cluster cannot rely on this node, for `/readyz`.
+    pub fn why_not_ready(&self) -> Option<String> {
+        self.standing.borrow().why_not_ready(&self.mailbox.checked_status().1)
+    }
+
+    /// Examines the data directory on a thread of its own, since that may wait for the disk.
+    pub async fn files(&self) -> Option<Files> {
+        let data = self.settings.data.clone();
+        let files = tokio::task::spawn_blocking(move || Files::of(&data));
+        tokio::time::timeout(FILES_LIMIT, files).await.ok()?.ok()?.ok()
+    }
+
+    /// Reads a part of a snapshot's file, at the configured rate.
+    pub async fn read_snapshot(&self, held: &HeldSnapshot, offset: u64) -> Option<Vec<u8>> {
+        let bytes = self.mailbox.read_snapshot(held, offset, PART).await?;
+        if let Some(micros) =
+            (bytes.len() as u64 * 1_000_000).checked_div(self.settings.snapshot_rate)
+        {
+            tokio::time::sleep(Duration::from_micros(micros)).await;
+        }
+        Some(bytes)
+    }
+
+    /// Counts an embedded application's request, for the metrics and the live page.
+    pub fn count(&self, arrived: Time, writes: bool, outcome: &Outcome) {
+        let (took, is_done) = (clock::now() - arrived, matches!(outcome, Outcome::Done { .. }));
+        let mut counters = self.counters();
+        counters.felt.note(1, took, is_done);
+        counters.failed_proposals += u64::from(!is_done && writes);
+        counters.failed_reads += u64::from(!is_done && !writes);
+    }
+
+    /// Returns the metrics of an embedded node.
+    pub async fn metrics(&self) -> String {
+        let (files, view) = (self.files().await, self.view());
+        let Counters { leaders_seen, failed_proposals, failed_reads, .. } = *self.counters();
+        let mut page = metrics::node(&view, leaders_seen, self.settings.listed, files);
+        if let Some(Embedded { application, application_version, cluster_version, .. }) =
+            self.embedded()
+        {
+            page.gauge("raft_application_version", "The application's version in this program.")
+                .by("application", [(&application, application_version)]);
+            page.gauge("raft_application_cluster_version", "The application's version in the log.")
+                .by("application", [(&application, cluster_version)]);
+        }
+        metrics::limits(&mut page, &view.status, &[]);
+        metrics::failures(&mut page, failed_proposals, failed_reads);
+        metrics::resources(&mut page, self.started_at, (self.settings.certificates)().ends);
+        page.text
+    }
+
+    pub(crate) fn counters(&self) -> MutexGuard<'_, Counters> {
+        self.counters.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn embedded(&self) -> Option<Embedded> {
+        let application = self.settings.application.clone()?;
+        let versions = self.mailbox.checked_status().1.versions;
+        Some(Embedded {
+            application,
+            application_version: versions.own,
+            cluster_version: versions.applied,
+            raft_version: env!("CARGO_PKG_VERSION").to_owned(),
+        })
+    }
+
+    pub(crate) fn status_and_limits(&self, files: Option<Files>) -> (Status, Vec<Limit>) {
+        let status = self.status([]);
+        let limits = limits::of_node(&status, files, self.settings.segment);
+        (status, limits)
+    }
+
+    pub(crate) fn view(&self) -> View {
+        let (status, configured) = (self.status([]), self.settings.names.members.clone());
+        let has_data = commands::has_data(&status);
+        View { status, configured, unavailable: Unavailable::default(), has_data }
+    }
+
+    /// Waits until this node has applied all that was acknowledged before the call. Returns false if
+    /// that takes longer than a request may.
+    pub(crate) async fn catch_up(&self) -> bool {
+        let barrier = Batch { arrived: clock::now(), operations: Vec::new(), stale: None };
+        let outcome =
+            self.mailbox.submit_if_serving(&self.standing, barrier, Placement::Here).await;
+        matches!(outcome, Outcome::Done { .. })
+    }
+}
