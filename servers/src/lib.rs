@@ -16,7 +16,7 @@ pub mod lifecycle;
 pub mod net;
 pub mod node;
 pub mod os;
-mod panics;
+pub mod panics;
 pub mod storage;
 pub mod transport;
 

@@ -10,7 +10,7 @@ use std::task::Poll;
 use crate::storage::WalError;
 
 /// Returns the result of `work`, or an error with the message of its panic.
-pub(crate) fn catch<T>(work: impl FnOnce() -> T) -> Result<T, WalError> {
+pub fn catch<T>(work: impl FnOnce() -> T) -> Result<T, WalError> {
     catch_unwind(AssertUnwindSafe(work)).map_err(|panic| {
         let message = panic.downcast_ref::<String>().map(String::as_str);
         let message = message.or(panic.downcast_ref::<&str>().copied()).unwrap_or("no message");

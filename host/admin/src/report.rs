@@ -62,7 +62,13 @@ pub struct Embedded {
 
 /// Returns the application in a reply to `RAFT.STATUS`, or `None` for the store.
 pub fn application(json: &[u8]) -> Option<String> {
-    serde_json::from_slice(json).ok().map(|it: Embedded| it.application)
+    Some(
+        serde_json::from_slice::<serde_json::Value>(json)
+            .ok()?
+            .get("application")?
+            .as_str()?
+            .to_owned(),
+    )
 }
 
 /// Returns the reply to `RAFT.STATUS`.

@@ -43,14 +43,18 @@ pub mod tls;
 mod unavailable;
 mod values;
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::path::PathBuf;
 use std::str::FromStr;
+use std::sync::Arc;
 use std::time::Duration;
 
 pub use console::log_format::LogFormat;
 pub use log::LevelFilter;
 use messages::ClusterId;
+use servers::net::socket::Encryption;
+use servers::transport::{self, Network};
 use states::Micros;
 
 pub use address::{Address, NoAddress};
@@ -170,6 +174,23 @@ impl Transport {
         ("libzmq", Transport::LibZmq),
         ("tcp", Transport::Tcp),
     ];
+
+    /// Returns a network of this kind. `peers` has the members' addresses by their names.
+    #[doc(hidden)]
+    pub fn network(
+        self,
+        listen: String,
+        peers: BTreeMap<String, String>,
+        encryption: Option<Arc<dyn Encryption>>,
+    ) -> Network {
+        match self {
+            #[cfg(feature = "zeromq")]
+            Transport::ZeroMq => transport::zeromq::ZeroMq::network(listen, peers, encryption),
+            #[cfg(feature = "libzmq")]
+            Transport::LibZmq => transport::libzmq::network(listen, peers),
+            Transport::Tcp => transport::tcp::Tcp::network(listen, peers, encryption),
+        }
+    }
 }
 
 /// A configuration, and the source of each value.

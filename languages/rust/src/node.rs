@@ -3,15 +3,19 @@
 use std::io::{Error, ErrorKind};
 use std::net::TcpListener;
 use std::path::PathBuf;
+use std::time::Duration;
 
 use anyhow::Context;
+use config::Config;
+use config::extended::Extended;
 use messages::NodeId;
+use runtime::assembly::node_settings;
 use servers::group::status::Leadership;
+use servers::lifecycle::Start;
 use servers::node::creation;
 use servers::node::mailbox::Mailbox;
-use servers::node::start::{Node, NodeSettings};
+use servers::node::start::Node;
 use servers::storage::Options;
-use states::{Config, Micros};
 use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
 use tokio::task::JoinSet;
 use tonic::transport::Server;
@@ -27,10 +31,10 @@ use crate::proto::peer_server::PeerServer;
 
 /// Time between two heartbeats, and the minimum election timeout, as `languages/raft.proto` has
 /// them.
-const HEARTBEAT: Micros = Micros(100_000);
-const ELECTION: Micros = Micros(500_000);
+const HEARTBEAT: Duration = Duration::from_millis(100);
+const ELECTION: Duration = Duration::from_millis(500);
 /// Maximum time from the arrival of a call to its answer.
-const CLIENT_TIMEOUT: Micros = Micros(2_000_000);
+const CLIENT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// What a node needs to know.
 #[derive(Clone, Debug)]
@@ -69,30 +73,21 @@ pub fn start(
     let peers = Peers::new(identity.clone(), digests.clone(), fatal_sender);
     let members = identity.members.clone();
     let address = move |leader: NodeId| members.get(&leader).cloned();
-    let node = NodeSettings {
-        folder: data.clone(),
-        is_older: false,
-        above: creation::present(),
-        configured: Default::default(),
-        expected: identity.expected(),
-        log: Options::default(),
-        network: peers.network(),
-        config: Config { heartbeat: HEARTBEAT, election: ELECTION, ..Config::default() },
+    let mut config = Extended::from(Config {
+        data: data.clone(),
+        heartbeat: HEARTBEAT,
+        election: ELECTION,
         client_timeout: CLIENT_TIMEOUT,
-        max_busy: Micros(0), // the protocol has no reply without a call
-        log_bytes: u64::MAX,
-        vacates_from: u64::MAX,
-        waiting_bytes: 64 << 20,
-        snapshot_bytes: 16 << 20,
         snapshot_rate: 64 << 20,
-        rises: false, // the protocol has no levels
-        priority: 0,
-        sentinel: None,
-        verify_every: servers::node::start::VERIFY_EVERY.into(),
-        on_leadership: Box::new(move |now| {
-            on_leadership(now, now.leader.and_then(&address).as_deref());
-        }),
-    };
+        ..Config::default()
+    });
+    config.max_busy = Duration::ZERO; // the protocol has no reply without a call
+    let start =
+        Start { identity, above: creation::present(), is_rolled_back: false, members: Vec::new() };
+    let mut node = node_settings(&config, &start, peers.network());
+    node.on_leadership = Box::new(move |now| {
+        on_leadership(now, now.leader.and_then(&address).as_deref());
+    });
     let serve = move |mailbox| serve(listener, peers, mailbox);
     let node = Node::start(node, Strings::new(digests), serve)?;
     Ok(Running { node, fatal })

@@ -7,6 +7,7 @@ use std::time::Duration;
 use std::{fmt, io};
 
 use bytes::Bytes;
+use config::extended::Extended;
 use messages::{Level, LogPosition, Operation};
 use servers::group::api::{ANY_AGE, Batch, NoSnapshot, Outcome, Snapshot, Status};
 use servers::group::levels::NotRaised;
@@ -15,7 +16,6 @@ use servers::lifecycle::directory::prepare_hashed;
 use servers::machine::StateMachine;
 use servers::node::clock::now;
 use servers::node::mailbox::Mailbox;
-use servers::node::start::{NodeSettings, VERIFY_EVERY};
 use servers::node::{checks, creation};
 use servers::storage::{Identity, Options, WalError};
 #[cfg(feature = "zeromq")]
@@ -29,9 +29,6 @@ pub use servers::node::start::StartError;
 
 /// Maximum size of a command or query in bytes; well below that of a frame between nodes.
 pub const MAX_COMMAND: usize = 4 << 20;
-/// Maximum total size of the commands and queries that wait on a node, in bytes. Further ones are
-/// refused.
-const WAITING_BYTES: usize = 64 << 20;
 
 /// Configuration of a node.
 #[derive(Clone, Debug)]
@@ -320,33 +317,16 @@ where
 {
     let log = Options::default();
     let start = prepare_hashed(&config.data, identity, &log).map_err(StartError::Storage)?;
-    let usual = servers::group::server::Settings::default();
-    let settings = NodeSettings {
-        folder: config.data,
-        is_older: start.is_rolled_back,
-        above: start.above,
-        configured: Default::default(),
-        expected: identity.expected(),
-        log,
-        network,
-        config: states::Config {
-            heartbeat: config.heartbeat.into(),
-            election: config.election.into(),
-            ..states::Config::default()
-        },
-        client_timeout: config.timeout.into(),
-        waiting_bytes: WAITING_BYTES,
-        max_busy: usual.max_busy,
-        snapshot_bytes: usual.snapshot_bytes,
-        log_bytes: usual.log_bytes,
-        vacates_from: usual.vacates_from,
-        snapshot_rate: usual.snapshot_rate,
-        rises: true,
-        priority: usual.priority,
-        sentinel: None,
-        verify_every: VERIFY_EVERY.into(),
-        on_leadership: Box::new(|_| {}),
-    };
+    let Config { data, timeout: client_timeout, heartbeat, election, .. } = config;
+    let mut config = Extended::from(config::Config {
+        data,
+        client_timeout,
+        heartbeat,
+        election,
+        ..Default::default()
+    });
+    config.rises = true;
+    let settings = runtime::assembly::node_settings(&config, &start, network);
     servers::node::start::Node::start(settings, machine, |mailbox: Mailbox| async move {
         mailbox.stopping().await;
     })

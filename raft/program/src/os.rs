@@ -2,16 +2,14 @@
 
 use std::{env, fs};
 
-use servers::os::{is_linux, kernel_file};
+use servers::os::is_linux;
 
 /// Returns the machine's RAM in bytes.
 pub fn ram() -> Option<u64> {
     if !is_linux() {
         return allocator::os::physical_memory();
     }
-    let text = kernel_file("/proc/meminfo")?;
-    let total = text.lines().find_map(|line| line.strip_prefix("MemTotal:"))?;
-    Some(total.split_whitespace().next()?.parse::<u64>().ok()? << 10)
+    runtime::memory::ram()
 }
 
 /// Returns the memory that the process has now, in bytes; on Linux without files (proc_pid_statm(5)).

@@ -73,6 +73,8 @@ pub struct NodeSettings {
     pub rises: bool,
     /// See [`Settings::priority`].
     pub priority: u64,
+    /// See [`Settings::version`].
+    pub version: u32,
     /// See [`Settings::sentinel`].
     pub sentinel: Option<String>,
     /// Interval at which data and files are checked: see [`Settings::verify_every`].
@@ -294,6 +296,7 @@ where
         snapshot_rate: settings.snapshot_rate,
         rises: settings.rises,
         priority: settings.priority,
+        version: settings.version,
         sentinel: settings.sentinel,
         verify_every: settings.verify_every,
         ..Settings::default()

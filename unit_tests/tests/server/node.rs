@@ -71,6 +71,7 @@ impl Cluster {
             snapshot_bytes: 16 << 20,
             snapshot_rate: 12 << 20,
             rises: false,
+            version: 0,
             priority: 0,
             sentinel: None,
             verify_every: servers::node::start::VERIFY_EVERY.into(),

@@ -9,26 +9,26 @@ use std::net::TcpListener;
 use std::rc::Rc;
 use std::time::Duration;
 
-use anyhow::Context;
-use client::status::{Name, Names};
 use config::extended::Extended;
-use config::{Config, OFF, Transport};
-use messages::{Contact, NodeId};
+use config::{Config, OFF};
+use console::logging;
+use messages::NodeId;
 use redis_server::http::Http;
 use redis_server::sentinel::Sentinel;
 use redis_server::{Access, RedisServer};
+use runtime::assembly::{self, members, silent_after};
+use runtime::memory::Allowance;
+use runtime::{NotStarted, Security, ports};
 use rustix::net::sockopt;
 use servers::lifecycle::{Standing, Start};
 use servers::machine::StateMachine;
 use servers::net::listen::Claimed;
-use servers::node::addresses::Configured;
 use servers::node::clock;
-use servers::node::driver::OnLeadership;
 use servers::node::mailbox::Mailbox;
-use servers::node::start::{Node, NodeSettings};
-use servers::storage::{self, Expected, Identity, Options};
-use servers::transport;
-use states::{Micros, Role};
+use servers::node::start::Node;
+use servers::storage::application::Application;
+use servers::storage::{self, Identity};
+use states::Role;
 use store::Store;
 use store::capacity::{Host, Policy, Setting};
 use store::users::mirror::Mirror;
@@ -36,7 +36,7 @@ use tokio::sync::watch;
 
 use self::clients::Clients;
 use super::listen;
-use crate::allowance::Allowance;
+use crate::os::ram;
 
 /// Time without data from a client after which the system checks whether it is still there. Redis
 /// has the same default.
@@ -45,17 +45,8 @@ const SILENCE: Duration = Duration::from_secs(300);
 const ASKED: u32 = 3;
 /// Interval of the checks whether a silent client is still there.
 const ASKED_EVERY: Duration = Duration::from_secs(100);
-/// Size of a snapshot from which a node does not hold it in memory beside its old data, in bytes.
-const LARGE_SNAPSHOT: u64 = 8 << 20;
 /// Interval at which a stopping node checks whether the last clients have their replies.
 const LAST_CLIENTS: Duration = Duration::from_millis(2);
-
-/// Returns the sizes of the log's files.
-pub fn log_options(config: &Config) -> Options {
-    let default = Options::default();
-    let first_segment = default.first_segment.min(config.segment);
-    Options { first_segment, segment: config.segment }
-}
 
 /// Starts the node that the configuration describes. Its data folder must have been initialized
 /// before. Listens for clients before other nodes can hear of this one. `machine` may wrap the
@@ -64,17 +55,16 @@ pub fn start<M: StateMachine + 'static>(
     config: Extended,
     start: &Start,
     standing: watch::Receiver<Standing>,
-    tls: Option<&tls::Node>,
+    security: &Security,
     machine: impl FnOnce(Store) -> M,
-    on_leadership: OnLeadership,
-) -> anyhow::Result<Node> {
-    let allowance = allowance(&config);
-    let (config, identity) = (&config.fitted(allowance.memory()), &start.identity);
+) -> Result<Node, NotStarted> {
+    let allowance = Allowance::of(&config);
+    let (config, identity) = (&config.fitted(allowance.memory(ram())), &start.identity);
     let users = Mirror::default();
     let store = Store::mirrored(users.clone());
     let (events, machine) = (store.events(), machine(store));
-    let server = server_settings(config, identity, users, tls)?;
-    let listener = listen::for_clients(config, notice_vanished)?;
+    let server = server_settings(config, identity, users, security);
+    let listener = ports::for_clients(config, notice_vanished)?;
     if let Some(system) = storage::needs_room_to_overwrite(&config.data) {
         log::warn!(
             "{} is on {system}, which needs free space even to overwrite data: if it fills up, \
@@ -87,25 +77,8 @@ pub fn start<M: StateMachine + 'static>(
     let sentinel = sentinel.map(|claimed| (claimed, config.sentinel_name.clone()));
     let http = listen::for_http(&config.http_listen)?;
     let (host, patience, mode) = (host(config), config.client_timeout, config.mode);
-    let (own_tls, listed) = (tls.cloned(), config.members.len());
-    let admin = admin::Settings {
-        application: None,
-        names: names(config, identity),
-        data: config.data.clone(),
-        segment: config.segment,
-        snapshot_rate: config.snapshot_rate,
-        listed,
-        locks: admin::locks::of(config),
-        certificates: Box::new(move || {
-            let ends = own_tls.as_ref().map(tls::Node::ends).unwrap_or_default();
-            let warning = tls::expiry::trouble(&ends);
-            admin::Certificates {
-                ends: ends.iter().map(|end| (end.key, end.at)).collect(),
-                warning,
-            }
-        }),
-        dialer: client::login::dialer(),
-    };
+    let listed = config.members.len();
+    let admin = assembly::admin_settings(config, identity, security, &Application::Store);
     let serve = move |mailbox: Mailbox| {
         let server = RedisServer::new(server).on_host(host).with_events(events, patience);
         let server = server.with_listed(listed).with_unique_ids();
@@ -113,23 +86,16 @@ pub fn start<M: StateMachine + 'static>(
         let clients = Clients { admin: admin::Admin::new(admin, mailbox, standing), server };
         serve_clients(listener, sentinel, http, clients, allowance)
     };
-    let mut settings = node_settings(config, start, tls, on_leadership);
+    let mut settings =
+        assembly::node_settings(config, start, assembly::network(config, start, security));
+    settings.on_leadership = Box::new(|now| logging::stands(now.term, now.role));
     settings.sentinel = Some(told);
     Ok(Node::start(settings, machine, serve)?)
 }
 
 /// Returns how many bytes of data the node's memory allows.
 pub fn capacity(config: &Extended) -> u64 {
-    Host { memory: allowance(config).memory(), ..host(config) }.safe_limit()
-}
-
-fn allowance(config: &Extended) -> Allowance {
-    let host = |member: &config::Member| Some(member.peer.rsplit_once(':')?.0.to_owned());
-    let own = config.me().and_then(host);
-    Allowance {
-        configured: Some(config.memory).filter(|bytes| *bytes > 0),
-        nodes: config.members.iter().filter(|member| host(member) == own).count() as u64,
-    }
+    Host { memory: Allowance::of(config).memory(ram()), ..host(config) }.safe_limit()
 }
 
 /// Returns what the node tells the cluster of its memory. A default states nothing.
@@ -139,86 +105,12 @@ fn host(config: &Extended) -> Host {
     Host { memory: config.memory, configured: Setting { bytes, policy } }
 }
 
-fn node_settings(
-    config: &Extended,
-    start: &Start,
-    tls: Option<&tls::Node>,
-    on_leadership: OnLeadership,
-) -> NodeSettings {
-    let peers = config.members.iter().map(|member| (member.name.clone(), member.peer.clone()));
-    let (listen, peers) = (config.peer_listen.clone(), peers.collect());
-    let encryption = tls.and_then(tls::Node::for_peers);
-    let network = match config.transport {
-        #[cfg(feature = "zeromq")]
-        Transport::ZeroMq => transport::zeromq::ZeroMq::network(listen, peers, encryption),
-        #[cfg(feature = "libzmq")]
-        Transport::LibZmq => transport::libzmq::network(listen, peers),
-        Transport::Tcp => transport::tcp::Tcp::network(listen, peers, encryption),
-    };
-    let configured = |member: &config::Member| {
-        let config::Member { name, client, peer } = member.clone();
-        (name, Configured { peer, client })
-    };
-    let is_listed =
-        |member: &Contact| members(config, &start.identity).any(|(id, _)| id == member.node);
-    let unlisted = start.members.iter().filter(|member| !is_listed(member));
-    NodeSettings {
-        folder: config.data.clone(),
-        expected: Expected { cluster: config.cluster, name: config.name.clone() },
-        is_older: start.is_rolled_back,
-        above: start.above,
-        log: log_options(config),
-        network: network.with_members(unlisted.map(|it| (it.node, it.peer.clone())).collect()),
-        configured: config.members.iter().map(configured).collect(),
-        config: config.rules(),
-        client_timeout: Micros::from(config.client_timeout),
-        waiting_bytes: usize::try_from(config.max_waiting).unwrap_or(usize::MAX),
-        max_busy: Micros::from(config.max_busy),
-        snapshot_bytes: config.snapshot,
-        log_bytes: config.memory / 8,
-        vacates_from: LARGE_SNAPSHOT,
-        snapshot_rate: config.snapshot_rate,
-        rises: config.rises,
-        priority: config.priority,
-        sentinel: None,
-        verify_every: Micros::from(config.verify),
-        on_leadership,
-    }
-}
-
-/// Returns each configured member with its id.
-pub fn members<'a>(
-    config: &'a Config,
-    identity: &'a Identity,
-) -> impl Iterator<Item = (NodeId, config::Member)> + 'a {
-    let members = config.members.iter();
-    members.filter_map(|member| Some((identity.member(&member.name)?, member.clone())))
-}
-
-fn names(config: &Config, identity: &Identity) -> Names {
-    let name = |(id, member): (NodeId, config::Member)| {
-        let config::Member { name, client, peer } = member;
-        Name { id, name, client, peer }
-    };
-    Names {
-        cluster: identity.cluster,
-        members: members(config, identity).map(name).collect(),
-        silent_after: silent_after(config),
-        transport: config.transport.to_string(),
-    }
-}
-
-/// Returns the time without a leader's messages after which an election has certainly begun.
-fn silent_after(config: &Config) -> Duration {
-    config.election.mul_f64(1.5)
-}
-
 fn server_settings(
     config: &Config,
     identity: &Identity,
     users: Mirror,
-    tls: Option<&tls::Node>,
-) -> anyhow::Result<redis_server::Settings> {
+    security: &Security,
+) -> redis_server::Settings {
     let member = |(id, member): (NodeId, config::Member)| {
         let config::Member { name, client, peer } = member;
         (id, redis_server::Member { name, client, peer })
@@ -226,24 +118,24 @@ fn server_settings(
     let members: BTreeMap<NodeId, redis_server::Member> =
         members(config, identity).map(member).collect();
     let max_clients = listen::reserve_descriptors(config.max_clients);
-    Ok(redis_server::Settings {
+    redis_server::Settings {
         node: identity.node,
         members,
-        port: listen::port(&config.client_listen),
-        max_request: usize::try_from(config.max_request).context("max_request")?,
-        max_clients: usize::try_from(max_clients).context("max_clients")?,
+        port: ports::port(&config.client_listen),
+        max_request: usize::try_from(config.max_request).unwrap_or(usize::MAX),
+        max_clients: usize::try_from(max_clients).unwrap_or(usize::MAX),
         write_stall: config.stall,
         access: Access {
             password: config.password.clone(),
             protected: config.protected && !config.tls.client_certificates,
-            encryption: tls.and_then(tls::Node::for_clients),
+            encryption: security.clients.clone(),
             users: Some(users),
         },
         unavailable: config.unavailable,
         silent_after: silent_after(config),
         clock: clock::now,
         wall: clock::wall,
-    })
+    }
 }
 
 /// Makes the system close connections to clients whose host has vanished. Accepted connections
@@ -287,7 +179,7 @@ async fn serve_clients(
     tokio::task::spawn_local(crate::trimming::trim_when_calm(mailbox.clone()));
     tokio::task::spawn_local(crate::trimming::collect_in_steps());
     tokio::task::spawn_local(crate::defrag::keep_heap_dense(mailbox.clone(), Rc::clone(&server)));
-    tokio::task::spawn_local(allowance.watch(Rc::clone(&server)));
+    tokio::task::spawn_local(crate::allowance::watch(allowance, Rc::clone(&server)));
     tokio::task::spawn_local(Rc::clone(&clients).record_frames());
     tokio::task::spawn_local(redis_server::keep_memory_limit(
         Rc::clone(&server),

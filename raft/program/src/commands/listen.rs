@@ -11,9 +11,10 @@ use config::create::{CreatedNode, PEER_PORT_OFFSET};
 use config::extended::Extended;
 use config::tls::Mode;
 use config::{Config, Loaded, OFF, Origin, Setting};
-use console::exit::{self, Failure};
+use console::exit::Failure;
+use runtime::ports::{claim, port};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
-use servers::net::listen::{Claimed, Prepare};
+use servers::net::listen::Claimed;
 use servers::net::{names, outgoing};
 
 /// Number of file descriptors for everything but clients: log, peers, listeners and libraries.
@@ -21,38 +22,9 @@ const RESERVED: u64 = 128;
 /// Maximum time to look up a name on which only a warning depends.
 const LOOK_UP: Duration = Duration::from_millis(500);
 
-/// Returns the port of a `HOST:PORT`, or 0 if there is none.
-pub fn port(address: &str) -> u16 {
-    address.rsplit_once(':').and_then(|(_, port)| port.parse().ok()).unwrap_or(0)
-}
-
-/// Listens for clients. `prepare` sets the options of the sockets.
-pub fn for_clients(config: &Extended, prepare: Prepare) -> Result<Claimed, Failure> {
-    claim(
-        &config.client_listen,
-        prepare,
-        "clients",
-        if config.is_standalone { "--port" } else { "client.listen" },
-    )
-}
-
 /// Listens for Prometheus and probes, if that is configured.
 pub fn for_http(address: &str) -> Result<Option<Claimed>, Failure> {
     (address != OFF).then(|| claim(address, |_| Ok(()), "HTTP", "http.listen")).transpose()
-}
-
-fn claim(address: &str, prepare: Prepare, what: &str, key: &str) -> Result<Claimed, Failure> {
-    Claimed::claim(address, prepare).map_err(|error| {
-        let why = match error.kind() {
-            io::ErrorKind::AddrInUse => format!(
-                "port {} is in use{}; stop what listens there, or change {key}",
-                port(address),
-                outgoing::about(address)
-            ),
-            _ => format!("{error}; change {key}"),
-        };
-        Failure::new(exit::FAILED, format!("cannot listen for {what} at {address}: {why}"))
-    })
 }
 
 /// Listens for clients of Redis Sentinel. Without that port, the node serves all the same.
@@ -162,7 +134,7 @@ pub fn check_grpc(config: &Config, address: &str) -> Result<(), Failure> {
     };
     let text =
         format!("--grpc asks for no password and has no TLS, so it cannot be used with {conflict}");
-    Err(Failure::new(exit::CONFIGURATION, text))
+    Err(Failure::new(console::exit::CONFIGURATION, text))
 }
 
 fn is_loopback(address: &str) -> bool {

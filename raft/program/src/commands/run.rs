@@ -24,6 +24,7 @@ use console::logging::LogFormat;
 use console::outlet::Outlet;
 use console::signals::{self, Hangup, Stop};
 use console::{logging, units};
+use runtime::{Security, assembly};
 use servers::group::api::Status;
 use servers::lifecycle::Standing;
 use servers::lifecycle::directory::prepare_hashed;
@@ -53,25 +54,18 @@ pub fn run(options: options::Run) -> anyhow::Result<()> {
     let ports = ports(&options)?;
     let identity = creation::demonstration(&ports, options.port);
     let config = config(&options, transport, &identity);
-    let log = hosting::log_options(&config);
+    let log = assembly::log_options(&config);
     folder::claim(&config.data, &identity, options.fresh)?;
     let start = prepare_hashed(&config.data, &identity, &log)?;
     logging::start(&config.name, config.log_level, config.log_format);
     let stop = signals::take_over(Hangup::Stop).context("cannot install signal handlers")?;
     let (sender, changes) = unbounded_channel();
     let machine = |store| Watched::new(store, counter::question(), sender);
-    let on_leadership =
-        |now: servers::group::status::Leadership| logging::stands(now.term, now.role);
     let mut extended = Extended::from(config.clone());
     extended.rises = true;
-    let node = hosting::start(
-        extended,
-        &start,
-        watch::channel(Standing::default()).1,
-        None,
-        machine,
-        Box::new(on_leadership),
-    )?;
+    let standing = watch::channel(Standing::default()).1;
+    let node = hosting::start(extended, &start, standing, &Security::plain(), machine)
+        .map_err(Failure::from)?;
     let (outlet, closed) = stdout().context("cannot write to stdout")?;
     outlet.push(first_lines(&options, &config, &node.status()).into_bytes());
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();

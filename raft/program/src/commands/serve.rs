@@ -1,9 +1,7 @@
 //! `raft serve`: runs a node in the foreground, as a service does. Logs to stderr, and prints
 //! nothing on stdout. Must never touch the data directory, except as the node's lifecycle says.
 
-mod driver;
 mod listed;
-mod lobby;
 mod service;
 
 use anyhow::Context;
@@ -12,11 +10,14 @@ use config::{Address, Config, Loaded, PASSWORD_VARIABLE};
 use console::exit::{self, Failure};
 use console::logging;
 use console::signals::{self, Hangup};
+use runtime::{Driver, NotStarted, Security, Service, Settings, Stage};
+use servers::lifecycle::{Standing, Start};
+use servers::node::start::Node;
+use servers::storage::application::Application;
 use testbed::guard;
-use tokio::runtime;
+use tokio::sync::watch;
 
-use self::driver::Driver;
-use super::{check_config, listen};
+use super::{check_config, hosting, listen};
 use crate::options;
 
 /// Runs the subcommand.
@@ -36,13 +37,62 @@ pub fn serve(options: options::Serve) -> anyhow::Result<()> {
     warn_of_members(&config);
     let readable = listen::readable_secrets(&config, &loaded);
     readable.iter().for_each(|line| log::warn!("{line}"));
-    let stop = signals::take_over(Hangup::GoOn).context("cannot install signal handlers")?;
+    let mut stop = signals::take_over(Hangup::GoOn).context("cannot install signal handlers")?;
     if let Some(cluster) = &options.join {
         let more = listed::lacking(&config, cluster);
         config.members.extend(more);
     }
-    let runtime = runtime::Builder::new_current_thread().enable_time().build();
-    runtime.context("cannot start")?.block_on(Driver::new(options, config, tls).run(stop))
+    let mut security = tls.map_or_else(Security::plain, Security::from);
+    security.dialer = client::login::dialer(); // it also knows passwords
+    let settings = Settings {
+        capacity: hosting::capacity(&config),
+        config,
+        security,
+        application: Application::Store,
+        migrates: false,
+        join: options.join.as_deref().map(listed::addresses),
+    };
+    let store = Store {
+        #[cfg(feature = "grpc")]
+        grpc: options.grpc,
+    };
+    let stop = async {
+        stop.requested().await;
+        service::stops();
+    };
+    let executor = tokio::runtime::Builder::new_current_thread().enable_time().build();
+    Ok(executor.context("cannot start")?.block_on(Driver::new(settings, store).run(stop))?)
+}
+
+/// The key-value store, with its servers.
+struct Store {
+    #[cfg(feature = "grpc")]
+    grpc: Option<String>,
+}
+
+impl Service for Store {
+    fn start(
+        &mut self,
+        Settings { config, security, .. }: &Settings,
+        start: &Start,
+        standing: watch::Receiver<Standing>,
+    ) -> Result<Node, NotStarted> {
+        let node =
+            hosting::start(config.clone(), start, standing.clone(), security, |store| store)?;
+        #[cfg(feature = "grpc")]
+        if let Some(address) = &self.grpc {
+            grpc::store_clients::start(address, node.mailbox().clone(), standing)
+                .map_err(|error| Failure::new(exit::FAILED, format!("{error:#}")))?;
+        }
+        announce(config);
+        Ok(node)
+    }
+
+    fn on_stage(&mut self, stage: Stage) {
+        if let Stage::Bootstrap(status) = stage {
+            service::is_up(status);
+        }
+    }
 }
 
 fn load(options: &options::Serve) -> Result<(Extended, Loaded, Vec<String>), Failure> {

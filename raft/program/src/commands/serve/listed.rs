@@ -23,8 +23,8 @@ pub fn lacking(config: &Config, addresses: &str) -> Vec<Member> {
     members.into_iter().map(|(_, member)| member).filter(is_new).collect()
 }
 
-/// Returns the addresses of the other members, as `--join` takes them.
-pub fn others(config: &Config) -> String {
-    let others = config.members.iter().filter(|member| member.name != config.name);
-    Vec::from_iter(others.map(|member| &*member.client)).join(", ")
+/// Returns the addresses in the value of `--join`. A wrong one is reported when it is called.
+pub fn addresses(cluster: &str) -> Vec<String> {
+    Cluster::new(Some(cluster))
+        .map_or_else(|_| vec![cluster.to_owned()], |it| it.addresses().to_vec())
 }

@@ -1,0 +1,120 @@
+//! Turns a configuration into the settings of a node's parts, for every kind of node.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use admin::status::{Name, Names};
+use config::Config;
+use config::extended::Extended;
+use messages::{Contact, NodeId};
+use servers::lifecycle::Start;
+use servers::node::addresses::Configured;
+use servers::node::start::NodeSettings;
+use servers::storage::application::Application;
+use servers::storage::{Identity, Options};
+use servers::transport::Network;
+use states::Micros;
+
+use crate::Security;
+
+/// Size of a snapshot from which a node does not hold it in memory beside its old data, in bytes.
+const LARGE_SNAPSHOT: u64 = 8 << 20;
+
+/// Returns the sizes of the log's files.
+pub fn log_options(config: &Config) -> Options {
+    let default = Options::default();
+    let first_segment = default.first_segment.min(config.segment);
+    Options { first_segment, segment: config.segment }
+}
+
+/// Returns the connections to the listed members, and to those that a leader has named.
+pub fn network(config: &Config, start: &Start, security: &Security) -> Network {
+    let peers = config.members.iter().map(|member| (member.name.clone(), member.peer.clone()));
+    let (listen, peers) = (config.peer_listen.clone(), peers.collect());
+    let network = config.transport.network(listen, peers, security.peers.clone());
+    let is_listed =
+        |member: &Contact| members(config, &start.identity).any(|(id, _)| id == member.node);
+    let unlisted = start.members.iter().filter(|member| !is_listed(member));
+    network.with_members(unlisted.map(|it| (it.node, it.peer.clone())).collect())
+}
+
+/// Returns the settings of a node. Its memory is unlimited unless the configuration is
+/// [fitted](Extended::fitted).
+pub fn node_settings(config: &Extended, start: &Start, network: Network) -> NodeSettings {
+    let configured = |member: &config::Member| {
+        let config::Member { name, client, peer } = member.clone();
+        (name, Configured { peer, client })
+    };
+    let if_limited = |bytes| if config.memory == 0 { u64::MAX } else { bytes };
+    NodeSettings {
+        folder: config.data.clone(),
+        expected: start.identity.expected(),
+        is_older: start.is_rolled_back,
+        above: start.above,
+        log: log_options(config),
+        network,
+        configured: config.members.iter().map(configured).collect(),
+        config: config.rules(),
+        client_timeout: Micros::from(config.client_timeout),
+        waiting_bytes: usize::try_from(config.max_waiting).unwrap_or(usize::MAX),
+        max_busy: Micros::from(config.max_busy),
+        snapshot_bytes: config.snapshot,
+        log_bytes: if_limited(config.memory / 8),
+        vacates_from: if_limited(LARGE_SNAPSHOT),
+        snapshot_rate: config.snapshot_rate,
+        rises: config.rises,
+        priority: config.priority,
+        sentinel: None,
+        verify_every: Micros::from(config.verify),
+        version: 0,
+        on_leadership: Box::new(|_| {}),
+    }
+}
+
+/// Returns the settings of a node's administration.
+pub fn admin_settings(
+    config: &Extended,
+    identity: &Identity,
+    security: &Security,
+    application: &Application,
+) -> admin::Settings {
+    let certificates = Arc::clone(&security.certificates);
+    admin::Settings {
+        application: application.name().map(str::to_owned),
+        names: names(config, identity),
+        data: config.data.clone(),
+        segment: config.segment,
+        snapshot_rate: config.snapshot_rate,
+        listed: config.members.len(),
+        locks: admin::locks::of(config),
+        certificates: Box::new(move || certificates()),
+        dialer: security.dialer.clone(),
+    }
+}
+
+/// Returns each configured member with its id.
+pub fn members<'a>(
+    config: &'a Config,
+    identity: &'a Identity,
+) -> impl Iterator<Item = (NodeId, config::Member)> + 'a {
+    let members = config.members.iter();
+    members.filter_map(|member| Some((identity.member(&member.name)?, member.clone())))
+}
+
+fn names(config: &Config, identity: &Identity) -> Names {
+    let name = |(id, member): (NodeId, config::Member)| {
+        let config::Member { name, client, peer } = member;
+        Name { id, name, client, peer }
+    };
+    Names {
+        cluster: identity.cluster,
+        members: members(config, identity).map(name).collect(),
+        silent_after: silent_after(config),
+        transport: config.transport.to_string(),
+    }
+}
+
+/// Returns the time without a leader's messages after which an election has certainly begun.
+pub fn silent_after(config: &Config) -> Duration {
+    config.election.mul_f64(1.5)
+}

@@ -1,0 +1,296 @@
+//! Performs the actions of the node's [lifecycle](servers::lifecycle) on real disks and sockets,
+//! and supplies its facts. Must never decide anything.
+
+use std::future::pending;
+use std::pin::pin;
+use std::thread;
+use std::time::Duration;
+
+use config::extended::Extended;
+use console::exit::{self, Failure};
+use console::text;
+use messages::Contact;
+use servers::lifecycle::{
+    self, Action, Directory, Exit, Fact, Host, Lifecycle, Origin, REPLACEMENT_INTERVAL, Report,
+    Standing, Start, directory,
+};
+use servers::node::founding::Offer;
+use servers::node::start::Node;
+use servers::node::{clock, creation};
+use servers::storage::application::{self, Application};
+use servers::storage::{self, FolderDisk, Options};
+use tokio::sync::{mpsc, watch};
+
+use crate::lobby::{self, Lobby};
+use crate::{NotStarted, Security, assembly};
+
+/// What a driver needs to know.
+pub struct Settings {
+    /// The node's configuration.
+    pub config: Extended,
+    /// Its secret and certificates.
+    pub security: Security,
+    /// Whose node it is.
+    pub application: Application,
+    /// It may take over a directory of `Node::start`.
+    pub migrates: bool,
+    /// The operator has told it to ask the cluster at these addresses for membership.
+    pub join: Option<Vec<String>>,
+    /// The amount of data that fits into its memory, in bytes.
+    pub capacity: u64,
+}
+
+/// A state machine, and what answers at the port for clients.
+pub trait Service {
+    /// Starts an incarnation with a new machine. It must answer `RAFT.STATUS` at that port.
+    ///
+    /// # Errors
+    /// If the node does not start.
+    fn start(
+        &mut self,
+        settings: &Settings,
+        start: &Start,
+        standing: watch::Receiver<Standing>,
+    ) -> Result<Node, NotStarted>;
+
+    /// Learns what the driver does while no incarnation runs.
+    fn on_stage(&mut self, stage: Stage);
+}
+
+/// What a driver does while no incarnation runs.
+#[derive(Clone, Copy, Debug)]
+pub enum Stage<'a> {
+    /// It answers at its port without a cluster, and has this to say.
+    Bootstrap(&'a str),
+    /// Its directory is empty or damaged, so it cannot start before others answer.
+    NeedsOthers,
+    /// An incarnation has stopped.
+    Stopped,
+}
+
+/// Runs one node, through all its incarnations.
+pub struct Driver<S> {
+    settings: Settings,
+    service: S,
+    lifecycle: Lifecycle,
+    facts: (mpsc::UnboundedSender<Fact>, mpsc::UnboundedReceiver<Fact>),
+    standing: watch::Sender<Standing>,
+    /// Keeps the directory locked while no node has it.
+    disk: Option<FolderDisk>,
+    is_intact: bool,
+    lobby: Option<Lobby>,
+    node: Option<Node>,
+}
+
+impl<S: Service> Driver<S> {
+    /// Creates a driver that has not looked at its directory yet.
+    pub fn new(settings: Settings, service: S) -> Driver<S> {
+        let config = &settings.config;
+        let others = config.members.iter().filter(|member| member.name != config.name);
+        let host = |it: &config::Member| Host { name: it.name.clone(), address: it.client.clone() };
+        let lifecycle = Lifecycle::new(lifecycle::Settings {
+            name: config.name.clone(),
+            directory: config.data.display().to_string(),
+            others: others.map(host).collect(),
+            origin: match config.forms_itself {
+                true => Origin::Bootstrap(config.pinned()),
+                false => Origin::Created(config.cluster),
+            },
+            is_standalone: config.is_standalone,
+            readmits: config.readmit,
+            replacement_interval: REPLACEMENT_INTERVAL,
+            joins: settings.join.is_some(),
+            capacity: settings.capacity,
+            heartbeat: config.heartbeat.into(),
+            election: config.election.into(),
+        });
+        let (facts, standing) = (mpsc::unbounded_channel(), watch::Sender::default());
+        Driver {
+            settings,
+            service,
+            lifecycle,
+            facts,
+            standing,
+            disk: None,
+            is_intact: false,
+            lobby: None,
+            node: None,
+        }
+    }
+
+    /// Runs until `stop` resolves. Blocks its thread while it uses the disk.
+    ///
+    /// # Errors
+    /// If the lifecycle refuses to go on, or the node fails.
+    pub async fn run(mut self, stop: impl Future<Output = ()>) -> Result<(), Failure> {
+        let mut stop = pin!(stop);
+        self.refuse_foreign(application::at(&self.settings.config.data))?;
+        self.perform(Action::Inspect).await?;
+        loop {
+            let deadline = self.lifecycle.deadline();
+            let span = Duration::from_micros(deadline.map_or(0, |at| (at - clock::now()).0));
+            let fact = tokio::select! {
+                biased;
+                () = &mut stop => break,
+                () = stopping(self.node.as_ref()) => break,
+                Some(fact) = self.facts.1.recv() => fact,
+                () = tokio::time::sleep(span), if deadline.is_some() => Fact::Tick(self.report()),
+            };
+            for action in self.lifecycle.step((clock::now(), clock::wall()), fact) {
+                self.perform(action).await?;
+            }
+        }
+        self.stop_node().await
+    }
+
+    async fn perform(&mut self, action: Action) -> Result<(), Failure> {
+        match action {
+            Action::Inspect => {
+                let found = self.inspect()?;
+                self.note(found);
+            }
+            Action::Ask { round, address, timeout } => {
+                if !self.is_intact {
+                    self.service.on_stage(Stage::NeedsOthers);
+                }
+                let (dialer, own) =
+                    (self.settings.security.dialer.clone(), self.settings.application.clone());
+                self.in_background(move || {
+                    let answer =
+                        lobby::ask(&dialer, &own, &address, Duration::from_micros(timeout.0));
+                    Fact::Answer { round, address, answer }
+                });
+            }
+            Action::Offer(..) if self.settings.config.is_standalone => {} // no other node asks
+            Action::Offer(offer, why) => self.offer(&offer, &why)?,
+            Action::Create(new) => {
+                let mut disk = self.take_disk()?;
+                directory::create(&mut disk, &new, &Options::default(), creation::seed())?;
+                self.lobby = None;
+            }
+            Action::Start(start) => self.start(&start)?,
+            Action::Join => {
+                let others =
+                    self.lifecycle.settings().others.iter().map(|host| host.address.clone());
+                let cluster = self.settings.join.clone().unwrap_or_else(|| others.collect());
+                let dialer = self.settings.security.dialer.clone();
+                let own =
+                    self.settings.config.me().map(|own| own.client.clone()).unwrap_or_default();
+                self.in_background(move || {
+                    Fact::Joined(dialer.join(&cluster, &own).map_err(|error| error.to_string()))
+                });
+            }
+            Action::Publish(standing) => drop(self.standing.send_replace(standing)),
+            Action::Stop => self.stop_node().await?,
+            Action::Quarantine => {
+                self.disk = None;
+                let quarantine = storage::set_aside(&self.settings.config.data)?;
+                log::warn!(
+                    "this node resyncs from the others. Its old files are quarantined in {}; \
+                     delete them when you no longer need them",
+                    quarantine.display()
+                );
+            }
+            Action::Log(level, line) => {
+                log::log!(level, "{line}");
+                if self.lobby.is_some() {
+                    self.service.on_stage(Stage::Bootstrap(&text::plain(&line)));
+                }
+            }
+            Action::Exit(Exit::Storage(error)) => return Err(error.into()),
+            Action::Exit(Exit::Refused(why)) => return Err(Failure::new(exit::DATA, why)),
+        }
+        Ok(())
+    }
+
+    /// Supplies a fact from a thread that ends by its own timeouts.
+    fn in_background(&self, find: impl FnOnce() -> Fact + Send + 'static) {
+        let facts = self.facts.0.clone();
+        thread::spawn(move || drop(facts.send(find())));
+    }
+
+    fn inspect(&mut self) -> Result<Directory, Failure> {
+        let data = &self.settings.config.data;
+        let disk = match self.settings.config.forms_itself {
+            _ if storage::is_half_aside(data) => return Ok(Directory::HalfQuarantined),
+            true => FolderDisk::create(data)?,
+            false if data.exists() => FolderDisk::open(data)?,
+            false => return Ok(Directory::Empty(None)),
+        };
+        self.refuse_foreign(application::of(&disk)?)?;
+        Ok(directory::inspect(self.disk.insert(disk), self.lifecycle.settings(), creation::seed())?)
+    }
+
+    fn note(&mut self, found: Directory) {
+        self.is_intact = matches!(found, Directory::Intact(_));
+        self.facts.0.send(Fact::Directory(found)).expect("this has the receiver");
+    }
+
+    fn refuse_foreign(&self, found: Option<Application>) -> Result<(), Failure> {
+        let Settings { config, application, migrates, .. } = &self.settings;
+        match found.and_then(|found| application.refusal(&found, *migrates)) {
+            Some(why) => Err(Failure::new(exit::DATA, format!("{} {why}", config.data.display()))),
+            None => Ok(()),
+        }
+    }
+
+    /// Returns the directory, now that it is known to be this application's, and names it so.
+    fn take_disk(&mut self) -> Result<FolderDisk, Failure> {
+        let mut disk =
+            self.disk.take().map_or_else(|| FolderDisk::create(&self.settings.config.data), Ok)?;
+        if let Some(name) = self.settings.application.name() {
+            application::mark(&mut disk, name)?;
+        }
+        Ok(disk)
+    }
+
+    fn offer(&mut self, offer: &Offer, why: &str) -> Result<(), Failure> {
+        if let Some(lobby) = &self.lobby {
+            lobby.show(offer, why);
+        } else {
+            self.lobby = Some(Lobby::open(&self.settings, offer, why)?);
+            self.service.on_stage(Stage::Bootstrap("asks the other members"));
+        }
+        Ok(())
+    }
+
+    fn start(&mut self, start: &Start) -> Result<(), Failure> {
+        drop(self.take_disk()?);
+        let cluster = start.identity.cluster;
+        self.settings.config.cluster = cluster;
+        match self.service.start(&self.settings, start, self.standing.subscribe()) {
+            Ok(node) => self.node = Some(node),
+            Err(NotStarted::Damaged(error)) => {
+                self.note(Directory::Damaged { cluster: Some(cluster), error })
+            }
+            Err(NotStarted::Failed(failure)) => return Err(failure),
+        }
+        Ok(())
+    }
+
+    async fn stop_node(&mut self) -> Result<(), Failure> {
+        let Some(mut node) = self.node.take() else { return Ok(()) };
+        node.stop();
+        node.ended().await.map_err(|error| Failure::new(exit::STORAGE, error.to_string()))?;
+        self.service.on_stage(Stage::Stopped);
+        log::info!("stopped");
+        Ok(())
+    }
+
+    fn report(&self) -> Option<Report> {
+        let node = self.node.as_ref()?;
+        let configured = assembly::members(&self.settings.config, node.identity()).map(
+            |(node, config::Member { name, client, peer })| Contact { node, name, peer, client },
+        );
+        let (status, check) = node.mailbox().checked_status();
+        Some(Report::new(self.settings.config.cluster, &status, check, &Vec::from_iter(configured)))
+    }
+}
+
+/// Resolves when the node stops by itself, as after a failure of its disk.
+async fn stopping(node: Option<&Node>) {
+    match node {
+        Some(node) => node.mailbox().stopping().await,
+        None => pending().await,
+    }
+}

@@ -1,0 +1,163 @@
+//! The service of a node that an application embeds: a machine from its factory, the administrative
+//! port, and HTTP.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use admin::Admin;
+use config::OFF;
+use config::extended::Extended;
+use console::exit::Failure;
+use servers::lifecycle::{Standing, Start};
+use servers::machine::StateMachine;
+use servers::net::listen::Claimed;
+use servers::node::mailbox::Mailbox;
+use servers::node::start::Node;
+use servers::storage::application::Application;
+use states::{Micros, Role};
+use tokio::sync::watch;
+use tokio::task::spawn_local;
+
+use crate::error::failed;
+use crate::{Driver, NotStarted, Security, Service, Settings, Stage, assembly, memory, ports};
+
+/// The RAM that is assumed where the system does not tell it.
+const UNKNOWN_RAM: u64 = 1 << 30;
+/// Interval at which a leader checks that the cluster has its lease.
+const LEASE_INTERVAL: Duration = Duration::from_millis(250);
+
+/// What an application says of its node.
+pub struct Embedded {
+    /// The application's name.
+    pub application: String,
+    /// The version of this program.
+    pub version: u32,
+    /// The lease that the node sets for the cluster while it leads.
+    pub lease: Option<Duration>,
+    /// The cluster was created by `Node::start`.
+    pub migrates: bool,
+    /// All other settings.
+    pub config: Extended,
+}
+
+/// What the service tells its handles.
+#[derive(Default)]
+pub(crate) struct Published {
+    pub mailbox: watch::Sender<Option<Mailbox>>,
+    pub admin: watch::Sender<Option<Arc<Admin>>>,
+    /// The node has come as far as it can without the others.
+    pub needs_others: watch::Sender<bool>,
+}
+
+impl Published {
+    pub fn withdraw_node(&self) {
+        self.mailbox.send_replace(None);
+        self.admin.send_replace(None);
+    }
+}
+
+struct Host<'a, F> {
+    embedded: &'a Embedded,
+    factory: F,
+    published: &'a Published,
+}
+
+impl Embedded {
+    /// Runs the node until `stop` resolves or it fails.
+    pub(crate) async fn run<M: StateMachine + 'static>(
+        &self,
+        factory: impl FnMut() -> M,
+        published: &Published,
+        stop: impl Future<Output = ()>,
+    ) -> Result<(), Failure> {
+        let ram = memory::ram().unwrap_or(UNKNOWN_RAM);
+        let available = memory::Allowance::of(&self.config).memory(Some(ram));
+        let config = self.config.clone().fitted(available);
+        let security = Security::start(&config)?;
+        // A new node needs most of them only once it has a cluster, which is too late to tell.
+        drop((claim_ports(&config)?, claim(&config.peer_listen, "peers", "Builder::peer_listen")?));
+        let settings = Settings {
+            config,
+            security,
+            application: Application::Named(self.application.clone()),
+            migrates: self.migrates,
+            join: None,
+            capacity: u64::MAX,
+        };
+        Driver::new(settings, Host { embedded: self, factory, published }).run(stop).await
+    }
+}
+
+impl<M: StateMachine + 'static, F: FnMut() -> M> Service for Host<'_, F> {
+    fn start(
+        &mut self,
+        settings: &Settings,
+        start: &Start,
+        standing: watch::Receiver<Standing>,
+    ) -> Result<Node, NotStarted> {
+        let Settings { config, security, application, .. } = settings;
+        let (port, http) = claim_ports(config)?;
+        let of_admin = assembly::admin_settings(config, &start.identity, security, application);
+        let (published, encryption) = (self.published.admin.clone(), security.clients.clone());
+        let (mailboxes, lease) = (self.published.mailbox.clone(), self.embedded.lease);
+        let serve = move |mailbox: Mailbox| async move {
+            let admin = Admin::new(of_admin, mailbox.clone(), standing);
+            published.send_replace(Some(Arc::clone(&admin)));
+            mailboxes.send_replace(Some(mailbox.clone()));
+            if let Some(lease) = lease {
+                spawn_local(keep_lease(Arc::clone(&admin), mailbox, lease));
+            }
+            let listen = |port: Claimed| port.listen().expect("the runtime takes a socket");
+            #[cfg(feature = "http")]
+            if let Some(http) = http {
+                spawn_local(Arc::clone(&admin).serve_http(listen(http)));
+            }
+            #[cfg(not(feature = "http"))]
+            drop(http);
+            admin.serve(listen(port), encryption).await;
+        };
+        let network = assembly::network(config, start, security);
+        let mut node = assembly::node_settings(config, start, network);
+        (node.version, node.sentinel) = (self.embedded.version, Some(OFF.to_owned()));
+        let node = Node::start(node, (self.factory)(), serve)?;
+        log::info!(
+            "ready: {application}, administration at {}, peers at {}, data in {}",
+            config.client_listen,
+            config.peer_listen,
+            config.data.display()
+        );
+        Ok(node)
+    }
+
+    fn on_stage(&mut self, stage: Stage) {
+        match stage {
+            Stage::NeedsOthers => drop(self.published.needs_others.send_replace(true)),
+            Stage::Stopped => self.published.withdraw_node(),
+            Stage::Bootstrap(_) => {}
+        }
+    }
+}
+
+/// Returns the administrative port, and that for HTTP.
+fn claim_ports(config: &Extended) -> Result<(Claimed, Option<Claimed>), Failure> {
+    let http = match config.http_listen.as_str() {
+        OFF => None,
+        address if cfg!(feature = "http") => Some(claim(address, "HTTP", "Builder::http")?),
+        _ => return Err(failed("http.listen needs the Cargo feature `http`")),
+    };
+    Ok((claim(&config.client_listen, "administration", "Builder::address")?, http))
+}
+
+fn claim(address: &str, what: &str, setter: &str) -> Result<Claimed, Failure> {
+    ports::claim(address, |_| Ok(()), what, setter)
+}
+
+async fn keep_lease(admin: Arc<Admin>, mailbox: Mailbox, lease: Duration) {
+    loop {
+        let status = mailbox.status();
+        if status.role == Role::Leader && Micros(status.membership.lease) != lease.into() {
+            admin.set_lease(lease).await;
+        }
+        tokio::time::sleep(LEASE_INTERVAL).await;
+    }
+}

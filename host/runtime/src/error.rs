@@ -1,0 +1,72 @@
+//! Why a node has not started, or has ended.
+
+use std::fmt;
+
+use console::exit::{self, Failure};
+use servers::node::start::StartError;
+use servers::storage::OpenError;
+
+/// Why a node has not started or has ended, or why an administrative request has failed. The
+/// message names the cause.
+#[derive(Clone)]
+pub struct Error(String);
+
+impl Error {
+    #[doc(hidden)]
+    pub fn new(cause: impl fmt::Display) -> Error {
+        Error(cause.to_string())
+    }
+}
+
+impl fmt::Display for Error {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.0)
+    }
+}
+
+/// The plain message, since this is what a `main` prints that returns the error.
+impl fmt::Debug for Error {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.0)
+    }
+}
+
+impl std::error::Error for Error {}
+
+/// Why an incarnation has not started.
+#[derive(Debug)]
+pub enum NotStarted {
+    /// Its directory is damaged, so the node may heal.
+    Damaged(OpenError),
+    /// Anything else, which ends the node.
+    Failed(Failure),
+}
+
+impl From<Failure> for NotStarted {
+    fn from(failure: Failure) -> NotStarted {
+        NotStarted::Failed(failure)
+    }
+}
+
+impl From<StartError> for NotStarted {
+    fn from(error: StartError) -> NotStarted {
+        match error {
+            StartError::Storage(damage @ OpenError::Damaged(_)) => NotStarted::Damaged(damage),
+            StartError::Storage(error) => NotStarted::Failed(error.into()),
+            other => NotStarted::Failed(failed(other)),
+        }
+    }
+}
+
+impl From<NotStarted> for Failure {
+    fn from(error: NotStarted) -> Failure {
+        match error {
+            NotStarted::Damaged(damage) => damage.into(),
+            NotStarted::Failed(failure) => failure,
+        }
+    }
+}
+
+pub(crate) fn failed(cause: impl fmt::Display) -> Failure {
+    Failure::new(exit::FAILED, cause.to_string())
+}

@@ -1,0 +1,24 @@
+//! The life of a node, for `raft serve` and for applications that embed one. A process may run
+//! several, so this must never use signals, install a logger or keep credentials in a static.
+//!
+//! - [`Driver`] performs what the [lifecycle](servers::lifecycle) decides, and has a [`Service`]
+//!   start each incarnation; `lobby` answers until there is a cluster;
+//! - [`assembly`] turns a configuration into the settings of a node; [`ports`], [`memory`] and
+//!   [`Security`] are what it needs of its host;
+//! - [`Embedded`] describes the service of an application, and [`Running`] is the handle to it.
+
+pub mod assembly;
+mod driver;
+mod embedded;
+mod error;
+mod lobby;
+pub mod memory;
+pub mod ports;
+mod running;
+mod security;
+
+pub use driver::{Driver, Service, Settings, Stage};
+pub use embedded::Embedded;
+pub use error::{Error, NotStarted};
+pub use running::Running;
+pub use security::Security;

@@ -1,0 +1,183 @@
+//! The port for clients of a node that has no cluster yet, and how nodes ask each other there. Nodes
+//! get its offer (`docs/internals/wire.md`), and clients an error that says why it waits. If there is
+//! a secret, it must never show the offer to one who has not proved it.
+
+use std::collections::BTreeSet;
+use std::io;
+use std::sync::Arc;
+use std::thread::{self, JoinHandle};
+use std::time::Duration;
+
+use admin::port::{self, Connection};
+use admin::{Dialer, Reply, Unanswered, report};
+use console::exit::Failure;
+use console::text;
+use messages::{ClusterId, Level, NodeId};
+use serde::{Deserialize, Serialize};
+use servers::lifecycle::Answer;
+use servers::net::listen::Claimed;
+use servers::net::socket::Encryption;
+use servers::node::founding::Offer;
+use servers::storage::application::Application;
+use tokio::runtime;
+use tokio::sync::watch;
+
+use crate::error::failed;
+use crate::{Settings, ports};
+
+/// Without a secret, only this command tells a node from a client.
+const OFFER: &str = "RAFT.OFFER";
+const LOADING: &str = "LOADING";
+
+/// An [`Offer`] in JSON.
+#[derive(Deserialize, Serialize)]
+struct Written {
+    name: String,
+    members: BTreeSet<String>,
+    level: u64,
+    ticket: u64,
+    seen: Option<u64>,
+    objection: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    application: Option<String>,
+}
+
+/// Asks a host for its report or offer. Those of another application never reach the lifecycle.
+pub fn ask(dialer: &Dialer, own: &Application, address: &str, timeout: Duration) -> Answer {
+    let reply = match dialer.status(address, timeout) {
+        Err(Unanswered::Silent(why)) if why.starts_with(LOADING) => {
+            dialer.json(address, timeout, OFFER)
+        }
+        reply => reply,
+    };
+    match reply {
+        Ok(json) => {
+            let its = report::application(&json).map_or(Application::Store, Application::Named);
+            match report::read(&json)
+                .map(Answer::Report)
+                .or_else(|| offer_in(&json).map(Answer::Empty))
+            {
+                None => Answer::Silent("that is not a Raft node".to_owned()),
+                Some(_) if its != *own => Answer::Denied(format!("it runs {its}, not {own}")),
+                Some(answer) => answer,
+            }
+        }
+        Err(Unanswered::Down) => Answer::Down,
+        Err(Unanswered::Busy) => Answer::Busy,
+        Err(Unanswered::Silent(why)) => Answer::Silent(why),
+        Err(Unanswered::Denied { why, is_about_password })
+            if !is_about_password || *own != Application::Store =>
+        {
+            Answer::Denied(why)
+        }
+        Err(Unanswered::Denied { why, .. }) => Answer::Denied(format!(
+            "{why} for this node, or give all nodes a cluster.secret: they need no password then"
+        )),
+    }
+}
+
+/// Returns the offer that a node has answered, if that is one.
+fn offer_in(json: &[u8]) -> Option<Offer> {
+    let Written { name, members, level, ticket, seen, objection, .. } =
+        serde_json::from_slice(json).ok()?;
+    let (level, ticket, seen) = (Level(level), NodeId(ticket), seen.map(ClusterId));
+    Some(Offer { name, members, level, ticket, seen, objection })
+}
+
+struct Replies {
+    for_nodes: Reply,
+    for_clients: Reply,
+}
+
+impl Replies {
+    fn new(application: &Application, offer: &Offer, why: &str) -> Replies {
+        let Offer { name, members, level, ticket, seen, objection } = offer.clone();
+        let (level, ticket, seen) = (level.0, ticket.0, seen.map(|cluster| cluster.0));
+        let application = application.name().map(str::to_owned);
+        let json = serde_json::to_string(&Written {
+            name,
+            members,
+            level,
+            ticket,
+            seen,
+            objection,
+            application,
+        });
+        let json = json.expect("strings and numbers only");
+        Replies {
+            for_nodes: Reply::Bulk(json.into_bytes()),
+            for_clients: Reply::Error(format!("{LOADING} {}", text::plain(why))),
+        }
+    }
+}
+
+/// Answers at the port until it is dropped.
+pub struct Lobby {
+    application: Application,
+    replies: watch::Sender<Replies>,
+    /// After `replies`, whose end ends it.
+    _thread: Joined,
+}
+
+struct Joined(Option<JoinHandle<()>>);
+
+impl Drop for Joined {
+    fn drop(&mut self) {
+        self.0.take().map(JoinHandle::join); // the node needs the port
+    }
+}
+
+impl Lobby {
+    /// Begins to answer, on a thread of its own.
+    pub fn open(settings: &Settings, offer: &Offer, why: &str) -> Result<Lobby, Failure> {
+        let claimed = ports::for_clients(&settings.config, |_| Ok(()))?;
+        let (encryption, application) =
+            (settings.security.clients.clone(), settings.application.clone());
+        let has_secret = settings.config.secret.get().is_some();
+        let (replies, shown) = watch::channel(Replies::new(&application, offer, why));
+        let runtime =
+            runtime::Builder::new_current_thread().enable_all().build().map_err(failed)?;
+        let thread = thread::Builder::new().name("lobby".to_owned()).spawn(move || {
+            if let Err(error) = runtime.block_on(serve(claimed, encryption, has_secret, shown)) {
+                log::error!("cannot answer the other members: {error}");
+            }
+        });
+        Ok(Lobby { application, replies, _thread: Joined(Some(thread.map_err(failed)?)) })
+    }
+
+    /// Sets the offer, and the reason why this node waits.
+    pub fn show(&self, offer: &Offer, why: &str) {
+        self.replies.send_replace(Replies::new(&self.application, offer, why));
+    }
+}
+
+async fn serve(
+    claimed: Claimed,
+    encryption: Option<Arc<dyn Encryption>>,
+    has_secret: bool,
+    replies: watch::Receiver<Replies>,
+) -> io::Result<()> {
+    let (listeners, mut end) = (claimed.listen()?, replies.clone());
+    let answer = move |connection| answer(connection, has_secret, replies.clone());
+    tokio::select! {
+        () = port::serve(listeners, encryption, answer) => {}
+        _ = end.wait_for(|_| false) => {}
+    }
+    Ok(())
+}
+
+async fn answer(
+    mut connection: Connection,
+    has_secret: bool,
+    replies: watch::Receiver<Replies>,
+) -> Option<()> {
+    loop {
+        let words = connection.request().await?;
+        let reply = match connection.knows_secret() || (!has_secret && words == [OFFER.as_bytes()])
+        {
+            true => replies.borrow().for_nodes.clone(),
+            false => replies.borrow().for_clients.clone(),
+        };
+        connection.reply(&reply).await?;
+    }
+}

@@ -1,0 +1,110 @@
+//! The memory that this process may take: the least of its cgroups, its `ulimit` and the RAM.
+
+use std::path::Path;
+
+use config::extended::Extended;
+use rustix::process::{Resource, getrlimit};
+use servers::os::kernel_file;
+
+/// Address space that a node has mapped and does not use: stacks, and the allocator's segments of
+/// 32 MiB for each thread. Only `ulimit` counts it.
+const UNUSED: u64 = 96 << 20;
+
+/// What decides a node's memory besides the system.
+#[derive(Clone, Copy)]
+pub struct Allowance {
+    /// `node.memory`, if that is set.
+    configured: Option<u64>,
+    /// The number of nodes that share the machine's RAM.
+    nodes: u64,
+}
+
+impl Allowance {
+    /// Returns what a configuration says.
+    pub fn of(config: &Extended) -> Allowance {
+        let host = |member: &config::Member| Some(member.peer.rsplit_once(':')?.0.to_owned());
+        let own = config.me().and_then(host);
+        Allowance {
+            configured: Some(config.memory).filter(|bytes| *bytes > 0),
+            nodes: config.members.iter().filter(|member| host(member) == own).count() as u64,
+        }
+    }
+
+    /// Returns the node's memory in bytes.
+    pub fn memory(self, ram: Option<u64>) -> u64 {
+        let share = || ram.map_or(u64::MAX, |bytes| bytes / self.nodes.max(1));
+        self.configured.unwrap_or_else(|| share().min(enforced()))
+    }
+}
+
+/// Returns the machine's RAM in bytes, on Linux.
+pub fn ram() -> Option<u64> {
+    let text = kernel_file("/proc/meminfo")?;
+    let total = text.lines().find_map(|line| line.strip_prefix("MemTotal:"))?;
+    Some(total.split_whitespace().next()?.parse::<u64>().ok()? << 10)
+}
+
+fn read(path: &Path) -> String {
+    kernel_file(path).unwrap_or_default()
+}
+
+/// Returns the bytes beyond which the system ends or stalls the process.
+pub fn enforced() -> u64 {
+    let of_process =
+        [Resource::Data, Resource::As].map(|resource| getrlimit(resource).current.map(usable));
+    of_process.into_iter().chain([cgroups(&read)]).flatten().min().unwrap_or(u64::MAX)
+}
+
+fn usable(mapped: u64) -> u64 {
+    mapped - UNUSED.clamp(mapped / 8, mapped / 2)
+}
+
+/// Returns the least limit of the process's cgroup and those above it, in version 1 or 2. In a
+/// container the path may be that of the host, while the container's own cgroup is at the top.
+fn cgroups(read: &impl Fn(&Path) -> String) -> Option<u64> {
+    let of_line = |line: &str| {
+        let (controllers, path) = line.split_once(':')?.1.split_once(":/")?;
+        let (top, files): (_, &[&str]) = match controllers {
+            "" => ("/sys/fs/cgroup", &["memory.max", "memory.high"]),
+            _ if controllers.split(',').any(|name| name == "memory") => {
+                ("/sys/fs/cgroup/memory", &["memory.limit_in_bytes"])
+            }
+            _ => return None,
+        };
+        let groups = Path::new(path).ancestors().map(|group| Path::new(top).join(group));
+        let paths = groups.flat_map(|group| files.iter().map(move |file| group.join(file)));
+        paths.filter_map(|path| read(&path).trim().parse().ok()).min()
+    };
+    read("/proc/self/cgroup".as_ref()).lines().filter_map(of_line).min()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn limit(files: &[(&str, &str)]) -> Option<u64> {
+        cgroups(&|path| {
+            let found = files.iter().find(|(name, _)| Path::new(name) == path);
+            found.map_or_else(String::new, |(_, text)| format!("{text}\n"))
+        })
+    }
+
+    #[test]
+    fn the_least_limit_above_the_process_counts() {
+        let own = ("/proc/self/cgroup", "0::/system.slice/raft.service");
+        let service = ("/sys/fs/cgroup/system.slice/raft.service/memory.max", "max");
+        assert_eq!(limit(&[own, service]), None);
+        let above = ("/sys/fs/cgroup/system.slice/memory.max", "700");
+        assert_eq!(limit(&[own, service, above, ("/sys/fs/cgroup/memory.max", "900")]), Some(700));
+        assert_eq!(limit(&[own, above, ("/sys/fs/cgroup/memory.high", "600")]), Some(600));
+    }
+
+    #[test]
+    fn a_container_of_version_1_has_its_limit_at_the_top() {
+        let own = ("/proc/self/cgroup", "5:cpu,cpuacct:/docker/1f\n4:memory:/docker/1f\n0::/");
+        assert_eq!(
+            limit(&[own, ("/sys/fs/cgroup/memory/memory.limit_in_bytes", "512")]),
+            Some(512)
+        );
+    }
+}

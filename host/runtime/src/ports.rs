@@ -1,0 +1,38 @@
+//! Takes a node's ports, with errors that say what to change.
+
+use std::io;
+
+use config::extended::Extended;
+use console::exit::{self, Failure};
+use servers::net::listen::{Claimed, Prepare};
+use servers::net::outgoing;
+
+/// Returns the port of a `HOST:PORT`, or 0 if there is none.
+pub fn port(address: &str) -> u16 {
+    address.rsplit_once(':').and_then(|(_, port)| port.parse().ok()).unwrap_or(0)
+}
+
+/// Listens for clients. `prepare` sets the options of the sockets.
+pub fn for_clients(config: &Extended, prepare: Prepare) -> Result<Claimed, Failure> {
+    claim(
+        &config.client_listen,
+        prepare,
+        "clients",
+        if config.is_standalone { "--port" } else { "client.listen" },
+    )
+}
+
+/// Listens at an address. The error says `what` for, and which `key` to change.
+pub fn claim(address: &str, prepare: Prepare, what: &str, key: &str) -> Result<Claimed, Failure> {
+    Claimed::claim(address, prepare).map_err(|error| {
+        let why = match error.kind() {
+            io::ErrorKind::AddrInUse => format!(
+                "port {} is in use{}; stop what listens there, or change {key}",
+                port(address),
+                outgoing::about(address)
+            ),
+            _ => format!("{error}; change {key}"),
+        };
+        Failure::new(exit::FAILED, format!("cannot listen for {what} at {address}: {why}"))
+    })
+}

@@ -1,0 +1,226 @@
+//! The handle to an embedded node, which outlives its incarnations. Must never need the caller's
+//! executor for a timer or a socket.
+
+use std::fmt;
+use std::sync::Arc;
+use std::thread::{self, JoinHandle};
+use std::time::Duration;
+
+use admin::Admin;
+use config::extended::Extended;
+use messages::Operation;
+use servers::group::api::{Batch, Outcome};
+use servers::group::requests::Placement;
+use servers::machine::StateMachine;
+use servers::node::clock::now;
+use servers::node::mailbox::Mailbox;
+use servers::panics::catch;
+use tokio::runtime::{self, Handle};
+use tokio::sync::{Notify, watch};
+use tokio::task::JoinSet;
+
+use crate::embedded::Published;
+use crate::{Embedded, Error};
+
+/// Interval at which [`Running::ready`] looks at the node.
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
+
+/// An embedded node. Dropping the last clone stops it, and waits for that.
+#[derive(Clone)]
+pub struct Running(Arc<Shared>);
+
+struct Shared {
+    embedded: Arc<Embedded>,
+    mailbox: watch::Receiver<Option<Mailbox>>,
+    admin: watch::Receiver<Option<Arc<Admin>>>,
+    end: watch::Receiver<Option<Result<(), Error>>>,
+    stop: Arc<Notify>,
+    executor: Handle,
+    thread: Option<JoinHandle<()>>,
+}
+
+impl Running {
+    /// Starts a node. Returns as soon as it runs or has to wait for other nodes, which the caller
+    /// may be about to start.
+    ///
+    /// # Errors
+    /// If the node ends before that.
+    pub async fn start<M: StateMachine + 'static>(
+        embedded: Embedded,
+        factory: impl FnMut() -> M + Send + 'static,
+    ) -> Result<Running, Error> {
+        let published = Published::default();
+        let mut needs_others = published.needs_others.subscribe();
+        let spawned = Shared::spawn(Arc::new(embedded), factory, published);
+        let shared =
+            spawned.map_err(|error| Error::new(format!("cannot start the node: {error}")))?;
+        let running = Running(Arc::new(shared));
+        tokio::select! {
+            true = async { needs_others.wait_for(|needs| *needs).await.is_ok() } => {}
+            Some(_) = running.next_node() => {}
+            else => running.ended().await?,
+        }
+        Ok(running)
+    }
+
+    /// Submits a batch to the present incarnation, or to one that starts within the timeout.
+    pub async fn submit(&self, batch: Batch, placement: Placement) -> Outcome {
+        let (arrived, writes) = (batch.arrived, batch.operations.iter().any(Operation::is_command));
+        if let Some(node) = self.node().await.and_then(|_| self.admin()) {
+            let outcome = node.mailbox.submit_if_serving(&node.standing, batch, placement).await;
+            node.count(arrived, writes, &outcome);
+            if !matches!(outcome, Outcome::Stopped) {
+                return outcome;
+            }
+            self.node().await; // shows whether it ends, or only heals
+        }
+        if self.0.mailbox.has_changed().is_err() {
+            return Outcome::Stopped;
+        }
+        let members = self.config().members.len();
+        Outcome::NoLeader { waited: (now() - arrived).0, heard: 1, members }
+    }
+
+    /// Returns the present incarnation, or one that starts within the timeout.
+    pub async fn node(&self) -> Option<Mailbox> {
+        let present = self.0.mailbox.borrow().clone();
+        if is_running(&present) {
+            return present;
+        }
+        Box::pin(async {
+            tokio::select! {
+                node = self.next_node() => node,
+                () = self.sleep(self.config().client_timeout) => None,
+            }
+        })
+        .await
+    }
+
+    /// Waits until an incarnation runs. Returns `None` after the end.
+    pub async fn next_node(&self) -> Option<Mailbox> {
+        self.mailbox().wait_for(is_running).await.ok()?.clone()
+    }
+
+    /// Returns a receiver of each incarnation, and of `None` between them. It closes at the end.
+    pub fn mailbox(&self) -> watch::Receiver<Option<Mailbox>> {
+        self.0.mailbox.clone()
+    }
+
+    /// Returns the administration of the present incarnation.
+    pub fn admin(&self) -> Option<Arc<Admin>> {
+        self.0.admin.borrow().clone()
+    }
+
+    /// Waits until the node is ready, as `/readyz` means it.
+    ///
+    /// # Errors
+    /// If it ends before that.
+    pub async fn ready(&self) -> Result<(), Error> {
+        while self.next_node().await.is_some() {
+            if self.admin().is_some_and(|node| node.why_not_ready().is_none()) {
+                return Ok(());
+            }
+            self.sleep(POLL_INTERVAL).await;
+        }
+        self.ended().await.and(Err(Error::new("the node was shut down")))
+    }
+
+    /// Waits until the node has ended, and has released its ports and its directory.
+    ///
+    /// # Errors
+    /// The reason, unless that was [`stop`](Self::stop).
+    pub async fn ended(&self) -> Result<(), Error> {
+        let end = self.0.end.clone().wait_for(Option::is_some).await.ok().and_then(|it| it.clone());
+        end.unwrap_or_else(|| Err(Error::new("the node's runtime has panicked")))
+    }
+
+    /// Asks the node to stop.
+    pub fn stop(&self) {
+        self.0.stop.notify_one();
+    }
+
+    /// Returns the node's configuration.
+    pub fn config(&self) -> &Extended {
+        &self.0.embedded.config
+    }
+
+    /// Returns the name of the application.
+    pub fn application(&self) -> &str {
+        &self.0.embedded.application
+    }
+
+    /// Waits for this long, or until the node has ended.
+    pub async fn sleep(&self, duration: Duration) {
+        self.run(async move { tokio::time::sleep(duration).await }).await;
+    }
+
+    /// Runs a future that needs tokio, as long as the caller waits. Returns `None` if the node ends
+    /// first.
+    pub async fn run<T: Send + 'static>(
+        &self,
+        future: impl Future<Output = T> + Send + 'static,
+    ) -> Option<T> {
+        let mut task = JoinSet::new();
+        task.spawn_on(future, &self.0.executor);
+        task.join_next().await?.ok()
+    }
+}
+
+impl fmt::Debug for Running {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("Running").field(&self.application()).field(&self.config().name).finish()
+    }
+}
+
+impl Shared {
+    /// The driver blocks while a log is read, so it has another thread than the callers' timers.
+    fn spawn<M: StateMachine + 'static>(
+        embedded: Arc<Embedded>,
+        factory: impl FnMut() -> M + Send + 'static,
+        published: Published,
+    ) -> std::io::Result<Shared> {
+        let runtime =
+            runtime::Builder::new_current_thread().thread_name("lifecycle").enable_all().build()?;
+        let (ended, end) = watch::channel(None);
+        let mut shared = Shared {
+            embedded: Arc::clone(&embedded),
+            mailbox: published.mailbox.subscribe(),
+            admin: published.admin.subscribe(),
+            end,
+            stop: Arc::default(),
+            executor: runtime.handle().clone(),
+            thread: None,
+        };
+        let stop = Arc::clone(&shared.stop);
+        let drive = move || {
+            let life = embedded.run(factory, &published, stop.notified());
+            let result = match catch(|| Handle::current().block_on(life)) {
+                Ok(result) => result.map_err(Error::new),
+                Err(panic) => Err(Error::new(panic)),
+            };
+            published.withdraw_node();
+            result
+        };
+        shared.thread =
+            Some(thread::Builder::new().name("runtime".to_owned()).spawn(move || {
+                let result = runtime.block_on(runtime.spawn_blocking(drive));
+                runtime.shutdown_background();
+                ended.send_replace(result.ok());
+            })?);
+        Ok(shared)
+    }
+}
+
+impl Drop for Shared {
+    fn drop(&mut self) {
+        self.stop.notify_one();
+        // A future of `run` may have held the last clone.
+        if let Some(thread) = self.thread.take_if(|it| it.thread().id() != thread::current().id()) {
+            drop(thread.join());
+        }
+    }
+}
+
+fn is_running(node: &Option<Mailbox>) -> bool {
+    node.as_ref().is_some_and(|node| !node.is_stopping())
+}

@@ -1,0 +1,61 @@
+//! A node's secret and certificates. Without the feature `tls`, a configuration that has any must
+//! never start.
+
+use std::sync::Arc;
+
+use admin::{Certificates, Dialer};
+use config::extended::Extended;
+use console::exit::{self, Failure};
+use servers::net::socket::Encryption;
+
+/// How a node protects its connections.
+#[derive(Clone)]
+pub struct Security {
+    /// The encryption of the port for clients and tools.
+    pub clients: Option<Arc<dyn Encryption>>,
+    /// The encryption between nodes.
+    pub peers: Option<Arc<dyn Encryption>>,
+    /// How the node connects to the others' ports for clients.
+    pub dialer: Dialer,
+    pub(crate) certificates: Arc<dyn Fn() -> Certificates + Send + Sync>,
+}
+
+impl Security {
+    /// No encryption.
+    pub fn plain() -> Security {
+        let certificates = Arc::new(Certificates::default);
+        Security { clients: None, peers: None, dialer: Dialer::plain(), certificates }
+    }
+
+    #[cfg(feature = "tls")]
+    pub(crate) fn start(config: &Extended) -> Result<Security, Failure> {
+        let tls = tls::Node::start(config).map_err(|why| Failure::new(exit::CONFIGURATION, why))?;
+        Ok(tls.map_or_else(Security::plain, Security::from))
+    }
+
+    #[cfg(not(feature = "tls"))]
+    pub(crate) fn start(config: &Extended) -> Result<Security, Failure> {
+        if config.tls.is_on() || config.secret.get().or(config.second_secret.get()).is_some() {
+            let why = "cluster.secret and certificates need the Cargo feature `tls`";
+            return Err(Failure::new(exit::CONFIGURATION, why));
+        }
+        Ok(Security::plain())
+    }
+}
+
+#[cfg(feature = "tls")]
+impl From<tls::Node> for Security {
+    fn from(tls: tls::Node) -> Security {
+        let caller = tls.clone();
+        Security {
+            clients: tls.for_clients(),
+            peers: tls.for_peers(),
+            dialer: Dialer::encrypted(move |to, socket| caller.connector().connect_to(to, socket)),
+            certificates: Arc::new(move || {
+                let ends = tls.ends();
+                let warning = tls::expiry::trouble(&ends);
+                Certificates { ends: ends.iter().map(|end| (end.key, end.at)).collect(), warning }
+            }),
+        }
+    }
+}
