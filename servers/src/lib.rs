@@ -4,6 +4,7 @@
 //! - [`machine`]: the state machine that a user provides;
 //! - [`group`]: one Raft group: server, requests, sessions and snapshots. Synchronous, so that the
 //!   simulator runs the same code on virtual time;
+//! - [`disk_machine`]: state machines that keep their state in files;
 //! - [`lifecycle`]: when a node bootstraps, joins, starts, and quarantines its files;
 //! - [`node`]: one process: threads, timers, the queue for requests, and warnings;
 //! - [`storage`]: the log, snapshots and the node's identity on disk;
@@ -11,6 +12,7 @@
 //! - [`net`]: names, addresses and ports, for peers and clients;
 //! - [`os`]: what differs between Linux and macOS.
 
+pub mod disk_machine;
 pub mod group;
 pub mod lifecycle;
 pub mod net;

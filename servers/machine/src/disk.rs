@@ -19,11 +19,18 @@ pub struct Note<'a> {
     pub keep_from: i64,
 }
 
+impl<'a> Note<'a> {
+    /// Creates a note, as for a test of a state machine.
+    pub fn new(key: i64, bytes: &'a [u8], keep_from: i64) -> Note<'a> {
+        Note { key, bytes, keep_from }
+    }
+}
+
 /// Makes earlier commits durable. It runs on another thread, while commands go on.
 pub type SyncJob = Box<dyn FnOnce() -> io::Result<()> + Send>;
 
-/// A deterministic state machine on bytes that lives in a directory. An error of any method stops
-/// the node; a command that fails in the same way on all nodes gets a reply instead.
+/// A deterministic state machine on bytes that lives in a directory. An error stops the node,
+/// except in an export. A command that fails in the same way on all nodes gets a reply instead.
 pub trait DiskStateMachine: Sized + Send + 'static {
     /// The state at one moment, such as a read transaction.
     type View: Send + 'static;
@@ -32,6 +39,7 @@ pub trait DiskStateMachine: Sized + Send + 'static {
     const STABLE_DIGEST: bool = false;
 
     /// Opens the machine at its last commit that has survived. In an empty directory, creates it.
+    /// An error of the kind `InvalidData` says that the files are damaged, so that the node heals.
     fn open(directory: &Path) -> io::Result<Self>;
 
     /// Returns the bytes of all stored notes, in any order.

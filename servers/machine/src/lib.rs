@@ -189,6 +189,12 @@ pub trait StateMachine: Send {
         Box::new(std::iter::once(self.digest()))
     }
 
+    /// Returns the adapter of a machine on disk, if this is or wraps one.
+    #[doc(hidden)]
+    fn on_disk(&mut self) -> Option<&mut dyn std::any::Any> {
+        None
+    }
+
     /// Takes one step of a defragmentation.
     #[doc(hidden)]
     fn defragment(&mut self, _: &mut defrag::Pass) {}

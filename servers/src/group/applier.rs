@@ -7,6 +7,7 @@
 //! only the queries of that entry's own batch may see the state machine.
 
 mod items;
+mod on_disk;
 mod reads;
 mod replies;
 
@@ -239,7 +240,7 @@ impl<M: StateMachine> Applier<M> {
             return None;
         }
         (self.logged, self.worked) = (0, Micros(0));
-        Some(Box::new(Marked::new(self.sessions.snapshot(), self.machine.snapshot())))
+        Some(Box::new(Marked::of(&mut self.machine, &self.sessions)))
     }
 
     /// Returns the steps of a digest of state machine and sessions as they are now.
@@ -336,6 +337,7 @@ impl<M: StateMachine> Applier<M> {
                 self.settle(entry.position, own, is_repeated, &mut finished);
             }
         }
+        self.commit(log);
         finished
     }
 
@@ -389,10 +391,11 @@ impl<M: StateMachine> Applier<M> {
                 *left = left.saturating_sub(1);
                 return self.progress.take().map(|progress| progress.is_repeated);
             }
-            if *left == 0 {
+            // A machine on disk commits before the replies leave, and only between entries.
+            if *left == 0 && self.machine.on_disk().is_none() {
                 return None;
             }
-            *left -= 1;
+            *left = left.saturating_sub(1);
             match (operation, item) {
                 (Some(Operation::Query(query)), _) => {
                     self.machine.query(query, &mut self.replies.buffer);

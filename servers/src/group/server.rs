@@ -11,6 +11,7 @@ mod hand_over;
 mod health;
 mod incarnation;
 mod memory;
+mod on_disk;
 mod requests;
 mod snapshots;
 pub mod status;
@@ -40,7 +41,7 @@ use crate::group::requests::{Requests, Stage};
 use crate::group::rereading::Rereading;
 pub use crate::group::settings::Settings;
 use crate::group::slow_disk::SlowDisk;
-use crate::group::snapshots::{Obsolete, Receiving, Replicated, Sending, Snapshots, Task};
+use crate::group::snapshots::{Exports, Obsolete, Receiving, Replicated, Sending, Snapshots, Task};
 use crate::group::trace;
 use crate::lifecycle::health::OwnHealth;
 use crate::lifecycle::vitals::{Integrity, Watermark};
@@ -59,6 +60,8 @@ pub struct Server<M> {
     holders: Holders,
     introductions: Introductions,
     snapshots: Snapshots,
+    /// Set if the state machine is on disk.
+    exports: Option<Exports>,
     obsolete: Obsolete,
     sending: Sending,
     receiving: Receiving<M>,
@@ -120,7 +123,9 @@ impl<M: StateMachine> Server<M> {
         let mut applier = Applier::new(replicated, replica.snapshot());
         applier.set_node(replica.id, settings.boot);
         applier.version = settings.version.max(1);
+        applier.replay(replica.log());
         let mut server = Server {
+            exports: applier.machine.on_disk().map(|_| Exports::default()),
             requests: Requests::new(settings.waiting_bytes),
             copies: Copies::new(settings.boot, heartbeat, timeout),
             questions: Questions::default(),
@@ -169,7 +174,7 @@ impl<M: StateMachine> Server<M> {
     /// in `docs/internals/design.md`). Without events, the call only handles deadlines.
     pub fn receive(&mut self, now: Time, wall: WallTime, events: impl IntoIterator<Item = Event>) {
         self.now = self.now.max(now);
-        self.raft.replica.shelve(self.applier.applied(), self.settings.resident_bytes);
+        self.raft.replica.shelve(self.applier.applied(), self.resident_bytes());
         if std::mem::take(&mut self.has_cut_tail) {
             self.raft.replica.begin_cut(self.now);
         }
@@ -188,6 +193,7 @@ impl<M: StateMachine> Server<M> {
         self.raise_version();
         self.wake_requests();
         self.place_requests();
+        self.advance_exports();
         self.advance_transfer();
         self.log_time = self.raft.log_time();
         let no_op = self.no_ops.input(self.now, self.no_op_deadline());
@@ -406,13 +412,13 @@ impl<M: StateMachine> Server<M> {
             self.outbox.jobs.push(Job { keep, write, lineage, promises: parcels.take() });
         }
         self.outbox.tasks.extend(fetches.into_iter().map(Task::Fetch));
-        self.sending.add(snapshots);
+        self.queue_for_snapshot(snapshots);
         self.receive_parts(&receive);
         if let Some(whole) = restore.and_then(|meta| self.receiving.file(&meta)) {
             self.outbox.tasks.push(Task::Restore(whole.clone()));
             // An append of the same turn may have made the snapshot useless.
             let is_ahead = whole.meta.position.index > self.raft.replica.commit_index();
-            if is_ahead && whole.size >= self.settings.vacates_from {
+            if is_ahead && whole.size >= self.settings.vacates_from && self.exports.is_none() {
                 self.applier.vacate();
             }
         }

@@ -3,6 +3,7 @@
 //! which follower needs a snapshot.
 
 mod chunks;
+mod exports;
 mod lull;
 mod obsolete;
 mod receiving;
@@ -21,13 +22,14 @@ use crate::group::settings::Settings;
 use crate::machine::{Chunks, DigestSteps, StateMachine};
 use crate::storage::format::snapshot;
 use crate::storage::reread::Found;
-use crate::storage::snapshot_files::{InPlace, Stored, Taken, Whole};
+use crate::storage::snapshot_files::{Checkpoint, InPlace, Stored, Taken, Whole};
 use crate::storage::{Damage, Job};
 
-pub(crate) use self::chunks::Marked;
+pub(crate) use self::chunks::{Marked, Part, next_of_database};
 pub use self::chunks::{
     Replicated, all_chunks, file, machine_chunks, of_machine, restore, restore_by,
 };
+pub(crate) use self::exports::Exports;
 use self::lull::Lull;
 pub(crate) use self::obsolete::Obsolete;
 pub(crate) use self::receiving::Receiving;
@@ -56,6 +58,8 @@ pub enum Task {
         /// State machine and sessions.
         chunks: Box<dyn Chunks>,
     },
+    /// Sync a database and write a checkpoint. `SnapshotEvent::Checkpointed` follows.
+    Checkpoint(Checkpoint),
     /// Write a part that was received. `SnapshotEvent::Stored` follows.
     Store {
         /// The sender.
@@ -107,6 +111,8 @@ pub enum Task {
 pub enum SnapshotEvent {
     /// A snapshot of this node's state machine is complete, or has failed.
     Taken(Taken),
+    /// Likewise a checkpoint.
+    Checkpointed(Taken),
     /// A part was written, or was not the next one.
     Stored {
         /// The sender.
@@ -230,8 +236,12 @@ impl Snapshots {
     /// Returns the limit of the log: the larger the snapshots are, the more may stay for followers
     /// that are behind.
     pub fn log_limit(&self) -> usize {
+        self.log_limit_for(self.size())
+    }
+
+    pub fn log_limit_for(&self, size: u64) -> usize {
         let usual = self.growth.max(1);
-        let grown = self.pinned_bytes as u128 * u128::from(self.size()) / u128::from(usual);
+        let grown = self.pinned_bytes as u128 * u128::from(size) / u128::from(usual);
         usize::try_from(grown).unwrap_or(usize::MAX).max(self.pinned_bytes)
     }
 
@@ -331,7 +341,9 @@ impl Snapshots {
         applier: &mut Applier<impl StateMachine>,
     ) -> Option<Task> {
         let (newest, is_damaged) = (self.newest_position(), self.file == File::Damaged);
-        let worked = if applier.worked() < LEAST_WORK { 0 } else { applier.worked().0 };
+        let is_on_disk = applier.machine.on_disk().is_some(); // then a start repeats no work
+        let worked =
+            if is_on_disk || applier.worked() < LEAST_WORK { 0 } else { applier.worked().0 };
         let grown = applier.logged().max(worked * BYTES_A_MICROSECOND);
         let is_lull = self.lull.note(now, grown, self.growth);
         let due_after = if is_lull { self.due_in_a_lull_after() } else { self.due_after() };
@@ -345,25 +357,23 @@ impl Snapshots {
         if self.taking.is_some() || Some(now) < retry || !is_due {
             return None;
         }
-        let index = applier.applied();
-        let (term, time) = (log.term_at(index)?, log.time_at(index)?);
-        let position = LogPosition { term, index };
+        let meta = meta_at(log, applier)?;
+        let position = meta.position;
         if newest > position || (newest == position && !is_damaged) {
             return None;
         }
         // A node that has joined does not know the founders, and others may install its snapshot.
-        if log.membership_at(index).voters.is_empty() && !is_damaged {
+        if meta.membership.voters.is_empty() && !is_damaged {
             return None;
         }
         let logged = applier.logged();
-        let chunks = applier.snapshot()?;
-        let membership = Arc::clone(log.membership_at(index));
-        let (level, wall) = (applier.level(), log.wall_at(index));
-        let meta =
-            SnapshotMeta { position, time, membership, level, wall, fences: log.fences_at(index) };
+        let task = match is_on_disk {
+            true => Task::Checkpoint(applier.checkpoint(meta)?),
+            false => Task::Take { meta, chunks: applier.snapshot()? },
+        };
         self.taking = Some(Taking::Begun);
         self.uncovered += logged;
-        Some(Task::Take { meta, chunks })
+        Some(task)
     }
 
     /// Returns the job that puts a snapshot in place. It goes through the writer's queue: the
@@ -403,4 +413,13 @@ impl Snapshots {
         let was_damaged = std::mem::take(&mut self.file) == File::Damaged;
         before.filter(|_| was_damaged).map(|meta| meta.position)
     }
+}
+
+/// Returns what a snapshot of the applied state covers.
+pub(crate) fn meta_at(log: &Log, applier: &Applier<impl StateMachine>) -> Option<SnapshotMeta> {
+    let index = applier.applied();
+    let (position, time) = (LogPosition { term: log.term_at(index)?, index }, log.time_at(index)?);
+    let membership = Arc::clone(log.membership_at(index));
+    let (level, wall) = (applier.level(), log.wall_at(index));
+    Some(SnapshotMeta { position, time, membership, level, wall, fences: log.fences_at(index) })
 }

@@ -23,6 +23,8 @@ pub enum AdminRequest {
     Holders(LogIndex, Sender<usize>),
     /// A snapshot of what is applied now.
     Snapshot(Sender<Result<Snapshot, SnapshotError>>),
+    /// Likewise, but for a state machine on disk an export instead of a checkpoint.
+    Export(Sender<Result<Snapshot, SnapshotError>>),
     /// A part of a snapshot's file.
     Part(PartRequest),
     /// An order to the leader.
@@ -40,6 +42,7 @@ pub enum AdminRequest {
 pub struct OpenAdminRequests {
     /// Each with the index that its snapshot must cover.
     snapshots: Vec<(LogIndex, Sender<Result<Snapshot, SnapshotError>>)>,
+    exports: Vec<(LogIndex, Sender<Result<Snapshot, SnapshotError>>)>,
     /// Each with the number of its order, which several may share.
     orders: Vec<(u64, Sender<Result<Done, NotDone>>)>,
     /// Each with the time at which it was asked for.
@@ -61,7 +64,14 @@ impl OpenAdminRequests {
                 Some(index) => self.snapshots.push((index, to)),
                 None => send(to, Err(SnapshotError::NotTaken(NoSnapshot::NothingApplied))),
             },
-            AdminRequest::Part(part) => snapshot_thread.read(part),
+            AdminRequest::Export(to) => match server.want_export() {
+                Some(index) => self.exports.push((index, to)),
+                None => send(to, Err(SnapshotError::NotTaken(NoSnapshot::NothingApplied))),
+            },
+            AdminRequest::Part(part) => {
+                server.hold_export(part.held.snapshot.position, part.held.holder());
+                snapshot_thread.read(part);
+            }
             AdminRequest::Order(order, to) => self.orders.push((server.order(order), to)),
             AdminRequest::Defragment(mut pass, visits, to) => {
                 let is_complete = pass.step(visits, |pass| server.defragment(pass));
@@ -77,13 +87,19 @@ impl OpenAdminRequests {
 
     /// Answers the requests for which the server has results.
     pub fn answer<M: StateMachine>(&mut self, server: &mut Server<M>) {
-        if let Some(error) = server.take_snapshot_error() {
-            self.snapshots.drain(..).for_each(|(_, to)| send(to, Err(error.clone())));
-        }
-        if let Some(snapshot) = server.sound_snapshot() {
-            let done =
-                self.snapshots.extract_if(.., |(index, _)| *index <= snapshot.position.index);
-            done.for_each(|(_, to)| send(to, Ok(snapshot)));
+        let error = server.take_snapshot_error();
+        let of_export = server.take_export_error().or_else(|| error.clone());
+        for (waiting, error, newest) in [
+            (&mut self.snapshots, error, server.sound_snapshot()),
+            (&mut self.exports, of_export, server.export()),
+        ] {
+            if let Some(error) = error {
+                waiting.drain(..).for_each(|(_, to)| send(to, Err(error.clone())));
+            }
+            if let Some(newest) = newest {
+                let done = waiting.extract_if(.., |(index, _)| *index <= newest.position.index);
+                done.for_each(|(_, to)| send(to, Ok(newest)));
+            }
         }
         for (asked, to) in std::mem::take(&mut self.checks) {
             match server.verified(asked) {

@@ -84,7 +84,8 @@ pub struct Driver<M> {
 
 impl<M: StateMachine + 'static> Driver<M> {
     /// Creates a driver from its parts.
-    pub fn new(parts: Parts<M>) -> Driver<M> {
+    pub fn new(mut parts: Parts<M>) -> Driver<M> {
+        parts.mailbox.publish_machine_directory(parts.server.machine_directory());
         let leadership = parts.server.leadership();
         let troubles = Troubles::new(parts.server.replica().config.election);
         Driver {
@@ -206,6 +207,10 @@ impl<M: StateMachine + 'static> Driver<M> {
         server.changes().take_if(|_| !mailbox.feed().has_subscribers());
         match server.take_replaced() {
             Some(machine) if server.is_vacant() => snapshot_thread.free(machine),
+            Some(machine) if server.machine_directory().is_some() => {
+                mailbox.publish_machine_directory(server.machine_directory());
+                snapshot_thread.free(machine); // before its directory is removed
+            }
             Some(machine) => dispose(machine, 0),
             None if server.is_stranded() => {
                 let why =

@@ -3,6 +3,7 @@
 //! server once, however much arrives.
 
 use std::mem;
+use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use messages::{Level, LogIndex, LogPosition, Operation};
@@ -45,6 +46,7 @@ struct Shared {
     /// Wakes those who wait for the next status.
     turns: Notify,
     history: Mutex<History>,
+    machine_directory: Mutex<Option<PathBuf>>,
     feed: Feed,
     observer: Mutex<Observer>,
     leadership: watch::Sender<Leadership>,
@@ -71,6 +73,7 @@ impl Mailbox {
             status: Mutex::new((status, check)),
             turns: Notify::new(),
             history: Mutex::default(),
+            machine_directory: Mutex::default(),
             feed: Feed::default(),
             observer: Mutex::default(),
             leadership: watch::Sender::new(leadership),
@@ -174,7 +177,23 @@ impl Mailbox {
     /// If nothing was applied yet, the disk is full, the state machine fails, or the node stops.
     pub async fn try_snapshot(&self) -> Result<Snapshot, SnapshotError> {
         let stopped = SnapshotError::NotTaken(NoSnapshot::Stopped);
+        self.ask(AdminRequest::Export).await.unwrap_or(Err(stopped))
+    }
+
+    /// Like [`try_snapshot`](Mailbox::try_snapshot), but only to shorten the log: a state machine
+    /// on disk is not exported, so the result cannot be read.
+    pub async fn checkpoint(&self) -> Result<Snapshot, SnapshotError> {
+        let stopped = SnapshotError::NotTaken(NoSnapshot::Stopped);
         self.ask(AdminRequest::Snapshot).await.unwrap_or(Err(stopped))
+    }
+
+    /// Returns the directory of a state machine on disk. A snapshot from the leader changes it.
+    pub fn machine_directory(&self) -> Option<PathBuf> {
+        lock(&self.shared.machine_directory).clone()
+    }
+
+    pub(super) fn publish_machine_directory(&self, directory: Option<&Path>) {
+        *lock(&self.shared.machine_directory) = directory.map(Path::to_owned);
     }
 
     /// Like [`try_snapshot`](Mailbox::try_snapshot), with the error of the released API.

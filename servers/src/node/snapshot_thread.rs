@@ -15,6 +15,7 @@ use messages::SnapshotMeta;
 use messages::health::{Check, Digest};
 use states::{Micros, Time};
 
+use crate::disk_machine::{self, OnDisk};
 use crate::group::snapshots::{Replicated, SnapshotEvent, Task, restore};
 use crate::machine::disposal::dispose_and_wait;
 use crate::machine::{DigestSteps, StateMachine};
@@ -359,6 +360,9 @@ pub fn perform<D: Disk>(
         Task::Take { meta, chunks } => {
             Ok(snapshot_files.take(&meta, chunks)?.map(SnapshotEvent::Taken))
         }
+        Task::Checkpoint(checkpoint) => {
+            Ok(Some(SnapshotEvent::Checkpointed(snapshot_files.take_checkpoint(checkpoint)?)))
+        }
         Task::Store { from, part } => {
             let stored = snapshot_files.store(from, &part)?;
             if let Some(why) = &stored.lost {
@@ -396,12 +400,17 @@ pub fn perform<D: Disk>(
 /// # Errors
 /// If the disk fails.
 pub fn restored<M: StateMachine, D: Disk>(
-    snapshot_files: &SnapshotFiles<D>,
+    snapshot_files: &mut SnapshotFiles<D>,
     whole: &Whole,
     mut replicated: Replicated<M>,
 ) -> Result<Option<Replicated<M>>, WalError> {
-    let done =
-        snapshot_files.reader(whole).and_then(|mut reader| restore(&mut reader, &mut replicated));
+    let done = match OnDisk::of(&mut replicated.0) {
+        Some(disk) => disk_machine::import(disk, &mut replicated.1, snapshot_files, whole)
+            .map(|()| replicated.0.raise_level(whole.meta.level)),
+        None => snapshot_files
+            .reader(whole)
+            .and_then(|mut reader| restore(&mut reader, &mut replicated)),
+    };
     match done {
         Ok(()) => {
             info!("restored a snapshot up to {}, {} bytes", whole.meta.position, whole.size);

@@ -34,6 +34,9 @@ use crate::transport::{self, Network};
 /// The usual [`NodeSettings::verify_every`].
 pub const VERIFY_EVERY: Duration = Duration::from_secs(600);
 
+/// Maximum size of a log segment for a state machine on disk, whose log stays short.
+const SEGMENT_WITH_DATABASE: u64 = 16 << 20;
+
 /// Settings of a node.
 pub struct NodeSettings {
     /// The data folder, which must have been created before.
@@ -235,8 +238,8 @@ type Started = (Mailbox, Identity, Boot);
 
 /// Runs the node's thread from opening the folder to the end.
 fn live<M, D, F>(
-    settings: NodeSettings,
-    machine: M,
+    mut settings: NodeSettings,
+    mut machine: M,
     serve: D,
     on_started: impl FnOnce(Started),
 ) -> Result<Result<(), WalError>, StartError>
@@ -256,6 +259,9 @@ where
         .build_local(LocalOptions::default())
         .map_err(StartError::System)?;
     let _entered = runtime.enter(); // creating sockets requires a runtime
+    if machine.on_disk().is_some() {
+        settings.log.segment = settings.log.segment.min(SEGMENT_WITH_DATABASE);
+    }
     let disk = FolderDisk::open(&settings.folder).map_err(StartError::Storage)?;
     let seed = rand::rng().next_u64();
     let opened = storage::open_at(settings.above, disk, &settings.expected, &settings.log, seed)

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use messages::{ClusterId, LogIndex, SnapshotMeta};
 use states::Log;
 
+use crate::disk_machine::{self, OnDisk};
 use crate::group::applier::Applier;
 use crate::group::requests::Requests;
 use crate::group::sessions::Sessions;
@@ -23,7 +24,7 @@ pub struct Survivor<M> {
 }
 
 /// Reads the folder of a stopped node. `machine` must be new. Entries after `until` are left out;
-/// the folder must reach back to there.
+/// the folder must reach back to there. A machine on disk works on a temporary copy of its database.
 ///
 /// # Errors
 /// If the folder cannot be read, or its log is damaged and `until` is not given.
@@ -49,14 +50,21 @@ pub fn read<M: StateMachine>(
     let mut state = (machine, Sessions::default());
     let log = match &snapshot {
         None => Log::recovered(entries),
-        Some(meta) => {
-            restore(&mut storage::snapshot(disk, cluster, meta.position)?, &mut state)?;
-            Log::recovered_after(meta, entries)
-        }
+        Some(meta) => Log::recovered_after(meta, entries),
     };
+    if let Some(machine) = OnDisk::of(&mut state.0) {
+        disk_machine::open_copy(machine, &mut state.1, disk, cluster, &log)?;
+    } else {
+        disk_machine::refuse_directory(disk)?;
+        if let Some(meta) = &snapshot {
+            restore(&mut storage::snapshot(disk, cluster, meta.position)?, &mut state)?;
+        }
+    }
     let last = log.last();
     let mut applier = Applier::new(state, snapshot.as_ref());
+    applier.replay(&log);
     applier.apply(&log, &Requests::new(0), last.index, usize::MAX, None);
+    storage::WalError::check(applier.machine())?;
     let meta = SnapshotMeta {
         position: last,
         time: log.last_time(),

@@ -6,12 +6,13 @@
 
 use std::collections::BTreeSet;
 
-use messages::{Boot, Item, LogPosition, NodeId, Payload};
+use messages::{Boot, Item, LogPosition, NodeId, Payload, SnapshotMeta};
 use states::{Config, HardState, Log, Replica, Time, WallTime};
 
+use crate::disk_machine::{self, OnDisk};
 use crate::group::server::{Event, Server, Settings};
 use crate::group::sessions::Sessions;
-use crate::group::snapshots::restore;
+use crate::group::snapshots::{Replicated, restore};
 use crate::machine::StateMachine;
 use crate::node::creation::has_hashed_ids;
 use crate::node::directory::Directory;
@@ -84,11 +85,29 @@ pub struct Started<M, D: Disk> {
     pub identity: Identity,
 }
 
+/// Restores the snapshot, or opens the database. Returns the size of the snapshot's file.
+fn load<M: StateMachine, D: Disk>(
+    replicated: &mut Replicated<M>,
+    wal: &mut Wal<D>,
+    log: &Log,
+    snapshot: Option<&SnapshotMeta>,
+) -> Result<u64, OpenError> {
+    if let Some(disk) = OnDisk::of(&mut replicated.0) {
+        return disk_machine::open(disk, &mut replicated.1, wal, log);
+    }
+    disk_machine::refuse_directory(wal.disk())?;
+    let Some(meta) = snapshot else { return Ok(0) };
+    let mut reader = wal.snapshot(meta.position)?;
+    restore(&mut reader, replicated)?;
+    replicated.0.on_installed();
+    Ok(reader.size())
+}
+
 /// Creates a server from the content of its folder. The boot in `settings` is replaced by that of
 /// the folder. `seed` must be random, and different at each start.
 ///
 /// # Errors
-/// If the state machine cannot restore the snapshot in the folder.
+/// If the state machine cannot restore the snapshot in the folder, or its database does not fit.
 pub fn start<M: StateMachine, D: Disk>(
     opened: Opened<D>,
     settings: Settings,
@@ -105,21 +124,16 @@ pub fn start<M: StateMachine, D: Disk>(
         is_remade,
         is_older,
         is_wrong,
-        wal,
+        mut wal,
         recovered,
     } = opened;
     let config = Config { first_level, ..config };
     let mut replicated = (machine, Sessions::new(settings.sessions));
-    let (log, size) = match &recovered.snapshot {
-        None => (Log::recovered(recovered.entries), 0),
-        Some(meta) => {
-            let mut reader = wal.snapshot(meta.position)?;
-            restore(&mut reader, &mut replicated)?;
-            replicated.0.on_installed();
-            let log = Log::recovered_after(meta, recovered.entries);
-            (log, reader.size())
-        }
+    let log = match &recovered.snapshot {
+        None => Log::recovered(recovered.entries),
+        Some(meta) => Log::recovered_after(meta, recovered.entries),
     };
+    let size = load(&mut replicated, &mut wal, &log, recovered.snapshot.as_ref())?;
     let covered = recovered.snapshot.as_ref().map_or(LogPosition::ZERO, |meta| meta.position);
     for entry in log.slice(covered.index.next(), usize::MAX) {
         if let Payload::Batch(items) = &entry.payload {
@@ -140,6 +154,9 @@ pub fn start<M: StateMachine, D: Disk>(
         replica.begin_forgetful(!is_older && has_hashed_ids(&identity));
     }
     lineage.committed().for_each(|position| replica.begin_committed(position));
+    if let Some(disk) = OnDisk::of(&mut replicated.0) {
+        replica.begin_committed(disk.position());
+    }
     let settings = Settings { boot, lineage, is_wrong, ..settings };
     let mut server = Server::new(settings, replica, replicated, size, now, wall);
     server.has_cut_tail = recovered.cut.is_some();

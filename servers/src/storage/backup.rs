@@ -58,7 +58,12 @@ pub fn take_label(file: &mut LooseFile) -> Result<Option<String>, OpenError> {
 /// # Errors
 /// If the file cannot be read, is no snapshot, or has an unknown version or level.
 pub fn read(file: &LooseFile) -> Result<Reader<'_, LooseFile>, OpenError> {
-    Reader::open_of(file, "", None)
+    let reader = Reader::open_of(file, "", None)?;
+    if reader.is_checkpoint() {
+        let why = io::Error::other("it is a checkpoint, which does not contain the database");
+        return Err(WalError::new(file.title(""), "restore", why).into());
+    }
+    Ok(reader)
 }
 
 /// Returns the first bytes of a file, at most `length`.

@@ -4,7 +4,7 @@
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use messages::LogPosition;
+use messages::{LogPosition, NodeId};
 
 use crate::storage::Superblock;
 use crate::storage::format::segment::SegmentId;
@@ -16,6 +16,8 @@ pub(super) struct Manifest {
     pub superblock: Option<Superblock>,
     /// The newest snapshot.
     pub snapshot: Option<LogPosition>,
+    /// The directory of a state machine on disk, and the node that its notes name.
+    pub database: Option<(String, NodeId)>,
     /// The segments, oldest first.
     pub segments: Vec<SegmentId>,
     /// Offset up to which the log is durable. It lies in the last segment.

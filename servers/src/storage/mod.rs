@@ -143,6 +143,7 @@ pub fn is_ours(name: &str) -> bool {
     is_identity(name)
         || format::segment::SegmentId::parse(name).is_some()
         || format::snapshot::parse(name).is_some()
+        || files::machine::is_ours(name)
 }
 
 /// Returns whether a file can only come from an interrupted creation of the folder. No promise

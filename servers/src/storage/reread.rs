@@ -22,7 +22,7 @@ const WHOLE_FILE: u64 = 1 << 60;
 pub struct Found {
     /// The snapshots that are damaged or missing.
     pub snapshots: Vec<(LogPosition, Damage)>,
-    /// Damage of the log or the superblock, which would keep the node from starting.
+    /// Damage that would keep the node from starting.
     pub log: Option<Damage>,
 }
 
@@ -80,7 +80,9 @@ impl<D: Disk, P: FnMut() -> bool> Rereader<D, P> {
             newest.and_then(|position| Some((position, missing(snapshot::name(position))?)));
         let segments = before.segments.iter().filter(|id| after.segments.contains(id));
         let superblock = before.superblock.map(|_| superblock::FILE.to_owned());
-        let log = segments.map(|id| id.name()).chain(superblock).find_map(missing);
+        let database =
+            before.database.filter(|it| Some(it) == after.database.as_ref()).map(|(name, _)| name);
+        let log = segments.map(|id| id.name()).chain(superblock).chain(database).find_map(missing);
         Found { snapshots: Vec::from_iter(newest), log }
     }
 

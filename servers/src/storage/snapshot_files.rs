@@ -2,11 +2,16 @@
 //! others. Synchronous: the caller decides when. Must never put a file in place: the log's owner
 //! does that, in the order of the writes.
 
-use std::sync::{Arc, Weak, mpsc};
-use std::{io, thread};
+mod checkpoints;
+mod seeding;
+
+use std::io;
+use std::sync::{Arc, Weak};
 
 use messages::{ClusterId, Entry, LogIndex, LogPosition, NodeId, SnapshotMeta, SnapshotPart};
 
+pub use self::checkpoints::Checkpoint;
+pub(crate) use self::seeding::put;
 use crate::machine::Chunks;
 use crate::storage::fetcher::Fetcher;
 use crate::storage::files::disk::UNFINISHED;
@@ -23,11 +28,6 @@ const SYNCED: u64 = 256 << 10;
 /// that grows costs a commit of the file system's journal.
 const SYNCED_IN_HASTE: u64 = 8 << 20;
 
-/// Size of the parts in which the snapshot of new nodes goes to their writers, in bytes, and how
-/// many may wait for each.
-const PART: usize = 1 << 20;
-const PARTS: usize = 32;
-
 /// A snapshot's file that is complete and durable, and waits to be put in place.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Whole {
@@ -37,6 +37,8 @@ pub struct Whole {
     pub(crate) name: String,
     /// Size of the file in bytes.
     pub size: u64,
+    /// If it is a checkpoint: the directory that it names.
+    pub(crate) database: Option<String>,
 }
 
 /// A snapshot that is in place, and the files that are no longer needed.
@@ -149,72 +151,8 @@ impl Draft {
     }
 
     fn into_whole(self) -> Whole {
-        Whole { meta: self.meta, name: self.name, size: self.end }
+        Whole { meta: self.meta, name: self.name, size: self.end, database: None }
     }
-}
-
-/// Writes a snapshot into the folders of new nodes. It is encoded once, and a thread for each folder
-/// writes it meanwhile. It is in place and durable when this returns.
-///
-/// # Errors
-/// If a disk fails or is full.
-pub(crate) fn put<D: Disk>(
-    disks: &mut [D],
-    cluster: ClusterId,
-    meta: &SnapshotMeta,
-    mut chunks: Box<dyn Chunks>,
-) -> Result<(), WalError> {
-    let drafts = thread::scope(|scope| {
-        let begin = |disk| {
-            let (sender, parts) = mpsc::sync_channel(PARTS);
-            (sender, scope.spawn(move || write_restored(disk, meta, parts)))
-        };
-        let (senders, writers): (Vec<_>, Vec<_>) = disks.iter_mut().map(begin).unzip();
-        let mut encoder = Encoder::default();
-        let (mut bytes, mut goes_on) = (encoder.head(cluster, meta), true);
-        while goes_on {
-            match chunks.next() {
-                Some(chunk) => encoder.chunk(&chunk, &mut bytes),
-                None => {
-                    encoder.end(&mut bytes);
-                    goes_on = false;
-                }
-            }
-            if bytes.len() >= PART || !goes_on {
-                let part =
-                    Arc::new(std::mem::replace(&mut bytes, Vec::with_capacity(PART * 9 / 8)));
-                goes_on &= senders.iter().all(|sender| sender.send(Arc::clone(&part)).is_ok());
-            }
-        }
-        drop(senders);
-        let written = writers.into_iter().map(|writer| writer.join().expect("it does not panic"));
-        written.collect::<Result<Vec<Draft>, _>>()
-    })?;
-    if let Some(error) = chunks.take_read_error() {
-        return Err(WalError::new("the backup".to_owned(), "read", error));
-    }
-    let name = snapshot::name(meta.position);
-    disks.iter_mut().zip(drafts).try_for_each(|(disk, draft)| {
-        disk.rename(&draft.name, &name)
-            .and_then(|()| disk.sync_dir())
-            .map_err(|error| WalError::new(disk.describe(&name), "create", error))
-    })
-}
-
-fn write_restored<D: Disk>(
-    disk: &mut D,
-    meta: &SnapshotMeta,
-    parts: mpsc::Receiver<Arc<Vec<u8>>>,
-) -> Result<Draft, WalError> {
-    let unsynced = (PARTS * PART) as u64; // no log waits for these syncs
-    let mut draft = Draft { unsynced, ..Draft::begin(disk, "restored", meta)? };
-    for part in parts {
-        draft.write(disk, &part)?;
-        if draft.synced == draft.end {
-            disk.uncache(&draft.name, draft.end);
-        }
-    }
-    draft.sync(disk).map(|()| draft)
 }
 
 impl<D: Disk> SnapshotFiles<D> {
@@ -352,6 +290,8 @@ impl<D: Disk> SnapshotFiles<D> {
         taking.draft.write(&mut self.disk, bytes)?;
         taking.draft.sync(&mut self.disk)?;
         self.disk = self.disk.another(); // closes all files, as this one will be renamed
+        self.name_export()
+            .map_err(|why| WalError::new(self.disk.describe(""), "rename an export in", why))?;
         Ok(self.taking.take().map(|taking| Taken::Whole(taking.draft.into_whole())))
     }
 
@@ -457,9 +397,10 @@ impl<D: Disk> SnapshotFiles<D> {
         Ok(())
     }
 
-    /// Removes a snapshot that was received but is not needed.
+    /// Removes a snapshot that was received but is not needed, or what was imported from it.
     pub fn discard(&mut self, whole: &Whole) -> Result<(), WalError> {
-        self.remove(&whole.name)
+        self.remove(&whole.name)?;
+        self.remove_obsolete(whole.database.as_slice())
     }
 
     fn remove(&mut self, name: &str) -> Result<(), WalError> {
@@ -476,7 +417,7 @@ impl<D: Disk> SnapshotFiles<D> {
         offset: u64,
         length: usize,
     ) -> Result<Option<Vec<u8>>, WalError> {
-        let name = snapshot::name(position);
+        let name = self.name_for_others(position);
         match self.disk.read_at(&name, offset, length) {
             Ok(bytes) => Ok(Some(bytes)),
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),

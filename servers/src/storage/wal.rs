@@ -209,7 +209,11 @@ impl<D: Disk> Wal<D> {
         !self.unproven
     }
 
-    pub(in crate::storage) fn disk(&mut self) -> &mut D {
+    pub(crate) fn owner(&self) -> Owner {
+        self.owner
+    }
+
+    pub(crate) fn disk(&mut self) -> &mut D {
         &mut self.disk
     }
 
@@ -265,6 +269,12 @@ impl<D: Disk> Wal<D> {
         }
         let mut manifest = self.manifest.lock();
         manifest.snapshot = manifest.snapshot.max(Some(whole.meta.position));
+        if manifest.snapshot == Some(whole.meta.position)
+            && let (Some((present, _)), Some(named)) = (&mut manifest.database, &whole.database)
+            && present != named
+        {
+            obsolete.push(std::mem::replace(present, named.clone()));
+        }
         manifest.segments.retain(|id| *id >= self.row[0].0);
         Ok(InPlace { whole, obsolete })
     }

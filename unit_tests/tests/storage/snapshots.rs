@@ -200,12 +200,12 @@ fn another_version_stops_the_start() {
     let folder = Folder::with_snapshot(vec![b"of tomorrow".to_vec()]);
     let mut files = folder.disk.contents();
     let file = files.get_mut(&name(at(3, 1))).expect("a snapshot");
-    file[8] = 3;
+    file[8] = 4;
     let length = u32::from_le_bytes(file[12..16].try_into().expect("four bytes")) as usize;
     let checksum = crc32c(&file[8..24 + length]);
     file[4..8].copy_from_slice(&checksum.to_le_bytes());
     let error = reopened(&disk_of(&files)).expect_err("a version to come");
-    assert!(matches!(error, OpenError::Unsupported { version: 3, known: 2, .. }), "{error}");
+    assert!(matches!(error, OpenError::Unsupported { version: 4, known: 3, .. }), "{error}");
 }
 
 // Starts with a snapshot and a log.

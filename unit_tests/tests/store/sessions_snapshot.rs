@@ -105,8 +105,8 @@ impl Replica {
         let chunks = self.applier.snapshot().expect("no entry is half applied");
         snapshot_files.take(&meta, chunks).expect("a healthy disk");
         let whole = written(&mut snapshot_files);
-        let restored =
-            snapshot_thread::restored(&snapshot_files, &whole, empty()).expect("a healthy disk");
+        let restored = snapshot_thread::restored(&mut snapshot_files, &whole, empty())
+            .expect("a healthy disk");
         let mut applier = Applier::new(empty(), None);
         let waited = applier.install(restored.expect("its own snapshot"), &meta);
         assert_eq!(waited, []);

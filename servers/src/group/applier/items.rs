@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use messages::{Item, SessionId};
 
+use crate::disk_machine::OnDisk;
 use crate::group::sessions::Sessions;
 use crate::machine::{Applied, StateMachine};
 
@@ -29,7 +30,11 @@ pub(super) fn apply_item<M: StateMachine>(
     changes: &mut Option<Vec<Change>>,
 ) {
     let mut apply = |command: &Bytes, reply: &mut Vec<u8>| {
+        let begin = reply.len();
         machine.apply(at, command, reply);
+        if let (Item::Session { .. }, Some(disk)) = (item, OnDisk::of(machine)) {
+            disk.remember(at, &reply[begin..]);
+        }
         if let Some(changes) = changes {
             changes.push(Change::Applied { revision: at.revision(), command: command.clone() });
         }

@@ -131,6 +131,7 @@ impl<M: StateMachine> Server<M> {
             Content::SnapshotPartReply(reply) => {
                 if self.sending.is_thrown_away(from, reply) {
                     self.snapshots.doubt();
+                    self.discard_export(reply.position);
                 }
                 self.sending.on_reply(from, reply, self.now);
             }

@@ -60,7 +60,11 @@ impl<M: StateMachine> Server<M> {
 
     pub(crate) fn machine_warnings(&self) -> MachineWarnings {
         MachineWarnings {
-            snapshot: self.snapshots.failure().map(str::to_owned),
+            snapshot: self
+                .snapshots
+                .failure()
+                .or_else(|| self.exports.as_ref()?.failure.as_deref())
+                .map(str::to_owned),
             digest: self.digests.failure().map(str::to_owned),
             cannot_restore: self.unrestored_at == Some(self.replica().commit_index()),
             has_unstable_digest: self.comparison.is_some_and(|it| !it.is_stable),

@@ -41,7 +41,10 @@ impl<M: StateMachine> Server<M> {
     /// Returns the index up to which entries may be applied now.
     pub(super) fn applicable(&self) -> LogIndex {
         let waits = self.is_braked || self.is_vacant();
-        if waits { self.applied() } else { self.replica().commit_index() }
+        let commit = self.replica().commit_index();
+        // A database must not get ahead of the log, from which a start rebuilds the sessions.
+        let durable = if self.exports.is_some() { self.replica().log().durable() } else { commit };
+        if waits { self.applied() } else { commit.min(durable) }
     }
 
     /// Returns whether so many entries wait to be applied that no more are taken. The leader sends

@@ -4,6 +4,7 @@ use messages::{Content, LogIndex, LogPosition, NodeId, SnapshotMeta, SnapshotPar
 use states::{Input, Space};
 
 use super::Server;
+use crate::disk_machine::OnDisk;
 use crate::group::api::{Snapshot, SnapshotError};
 use crate::group::snapshots::{Replicated, SnapshotEvent, Task};
 use crate::machine::StateMachine;
@@ -18,7 +19,7 @@ impl<M: StateMachine> Server<M> {
 
     /// Accepts the result of `Task::Restore`. `SnapshotEvent::Restored` must follow.
     pub fn restored(&mut self, meta: SnapshotMeta, restored: Replicated<M>) {
-        self.receiving.keep_restored(Some((meta, restored)));
+        self.outbox.tasks.extend(self.receiving.keep_restored(Some((meta, restored))));
     }
 
     /// Returns the machine that a snapshot has replaced. It may take long to drop.
@@ -44,11 +45,16 @@ impl<M: StateMachine> Server<M> {
 
     pub(super) fn on_snapshot_event(&mut self, event: SnapshotEvent) {
         match event {
-            SnapshotEvent::Taken(taken) => {
+            SnapshotEvent::Taken(taken) => match &mut self.exports {
+                Some(exports) => exports.on_taken(taken, self.now),
+                None => self.outbox.jobs.extend(self.snapshots.on_taken(taken, self.now)),
+            },
+            SnapshotEvent::Checkpointed(taken) => {
                 self.outbox.jobs.extend(self.snapshots.on_taken(taken, self.now));
             }
             SnapshotEvent::InPlace(InPlace { whole, obsolete }) => {
                 self.obsolete.add(obsolete);
+                self.release_notes(whole.meta.position.index);
                 if let Some(damaged) = self.snapshots.on_in_place(&whole) {
                     let aborted = self.sending.abort();
                     self.step(aborted);
@@ -56,7 +62,7 @@ impl<M: StateMachine> Server<M> {
                         self.outbox.tasks.push(Task::Remove(vec![snapshot::name(damaged)]));
                     }
                 }
-                self.raft.replica.config.pinned_bytes = self.snapshots.log_limit();
+                self.limit_log();
                 self.step(Input::SnapshotTaken(whole.meta));
             }
             SnapshotEvent::Stored { from, term, meta, stored } => {
@@ -72,7 +78,10 @@ impl<M: StateMachine> Server<M> {
             SnapshotEvent::Read { to, position, offset, bytes } => {
                 match self.sending.on_read(&self.raft, to, position, offset, bytes) {
                     Some(Ok(part)) => self.send(to, Content::SnapshotPart(part)),
-                    Some(Err(failed)) => self.step(failed),
+                    Some(Err(failed)) => {
+                        self.discard_export(position);
+                        self.step(failed);
+                    }
                     None => {}
                 }
             }
@@ -109,7 +118,8 @@ impl<M: StateMachine> Server<M> {
     /// Returns how many bytes of the snapshot that is being taken should be written by now; all if
     /// work on snapshots should not rest.
     pub(crate) fn owed(&self) -> u64 {
-        let is_late = self.sending.position().is_some() && self.hurries();
+        let is_exporting = self.exports.as_ref().is_some_and(|exports| exports.is_taking());
+        let is_late = (is_exporting || self.sending.position().is_some()) && self.hurries();
         if is_late || self.is_braked {
             u64::MAX
         } else {
@@ -126,8 +136,11 @@ impl<M: StateMachine> Server<M> {
             self.step(aborted);
         }
         let (term, hurries) = (self.replica().term(), self.hurries());
-        if let Some((to, part)) = self.sending.ask_how_far(self.now, term, self.snapshots.newest())
-        {
+        let newest = match &self.exports {
+            Some(exports) => exports.newest().map(|whole| (&whole.meta, whole.size)),
+            None => self.snapshots.newest().map(|(meta, size)| (meta, *size)),
+        };
+        if let Some((to, part)) = self.sending.ask_how_far(self.now, term, newest) {
             self.send(to, Content::SnapshotPart(part));
         }
         while let Some(read) = self.sending.next_read(self.now, hurries) {
@@ -168,19 +181,19 @@ impl<M: StateMachine> Server<M> {
         let restored = self.receiving.restored();
         if restored.is_some_and(|meta| self.receiving.file(meta).is_none()) {
             // Another snapshot was received meanwhile and is being restored.
-            return self.receiving.keep_restored(None);
+            return self.outbox.tasks.extend(self.receiving.keep_restored(None));
         }
         self.unrestored_at = restored.is_none().then(|| self.raft.replica.commit_index());
         let is_needed = restored.is_some() && self.is_vacant();
         self.step(restored.cloned().map(Input::SnapshotRestored));
         if self.raft.effects().install.is_none() && !is_needed {
-            self.receiving.keep_restored(None);
+            self.outbox.tasks.extend(self.receiving.keep_restored(None));
             self.outbox.tasks.extend(self.receiving.keep_file(None));
         }
     }
 
-    /// Replaces state machine and sessions by the restored snapshot. Returns its file, which must
-    /// be put in place before the log refers to it.
+    /// Replaces state machine and sessions by the restored snapshot. Returns its file or its
+    /// checkpoint, which must be put in place before the log refers to it.
     pub(super) fn install(&mut self, meta: &SnapshotMeta) -> Whole {
         let (restored, whole) = self.receiving.install(meta);
         self.digests.on_installed();
@@ -188,6 +201,8 @@ impl<M: StateMachine> Server<M> {
             self.time_out(id);
         }
         self.applier.machine().on_installed();
-        whole
+        let Some(disk) = OnDisk::of(&mut self.applier.machine) else { return whole };
+        self.outbox.tasks.push(Task::Discard(whole));
+        disk.checkpoint.take().expect("the import has written one")
     }
 }

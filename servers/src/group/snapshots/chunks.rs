@@ -7,7 +7,7 @@ use std::io;
 use messages::{ClusterId, SnapshotMeta};
 
 use crate::group::sessions::Sessions;
-use crate::machine::{Chunks, StateMachine, Unreadable};
+use crate::machine::{Chunks, StateMachine, Unreadable, one_chunk};
 use crate::panics::catch;
 use crate::storage::files::disk::Source;
 use crate::storage::format::snapshot::{Encoder, Reader};
@@ -20,6 +20,42 @@ pub type Replicated<M> = (M, Sessions);
 const MACHINE: u8 = 1;
 /// Mark of a chunk of the table of sessions.
 const SESSIONS: u8 = 2;
+/// Mark of a chunk of a database's export.
+const EXPORT: u8 = 4;
+/// Mark of the last chunk of a checkpoint, which names the database's directory.
+const DIRECTORY: u8 = 5;
+
+/// A chunk as a state machine on disk sees it.
+pub(crate) enum Part {
+    Export(Vec<u8>),
+    Directory(String),
+    Foreign,
+}
+
+impl Part {
+    /// What a machine in memory expects instead.
+    pub const IN_MEMORY: &str = "the data of a state machine in memory, not of one on disk";
+}
+
+/// Restores sessions up to the next chunk that is not theirs, and returns that.
+pub(crate) fn next_of_database<D: Source>(
+    reader: &mut Reader<D>,
+    sessions: &mut Sessions,
+) -> Result<Option<Part>, OpenError> {
+    while let Some(chunk) = reader.next_chunk()? {
+        match chunk.split_first() {
+            Some((&SESSIONS, chunk)) => {
+                sessions.restore(chunk).map_err(|Unreadable(wanted)| reader.unreadable(wanted))?
+            }
+            Some((&EXPORT, chunk)) => return Ok(Some(Part::Export(chunk.into()))),
+            Some((&DIRECTORY, name)) => {
+                return Ok(Some(Part::Directory(String::from_utf8_lossy(name).into())));
+            }
+            Some(_) | None => return Ok(Some(Part::Foreign)),
+        }
+    }
+    Ok(None)
+}
 
 /// All chunks of a snapshot with their marks: first the sessions, then the state machine.
 pub(crate) struct Marked {
@@ -28,9 +64,19 @@ pub(crate) struct Marked {
 }
 
 impl Marked {
-    /// Combines sessions and state machine, which must be copies from the same moment.
-    pub fn new(sessions: Box<dyn Chunks>, machine: Box<dyn Chunks>) -> Marked {
-        Marked { parts: [(SESSIONS, sessions), (MACHINE, machine)].into(), error: None }
+    /// Returns a copy of state machine and sessions as they are now.
+    pub fn of(machine: &mut impl StateMachine, sessions: &Sessions) -> Marked {
+        let mark = if machine.on_disk().is_some() { EXPORT } else { MACHINE };
+        Marked::new(sessions, mark, machine.snapshot())
+    }
+
+    /// Returns a copy of the sessions, and the name of the database that goes with them.
+    pub fn checkpoint(sessions: &Sessions, directory: &str) -> Marked {
+        Marked::new(sessions, DIRECTORY, one_chunk(directory.into()))
+    }
+
+    fn new(sessions: &Sessions, mark: u8, machine: Box<dyn Chunks>) -> Marked {
+        Marked { parts: [(SESSIONS, sessions.snapshot()), (mark, machine)].into(), error: None }
     }
 }
 
@@ -55,7 +101,7 @@ impl Chunks for Marked {
 
 /// Returns a copy of state machine and sessions as they are now, as a snapshot holds them.
 pub fn all_chunks<M: StateMachine>((machine, sessions): &mut Replicated<M>) -> Box<dyn Chunks> {
-    Box::new(Marked::new(sessions.snapshot(), machine.snapshot()))
+    Box::new(Marked::of(machine, sessions))
 }
 
 /// Returns the file of a snapshot whose state machine has these chunks, and which has no sessions.
@@ -106,6 +152,7 @@ pub fn restore_by<M: StateMachine, D: Source>(
         let taken = match chunk.split_first() {
             Some((&MACHINE, chunk)) => give(machine, chunk),
             Some((&SESSIONS, chunk)) => sessions.restore(chunk),
+            Some((&(EXPORT | DIRECTORY), _)) => Err(Unreadable(Part::IN_MEMORY)),
             Some(_) | None => Err(Unreadable("a kind of chunk that this version knows")),
         };
         WalError::check(machine)?;

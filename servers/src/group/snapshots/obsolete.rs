@@ -4,6 +4,7 @@
 use messages::LogPosition;
 
 use super::Task;
+use crate::storage::files::machine;
 use crate::storage::format::snapshot;
 
 #[derive(Default)]
@@ -18,8 +19,11 @@ impl Obsolete {
 
     /// Has the files removed. If the log `is_pinned`, it stays, and so does a snapshot that is sent.
     pub fn release(&mut self, is_pinned: bool, sent: Option<LogPosition>) -> Option<Task> {
-        let stays =
-            |name: &str| is_pinned && snapshot::parse(name).is_none_or(|it| Some(it) == sent);
+        let stays = |name: &str| {
+            is_pinned
+                && !machine::is_directory(name)
+                && snapshot::parse(name).is_none_or(|it| Some(it) == sent)
+        };
         let names = Vec::from_iter(self.0.extract_if(.., |name| !stays(name)));
         (!names.is_empty()).then_some(Task::Remove(names))
     }

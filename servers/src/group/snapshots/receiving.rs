@@ -5,6 +5,8 @@ use messages::{LogIndex, NodeId, SnapshotMeta, SnapshotPart};
 use states::Input;
 
 use super::{Replicated, Task};
+use crate::disk_machine::OnDisk;
+use crate::machine::StateMachine;
 use crate::storage::snapshot_files::{Stored, Whole};
 
 /// What this node has of a leader's snapshot.
@@ -19,7 +21,7 @@ pub(crate) struct Receiving<M> {
     restored: Option<(SnapshotMeta, Replicated<M>)>,
 }
 
-impl<M> Receiving<M> {
+impl<M: StateMachine> Receiving<M> {
     pub fn new() -> Receiving<M> {
         Receiving { parts: Vec::new(), begun: None, received: None, restored: None }
     }
@@ -63,8 +65,13 @@ impl<M> Receiving<M> {
         self.restored.as_ref().map(|(meta, _)| meta)
     }
 
-    pub fn keep_restored(&mut self, restored: Option<(SnapshotMeta, Replicated<M>)>) {
-        self.restored = restored;
+    /// Keeps this state, or none. Returns the task that removes the database of the former one.
+    pub fn keep_restored(
+        &mut self,
+        restored: Option<(SnapshotMeta, Replicated<M>)>,
+    ) -> Option<Task> {
+        let (_, (mut former, _)) = std::mem::replace(&mut self.restored, restored)?;
+        OnDisk::of(&mut former)?.checkpoint.take().map(Task::Discard)
     }
 
     /// Returns state and file of the snapshot that the rules install.

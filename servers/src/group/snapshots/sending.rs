@@ -68,6 +68,14 @@ impl Sending {
         self.transfer.is_none() && !self.needy.is_empty()
     }
 
+    pub fn has_needy(&self) -> bool {
+        !self.needy.is_empty()
+    }
+
+    pub fn take_needy(&mut self) -> Vec<NodeId> {
+        self.needy.drain(..).collect()
+    }
+
     /// Returns which snapshot is being sent.
     pub fn position(&self) -> Option<LogPosition> {
         self.transfer.as_ref().map(|transfer| transfer.meta.position)
@@ -109,12 +117,12 @@ impl Sending {
         &mut self,
         now: Time,
         term: Term,
-        newest: Option<&(SnapshotMeta, u64)>,
+        newest: Option<(&SnapshotMeta, u64)>,
     ) -> Option<(NodeId, SnapshotPart)> {
         let transfer = match &mut self.transfer {
             Some(transfer) if now < transfer.last + REPEAT => return None,
             Some(transfer) => transfer,
-            none => none.insert(Transfer::new(self.needy.pop_front()?, newest?.clone(), now)),
+            none => none.insert(Transfer::new(self.needy.pop_front()?, newest?, now)),
         };
         (transfer.asked, transfer.last) = (true, now);
         Some((transfer.to, transfer.part(term, transfer.taken, Bytes::new())))
@@ -183,8 +191,8 @@ impl Sending {
 }
 
 impl Transfer {
-    fn new(to: NodeId, (meta, size): (SnapshotMeta, u64), now: Time) -> Transfer {
-        let (progress, last, next) = (now, now, now);
+    fn new(to: NodeId, (meta, size): (&SnapshotMeta, u64), now: Time) -> Transfer {
+        let (meta, progress, last, next) = (meta.clone(), now, now, now);
         Transfer { to, meta, size, taken: 0, sent: 0, asked: false, progress, last, next }
     }
 

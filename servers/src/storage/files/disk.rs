@@ -2,6 +2,7 @@
 //! files, and the simulator with its own.
 
 use std::io;
+use std::path::PathBuf;
 
 /// The content of a new file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -61,12 +62,17 @@ pub trait Disk: Send {
     /// Renames a file, and replaces one that has the new name.
     fn rename(&mut self, from: &str, to: &str) -> io::Result<()>;
 
-    /// Removes a file.
+    /// Removes a file, or the directory of a database.
     fn remove(&mut self, name: &str) -> io::Result<()>;
 
     /// Closes a file that this handle will not use again. Removing a file that no handle has open
     /// frees its space at once, which takes time.
     fn close(&mut self, _name: &str) {}
+
+    /// Returns the path of a database's directory.
+    fn path(&self, name: &str) -> PathBuf {
+        name.into()
+    }
 
     /// Returns the name of the file for people.
     fn describe(&self, name: &str) -> String {

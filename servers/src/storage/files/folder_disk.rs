@@ -11,7 +11,7 @@ use rustix::fs::statvfs;
 use crate::storage::files::direct_io::Output;
 use crate::storage::files::disk::{Blank, Disk, UNFINISHED, is_no_space};
 use crate::storage::files::spare_files::{self, Freeing, HASTY_CHUNK, Preparation};
-use crate::storage::files::{folder, in_place};
+use crate::storage::files::{folder, in_place, machine};
 use crate::storage::{OpenError, WalError};
 
 /// Space that is left to others on a file system that is nearly full, in bytes.
@@ -251,6 +251,9 @@ impl Disk for FolderDisk {
     fn remove(&mut self, name: &str) -> io::Result<()> {
         self.forget_handle(name);
         let path = self.folder.join(name);
+        if machine::is_directory(name) {
+            return fs::remove_dir_all(path);
+        }
         let length = fs::metadata(&path)?.len();
         if length <= HASTY_CHUNK {
             return fs::remove_file(path);
@@ -268,6 +271,10 @@ impl Disk for FolderDisk {
 
     fn close(&mut self, name: &str) {
         self.forget_handle(name);
+    }
+
+    fn path(&self, name: &str) -> PathBuf {
+        self.folder.join(name)
     }
 
     fn describe(&self, name: &str) -> String {

@@ -3,7 +3,8 @@
 //!
 //! In reading order: [`disk`], the operations that the log needs, which the simulator provides,
 //! too; `folder_disk`, the real implementation, and its parts `folder`, `in_place`, `direct_io` and
-//! `spare_files`; [`loose`], a file outside of the folder; `aside`, emptying the folder.
+//! `spare_files`; [`loose`], a file outside of the folder; `aside`, emptying the folder;
+//! [`machine`], the directories of a state machine on disk.
 
 #![allow(clippy::disallowed_methods, clippy::disallowed_types, reason = "files are touched here")]
 
@@ -14,4 +15,5 @@ pub(crate) mod folder;
 pub(crate) mod folder_disk;
 pub(crate) mod in_place;
 pub mod loose;
+pub mod machine;
 pub(crate) mod spare_files;

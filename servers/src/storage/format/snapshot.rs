@@ -4,7 +4,8 @@
 //! ```text
 //! head, little-endian:
 //!    0 magic "RSNP" · 4 CRC32C of the head from byte 8 on, meta included
-//!    8 version u32: 1 at the log's first level, else 2 · 12 length of the meta u32
+//!    8 version u32: 1 at the log's first level, else 2; 3 for a checkpoint
+//!   12 length of the meta u32
 //!   16 cluster u64 · then the meta, in MessagePack
 //! chunks: length u32 · CRC32C u32 · the chunk, whose content only the applier knows
 //! end: length 2^32 - 1 · CRC32C of the chunks' heads, in order · number of chunks u64
@@ -22,6 +23,8 @@ const MAGIC: [u8; 4] = *b"RSNP";
 /// Version of snapshots at the first level, which the first programs can read.
 const VERSION_OF_FIRST_LEVEL: u32 = 1;
 const VERSION: u32 = 2;
+/// Version of checkpoints, which older programs must not take for the snapshot of an empty machine.
+const CHECKPOINT: u32 = 3;
 /// Size of the head before the meta, in bytes.
 const FIXED: usize = 24;
 const CHUNK_HEAD: usize = 8;
@@ -63,9 +66,14 @@ pub(crate) fn all(disk: &impl Disk) -> Result<Vec<LogPosition>, WalError> {
 pub(crate) struct Encoder {
     checksum: u32,
     chunks: u64,
+    is_checkpoint: bool,
 }
 
 impl Encoder {
+    pub(crate) fn of_checkpoint() -> Encoder {
+        Encoder { is_checkpoint: true, ..Encoder::default() }
+    }
+
     /// Returns the encoded head.
     pub(crate) fn head(&self, cluster: ClusterId, meta: &SnapshotMeta) -> Vec<u8> {
         let mut bytes = vec![0; FIXED];
@@ -73,6 +81,7 @@ impl Encoder {
         let length = u32::try_from(bytes.len() - FIXED).expect("a meta is short");
         bytes[..4].copy_from_slice(&MAGIC);
         let version = match meta.level {
+            _ if self.is_checkpoint => CHECKPOINT,
             Level::FIRST => VERSION_OF_FIRST_LEVEL,
             _ => VERSION,
         };
@@ -175,8 +184,8 @@ impl<'a, D: Source> Reader<'a, D> {
             return Err(damage("the snapshot's header is corrupt").into());
         }
         let version = get_u32(&head, 8);
-        if !(VERSION_OF_FIRST_LEVEL..=VERSION).contains(&version) {
-            return Err(OpenError::Unsupported { file, version, known: VERSION });
+        if !(VERSION_OF_FIRST_LEVEL..=CHECKPOINT).contains(&version) {
+            return Err(OpenError::Unsupported { file, version, known: CHECKPOINT });
         }
         let found = ClusterId(get_u64(&head, 16));
         if cluster.is_some_and(|cluster| cluster != found) {
@@ -193,7 +202,7 @@ impl<'a, D: Source> Reader<'a, D> {
             cluster: found,
             meta,
             at: head.len() as u64,
-            encoder: Encoder::default(),
+            encoder: Encoder { is_checkpoint: version == CHECKPOINT, ..Encoder::default() },
             ahead: Vec::new(),
             used: 0,
         })
@@ -202,6 +211,11 @@ impl<'a, D: Source> Reader<'a, D> {
     /// Returns the cluster that the snapshot was taken of.
     pub fn cluster(&self) -> ClusterId {
         self.cluster
+    }
+
+    /// Returns whether the file names a database in place of holding a state machine.
+    pub(crate) fn is_checkpoint(&self) -> bool {
+        self.encoder.is_checkpoint
     }
 
     /// Returns what the snapshot covers.

@@ -140,7 +140,7 @@ impl<M: StateMachine> Node<M> {
             None => up.snapshot_files.go_on().map(|whole| whole.map(SnapshotEvent::Taken)),
             Some(Task::Restore(whole)) => {
                 let fresh = up.server.fresh();
-                restored(&up.snapshot_files, &whole, fresh).map(|restored| {
+                restored(&mut up.snapshot_files, &whole, fresh).map(|restored| {
                     if let Some(restored) = restored {
                         up.server.restored(whole.meta, restored);
                     }

@@ -1,0 +1,202 @@
+//! State machines on disk ("State machines on disk" in `docs/internals/design.md`). Such a machine
+//! keeps a database in a subdirectory of the data directory, and stores a note with each commit. In
+//! place of snapshots the node writes checkpoints, which hold the sessions and name that directory.
+//!
+//! - [`OnDisk`] presents the machine to the applier; [`engine`] hides its type;
+//! - `notes`: their format, and whether a database fits a log;
+//! - `opening`: at a start, from a leader's snapshot, and from a stopped node's directory;
+//! - `pipe`: turns what a machine writes into chunks.
+
+pub mod engine;
+mod notes;
+mod opening;
+mod pipe;
+
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, OnceLock};
+use std::time::{Duration, SystemTime};
+
+use messages::{LogIndex, LogPosition, LogTime};
+
+pub use self::engine::on_disk;
+use self::engine::{Content, Database, Engine};
+use self::notes::Record;
+pub(crate) use self::notes::Replies;
+pub use self::opening::directory_of;
+pub(crate) use self::opening::{import, open, open_copy, refuse_directory};
+use self::pipe::Pipe;
+use crate::machine::disk::SyncJob;
+use crate::machine::{Applied, Chunks, DigestSteps, StateMachine, Unreadable};
+use crate::storage::files::machine::Scratch;
+use crate::storage::format::record::mix;
+use crate::storage::snapshot_files::Whole;
+
+const OPENED: &str = "the node has opened the machine";
+
+/// A state machine on disk. The node opens it when it starts.
+pub struct OnDisk {
+    /// Creates and opens the databases.
+    pub engine: Arc<dyn Engine>,
+    database: Option<Box<dyn Database>>,
+    directory: PathBuf,
+    /// The position of the last commit, and the replies for the next.
+    record: Record,
+    /// The oldest checkpoint from which the node may have to start.
+    keep_from: LogIndex,
+    /// Microseconds by which the time of day is ahead of log time.
+    wall_ahead: i64,
+    /// The first error, of any thread.
+    failure: Arc<OnceLock<String>>,
+    /// After opening: the replies to the session commands since the checkpoint.
+    pub(crate) recovered: Replies,
+    /// After an import: the checkpoint whose placing makes this database the node's.
+    pub(crate) checkpoint: Option<Whole>,
+    /// Holds the database if that is temporary.
+    scratch: Option<Arc<Scratch>>,
+}
+
+impl OnDisk {
+    pub(crate) fn new(engine: Arc<dyn Engine>) -> OnDisk {
+        OnDisk {
+            engine,
+            database: None,
+            directory: PathBuf::new(),
+            record: Record::default(),
+            keep_from: LogIndex(0),
+            wall_ahead: 0,
+            failure: Arc::default(),
+            recovered: Replies::new(),
+            checkpoint: None,
+            scratch: None,
+        }
+    }
+
+    /// Returns the machine on disk that `machine` is or wraps.
+    pub fn of(machine: &mut impl StateMachine) -> Option<&mut OnDisk> {
+        machine.on_disk()?.downcast_mut()
+    }
+
+    pub(crate) fn directory(&self) -> &Path {
+        &self.directory
+    }
+
+    /// Returns the name of that directory in the data directory.
+    pub(crate) fn name(&self) -> String {
+        self.directory.file_name().expect(OPENED).to_string_lossy().into_owned()
+    }
+
+    /// Returns the last entry that is committed to the database.
+    pub(crate) fn position(&self) -> LogPosition {
+        self.record.position
+    }
+
+    /// Adds the reply to a session's command to the next note.
+    pub(crate) fn remember(&mut self, at: Applied, reply: &[u8]) {
+        self.record.add(at, reply);
+    }
+
+    /// Lets the notes go that no start from a checkpoint at this index needs.
+    pub(crate) fn keep_notes_from(&mut self, index: LogIndex) {
+        self.keep_from = self.keep_from.max(index);
+    }
+
+    /// Commits all entries up to this one. Returns the size of the replies in the note.
+    pub fn commit(&mut self, position: LogPosition, time: LogTime) -> usize {
+        let (record, keep_from) = (self.record.close(position, time), self.keep_from);
+        self.run("commit to", |database| record.store(database, keep_from));
+        record.size_of_replies()
+    }
+
+    pub(crate) fn sync(&mut self) -> Option<SyncJob> {
+        self.run("sync", |database| database.sync())
+    }
+
+    /// Calls the database, unless it has failed before.
+    fn run<T>(
+        &mut self,
+        action: &str,
+        call: impl FnOnce(&mut dyn Database) -> io::Result<T>,
+    ) -> Option<T> {
+        if self.failure.get().is_some() {
+            return None;
+        }
+        let result = call(self.database.as_deref_mut().expect(OPENED));
+        result.map_err(|error| fail(&self.failure, action, &self.directory, &error)).ok()
+    }
+
+    fn pipe(&mut self, content: Content) -> Pipe {
+        let source = self.run("read", |database| database.view(content));
+        let source = source.ok_or_else(|| io::Error::other(self.failure().unwrap_or_default()));
+        let scratch = self.scratch.clone();
+        Pipe::new(Box::new(move |out| {
+            let _scratch = scratch;
+            source?(out)
+        }))
+    }
+}
+
+fn fail(failure: &OnceLock<String>, action: &str, directory: &Path, error: &io::Error) {
+    failure.get_or_init(|| format!("cannot {action} {}: {error}", directory.display()));
+}
+
+impl StateMachine for OnDisk {
+    fn apply(&mut self, at: Applied, command: &[u8], reply: &mut Vec<u8>) {
+        let wall = Duration::from_micros(at.time.0.saturating_add_signed(self.wall_ahead));
+        let now = SystemTime::UNIX_EPOCH + wall;
+        self.run("apply a command to", |database| database.apply(at, now, command, reply));
+    }
+
+    fn on_wall_time(&mut self, at: Applied, wall: u64) {
+        self.wall_ahead = at.time.to_wall(wall);
+    }
+
+    fn query(&self, query: &[u8], reply: &mut Vec<u8>) {
+        if self.failure.get().is_none()
+            && let Err(error) = self.database.as_ref().expect(OPENED).query(query, reply)
+        {
+            fail(&self.failure, "query", &self.directory, &error);
+        }
+    }
+
+    fn fresh(&self) -> OnDisk {
+        OnDisk::new(Arc::clone(&self.engine))
+    }
+
+    fn snapshot(&mut self) -> Box<dyn Chunks> {
+        Box::new(self.pipe(Content::Export))
+    }
+
+    fn restore(&mut self, _: &[u8]) -> Result<(), Unreadable> {
+        Err(Unreadable(opening::ON_DISK))
+    }
+
+    /// Covers only what is in memory. Nodes compare the deep digest.
+    fn digest(&self) -> u64 {
+        self.wall_ahead.cast_unsigned()
+    }
+
+    fn has_stable_digest(&self) -> bool {
+        self.engine.has_stable_digest()
+    }
+
+    fn deep_digest(&mut self) -> DigestSteps {
+        let (failure, directory) = (Arc::clone(&self.failure), self.directory.clone());
+        let mut pipe = self.pipe(Content::Digest);
+        Box::new((0_u64..).map_while(move |place| {
+            let chunk = pipe.next();
+            if let Some(error) = pipe.take_read_error() {
+                fail(&failure, "compute the digest of", &directory, &error);
+            }
+            Some(mix(place << 32 | u64::from(crc32c::crc32c(&chunk?))))
+        }))
+    }
+
+    fn failure(&self) -> Option<String> {
+        self.failure.get().cloned()
+    }
+
+    fn on_disk(&mut self) -> Option<&mut dyn std::any::Any> {
+        Some(self)
+    }
+}

@@ -1,0 +1,122 @@
+//! Runs a function that writes on a thread of its own, and returns its bytes as chunks. Their
+//! boundaries depend only on the bytes, and at most three are in memory.
+
+use std::io::{self, Write};
+use std::sync::mpsc::{self, Receiver, SyncSender};
+use std::thread::{self, JoinHandle};
+
+use super::engine::Source;
+use crate::machine::Chunks;
+
+/// Size of each chunk but the last, in bytes. Digests depend on it.
+const CHUNK: usize = 256 << 10;
+
+/// Yields at least one chunk, unless it fails. Dropping it makes the function's next write fail.
+pub(super) struct Pipe {
+    /// Until the first chunk is asked for.
+    source: Option<Source>,
+    running: Option<Running>,
+    error: Option<io::Error>,
+}
+
+struct Running {
+    chunks: Receiver<Vec<u8>>,
+    thread: JoinHandle<io::Result<()>>,
+}
+
+impl Pipe {
+    pub fn new(source: Source) -> Pipe {
+        Pipe { source: Some(source), running: None, error: None }
+    }
+}
+
+fn start(source: Source) -> io::Result<Running> {
+    let (sender, chunks) = mpsc::sync_channel(1);
+    let thread = thread::Builder::new().name("view".to_owned()).spawn(move || {
+        let mut inlet = Inlet { chunk: Vec::new(), sender };
+        source(&mut inlet)?;
+        inlet.send()
+    })?;
+    Ok(Running { chunks, thread })
+}
+
+impl Chunks for Pipe {
+    fn next(&mut self) -> Option<Vec<u8>> {
+        if let Some(source) = self.source.take() {
+            self.running = start(source).map_err(|error| self.error = Some(error)).ok();
+        }
+        let chunk = self.running.as_ref()?.chunks.recv().ok();
+        if chunk.is_none() {
+            let ended = self.running.take()?.thread.join();
+            self.error = ended.unwrap_or_else(|panic| std::panic::resume_unwind(panic)).err();
+        }
+        chunk
+    }
+
+    fn take_read_error(&mut self) -> Option<io::Error> {
+        self.error.take()
+    }
+}
+
+impl Drop for Pipe {
+    fn drop(&mut self) {
+        if let Some(Running { chunks, thread }) = self.running.take() {
+            drop(chunks);
+            drop(thread.join()); // the view must be closed before its files are removed
+        }
+    }
+}
+
+struct Inlet {
+    chunk: Vec<u8>,
+    sender: SyncSender<Vec<u8>>,
+}
+
+impl Inlet {
+    fn send(&mut self) -> io::Result<()> {
+        let sent = self.sender.send(std::mem::take(&mut self.chunk));
+        sent.map_err(|_| io::ErrorKind::BrokenPipe.into())
+    }
+}
+
+impl Write for Inlet {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        if self.chunk.len() == CHUNK && !bytes.is_empty() {
+            self.send()?;
+            self.chunk.reserve(CHUNK + 1); // a snapshot adds its mark
+        }
+        let taken = bytes.len().min(CHUNK - self.chunk.len());
+        self.chunk.extend_from_slice(&bytes[..taken]);
+        Ok(taken)
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn lengths(total: usize, step: usize) -> Vec<usize> {
+        let mut pipe = Pipe::new(Box::new(move |out| {
+            vec![7; total].chunks(step).try_for_each(|part| out.write_all(part))
+        }));
+        std::iter::from_fn(|| pipe.next()).map(|chunk| chunk.len()).collect()
+    }
+
+    #[test]
+    fn chunks_do_not_depend_on_the_sizes_of_writes() {
+        assert_eq!(lengths(0, 1), [0]);
+        for step in [1_000, CHUNK, 3 * CHUNK] {
+            assert_eq!(lengths(2 * CHUNK + 5, step), [CHUNK, CHUNK, 5]);
+        }
+    }
+
+    #[test]
+    fn an_endless_writer_ends_with_its_reader() {
+        let mut pipe = Pipe::new(Box::new(|out| io::copy(&mut io::repeat(1), out).map(drop)));
+        assert_eq!(pipe.next(), Some(vec![1; CHUNK]));
+    }
+}

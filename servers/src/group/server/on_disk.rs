@@ -1,0 +1,109 @@
+//! Where a server treats a state machine on disk differently. Its snapshots in place are checkpoints,
+//! which must never leave the node: followers and backups get exports.
+
+use std::path::Path;
+use std::sync::Arc;
+
+use messages::{LogIndex, LogPosition, NodeId};
+use states::{Input, Micros};
+
+use super::Server;
+use crate::disk_machine::OnDisk;
+use crate::group::api::{Snapshot, SnapshotError};
+use crate::group::snapshots::{Task, meta_at};
+use crate::machine::StateMachine;
+
+/// Time for which a follower may be silent and still cause an export.
+const HEARD_WITHIN: Micros = Micros(2_000_000);
+
+impl<M: StateMachine> Server<M> {
+    /// Returns the directory of the state machine's database, if it has one.
+    pub fn machine_directory(&mut self) -> Option<&Path> {
+        OnDisk::of(&mut self.applier.machine).map(|disk| disk.directory())
+    }
+
+    /// Like [`want_snapshot`](Server::want_snapshot), for one that holds the whole state.
+    pub fn want_export(&mut self) -> Option<LogIndex> {
+        let index = self.want_snapshot()?;
+        self.exports.iter_mut().for_each(|exports| exports.want(index, self.now));
+        Some(index)
+    }
+
+    /// Returns the newest snapshot that holds the whole state.
+    pub fn export(&self) -> Option<Snapshot> {
+        let Some(exports) = &self.exports else { return self.sound_snapshot() };
+        exports.newest().map(|whole| Snapshot { position: whole.meta.position, bytes: whole.size })
+    }
+
+    pub(crate) fn take_export_error(&mut self) -> Option<SnapshotError> {
+        self.exports.as_mut()?.error.take()
+    }
+
+    pub(crate) fn hold_export(&mut self, position: LogPosition, reader: &Arc<()>) {
+        self.exports.iter_mut().for_each(|exports| exports.hold(position, Arc::downgrade(reader)));
+    }
+
+    /// Returns the size of the log in memory. Only evicted entries keep their segments for a
+    /// follower, so entries must be evicted before checkpoints make those obsolete.
+    pub(super) fn resident_bytes(&self) -> usize {
+        let on_disk =
+            self.exports.as_ref().and(usize::try_from(self.settings.snapshot_bytes / 4).ok());
+        self.settings.resident_bytes.min(on_disk.unwrap_or(usize::MAX))
+    }
+
+    /// Sets how much log is kept for followers, by the size of what they would get instead. That of
+    /// an export is known only at its end.
+    pub(super) fn limit_log(&mut self) {
+        self.raft.replica.config.pinned_bytes = match &self.exports {
+            None => self.snapshots.log_limit(),
+            Some(exports) if exports.is_taking() => usize::MAX,
+            Some(exports) => self.snapshots.log_limit_for(exports.size),
+        };
+    }
+
+    /// Lets the notes go that the older of the two kept checkpoints covers.
+    pub(super) fn release_notes(&mut self, placed: LogIndex) {
+        let before = self.snapshot().map(|newest| newest.position.index);
+        if let Some(disk) = OnDisk::of(&mut self.applier.machine)
+            && let Some(older) = before.filter(|before| *before < placed)
+        {
+            disk.keep_notes_from(older);
+        }
+    }
+
+    pub(super) fn queue_for_snapshot(&mut self, followers: Vec<NodeId>) {
+        let Some(exports) = &mut self.exports else { return self.sending.add(followers) };
+        let checkpoint = self.raft.replica.snapshot().map_or(LogIndex(0), |it| it.position.index);
+        exports.add_followers(followers, checkpoint, self.now);
+    }
+
+    /// Gives up an export that is gone, or that a follower has found damaged.
+    pub(super) fn discard_export(&mut self, position: LogPosition) {
+        let Some(task) = self.exports.as_mut().and_then(|it| it.discard(position)) else { return };
+        self.outbox.tasks.push(task);
+        let followers = self.sending.take_needy();
+        self.queue_for_snapshot(followers);
+    }
+
+    /// Begins an export if somebody waits for one, passes followers on, and removes unused exports.
+    pub(super) fn advance_exports(&mut self) {
+        let Some(exports) = &mut self.exports else { return };
+        let (now, peers, sending) = (self.now, &self.peers, &mut self.sending);
+        let is_heard = |node| peers.heard(node).is_some_and(|at| now < at + HEARD_WITHIN);
+        sending.add(exports.take_served(|node| self.raft.state().needs_snapshot(node)));
+        let awaited = exports.newest().filter(|_| sending.has_needy()).map(|it| it.meta.position);
+        let is_sent = |position| [awaited, sending.position()].contains(&Some(position));
+        self.outbox.tasks.extend(exports.expire(now, is_sent));
+        let silent = exports.take_silent(now, is_heard);
+        if exports.is_due(now, self.applier.applied(), is_heard)
+            && self.raft.effects().install.is_none()
+            && let Some(meta) = meta_at(self.raft.replica.log(), &self.applier)
+            && !meta.membership.voters.is_empty()
+        {
+            exports.on_begun();
+            self.outbox.tasks.push(Task::Take { meta, chunks: self.applier.export() });
+        }
+        silent.into_iter().for_each(|node| self.step(Input::SnapshotFailed(node)));
+        self.limit_log();
+    }
+}
