@@ -1,0 +1,3 @@
+//! The library as an application uses it, with real ports and directories.
+
+mod cluster;
