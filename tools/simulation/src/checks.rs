@@ -7,8 +7,7 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 
 use bytes::Bytes;
 use messages::{
-    Entry, LogIndex, LogPosition, LogTime, NodeId, Operation, Payload, SessionId, Term,
-    split_origin,
+    Entry, LogIndex, LogPosition, NodeId, Operation, Payload, SessionId, Term, split_origin,
 };
 use servers::group::sessions::Limits;
 use servers::machine::{Applied, StateMachine};
@@ -16,7 +15,8 @@ use states::Log;
 
 use crate::coverage::Mark;
 use crate::once::Once;
-use crate::witness::{Seen, Shown, Witness, chain, number_of, own_part};
+use crate::reference::Reference;
+use crate::witness::{Seen, Shown, chain, number_of, own_part};
 
 /// A property that did not hold: its name, a colon, what happened.
 pub type Violation = String;
@@ -42,7 +42,7 @@ pub struct Checks<M> {
     fresh: Vec<Bytes>,
     /// A state machine apart from the nodes. It executes what is committed, once, in the order of
     /// the log.
-    reference: Witness<M>,
+    pub(crate) reference: Reference<M>,
     /// Whether time alone has changed the reference since the last command.
     aged: bool,
     /// Commands that will never take effect, as a client was told.
@@ -88,7 +88,7 @@ impl<M: StateMachine> Checks<M> {
             applied: BTreeMap::new(),
             seen: Vec::new(),
             fresh: Vec::new(),
-            reference: Witness::new(machine),
+            reference: Reference::new(machine),
             aged: false,
             refused: BTreeSet::new(),
             once: Once::new(limits),
@@ -326,6 +326,7 @@ impl<M: StateMachine> Checks<M> {
                     let before = self.committed_in.last().copied().unwrap_or_default();
                     self.committed_in.push(term.max(before));
                     self.note_commands(entry)?;
+                    self.reference.end_entry(entry)?;
                     let digest = self.reference.machine().digest();
                     self.after.push((self.seen.len() as u64, digest));
                 }
@@ -428,7 +429,7 @@ impl<M: StateMachine> Checks<M> {
             }
             Operation::Query(query) => {
                 let comparable = self.reference.seen() == seen && !self.aged;
-                if comparable && self.ask_reference(query, shown.now) != own {
+                if comparable && self.reference.ask(query, shown.now) != own {
                     return Err(format!("answer: a query at {length} got another's reply"));
                 }
                 0
@@ -448,15 +449,6 @@ impl<M: StateMachine> Checks<M> {
             0 => Some(Seen::EMPTY),
             length => self.seen.get(length as usize - 1).copied(),
         }
-    }
-
-    fn ask_reference(&self, query: &[u8], now: Option<LogTime>) -> Vec<u8> {
-        let mut reply = Vec::new();
-        match now {
-            Some(now) => self.reference.machine().query_at(query, now, &mut reply),
-            None => self.reference.machine().query(query, &mut reply),
-        }
-        reply
     }
 
     /// The term of the entry committed at `index`.

@@ -81,6 +81,7 @@ impl<W: Workload> World<W> {
             return Ok(());
         }
         self.try_damage(node)?;
+        self.mishandle_database(node);
         if let Some(verdict) = self.nodes[node].damage(&self.cluster, &mut self.thief)? {
             self.note(|| format!("the files of n{} are damaged: {verdict:?}", self.nodes[node].id));
             self.report.damaged.add(verdict);
@@ -97,6 +98,9 @@ impl<W: Workload> World<W> {
         let seed = self.random.random();
         let machine = self.clients.workload.machine();
         let begun = self.nodes[node].start(start, &self.trouble, machine, seed, self.now)?;
+        if !self.nodes[node].is_up() {
+            self.note_durable(node); // a database is opened after the log
+        }
         match begun {
             Beginning::Started { cut, snapshot } => {
                 self.note(|| format!("n{} starts, cut a tail off: {cut}", self.nodes[node].id));

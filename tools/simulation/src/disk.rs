@@ -5,6 +5,7 @@
 //! sync writes it) or *durable*. After a failed sync, dirty data is clean but not durable: it can
 //! still be read, and no later sync writes it. So data that can be read may still be lost.
 
+pub(crate) mod databases;
 mod file;
 mod medium;
 
@@ -15,6 +16,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use servers::storage::files::disk::{Blank, Disk};
 
+use self::databases::Images;
 use self::file::SimulatedFile;
 
 /// Suffix of the log's segments.
@@ -95,6 +97,8 @@ pub struct SimulatedDisk {
 struct Platter {
     files: BTreeMap<FileId, SimulatedFile>,
     next: FileId,
+    databases: BTreeMap<String, Images>,
+    outages: u64,
     names: BTreeMap<String, FileId>,
     durable_names: BTreeMap<String, FileId>,
     /// The segment that was removed last, then, once its removal is durable, its content. A new
@@ -143,6 +147,8 @@ impl SimulatedDisk {
         for file in platter.files.values_mut() {
             file.crash(&mut fate);
         }
+        platter.databases.values_mut().for_each(|images| images.crash(&mut fate));
+        platter.outages += 1;
         let changes = std::mem::take(&mut platter.changes);
         for change in changes {
             if fate() == Fate::Kept {
@@ -162,6 +168,8 @@ impl SimulatedDisk {
         let copy = Platter {
             files: platter.files.clone(),
             next: platter.next,
+            databases: platter.databases.clone(),
+            outages: 0,
             names: platter.names.clone(),
             durable_names: platter.durable_names.clone(),
             removed: platter.removed.clone(),
@@ -369,7 +377,8 @@ impl SimulatedDisk {
 
 impl Disk for SimulatedDisk {
     fn list(&self) -> io::Result<Vec<String>> {
-        Ok(self.lock().names.keys().cloned().collect())
+        let platter = self.lock();
+        Ok(platter.names.keys().chain(platter.databases.keys()).cloned().collect())
     }
 
     fn read(&self, name: &str) -> io::Result<Vec<u8>> {
@@ -457,6 +466,9 @@ impl Disk for SimulatedDisk {
     fn remove(&mut self, name: &str) -> io::Result<()> {
         let mut platter = self.lock();
         platter.attempt(Operation::Remove)?;
+        if platter.databases.remove(name).is_some() {
+            return Ok(());
+        }
         let id = platter.id(name)?;
         platter.change(NameChange::Removed(name.to_owned(), id));
         if name.ends_with(SEGMENT) {

@@ -17,6 +17,7 @@
 //! - who takes part: `node`, `network`, `clients`, `inside`, `numbered`, [`disk`], [`witness`]
 //! - what is checked: [`checks`], [`stated`], [`durable_state`], [`node_checks`],
 //!   [`message_checks`], [`stickiness`], `once`, `ledger`, [`damage`]; `observe` feeds these
+//! - state machines on disk: `mount`, `databases`, and `journal`, which is one
 //! - situations that a batch of seeds must reach: [`coverage`]
 //! - the last events before a failure: [`trace`]
 //! - a world of its own, for the time before there is a cluster: `founding`
@@ -30,6 +31,7 @@ mod connections;
 pub mod coverage;
 mod crashes;
 pub mod damage;
+mod databases;
 pub mod disk;
 pub mod durable_state;
 mod faults;
@@ -39,10 +41,13 @@ mod flips;
 pub mod founding;
 mod guards;
 mod inside;
+#[doc(hidden)]
+pub mod journal;
 mod ledger;
 mod lifecycle;
 mod lost_disks;
 pub mod message_checks;
+mod mount;
 mod network;
 mod node;
 pub mod node_checks;
@@ -51,6 +56,7 @@ mod once;
 mod operator;
 pub mod profiles;
 mod recovery;
+mod reference;
 mod scenarios;
 pub mod seeds;
 pub mod settings;

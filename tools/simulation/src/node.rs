@@ -4,6 +4,7 @@
 mod beginning;
 mod clocks;
 mod cluster;
+mod database;
 mod directory;
 mod edges;
 mod health;

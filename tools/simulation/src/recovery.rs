@@ -66,7 +66,8 @@ impl<W: Workload> World<W> {
         self.await_service()?;
         self.write_through_each()?;
         self.settle()?;
-        self.check_disks()
+        self.check_disks()?;
+        self.check_databases()
     }
 
     /// A node may vote and replicate, and still be unable to get its clients' writes applied.

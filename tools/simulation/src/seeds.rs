@@ -12,7 +12,9 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread;
 
-use crate::coverage::{BATCH, OF_TIME, RETIRED, STRANDED, THINNED};
+use servers::machine::StateMachine;
+
+use crate::coverage::{BATCH, Mark, OF_TIME, RETIRED, STRANDED, THINNED};
 use crate::profiles::Profile;
 use crate::settings::Kind;
 use crate::shrink::shrink;
@@ -24,6 +26,9 @@ pub const STEPS: u64 = 20_000;
 
 /// Number of seeds from which on a batch must reach all faults and triggers of its profile.
 const PROFILE_BATCH: u64 = 100;
+
+/// Situations that a machine on disk cannot reach: it applies whole entries, and no time is due in it.
+const NOT_ON_DISK: &[Mark] = &[RETIRED, Mark::InParts, Mark::ReadHeld, Mark::Aged];
 
 /// Possible sizes of a simulated cluster.
 const NODES: RangeInclusive<usize> = 1..=7;
@@ -123,6 +128,9 @@ impl Seeds {
         }
         let total = total.into_inner().expect("no panic under it");
         match workload().profile() {
+            None if workload().machine().on_disk().is_some() => {
+                self.check_coverage_without(NOT_ON_DISK, total)
+            }
             None => self.check_coverage(total),
             Some(profile) => self.check_profile(profile, total),
         }
@@ -174,10 +182,17 @@ impl Seeds {
     /// # Errors
     /// The faults and situations that never came up.
     pub fn check_coverage(&self, total: Report) -> Result<Report, Failed> {
+        self.check_coverage_without(&[RETIRED], total)
+    }
+
+    fn check_coverage_without(&self, impossible: &[Mark], total: Report) -> Result<Report, Failed> {
         let timeless = OF_TIME.iter().all(|mark| total.coverage.of(*mark) == 0);
         let asked = |name: &&str| !timeless || OF_TIME.iter().all(|mark| mark.name() != *name);
-        let situations =
-            total.coverage.missed().filter(asked).filter(|name| *name != RETIRED.name());
+        let situations = total
+            .coverage
+            .missed()
+            .filter(asked)
+            .filter(|name| impossible.iter().all(|mark| mark.name() != *name));
         let excused = [
             self.exceeds(&total, THINNED, 1).then_some("99 % of seeds with all their faults"),
             self.exceeds(&total, STRANDED, 5).then_some("95 % of seeds that recover"),

@@ -7,6 +7,7 @@ use rand::RngExt;
 use servers::group::api::Outcome;
 use servers::group::outbox::{Job, Parcel};
 use servers::group::snapshots::Task;
+use servers::machine::StateMachine;
 
 use crate::checks::Violation;
 use crate::coverage::Mark;
@@ -57,6 +58,10 @@ impl<W: Workload> World<W> {
         }
         self.before_turn(node);
         let Some(turn) = self.nodes[node].turn(self.now)? else { return Ok(()) };
+        if let Some(why) = self.nodes[node].server().and_then(|it| it.machine().failure()) {
+            self.nodes[node].leave_undone(turn.effects());
+            return self.on_disk_error(node, format!("state machine: {why}"));
+        }
         self.report.turns += 1;
         self.report.steps += turn.inputs;
         self.check(node, &turn)?;

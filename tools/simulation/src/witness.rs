@@ -2,12 +2,18 @@
 //! and a hash. Every reply carries these, so that one number orders everything that clients see,
 //! whatever the state machine does. Must never change the state machine's commands or replies.
 
+use std::any::Any;
 use std::iter;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
 use messages::{Level, LogTime};
+use servers::disk_machine::OnDisk;
 use servers::machine::{Applied, Chunks, DigestSteps, StateMachine, Unreadable};
+
+use crate::disk::SimulatedDisk;
+use crate::mount::Mount;
 
 /// Bytes at the beginning of a command: its number, then the length of the padding that follows.
 const NUMBER: usize = 8;
@@ -21,16 +27,45 @@ const SHOWN: usize = SEEN + 8;
 /// A state machine, and the list of the commands that it has executed.
 #[derive(Debug)]
 pub struct Witness<M> {
-    seen: Seen,
+    memory: Arc<Memory>,
     machine: M,
     /// The log's level, which may change what commands do.
     level: Level,
     /// Whether it has restored `seen`, the first chunk of a snapshot. The others are the state
     /// machine's.
     restored: bool,
+    /// Set if the machine is on a simulated disk.
+    mount: Option<Mount>,
+}
+
+/// Bytes of an encoded [`Memory`].
+pub(crate) const MEMORY: usize = 24;
+
+/// What a witness adds to the state. A machine on disk stores it in its database.
+#[derive(Debug, Default)]
+pub(crate) struct Memory {
+    length: AtomicU64,
+    hash: AtomicU64,
     /// Stands for bits that have flipped in its memory. It goes into snapshots and the digests of
     /// running nodes, the quick one only if it is odd, but changes no reply.
     flipped: AtomicU64,
+}
+
+impl Memory {
+    fn words(&self) -> [&AtomicU64; 3] {
+        [&self.length, &self.hash, &self.flipped]
+    }
+
+    pub fn encode(&self) -> Vec<u8> {
+        self.words().map(|word| word.load(Ordering::Relaxed).to_le_bytes()).concat()
+    }
+
+    /// Sets as many words as there are.
+    pub fn decode(&self, bytes: &[u8]) {
+        for (word, bytes) in self.words().into_iter().zip(bytes.as_chunks().0) {
+            word.store(u64::from_le_bytes(*bytes), Ordering::Relaxed);
+        }
+    }
 }
 
 /// The chunks of a snapshot: `seen` with what has flipped, then those of the state machine.
@@ -135,27 +170,49 @@ impl<M: StateMachine> Witness<M> {
     /// Wraps a state machine to which nothing was applied.
     pub fn new(machine: M) -> Witness<M> {
         Witness {
-            seen: Seen::EMPTY,
+            memory: Arc::default(),
             machine,
             level: Level::FIRST,
             restored: false,
-            flipped: AtomicU64::new(0),
+            mount: None,
         }
+    }
+
+    /// Likewise. If the machine is on disk, it is put on this one.
+    pub(crate) fn on(disk: &SimulatedDisk, mut machine: M) -> Witness<M> {
+        let engine = OnDisk::of(&mut machine).map(|machine| Arc::clone(&machine.engine));
+        let mount =
+            engine.map(|engine| Mount { engine, disk: disk.clone(), memory: Arc::default() });
+        Witness::mounted(machine, mount)
+    }
+
+    fn mounted(machine: M, mount: Option<Mount>) -> Witness<M> {
+        let mut witness = Witness { mount: mount.clone(), ..Witness::new(machine) };
+        if let (Some(machine), Some(mount)) = (OnDisk::of(&mut witness.machine), mount) {
+            machine.engine = Arc::new(Mount { memory: Arc::clone(&witness.memory), ..mount });
+        }
+        witness
+    }
+
+    /// The digest of the wrapped machine, if that is on disk.
+    pub(crate) fn on_disk_digest(&mut self) -> Option<DigestSteps> {
+        OnDisk::of(self).map(OnDisk::deep_digest)
     }
 
     /// Makes this machine differ from all others, by a number that is new.
     pub fn flip(&self, number: u64) {
-        self.flipped.store(number, Ordering::Relaxed);
+        self.memory.flipped.store(number, Ordering::Relaxed);
     }
 
     /// The number by which it differs, or zero.
     pub fn flipped(&self) -> u64 {
-        self.flipped.load(Ordering::Relaxed)
+        self.memory.flipped.load(Ordering::Relaxed)
     }
 
     /// The list after the last command.
     pub fn seen(&self) -> Seen {
-        self.seen
+        let [length, hash, _] = self.memory.words().map(|word| word.load(Ordering::Relaxed));
+        Seen { length, hash }
     }
 
     /// The wrapped state machine.
@@ -170,8 +227,8 @@ impl<M: StateMachine> StateMachine for Witness<M> {
         reply.extend_from_slice(&[0; SHOWN]);
         self.machine.apply(at, &command[own_start(command)..], reply);
         assert!(reply.len() >= place + SHOWN, "a machine only appends to its replies");
-        self.seen = self.seen.then(command, &reply[place + SHOWN..]);
-        reply[place..place + SEEN].copy_from_slice(&self.seen.encode());
+        self.memory.decode(&self.seen().then(command, &reply[place + SHOWN..]).encode());
+        reply[place..place + SEEN].copy_from_slice(&self.seen().encode());
     }
 
     fn raise_level(&mut self, level: Level) {
@@ -180,13 +237,13 @@ impl<M: StateMachine> StateMachine for Witness<M> {
     }
 
     fn query(&self, query: &[u8], reply: &mut Vec<u8>) {
-        reply.extend_from_slice(&self.seen.encode());
+        reply.extend_from_slice(&self.seen().encode());
         reply.extend_from_slice(&0_u64.to_le_bytes());
         self.machine.query(query, reply);
     }
 
     fn query_at(&self, query: &[u8], now: LogTime, reply: &mut Vec<u8>) {
-        reply.extend_from_slice(&self.seen.encode());
+        reply.extend_from_slice(&self.seen().encode());
         reply.extend_from_slice(&now.0.to_le_bytes());
         self.machine.query_at(query, now, reply);
     }
@@ -208,11 +265,14 @@ impl<M: StateMachine> StateMachine for Witness<M> {
     }
 
     fn fresh(&self) -> Witness<M> {
-        Witness::new(self.machine.fresh())
+        Witness::mounted(self.machine.fresh(), self.mount.clone())
     }
 
     fn snapshot(&mut self) -> Box<dyn Chunks> {
-        let mut first = self.seen.encode().to_vec();
+        if self.mount.is_some() {
+            return self.machine.snapshot();
+        }
+        let mut first = self.seen().encode().to_vec();
         first.extend((self.flipped() > 0).then(|| self.flipped().to_le_bytes()).iter().flatten());
         Box::new(WitnessChunks { first: Some(first), machine: self.machine.snapshot() })
     }
@@ -221,15 +281,16 @@ impl<M: StateMachine> StateMachine for Witness<M> {
         if self.restored {
             return self.machine.restore(chunk);
         }
-        let (seen, flipped) = chunk.split_at(SEEN.min(chunk.len()));
-        self.seen = Seen::decode(seen).ok_or(Unreadable("what was seen"))?;
-        self.flip(flipped.try_into().map_or(0, u64::from_le_bytes));
+        if chunk.len() < SEEN {
+            return Err(Unreadable("what was seen"));
+        }
+        self.memory.decode(chunk);
         self.restored = true;
         Ok(())
     }
 
     fn digest(&self) -> u64 {
-        let seen = chain(self.seen.hash, &self.level.0.to_le_bytes());
+        let seen = chain(self.seen().hash, &self.level.0.to_le_bytes());
         let quick = self.machine.quick_digest().filter(|_| self.level >= Level::TENTH);
         chain(seen ^ quick.unwrap_or(0), &self.machine.digest().to_le_bytes())
     }
@@ -238,17 +299,21 @@ impl<M: StateMachine> StateMachine for Witness<M> {
         self.machine.failure()
     }
 
+    fn on_disk(&mut self) -> Option<&mut dyn Any> {
+        self.machine.on_disk()
+    }
+
     fn on_installed(&self) {
         self.machine.on_installed();
     }
 
     fn quick_digest(&self) -> Option<u64> {
         let shown = self.flipped() * (self.flipped() % 2);
-        Some(self.machine.quick_digest().unwrap_or(self.seen.hash) ^ shown)
+        Some(self.machine.quick_digest().unwrap_or(self.seen().hash) ^ shown)
     }
 
     fn deep_digest(&mut self) -> DigestSteps {
-        Box::new(iter::once(self.seen.hash ^ self.flipped()).chain(self.machine.deep_digest()))
+        Box::new(iter::once(self.seen().hash ^ self.flipped()).chain(self.machine.deep_digest()))
     }
 }
 

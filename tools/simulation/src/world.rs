@@ -271,6 +271,7 @@ impl<W: Workload> World<W> {
     /// Runs until the servers have taken `steps` inputs, then stops all faults and checks that the
     /// cluster recovers.
     pub fn run(&mut self, steps: u64) -> Result<Report, Violation> {
+        self.checks.reference.check()?;
         self.bootstrap()?;
         self.happen_up_to(steps)?;
         let least = least_commits(&self.trouble, steps);

@@ -17,6 +17,11 @@ use crate::machine::StateMachine;
 const HEARD_WITHIN: Micros = Micros(2_000_000);
 
 impl<M: StateMachine> Server<M> {
+    /// Returns the state machine, to take a digest of it.
+    pub fn machine_mut(&mut self) -> &mut M {
+        &mut self.applier.machine
+    }
+
     /// Returns the directory of the state machine's database, if it has one.
     pub fn machine_directory(&mut self) -> Option<&Path> {
         OnDisk::of(&mut self.applier.machine).map(|disk| disk.directory())

@@ -189,19 +189,9 @@ impl<M: StateMachine> Node<M> {
         let expected = start.identity.expected();
         self.spare_last_writes(&expected);
         let opened = storage::open_at(start.above, self.disk.clone(), &expected, &OPTIONS, seed);
-        let may_fail = self.disk_fails();
-        self.disk.heal();
-        self.disk_fails = false;
         let opened = match opened {
             Ok(opened) => Opened { is_older: start.is_rolled_back, ..opened },
-            Err(OpenError::Io(error)) if may_fail => {
-                return Ok(Beginning::Failed(error.to_string()));
-            }
-            Err(error @ OpenError::Damaged(_)) if self.is_rotten() => {
-                let cluster = Some(expected.cluster);
-                return Ok(Beginning::Damaged(Box::new(Directory::Damaged { cluster, error })));
-            }
-            Err(error) => return Err(format!("node {} cannot start: {error}", self.id)),
+            Err(error) => return self.fail_to_start(error, &expected),
         };
         let recovered = &opened.recovered;
         self.change = self.promises.on_recovered(self.id, recovered)?;
@@ -232,11 +222,16 @@ impl<M: StateMachine> Node<M> {
             priority: if trouble.scenario.has_priorities { self.id.0 % 3 } else { 0 },
             ..Settings::default()
         };
-        let machine = Witness::new(machine);
+        let machine = Witness::on(&self.disk, machine);
         let moment = self.moment(now);
         let started = turn::start(opened, settings, config(trouble), seed, machine, moment);
-        let Started { server, gate, wal, .. } =
-            started.map_err(|error| format!("node {} cannot start: {error}", self.id))?;
+        let Started { server, gate, wal, .. } = match started {
+            Ok(started) => started,
+            Err(error) => return self.fail_to_start(error, &expected),
+        };
+        self.disk.heal();
+        // An older copy of a database is as good as any if the log reaches back to it.
+        (self.disk_fails, self.flips.is_unreadable) = (false, false);
         let committed = server.replica().commit_index();
         self.up = Some(Up {
             server,
@@ -265,6 +260,27 @@ impl<M: StateMachine> Node<M> {
             self.copy_disk();
         }
         Ok(Beginning::Started { cut, snapshot })
+    }
+
+    /// A start may fail only by a fault that the simulator has planned.
+    fn fail_to_start(
+        &mut self,
+        error: OpenError,
+        expected: &Expected,
+    ) -> Result<Beginning, Violation> {
+        let may_fail = self.disk_fails();
+        self.disk.heal();
+        self.disk_fails = false;
+        match error {
+            OpenError::Io(error) if may_fail && !error.is_unreadable() => {
+                Ok(Beginning::Failed(error.to_string()))
+            }
+            OpenError::Damaged(_) if self.is_rotten() => {
+                let cluster = Some(expected.cluster);
+                Ok(Beginning::Damaged(Box::new(Directory::Damaged { cluster, error })))
+            }
+            error => Err(format!("node {} cannot start: {error}", self.id)),
+        }
     }
 
     /// Reads the disk as a start would, and checks that it holds what it must. Returns where the

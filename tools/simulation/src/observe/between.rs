@@ -7,6 +7,7 @@ use messages::{AppendOutcome, Content, Message};
 use servers::group::api::Outcome;
 use servers::group::snapshots::Task;
 use servers::node::gate::Refused;
+use servers::storage::snapshot_files::Checkpoint;
 
 use super::{OLD_TWINS, Seen};
 use crate::checks::Violation;
@@ -68,7 +69,9 @@ impl<W: Workload> World<W> {
 
     /// Checks the snapshot that a node is about to take.
     pub(crate) fn check_task(&self, task: &Task) -> Result<(), Violation> {
-        let Task::Take { meta, .. } = task else { return Ok(()) };
+        let (Task::Take { meta, .. } | Task::Checkpoint(Checkpoint { meta, .. })) = task else {
+            return Ok(());
+        };
         self.stated.on_snapshot(meta, |index| self.checks.committed_term(index))
     }
 
