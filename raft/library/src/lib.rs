@@ -1,20 +1,71 @@
-//! The library: replicates a state machine of your own. Users see it through the crate `raft`,
-//! which re-exports it and whose documentation shows how to begin.
+//! Replicates a state machine of your own by Raft. Log, network and operations are included.
+//!
+//! ```no_run
+//! # extern crate library as raft;
+//! use raft::{Application, At, Consistency, MemoryMachine, Node};
+//!
+//! #[derive(Clone, Default, serde::Serialize, serde::Deserialize)]
+//! struct Counter(u64);
+//!
+//! impl Application for Counter {
+//!     type Command = u64;
+//!     type Reply = u64;
+//!     type Query = ();
+//!     type Answer = u64;
+//! }
+//!
+//! impl MemoryMachine for Counter {
+//!     fn apply(&mut self, _: At, amount: u64) -> u64 {
+//!         self.0 = self.0.saturating_add(amount);
+//!         self.0
+//!     }
+//!     fn query(&self, (): ()) -> u64 {
+//!         self.0
+//!     }
+//! }
+//!
+//! # async fn run() -> Result<(), Box<dyn std::error::Error>> {
+//! let node = Node::builder("counter", Counter::default)
+//!     .address("127.0.0.1:7001")
+//!     .members(["127.0.0.1:7001", "127.0.0.1:7002", "127.0.0.1:7003"])
+//!     .data("data/1")
+//!     .start()
+//!     .await?;
+//! node.ready().await?;
+//! node.propose(5).await?;
+//! assert!(node.query((), Consistency::Linearizable).await? >= 5);
+//! # Ok(())
+//! # }
+//! ```
+//!
+//! - [`MemoryMachine`], [`DiskMachine`] and [`StateMachine`]: the three kinds of machine;
+//! - [`Builder`]: a node's settings; [`Handle`]: what a running node offers;
+//! - [`batteries`]: a counter, map, set, list, queue and lock, without a machine of your own;
+//! - `simulation`: your machine in clusters with crashes and lost messages, from seeds.
 
+mod application;
 pub mod batteries;
+mod builder;
+mod handle;
 pub mod node;
+mod route;
 pub mod session;
 #[cfg(feature = "simulation")]
 pub mod simulation;
 pub mod testing;
 
+pub use application::{Application, DiskMachine, MemoryMachine, Untyped};
+pub use builder::Builder;
+pub use handle::{Barrier, Event, Events, Handle, Leader, TypedSession};
 pub use messages::{Level, LogIndex, LogPosition, LogTime, NodeId, Term};
 pub use node::{Applied, Config, Consistency, Node, ProposeError, StartError};
+pub use runtime::Error;
 pub use servers::group::api::{
     Filled, NoSnapshot, PeerStatus, Snapshot, Status, Trouble, Usage, WrongClock,
 };
 pub use servers::group::levels::NotRaised;
 pub use servers::group::status::Leadership;
+pub use servers::machine::disk::{Note, SyncJob};
 pub use servers::machine::{
     Applied as At, Chunks, DigestSteps, StateMachine, Unreadable, one_chunk,
 };

@@ -9,12 +9,11 @@ use std::{fmt, io};
 use bytes::Bytes;
 use config::extended::Extended;
 use messages::{Level, LogPosition, Operation};
-use servers::group::api::{ANY_AGE, Batch, NoSnapshot, Outcome, Snapshot, Status};
+use servers::group::api::{NoSnapshot, Snapshot, Status};
 use servers::group::levels::NotRaised;
 use servers::group::status::Leadership;
 use servers::lifecycle::directory::prepare_hashed;
 use servers::machine::StateMachine;
-use servers::node::clock::now;
 use servers::node::mailbox::Mailbox;
 use servers::node::{checks, creation};
 use servers::storage::{Identity, Options, WalError};
@@ -23,6 +22,7 @@ use servers::transport::zeromq;
 use servers::transport::{Network, tcp};
 use tokio::sync::{oneshot, watch};
 
+use crate::route::Route;
 use crate::session::Session;
 
 pub use servers::node::start::StartError;
@@ -110,6 +110,11 @@ pub enum ProposeError {
     Refused(usize),
     /// The node has stopped; the command was not applied.
     Stopped,
+    /// The command or query cannot be serialized, or not be read back, for this reason. It was not
+    /// applied.
+    Invalid(String),
+    /// The command was applied, but its reply cannot be serialized or read, for this reason.
+    UnreadableReply(String),
 }
 
 impl fmt::Display for ProposeError {
@@ -131,6 +136,8 @@ impl fmt::Display for ProposeError {
                 write!(f, "not applied: {size} bytes exceed the maximum of {MAX_COMMAND}")
             }
             ProposeError::Stopped => write!(f, "not applied: the node has stopped"),
+            ProposeError::Invalid(why) => write!(f, "not applied: {why}"),
+            ProposeError::UnreadableReply(why) => write!(f, "applied, but without a reply: {why}"),
         }
     }
 }
@@ -202,6 +209,10 @@ impl Node {
         self.inner.mailbox()
     }
 
+    pub(crate) fn route(&self) -> Route {
+        Route::Direct(self.inner.mailbox().clone())
+    }
+
     /// Proposes a command and waits until it is applied. All nodes apply the same commands in the
     /// same order. Works on every node, also on one that does not lead.
     ///
@@ -209,7 +220,7 @@ impl Node {
     /// See [`ProposeError`], above all [`ProposeError::Unknown`].
     pub async fn propose(&self, command: impl Into<Bytes>) -> Result<Applied, ProposeError> {
         let operation = Operation::Command(command.into());
-        let (reply, position) = submit(self.inner.mailbox(), operation, false).await?;
+        let (reply, position) = self.route().submit(operation, false).await?;
         Ok(Applied { reply, position })
     }
 
@@ -218,13 +229,13 @@ impl Node {
     /// # Errors
     /// See [`ProposeError`]; it is safe to try again after any of them.
     pub async fn session(&self) -> Result<Session, ProposeError> {
-        Session::open(self.inner.mailbox().clone()).await
+        Session::open(self.route()).await
     }
 
     /// Resumes a session that was opened through this or another node. `last` is the highest number
     /// used in it: a command with a number that was used before gets the reply to the first one.
     pub fn resume_session(&self, id: u64, last: u64) -> Session {
-        Session::resume(self.inner.mailbox().clone(), id, last)
+        Session::resume(self.route(), id, last)
     }
 
     /// Sends a query to the state machine.
@@ -238,7 +249,7 @@ impl Node {
     ) -> Result<Bytes, ProposeError> {
         let stale = consistency == Consistency::Stale;
         let operation = Operation::Query(query.into());
-        Ok(submit(self.inner.mailbox(), operation, stale).await?.0)
+        Ok(self.route().submit(operation, stale).await?.0)
     }
 
     /// Returns the node's view of itself and its peers.
@@ -339,36 +350,4 @@ pub(crate) async fn aside<R: Send + 'static>(
     let (sender, result) = oneshot::channel();
     std::thread::Builder::new().spawn(move || sender.send(work()).map_err(|_| ()))?;
     result.await.map_err(|_| io::Error::other("a thread has panicked"))
-}
-
-pub(crate) async fn submit(
-    mailbox: &Mailbox,
-    operation: Operation,
-    stale: bool,
-) -> Result<(Bytes, Option<LogPosition>), ProposeError> {
-    if operation.size() > MAX_COMMAND {
-        return Err(ProposeError::Refused(operation.size()));
-    }
-    let stale = stale.then_some(ANY_AGE);
-    let batch = Batch { arrived: now(), operations: vec![operation], stale };
-    match mailbox.submit(batch).await {
-        Outcome::Done { mut replies, position } => {
-            Ok((replies.pop().expect("one reply for each operation"), position))
-        }
-        Outcome::NoLeader { members: 0, .. } => {
-            Err(ProposeError::NotApplied("this node is not a member of the cluster".to_owned()))
-        }
-        Outcome::NoLeader { waited, heard, members } => {
-            let waited = Duration::from_micros(waited);
-            let why = format!("no leader for {waited:.1?}; nodes heard: {heard} of {members}");
-            Err(ProposeError::NotApplied(why))
-        }
-        Outcome::Busy => Err(ProposeError::NotApplied("too many commands are waiting".to_owned())),
-        Outcome::Full => {
-            let why = "no space left on the disk of the leader, or of too many others";
-            Err(ProposeError::NotApplied(why.to_owned()))
-        }
-        Outcome::Uncertain { position } => Err(ProposeError::Unknown(position)),
-        Outcome::Stopped => Err(ProposeError::Stopped),
-    }
 }

@@ -4,9 +4,9 @@
 use bytes::Bytes;
 use messages::{CommandNumber, LogPosition, Operation, SessionId};
 use servers::group::sessions::Answer;
-use servers::node::mailbox::Mailbox;
 
-use crate::node::{Applied, ProposeError, submit};
+use crate::node::{Applied, ProposeError};
+use crate::route::Route;
 
 /// An open session, created by [`Node::session`](crate::Node::session). It takes one command at a
 /// time; open several sessions to propose concurrently. A session ends after an hour without use.
@@ -32,7 +32,7 @@ use crate::node::{Applied, ProposeError, submit};
 /// ```
 #[derive(Debug)]
 pub struct Session {
-    mailbox: Mailbox,
+    route: Route,
     id: SessionId,
     last: u64,
 }
@@ -51,17 +51,17 @@ pub enum Outcome {
 
 impl Session {
     /// Opens a session.
-    pub(crate) async fn open(mailbox: Mailbox) -> Result<Session, ProposeError> {
-        let (answer, _) = submit(&mailbox, Operation::OpenSession, false).await?;
+    pub(crate) async fn open(route: Route) -> Result<Session, ProposeError> {
+        let (answer, _) = route.submit(Operation::OpenSession, false).await?;
         match Answer::read(&answer) {
-            Some(Answer::Opened(id)) => Ok(Session { mailbox, id, last: 0 }),
+            Some(Answer::Opened(id)) => Ok(Session { route, id, last: 0 }),
             _ => Err(ProposeError::Unknown(None)), // no correct node replies so
         }
     }
 
     /// Resumes a session that was opened before.
-    pub(crate) fn resume(mailbox: Mailbox, id: u64, last: u64) -> Session {
-        Session { mailbox, id: SessionId(id), last }
+    pub(crate) fn resume(route: Route, id: u64, last: u64) -> Session {
+        Session { route, id: SessionId(id), last }
     }
 
     /// The session's id, for [`Node::resume_session`](crate::Node::resume_session) on any node.
@@ -138,7 +138,7 @@ impl Session {
     /// # Errors
     /// See [`ProposeError`]; it is safe to try again after any of them.
     pub async fn close(&mut self) -> Result<(), ProposeError> {
-        let (answer, _) = submit(&self.mailbox, Operation::CloseSession(self.id), false).await?;
+        let (answer, _) = self.route.submit(Operation::CloseSession(self.id), false).await?;
         match Answer::read(&answer) {
             Some(Answer::Ended) => Ok(()),
             _ => Err(ProposeError::Unknown(None)), // no correct node replies so
@@ -150,7 +150,7 @@ impl Session {
         operation: Operation,
         number: u64,
     ) -> Result<(Bytes, Option<LogPosition>), ProposeError> {
-        submit(&self.mailbox, operation, false).await.map_err(|error| match error {
+        self.route.submit(operation, false).await.map_err(|error| match error {
             ProposeError::Unknown(_) => self.unresolved(number),
             other => other,
         })

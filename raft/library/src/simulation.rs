@@ -49,7 +49,11 @@
 //! failed, and a smaller one that fails as well, such as
 //! `--seed 17 --steps 312 --without loss,pause`. [`Simulation::repeat`] runs a plan again.
 //!
+//! [`in_memory`] and [`on_disk`] create the simulations of typed machines.
 //! With a [`Workload`], requests can depend on earlier answers, and you can add checks.
+
+use crate::application::{InMemory, Typed, codec};
+use crate::{Application, DiskMachine, MemoryMachine, StateMachine};
 
 pub use simulation::checks::Violation;
 pub use simulation::coverage::{BATCH, Mark, NOT_YET};
@@ -66,3 +70,30 @@ pub use simulation::workload::Inside;
 pub use simulation::workload::Judged;
 pub use simulation::workload::{Answer, Checked, Exchange, Request, Workload};
 pub use simulation::{Chance, Failure, Outcomes, Plan, Report, Simulation, run, run_traced};
+
+/// Simulates a machine in memory, whose clients draw these commands and queries.
+pub fn in_memory<M: MemoryMachine>(
+    factory: impl Fn() -> M + Send + Sync + 'static,
+    commands: impl Fn(&mut Chance) -> M::Command + Send + Sync + 'static,
+    queries: impl Fn(&mut Chance) -> M::Query + Send + Sync + 'static,
+) -> Simulation<impl StateMachine> {
+    typed::<M, _>(Simulation::of(move || InMemory::new(factory())), commands, queries)
+}
+
+/// Simulates a machine on disk, in temporary directories that lose unsynced commits in a crash.
+pub fn on_disk<M: DiskMachine>(
+    commands: impl Fn(&mut Chance) -> M::Command + Send + Sync + 'static,
+    queries: impl Fn(&mut Chance) -> M::Query + Send + Sync + 'static,
+) -> Simulation<impl StateMachine> {
+    typed::<M, _>(Simulation::of(simulation::on_disk::<Typed<M>>), commands, queries)
+}
+
+fn typed<A: Application, M: StateMachine>(
+    simulation: Simulation<M>,
+    commands: impl Fn(&mut Chance) -> A::Command + Send + Sync + 'static,
+    queries: impl Fn(&mut Chance) -> A::Query + Send + Sync + 'static,
+) -> Simulation<M> {
+    simulation
+        .commands(move |chance| codec::encode::<A, _>(commands(chance)).expect("a command").into())
+        .queries(move |chance| codec::encode::<A, _>(queries(chance)).expect("a query").into())
+}

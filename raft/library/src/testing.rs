@@ -2,16 +2,17 @@
 //! folders that are deleted afterwards, and with memory instead of sockets between them.
 
 use std::future::{Future as _, poll_fn};
-use std::path::Path;
+use std::os::unix::fs::DirBuilderExt;
+use std::path::{Path, PathBuf};
 use std::task::Poll;
 use std::time::{Duration, Instant};
-use std::{io, thread};
+use std::{fs, io, thread};
 
 use servers::machine::StateMachine;
+use servers::node::creation;
 use servers::node::start::StartError;
 use servers::transport::memory::Hub;
 use states::Role;
-use tempfile::TempDir;
 
 use crate::node::{Config, Node, aside};
 
@@ -27,6 +28,24 @@ pub struct Cluster {
     pub nodes: Vec<Node>,
     /// Declared after the nodes, so that the folders are deleted when the nodes have stopped.
     _data: TempDir,
+}
+
+/// A directory that is deleted when dropped. `tempfile` would add three crates to every application.
+#[derive(Debug)]
+struct TempDir(PathBuf);
+
+impl TempDir {
+    fn new_in(parent: &Path) -> io::Result<TempDir> {
+        let path = std::path::absolute(parent)?.join(format!("raft-{:016x}", creation::seed()));
+        fs::DirBuilder::new().mode(0o700).create(&path)?;
+        Ok(TempDir(path))
+    }
+}
+
+impl Drop for TempDir {
+    fn drop(&mut self) {
+        let _ = fs::remove_dir_all(&self.0); // the test may have removed it
+    }
 }
 
 /// Starts a cluster of `nodes` nodes, each with a copy of `machine`, in the system's folder for
@@ -59,7 +78,7 @@ where
     let hub = Hub::new();
     let mut started = Vec::new();
     for member in &members {
-        let mut config = Config::new(member, &members, data.path().join(member));
+        let mut config = Config::new(member, &members, data.0.join(member));
         config.timeout = Duration::from_secs(10); // a busy test machine is no fault
         started.push(Node::start_over(config, machine.clone(), hub.network()).await?);
     }
@@ -175,7 +194,7 @@ mod tests {
     #[tokio::test]
     #[ignore = "slow"]
     async fn an_emptied_folder_costs_no_answered_command() {
-        let (data, hub) = (TempDir::new().expect("a folder"), Hub::new());
+        let (data, hub) = (tempfile::tempdir().expect("a folder"), Hub::new());
         let members = ["n1", "n2", "n3"].map(str::to_owned);
         let start = async |number: usize| {
             let own = &members[number - 1];

@@ -302,9 +302,14 @@ impl<M: StateMachine> Applier<M> {
         (self.proposals.len(), self.reads.len())
     }
 
+    /// Returns whether the log has reached a later version of the application than this program's.
+    pub fn is_outdated(&self) -> bool {
+        self.sessions.version() > self.version
+    }
+
     /// Returns whether `apply` has something to do.
     pub fn has_more(&self, commit: LogIndex) -> bool {
-        self.applied < commit || self.next_read().is_some()
+        !self.is_outdated() && (self.applied < commit || self.next_read().is_some())
     }
 
     /// Applies entries up to `commit` and runs the reads that are ready. Stops after about `budget`
@@ -325,7 +330,7 @@ impl<M: StateMachine> Applier<M> {
             if self.run_read(log, requests, &mut left, now, &mut finished) {
                 continue;
             }
-            if self.applied >= commit {
+            if self.applied >= commit || self.is_outdated() {
                 break;
             }
             let next = self.applied.next();

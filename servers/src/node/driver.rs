@@ -202,7 +202,7 @@ impl<M: StateMachine + 'static> Driver<M> {
         let mut edges =
             RealEdges { stand_in, gate, boot, writer, mailbox, waiting, lookout, drained: false };
         turn::take(server, &mut edges, &mut self.events)?;
-        WalError::check(server.machine())?;
+        server.check_machine()?;
         // Only now, since whoever has submitted one of this turn's batches may have subscribed before.
         server.changes().take_if(|_| !mailbox.feed().has_subscribers());
         match server.take_replaced() {
@@ -227,7 +227,7 @@ impl<M: StateMachine + 'static> Driver<M> {
             self.admin_requests.add(request, &mut self.parts.server, &self.parts.snapshot_thread);
         }
         self.apply()?;
-        WalError::check(self.parts.server.machine())?;
+        self.parts.server.check_machine()?;
         self.publish(); // before the replies: a client with a reply can see its effects
         self.deliver();
         self.admin_requests.answer(&mut self.parts.server);
@@ -386,7 +386,7 @@ impl<M: StateMachine + 'static> Driver<M> {
 
     /// Replies to all clients that still wait, unless the outbox may hold what a failed machine made.
     fn abandon(&mut self) -> Result<(), WalError> {
-        WalError::check(self.parts.server.machine())?;
+        self.parts.server.check_machine()?;
         if !self.parts.server.is_idle() {
             warn!("stopped before all requests were answered");
         }

@@ -314,7 +314,7 @@ where
     let started_node = turn::start(opened, server_settings, settings.config, seed, machine, moment);
     let turn::Started { server, mut gate, boot, wal, identity } =
         started_node.map_err(StartError::Storage)?;
-    WalError::check(server.machine()).map_err(|error| StartError::Storage(error.into()))?;
+    server.check_machine().map_err(|error| StartError::Storage(error.into()))?;
     gate.directory.addresses = Addresses::of(configured);
     let mut on_leadership = settings.on_leadership;
     on_leadership(server.leadership()); // before the first line is logged

@@ -13,6 +13,7 @@ mod snapshot_leader;
 mod busy;
 mod dropped_state;
 mod due;
+mod embedding;
 mod founding;
 mod half_networks;
 mod handed_on;

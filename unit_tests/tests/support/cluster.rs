@@ -467,6 +467,11 @@ impl Bench {
         self.settings.priority = 0;
     }
 
+    pub fn restart_with_version(&mut self, id: u64, version: u32) {
+        self.settings.version = version;
+        self.restart(id);
+    }
+
     /// Lets nodes introduce themselves from their next start on.
     pub fn remember_starts(&mut self) {
         self.settings.lineage.add(Boot(1 << 32));

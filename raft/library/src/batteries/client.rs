@@ -7,12 +7,14 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use messages::Operation;
+use servers::group::requests::Placement;
 use servers::node::mailbox::Mailbox;
 use tokio::sync::Semaphore;
 
 use super::Error;
-use crate::node::{aside, submit};
-use crate::{Node, Outcome, ProposeError, Session};
+use crate::node::aside;
+use crate::route::Route;
+use crate::{Handle, Node, Outcome, ProposeError, Session, Untyped};
 
 /// Maximum number of writes under way. Each takes a session, and too many would end others.
 const MAX_WRITES: usize = 64;
@@ -32,7 +34,7 @@ pub struct Batteries {
 
 #[derive(Debug)]
 struct Shared {
-    mailbox: Mailbox,
+    route: Route,
     writes: Semaphore,
     /// Sessions and the times of their last use, oldest first.
     idle: Mutex<Vec<(Session, Instant)>>,
@@ -43,8 +45,17 @@ struct Shared {
 impl Batteries {
     /// Uses a node that was started with [`Objects`](super::Objects). It need not lead.
     pub fn new(node: &Node) -> Batteries {
+        Batteries::over(node.route())
+    }
+
+    /// Like [`new`](Batteries::new), for a node of [`Node::builder_of_bytes`].
+    pub fn with_handle(node: &Handle<Untyped>) -> Batteries {
+        Batteries::over(node.route(Placement::Anywhere))
+    }
+
+    fn over(route: Route) -> Batteries {
         let shared = Shared {
-            mailbox: node.mailbox().clone(),
+            route,
             writes: Semaphore::new(MAX_WRITES),
             idle: Mutex::default(),
             lines: Mutex::default(),
@@ -63,15 +74,15 @@ impl Batteries {
     pub(super) async fn query(&self, query: Bytes) -> Result<Bytes, Error> {
         let begun = Instant::now();
         loop {
-            match submit(&self.shared.mailbox, Operation::Query(query.clone()), false).await {
+            match self.shared.route.submit(Operation::Query(query.clone()), false).await {
                 Ok((reply, _)) => return Ok(reply),
                 Err(cause) => self.pause_or_give_up(begun, cause).await?,
             }
         }
     }
 
-    pub(super) fn mailbox(&self) -> &Mailbox {
-        &self.shared.mailbox
+    pub(super) async fn node(&self) -> Result<Mailbox, Error> {
+        self.shared.route.node().await.ok_or_else(|| Error::unavailable(ProposeError::Stopped))
     }
 
     pub(super) fn line(&self, name: &Bytes) -> Arc<Semaphore> {
@@ -121,7 +132,7 @@ impl Batteries {
             return Ok(session);
         }
         loop {
-            match Session::open(self.shared.mailbox.clone()).await {
+            match Session::open(self.shared.route.clone()).await {
                 Ok(session) => return Ok(session),
                 Err(cause) => self.pause_or_give_up(begun, cause).await?,
             }

@@ -72,7 +72,7 @@ impl Handle {
     where
         F: Future<Output = Result<Option<T>, Error>>,
     {
-        let (mailbox, line) = (self.batteries.mailbox(), self.batteries.line(&self.name));
+        let (mailbox, line) = (self.batteries.node().await?, self.batteries.line(&self.name));
         let end = Time(now().0.saturating_add(micros(timeout)));
         let _first = tokio::select! {
             biased;
@@ -80,6 +80,7 @@ impl Handle {
             () = mailbox.applied_beyond(LogIndex(u64::MAX), end) => None,
         };
         loop {
+            let mailbox = self.batteries.node().await?; // another one after healing
             let applied = mailbox.status().applied_index;
             let found = attempt().await?;
             if found.is_some() || now() >= end {

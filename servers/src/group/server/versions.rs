@@ -1,6 +1,8 @@
 //! Versions of an embedding application. The log states the one whose commands may be proposed.
 //! Must never raise it before every member has reported that version since its last start.
 
+use std::io;
+
 use messages::{Item, Level, NodeId};
 use states::{Input, Role};
 
@@ -9,8 +11,26 @@ use super::incarnation::REPORT_GAP;
 use crate::group::due::NO_OP;
 use crate::lifecycle::vitals::Versions;
 use crate::machine::StateMachine;
+use crate::storage::WalError;
 
 impl<M: StateMachine> Server<M> {
+    /// Checks that the node can go on.
+    ///
+    /// # Errors
+    /// If the state machine has failed, or is too old for the log.
+    pub fn check_machine(&self) -> Result<(), WalError> {
+        if !self.applier.is_outdated() {
+            return WalError::check(self.machine());
+        }
+        let (own, needed) = (self.applier.version, self.applier.sessions().version());
+        let why = format!("the cluster has moved to version {needed}; upgrade this node");
+        Err(WalError::new(
+            format!("version {own} of the application"),
+            "run",
+            io::Error::other(why),
+        ))
+    }
+
     pub(super) fn versions(&self) -> Versions {
         let (own, applied) = (self.settings.version, self.applier.sessions().version());
         let reported = self.replica().membership().all().filter_map(|node| self.version_of(node));

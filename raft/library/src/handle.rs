@@ -1,0 +1,208 @@
+//! The handle of a node that the builder has started.
+
+mod events;
+mod leader;
+mod session;
+
+use std::fmt;
+use std::marker::PhantomData;
+use std::path::{Path, PathBuf};
+
+use bytes::Bytes;
+use messages::Operation;
+use runtime::Running;
+use servers::group::requests::Placement;
+use servers::node::clock::now;
+use servers::node::mailbox::Mailbox;
+
+pub use self::events::{Event, Events};
+pub use self::leader::Leader;
+pub use self::session::TypedSession;
+use crate::application::codec;
+use crate::route::Route;
+use crate::{Application, Consistency, Error, ProposeError, Snapshot, Status};
+
+/// A running node. Clones share it, and it stops when the last one is dropped. A handle works on
+/// any async runtime, and stays valid while its node heals.
+pub struct Handle<A> {
+    running: Running,
+    application: PhantomData<fn() -> A>,
+}
+
+/// The result of [`Handle::read_barrier`].
+#[derive(Clone, Debug)]
+pub struct Barrier {
+    directory: Option<PathBuf>,
+}
+
+impl Barrier {
+    /// Returns the directory of a [`DiskMachine`](crate::DiskMachine). It changes when the node gets
+    /// a snapshot, so reopen connections to any other.
+    pub fn directory(&self) -> Option<&Path> {
+        self.directory.as_deref()
+    }
+}
+
+impl<A> Clone for Handle<A> {
+    fn clone(&self) -> Handle<A> {
+        Handle::new(self.running.clone())
+    }
+}
+
+impl<A> fmt::Debug for Handle<A> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("Handle").field(&self.running.application()).finish()
+    }
+}
+
+impl<A: Application> Handle<A> {
+    /// Applies a command once a majority has stored it, and returns the reply. Works on any node.
+    ///
+    /// # Errors
+    /// See [`ProposeError`], above all [`ProposeError::Unknown`]. In a [`session`](Self::session),
+    /// the outcome can be found out.
+    pub async fn propose(&self, command: A::Command) -> Result<A::Reply, ProposeError> {
+        self.propose_at(command, Placement::Anywhere).await
+    }
+
+    async fn propose_at(
+        &self,
+        command: A::Command,
+        placement: Placement,
+    ) -> Result<A::Reply, ProposeError> {
+        let operation = Operation::Command(self.admit(command).await?);
+        Self::reply(&self.route(placement).submit(operation, false).await?.0)
+    }
+
+    /// Asks the state machine a question.
+    ///
+    /// # Errors
+    /// See [`ProposeError`]; never [`ProposeError::Unknown`].
+    pub async fn query(
+        &self,
+        query: A::Query,
+        consistency: Consistency,
+    ) -> Result<A::Answer, ProposeError> {
+        let query = Operation::Query(codec::encode::<A, _>(query).map_err(ProposeError::Invalid)?);
+        let stale = consistency == Consistency::Stale;
+        let (answer, _) = self.route(Placement::Anywhere).submit(query, stale).await?;
+        // A leader of another version may have run it.
+        codec::decode::<A, _>(&answer).map_err(ProposeError::NotApplied)
+    }
+
+    /// Encodes a command, if all nodes know it.
+    async fn admit(&self, command: A::Command) -> Result<Bytes, ProposeError> {
+        let needed = A::version_of(&command);
+        if needed > 1 && self.version() < Some(needed) {
+            Box::pin(self.await_version(needed)).await?;
+        }
+        codec::encode::<A, _>(command).map_err(ProposeError::Invalid)
+    }
+
+    /// Waits for the leader to raise the version, unless a member is known to hold it back.
+    async fn await_version(&self, needed: u32) -> Result<(), ProposeError> {
+        let until = now() + self.running.config().client_timeout.into();
+        let mailbox = self.caught_up().await?;
+        loop {
+            let (status, check) = mailbox.checked_status();
+            let (applied, lowest) = (check.versions.applied, check.versions.lowest);
+            if applied >= needed {
+                return Ok(());
+            }
+            if lowest < needed || now() >= until || mailbox.is_stopping() {
+                return Err(ProposeError::NotApplied(format!(
+                    "the command needs version {needed} of the application, and the cluster stays \
+                     at version {applied} until all members run that"
+                )));
+            }
+            mailbox.applied_beyond(status.applied_index, until).await;
+        }
+    }
+
+    fn reply(bytes: &[u8]) -> Result<A::Reply, ProposeError> {
+        codec::decode::<A, _>(bytes).map_err(ProposeError::UnreadableReply)
+    }
+}
+
+impl<A> Handle<A> {
+    pub(crate) fn new(running: Running) -> Handle<A> {
+        Handle { running, application: PhantomData }
+    }
+
+    pub(crate) fn route(&self, placement: Placement) -> Route {
+        Route::Runtime(self.running.clone(), placement)
+    }
+
+    /// Waits until this node has applied every command that any node had answered before the call.
+    /// Afterwards, local reads are linearizable: stale queries, or connections of your own to a
+    /// [`DiskMachine`](crate::DiskMachine).
+    ///
+    /// # Errors
+    /// If there is no leader, or this node does not catch up in time.
+    pub async fn read_barrier(&self) -> Result<Barrier, ProposeError> {
+        Ok(Barrier { directory: self.caught_up().await?.machine_directory() })
+    }
+
+    async fn caught_up(&self) -> Result<Mailbox, ProposeError> {
+        loop {
+            let before = self.mailbox();
+            self.route(Placement::Here).barrier().await?;
+            // A node that has healed meanwhile begins with an empty state.
+            if let Some(mailbox) = before.filter(|mailbox| !mailbox.is_stopping()) {
+                return Ok(mailbox);
+            }
+        }
+    }
+
+    /// Waits, without a time limit, until the node is a member of a cluster and has caught up.
+    ///
+    /// # Errors
+    /// If the node ends before that.
+    pub async fn ready(&self) -> Result<(), Error> {
+        self.running.ready().await
+    }
+
+    /// Returns the node's view of itself and its peers; `None` while it has no cluster or heals, and
+    /// after its end.
+    pub fn status(&self) -> Option<Status> {
+        Some(self.mailbox()?.status())
+    }
+
+    /// Returns the [version](Application::VERSION) that the cluster has reached, as far as this node
+    /// has applied the log; `None` while there is no [`status`](Self::status).
+    pub fn version(&self) -> Option<u32> {
+        Some(self.mailbox()?.versions().applied)
+    }
+
+    /// Takes a snapshot, or a checkpoint of a machine on disk, and waits until it is complete. The
+    /// node also does so by itself as its log grows.
+    ///
+    /// # Errors
+    /// If nothing was applied yet, the snapshot fails, or the node stops.
+    pub async fn snapshot(&self) -> Result<Snapshot, Error> {
+        let node =
+            self.running.node().await.ok_or_else(|| Error::new("the node is not running"))?;
+        node.checkpoint().await.map_err(Error::new)
+    }
+
+    /// Waits until the node has ended. It has then given up its role, and all calls fail.
+    ///
+    /// # Errors
+    /// The reason, unless it was shut down: for example a failed disk, or a panic of the machine.
+    pub async fn ended(&self) -> Result<(), Error> {
+        self.running.ended().await
+    }
+
+    /// Hands the leadership over, finishes the work in progress, and stops the node for all clones.
+    ///
+    /// # Errors
+    /// If the node has failed, now or before.
+    pub async fn shutdown(&self) -> Result<(), Error> {
+        self.running.stop();
+        self.ended().await
+    }
+
+    fn mailbox(&self) -> Option<Mailbox> {
+        self.running.mailbox().borrow().clone()
+    }
+}

@@ -1,0 +1,81 @@
+//! The way of a request to its node, and of the outcome back. An error may claim that a command was
+//! not applied only if it never will be.
+
+use std::panic::{RefUnwindSafe, UnwindSafe};
+use std::time::Duration;
+
+use bytes::Bytes;
+use messages::{LogPosition, Operation};
+use runtime::Running;
+use servers::group::api::{ANY_AGE, Batch, DEPOSED, OTHER_CLUSTER, Outcome, WRONG_DATA};
+use servers::group::requests::Placement;
+use servers::node::clock::now;
+use servers::node::mailbox::Mailbox;
+
+use crate::node::{MAX_COMMAND, ProposeError};
+
+#[derive(Clone, Debug)]
+pub enum Route {
+    /// To a node of `Node::start`.
+    Direct(Mailbox),
+    /// To whichever node a runtime has at the time.
+    Runtime(Running, Placement),
+}
+
+// Released types that hold a route have these traits. A caller's panic leaves nothing half done here.
+impl UnwindSafe for Route {}
+impl RefUnwindSafe for Route {}
+
+impl Route {
+    /// Returns the node that runs at present, or soon.
+    pub async fn node(&self) -> Option<Mailbox> {
+        match self {
+            Route::Direct(mailbox) => Some(mailbox.clone()),
+            Route::Runtime(running, _) => running.node().await,
+        }
+    }
+
+    pub async fn submit(
+        &self,
+        operation: Operation,
+        stale: bool,
+    ) -> Result<(Bytes, Option<LogPosition>), ProposeError> {
+        if operation.size() > MAX_COMMAND {
+            return Err(ProposeError::Refused(operation.size()));
+        }
+        let (mut replies, position) = result(self.send(vec![operation], stale).await)?;
+        Ok((replies.pop().expect("one reply for each operation"), position))
+    }
+
+    /// Runs a linearizable read without queries.
+    pub async fn barrier(&self) -> Result<(), ProposeError> {
+        result(self.send(Vec::new(), false).await).map(drop)
+    }
+
+    async fn send(&self, operations: Vec<Operation>, stale: bool) -> Outcome {
+        let batch = Batch { arrived: now(), operations, stale: stale.then_some(ANY_AGE) };
+        match self {
+            Route::Direct(mailbox) => mailbox.submit(batch).await,
+            Route::Runtime(running, placement) => running.submit(batch, *placement).await,
+        }
+    }
+}
+
+fn result(outcome: Outcome) -> Result<(Vec<Bytes>, Option<LogPosition>), ProposeError> {
+    let why = match outcome {
+        Outcome::Done { replies, position } => return Ok((replies, position)),
+        Outcome::Uncertain { position } => return Err(ProposeError::Unknown(position)),
+        Outcome::Stopped => return Err(ProposeError::Stopped),
+        DEPOSED => "this node no longer leads that term",
+        WRONG_DATA => "this node's data differs from that of the majority",
+        OTHER_CLUSTER => "the other members belong to another cluster",
+        Outcome::NoLeader { members: 0, .. } => "this node is not a member of the cluster",
+        Outcome::NoLeader { waited, heard, members } => {
+            let waited = Duration::from_micros(waited);
+            &format!("no leader for {waited:.1?}; nodes heard: {heard} of {members}")
+        }
+        Outcome::Busy => "too many commands are waiting",
+        Outcome::Full => "no space left on the disk of the leader, or of too many others",
+    };
+    Err(ProposeError::NotApplied(why.to_owned()))
+}

@@ -1,0 +1,89 @@
+//! What an embedding application needs of a server: batches that are bound to a term or a node, and
+//! versions.
+
+use messages::Operation;
+use servers::group::api::{Batch, DEPOSED, Outcome, Token};
+use servers::group::requests::Placement;
+use servers::group::server::Event;
+use states::Time;
+
+use crate::cluster::{Bench, command};
+use crate::requests::done;
+
+fn submit(bench: &mut Bench, at: u64, placement: Placement, operations: Vec<Operation>) -> Token {
+    let arrived = Time(bench.now_millis() * 1_000);
+    let (token, batch) = (Token(arrived.0), Batch { arrived, operations, stale: None });
+    bench.tell(at, Event::Batch { token, batch, placement });
+    bench.run_for(1);
+    token
+}
+
+#[test]
+fn a_deposed_leaders_decision_never_reaches_its_successor() {
+    let mut bench = Bench::newest(3);
+    let term = Placement::InTerm(bench.server(1).leadership().term);
+    let timely = submit(&mut bench, 1, term, vec![command("timely")]);
+    done(bench.outcome(timely));
+    bench.isolate(1);
+    let cut_off = submit(&mut bench, 1, term, vec![command("cut off")]);
+    bench.run_for(1_500);
+    bench.heal();
+    bench.run_for(500);
+    let late = submit(&mut bench, 1, term, vec![command("late")]);
+    assert_eq!([cut_off, late].map(|token| bench.outcome(token)), [Some(&DEPOSED); 2]);
+    assert_eq!(bench.history(1), ["timely"]);
+}
+
+#[test]
+fn a_barrier_waits_for_its_own_node() {
+    let mut bench = Bench::newest(3);
+    bench.server_mut(3).brake(true);
+    bench.submit(1, vec![command("a")]);
+    bench.run_for(10);
+    let barrier = submit(&mut bench, 3, Placement::Here, Vec::new());
+    bench.run_for(1_000);
+    assert_eq!((bench.history(3).len(), bench.outcome(barrier)), (0, None));
+    bench.server_mut(3).brake(false);
+    bench.run_for(100);
+    assert!(matches!(bench.outcome(barrier), Some(Outcome::Done { .. })));
+    assert_eq!(bench.history(3), ["a"]);
+}
+
+/// Restarts a node with a version, and returns the version that its log reaches.
+fn upgrade(bench: &mut Bench, id: u64, version: u32) -> u32 {
+    bench.restart_with_version(id, version);
+    bench.run_for(4_000);
+    bench.server(id).self_check().versions.applied
+}
+
+#[test]
+fn the_version_rises_to_the_lowest_of_all_members() {
+    let mut bench = Bench::newest(3);
+    let steps = [(1, 3), (2, 3), (3, 1), (3, 2), (3, 4)];
+    assert_eq!(steps.map(|(id, version)| upgrade(&mut bench, id, version)), [1, 1, 1, 2, 3]);
+}
+
+#[test]
+fn a_member_that_is_down_may_return_with_any_version() {
+    let mut bench = Bench::newest(5);
+    for id in 1..=4 {
+        upgrade(&mut bench, id, 2);
+    }
+    bench.stop(4);
+    bench.run_for(4_000);
+    assert_eq!(upgrade(&mut bench, 5, 2), 1);
+    assert_eq!(upgrade(&mut bench, 4, 2), 2);
+}
+
+#[test]
+fn an_older_program_applies_nothing_of_a_later_version() {
+    let mut bench = Bench::newest(3);
+    bench.submit(1, vec![command("old")]);
+    bench.run_for(10);
+    assert_eq!([1, 2, 3].map(|id| upgrade(&mut bench, id, 2)), [1, 1, 2]);
+    bench.submit(1, vec![command("new")]);
+    bench.run_for(100);
+    upgrade(&mut bench, 3, 1);
+    assert_eq!(bench.history(3), ["old"]);
+    assert!(bench.server(3).check_machine().unwrap_err().to_string().contains("version 2"));
+}
