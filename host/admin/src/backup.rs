@@ -54,14 +54,14 @@ impl Admin {
     /// Executes `RAFT.BACKUP BEGIN` at an embedded node.
     pub(crate) async fn begin_backup(&self) -> (Option<Backup>, Reply) {
         if !self.catch_up().await {
-            let text = "TRYAGAIN no backup: this node has not caught up with a leader; ask another";
+            let text = "TRYAGAIN no backup: no leader for this node to catch up with; ask another";
             return (None, Reply::Error(text.into()));
         }
-        let taken = self.mailbox.snapshot().await;
+        let taken = self.mailbox.try_snapshot().await;
+        let backup = taken.as_ref().ok().map(|it| Backup { held: HeldSnapshot::new(*it), next: 0 });
         let labelled =
             taken.map(|it| Snapshot { bytes: it.bytes + self.label().len() as u64, ..it });
-        let backup = taken.ok().map(|it| Backup { held: HeldSnapshot::new(it), next: 0 });
-        (backup, self.view().snapshot(labelled))
+        (backup, self.view().tried_snapshot(labelled))
     }
 
     /// Reads the next part of an embedded node's backup.

@@ -7,7 +7,7 @@ mod verify;
 
 use config::Unavailable;
 use messages::{Level, LogPosition, NodeId};
-use servers::group::api::{NoSnapshot, Snapshot, Status};
+use servers::group::api::{NoSnapshot, Snapshot, SnapshotError, Status};
 use servers::group::levels::NotRaised;
 
 pub use self::verify::ALL_WELL;
@@ -92,6 +92,15 @@ impl View {
             Err(why @ NoSnapshot::Stopped) => (self.unavailable.word(), why),
         };
         Reply::Error(format!("{word} no snapshot: {why}"))
+    }
+
+    /// Like [`snapshot`](View::snapshot), for a state machine that may fail.
+    pub(crate) fn tried_snapshot(&self, snapshot: Result<Snapshot, SnapshotError>) -> Reply {
+        match snapshot {
+            Ok(snapshot) => self.snapshot(Ok(snapshot)),
+            Err(SnapshotError::NotTaken(why)) => self.snapshot(Err(why)),
+            Err(why) => Reply::Error(format!("ERR no snapshot: {why}")),
+        }
     }
 
     /// Replies to `RAFT.UPGRADE` with the level that the log has reached.

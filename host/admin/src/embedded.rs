@@ -82,8 +82,8 @@ impl Admin {
                 commands::log(count, &self.mailbox.log_tail(MOST_ENTRIES).await)
             }
             ("raft.snapshot", []) => {
-                let snapshot = self.mailbox.snapshot().await;
-                self.view().snapshot(snapshot)
+                let snapshot = self.mailbox.checkpoint().await;
+                self.view().tried_snapshot(snapshot)
             }
             ("raft.verify", []) => {
                 let verified = self.mailbox.verify().await;

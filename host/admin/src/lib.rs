@@ -5,6 +5,7 @@
 //! - what is sent: [`resp`], and within it [`status`], [`report`], [`locks`], [`history`] and
 //!   [`record`];
 //! - the side that asks: [`Dialer`], which also finds the [`leader`], and changes the [`members`];
+//!   `unattended` does that for an application;
 //! - the side that answers: [`Admin`], with [`commands`], [`backup`], [`metrics`] and `http`;
 //! - [`port`]: a small server, at which `embedded` executes the commands.
 
@@ -26,6 +27,7 @@ pub mod record;
 pub mod report;
 pub mod resp;
 pub mod status;
+mod unattended;
 
 pub use dialer::{Dialer, Unanswered};
 pub use node::{Admin, Certificates, Settings};

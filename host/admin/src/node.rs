@@ -113,7 +113,11 @@ impl Admin {
         status
     }
 
-    /// Completes a status with names and limits.
+    /// Returns the cluster as this node sees it.
+    pub fn cluster(&self) -> ClusterStatus {
+        self.named(&self.status([]), Vec::new())
+    }
+
     fn named(&self, status: &Status, limits: Vec<Limit>) -> ClusterStatus {
         ClusterStatus { limits, ..status::cluster_status(status, &self.settings.names) }
     }

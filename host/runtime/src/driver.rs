@@ -22,7 +22,7 @@ use servers::storage::{self, FolderDisk, Options};
 use tokio::sync::{mpsc, watch};
 
 use crate::lobby::{self, Lobby};
-use crate::{NotStarted, Security, assembly};
+use crate::{NotStarted, Restore, Security, assembly};
 
 /// What a driver needs to know.
 pub struct Settings {
@@ -36,6 +36,8 @@ pub struct Settings {
     pub migrates: bool,
     /// The operator has told it to ask the cluster at these addresses for membership.
     pub join: Option<Vec<String>>,
+    /// A new node does not ask for membership.
+    pub waits_to_be_added: bool,
     /// The amount of data that fits into its memory, in bytes.
     pub capacity: u64,
 }
@@ -52,6 +54,15 @@ pub trait Service {
         start: &Start,
         standing: watch::Receiver<Standing>,
     ) -> Result<Node, NotStarted>;
+
+    /// Returns the state with which a node that has found this would bootstrap a cluster, unless
+    /// that is empty.
+    ///
+    /// # Errors
+    /// If that state is unusable, or contradicts the directory.
+    fn restore(&mut self, _: &Settings, _: &mut Directory) -> Result<Option<Restore>, Failure> {
+        Ok(None)
+    }
 
     /// Learns what the driver does while no incarnation runs.
     fn on_stage(&mut self, stage: Stage);
@@ -78,6 +89,7 @@ pub struct Driver<S> {
     /// Keeps the directory locked while no node has it.
     disk: Option<FolderDisk>,
     is_intact: bool,
+    restore: Option<Restore>,
     lobby: Option<Lobby>,
     node: Option<Node>,
 }
@@ -113,6 +125,7 @@ impl<S: Service> Driver<S> {
             standing,
             disk: None,
             is_intact: false,
+            restore: None,
             lobby: None,
             node: None,
         }
@@ -146,7 +159,8 @@ impl<S: Service> Driver<S> {
     async fn perform(&mut self, action: Action) -> Result<(), Failure> {
         match action {
             Action::Inspect => {
-                let found = self.inspect()?;
+                let mut found = self.inspect()?;
+                self.restore = self.service.restore(&self.settings, &mut found)?;
                 self.note(found);
             }
             Action::Ask { round, address, timeout } => {
@@ -165,10 +179,16 @@ impl<S: Service> Driver<S> {
             Action::Offer(offer, why) => self.offer(&offer, &why)?,
             Action::Create(new) => {
                 let mut disk = self.take_disk()?;
-                directory::create(&mut disk, &new, &Options::default(), creation::seed())?;
+                match self.restore.take().filter(|_| new.is_founder()) {
+                    Some(restore) => restore(&mut disk, &new.identity)?,
+                    None => {
+                        directory::create(&mut disk, &new, &Options::default(), creation::seed())?
+                    }
+                }
                 self.lobby = None;
             }
             Action::Start(start) => self.start(&start)?,
+            Action::Join if self.settings.waits_to_be_added => log::info!("waiting to be added"),
             Action::Join => {
                 let others =
                     self.lifecycle.settings().others.iter().map(|host| host.address.clone());

@@ -8,7 +8,7 @@ use admin::Admin;
 use config::OFF;
 use config::extended::Extended;
 use console::exit::Failure;
-use servers::lifecycle::{Standing, Start};
+use servers::lifecycle::{Directory, Standing, Start};
 use servers::machine::StateMachine;
 use servers::net::listen::Claimed;
 use servers::node::mailbox::Mailbox;
@@ -19,7 +19,10 @@ use tokio::sync::watch;
 use tokio::task::spawn_local;
 
 use crate::error::failed;
-use crate::{Driver, NotStarted, Security, Service, Settings, Stage, assembly, memory, ports};
+use crate::{
+    Driver, NotStarted, Restore, Security, Service, Settings, Source, Stage, assembly, memory,
+    ports,
+};
 
 /// The RAM that is assumed where the system does not tell it.
 const UNKNOWN_RAM: u64 = 1 << 30;
@@ -36,6 +39,10 @@ pub struct Embedded {
     pub lease: Option<Duration>,
     /// The cluster was created by `Node::start`.
     pub migrates: bool,
+    /// A new node does not ask for membership.
+    pub waits_to_be_added: bool,
+    /// The state with which it bootstraps a cluster.
+    pub source: Option<Source>,
     /// All other settings.
     pub config: Extended,
 }
@@ -82,6 +89,7 @@ impl Embedded {
             application: Application::Named(self.application.clone()),
             migrates: self.migrates,
             join: None,
+            waits_to_be_added: self.waits_to_be_added,
             capacity: u64::MAX,
         };
         Driver::new(settings, Host { embedded: self, factory, published }).run(stop).await
@@ -127,6 +135,15 @@ impl<M: StateMachine + 'static, F: FnMut() -> M> Service for Host<'_, F> {
             config.data.display()
         );
         Ok(node)
+    }
+
+    fn restore(
+        &mut self,
+        settings: &Settings,
+        found: &mut Directory,
+    ) -> Result<Option<Restore>, Failure> {
+        let Some(source) = &self.embedded.source else { return Ok(None) };
+        source.prepare(settings, found, &mut self.factory)
     }
 
     fn on_stage(&mut self, stage: Stage) {

@@ -3,6 +3,7 @@
 //!
 //! - [`Driver`] performs what the [lifecycle](servers::lifecycle) decides, and has a [`Service`]
 //!   start each incarnation; `lobby` answers until there is a cluster;
+//! - a [`Source`] has the state with which a restored cluster begins;
 //! - [`assembly`] turns a configuration into the settings of a node; [`ports`], [`memory`] and
 //!   [`Security`] are what it needs of its host;
 //! - [`Embedded`] describes the service of an application, and [`Running`] is the handle to it.
@@ -14,11 +15,13 @@ mod error;
 mod lobby;
 pub mod memory;
 pub mod ports;
+mod restore;
 mod running;
 mod security;
 
 pub use driver::{Driver, Service, Settings, Stage};
 pub use embedded::Embedded;
 pub use error::{Error, NotStarted};
+pub use restore::{Restore, Source};
 pub use running::Running;
 pub use security::Security;

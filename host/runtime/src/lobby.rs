@@ -39,6 +39,8 @@ struct Written {
     seen: Option<u64>,
     objection: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
+    restores: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
     application: Option<String>,
 }
 
@@ -78,10 +80,10 @@ pub fn ask(dialer: &Dialer, own: &Application, address: &str, timeout: Duration)
 
 /// Returns the offer that a node has answered, if that is one.
 fn offer_in(json: &[u8]) -> Option<Offer> {
-    let Written { name, members, level, ticket, seen, objection, .. } =
+    let Written { name, members, level, ticket, seen, objection, restores, .. } =
         serde_json::from_slice(json).ok()?;
     let (level, ticket, seen) = (Level(level), NodeId(ticket), seen.map(ClusterId));
-    Some(Offer { name, members, level, ticket, seen, objection })
+    Some(Offer { name, members, level, ticket, seen, objection, restores })
 }
 
 struct Replies {
@@ -91,7 +93,7 @@ struct Replies {
 
 impl Replies {
     fn new(application: &Application, offer: &Offer, why: &str) -> Replies {
-        let Offer { name, members, level, ticket, seen, objection } = offer.clone();
+        let Offer { name, members, level, ticket, seen, objection, restores } = offer.clone();
         let (level, ticket, seen) = (level.0, ticket.0, seen.map(|cluster| cluster.0));
         let application = application.name().map(str::to_owned);
         let json = serde_json::to_string(&Written {
@@ -101,6 +103,7 @@ impl Replies {
             ticket,
             seen,
             objection,
+            restores,
             application,
         });
         let json = json.expect("strings and numbers only");

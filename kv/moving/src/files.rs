@@ -165,6 +165,9 @@ pub fn other_kind(head: &[u8]) -> &'static str {
             "it is compressed; unpack it into a pipe, and give - as the file"
         }
         [b'R', b'S', b'N', b'P', ..] => "it is a backup of this program, which raft restore takes",
+        [b'R', b'A', b'P', b'P', ..] => {
+            "it is a backup of an application, which Builder::restore takes"
+        }
         _ if head.starts_with(b"PK\x03\x04") || head.get(257..262) == Some(b"ustar") => {
             "it is an archive; unpack it, and name the file or the directory that it holds"
         }

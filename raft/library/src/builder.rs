@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use config::embedded::{Given, Sources, check_application};
 use messages::LONGEST_LEASE;
-use runtime::{Embedded, Running};
+use runtime::{Embedded, Running, Source};
 
 use crate::{Application, Error, Handle, StateMachine};
 
@@ -24,6 +24,8 @@ pub struct Builder<A> {
     application: String,
     sources: Sources,
     lease: Option<Duration>,
+    source: Option<Source>,
+    waits_to_be_added: bool,
     launch: Box<dyn FnOnce(Embedded) -> Starting + Send>,
     typed: PhantomData<fn() -> A>,
 }
@@ -43,6 +45,8 @@ impl<A: Application> Builder<A> {
             application: application.to_owned(),
             sources: Sources::default(),
             lease: None,
+            source: None,
+            waits_to_be_added: false,
             launch: Box::new(|embedded| Box::pin(Running::start(embedded, factory))),
             typed: PhantomData,
         }
@@ -75,6 +79,34 @@ impl<A: Application> Builder<A> {
     /// the port + 10000 (− 10000 above 55535).
     pub fn migrate_from(mut self, members: impl IntoIterator<Item = impl AsRef<str>>) -> Self {
         self.sources.first_members = Some(strings(members));
+        self
+    }
+
+    /// Bootstraps a new cluster that begins with a [backup](Handle::backup) of this application.
+    /// Every listed member needs an empty data directory, this call and the same backup. The new
+    /// cluster has another id, so nodes of the old one cannot join it.
+    ///
+    /// The call may stay in the program: a node that restarts keeps its data, and one that has lost
+    /// its directory gets the present data from the others. The file is needed only while the
+    /// directory is empty.
+    pub fn restore(mut self, backup: impl Into<PathBuf>) -> Self {
+        self.source = Some(Source::Backup(backup.into()));
+        self
+    }
+
+    /// Like [`restore`](Self::restore), from the data directory of a stopped node, also one of
+    /// `Node::start`, for a cluster that has lost its majority for good. The directory is only read.
+    /// Its whole log is applied, including commands that were never acknowledged; commands that only
+    /// other nodes had are lost.
+    pub fn recover(mut self, directory: impl Into<PathBuf>) -> Self {
+        self.source = Some(Source::Survivor(directory.into()));
+        self
+    }
+
+    /// Keeps a new node from asking a running cluster to make it a voter. It waits for
+    /// [`Handle::add_learner`], [`Handle::add_member`] or `raft member add`.
+    pub fn wait_to_be_added(mut self) -> Self {
+        self.waits_to_be_added = true;
         self
     }
 
@@ -219,6 +251,10 @@ impl<A: Application> Builder<A> {
         if A::VERSION == 0 {
             return Err(Error::new("Application::VERSION: expected at least 1"));
         }
+        if self.source.is_some() && self.sources.first_members.is_some() {
+            let text = "Builder::migrate_from: a restored or recovered cluster is a new one";
+            return Err(Error::new(text));
+        }
         let longest = Duration::from_micros(LONGEST_LEASE);
         if self.lease.is_some_and(|it| it > longest || it.subsec_nanos() % 1_000_000 != 0) {
             let text = format!("Builder::lease: expected whole milliseconds, at most {longest:?}");
@@ -228,6 +264,8 @@ impl<A: Application> Builder<A> {
             application: self.application.clone(),
             version: A::VERSION,
             lease: self.lease,
+            source: self.source.clone(),
+            waits_to_be_added: self.waits_to_be_added,
             migrates: self.sources.first_members.is_some(),
             config: self.sources.read().map_err(Error::new)?,
         })

@@ -1,5 +1,6 @@
 //! The handle of a node that the builder has started.
 
+mod admin;
 mod events;
 mod leader;
 mod session;
@@ -15,6 +16,7 @@ use servers::group::requests::Placement;
 use servers::node::clock::now;
 use servers::node::mailbox::Mailbox;
 
+pub use self::admin::Member;
 pub use self::events::{Event, Events};
 pub use self::leader::Leader;
 pub use self::session::TypedSession;

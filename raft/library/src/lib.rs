@@ -56,7 +56,7 @@ pub mod testing;
 
 pub use application::{Application, DiskMachine, MemoryMachine, Untyped};
 pub use builder::Builder;
-pub use handle::{Barrier, Event, Events, Handle, Leader, TypedSession};
+pub use handle::{Barrier, Event, Events, Handle, Leader, Member, TypedSession};
 pub use messages::{Level, LogIndex, LogPosition, LogTime, NodeId, Term};
 pub use node::{Applied, Config, Consistency, Node, ProposeError, StartError};
 pub use runtime::Error;

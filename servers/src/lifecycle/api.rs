@@ -207,6 +207,13 @@ pub struct Creation {
     pub replaces: Option<Boot>,
 }
 
+impl Creation {
+    /// Returns whether the node votes at once, with the state with which its cluster begins.
+    pub fn is_founder(&self) -> bool {
+        self.replaces.is_none() && !self.identity.joined
+    }
+}
+
 /// How a node is to start.
 #[derive(Clone, Debug)]
 pub struct Start {

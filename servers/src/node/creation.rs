@@ -2,15 +2,16 @@
 //! differ. Must never overwrite anything.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::{io, slice};
 
 use messages::{Boot, ClusterId, Level, LogIndex, LogPosition, LogTime, Membership, NodeId};
 use rand::Rng;
 
 use crate::machine::Chunks;
 use crate::node::clock;
+use crate::storage::format::snapshot;
 use crate::storage::{
     self, Disk, FolderDisk, Identity, OpenError, Options, Superblock, Wal, WalError, snapshot_files,
 };
@@ -110,14 +111,55 @@ pub fn create_cluster_from(
     }
     if let (Some(Origin { meta, chunks }), Some(first)) = (origin, identities.first()) {
         let meta = meta.for_members(first.membership().into());
-        disks.iter_mut().try_for_each(clear_interrupted)?;
-        snapshot_files::put(&mut disks, cluster, &meta, chunks())?;
-        for (disk, identity) in disks.iter_mut().zip(&identities) {
-            Wal::create_after(meta.position, disk, identity.owner(), options, random.next_u64())?;
-            Superblock::create(disk, identity, meta.level, Boot(0))?;
-        }
+        fill(&mut disks, &identities, &meta, &mut *chunks(), options)?;
     }
     Ok(identities)
+}
+
+/// Makes an empty folder that of a founder whose cluster begins with the state of another. All
+/// founders arrive at the same position.
+#[doc(hidden)]
+pub fn create_restored(
+    disk: &mut impl Disk,
+    identity: &Identity,
+    meta: &messages::SnapshotMeta,
+    chunks: &mut dyn Chunks,
+    options: &Options,
+) -> Result<(), OpenError> {
+    let mut meta = SnapshotMeta::of(meta).for_members(identity.membership().into());
+    let beyond = (meta.position.index.0 / GAP + 2).saturating_mul(GAP);
+    meta.position.index = LogIndex(beyond.saturating_add(identity.cluster.0 % GAP));
+    fill(slice::from_mut(disk), slice::from_ref(identity), &meta, chunks, options)
+}
+
+/// Removes the snapshot of an interrupted [`create_restored`], which its position identifies. The
+/// folder must still have its ticket, so that no node has run on it.
+pub(super) fn clear_restored(disk: &mut impl Disk) -> Result<(), OpenError> {
+    let Some(cluster) = storage::cluster_of(disk) else { return Ok(()) };
+    for position in snapshot::all(disk)? {
+        if position.index.0 >= GAP && position.index.0 % GAP == cluster.0 % GAP {
+            let name = snapshot::name(position);
+            disk.remove(&name)
+                .map_err(|error| WalError::new(disk.describe(&name), "remove", error))?;
+        }
+    }
+    Ok(())
+}
+
+fn fill(
+    disks: &mut [impl Disk],
+    identities: &[Identity],
+    meta: &messages::SnapshotMeta,
+    chunks: &mut dyn Chunks,
+    options: &Options,
+) -> Result<(), OpenError> {
+    disks.iter_mut().try_for_each(clear_interrupted)?;
+    snapshot_files::put(disks, identities[0].cluster, meta, chunks)?;
+    for (disk, identity) in disks.iter_mut().zip(identities) {
+        Wal::create_after(meta.position, disk, identity.owner(), options, seed())?;
+        Superblock::create(disk, identity, meta.level, Boot(0))?;
+    }
+    Ok(())
 }
 
 /// Makes a folder for a node that is to join a cluster, under a random id. `members` are those at

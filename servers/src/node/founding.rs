@@ -9,10 +9,13 @@
 //! Each member has then held its ticket after all were drawn, so there was a moment at which all
 //! folders were empty. And no two clusters come of that: a node that has seen the ticket of a replaced
 //! disk never sees the old one again, and one that has founded sees nothing any more.
+//!
+//! A cluster may begin with the state of another. Its id then also follows from that state, so a
+//! node that lacks it is no founder, and gets it from the leader.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use messages::{ClusterId, Level, NodeId};
+use messages::{ClusterId, Level, LogPosition, NodeId};
 
 use crate::node::creation;
 use crate::storage::{self, Disk, Identity, OpenError, WalError};
@@ -35,6 +38,8 @@ pub struct Offer {
     pub seen: Option<ClusterId>,
     /// Why it founds no cluster, and only joins one.
     pub objection: Option<String>,
+    /// Describes the state with which it would begin, unless that is empty.
+    pub restores: Option<String>,
 }
 
 /// What has come of asking a member.
@@ -108,10 +113,15 @@ fn is_content(name: &str) -> bool {
         || ["lock", "lost+found"].contains(&name))
 }
 
-/// Returns the cluster whose first members these are.
-fn cluster_of(members: &BTreeMap<NodeId, String>) -> ClusterId {
+/// Returns the cluster whose first members and state these are.
+fn cluster_of(members: &BTreeMap<NodeId, String>, restores: Option<&str>) -> ClusterId {
     let words = Vec::from_iter(members.iter().map(|(id, name)| format!("{id} {name}")));
-    ClusterId(creation::hash(words.iter().map(String::as_str)))
+    ClusterId(creation::hash(words.iter().map(String::as_str).chain(restores)))
+}
+
+/// Returns whether an identity shows that its cluster began with an empty state.
+pub fn began_empty(identity: &Identity) -> bool {
+    cluster_of(&identity.members, None) == identity.cluster || creation::has_hashed_ids(identity)
 }
 
 impl Founder {
@@ -126,6 +136,7 @@ impl Founder {
         pinned: Option<ClusterId>,
         random: u64,
     ) -> Result<Founder, OpenError> {
+        creation::clear_restored(disk)?;
         creation::clear_interrupted(disk)?;
         let names = list(disk)?;
         let kept = names.iter().find_map(|name| ticket_in(name));
@@ -142,8 +153,22 @@ impl Founder {
             (None, None) => None,
         };
         let (name, ticket) = (name.to_owned(), kept.unwrap_or(NodeId(random)));
-        let offer = Offer { name, members, level: Level::NEWEST, ticket, seen: None, objection };
+        let offer = Offer {
+            name,
+            members,
+            level: Level::NEWEST,
+            ticket,
+            seen: None,
+            objection,
+            restores: None,
+        };
         Ok(Founder { offer, pinned, id_for_joining: NodeId(!random) })
+    }
+
+    /// Founds only a cluster that begins with the state of another after this entry. Must be called
+    /// before the first offer is made.
+    pub fn restore(&mut self, cluster: ClusterId, position: LogPosition) {
+        self.offer.restores = Some(format!("cluster {:016x} up to {position}", cluster.0));
     }
 
     /// Returns what this node answers until the next round has ended.
@@ -179,7 +204,7 @@ impl Founder {
                 "two members have copies of one data directory; empty them".to_owned(),
             );
         }
-        let cluster = cluster_of(&members);
+        let cluster = cluster_of(&members, self.offer.restores.as_deref());
         let is_agreed = offers.iter().all(|offer| offer.seen == Some(cluster));
         self.offer.seen = Some(cluster);
         match is_agreed {
@@ -207,7 +232,8 @@ impl Founder {
                 cluster.0, its.0
             )));
         }
-        let is_founder = members.contains_key(&self.offer.ticket) && cluster_of(members) == cluster;
+        let is_founder = members.contains_key(&self.offer.ticket)
+            && cluster_of(members, self.offer.restores.as_deref()) == cluster;
         Some(match is_founder {
             true => Step::Found(self.identity(cluster, members.clone())),
             false => Step::Join(cluster),
@@ -239,6 +265,9 @@ impl Founder {
             Err("runs another version".to_owned())
         } else if let Some(why) = &offer.objection {
             Err(format!("will not bootstrap a new cluster, since {why}"))
+        } else if offer.restores != own.restores {
+            let [its, own] = [offer, own].map(|it| it.restores.as_deref().unwrap_or("nothing"));
+            Err(format!("restores {its}, but this node {own}"))
         } else {
             Ok(offer)
         }

@@ -128,7 +128,8 @@ pub fn open_at<D: Disk>(
     })
 }
 
-pub(crate) fn is_wrong(disk: &impl Disk) -> Result<bool, WalError> {
+/// Returns whether a majority was confirmed to hold other data than this directory.
+pub fn is_wrong(disk: &impl Disk) -> Result<bool, WalError> {
     let names = disk.list().map_err(|error| WalError::new(disk.describe(""), "list", error))?;
     Ok(names.iter().any(|name| name == WRONG_DATA))
 }

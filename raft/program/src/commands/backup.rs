@@ -17,7 +17,8 @@ use console::{logging, print, units};
 use servers::storage::backup;
 use store::{dump, export};
 
-use self::content::{Content, Keys};
+use self::content::{Checked, Content, Keys};
+use super::ownership;
 use crate::options::{self, Format};
 
 /// Runs the subcommand.
@@ -40,18 +41,23 @@ pub fn backup(options: options::Backup) -> anyhow::Result<()> {
     let shown =
         if is_piped { "standard output".into() } else { options.file.display().to_string() };
     let keys = if as_it_is { Keys::InFile } else { Keys::InStore };
-    let mut content = fetching::fetch(&mut cluster, &target, &shown, keys)?;
-    if let Some(pattern) = &options.keys {
-        content.keep_only(pattern.as_bytes());
-    }
-    if options.format == Format::Rdb {
-        rdb::check(&content.replicated.0, &options)?;
-    }
-    if let Some(users) = &users {
-        rdb::write_users(&content.replicated.0, &options, users)?;
-    }
     if !as_it_is {
-        write(&mut content, &options, &target)?;
+        ownership::require_cluster(&cluster, "a backup with --format or --keys")?;
+    }
+    let mut content = fetching::fetch(&mut cluster, &target, &shown, keys)?;
+    if !as_it_is {
+        let mut of_store = content.of_store(&shown)?;
+        if let Some(pattern) = &options.keys {
+            of_store.keep_only(pattern.as_bytes());
+        }
+        if options.format == Format::Rdb {
+            rdb::check(&of_store.replicated.0, &options)?;
+        }
+        if let Some(users) = &users {
+            rdb::write_users(&of_store.replicated.0, &options, users)?;
+        }
+        write(&mut of_store, &options, &target)?;
+        content = Checked::Store(of_store.into());
     }
     let size = target.finish()?;
     users.map(Target::finish).transpose()?;

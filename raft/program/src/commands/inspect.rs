@@ -8,13 +8,15 @@ use console::text;
 use console::{logging, print};
 use jiff::Timestamp;
 use messages::{Entry, Item, Membership, NodeId, Payload, Term, split_origin};
+use servers::storage::application::Application;
 use servers::storage::{self, FolderDisk, Inspection, OpenError, Reach, Superblock, Verdict};
 use states::WallTime;
 use store::arguments::Arguments;
 use store::scope::Scope;
 use store::transactions::Transaction;
 
-use super::backup::content::{Content, Keys};
+use super::backup::content::{Checked, Keys};
+use super::ownership;
 use crate::options;
 
 /// Number of lines that are printed at once. An old log has millions.
@@ -31,8 +33,8 @@ pub fn inspect(options: options::Inspect) -> anyhow::Result<()> {
         return Err(Failure::new(exit::DATA, meant).into());
     }
     if options.folder.is_file() || moving::files::is_piped(&options.folder) {
-        let (content, name) = Content::open(&options.folder, Keys::InFile)?;
-        let (cluster, described) = (content.cluster.0, content.describe());
+        let (content, name) = Checked::open(&options.folder, Keys::InFile)?;
+        let (cluster, described) = (content.cluster().0, content.describe());
         print::line(format_args!("{name}: backup of cluster {cluster:016x}, {described}"))?;
         return Ok(print::line(WHOLE)?);
     }
@@ -50,13 +52,17 @@ pub fn inspect(options: options::Inspect) -> anyhow::Result<()> {
     {
         return Err(error.clone().into());
     }
+    let owner = ownership::of(&disk, &inspection);
+    if owner != Application::Store {
+        print::line(format_args!("the data of {owner}"))?;
+    }
     print::text(heading(&inspection))?;
     let mut term = Term(0);
     let mut moments = inspection.moments().skip(inspection.snapshot.iter().len());
     for entries in inspection.entries.chunks(LINES) {
         let timed = entries.iter().zip(&mut moments).map(|(entry, (_, at))| {
             let time = if options.times { time(at) + "  " } else { String::new() };
-            time + &line(entry, &mut term) + "\n"
+            time + &line(entry, &mut term, &owner) + "\n"
         });
         print::text(timed.collect::<String>())?;
     }
@@ -159,7 +165,7 @@ fn heading(inspection: &Inspection) -> String {
 
 /// Formats an entry, such as `5@3  SET a 1` for index 5 of term 3. `term` is the term of the entry
 /// before it, and is updated.
-fn line(entry: &Entry, term: &mut Term) -> String {
+fn line(entry: &Entry, term: &mut Term, owner: &Application) -> String {
     let begins = std::mem::replace(term, entry.position.term) != entry.position.term;
     let what = match &entry.payload {
         Payload::NoOp if begins => "(start of the term)".into(),
@@ -171,9 +177,12 @@ fn line(entry: &Entry, term: &mut Term) -> String {
         }
         Payload::Clock(_) => "(what wall clocks show)".into(),
         Payload::Members(members) => format!("({})", members.describe(|id| name(members, id))),
-        Payload::Batch(items) => {
-            split_origin(items).1.iter().map(command).collect::<Vec<_>>().join(" · ")
-        }
+        Payload::Batch(items) => split_origin(items)
+            .1
+            .iter()
+            .map(|item| command(item, owner))
+            .collect::<Vec<_>>()
+            .join(" · "),
     };
     format!("{}  {what}", entry.position)
 }
@@ -182,8 +191,11 @@ fn name(members: &Membership, node: NodeId) -> String {
     members.contact(node).map_or_else(|| node.to_string(), |contact| text::plain(&contact.name))
 }
 
-fn command(item: &Item) -> String {
+fn command(item: &Item, owner: &Application) -> String {
     match item {
+        Item::Command(command) | Item::Session { command, .. } if *owner != Application::Store => {
+            format!("(a command of {} bytes)", command.len())
+        }
         Item::Command(bytes) => plain(bytes),
         Item::Session { session, number, command } => {
             format!("RAFT.DO {session} {number} {}", request(command))

@@ -14,6 +14,7 @@ pub mod init;
 pub mod inspect;
 mod listen;
 pub mod member;
+mod ownership;
 mod protection;
 pub mod recover;
 pub mod restore;

@@ -8,12 +8,13 @@ use console::exit::{self, Failure};
 use console::print;
 use messages::{ClusterId, LogPosition};
 use servers::node::survivor;
+use servers::storage::application::Application;
 use servers::storage::{self, Damage, FolderDisk, OpenError, Reach, Verdict};
 use states::WallTime;
 use store::Store;
 
 use super::backup::content::Content;
-use super::{init, inspect, protection, restore};
+use super::{init, inspect, ownership, protection, restore};
 use crate::options::{self, Until};
 
 /// A folder of the old cluster.
@@ -21,6 +22,7 @@ struct Left<'a> {
     folder: &'a Path,
     cluster: ClusterId,
     name: String,
+    owner: Application,
     last: LogPosition,
     /// The earliest and the latest entry up to which it can be recovered, with their times.
     reach: Option<[(LogPosition, WallTime); 2]>,
@@ -40,6 +42,10 @@ pub fn recover(options: options::Recover) -> anyhow::Result<()> {
         .iter()
         .map(|path| look(path, options.until).map_err(advise))
         .collect::<Result<_, _>>()?;
+    if let Some(foreign) = left.iter().find(|node| node.owner != Application::Store) {
+        let advice = "Call Builder::recover in that application";
+        return Err(ownership::refusal(foreign.folder.display(), &foreign.owner, advice).into());
+    }
     // As voters compare logs: the later term first, then the longer log (paper, section 5.4.1).
     left.sort_by_key(|node| (std::cmp::Reverse(node.last), node.is_suspect, node.damage.is_some()));
     let newest = &left[0];
@@ -79,6 +85,7 @@ pub fn recover(options: options::Recover) -> anyhow::Result<()> {
 fn look(folder: &Path, until: Option<Until>) -> Result<Left<'_>, OpenError> {
     let disk = FolderDisk::open_read_only(folder)?;
     let mut found = storage::inspect_from(&disk, Reach::Oldest)?;
+    let owner = ownership::of(&disk, &found);
     found.drop_detached_entries();
     let reach = found.moments().next().zip(found.moments().last()).map(<[_; 2]>::from);
     let until = until.and_then(|until| {
@@ -101,7 +108,19 @@ fn look(folder: &Path, until: Option<Until>) -> Result<Left<'_>, OpenError> {
         Verdict::Damaged(damage) => Some(damage),
         Verdict::Whole | Verdict::Cut(_) => lost_superblock,
     };
-    Ok(Left { folder, cluster, name, last, reach, until, damage, is_wrong, is_suspect, doubt })
+    Ok(Left {
+        folder,
+        cluster,
+        name,
+        owner,
+        last,
+        reach,
+        until,
+        damage,
+        is_wrong,
+        is_suspect,
+        doubt,
+    })
 }
 
 /// Replaces the advice for a missing folder, which is meant for a node that starts.

@@ -16,7 +16,7 @@ use moving::files::Files;
 use servers::group::sessions::Sessions;
 use servers::node::creation::{self, Origin};
 
-use super::backup::content::{Content, Keys, spool, unchanged};
+use super::backup::content::{Checked, Content, Keys, spool, unchanged};
 use super::{init, listen, protection};
 use crate::options;
 
@@ -47,8 +47,8 @@ fn of_backup(
     let name = files.name().to_owned();
     let keys = if options.keys.is_some() { Keys::InStore } else { Keys::InFile };
     let mut content = match files.into_stream() {
-        Some(stream) => Content::read(spool(stream, &name)?, &name, keys)?,
-        None => Content::open(path, keys)?.0,
+        Some(stream) => Checked::read(spool(stream, &name)?, &name, keys)?.of_store(&name)?,
+        None => Checked::open(path, keys)?.0.of_store(&name)?,
     };
     if options.users.is_some() || !options.drops.kinds.is_empty() {
         let text = format!("--users and --drop are for the files of Redis; {name} is a backup");

@@ -17,7 +17,7 @@ use servers::storage::application::Application;
 use testbed::guard;
 use tokio::sync::watch;
 
-use super::{check_config, hosting, listen};
+use super::{check_config, hosting, listen, ownership};
 use crate::options;
 
 /// Runs the subcommand.
@@ -30,6 +30,7 @@ pub fn serve(options: options::Serve) -> anyhow::Result<()> {
     if let Some(address) = &options.grpc {
         listen::check_grpc(&config, address)?;
     }
+    ownership::require_directory(&config.data)?;
     let tls = tls::Node::start(&config).map_err(|why| Failure::new(exit::CONFIGURATION, why))?;
     client::login::enable(config.password.as_ref(), tls.as_ref().map(tls::Node::connector));
     logging::start(&config.name, config.log_level, config.log_format);
@@ -50,6 +51,7 @@ pub fn serve(options: options::Serve) -> anyhow::Result<()> {
         security,
         application: Application::Store,
         migrates: false,
+        waits_to_be_added: false,
         join: options.join.as_deref().map(listed::addresses),
     };
     let store = Store {

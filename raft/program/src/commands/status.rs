@@ -6,6 +6,7 @@ use std::io::IsTerminal;
 use std::thread;
 use std::time::Duration;
 
+use admin::report::Embedded;
 use client::Client;
 use client::cluster::Cluster;
 use client::status::{self, ClusterStatus, MemberStatus, TroubleStatus};
@@ -22,8 +23,14 @@ use super::survey::{self, Survey};
 use super::{protection, screen};
 use crate::options;
 
-/// The version of each member's program, by the member's name. Only the member itself knows it.
-type Versions = BTreeMap<String, String>;
+/// The program of each member, by the member's name. Only the member itself knows it.
+type Versions = BTreeMap<String, Program>;
+
+enum Program {
+    /// The store, in this version.
+    Store(String),
+    Embedded(Embedded),
+}
 
 /// Runs the subcommand.
 pub fn status(options: options::Status) -> anyhow::Result<()> {
@@ -97,7 +104,7 @@ fn whole_view(mut status: ClusterStatus, address: &str) -> (ClusterStatus, Versi
     status.troubles = troubles(leader.copied(), &ours, &status);
     status.troubles.extend(failures);
     let version =
-        |(status, version): (ClusterStatus, Option<String>)| Some((status.node, version?));
+        |(status, version): (ClusterStatus, Option<Program>)| Some((status.node, version?));
     (status, answers.into_iter().filter_map(version).collect())
 }
 
@@ -152,15 +159,39 @@ fn fill(
 }
 
 /// Released versions name themselves only in `INFO`, for which a user may lack the permission.
-fn version(client: &mut Client) -> Option<String> {
-    Info::ask(client, "server").ok()??.text("raft_version").map(str::to_owned)
+fn version(client: &mut Client) -> Option<Program> {
+    match Info::ask(client, "server").ok()? {
+        Some(info) => Some(Program::Store(info.text("raft_version")?.to_owned())),
+        None => survey::json(client, "RAFT.STATUS").ok().map(Program::Embedded),
+    }
+}
+
+/// Returns what the most advanced member says of its application.
+fn application(versions: &Versions) -> Option<&Embedded> {
+    let embedded = versions.values().filter_map(|program| match program {
+        Program::Store(_) => None,
+        Program::Embedded(embedded) => Some(embedded),
+    });
+    embedded.max_by_key(|it| it.cluster_version)
 }
 
 /// Adds the versions here, because a new field in `MemberStatus` would break its users' code.
 fn json(status: &ClusterStatus, versions: &Versions) -> serde_json::Result<serde_json::Value> {
     let mut json = serde_json::to_value(status)?;
     for (place, member) in status.members.iter().enumerate() {
-        json["members"][place]["version"] = versions.get(&member.name).cloned().into();
+        let row = &mut json["members"][place];
+        row["version"] = match versions.get(&member.name) {
+            None => serde_json::Value::Null,
+            Some(Program::Store(version)) => version.as_str().into(),
+            Some(Program::Embedded(embedded)) => {
+                row["application_version"] = embedded.application_version.into();
+                embedded.raft_version.as_str().into()
+            }
+        };
+    }
+    if let Some(embedded) = application(versions) {
+        json["application"] = embedded.application.as_str().into();
+        json["cluster_version"] = embedded.cluster_version.into();
     }
     Ok(json)
 }
@@ -182,14 +213,23 @@ fn table(status: &ClusterStatus, versions: &Versions) -> String {
             number(member.applied),
             number(member.last),
             member.lag_ms.map_or("-".into(), |lag| format!("{lag} ms ago")),
-            versions.get(&member.name).map_or("-".into(), |version| text::plain(version)),
+            match versions.get(&member.name) {
+                None => "-".into(),
+                Some(Program::Store(version)) => text::plain(version),
+                Some(Program::Embedded(it)) => {
+                    text::plain(&format!("{} (raft {})", it.application_version, it.raft_version))
+                }
+            },
         ]);
     }
     for column in table.column_iter_mut().skip(3) {
         column.set_cell_alignment(CellAlignment::Right);
     }
     let troubles: String = status.troubles.iter().map(|each| survey::line(each) + "\n").collect();
-    format!("{}\n{troubles}{}", lines(&mut table).join("\n"), summary(status))
+    let application = application(versions).map_or_else(String::new, |it| {
+        format!("application {:?}, version {}\n", it.application, it.cluster_version)
+    });
+    format!("{}\n{troubles}{application}{}", lines(&mut table).join("\n"), summary(status))
 }
 
 /// Returns the lines of a table, with columns as narrow as is readable.

@@ -249,15 +249,15 @@ impl<'a, D: Source> Reader<'a, D> {
     }
 
     /// Reads the rest of the file, and checks only its checksums. Needs little memory, however long
-    /// a chunk is. `progress` gets the number of bytes that are read. Returns a checksum of all chunks.
+    /// a chunk is. `progress` gets the number of bytes that are read.
     ///
     /// # Errors
     /// If the file cannot be read or was changed.
-    pub fn verify(&mut self, mut progress: impl FnMut(u64)) -> Result<u32, OpenError> {
+    pub fn verify(&mut self, mut progress: impl FnMut(u64)) -> Result<(), OpenError> {
         loop {
             let head: [u8; CHUNK_HEAD] = *self.peek(CHUNK_HEAD)?.first_chunk().expect("as asked");
             if get_u32(&head, 0) == END_MARK {
-                return self.end().map(|()| self.encoder.checksum);
+                return self.end();
             }
             let (length, mut checksum) = (get_u32(&head, 0) as usize, 0);
             let corrupt = self.damage(CORRUPT_CHUNK);

@@ -24,7 +24,7 @@ pub(crate) fn put<D: Disk>(
     disks: &mut [D],
     cluster: ClusterId,
     meta: &SnapshotMeta,
-    mut chunks: Box<dyn Chunks>,
+    chunks: &mut dyn Chunks,
 ) -> Result<(), WalError> {
     let drafts = thread::scope(|scope| {
         let begin = |disk| {

@@ -1,5 +1,5 @@
-//! The content of a backup, all of which passes through a store, so that nothing is made of a file
-//! that a node could not read. Must never change the file.
+//! The content of a backup. All of the store's passes through a store, so that nothing is made of a
+//! file that a node could not read. Must never change the file.
 
 use std::fs::File;
 use std::io::{self, Read};
@@ -14,11 +14,13 @@ use servers::group::sessions::Sessions;
 use servers::group::snapshots::{Replicated, all_chunks, restore_by};
 use servers::machine::{Chunks, StateMachine};
 use servers::storage::OpenError;
+use servers::storage::application::Application;
 use servers::storage::backup::{self, LooseFile};
 use store::Store;
 use store::passing::Passed;
 
 use super::copying::Copying;
+use crate::commands::ownership;
 
 /// Where the keys of a backup are after it was read.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -40,29 +42,86 @@ pub struct Content {
     file: Option<&'static LooseFile>,
 }
 
+/// A backup of which every byte was checked.
+pub enum Checked {
+    Store(Box<Content>),
+    /// Only its checksums can be checked.
+    Foreign(Application, ClusterId, SnapshotMeta),
+}
+
+impl Checked {
+    /// Reads the backup that a command line names. Also returns its name for people.
+    pub fn open(path: &Path, keys: Keys) -> Result<(Checked, String), Failure> {
+        let (file, name) = files::open(path).map_err(unchanged)?;
+        let file = if files::is_piped(path) { spool(file, &name)? } else { file };
+        Ok((Checked::read(file, &name, keys)?, name))
+    }
+
+    /// Reads a backup and checks every byte of it. `name` is the file's name for people.
+    pub fn read(file: File, name: &str, keys: Keys) -> Result<Checked, Failure> {
+        let mut progress = Progress::default();
+        progress.begin(&format!("checking {name}"));
+        let show = |size| progress.show(|| format!("checking {name}: {}", rounded_size(size)));
+        Checked::check(LooseFile::new(file, name.to_owned()), name, keys, show)
+    }
+
+    /// Like [`read`](Checked::read). `show` gets the number of bytes that are checked.
+    pub fn check(
+        mut file: LooseFile,
+        name: &str,
+        keys: Keys,
+        show: impl FnMut(u64),
+    ) -> Result<Checked, Failure> {
+        let failed = |error| match error {
+            OpenError::Damaged(damage) => unchanged(Failure::new(exit::DATA, damage.to_string())),
+            other => other.into(),
+        };
+        let Some(application) = backup::take_label(&mut file).map_err(failed)? else {
+            return Ok(Checked::Store(Content::check(file, name, keys, show)?.into()));
+        };
+        let mut reader = backup::read(&file).map_err(failed)?;
+        reader.verify(show).map_err(failed)?;
+        Ok(Checked::Foreign(
+            Application::Named(application),
+            reader.cluster(),
+            reader.meta().clone(),
+        ))
+    }
+
+    /// Returns the store's content. `name` is the file's name for people.
+    pub fn of_store(self, name: &str) -> Result<Content, Failure> {
+        match self {
+            Checked::Store(content) => Ok(*content),
+            Checked::Foreign(owner, ..) => {
+                Err(ownership::refusal(name, &owner, "Call Builder::restore in that application"))
+            }
+        }
+    }
+
+    pub fn cluster(&self) -> ClusterId {
+        match self {
+            Checked::Store(content) => content.cluster,
+            Checked::Foreign(_, cluster, _) => *cluster,
+        }
+    }
+
+    pub fn describe(&self) -> String {
+        match self {
+            Checked::Store(content) => content.describe(),
+            Checked::Foreign(owner, _, meta) => {
+                format!("{owner} up to {}, level {}", meta.position, meta.level)
+            }
+        }
+    }
+}
+
 impl Content {
     /// Takes a state that has all its keys.
     pub fn new(cluster: ClusterId, meta: SnapshotMeta, replicated: Replicated<Store>) -> Content {
         Content { cluster, meta, replicated, passed: Passed::default(), file: None }
     }
 
-    /// Reads the backup that a command line names. Also returns its name for people.
-    pub fn open(path: &Path, keys: Keys) -> Result<(Content, String), Failure> {
-        let (file, name) = files::open(path).map_err(unchanged)?;
-        let file = if files::is_piped(path) { spool(file, &name)? } else { file };
-        Ok((Content::read(file, &name, keys)?, name))
-    }
-
-    /// Reads a backup and checks every byte of it. `name` is the file's name for people.
-    pub fn read(file: File, name: &str, keys: Keys) -> Result<Content, Failure> {
-        let mut progress = Progress::default();
-        progress.begin(&format!("checking {name}"));
-        let show = |size| progress.show(|| format!("checking {name}: {}", rounded_size(size)));
-        Content::check(LooseFile::new(file, name.to_owned()), name, keys, show)
-    }
-
-    /// Like [`read`](Content::read). `show` gets the number of bytes that are checked.
-    pub fn check(
+    fn check(
         file: LooseFile,
         name: &str,
         keys: Keys,

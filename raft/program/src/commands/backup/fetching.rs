@@ -16,7 +16,7 @@ use console::progress::Progress;
 use console::{logging, text, units};
 use servers::storage::backup::{Growth, LooseFile};
 
-use super::content::{Content, Keys};
+use super::content::{Checked, Keys};
 
 /// Maximum time until the node has a snapshot. A large memory may take long to write.
 const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(3_600);
@@ -50,7 +50,7 @@ pub fn fetch(
     target: &Target,
     name: &str,
     keys: Keys,
-) -> Result<Content, Failure> {
+) -> Result<Checked, Failure> {
     let mut left = ATTEMPTS;
     loop {
         left -= 1;
@@ -72,7 +72,7 @@ fn attempt(
     target: &Target,
     name: &str,
     keys: Keys,
-) -> Result<Content, Stopped> {
+) -> Result<Checked, Stopped> {
     let file = if keys == Keys::InFile { target.emptied()? } else { target.scratch()? };
     let mut progress = Progress::default();
     progress.begin("waiting for a snapshot");
@@ -89,7 +89,7 @@ fn attempt(
         let receiving = scope.spawn(|| receive(cluster, size, parts));
         let writing = scope.spawn(|| write(&file, received, &growth));
         let syncing = scope.spawn(|| keep_synced(target, &growth));
-        let content = Content::check(reader, name, keys, show);
+        let content = Checked::check(reader, name, keys, show);
         writing.join().expect("it does not panic").map_err(|error| target.failed(&error))?;
         receiving.join().expect("it does not panic")?;
         syncing.join().expect("it does not panic")?;

@@ -9,8 +9,11 @@ use console::exit::{self, Failure};
 use servers::node::creation;
 use servers::storage::{FolderDisk, Identity, OpenError, Superblock};
 
+use crate::commands::ownership;
+
 /// Refuses the folder of another node. If `fresh` is true, empties that of any `raft run`.
 pub fn claim(folder: &Path, identity: &Identity, fresh: bool) -> anyhow::Result<()> {
+    ownership::require_directory(folder)?;
     let mut disk = FolderDisk::create(folder)?;
     let found = match Superblock::read(&disk) {
         Ok(superblock) => Some(superblock.identity),

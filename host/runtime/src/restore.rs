@@ -1,0 +1,155 @@
+//! The state of another cluster, with which a new one begins. Only the founders of a bootstrap get
+//! it: a node that loses its disk later must never return with it, as if it had promised nothing.
+//! Must never change the source.
+
+use std::fs::File;
+use std::io;
+use std::path::{Path, PathBuf};
+
+use console::exit::{self, Failure};
+use messages::{Boot, ClusterId, SnapshotMeta};
+use servers::group::snapshots::all_chunks;
+use servers::lifecycle::Directory;
+use servers::machine::{Chunks, StateMachine};
+use servers::node::{creation, founding, survivor};
+use servers::storage::application::{self, Application};
+use servers::storage::backup::{self, LooseFile};
+use servers::storage::format::snapshot::Reader;
+use servers::storage::{self, FolderDisk, Identity, OpenError, Options, Superblock};
+
+use crate::Settings;
+
+/// Where a new cluster gets its state.
+#[derive(Clone, Debug)]
+pub enum Source {
+    /// A backup.
+    Backup(PathBuf),
+    /// The data directory of a stopped node.
+    Survivor(PathBuf),
+}
+
+/// Fills the empty directory of a founder with a state that was checked.
+pub type Restore = Box<dyn FnOnce(&mut FolderDisk, &Identity) -> Result<(), OpenError>>;
+
+impl Source {
+    /// Reads the source if the node may bootstrap a cluster, and names it in the node's offer.
+    pub(crate) fn prepare<M: StateMachine + 'static>(
+        &self,
+        Settings { config, application, .. }: &Settings,
+        found: &mut Directory,
+        machine: impl FnOnce() -> M,
+    ) -> Result<Option<Restore>, Failure> {
+        let (setter, path) = match self {
+            Source::Backup(path) => ("Builder::restore", path),
+            Source::Survivor(path) => ("Builder::recover", path),
+        };
+        let refuse = |why: String| Failure::new(exit::DATA, format!("{setter}: {why}"));
+        let data = config.data.display();
+        if path
+            .canonicalize()
+            .is_ok_and(|path| config.data.canonicalize().is_ok_and(|data| path.starts_with(data)))
+        {
+            return Err(refuse(format!("the source must be outside the data directory {data}")));
+        }
+        match found {
+            Directory::Empty(Some(founder)) if founder.offer().objection.is_none() => {
+                let read = match self {
+                    Source::Backup(_) => of_backup(path, application),
+                    Source::Survivor(_) => of_survivor(path, application, machine()),
+                };
+                let (cluster, meta, restore) = read.map_err(refuse)?;
+                founder.restore(cluster, meta.position);
+                return Ok(Some(restore));
+            }
+            Directory::Intact(found) if founding::began_empty(&found.identity) => {
+                return Err(refuse(format!(
+                    "{data} belongs to a cluster that was not restored. Stop all its nodes, and \
+                     use empty data directories"
+                )));
+            }
+            // Its own bootstrap has just created it, and it has never run.
+            Directory::Intact(found) if found.boot == Boot(0) && !found.identity.joined => {}
+            _ => log::warn!("{setter} is ignored, since the node in {data} bootstraps no cluster"),
+        }
+        Ok(None)
+    }
+}
+
+type Read = Result<(ClusterId, SnapshotMeta, Restore), String>;
+
+fn of_backup(path: &Path, own: &Application) -> Read {
+    let name = path.display();
+    let file = File::open(path).map_err(|error| format!("cannot open {name}: {error}"))?;
+    let mut file = LooseFile::new(file, name.to_string());
+    match backup::take_label(&mut file).map_err(describe)?.map(Application::Named) {
+        Some(owner) if owner == *own => {}
+        Some(owner) => return Err(format!("{name} belongs to {owner}, not to {own}")),
+        None => return Err(format!("{name} is not a backup of {own}: it names no application")),
+    }
+    let mut reader = backup::read(&file).map_err(describe)?;
+    reader.verify(|_| {}).map_err(describe)?;
+    let (cluster, meta) = (reader.cluster(), reader.meta().clone());
+    let offered = meta.clone();
+    let restore = move |disk: &mut FolderDisk, identity: &Identity| {
+        let reader = backup::read(&file)?;
+        let is_same = reader.cluster() == cluster && *reader.meta() == offered;
+        let error = (!is_same).then(|| io::Error::other("it has changed since the node's start"));
+        let chunks = &mut Copying { reader, error };
+        creation::create_restored(disk, identity, &offered, chunks, &Options::default())
+    };
+    Ok((cluster, meta, Box::new(restore)))
+}
+
+fn of_survivor(path: &Path, own: &Application, machine: impl StateMachine + 'static) -> Read {
+    let (name, disk) = (path.display(), FolderDisk::open_read_only(path).map_err(describe)?);
+    let owner = application::of(&disk).map_err(describe)?;
+    if let Some(why) = owner.and_then(|owner| own.refusal(&owner, true)) {
+        return Err(format!("{name} {why}"));
+    }
+    let superblock = Superblock::read(&disk).map_err(describe)?;
+    if storage::is_wrong(&disk).map_err(|error| error.to_string())? {
+        return Err(format!("{name} holds wrong data. Use another node's directory, or a backup"));
+    }
+    if superblock.lineage.is_suspect() {
+        log::warn!("{name} is suspect, so the new cluster may hold wrong data");
+    }
+    let cluster = superblock.identity.cluster;
+    let mut found = survivor::read(&disk, cluster, machine, None).map_err(describe)?;
+    if found.meta.position.index.0 == 0 {
+        return Err(format!("{name} holds no entries. Use another node's directory, or a backup"));
+    }
+    let meta = found.meta.clone();
+    let restore = move |disk: &mut FolderDisk, identity: &Identity| {
+        let mut chunks = all_chunks(&mut found.state);
+        creation::create_restored(disk, identity, &found.meta, &mut *chunks, &Options::default())
+    };
+    Ok((cluster, meta, Box::new(restore)))
+}
+
+/// Leaves out the advice for a node that starts on such a file.
+fn describe(error: OpenError) -> String {
+    match error {
+        OpenError::Empty { file } => format!("{file} does not exist"),
+        OpenError::Damaged(damage) => damage.to_string(),
+        other => other.to_string(),
+    }
+}
+
+/// The chunks of a backup, which are not interpreted.
+struct Copying<'a> {
+    reader: Reader<'a, LooseFile>,
+    error: Option<io::Error>,
+}
+
+impl Chunks for Copying<'_> {
+    fn next(&mut self) -> Option<Vec<u8>> {
+        self.reader.next_chunk().unwrap_or_else(|error| {
+            self.error = Some(io::Error::other(describe(error)));
+            None
+        })
+    }
+
+    fn take_read_error(&mut self) -> Option<io::Error> {
+        self.error.take()
+    }
+}
