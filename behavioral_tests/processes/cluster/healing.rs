@@ -8,6 +8,7 @@ use std::process::Output;
 
 use client::{Client, Reply};
 
+use crate::common::application::also_embedded;
 use crate::common::cluster::{Cluster, await_some, bulk, ok};
 use crate::common::load::{Load, Size};
 use crate::common::{PATIENCE, raft};
@@ -75,7 +76,7 @@ fn flip_on_disk(cluster: &Cluster, node: usize, ending: &str, text: &str) {
 }
 
 fn local_read(cluster: &Cluster, node: usize, key: &str) -> Option<Reply> {
-    let mut client = Client::connect(&cluster.address(node), PATIENCE).ok()?;
+    let mut client = Client::connect(&cluster.data_address(node), PATIENCE).ok()?;
     client.call(&["READONLY"]).and_then(|_| client.call(&["GET", key])).ok()
 }
 
@@ -249,3 +250,18 @@ fn two_nodes_that_differ_only_warn() {
     }
     assert_nothing_aside(&cluster);
 }
+
+also_embedded![
+    #[cfg(target_os = "linux")]
+    a_leader_whose_memory_flips_under_load_heals_and_no_write_is_lost,
+    a_leader_whose_log_rots_heals,
+    deleted_files_are_noticed_long_before_the_next_scrub,
+    a_snapshot_that_rots_is_replaced_from_memory,
+    a_backup_is_whole_though_the_snapshot_has_just_rotted,
+    a_node_that_starts_on_a_damaged_log_heals_also_if_a_crash_interrupts_that,
+    with_two_of_three_damaged_nothing_is_erased,
+    #[cfg(target_os = "linux")]
+    a_wrong_node_that_may_not_heal_serves_nobody_but_votes_also_after_a_start,
+    #[cfg(target_os = "linux")]
+    two_nodes_that_differ_only_warn,
+];

@@ -11,6 +11,7 @@ use std::time::{Duration, Instant};
 use client::{Client, Reply};
 use testbed::{Builder, view};
 
+use super::application::{self, data_address, is_embedded};
 use super::{PATIENCE, raft};
 
 /// The timing of every cluster that asks for no other: a busy machine causes no election.
@@ -48,7 +49,8 @@ impl Cluster {
 
     /// Creates a cluster from a builder, without starting its nodes.
     pub fn create(builder: &Builder) -> Cluster {
-        let cluster = builder.create().unwrap_or_else(|error| panic!("{error:#}"));
+        let mut cluster = builder.create().unwrap_or_else(|error| panic!("{error:#}"));
+        application::adopt(&mut cluster);
         Cluster { seen: vec![0; cluster.nodes.len()], cluster }
     }
 
@@ -58,7 +60,8 @@ impl Cluster {
         let mut cluster = Cluster::found(nodes, settings);
         cluster.start_all();
         await_some("the memory of all nodes in the log", || {
-            (cluster.info(cluster.leader()).number("raft_memory_untold") == 0).then_some(())
+            let info = cluster.info(cluster.leader());
+            (is_embedded() || info.number("raft_memory_untold") == 0).then_some(())
         });
         cluster
     }
@@ -84,6 +87,11 @@ impl Cluster {
     /// Returns a node's address for clients, `HOST:PORT`.
     pub fn address(&self, node: usize) -> String {
         self.nodes[node - 1].address.clone()
+    }
+
+    /// Returns where a node takes reads and writes, which differs for an application.
+    pub fn data_address(&self, node: usize) -> String {
+        data_address(&self.address(node))
     }
 
     /// Returns a node's address for other nodes, `HOST:PORT`.
@@ -166,7 +174,7 @@ impl Cluster {
 
     /// Opens a client connection to a node.
     pub fn client(&self, node: usize) -> Client {
-        Client::connect(&self.address(node), PATIENCE).expect("it listens")
+        Client::connect(&self.data_address(node), PATIENCE).expect("it listens")
     }
 
     /// Returns a node's `INFO`.

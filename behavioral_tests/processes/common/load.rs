@@ -41,9 +41,9 @@ impl Load {
     pub fn start(cluster: &Cluster, nodes: &[usize], size: Size) -> Load {
         let Size { clients, keys, bytes } = size;
         let (history, plan) = (History::new(), Plan::new(Mix::Increments, "load", keys));
-        send(&history, &cluster.address(nodes[0]), bytes, &plan.keys.fill());
+        send(&history, &cluster.data_address(nodes[0]), bytes, &plan.keys.fill());
         let plan = Plan { clients, rate: Some(RATE), padding: bytes, patience: PATIENCE, ..plan };
-        let addresses = nodes.iter().map(|node| cluster.address(*node)).collect();
+        let addresses = nodes.iter().map(|node| cluster.data_address(*node)).collect();
         Load { load: load::Load::start(&history, addresses, plan), history, bytes }
     }
 
@@ -64,10 +64,12 @@ impl Load {
         cluster.caught_up();
         let keys = self.history.keys(b"");
         let reads: Vec<Command> = keys.into_iter().map(Command::Get).collect();
-        send(&self.history, &cluster.address(1), self.bytes, &reads);
+        send(&self.history, &cluster.data_address(1), self.bytes, &reads);
         let findings = self.history.verify();
         assert!(findings.is_linearizable(), "{findings:?}");
-        same_data::check(&cluster.addresses()).unwrap_or_else(|error| panic!("{error:#}"));
+        let addresses =
+            Vec::from_iter(cluster.all().into_iter().map(|node| cluster.data_address(node)));
+        same_data::check(&addresses).unwrap_or_else(|error| panic!("{error:#}"));
         report
     }
 }

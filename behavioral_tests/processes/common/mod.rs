@@ -1,6 +1,7 @@
 //! Helpers for tests of the whole program: starting processes that never outlive the test, and
 //! reading their output.
 
+pub mod application;
 pub mod cluster;
 pub mod http;
 pub mod load;

@@ -8,6 +8,7 @@ use std::process::{Command, Output};
 use tempfile::TempDir;
 use tls::testing::Authority;
 
+use crate::common::application::{also_embedded, data_address, failure_code, is_embedded, serve};
 use crate::common::cluster::{CALM, await_some};
 use crate::common::{PATIENCE, Ports, Process, raft};
 use crate::program::output::{done, failed};
@@ -43,11 +44,17 @@ impl Site {
 
     /// Returns a command with the variables of a node, as in its container.
     fn raft(&self, node: usize, words: &[&str]) -> Command {
-        let mut command = raft();
-        command.args(words).envs(CALM).current_dir(self.folder.path()).envs([
+        let mut command = if words[0] == "serve" { serve() } else { raft() };
+        command.args(words.strip_prefix(&["serve"]).unwrap_or(words));
+        if !is_embedded() {
+            command.env("RAFT_CLIENT_PASSWORD", "hush");
+        } else if words[0] == "cli" {
+            command.env("RAFT_AT", data_address(&self.address(node)));
+            return command;
+        }
+        command.envs(CALM).current_dir(self.folder.path()).envs([
             ("RAFT_CLUSTER_MEMBERS", &*self.members(self.listed)),
             ("RAFT_CLUSTER_SECRET", "the secret of all five nodes"),
-            ("RAFT_CLIENT_PASSWORD", "hush"),
             ("RAFT_NAME", NAMES[node]),
             ("RAFT_DATA", NAMES[node]),
         ]);
@@ -128,14 +135,15 @@ fn a_majority_waits_for_the_last_member_and_says_so() {
         let length = socket.recv(&mut buffer).expect("a notification");
         String::from_utf8_lossy(&buffer[..length]).into_owned()
     };
-    assert!(told().starts_with("READY=1\n"));
+    assert!(is_embedded() || told().starts_with("READY=1\n"));
 
     let _b = site.start(1, &[]);
     logs(&mut c, "have bootstrapped a cluster");
     site.await_voters(3);
-    while !told().contains("STATUS=node c of cluster") {}
+    while !is_embedded() && !told().contains("STATUS=node c of cluster") {}
     c.signal(rustix::process::Signal::TERM);
-    assert_eq!((told().trim(), c.exit_code()), ("STOPPING=1", Some(0)));
+    assert!(is_embedded() || told().trim() == "STOPPING=1");
+    assert_eq!(c.exit_code(), Some(0));
 }
 
 #[test]
@@ -220,10 +228,10 @@ fn a_foreign_or_unwritable_volume_is_refused() {
     await_some("the others answer in time", || {
         let mut node = site.start(2, &[("RAFT_DATA", other.data(2).to_str().expect("text"))]);
         let line = node.log_where(|line| line.contains(" ready: ") || line.contains(&expected));
-        line.contains(&expected).then(|| assert_eq!(node.exit_code(), Some(65)))
+        line.contains(&expected).then(|| assert_eq!(node.exit_code(), Some(failure_code(65))))
     });
-    failed(&with(other.data(1)), 65, "node b of cluster");
-    failed(&with("/proc/raft".into()), 73, "/proc/raft");
+    failed(&with(other.data(1)), failure_code(65), "node b of cluster");
+    failed(&with("/proc/raft".into()), failure_code(73), "/proc/raft");
 }
 
 #[test]
@@ -377,3 +385,11 @@ fn the_demonstration_takes_no_settings_of_a_node() {
     let output = Site::new().run(0, &["demo", "-e", "set kept yes"]);
     assert!(output.status.success(), "{output:?}");
 }
+
+also_embedded![
+    a_majority_waits_for_the_last_member_and_says_so,
+    later_and_emptied_nodes_join_and_a_removed_one_stays_out,
+    nodes_whose_lists_or_secrets_differ_found_nothing,
+    no_empty_cluster_is_founded_beside_data_or_with_a_pinned_id,
+    a_foreign_or_unwritable_volume_is_refused,
+];

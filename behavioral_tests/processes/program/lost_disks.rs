@@ -8,6 +8,7 @@ use std::process::Command;
 use rustix::process::Signal;
 use servers::storage::{FolderDisk, Superblock};
 
+use crate::common::application::{also_embedded, failure_code, is_embedded, serve};
 use crate::common::cluster::{CALM, Cluster, ask, await_some, builder, bulk, ok};
 use crate::common::{Ports, Process, raft};
 use crate::program::output::{done, failed};
@@ -228,12 +229,8 @@ fn a_node_keeps_answered_writes_from_a_leader_that_a_copy_has_elected() {
 
 /// A second process for a node, with another folder and other ports.
 fn serve_beside(cluster: &Cluster, node: usize, data: &Path, ports: &Ports) -> Command {
-    let mut serve = raft();
-    serve
-        .arg("serve")
-        .arg("--config")
-        .arg(cluster.folder().join(format!("n{node}.toml")))
-        .envs(CALM);
+    let mut serve = serve();
+    serve.arg("--config").arg(cluster.folder().join(format!("n{node}.toml"))).envs(CALM);
     serve.arg("--data").arg(data);
     let [client, peer] = [0, 1].map(|number| ports.address(number).to_string());
     serve.args(["--client-listen", &client, "--peer-listen", &peer]);
@@ -281,7 +278,7 @@ fn a_copy_of_a_node_refuses_to_run_beside_it() {
         copy(&cluster.data(node), &copied);
         let _ = fs::remove_file(copied.join("lock"));
         let mut serve = serve_beside(&cluster, node, &copied, &ports);
-        failed(&serve.output().expect("it runs"), 65, "is already running");
+        failed(&serve.output().expect("it runs"), failure_code(65), "is already running");
     }
     fill(&cluster, 10..20);
     assert_eq!(cluster.caught_up(), cluster.info(1).number("raft_last_index"));
@@ -306,6 +303,9 @@ fn two_emptied_folders_of_three_elect_nobody() {
     assert!(reply.is_unavailable(), "{reply:?}");
     cluster.signal(1, Signal::TERM);
     assert_eq!(cluster.exit_code(1), Some(0));
+    if is_embedded() {
+        return; // an application recovers by `Builder::recover`
+    }
 
     // What is left makes a new cluster, and nothing that node 3 had is lost.
     cluster.kill_all();
@@ -339,9 +339,24 @@ fn an_emptied_folder_is_refused_if_nobody_is_there_or_it_is_not_wanted() {
     let mut cluster = Cluster::create(&builder(3, &[("RAFT_CLUSTER_READMIT", "false")]));
     fs::remove_dir_all(cluster.data(1)).expect("a folder");
     cluster.start_node(1).expect("it starts");
-    assert_eq!(cluster.exit_code(1), Some(65));
+    assert_eq!(cluster.exit_code(1), Some(failure_code(65)));
     cluster.set(1, "RAFT_CLUSTER_READMIT", "true");
     cluster.start_node(1).expect("it starts");
     cluster.log_where(1, |line| line.contains("no other member answers"));
-    assert_eq!(cluster.exit_code(1), Some(65));
+    assert_eq!(cluster.exit_code(1), Some(failure_code(65)));
 }
+
+also_embedded![
+    a_node_whose_folder_was_removed_gets_everything_again,
+    a_node_with_an_older_folder_gets_what_it_lacks,
+    a_node_with_an_older_folder_elects_nobody,
+    an_older_folder_is_noticed_though_all_nodes_had_stopped,
+    a_copy_of_a_running_leader_is_noticed_though_all_nodes_had_stopped,
+    a_copy_that_nobody_notices_loses_nothing_if_all_nodes_start,
+    a_node_keeps_answered_writes_from_a_leader_that_a_copy_has_elected,
+    an_empty_folder_does_not_take_the_name_of_a_living_voter,
+    late_frames_of_its_last_run_do_not_make_a_node_a_copy,
+    a_copy_of_a_node_refuses_to_run_beside_it,
+    two_emptied_folders_of_three_elect_nobody,
+    an_emptied_folder_is_refused_if_nobody_is_there_or_it_is_not_wanted,
+];

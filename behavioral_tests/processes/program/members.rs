@@ -10,8 +10,9 @@ use client::{Client, Reply};
 use rustix::process::Signal;
 use tempfile::TempDir;
 
+use crate::common::application::{adopt_directory, also_embedded, data_address, serve};
 use crate::common::cluster::{CALM, ask, await_some, ok};
-use crate::common::{PATIENCE, Ports, Process, init, raft};
+use crate::common::{PATIENCE, Ports, Process, init};
 use crate::program::output::{done, failed, run};
 
 /// A cluster, and room for more nodes beside it.
@@ -31,15 +32,20 @@ impl Club {
         let ports = ports.expect("free ports");
         init(folder.path(), &ports, founders as u16);
         let mut club = Club { nodes: (0..6).map(|_| None).collect(), ports, folder };
-        (1..=founders).for_each(|number| club.serve(number));
+        (1..=founders).for_each(|number| club.serve_new(number));
         club.leader();
         club
     }
 
+    fn serve_new(&mut self, number: usize) {
+        adopt_directory(&self.file(number).with_extension(""));
+        self.serve(number);
+    }
+
     /// Starts a node, and waits until it listens.
     pub fn serve(&mut self, number: usize) {
-        let mut serve = raft();
-        serve.arg("serve").arg("--config").arg(self.file(number)).envs(CALM);
+        let mut serve = serve();
+        serve.arg("--config").arg(self.file(number)).envs(CALM);
         let mut node = Process::start(&mut serve);
         node.log_where(|line| line.contains(" ready: "));
         self.nodes[number - 1] = Some(node);
@@ -62,7 +68,7 @@ impl Club {
         let (folder, address) = (self.folder.path().to_str().expect("text"), self.address(number));
         let told = done(&run(&["init", folder, "--join", &self.all(), "--member", &address]));
         assert!(told.starts_with(&format!("created node {number} of cluster ")), "{told}");
-        self.serve(number);
+        self.serve_new(number);
     }
 
     /// Changes the members, and returns what the command says.
@@ -78,7 +84,7 @@ impl Club {
     }
 
     pub fn client(&self, number: usize) -> Client {
-        Client::connect(&self.address(number), PATIENCE).expect("it listens")
+        Client::connect(&data_address(&self.address(number)), PATIENCE).expect("it listens")
     }
 
     /// The number of the leader.
@@ -119,7 +125,8 @@ fn count(addresses: &str, key: &str, goes_on: &AtomicBool) -> (i64, i64) {
 #[test]
 fn every_node_is_replaced_while_clients_count() {
     let mut club = Club::start();
-    let (goes_on, all) = (AtomicBool::new(true), club.all());
+    let goes_on = AtomicBool::new(true);
+    let all = Vec::from_iter(club.all().split(',').map(data_address)).join(",");
     let counts = thread::scope(|scope| {
         let counters = ["a", "b", "c"].map(|key| scope.spawn(|| count(&all, key, &goes_on)));
         let ending = Ending(&goes_on);
@@ -254,3 +261,11 @@ fn leases_are_set_for_the_whole_cluster_and_outlive_the_leader() {
     done(&run(&["set", "lease", "0", "--at", &at]));
     assert!(!done(&run(&["status", "--at", &at])).contains("leases"));
 }
+
+also_embedded![
+    every_node_is_replaced_while_clients_count,
+    a_leader_that_stops_hands_over,
+    another_node_leads_when_told_to,
+    bad_input_changes_no_member,
+    leases_are_set_for_the_whole_cluster_and_outlive_the_leader,
+];

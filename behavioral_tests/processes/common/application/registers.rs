@@ -1,0 +1,165 @@
+//! An application with a map of strings. It understands as much of the Redis protocol as the tests'
+//! clients need.
+
+use std::collections::BTreeMap;
+use std::error::Error;
+use std::io::{BufReader, Write};
+use std::net::{TcpListener, TcpStream};
+use std::path::Path;
+use std::thread;
+
+use admin::{Dialer, Reply, resp};
+use console::logging;
+use console::signals::{self, Hangup};
+use library::{Application, At, Consistency, Handle, MemoryMachine, Node, ProposeError, Role};
+use serde::{Deserialize, Serialize};
+
+use super::{NAME, data_address};
+use crate::common::PATIENCE;
+use crate::common::cluster::{bulk, ok};
+
+#[derive(Clone, Default, Serialize, Deserialize)]
+struct Registers(BTreeMap<String, String>);
+
+#[derive(Serialize, Deserialize)]
+enum Change {
+    Set(String),
+    Append(String),
+    Increment,
+}
+
+impl Application for Registers {
+    type Command = (String, Change);
+    /// The new value, if it is a number.
+    type Reply = Option<i64>;
+    /// A key for its value, or `None` for all keys.
+    type Query = Option<String>;
+    type Answer = Vec<String>;
+    const STABLE_DIGEST: bool = true;
+}
+
+impl MemoryMachine for Registers {
+    fn apply(&mut self, _: At, (key, change): (String, Change)) -> Option<i64> {
+        let value = self.0.entry(key).or_default();
+        match change {
+            Change::Set(new) => *value = new,
+            Change::Append(more) => value.push_str(&more),
+            Change::Increment => *value = (value.parse().unwrap_or(0_i64) + 1).to_string(),
+        }
+        value.parse().ok()
+    }
+
+    fn query(&self, key: Option<String>) -> Vec<String> {
+        match key {
+            Some(key) => Vec::from_iter(self.0.get(&key).cloned()),
+            None => self.0.keys().cloned().collect(),
+        }
+    }
+}
+
+/// Runs a node with the flags and variables of `raft serve`.
+#[tokio::main(flavor = "current_thread")]
+pub async fn main(flags: &[&str]) -> Result<(), Box<dyn Error>> {
+    let mut builder = Node::builder(NAME, Registers::default).environment();
+    let (mut file, mut listen) = (None, None);
+    for flag in flags.chunks(2) {
+        builder = match *flag {
+            ["--config", path] => builder.config_file(*file.insert(Path::new(path))),
+            ["--data", path] => builder.data(path),
+            ["--client-listen", address] => builder.listen(*listen.insert(address)),
+            ["--peer-listen", address] => builder.peer_listen(address),
+            ["--guarded", parent] => {
+                testbed::guard::die_with_parent(parent.parse()?)?;
+                builder
+            }
+            _ => panic!("unknown flag {flag:?}"),
+        };
+    }
+    let (config, ..) = config::load_extended(file, &[])?;
+    logging::start(&config.name, config.log_level, config.log_format);
+    let mut stop = signals::take_over(Hangup::GoOn)?;
+    let admin = listen.unwrap_or(&config.client_listen).to_owned();
+    let listener = TcpListener::bind(data_address(&admin))?;
+    let node = builder.start().await?;
+    let client = Client { node: node.clone(), admin, consistency: Consistency::Linearizable };
+    thread::spawn(move || {
+        for stream in listener.incoming().flatten() {
+            let client = client.clone();
+            thread::spawn(move || client.serve(&stream));
+        }
+    });
+    tokio::select! {
+        () = stop.requested() => Ok(node.shutdown().await?),
+        ended = node.ended() => Ok(ended?),
+    }
+}
+
+#[derive(Clone)]
+struct Client {
+    node: Handle<Registers>,
+    /// The node's administrative port.
+    admin: String,
+    consistency: Consistency,
+}
+
+impl Client {
+    #[tokio::main(flavor = "current_thread")]
+    async fn serve(mut self, mut stream: &TcpStream) -> Option<()> {
+        stream.set_nodelay(true).ok()?;
+        let mut input = BufReader::new(stream);
+        loop {
+            let Ok(Reply::Array(words)) = resp::read(&mut input) else { return None };
+            let words = Vec::from_iter(words.iter().filter_map(|word| match word {
+                Reply::Bulk(word) => str::from_utf8(word).ok(),
+                _ => None,
+            }));
+            let reply = self.execute(&words).await.unwrap_or_else(|error| match error {
+                ProposeError::Unknown(_) => Reply::Error(format!("UNCERTAIN {error}")),
+                _ => Reply::Error(format!("CLUSTERDOWN {error}")),
+            });
+            let mut bytes = Vec::new();
+            reply.encode(&mut bytes);
+            stream.write_all(&bytes).ok()?;
+        }
+    }
+
+    async fn execute(&mut self, words: &[&str]) -> Result<Reply, ProposeError> {
+        let change = |key: &str, change| self.node.propose((key.to_owned(), change));
+        let query = |key: Option<&str>| self.node.query(key.map(str::to_owned), self.consistency);
+        Ok(match (words[0].to_uppercase().as_str(), &words[1..]) {
+            ("SET", &[key, value]) => change(key, Change::Set(value.into())).await.map(|_| ok())?,
+            ("APPEND", &[key, more]) => {
+                change(key, Change::Append(more.into())).await.map(|_| ok())?
+            }
+            ("INCR", &[key]) => {
+                change(key, Change::Increment).await?.map_or(Reply::Nil, Reply::Integer)
+            }
+            ("GET", &[key]) => query(Some(key)).await?.first().map_or(Reply::Nil, |it| bulk(it)),
+            ("KEYS", _) => Reply::Array(query(None).await?.iter().map(|key| bulk(key)).collect()),
+            ("READONLY", _) => {
+                self.consistency = Consistency::Stale;
+                ok()
+            }
+            ("ROLE", _) => {
+                let leads = self.node.status().is_some_and(|status| status.role == Role::Leader);
+                Reply::Array(vec![bulk(if leads { "master" } else { "slave" })])
+            }
+            ("INFO", _) => self.info().ok_or(ProposeError::Stopped)?,
+            ("RAFT.STATUS", _) => {
+                Dialer::plain().call(&self.admin, PATIENCE, words).or(Err(ProposeError::Stopped))?
+            }
+            _ => Reply::Error("ERR unknown command".into()),
+        })
+    }
+
+    fn info(&self) -> Option<Reply> {
+        let (named, status) = (Dialer::plain().ask(&self.admin).ok()?, self.node.status()?);
+        Some(bulk(&format!(
+            "raft_leader:{}\r\nraft_term:{}\r\nraft_last_index:{}\r\nraft_applied_index:{}\r\n",
+            named.leader.unwrap_or_default(),
+            named.term,
+            status.last.index,
+            status.applied_index,
+        )))
+    }
+}
