@@ -45,7 +45,7 @@ pub(crate) use also_embedded;
 pub fn run(path: &'static str, test: fn()) {
     TEST.set(path.split_once("::").map(|(_program, name)| name));
     let Ok(flags) = std::env::var("APPLICATION_FLAGS") else { return test() };
-    let result = registers::main(&Vec::from_iter(flags.lines()));
+    let result = registers::run(&Vec::from_iter(flags.lines()));
     console::logging::finish();
     std::process::exit(result.inspect_err(|error| eprintln!("{error}")).map_or(1, |()| 0));
 }

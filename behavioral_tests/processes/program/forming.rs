@@ -235,6 +235,15 @@ fn a_foreign_or_unwritable_volume_is_refused() {
 }
 
 #[test]
+fn the_directory_of_an_application_is_refused() {
+    let site = Site::new();
+    fs::create_dir(site.data(0)).expect("a folder");
+    fs::write(site.data(0).join("raft-application-bank"), "").expect("a file");
+    failed(&site.run(0, &["serve"]), 65, "the application \"bank\"");
+    assert_eq!(fs::read_dir(site.data(0)).expect("a folder").count(), 1);
+}
+
+#[test]
 #[ignore = "slow"]
 fn a_restored_node_is_joined_by_the_empty_ones() {
     let site = Site::new();

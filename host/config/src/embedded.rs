@@ -26,6 +26,9 @@ const OF_THE_PROGRAM: [&str; 9] = [
     "storage.maxmemory",
 ];
 
+/// With less memory, the buffers would be smaller than their keys allow.
+const LEAST_MEMORY: u64 = 16 << 20;
+
 /// What the builder was told.
 #[derive(Clone, Default)]
 pub struct Sources {
@@ -61,10 +64,14 @@ pub struct Given {
 
 /// Checks the name of an application, which becomes part of a file name.
 pub fn check_application(name: &str) -> Result<(), ConfigError> {
-    if values::name(&Value::Given(name.to_owned())).is_ok_and(|read| read == name) {
+    // Without a dot, the file cannot look like one that storage removes.
+    if values::name(&Value::Given(name.to_owned())).is_ok_and(|read| read == name)
+        && !name.contains('.')
+    {
         return Ok(());
     }
-    let text = format!("the application's name {name:?}: expected {}", values::NAME);
+    let text =
+        format!("the application's name {name:?}: expected 1 to 32 letters, digits, '-' or '_'");
     Err(ConfigError::new("Node::builder", text))
 }
 
@@ -107,6 +114,11 @@ impl Sources {
             let is_in_file = reading.config.password_file.is_some();
             let key = if is_in_file { password::FILE_KEY } else { password::KEY };
             return Err(reading.wrong(key, expected));
+        }
+        if (1..LEAST_MEMORY).contains(&reading.config.memory) {
+            return Err(
+                reading.wrong("node.memory", &format!("at least {} MiB", LEAST_MEMORY >> 20))
+            );
         }
         reading.config.is_standalone |= is_alone;
         self.check_exposure(&reading.config)?;

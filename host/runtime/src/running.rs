@@ -199,6 +199,11 @@ impl Shared {
                 Err(panic) => Err(Error::new(panic)),
             };
             published.withdraw_node();
+            if let Err(error) = &result
+                && published.needs_others.is_closed()
+            {
+                log::error!("the node has ended: {error}"); // `start` has returned without it
+            }
             result
         };
         shared.thread =

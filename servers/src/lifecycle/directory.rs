@@ -151,6 +151,12 @@ pub fn prepare_hashed(
         let why = io::Error::other(format!("it belongs to {found}. Nothing was changed"));
         return Err(WalError::new(path.display().to_string(), "use", why).into());
     }
+    // Opening it for writing would remove the unfinished files of its owner.
+    if let Ok(disk) = FolderDisk::open_read_only(path)
+        && let Ok(superblock) = Superblock::read(&disk)
+    {
+        superblock.check(&disk, &identity.expected())?;
+    }
     let mut disk = FolderDisk::create(path)?;
     loop {
         let found = inspect(&mut disk, lifecycle.settings(), creation::seed())?;

@@ -59,7 +59,7 @@ impl MemoryMachine for Registers {
 
 /// Runs a node with the flags and variables of `raft serve`.
 #[tokio::main(flavor = "current_thread")]
-pub async fn main(flags: &[&str]) -> Result<(), Box<dyn Error>> {
+pub async fn run(flags: &[&str]) -> Result<(), Box<dyn Error>> {
     let mut builder = Node::builder(NAME, Registers::default).environment();
     let (mut file, mut listen) = (None, None);
     for flag in flags.chunks(2) {

@@ -1,5 +1,9 @@
 //! The library as an application uses it, with real ports and directories.
 
 mod cluster;
+mod footprint;
 mod handle;
+mod lifecycle;
+mod migration;
+mod settings;
 mod upgrades;
