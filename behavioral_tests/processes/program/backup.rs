@@ -16,6 +16,7 @@ use tempfile::TempDir;
 use testbed::fake::Fake;
 use testbed::links::Cut;
 
+use crate::common::application::{self, also_embedded, data_address, is_embedded};
 use crate::common::cluster::{
     CALM, Cluster, Info, ask, await_some, builder, bulk, is_uncertain, ok,
 };
@@ -39,6 +40,17 @@ impl Restored {
         let (folder, ports) = (tempfile::tempdir().expect("a folder"), Ports::claim(3));
         let ports = ports.expect("free ports");
         let members = [0, 1, 2].map(|number| ports.address(number).to_string()).join(",");
+        if is_embedded() {
+            let start = |name| {
+                let mut serve = application::serve();
+                serve.arg("--restore").arg(file).env("RAFT_DATA", folder.path().join(name));
+                let named = members.split(',').zip(1..).map(|(at, name)| format!("{name}={at}"));
+                serve.env("RAFT_CLUSTER_MEMBERS", Vec::from_iter(named).join(","));
+                serve.env("RAFT_NAME", name).env("RAFT_CLUSTER_SECRET", "7c1f09b2e4d6a8350b9d");
+                Process::start(serve.envs(CALM))
+            };
+            return Restored { nodes: ["1", "2", "3"].map(start).into(), ports, _folder: folder };
+        }
         let mut command = raft();
         command.arg("restore").arg(file).arg(folder.path()).args(["--members", &members]);
         let said = done(&command.args(options).output().expect("it runs"));
@@ -54,7 +66,7 @@ impl Restored {
     /// Connects to a node, by its number from 0.
     fn client(&mut self, number: usize) -> Client {
         self.nodes[number].log_where(|line| line.contains(" ready: "));
-        let address = self.ports.address(number as u16).to_string();
+        let address = data_address(&self.ports.address(number as u16).to_string());
         Client::connect(&address, PATIENCE).expect("it listens")
     }
 }
@@ -68,16 +80,20 @@ struct Count {
 
 /// Adds to the client's counters, and writes large values so that nodes take snapshots all the
 /// time.
-fn add(client: &mut Client, number: usize, count: &Count, over: &AtomicBool) {
+fn add(client: &mut Client, number: usize, count: &Count, over: &AtomicBool, is_embedded: bool) {
     let [one, other] = ["one", "other"].map(|name| format!("{name}{number}"));
     let large = "x".repeat(10_000);
     while !over.load(SeqCst) {
         let round = count.begun.fetch_add(1, SeqCst);
-        for words in [&["MULTI"][..], &["INCR", &one], &["INCR", &other]] {
-            client.call(words).expect("an answer");
+        if is_embedded {
+            assert_eq!(client.call(&["INCR", &one, &other]).expect("an answer"), ok());
+        } else {
+            for words in [&["MULTI"][..], &["INCR", &one], &["INCR", &other]] {
+                client.call(words).expect("an answer");
+            }
+            let reply = client.call(&["EXEC"]).expect("an answer");
+            assert!(matches!(reply, Reply::Array(_)), "nothing fails here: {reply:?}");
         }
-        let reply = client.call(&["EXEC"]).expect("an answer");
-        assert!(matches!(reply, Reply::Array(_)), "nothing fails here: {reply:?}");
         count.answered.fetch_add(1, SeqCst);
         let key = format!("large{}", round % 50);
         assert!(!is_uncertain(&client.call(&["SET", &key, &large]).expect("an answer")));
@@ -131,12 +147,12 @@ fn a_backup_under_load_has_all_that_was_answered_as_it_was_at_one_moment() {
     let cluster = Cluster::start_new(3, &settings);
     let folder = tempfile::tempdir().expect("a folder");
     let counts: Vec<Count> = (0..6).map(|_| Count::default()).collect();
-    let over = AtomicBool::new(false);
+    let (over, embedded) = (AtomicBool::new(false), is_embedded());
     let mut backups = Vec::new();
     thread::scope(|scope| {
         for (number, count) in counts.iter().enumerate() {
             let (mut client, over) = (cluster.client(1 + number % 3), &over);
-            scope.spawn(move || add(&mut client, number, count, over));
+            scope.spawn(move || add(&mut client, number, count, over, embedded));
         }
         await_some("load", || (counts[0].answered.load(SeqCst) > 100).then_some(()));
         for node in cluster.all() {
@@ -447,3 +463,8 @@ fn a_backup_can_have_a_temporary_name() {
     names.sort();
     assert_eq!(names, ["commands", "whole"]);
 }
+
+also_embedded![
+    a_backup_under_load_has_all_that_was_answered_as_it_was_at_one_moment,
+    a_node_that_is_cut_off_makes_no_backup,
+];

@@ -1,6 +1,7 @@
 //! The program `raft` as a user runs it: its subcommands, prompts, files, signals and exit codes.
 
 mod addresses;
+mod applications;
 mod backup;
 mod bad_input;
 mod bench;

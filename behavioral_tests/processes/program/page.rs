@@ -23,7 +23,7 @@ impl Page {
         Page::start(raft().args(["web", "--at", &cluster.address(node)]))
     }
 
-    fn start(command: &mut Command) -> Page {
+    pub fn start(command: &mut Command) -> Page {
         let mut server = Process::start(command.stdin(Stdio::piped()));
         let line = server.line_where(|line| line.starts_with("the page is at"));
         let (address, token) = line.split_once("http://").unwrap().1.split_once("/#").unwrap();

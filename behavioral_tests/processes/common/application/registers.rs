@@ -26,6 +26,8 @@ enum Change {
     Set(String),
     Append(String),
     Increment,
+    /// Increments another key in the same command.
+    IncrementWith(String),
 }
 
 impl Application for Registers {
@@ -39,12 +41,17 @@ impl Application for Registers {
 }
 
 impl MemoryMachine for Registers {
-    fn apply(&mut self, _: At, (key, change): (String, Change)) -> Option<i64> {
+    fn apply(&mut self, at: At, (key, change): (String, Change)) -> Option<i64> {
+        if let Change::IncrementWith(other) = &change {
+            self.apply(at, (other.clone(), Change::Increment));
+        }
         let value = self.0.entry(key).or_default();
         match change {
             Change::Set(new) => *value = new,
             Change::Append(more) => value.push_str(&more),
-            Change::Increment => *value = (value.parse().unwrap_or(0_i64) + 1).to_string(),
+            Change::Increment | Change::IncrementWith(_) => {
+                *value = (value.parse().unwrap_or(0_i64) + 1).to_string()
+            }
         }
         value.parse().ok()
     }
@@ -65,6 +72,7 @@ pub async fn run(flags: &[&str]) -> Result<(), Box<dyn Error>> {
     for flag in flags.chunks(2) {
         builder = match *flag {
             ["--config", path] => builder.config_file(*file.insert(Path::new(path))),
+            ["--restore", path] => builder.restore(path),
             ["--data", path] => builder.data(path),
             ["--client-listen", address] => builder.listen(*listen.insert(address)),
             ["--peer-listen", address] => builder.peer_listen(address),
@@ -134,6 +142,9 @@ impl Client {
             ("INCR", &[key]) => {
                 change(key, Change::Increment).await?.map_or(Reply::Nil, Reply::Integer)
             }
+            ("INCR", &[key, other]) => {
+                change(key, Change::IncrementWith(other.into())).await.map(|_| ok())?
+            }
             ("GET", &[key]) => query(Some(key)).await?.first().map_or(Reply::Nil, |it| bulk(it)),
             ("KEYS", _) => Reply::Array(query(None).await?.iter().map(|key| bulk(key)).collect()),
             ("READONLY", _) => {
@@ -155,11 +166,13 @@ impl Client {
     fn info(&self) -> Option<Reply> {
         let (named, status) = (Dialer::plain().ask(&self.admin).ok()?, self.node.status()?);
         Some(bulk(&format!(
-            "raft_leader:{}\r\nraft_term:{}\r\nraft_last_index:{}\r\nraft_applied_index:{}\r\n",
+            "raft_leader:{}\r\nraft_term:{}\r\nraft_last_index:{}\r\nraft_applied_index:{}\r\n\
+             raft_snapshot_index:{}\r\n",
             named.leader.unwrap_or_default(),
             named.term,
             status.last.index,
             status.applied_index,
+            status.snapshot.map_or(0, |snapshot| snapshot.position.index.0),
         )))
     }
 }
