@@ -12,7 +12,7 @@ from pathlib import Path
 ROOT = Path(__file__).resolve().parent.parent
 GATE = {script.stem for script in ROOT.glob(".ci/gate/*.sh")}
 SLOW = {script.stem for script in ROOT.glob(".ci/slow/*.sh")}
-RUN_NODES = SLOW - {"api", "fuzz", "seeds", "worlds"}
+RUN_PROGRAM = SLOW - {"api", "examples", "fuzz", "seeds", "worlds"}
 
 
 class Project(unittest.TestCase):
@@ -66,11 +66,11 @@ class Project(unittest.TestCase):
 class Due(Project):
     def test_a_change_makes_the_checks_due_that_depend_on_it(self) -> None:
         for file, expected in {
-            "kv/lua/build/meter.c": RUN_NODES | {"fuzz", "seeds"},
-            "kv/client/src/login.rs": RUN_NODES | {"fuzz"},
-            "kv/store/src/commands/lists.rs": RUN_NODES | {"fuzz", "seeds"},
-            "kv/redis_server/src/connection/replica.rs": RUN_NODES | {"fuzz"},
-            "tools/page/assets/page.css": RUN_NODES,
+            "kv/lua/build/meter.c": RUN_PROGRAM | {"fuzz", "seeds"},
+            "kv/client/src/login.rs": RUN_PROGRAM | {"fuzz"},
+            "kv/store/src/commands/lists.rs": RUN_PROGRAM | {"fuzz", "seeds"},
+            "kv/redis_server/src/connection/replica.rs": RUN_PROGRAM | {"fuzz"},
+            "tools/page/assets/page.css": RUN_PROGRAM,
             "states/src/voting.rs": SLOW - {"api"},
             "Cargo.lock": SLOW - {"api"},
             ".cargo/config.toml": SLOW - {"api"},

@@ -1,0 +1,24 @@
+# packages: raft-library
+# paths: examples/* docs/tutorial.md .ci/tutorial.py
+
+debian curl iproute2
+export CARGO_TARGET_DIR=$PWD/target/examples
+manifest=(--manifest-path examples/Cargo.toml)
+
+step "format and lints of the examples"
+env -C examples cargo fmt --check
+cargo clippy "${manifest[@]}" --locked --all-targets -- -D warnings
+[ "$(wc -l <examples/counter/src/main.rs)" -le 40 ] || fail "the counter has more than 40 lines"
+
+step "tests of the examples"
+cargo test "${manifest[@]}" --locked -- --include-ignored
+
+export PORT=7100
+while ss -Hltn | grep -E ":1?$((PORT / 10))[1-6] " >/dev/null; do PORT=$((PORT + 10)); done
+for example in counter http-kv sqlite bank; do
+    step "examples/run $example"
+    examples/run $example
+done
+
+step "the tutorial"
+CARGO_PROFILE_DEV_DEBUG=false .ci/tutorial.py

@@ -1,0 +1,90 @@
+#!/usr/bin/env python3
+"""Follows the code blocks of docs/tutorial.md in a temporary directory, by a local git URL.
+
+Needs CARGO_TARGET_DIR, and PORT, above which the nodes listen.
+"""
+
+import contextlib
+import os
+import re
+import select
+import shlex
+import shutil
+import subprocess
+import tempfile
+from pathlib import Path
+
+ROOT = Path(__file__).resolve().parent.parent
+REPOSITORY = Path(os.environ["CARGO_TARGET_DIR"]) / "raft-tutorial.git"
+
+
+def publish() -> None:
+    """Commits the working tree. The same files give the same commit, which Cargo builds once."""
+    subprocess.run(["git", "init", "-q", "--bare", REPOSITORY], check=True)
+    identity = {"NAME": "tutorial", "EMAIL": "", "DATE": "2000-01-01T00:00:00Z"}
+    env = os.environ | {"GIT_DIR": str(REPOSITORY), "GIT_WORK_TREE": str(ROOT)}
+    for role in "AUTHOR", "COMMITTER":
+        env |= {f"GIT_{role}_{key}": value for key, value in identity.items()}
+    script = "git add -A && git update-ref HEAD $(git commit-tree -m tutorial $(git write-tree))"
+    subprocess.run(script, shell=True, check=True, cwd=ROOT, env=env)
+
+
+def first_lines(commands: list[list[str]]) -> list[str]:
+    """Runs the commands side by side, until each has printed a line."""
+    with contextlib.ExitStack() as stack:
+        outputs = []
+        for command in commands:
+            node = stack.enter_context(subprocess.Popen(command, stdout=subprocess.PIPE, text=True))
+            stack.callback(node.kill)
+            assert node.stdout
+            outputs.append(node.stdout)
+        assert all(select.select([output], [], [], 60)[0] for output in outputs), "a node is silent"
+        return [output.readline().strip() for output in outputs]
+
+
+def check_nodes(commands: list[list[str]]) -> None:
+    lines = first_lines(commands)
+    print(*lines, sep="\n")
+    booked, holders = zip(*(line.split(", ") for line in lines), strict=True)
+    assert sorted(booked) == ["booked: false", "booked: false", "booked: true"]
+    assert set(holders) == {f'holder: Some("{commands[booked.index("booked: true")][-1]}")'}
+    losers = [index for index, result in enumerate(booked) if result == "booked: false"]
+    assert first_lines([commands[index] for index in losers]) == [lines[index] for index in losers]
+
+
+def follow(page: str) -> None:
+    terminals, output = [], ""
+    for kind, block in re.findall(r"(?s)```(.*?)\n(.*?)```", page):
+        if kind == "rust":
+            file = Path(block.splitlines()[0].removeprefix("// "))
+            file.parent.mkdir(exist_ok=True)
+            file.write_text(block)
+            continue
+        for line in block.splitlines():
+            print(line, flush=True)
+            command = shlex.split(line.removeprefix("$ "), comments=True)
+            if "# terminal" in line:
+                terminals.append(command)
+            elif command[0] == "cd":
+                os.chdir(command[1])
+            else:
+                output += subprocess.check_output(command, text=True)
+    assert "1 passed" in output, output
+    check_nodes(terminals)
+
+
+def main() -> None:
+    page = (ROOT / "docs/tutorial.md").read_text()
+    page = re.sub(r"\b710(\d)\b", lambda port: str(int(os.environ["PORT"]) + int(port[1])), page)
+    try:
+        publish()
+        with tempfile.TemporaryDirectory() as directory, contextlib.chdir(directory):
+            follow(page.replace("URL", REPOSITORY.as_uri()))
+    finally:
+        cargo_home = Path(os.environ.get("CARGO_HOME", Path.home() / ".cargo"))
+        for copy in [REPOSITORY, *cargo_home.glob(f"git/*/{REPOSITORY.stem}-{'[0-9a-f]' * 16}")]:
+            shutil.rmtree(copy)
+
+
+if __name__ == "__main__":
+    main()
