@@ -429,6 +429,23 @@ mod newer {
 
     #[test]
     #[ignore = "needs $NEWER_SERVERS"]
+    fn a_claim_of_a_deleted_entry_does_what_it_did_at_the_old_server() {
+        for name in ["redis-6.2", "redis-7.2"] {
+            let it = Move::begin(Redis::named(name, &[]), 1);
+            let commands = [
+                "xadd jobs 1 f 1",
+                "xgroup create jobs g 0",
+                "xreadgroup group g a streams jobs >",
+                "xdel jobs 1",
+                "xautoclaim jobs g b 0 0",
+            ];
+            run(&mut it.redis.client(), &commands);
+            it.ends_with(&["--yes", LONG], 0, &["Switched"]);
+        }
+    }
+
+    #[test]
+    #[ignore = "needs $NEWER_SERVERS"]
     fn redis_6_is_fenced_only_if_it_runs_no_scripts() {
         let it = Move::begin(Redis::named("redis-6.2", &[]), 1);
         let write = ["EVAL", "return redis.call('set', 'due', '1', 'ex', 1000)", "0"];

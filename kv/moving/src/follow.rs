@@ -19,6 +19,7 @@ use std::convert::Infallible;
 use std::fs::File;
 use std::io::{BufReader, Seek};
 use std::path::Path;
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, mpsc};
 use std::thread;
 use std::time::{Duration, Instant};
@@ -29,6 +30,7 @@ use console::exit::{self, Failure};
 use console::logging;
 use console::text::plain;
 use console::units::rounded_size;
+use messages::Level;
 
 use self::admission::Start;
 use self::position::Position;
@@ -85,8 +87,9 @@ pub fn follow(order: Order) -> anyhow::Result<()> {
         }
         Err(failure) => bail!(failure),
     };
+    let level = Level(info(at, "raft")?.and_then(|it| it.number("raft_level")).unwrap_or(0));
     let (report, link) = (Report::start(server), link.with_patience(Duration::MAX));
-    let mut follower = Follower { order, folder, report, link, status, begins: None };
+    let mut follower = Follower { order, folder, report, link, level, status, begins: None };
     let Err(error) = follower.run(start);
     follower.report.end();
     explain(error)
@@ -107,11 +110,14 @@ fn examine(server: &Server) -> Result<Info, Failure> {
     server.info(&mut client, "replication")
 }
 
+fn info(at: Option<&str>, section: &str) -> Result<Option<Info>, Failure> {
+    Ok(Info::of(&Cluster::new(at)?.call(&["INFO", section]).map_err(|error| error.failure())?))
+}
+
 /// Returns the number of keys in our cluster.
 fn keys(at: Option<&str>) -> Result<u64, Failure> {
-    let reply = Cluster::new(at)?.call(&["INFO", "keyspace"]).map_err(|error| error.failure())?;
     let count = |fields: &str| fields.strip_prefix("keys=")?.split(',').next()?.parse::<u64>().ok();
-    Ok(Info::of(&reply).map_or(0, |info| info.fields().filter_map(|(_, it)| count(it)).sum()))
+    Ok(info(at, "keyspace")?.map_or(0, |info| info.fields().filter_map(|(_, it)| count(it)).sum()))
 }
 
 /// Adds the way on to an error of the link. That it was ended is none.
@@ -142,6 +148,8 @@ struct Follower<'a> {
     folder: Folder,
     report: Report,
     link: Link,
+    /// The level of our cluster at the start.
+    level: Level,
     /// The link as it was last left here.
     status: Status,
     /// Set until the link is opened: whether that may replace what the cluster holds.
@@ -249,6 +257,8 @@ impl Follower<'_> {
         loop {
             let is_all = spool.take(&mut piece)?;
             stream.rename(spool.reach().id);
+            stream.keeps_deleted =
+                self.level >= Level::ELEVENTH && spool.is_before_7.load(Ordering::Relaxed);
             stream.read(&piece, &mut feeder)?;
             if is_all {
                 feeder.flush()?;

@@ -3,6 +3,7 @@
 
 use std::fs::File;
 use std::io::{self, BufRead, Read, Seek, Write};
+use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use client::{Client, Reply};
@@ -11,7 +12,7 @@ use console::text;
 
 use super::report::Report;
 use super::spool::{Folder, Reach, Spool};
-use crate::server::{Server, TIMEOUT};
+use crate::server::{Info, Server, TIMEOUT};
 
 /// Maximum number of bytes that are read at once.
 const CHUNK: usize = 256 << 10;
@@ -30,6 +31,8 @@ const VALKEY: &str = "9.0.0";
 pub struct Master<'a> {
     server: &'a Server,
     client: Client,
+    /// The server says that it is older than Redis 7.
+    is_before_7: bool,
 }
 
 /// The answer to `PSYNC`.
@@ -46,7 +49,11 @@ impl Master<'_> {
         server: &'a Server,
         known: Option<&Reach>,
     ) -> Result<(Master<'a>, Answer), Failure> {
-        let mut master = Master { server, client: server.connect()? };
+        let mut client = server.connect()?;
+        let info = Info::of(&server.call(&mut client, &["INFO", "server"])?);
+        let major =
+            info.and_then(|it| it.text("redis_version")?.split('.').next()?.parse::<u32>().ok());
+        let mut master = Master { server, client, is_before_7: major.is_some_and(|it| it < 7) };
         let capabilities = ["REPLCONF", "capa", "eof", "capa", "psync2"];
         if let Reply::Error(error) = server.call(&mut master.client, &capabilities)? {
             return Err(master.forbids("REPLCONF", &error));
@@ -97,6 +104,7 @@ impl Master<'_> {
 
     /// Adds the stream to the spool until something fails.
     pub fn stream(&mut self, spool: &Spool) -> Result<std::convert::Infallible, Failure> {
+        spool.is_before_7.store(self.is_before_7, Ordering::Relaxed);
         let lost = |error| self.server.lost(&error);
         self.client.set_timeout(TICK).map_err(lost)?;
         let (mut chunk, mut heard, mut told) = (vec![0; CHUNK], Instant::now(), None);

@@ -6,6 +6,7 @@ use std::fs::File;
 use std::io;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
+use std::sync::atomic::AtomicBool;
 use std::sync::{Condvar, Mutex, MutexGuard};
 use std::time::Duration;
 
@@ -20,6 +21,8 @@ pub struct Folder(PathBuf);
 
 /// The stream behind one full copy or one stored position. One thread adds, and another takes.
 pub struct Spool {
+    /// The stream is that of a server older than Redis 7.
+    pub is_before_7: AtomicBool,
     folder: Folder,
     state: Mutex<State>,
     changed: Condvar,
@@ -70,7 +73,12 @@ impl Folder {
 impl Spool {
     pub fn new(folder: &Folder, reach: Reach) -> Result<Spool, Failure> {
         let state = State { file: folder.file()?, start: 0, end: 0, reach, is_closed: false };
-        Ok(Spool { folder: folder.clone(), state: Mutex::new(state), changed: Condvar::new() })
+        Ok(Spool {
+            is_before_7: AtomicBool::new(false),
+            folder: folder.clone(),
+            state: Mutex::new(state),
+            changed: Condvar::new(),
+        })
     }
 
     fn state(&self) -> MutexGuard<'_, State> {

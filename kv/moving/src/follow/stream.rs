@@ -26,6 +26,8 @@ pub struct Stream<'a> {
     /// The command that is being read.
     request: Vec<u8>,
     drops: &'a Drops,
+    /// Claims keep a deleted entry pending. From Redis 7 on, the same words drop it.
+    pub keeps_deleted: bool,
     /// The number of commands so far that were handed on.
     pub writes: u64,
     /// The number of those that a flag has dropped.
@@ -35,7 +37,16 @@ pub struct Stream<'a> {
 impl Stream<'_> {
     pub fn new(position: Position, drops: &Drops) -> Stream<'_> {
         let (parser, request) = (Parser::new(MAX_COMMAND), Vec::new());
-        Stream { position, is_in_transaction: false, parser, request, drops, writes: 0, dropped: 0 }
+        Stream {
+            position,
+            is_in_transaction: false,
+            parser,
+            request,
+            drops,
+            keeps_deleted: false,
+            writes: 0,
+            dropped: 0,
+        }
     }
 
     /// Sets the id of all later positions.
@@ -59,9 +70,12 @@ impl Stream<'_> {
     }
 
     fn on_request(&mut self, feeder: &mut Feeder) -> anyhow::Result<()> {
-        let words = Vec::from_iter(Arguments::again(&self.request));
+        let mut words = Vec::from_iter(Arguments::again(&self.request));
         let (name, argument) = (words[0], words.get(1).copied().unwrap_or_default());
         let is = |other: &str| name.eq_ignore_ascii_case(other.as_bytes());
+        if self.keeps_deleted && is("xclaim") {
+            words.push(b"KEEPDELETED");
+        }
         if is("select") {
             let number = str::from_utf8(argument).ok().and_then(|text| text.parse().ok());
             self.position.database = number.ok_or_else(|| self.unreadable("a wrong SELECT"))?;

@@ -107,6 +107,8 @@ struct Claim {
     taken: Vec<Id>,
     /// The pending entries whose messages are gone. They are dropped.
     gone: Vec<Id>,
+    /// Such entries are claimed instead, as by a master before Redis 7.
+    keeps_deleted: bool,
     wants_only_ids: bool,
     /// The time of the delivery, if not now.
     time: Option<i64>,
@@ -125,7 +127,7 @@ impl Claim {
         least_idle: i64,
     ) -> Result {
         view.afford(2 * OF_STREAM)?;
-        if stream.entry(id).is_none() {
+        if stream.entry(id).is_none() && !self.keeps_deleted {
             self.gone.push(id);
         } else if idle(view, pending) >= least_idle {
             self.taken.push(id);
@@ -189,6 +191,9 @@ fn xclaim(store: &mut Store, call: &mut Call) -> Result {
         match &name[..] {
             b"FORCE" => forces = true,
             b"JUSTID" => claim.wants_only_ids = true,
+            b"KEEPDELETED" if store.is_fed() && store.state.level > TENTH => {
+                claim.keeps_deleted = true
+            }
             b"IDLE" if has_value => {
                 claim.time = Some(view.now.millis(Scale::Log).saturating_sub(number()?))
                     .filter(|time| *time >= 0);
