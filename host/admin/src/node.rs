@@ -255,7 +255,7 @@ impl Admin {
 
     /// Waits until this node has applied all that was acknowledged before the call. Returns false if
     /// that takes longer than a request may.
-    pub(crate) async fn catch_up(&self) -> bool {
+    pub async fn catch_up(&self) -> bool {
         let barrier = Batch { arrived: clock::now(), operations: Vec::new(), stale: None };
         let outcome =
             self.mailbox.submit_if_serving(&self.standing, barrier, Placement::Here).await;

@@ -117,8 +117,11 @@ impl Running {
     /// If it ends before that.
     pub async fn ready(&self) -> Result<(), Error> {
         while self.next_node().await.is_some() {
-            if self.admin().is_some_and(|node| node.why_not_ready().is_none()) {
-                return Ok(());
+            if let Some(node) = self.admin() {
+                if node.why_not_ready().is_none() {
+                    return Ok(());
+                }
+                node.catch_up().await; // only a read tells a follower how far it has to come
             }
             self.sleep(POLL_INTERVAL).await;
         }
