@@ -23,6 +23,7 @@ pub fn make(plain: Plain) -> far::Unnamed { far::Unnamed { b: plain.a } }
 impl Closed { pub fn get(&self) -> u8 { self.a } }
 """
 
+CHOICE = "pub enum Choice { A, B(u8) }"
 GROWING = "#[non_exhaustive]\npub struct Growing { pub a: u8 }"
 
 # Text to replace, its replacement, and what the check must say.
@@ -32,6 +33,7 @@ REFUSED = [
     ("Plain { pub a: u8", "Plain { #[doc(hidden)] pub z: u8, pub a: u8", "Plain has changed"),
     ("B(u8)", "B(u8), C", "Choice::C is new in an exhaustive type"),
     ("B(u8)", "B(u8), #[doc(hidden)] C", "Choice::C is new in an exhaustive type"),
+    (CHOICE, f"mod m {{ {CHOICE} }} pub type Choice = m::Choice;", "Choice has changed"),
     ("pub fn make", "nonsense", "cargo check failed"),
     ("Unnamed { pub b", "Unnamed { pub(crate) b", "~Unnamed.b is gone"),
     ("pub fn get", "#[doc(hidden)] pub fn get", "Closed::get() is gone"),
@@ -45,6 +47,7 @@ REFUSED = [
 ]
 
 ALLOWED = [
+    (GROWING, f"mod moved {{ {GROWING} }} pub type Growing = moved::Growing;"),
     (GROWING, f"mod moved {{ {GROWING} }} pub use moved::*;"),
     ("mod far { pub", "use near as far; mod near { pub"),
     ("pub fn make(plain: Plain)", "type Same = Plain; pub const fn make(plain: Same)"),

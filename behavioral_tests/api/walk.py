@@ -82,9 +82,25 @@ class Walk:
                     )
                     continue
                 item, visible = target, visible and not target.hidden
+            item = self.behind_alias(item)
             is_value = item.kind in ("function", "constant", "static")
             by_name[name, is_value] = item if visible else None
         return by_glob | by_name
+
+    def behind_alias(self, item: Item) -> Item:
+        """Returns what an alias stands for, if users can do the same with both. They cannot import
+        variants through an alias, nor call it as a constructor."""
+        path = item.inner["type"].get("resolved_path") if item.kind == "type_alias" else None
+        target = self.workspace.find(item.crate, path["id"]) if path else None
+        if not path or not target or target.kind not in ("struct", "type_alias"):
+            return item
+        if target.kind == "struct":
+            form, fields = variant(target.inner["kind"])
+            if form != "plain" and all(each.public for each in target.crate.all(fields or [])):
+                return item
+        writer = replace(self.writer(item), name_of=lambda each: each.name)
+        is_general = writer.arguments(path["args"]) == writer.generics(item.inner["generics"])
+        return self.behind_alias(target) if is_general else item
 
     def choose_name(self, item: Item, paths: list[str]) -> str:
         released = self.released.signatures

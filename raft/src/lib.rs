@@ -47,19 +47,41 @@
 //! # }
 //! ```
 //!
+//! - [`Node::builder`]: a node for production, with a typed [`MemoryMachine`] or [`DiskMachine`];
 //! - [`node`]: a node with a machine of your own; [`session`]: commands that take effect once, and
 //!   outcomes that can be asked for; [`testing`]: a cluster in one process;
 //! - [`batteries`]: a counter, map, set, list, queue and lock, without a machine of your own;
 //! - `simulation`: your machine in clusters that crash, lose and forget, from seeds;
 //! - [`store`]: the key-value machine.
 //!
-//! This crate names what others hold, so that it can be used without knowing where things are:
-//! `library`, `store`, and with the feature `program` all that the program is made of.
+//! An application that needs no store should depend on the package `raft-library`, which has the
+//! same API otherwise. The deprecated modules are internals of the program.
 
-pub use library::*;
-pub use store;
+#![allow(deprecated, reason = "this crate keeps the released names")]
 
+#[macro_use]
+mod forward;
 #[cfg(feature = "program")]
+#[deprecated(
+    since = "0.3.0",
+    note = "an internal of the program; use the library or a Redis client"
+)]
+#[allow(missing_docs, reason = "the inner packages have them")]
 mod parts;
+pub mod store;
+
+#[cfg(feature = "simulation")]
+pub use library::simulation;
+pub use library::{
+    Application, Applied, At, Barrier, Builder, Chunks, Config, Consistency, DigestSteps,
+    DiskMachine, Error, Event, Events, Filled, Handle, Leader, Leadership, Level, LogIndex,
+    LogPosition, LogTime, MemoryMachine, NoSnapshot, Node, NodeId, NotRaised, Note, Outcome,
+    PeerStatus, Pieces, ProposeError, Role, Session, Snapshot, StartError, StateMachine, Status,
+    SyncJob, Term, Trouble, TypedSession, Unreadable, Untyped, Usage, WalError, WrongClock,
+    batteries, node, one_chunk, one_piece, session, testing,
+};
 #[cfg(feature = "program")]
-pub use parts::*;
+pub use parts::{
+    bench, chaos, client, cluster, config, doors, exit, limits, logging, numbered, outlet, print,
+    render, status, units,
+};

@@ -10,8 +10,6 @@ use std::time::Duration;
 
 use benchmark::Load;
 use benchmark::generator::Generator;
-use raft::bench::idle::Idle;
-use raft::bench::latencies::Latencies;
 use serde_json::Value;
 
 use crate::common::raft;
@@ -499,19 +497,7 @@ fn an_error_does_not_end_the_wait_for_a_leader() {
 #[test]
 fn a_connection_that_is_refused_does_not_count_as_idle() {
     let full = server(|stream| answering(stream, |_| Some("-ERR too many\r\n")));
-    let failure = Idle::open(full, 2, 0).expect_err("refused");
-    assert_eq!(failure.code(), raft::exit::UNAVAILABLE);
+    let failure = benchmark::idle_connections(full, 2, 0).expect_err("refused");
+    assert_eq!(failure.code(), console::exit::UNAVAILABLE);
     assert!(failure.to_string().contains("ERR too many"), "{failure}");
-}
-
-#[test]
-fn latencies_are_right_to_three_digits_and_none_is_too_long() {
-    let mut latencies = Latencies::new();
-    (1..=1_000).for_each(|micros| latencies.record(micros * 1_000));
-    for (share, micros) in [(0.5, 500.0), (0.99, 990.0), (0.999, 999.0)] {
-        let seen = latencies.quantile(share).as_secs_f64() * 1e6;
-        assert!((seen / micros - 1.0).abs() < 0.002, "{share}: {seen}");
-    }
-    latencies.record(u64::MAX);
-    assert!(latencies.max() >= Duration::from_secs(3_600));
 }

@@ -225,3 +225,32 @@ fn the_benchmark_measures_a_node() {
     let probe = Probe::open(&[address], 1).expect("it connects");
     assert!(probe.first_acknowledged(PATIENCE).expect("it waits").is_some());
 }
+
+#[test]
+fn latencies_are_right_to_three_digits_and_none_is_too_long() {
+    let mut latencies = raft::bench::latencies::Latencies::new();
+    (1..=1_000).for_each(|micros| latencies.record(micros * 1_000));
+    for (share, micros) in [(0.5, 500.0), (0.99, 990.0), (0.999, 999.0)] {
+        let seen = latencies.quantile(share).as_secs_f64() * 1e6;
+        assert!((seen / micros - 1.0).abs() < 0.002, "{share}: {seen}");
+    }
+    latencies.record(u64::MAX);
+    assert!(latencies.max() >= Duration::from_secs(3_600));
+}
+
+/// Does not compile unless each of these warns.
+#[deny(unfulfilled_lint_expectations)]
+mod internals_are_deprecated {
+    macro_rules! warn {
+        ($($path:path),*) => { $(#[expect(deprecated)] const _: () = { use $path; };)* };
+    }
+
+    warn!(raft::chaos, raft::bench::Load, raft::config::Config, raft::client::Client);
+    warn!(raft::exit::DATA, raft::units::size, raft::store::table::Table);
+}
+
+#[deny(deprecated)]
+mod the_library_and_the_store_are_not {
+    use raft::Node;
+    use raft::store::{Store, arguments::encode, reply};
+}

@@ -10,7 +10,20 @@ pub mod rounds;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-pub use benchmark::{Bench, bench, replies};
+forward! {
+    to benchmark;
+    type Bench;
+    fn bench(options: Bench) -> anyhow::Result<()>;
+}
+
+pub mod replies {
+    pub use ::benchmark::replies::{Garbage, Outcome};
+
+    forward! {
+        to benchmark::replies;
+        type Replies;
+    }
+}
 
 /// The requests of a load, and the servers that they are sent to.
 #[derive(Clone, Debug)]
@@ -74,16 +87,27 @@ pub mod generator {
 
 /// Measures a disk by itself.
 pub mod disk {
-    pub use benchmark::disk_rate as sequential;
+    pub fn sequential(folder: &std::path::Path, time: super::Duration) -> std::io::Result<f64> {
+        benchmark::disk_rate(folder, time)
+    }
 }
 
 /// Writes the keys that a load reads.
 pub mod fill {
     use std::net::SocketAddr;
 
+    use crate::client::Reply;
     use crate::exit::Failure;
 
-    pub use benchmark::fill::all;
+    forward! {
+        to benchmark::fill;
+        fn all(
+            address: SocketAddr,
+            size: usize,
+            commands: impl Iterator<Item = Vec<String>>,
+            answered: impl FnMut(Reply),
+        ) -> Result<(), Failure>;
+    }
 
     /// Writes all keys, each with a value of `size` bytes. Fails at the first error.
     pub fn fill(address: SocketAddr, keys: u64, size: usize) -> Result<(), Failure> {
@@ -113,7 +137,14 @@ pub mod idle {
 
 /// Use of the machine during a measurement.
 pub mod machine {
-    pub use benchmark::machine::*;
+    forward! {
+        to benchmark::machine;
+        type Others, Processes, Reading, Servers, Shares, Usage;
+        const MOST_FOREIGN: f64;
+        const MOST_STOLEN: f64;
+        fn available() -> Option<u64>;
+        fn resident(id: u32) -> Option<u64>;
+    }
 
     /// Returns whether a process with this id exists.
     pub fn is_alive(id: u32) -> bool {

@@ -2,12 +2,16 @@
 
 use std::time::Duration;
 
-use client::status as full;
 use config::limits::Limit;
 use library::Status;
 use messages::{ClusterId, NodeId};
 
-pub use client::status::*;
+pub use crate::client::status::{ask, more_failures};
+
+forward! {
+    to client::status;
+    type ClusterStatus, MemberStatus, Transfer, TroubleStatus;
+}
 
 /// Names and addresses that complete a node's status.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -33,18 +37,18 @@ pub struct Name {
 
 /// Returns the reply to `RAFT.STATUS`.
 pub fn status_json(status: &Status, names: &Names, limits: Vec<Limit>) -> String {
-    full::status_json(status, &complete(names), limits)
+    inner::status_json(status, &complete(names), limits)
 }
 
 /// Returns the status with names and addresses, without limits.
 pub fn cluster_status(status: &Status, names: &Names) -> ClusterStatus {
-    full::cluster_status(status, &complete(names))
+    inner::cluster_status(status, &complete(names))
 }
 
 /// Leaves the transport and the addresses for other nodes empty.
-fn complete(names: &Names) -> full::Names {
+fn complete(names: &Names) -> inner::Names {
     let Names { cluster, members, silent_after } = names.clone();
-    let name = |Name { id, name, client }| full::Name { id, name, client, peer: String::new() };
+    let name = |Name { id, name, client }| inner::Name { id, name, client, peer: String::new() };
     let members = members.into_iter().map(name).collect();
-    full::Names { cluster, members, silent_after, transport: String::new() }
+    inner::Names { cluster, members, silent_after, transport: String::new() }
 }

@@ -2,7 +2,9 @@
 
 use benchmark::{Load, requests as full};
 
-pub use full::{MOST_KEYS, Operation};
+pub use full::Operation;
+
+pub const MOST_KEYS: u64 = full::MOST_KEYS;
 
 /// Generates the requests of one load. Keys are drawn uniformly, from a seed.
 #[derive(Clone, Debug)]

@@ -5,7 +5,7 @@ use serde::Serialize;
 
 use super::findings::Findings;
 
-pub use full::Spread;
+pub type Spread = full::Spread;
 
 /// Figures of one server under one load. There is none if the server failed.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize)]

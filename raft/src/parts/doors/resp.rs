@@ -1,13 +1,72 @@
 //! The server for Redis's protocol.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use library::NodeId;
 use states::{Time, WallTime};
 
-pub use redis_server::*;
-pub use redis_server::{Member as FullMember, RedisServer as Door, Settings as FullSettings};
+pub use ::redis_server::{Backend, serve};
+
+forward! {
+    to redis_server;
+    type Access;
+    fn changes_no_key(name: &[u8]) -> bool;
+    fn commands() -> BTreeSet<&'static str>;
+}
+
+pub type Door = inner::RedisServer;
+pub type RedisServer = inner::RedisServer;
+pub type FullMember = inner::Member;
+pub type FullSettings = inner::Settings;
+
+pub mod http {
+    forward! {
+        to redis_server::http;
+        type Http<B>;
+    }
+}
+
+pub mod parameters {
+    use std::collections::BTreeMap;
+
+    use crate::doors::resp::FullSettings;
+    use crate::store::arguments::Arguments;
+
+    forward! {
+        to redis_server::parameters;
+        fn get(settings: &FullSettings, asked: Arguments) -> BTreeMap<Vec<u8>, String>;
+    }
+}
+
+pub mod parser {
+    pub use ::redis_server::parser::{Progress, ProtocolError};
+
+    forward! {
+        to redis_server::parser;
+        type Parser;
+        const MAX_ARGUMENTS: i64;
+        const MAX_LINE: usize;
+    }
+}
+
+pub mod replies {
+    pub use ::redis_server::replies::{Next, put};
+
+    forward! {
+        to redis_server::replies;
+        type Asked, Replies<'a>;
+        fn body(bulk: &[u8]) -> Option<&[u8]>;
+        fn parts(array: &[u8]) -> Option<Vec<&[u8]>>;
+    }
+}
+
+pub mod sentinel {
+    forward! {
+        to redis_server::sentinel;
+        type Sentinel<B>;
+    }
+}
 
 /// Time after which a node that was not heard counts as unreachable.
 const SILENT_AFTER: Duration = Duration::from_millis(450);

@@ -1,0 +1,24 @@
+//! The key-value store: the state machine that the program `raft` replicates.
+
+#[deprecated(since = "0.3.0", note = "an internal of the store; send commands to `Store` instead")]
+#[allow(missing_docs, reason = "the inner package has them")]
+mod internals;
+
+pub use ::store::{EXPIRED_AN_ENTRY, MAX_REPLY, MAX_VALUE, Store};
+pub use internals::{
+    categories, commands, databases, dump, glob, scope, table, transactions, users,
+};
+
+/// Commands and queries, which are lists of arguments.
+pub mod arguments {
+    pub use ::store::arguments::{Arguments, encode, number_size, put_number};
+}
+
+/// Replies, in RESP.
+pub mod reply {
+    pub use ::store::reply::{
+        DECIMAL, NOT_AN_INTEGER, NULL, SYNTAX_ERROR, array, boolean, bulk, count, decimal, double,
+        error, error_bytes, integer, lines, map, null, null_array, ok, optional_bulk, pairs,
+        parse_decimal, quotable, set, status, unknown_command, unknown_subcommand, wrong_arity,
+    };
+}
