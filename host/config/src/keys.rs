@@ -7,7 +7,6 @@ use std::time::Duration;
 use console::units;
 use log::LevelFilter;
 use messages::ClusterId;
-
 use servers::node::checks;
 
 use super::document::quoted;

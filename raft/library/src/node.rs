@@ -305,8 +305,7 @@ impl Node {
 }
 
 fn check(config: &Config) -> Result<(), StartError> {
-    let mut flaws = checks::times(config.heartbeat, config.election, config.timeout);
-    flaws.extend(checks::members(&config.members));
+    let flaws = checks::flaws(config.heartbeat, config.election, config.timeout, &config.members);
     if let Some(flaw) = flaws.iter().find(|flaw| flaw.is_fatal) {
         return Err(StartError::System(io::Error::new(
             io::ErrorKind::InvalidInput,

@@ -1,5 +1,5 @@
-//! Checks a node's settings before anything is written. The program and the builder refuse every
-//! flaw. `Node::start` has always accepted them, so it refuses only the fatal ones.
+//! Checks a node's settings before anything is written. The program and the builder refuse times
+//! outside these limits. `Node::start` has always accepted them, so it refuses only fatal flaws.
 
 use std::fmt;
 use std::ops::RangeInclusive;
@@ -41,12 +41,18 @@ pub fn are_heartbeats_too_rare(heartbeat: Duration, election: Duration) -> bool 
     election / 2 < heartbeat
 }
 
-/// Returns the flaws of a node's times.
-pub fn times(heartbeat: Duration, election: Duration, timeout: Duration) -> Vec<Flaw> {
-    let mut flaws = Vec::new();
+/// Returns the flaws of a node's times and of its members' addresses.
+pub fn flaws(
+    heartbeat: Duration,
+    election: Duration,
+    timeout: Duration,
+    addresses: &[String],
+) -> Vec<Flaw> {
+    let mut flaws = of_members(addresses);
+    let shortest_election = if addresses.len() > 1 { SHORTEST } else { Duration::ZERO };
     for (setting, value, supported, possible) in [
-        ("heartbeat", heartbeat, HEARTBEAT, SHORTEST..=LONGEST),
-        ("election", election, ELECTION, SHORTEST..=LONGEST),
+        ("heartbeat", heartbeat, HEARTBEAT, Duration::ZERO..=LONGEST),
+        ("election", election, ELECTION, shortest_election..=LONGEST),
         ("timeout", timeout, TIMEOUT, SHORTEST..=Duration::MAX),
     ] {
         if !supported.contains(&value) {
@@ -65,8 +71,7 @@ pub fn times(heartbeat: Duration, election: Duration, timeout: Duration) -> Vec<
     flaws
 }
 
-/// Returns the flaws of the members' addresses.
-pub fn members(addresses: &[String]) -> Vec<Flaw> {
+fn of_members(addresses: &[String]) -> Vec<Flaw> {
     let flaw = |(place, address): (usize, &String)| {
         let (what, is_fatal) = if !is_address(address) {
             ("is not of the form host:port", true)

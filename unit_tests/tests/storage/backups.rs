@@ -5,7 +5,7 @@ use std::fs::{self, File};
 use std::sync::Arc;
 
 use messages::{ClusterId, Fence, Level, LogIndex, LogTime, NodeId, SnapshotMeta};
-use servers::machine::one_chunk;
+use servers::machine::{Chunks, one_chunk};
 use servers::node::creation::{NewNode, Origin, create_cluster_from};
 use servers::storage::backup::{self, LooseFile};
 use servers::storage::{self, FolderDisk, OpenError, Options, Recovered};
@@ -57,6 +57,26 @@ fn written(meta: &SnapshotMeta) -> Vec<u8> {
     let size = backup::write(&mut bytes, ClusterId(99), meta, chunk).expect("memory");
     assert_eq!(size, bytes.len() as u64);
     bytes
+}
+
+#[test]
+fn chunks_that_end_with_an_error_make_no_backup() {
+    struct Failing;
+
+    impl Chunks for Failing {
+        fn next(&mut self) -> Option<Vec<u8>> {
+            None
+        }
+
+        fn take_read_error(&mut self) -> Option<std::io::Error> {
+            Some(std::io::Error::other("a bad row"))
+        }
+    }
+
+    let mut bytes = Vec::new();
+    let written = backup::write(&mut bytes, ClusterId(99), &meta(at(5, 2)), Box::new(Failing));
+    assert_eq!(written.expect_err("a failure").to_string(), "a bad row");
+    assert!(read(&bytes).is_err());
 }
 
 #[test]

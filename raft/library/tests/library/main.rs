@@ -1,6 +1,7 @@
 //! The library as an application uses it, with real ports and directories.
 
 mod cluster;
+mod failures;
 mod footprint;
 mod handle;
 mod lifecycle;

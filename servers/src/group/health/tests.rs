@@ -172,3 +172,29 @@ fn a_filled_node_counts_again_although_a_member_is_away() {
     five.states[3] = (2, 2);
     assert_eq!(five.outvoted_after(5), [3]);
 }
+
+#[test]
+fn without_quick_digests_the_cost_of_a_check_limits_its_rate() {
+    let checks_in_five_minutes = |took: u64, wants_check: bool, grows: bool| {
+        let (mut leader, mut now, mut checks) = (started(), TICK.0, 0);
+        while now < 300 * TICK.0 {
+            let last = LogIndex(if grows { now } else { 1 });
+            leader.on_report(
+                id(1),
+                Health { wants_check, ..Health::default() },
+                Term(1),
+                Time(now),
+            );
+            leader.ask(Time(now), Term(1), Some(last), false);
+            let check = leader.take(last, false, Time(now));
+            check.inspect(|&check| leader.on_digest(Digest { check, value: 0 }));
+            checks += u64::from(check.is_some());
+            now += check.map_or(TICK.0, |_| took);
+        }
+        checks
+    };
+    assert_eq!(checks_in_five_minutes(1_000, false, false), 1);
+    assert_eq!(checks_in_five_minutes(1_000, false, true), 30);
+    assert_eq!(checks_in_five_minutes(5 * TICK.0, false, true), 1);
+    assert_eq!(checks_in_five_minutes(5 * TICK.0, true, true), 3);
+}
