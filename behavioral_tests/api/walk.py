@@ -59,7 +59,10 @@ class Walk:
             elif item and item.kind == "module":
                 self.module(f"{path}::{name}", item)
             elif item:
-                self.paths.setdefault(item, []).append(member(path, item, name))
+                full = member(path, item, name)
+                was_alias = self.released.signatures.get(full, "").startswith("type")
+                meant = item if was_alias else self.behind_alias(item)
+                self.paths.setdefault(meant, []).append(full)
 
     def exports(self, module: Item) -> dict[tuple[str, bool], Item | str | None]:
         """By name and namespace. None is private or hidden, and still shadows what a glob brings."""
@@ -82,7 +85,6 @@ class Walk:
                     )
                     continue
                 item, visible = target, visible and not target.hidden
-            item = self.behind_alias(item)
             is_value = item.kind in ("function", "constant", "static")
             by_name[name, is_value] = item if visible else None
         return by_glob | by_name
@@ -92,20 +94,19 @@ class Walk:
         variants through an alias, nor call it as a constructor."""
         path = item.inner["type"].get("resolved_path") if item.kind == "type_alias" else None
         target = self.workspace.find(item.crate, path["id"]) if path else None
-        if not path or not target or target.kind not in ("struct", "type_alias"):
+        if not path or not target or target.kind != "struct":
             return item
-        if target.kind == "struct":
-            form, fields = variant(target.inner["kind"])
-            if form != "plain" and all(each.public for each in target.crate.all(fields or [])):
-                return item
+        form, fields = variant(target.inner["kind"])
+        if form != "plain" and all(each.public for each in target.crate.all(fields or [])):
+            return item
         writer = replace(self.writer(item), name_of=lambda each: each.name)
         is_general = writer.arguments(path["args"]) == writer.generics(item.inner["generics"])
-        return self.behind_alias(target) if is_general else item
+        return target if is_general else item
 
     def choose_name(self, item: Item, paths: list[str]) -> str:
         released = self.released.signatures
         kept = [path for path in paths if not released.get(path, "=").startswith("=")]
-        if not kept and f"~{item.name}" in released:
+        if not kept and released.get(f"~{item.name}", "").startswith(item.kind):
             return self.name_of(item)
         return min(kept or paths, key=lambda path: (path.count("::"), path))
 
@@ -192,7 +193,8 @@ class Walk:
         if any(each not in block.crate.paths for each in numbers):
             return  # It is about a type inside a function.
         about = [self.workspace.find(block.crate, each) for each in numbers]
-        ours = [each for each in about if each and each.kind in TYPES]
+        meant = [self.behind_alias(each) for each in about if each]
+        ours = [each for each in meant if each.kind in TYPES]
         if not ours or any(each not in self.names or self.names[each] in PRIVATE for each in ours):
             return
         path, writer = self.names[ours[0]], self.writer(block)

@@ -75,9 +75,9 @@ pub use library::simulation;
 pub use library::{
     Application, Applied, At, Barrier, Builder, Chunks, Config, Consistency, DigestSteps,
     DiskMachine, Error, Event, Events, Filled, Handle, Leader, Leadership, Level, LogIndex,
-    LogPosition, LogTime, MemoryMachine, NoSnapshot, Node, NodeId, NotRaised, Note, Outcome,
-    PeerStatus, Pieces, ProposeError, Role, Session, Snapshot, StartError, StateMachine, Status,
-    SyncJob, Term, Trouble, TypedSession, Unreadable, Untyped, Usage, WalError, WrongClock,
+    LogPosition, LogTime, Member, MemoryMachine, NoSnapshot, Node, NodeId, NotRaised, Note,
+    Outcome, PeerStatus, Pieces, ProposeError, Role, Session, Snapshot, StartError, StateMachine,
+    Status, SyncJob, Term, Trouble, TypedSession, Unreadable, Untyped, Usage, WalError, WrongClock,
     batteries, node, one_chunk, one_piece, session, testing,
 };
 #[cfg(feature = "program")]

@@ -49,6 +49,7 @@ pub trait Application: Send + Sized + 'static {
 
 /// The [`Application`] of a [`StateMachine`], which gets and returns bytes as they are.
 #[derive(Debug)]
+#[non_exhaustive]
 pub enum Untyped {}
 
 impl Application for Untyped {
