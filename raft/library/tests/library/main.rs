@@ -1,5 +1,7 @@
 //! The library as an application uses it, with real ports and directories.
 
+mod administration;
+mod backups;
 mod cluster;
 mod failures;
 mod footprint;
