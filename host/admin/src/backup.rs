@@ -53,6 +53,10 @@ impl Admin {
 
     /// Executes `RAFT.BACKUP BEGIN` at an embedded node.
     pub(crate) async fn begin_backup(&self) -> (Option<Backup>, Reply) {
+        if self.lacks_read_index() {
+            let text = "ERR no backup: below level 9, ask the leader; or run `raft upgrade`";
+            return (None, Reply::Error(text.into()));
+        }
         if !self.catch_up().await {
             let text = "TRYAGAIN no backup: no leader for this node to catch up with; ask another";
             return (None, Reply::Error(text.into()));

@@ -79,7 +79,8 @@ impl Monitored for Admin {
     }
 
     async fn read(&self) -> bool {
-        self.mailbox.leadership().borrow().leader.is_some() && self.catch_up().await
+        let is_led = self.mailbox.leadership().borrow().leader.is_some();
+        is_led && (self.lacks_read_index() || self.catch_up().await)
     }
 
     fn is_stopping(&self) -> bool {

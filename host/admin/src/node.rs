@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use config::Unavailable;
 use config::limits::{self, Files, Limit};
+use messages::Level;
 use servers::group::api::{Batch, Outcome, Status, Trouble};
 use servers::group::requests::Placement;
 use servers::lifecycle::{Service, Standing, Warning};
@@ -251,6 +252,14 @@ impl Admin {
         let (status, configured) = (self.status([]), self.settings.names.members.clone());
         let has_data = commands::has_data(&status);
         View { status, configured, unavailable: Unavailable::default(), has_data }
+    }
+
+    /// Returns whether this node follows at a level that cannot tell it how far to catch up.
+    pub(crate) fn lacks_read_index(&self) -> bool {
+        let status = self.mailbox.status();
+        status.leader.is_some_and(|leader| leader != status.id)
+            && commands::has_data(&status)
+            && status.level < Level::NINTH
     }
 
     /// Waits until this node has applied all that was acknowledged before the call. Returns false if
