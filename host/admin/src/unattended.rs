@@ -8,10 +8,12 @@ use console::exit::{self, Failure};
 
 use crate::members::Plan;
 use crate::node::Admin;
-use crate::status::{ClusterStatus, MemberStatus};
+use crate::status::ClusterStatus;
 
 /// Maximum time without a leader that accepts an order, or without an answer of a new member.
 const TIMEOUT: Duration = Duration::from_secs(10);
+/// Maximum time in which a new member answers but gets no further, as while it imports a snapshot.
+const STALL_TIMEOUT: Duration = Duration::from_secs(300);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 impl Admin {
@@ -46,14 +48,23 @@ impl Admin {
             self.settings.dialer.order(status, plan.order()).map(|_| Some(plan))
         })?;
         let Some(plan) = ordered else { return Ok(()) };
-        let mut advanced = Instant::now();
-        while advanced.elapsed() < TIMEOUT && !self.mailbox.is_stopping() {
-            match self.leader() {
-                Ok(status) if plan.is_done(&status)? => return Ok(()),
-                Ok(status) if status.members.iter().any(is_catching_up) => {
-                    advanced = Instant::now()
+        let (mut heard, mut advanced, mut furthest) = (Instant::now(), Instant::now(), None);
+        while heard.elapsed() < TIMEOUT
+            && advanced.elapsed() < STALL_TIMEOUT
+            && !self.mailbox.is_stopping()
+        {
+            if let Ok(status) = self.leader() {
+                if plan.is_done(&status)? {
+                    return Ok(());
                 }
-                Ok(_) | Err(_) => {}
+                let new = plan.new_voter(&status).filter(|it| it.role.as_deref() != Some("silent"));
+                let progress = new.map(|it| (it.matched, it.snapshot.map(|sent| sent.bytes)));
+                if progress.is_some() {
+                    heard = Instant::now();
+                }
+                if progress > furthest {
+                    (advanced, furthest) = (heard, progress);
+                }
             }
             thread::sleep(POLL_INTERVAL);
         }
@@ -74,8 +85,4 @@ impl Admin {
         }
         Ok(status)
     }
-}
-
-fn is_catching_up(member: &MemberStatus) -> bool {
-    member.change.as_deref() == Some("joins") && member.role.as_deref() != Some("silent")
 }

@@ -179,7 +179,10 @@ impl<S: Service> Driver<S> {
             Action::Offer(offer, why) => self.offer(&offer, &why)?,
             Action::Create(new) => {
                 let mut disk = self.take_disk()?;
-                match self.restore.take().filter(|_| new.is_founder()) {
+                if self.restore.take_if(|_| !new.is_founder()).is_some() {
+                    log::warn!("nothing is restored, since the listed members have a cluster");
+                }
+                match self.restore.take() {
                     Some(restore) => restore(&mut disk, &new.identity)?,
                     None => {
                         directory::create(&mut disk, &new, &Options::default(), creation::seed())?

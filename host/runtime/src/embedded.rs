@@ -143,7 +143,7 @@ impl<M: StateMachine + 'static, F: FnMut() -> M> Service for Host<'_, F> {
         found: &mut Directory,
     ) -> Result<Option<Restore>, Failure> {
         let Some(source) = &self.embedded.source else { return Ok(None) };
-        source.prepare(settings, found, &mut self.factory)
+        source.prepare(settings, found, self.embedded.version, &mut self.factory)
     }
 
     fn on_stage(&mut self, stage: Stage) {

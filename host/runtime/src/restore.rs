@@ -37,6 +37,7 @@ impl Source {
         &self,
         Settings { config, application, .. }: &Settings,
         found: &mut Directory,
+        version: u32,
         machine: impl FnOnce() -> M,
     ) -> Result<Option<Restore>, Failure> {
         let (setter, path) = match self {
@@ -55,7 +56,7 @@ impl Source {
             Directory::Empty(Some(founder)) if founder.offer().objection.is_none() => {
                 let read = match self {
                     Source::Backup(_) => of_backup(path, application),
-                    Source::Survivor(_) => of_survivor(path, application, machine()),
+                    Source::Survivor(_) => of_survivor(path, application, version, machine()),
                 };
                 let (cluster, meta, restore) = read.map_err(refuse)?;
                 founder.restore(cluster, meta.position);
@@ -100,7 +101,12 @@ fn of_backup(path: &Path, own: &Application) -> Read {
     Ok((cluster, meta, Box::new(restore)))
 }
 
-fn of_survivor(path: &Path, own: &Application, machine: impl StateMachine + 'static) -> Read {
+fn of_survivor(
+    path: &Path,
+    own: &Application,
+    version: u32,
+    machine: impl StateMachine + 'static,
+) -> Read {
     let (name, disk) = (path.display(), FolderDisk::open_read_only(path).map_err(describe)?);
     let owner = application::of(&disk).map_err(describe)?;
     if let Some(why) = owner.and_then(|owner| own.refusal(&owner, true)) {
@@ -115,6 +121,10 @@ fn of_survivor(path: &Path, own: &Application, machine: impl StateMachine + 'sta
     }
     let cluster = superblock.identity.cluster;
     let mut found = survivor::read(&disk, cluster, machine, None).map_err(describe)?;
+    let needed = found.state.1.version();
+    if needed > version {
+        return Err(format!("{name} needs version {needed} of the application, not {version}"));
+    }
     if found.meta.position.index.0 == 0 {
         return Err(format!("{name} holds no entries. Use another node's directory, or a backup"));
     }

@@ -92,13 +92,24 @@ impl Plan {
     /// Whether the members are as planned. Fails if the leader has rolled the change back.
     pub fn is_done(&self, status: &ClusterStatus) -> Result<bool, Failure> {
         let is_newer = status.members_version.is_some_and(|version| version > self.version);
+        // Other nodes may have joined meanwhile.
+        let voters = names(status, |member| member.voter);
+        let has_moved = |node| {
+            let votes = self.after.contains(node);
+            self.before.contains(node) == votes || voters.contains(node) == votes
+        };
         let is_done =
-            is_newer && !status.changing && names(status, |member| member.voter) == self.after;
+            is_newer && !status.changing && self.before.iter().chain(&self.after).all(has_moved);
         if !is_done && self.was_taken_back(status) {
             let text = "most of the new voters did not answer, so the change was rolled back";
             return Err(Failure::new(exit::UNAVAILABLE, text));
         }
         Ok(is_done)
+    }
+
+    /// Returns the member that is to become a voter, if there is one.
+    pub(crate) fn new_voter<'a>(&self, status: &'a ClusterStatus) -> Option<&'a MemberStatus> {
+        status.members.iter().find(|member| !member.voter && self.after.contains(&member.name))
     }
 
     /// Whether the leader has given the change up: at least two entries later, the voters are those

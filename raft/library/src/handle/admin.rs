@@ -28,8 +28,9 @@ pub struct Member {
 /// Administration. All of it works on any node. A member is given by its name or its address.
 ///
 /// Membership changes return when they are complete; adding or promoting twice is no error.
-/// They fail after ten seconds without a leader or an answer of the new member.
-/// An error says whether the change may still happen. Dropping the future does not cancel it.
+/// They fail after ten seconds without a leader or an answer of the new member, and after five
+/// minutes without progress. An error says whether the change may still happen. Dropping the future
+/// does not cancel it.
 impl<A> Handle<A> {
     /// Returns the members as this node knows them, without asking another. The list is empty while
     /// there is no [`status`](Self::status).

@@ -35,9 +35,9 @@ async fn a_follower_adds_promotes_and_removes_members() {
         follower.add_learner(&site.address(3)).await.unwrap();
     }
     assert_eq!((read(&learner).await, voters(follower).await), (7, first));
-    learner.promote(&site.address(3)).await.unwrap();
     let voter = newcomer(&mut site).await;
-    follower.add_member(&site.address(4)).await.unwrap();
+    let all = site.members();
+    tokio::try_join!(learner.promote(&all[3]), follower.add_member(&all[4])).unwrap();
     assert_eq!(voters(&voter).await, site.members());
 
     voter.transfer_leadership(Some(&site.address(0))).await.unwrap();

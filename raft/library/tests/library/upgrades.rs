@@ -108,3 +108,13 @@ async fn a_node_stops_at_a_command_that_it_cannot_decode() {
     assert_has(in_time(old[2].ended()).await.unwrap_err(), "cannot decode u64");
     assert_eq!(read(&site.start(2, later::<1>()).await).await, 200);
 }
+
+#[tokio::test]
+async fn an_older_program_does_not_recover_the_directory_of_a_later_one() {
+    let (old, site) = (Site::new(1), Site::new(1));
+    let node = old.start(0, later::<2>()).await;
+    until("the version", async || node.version().filter(|version| *version == 2)).await;
+    drop(node);
+    let refusal = site.place(0, counter().recover(old.data(0))).start().await.unwrap_err();
+    assert_has(refusal, "needs version 2 of the application");
+}
