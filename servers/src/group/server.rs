@@ -78,7 +78,7 @@ pub struct Server<M> {
     comparison: Option<Comparison>,
     /// The commit index when the leader's last snapshot could not be restored.
     unrestored_at: Option<LogIndex>,
-    /// When this node next tries to hand over if it leads with wrong data.
+    /// When this node next tries to hand over if it leads with wrong data or failing snapshots.
     resigns_at: Time,
     /// When this node may next propose a version of the application.
     raises_version_at: Time,

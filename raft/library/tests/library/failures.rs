@@ -10,7 +10,7 @@ use library::batteries::{Batteries, Objects};
 use library::{Config, NoSnapshot, Node, ProposeError, Role};
 
 use self::rig::{Faults, Rig, Tape, read, warned, warning};
-use crate::cluster::{assert_has, in_time, ready, until};
+use crate::cluster::{assert_has, in_time, leader, ready, until};
 
 async fn assert_ended(node: &Node, why: &str) {
     assert_has(in_time(node.ended()).await.unwrap_err(), why);
@@ -216,6 +216,25 @@ async fn a_node_of_the_builder_ends_and_does_not_heal_when_its_machine_fails() {
     rig.faults.set(&[]);
     nodes[0] = rig.site.start(0, builder(0)).await;
     ready(&nodes).await;
+}
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn writes_go_on_while_the_first_leader_cannot_take_snapshots() {
+    let (rig, faults) = (Rig::new(3), [(); 3].map(|()| Faults::default()));
+    let builder = |node: usize| {
+        let faults = faults[node].clone();
+        let builder = Node::builder_of_bytes("tape", move || Tape::new(&faults));
+        builder.memory(64 << 20).snapshot_after(1 << 20).election(Duration::from_secs(2))
+    };
+    let nodes = rig.site.start_all(builder).await;
+    let first = leader(&nodes).await;
+    faults[first].set(&["read error"]);
+    let command = bytes::Bytes::from(format!("a{}", " ".repeat(1 << 20)));
+    for _ in 0..40 {
+        until("a write", async || nodes[first].propose(command.clone()).await.ok()).await;
+    }
+    assert_ne!(leader(&nodes).await, first);
 }
 
 #[tokio::test]

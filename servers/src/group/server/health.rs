@@ -21,6 +21,8 @@ use crate::storage::reread::Found;
 
 /// Time between two attempts of a wrong leader to hand over.
 const RETRY: Micros = Micros(250_000);
+/// The same if it refuses writes because its snapshots fail. Those of the next leader may fail too.
+const RETRY_WITHOUT_SNAPSHOTS: Micros = Micros(10_000_000);
 
 impl<M: StateMachine> Server<M> {
     /// Returns what this node and those that it hears have found out about themselves.
@@ -149,12 +151,15 @@ impl<M: StateMachine> Server<M> {
         self.outbox.tasks.extend(self.rereading.task(self.now));
         self.outbox.tasks.extend(self.snapshots.reread_if_doubted());
         let leads = self.state().role() == Role::Leader;
+        let is_stuck =
+            self.snapshots.failure().is_some() && self.snapshots.is_overdue(self.applier.logged());
         if leads
-            && self.health.withholds_data()
+            && (self.health.withholds_data() || is_stuck)
             && !self.orders.has_hand_over()
             && self.now >= self.resigns_at
         {
-            self.resigns_at = self.now + RETRY;
+            self.resigns_at = self.now
+                + if self.health.withholds_data() { RETRY } else { RETRY_WITHOUT_SNAPSHOTS };
             self.order(Order::HandOver(None));
         }
     }

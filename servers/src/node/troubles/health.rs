@@ -93,7 +93,8 @@ pub(super) fn machine(view: &View<'_>) -> Vec<Finding> {
         ..Finding::new(kind, None, Micros(0))
     };
     let snapshot = machine.snapshot.as_ref().map(|why| {
-        let why = format!("{why}. It tries again, and its log grows meanwhile");
+        let why =
+            format!("{why}. It retries; once its log is too long, it refuses writes as leader");
         finding("snapshot-failed", "take a snapshot", why)
     });
     let digest = machine.digest.as_ref().map(|why| {

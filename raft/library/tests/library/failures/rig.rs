@@ -28,7 +28,7 @@ impl Faults {
     }
 }
 
-/// Keeps the bytes of all commands.
+/// Keeps the bytes of all commands, without their padding of spaces.
 pub struct Tape {
     bytes: Vec<u8>,
     faults: Faults,
@@ -49,7 +49,7 @@ impl Tape {
 impl StateMachine for Tape {
     fn apply(&mut self, _: At, command: &[u8], _: &mut Vec<u8>) {
         self.faults.pass("apply");
-        self.write(command);
+        self.write(command.trim_ascii());
     }
     fn advance(&mut self, _: At) {
         self.faults.pass("advance");
