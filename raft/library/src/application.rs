@@ -38,6 +38,7 @@ pub trait Application: Send + Sized + 'static {
 
     /// Whether equal states have equal digests in all builds and versions. If so, a node that
     /// differs from the majority stops serving and heals. Otherwise it only warns.
+    /// The default [digest](MemoryMachine::digest) changes with each new field, so write your own.
     const STABLE_DIGEST: bool = false;
 
     /// Returns the first version that understands all of a command. The command is refused until

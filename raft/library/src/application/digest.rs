@@ -1,88 +1,167 @@
-//! A digest of any serializable value. It ignores the order within maps and sequences, since equal
-//! hash maps and hash sets serialize in different orders.
+//! A digest of any serializable value. Equal hash maps and hash sets serialize in different orders,
+//! so the order counts only in tuples and in the standard lists.
 
-use std::fmt;
+use std::any::type_name;
 
-use serde::de::{MapAccess, SeqAccess, Visitor};
-use serde::{Deserialize, Deserializer, Serialize};
+use serde::de::value::Error;
+use serde::{Serialize, Serializer, ser};
 use siphasher::sip::SipHasher13;
 
-/// Returns the digest, or zero if the value cannot be serialized. Snapshots report that error.
-pub fn of(value: &impl Serialize) -> u64 {
-    let bytes = rmp_serde::to_vec_named(value).unwrap_or_default();
-    rmp_serde::from_slice(&bytes).map_or(0, |Digest(digest)| digest)
+/// The types that keep their order. To serde, a set is a sequence like these.
+const LISTS: [&str; 3] = ["Vec", "VecDeque", "LinkedList"];
+
+type Hashed = Result<u64, Error>;
+
+pub fn of<T: Serialize + ?Sized>(value: &T) -> Hashed {
+    value.serialize(Hashing)
 }
 
-struct Digest(u64);
-
-/// Hashes bytes. `kind` keeps the values of different types apart.
-fn hash(kind: impl Into<u64>, bytes: &[u8]) -> Digest {
-    Digest(SipHasher13::new_with_keys(kind.into(), 0).hash(bytes))
-}
-
-impl<'de> Deserialize<'de> for Digest {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Digest, D::Error> {
-        deserializer.deserialize_any(Hashing)
-    }
+fn hash(key: u64, bytes: impl AsRef<[u8]>) -> u64 {
+    SipHasher13::new_with_keys(key, 0).hash(bytes.as_ref())
 }
 
 struct Hashing;
 
-impl<'de> Visitor<'de> for Hashing {
-    type Value = Digest;
+/// The digest of a compound value: the sum of its parts, each hashed with its key.
+struct Parts {
+    sum: u64,
+    key: u64,
+    /// The key of a part is its place.
+    is_ordered: bool,
+}
 
-    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("any value")
+impl Parts {
+    fn new(variant: &str, is_ordered: bool) -> Result<Parts, Error> {
+        Ok(Parts { sum: hash(0, variant), key: 0, is_ordered })
     }
 
-    fn visit_unit<E>(self) -> Result<Digest, E> {
-        Ok(hash(b'n', &[]))
+    fn add<T: Serialize + ?Sized>(&mut self, part: &T) -> Result<(), Error> {
+        self.key += u64::from(self.is_ordered);
+        self.sum = self.sum.wrapping_add(hash(self.key, of(part)?.to_le_bytes()));
+        Ok(())
+    }
+}
+
+/// Defines methods of a serializer, each as `name(arguments) = result;`.
+macro_rules! methods {
+    ($result:ty: $($name:ident$(<$generic:ident>)?($($argument:tt: $type:ty),*) = $body:expr;)+) => {
+        $(fn $name$(<$generic: Serialize + ?Sized>)?(self, $($argument: $type),*) -> $result {
+            $body
+        })+
+    };
+}
+
+impl Serializer for Hashing {
+    type Ok = u64;
+    type Error = Error;
+    type SerializeSeq = Parts;
+    type SerializeTuple = Parts;
+    type SerializeTupleStruct = Parts;
+    type SerializeTupleVariant = Parts;
+    type SerializeMap = Parts;
+    type SerializeStruct = Parts;
+    type SerializeStructVariant = Parts;
+
+    methods! { Hashed:
+        serialize_bool(value: bool) = of(&i128::from(value));
+        serialize_i8(value: i8) = of(&i128::from(value));
+        serialize_i16(value: i16) = of(&i128::from(value));
+        serialize_i32(value: i32) = of(&i128::from(value));
+        serialize_i64(value: i64) = of(&i128::from(value));
+        serialize_i128(value: i128) = of(&value.cast_unsigned());
+        serialize_u8(value: u8) = of(&u128::from(value));
+        serialize_u16(value: u16) = of(&u128::from(value));
+        serialize_u32(value: u32) = of(&u128::from(value));
+        serialize_u64(value: u64) = of(&u128::from(value));
+        serialize_u128(value: u128) = Ok(hash(0, value.to_le_bytes()));
+        serialize_f32(value: f32) = of(&f64::from(value));
+        serialize_f64(value: f64) = of(&value.to_bits());
+        serialize_char(value: char) = of(&u128::from(value));
+        serialize_str(value: &str) = Ok(hash(0, value));
+        serialize_bytes(value: &[u8]) = Ok(hash(0, value));
+        serialize_none() = Ok(0);
+        serialize_some<T>(value: &T) = of(&(value,));
+        serialize_unit() = Ok(0);
+        serialize_unit_struct(_: &str) = Ok(0);
+        serialize_unit_variant(_: &str, _: u32, variant: &str) = of(variant);
+        serialize_newtype_struct<T>(_: &str, value: &T) = of(value);
+        serialize_newtype_variant<T>(_: &str, _: u32, variant: &str, value: &T) = of(&(variant, value));
     }
 
-    fn visit_bool<E>(self, value: bool) -> Result<Digest, E> {
-        Ok(hash(b'b', &[value.into()]))
+    methods! { Result<Parts, Error>:
+        serialize_seq(_: Option<usize>) = Parts::new("", false);
+        serialize_tuple(_: usize) = Parts::new("", true);
+        serialize_tuple_struct(_: &str, _: usize) = Parts::new("", true);
+        serialize_tuple_variant(_: &str, _: u32, variant: &str, _: usize) = Parts::new(variant, true);
+        serialize_map(_: Option<usize>) = Parts::new("", false);
+        serialize_struct(_: &str, _: usize) = Parts::new("", false);
+        serialize_struct_variant(_: &str, _: u32, variant: &str, _: usize) = Parts::new(variant, false);
     }
 
-    fn visit_i64<E>(self, value: i64) -> Result<Digest, E> {
-        Ok(hash(b'i', &value.to_le_bytes()))
+    fn collect_seq<I: IntoIterator<Item: Serialize>>(self, elements: I) -> Hashed {
+        let path = type_name::<I>().split('<').next().unwrap_or_default();
+        let is_list = path.starts_with("&[") || LISTS.iter().any(|list| path.ends_with(list));
+        let mut parts = Parts::new("", is_list)?;
+        elements.into_iter().try_for_each(|element| parts.add(&element))?;
+        Ok(parts.sum)
     }
 
-    fn visit_u64<E>(self, value: u64) -> Result<Digest, E> {
-        Ok(hash(b'u', &value.to_le_bytes()))
+    fn is_human_readable(&self) -> bool {
+        false
+    }
+}
+
+/// Implements serde's traits for compound values, whose methods add a part with or without a name.
+macro_rules! compounds {
+    ($($trait:ident::$method:ident($($name:ident)?);)+) => {
+        $(impl ser::$trait for Parts {
+            type Ok = u64;
+            type Error = Error;
+
+            fn $method<T>(&mut self, $($name: &str,)? part: &T) -> Result<(), Error>
+            where
+                T: Serialize + ?Sized,
+            {
+                $(self.key = hash(0, $name);)?
+                self.add(part)
+            }
+
+            fn end(self) -> Hashed {
+                Ok(self.sum)
+            }
+        })+
+    };
+}
+
+compounds! {
+    SerializeSeq::serialize_element();
+    SerializeTuple::serialize_element();
+    SerializeTupleStruct::serialize_field();
+    SerializeTupleVariant::serialize_field();
+    SerializeStruct::serialize_field(name);
+    SerializeStructVariant::serialize_field(name);
+}
+
+impl ser::SerializeMap for Parts {
+    type Ok = u64;
+    type Error = Error;
+
+    fn serialize_key<T: Serialize + ?Sized>(&mut self, key: &T) -> Result<(), Error> {
+        of(key).map(|key| self.key = key)
     }
 
-    fn visit_f64<E>(self, value: f64) -> Result<Digest, E> {
-        Ok(hash(b'f', &value.to_le_bytes()))
+    fn serialize_value<T: Serialize + ?Sized>(&mut self, value: &T) -> Result<(), Error> {
+        self.add(value)
     }
 
-    fn visit_str<E>(self, value: &str) -> Result<Digest, E> {
-        Ok(hash(b's', value.as_bytes()))
-    }
-
-    fn visit_bytes<E>(self, value: &[u8]) -> Result<Digest, E> {
-        Ok(hash(b'x', value))
-    }
-
-    fn visit_seq<A: SeqAccess<'de>>(self, mut elements: A) -> Result<Digest, A::Error> {
-        let mut sum = 0_u64;
-        while let Some(Digest(element)) = elements.next_element()? {
-            sum = sum.wrapping_add(element);
-        }
-        Ok(hash(b'[', &sum.to_le_bytes()))
-    }
-
-    fn visit_map<A: MapAccess<'de>>(self, mut entries: A) -> Result<Digest, A::Error> {
-        let mut sum = 0_u64;
-        while let Some((Digest(key), Digest(value))) = entries.next_entry()? {
-            sum = sum.wrapping_add(hash(key, &value.to_le_bytes()).0);
-        }
-        Ok(hash(b'{', &sum.to_le_bytes()))
+    fn end(self) -> Hashed {
+        Ok(self.sum)
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use std::collections::{BTreeSet, HashMap, HashSet};
+    use std::collections::{HashMap, HashSet, VecDeque};
 
     use super::of;
 
@@ -95,23 +174,14 @@ mod tests {
 
     #[test]
     fn different_values_have_different_digests() {
-        let digests = [
-            0,
-            of(&None::<u8>),
-            of(&false),
-            of(&0),
-            of(&-1),
-            of(&u64::MAX),
-            of(&u128::MAX),
-            of(&0.5_f32),
-            of(&'a'),
-            of(&Ok::<u8, u8>(1)),
-            of(&Err::<u8, u8>(1)),
-            of(&[[1, 2], [3, 4]]),
-            of(&[[1, 4], [3, 2]]),
-            of(&HashMap::from([("a", 1), ("b", 2)])),
-            of(&HashMap::from([("a", 2), ("b", 1)])),
-        ];
-        assert_eq!(BTreeSet::from(digests).len(), digests.len());
+        assert_ne!(of(&Some(None::<u8>)), of(&None::<Option<u8>>));
+        assert_ne!(of(&Ok::<u8, u8>(1)), of(&Err::<u8, u8>(1)));
+        assert_ne!(of(&(1..2)), of(&(0..3)));
+        assert_ne!(of(&(100, 0)), of(&(0, 100)));
+        assert_ne!(of(&vec![1, 2]), of(&vec![2, 1]));
+        assert_ne!(of(&[1, 2][..]), of(&[2, 1][..]));
+        assert_ne!(of(&VecDeque::from([1, 2])), of(&VecDeque::from([2, 1])));
+        assert_ne!(of(&HashSet::from([1, 4])), of(&HashSet::from([2, 3])));
+        assert_ne!(of(&HashMap::from([(1, 1), (2, 2)])), of(&HashMap::from([(1, 2), (2, 1)])));
     }
 }

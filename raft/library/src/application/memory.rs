@@ -33,9 +33,9 @@ pub trait MemoryMachine: Application + Clone + Serialize + DeserializeOwned {
     fn query(&self, query: Self::Query) -> Self::Answer;
 
     /// Returns a number by which the nodes compare their states. By default it covers all that is
-    /// serialized, except the order within collections.
+    /// serialized, except the order within maps and sets.
     fn digest(&self) -> u64 {
-        digest::of(self)
+        digest::of(self).expect("the state can be serialized")
     }
 }
 
