@@ -3,6 +3,7 @@
 
 step "lints with other features"
 cargo clippy --workspace --all-targets --features raft/grpc -- -D warnings
+for features in "" tls http config; do cargo clippy -p raft-library --features "$features" -- -D warnings; done
 cargo clippy -p raft --no-default-features -- -D warnings
 cargo clippy -p raft --no-default-features --features program -- -D warnings
 RUSTDOCFLAGS="-D warnings" cargo doc --workspace --no-deps --lib --features raft/grpc
