@@ -11,3 +11,6 @@ defer step "300 seeds of the simulator"
 defer target/seeds/simulate --seeds 1..301
 defer step "100 seeds of each profile"
 defer target/seeds/simulate --profile all
+defer step "100 seeds with a machine on disk, and 10 of each profile"
+defer target/seeds/simulate --on-disk
+defer target/seeds/simulate --on-disk --profile all --seeds 1..11

@@ -5,7 +5,7 @@
 //! - [`counts`]: a counter that must not lose an increment while nodes are killed;
 //! - [`changes`]: members that come, go and are replaced while clients write;
 //! - [`every_command`], [`same_data`]: load and check for upgrades of a running cluster;
-//! - [`keys`]: the key-value store in the simulator;
+//! - [`keys`]: the key-value store in the simulator; [`subject`]: that or a machine on disk;
 //! - [`defects`]: known defects, seeded to check that tests find them;
 //! - [`cluster_options`], [`command_line`], [`folder`], [`program`]: what the tools have in common.
 
@@ -31,3 +31,4 @@ pub mod keys;
 pub mod program;
 #[cfg(feature = "processes")]
 pub mod same_data;
+pub mod subject;

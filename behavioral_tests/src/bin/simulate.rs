@@ -9,10 +9,10 @@ use std::process::{Command, ExitCode};
 use std::time::Instant;
 
 use behavioral_tests::command_line;
-use behavioral_tests::keys::Keys;
+use behavioral_tests::subject::Subject;
 use library::simulation::{
-    Checked, Failed, FailedSeed, Failure, Kind, Named, Plan, Profile, Report, Seeds, Tally, kinds,
-    nodes, run_traced, running, shrink, take_trace,
+    Checked, Failed, FailedSeed, Kind, Named, Plan, Profile, Report, Seeds, Tally, kinds, nodes,
+    running, shrink, take_trace,
 };
 use structopt::StructOpt;
 use structopt::clap::AppSettings;
@@ -42,6 +42,9 @@ struct Options {
     /// Runs the seeds with each of these profiles, or with `all`
     #[structopt(long, value_name = "NAME,...", parse(try_from_str = profiles))]
     profile: Option<Profiles>,
+    /// Runs a small state machine on disk instead of the store
+    #[structopt(long)]
+    on_disk: bool,
     /// Number of inputs for the servers of each cluster [default: 20000, with a profile 5000]
     #[structopt(long, value_name = "N")]
     steps: Option<u64>,
@@ -101,19 +104,20 @@ fn seed(text: &str) -> Result<u64, String> {
 fn main() -> ExitCode {
     let options: Options = command_line::read();
     let (is_alone, counts) = (options.seed.is_some(), options.count);
-    let profiles = options.profile.clone();
+    let (profiles, on_disk) = (options.profile.clone(), options.on_disk);
     let seeds = options.seeds();
     let mut passes = true;
     for profile in profiles.map_or(vec![None], |all| all.into_iter().map(Some).collect()) {
         profile.inspect(|profile| println!("{:<12}{}", "profile", profile.name()));
-        passes &= if counts { count(&seeds, profile) } else { simulate(&seeds, profile, is_alone) };
+        let subject = Subject { on_disk, profile };
+        passes &= if counts { count(&seeds, subject) } else { simulate(&seeds, subject, is_alone) };
     }
     if passes { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
 /// Prints the violation of each seed that fails. Returns whether all passed.
-fn count(seeds: &Seeds, profile: Option<Profile>) -> bool {
-    let violations = seeds.range.clone().filter_map(|seed| run_alone(&seeds.plan(seed), profile));
+fn count(seeds: &Seeds, subject: Subject) -> bool {
+    let violations = seeds.range.clone().filter_map(|seed| run_alone(&seeds.plan(seed), subject));
     let failed = violations.inspect(|violation| println!("{violation}")).count();
     println!("{failed} of {} seeds failed", seeds.range.end - seeds.range.start);
     failed == 0
@@ -121,11 +125,11 @@ fn count(seeds: &Seeds, profile: Option<Profile>) -> bool {
 
 /// Runs the seeds and prints the result. If `is_alone`, prints the last events of the only seed,
 /// too. Returns whether all passed.
-fn simulate(seeds: &Seeds, profile: Option<Profile>, is_alone: bool) -> bool {
+fn simulate(seeds: &Seeds, subject: Subject, is_alone: bool) -> bool {
     let shrinking = seeds.shrinking;
-    std::panic::set_hook(Box::new(move |panic| on_panic(&panic.to_string(), profile, shrinking)));
+    std::panic::set_hook(Box::new(move |panic| on_panic(&panic.to_string(), subject, shrinking)));
     let begun = Instant::now();
-    let (report, failed) = match seeds.run(|| Keys::new(profile)) {
+    let (report, failed) = match subject.run(seeds) {
         Ok(report) => (Some(report), None),
         Err(Failed::Missed(names, report)) => {
             (Some((*report).clone()), Some(Failed::Missed(names, report)))
@@ -134,7 +138,7 @@ fn simulate(seeds: &Seeds, profile: Option<Profile>, is_alone: bool) -> bool {
     };
     if let Some(report) = report {
         if is_alone && shrinking {
-            print_trace(seeds, profile);
+            print_trace(seeds, subject);
         }
         print_report(seeds, &report, begun.elapsed().as_secs_f64());
         if failed.is_none() && !is_alone && is_inconclusive(report.judged) {
@@ -145,7 +149,7 @@ fn simulate(seeds: &Seeds, profile: Option<Profile>, is_alone: bool) -> bool {
     let Some(failed) = failed else { return true };
     println!("\n{failed}");
     if let Failed::Seed(failed) = failed {
-        print_commands(&failed, profile);
+        print_commands(&failed, subject);
     }
     false
 }
@@ -158,23 +162,23 @@ fn is_inconclusive(Checked { good, undecided }: Checked) -> bool {
 }
 
 /// Repeats a seed that has passed, and prints its last events.
-fn print_trace(seeds: &Seeds, profile: Option<Profile>) {
+fn print_trace(seeds: &Seeds, subject: Subject) {
     let plan = seeds.plan(seeds.range.start);
-    if run_traced(Keys::new(profile), &plan).is_ok() {
+    if subject.trace(&plan) {
         take_trace().iter().for_each(|line| println!("{line}"));
     }
 }
 
 /// The options that repeat a plan.
-fn options_of(plan: &Plan, profile: Option<Profile>) -> String {
-    profile.map_or(plan.to_string(), |profile| format!("--profile {} {plan}", profile.name()))
+fn options_of(plan: &Plan, subject: Subject) -> String {
+    [subject.options(), vec![&plan.to_string()]].concat().join(" ")
 }
 
-fn print_commands(failed: &FailedSeed, profile: Option<Profile>) {
+fn print_commands(failed: &FailedSeed, subject: Subject) {
     let command = "cargo run --release -p behavioral_tests --bin simulate --";
-    println!("\nrepeat:  {command} {}", options_of(&failed.plan, profile));
+    println!("\nrepeat:  {command} {}", options_of(&failed.plan, subject));
     if failed.smaller != failed.plan {
-        println!("smaller: {command} {}", options_of(&failed.smaller, profile));
+        println!("smaller: {command} {}", options_of(&failed.smaller, subject));
     }
 }
 
@@ -186,31 +190,31 @@ thread_local! {
 /// Reports a failed assertion of the program as a failed seed. As panics end the process in a
 /// release, the plan is repeated before that with a trace, on another thread, and smaller plans run
 /// in processes of their own.
-fn on_panic(panic: &str, profile: Option<Profile>, shrinking: bool) {
+fn on_panic(panic: &str, subject: Subject, shrinking: bool) {
     let Some(plan) = REPEATED.take() else {
         let Some(plan) = running() else { return eprintln!("{panic}") };
         let repeated = plan.clone();
         let again = std::thread::spawn(move || {
             REPEATED.set(Some(repeated.clone()));
-            run_traced(Keys::new(profile), &repeated).is_ok()
+            subject.trace(&repeated)
         });
         drop(again.join());
         return eprintln!("{plan} did not fail again: {panic}");
     };
-    let failure = Failure::untold(format!("assert: {panic}"), Keys::new(profile), &plan);
-    let fails = |plan: &Plan| run_alone(plan, profile).is_some();
+    let failure = subject.untold(format!("assert: {panic}"), &plan);
+    let fails = |plan: &Plan| run_alone(plan, subject).is_some();
     let smaller = if shrinking { shrink(&plan, fails) } else { plan.clone() };
     let failed = FailedSeed { plan, failure, smaller };
     println!("\n{failed}");
-    print_commands(&failed, profile);
+    print_commands(&failed, subject);
     std::process::exit(1);
 }
 
 /// Runs a plan in a process of its own. Returns the line with its violation, if it fails.
-fn run_alone(plan: &Plan, profile: Option<Profile>) -> Option<String> {
+fn run_alone(plan: &Plan, subject: Subject) -> Option<String> {
     let program = std::env::current_exe().expect("the program's own path");
     let mut command = Command::new(program);
-    command.args(options_of(plan, profile).split_whitespace()).arg("--brief");
+    command.args(options_of(plan, subject).split_whitespace()).arg("--brief");
     let output = command.output().expect("the program starts");
     let text = String::from_utf8_lossy(&output.stdout);
     let line = text.lines().find(|line| line.starts_with("seed ")).map(str::to_owned);

@@ -15,6 +15,7 @@ use library::simulation::{Named, Profile};
 
 use super::verdict::{self, Ended, Verdict};
 use super::workspace::{Workspace, package_of};
+use crate::subject::Subject;
 
 /// Maximum run time of a detector. It is killed after that. Beside other work, it may get little of
 /// a processor.
@@ -25,12 +26,12 @@ const LOOK: Duration = Duration::from_millis(5);
 /// The test or simulation that must find a defect.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Detector {
-    /// `simulate [PROFILE] within N seeds`: seeds 1 to N of the simulator.
+    /// `simulate [on-disk] [PROFILE] within N seeds`: seeds 1 to N of the simulator.
     Simulate {
         /// Number of seeds.
         seeds: u64,
-        /// Their profile.
-        profile: Option<Profile>,
+        /// Their machine and profile.
+        subject: Subject,
     },
     /// `cargo test -p PACKAGE --test TARGET NAME`: where random search misses the defect.
     Test {
@@ -47,11 +48,15 @@ impl FromStr for Detector {
     fn from_str(text: &str) -> Result<Detector> {
         let words: Vec<&str> = text.split_whitespace().collect();
         match words[..] {
-            ["simulate", ref profile @ .., "within", seeds, "seeds"] if profile.len() <= 1 => {
-                let named =
-                    |name: &&str| Profile::by_name(name).context(format!("{name} is no profile"));
+            ["simulate", ref named @ .., "within", seeds, "seeds"] => {
+                let on_disk = named.first() == Some(&"on-disk");
+                let name =
+                    Some(named[usize::from(on_disk)..].join(" ")).filter(|it| !it.is_empty());
+                let profile = name
+                    .map(|it| Profile::by_name(&it).context(format!("{it} is no profile")))
+                    .transpose()?;
                 let seeds = seeds.parse().with_context(|| format!("{seeds} is no number"))?;
-                Ok(Detector::Simulate { seeds, profile: profile.first().map(named).transpose()? })
+                Ok(Detector::Simulate { seeds, subject: Subject { on_disk, profile } })
             }
             ["cargo", "test", "-p", package, "--test", target, name]
                 if package == package_of(target) =>
@@ -59,7 +64,7 @@ impl FromStr for Detector {
                 Ok(Detector::Test { target: target.to_owned(), name: name.to_owned() })
             }
             _ => bail!(
-                "{text:?} is neither `simulate [PROFILE] within N seeds` nor \
+                "{text:?} is neither `simulate [on-disk] [PROFILE] within N seeds` nor \
                  `cargo test -p PACKAGE --test TARGET NAME`"
             ),
         }
@@ -69,11 +74,14 @@ impl FromStr for Detector {
 impl fmt::Display for Detector {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Detector::Simulate { seeds, profile: None } => {
-                write!(f, "simulate within {seeds} seeds")
-            }
-            Detector::Simulate { seeds, profile: Some(profile) } => {
-                write!(f, "simulate {} within {seeds} seeds", profile.name())
+            Detector::Simulate { seeds, subject } => {
+                let words = [
+                    Some("simulate"),
+                    subject.on_disk.then_some("on-disk"),
+                    subject.profile.map(Profile::name),
+                ];
+                words.iter().flatten().try_for_each(|word| write!(f, "{word} "))?;
+                write!(f, "within {seeds} seeds")
             }
             Detector::Test { target, name } => {
                 write!(f, "cargo test -p {} --test {target} {name}", package_of(target))
@@ -91,8 +99,8 @@ impl Detector {
     pub fn run(&self, workspace: &Workspace, output: &str) -> Result<Verdict> {
         let output = workspace.output(output)?;
         match self {
-            Detector::Simulate { seeds, profile } => {
-                let command = simulation(workspace, *profile, &(1..seeds + 1))?;
+            Detector::Simulate { seeds, subject } => {
+                let command = simulation(workspace, *subject, &(1..seeds + 1))?;
                 Ok(verdict::of_simulation(&end_of(command, &output)?))
             }
             Detector::Test { target, name } => {
@@ -112,11 +120,11 @@ impl Detector {
 /// If the copy does not compile, or the simulator itself fails.
 pub fn hits(
     workspace: &Workspace,
-    profile: Option<Profile>,
+    subject: Subject,
     seeds: &Range<u64>,
     output: &str,
 ) -> Result<usize> {
-    let mut command = simulation(workspace, profile, seeds)?;
+    let mut command = simulation(workspace, subject, seeds)?;
     command.arg("--count");
     let ended = end_of(command, &workspace.output(output)?)?;
     if let Verdict::Broken(why) = verdict::of_simulation(&ended) {
@@ -125,14 +133,10 @@ pub fn hits(
     Ok(ended.output.lines().filter_map(verdict::failed_seed).count())
 }
 
-fn simulation(
-    workspace: &Workspace,
-    profile: Option<Profile>,
-    seeds: &Range<u64>,
-) -> Result<Command> {
+fn simulation(workspace: &Workspace, subject: Subject, seeds: &Range<u64>) -> Result<Command> {
     let mut command = Command::new(workspace.simulator()?);
     command.args(["--brief", "--seeds", &format!("{seeds:?}")]);
-    command.args(profile.iter().flat_map(|profile| ["--profile", profile.name()]));
+    command.args(subject.options());
     Ok(command)
 }
 

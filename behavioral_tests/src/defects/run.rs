@@ -11,6 +11,7 @@ use super::detector::hits;
 use super::verdict::Verdict;
 use super::workspace::Workspace;
 use super::{Defect, Detector};
+use crate::subject::Subject;
 
 /// Minimum number of hits in 100 seeds for a defect that a profile must find.
 const MIN_HITS: usize = 5;
@@ -32,9 +33,9 @@ pub struct Tally {
 /// # Errors
 /// If a detector does not pass.
 pub fn check_healthy(workspace: &Workspace, defects: &[Defect], seeds: u64) -> Result<()> {
-    let simulation = Detector::Simulate { seeds, profile: None };
+    let simulation = Detector::Simulate { seeds, subject: Subject::default() };
     let of_defect = |defect: &Defect| match &defect.detector {
-        Detector::Simulate { profile, .. } => Detector::Simulate { seeds, profile: *profile },
+        Detector::Simulate { subject, .. } => Detector::Simulate { seeds, subject: *subject },
         test @ Detector::Test { .. } => test.clone(),
     };
     let detectors: BTreeSet<Detector> = defects.iter().map(of_defect).chain([simulation]).collect();
@@ -95,21 +96,21 @@ pub fn run(workspace: &Workspace, defects: &[Defect]) -> Tally {
 pub fn measure(workspace: &Workspace, defects: &[Defect], first: u32) -> Result<bool> {
     let seeds = u64::from(first)..u64::from(first) + 100;
     let measured = defects.iter().filter_map(|defect| match defect.detector {
-        Detector::Simulate { profile, .. } => Some((defect, profile?)),
+        Detector::Simulate { subject, .. } => Some((defect, subject, subject.profile?)),
         Detector::Test { .. } => None,
     });
-    let profiles = BTreeSet::from_iter(measured.clone().map(|(_, profile)| profile));
+    let profiles =
+        BTreeSet::from_iter(measured.clone().map(|(_, subject, profile)| (subject, profile)));
     ensure!(!profiles.is_empty(), "no profile must find any of these defects");
-    for profile in profiles {
-        let failed = hits(workspace, Some(profile), &seeds, "without-a-defect")?;
+    for (subject, profile) in profiles {
+        let failed = hits(workspace, subject, &seeds, "without-a-defect")?;
         ensure!(failed == 0, "without any defect, {failed} seeds of {} fail", profile.name());
     }
     println!("{:<38} {:<12} hits in seeds {seeds:?}", "defect", "profile");
     let mut suffice = true;
-    for (defect, profile) in measured {
-        let found = workspace
-            .seed(defect)
-            .and_then(|()| hits(workspace, Some(profile), &seeds, &defect.name));
+    for (defect, subject, profile) in measured {
+        let found =
+            workspace.seed(defect).and_then(|()| hits(workspace, subject, &seeds, &defect.name));
         workspace.mend(defect)?;
         let found = found?;
         println!("{:<38} {:<12} {found}", defect.name, profile.name());

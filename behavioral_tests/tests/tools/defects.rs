@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 use behavioral_tests::defects::selection::{Selection, rotation};
 use behavioral_tests::defects::verdict::{Ended, Verdict, of_simulation, of_test};
 use behavioral_tests::defects::{Defect, Detector, load, not_yet, parse_not_yet};
+use behavioral_tests::subject::Subject;
 
 fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("a workspace").to_owned()
@@ -89,7 +90,7 @@ fn a_defect_is_read_from_its_file() {
     let defect = Defect::parse("term", GOOD).unwrap();
     assert_eq!(defect.summary, "The term is not kept. Over two lines.");
     assert_eq!(defect.rule, "paper, Figure 2");
-    assert_eq!(defect.detector, Detector::Simulate { seeds: 50, profile: None });
+    assert_eq!(defect.detector, Detector::Simulate { seeds: 50, subject: Subject::default() });
     assert_eq!(defect.files().collect::<Vec<_>>(), ["states/src/one.rs"]);
     let test: Detector = "cargo test -p unit_tests --test paper figure_7".parse().unwrap();
     let expected = Detector::Test { target: "paper".to_owned(), name: "figure_7".to_owned() };

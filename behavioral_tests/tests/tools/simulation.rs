@@ -1,6 +1,7 @@
 //! Runs a few seeds of the simulator with `cargo test`. The program `simulate` runs any number.
 
 use behavioral_tests::keys::Keys;
+use behavioral_tests::subject::Subject;
 use library::simulation::{BATCH, Failed, Kind, Mark, Named, Plan, Profile, Report, Seeds};
 
 /// Number of inputs that the servers of each seed take.
@@ -34,6 +35,16 @@ fn two_seeds_of_each_profile_hold() {
         let total = total.unwrap_or_else(|failed| panic!("{failed}--profile {}", profile.name()));
         assert!(!total.faults.extra().is_empty(), "{profile:?}: {total:?}");
     }
+}
+
+#[test]
+fn a_seed_with_a_machine_on_disk_holds_and_always_does_the_same() {
+    let seeds = Seeds { steps: Profile::STEPS, ..Seeds::new(1..3) };
+    let subject = Subject { on_disk: true, profile: Some(Profile::EmptyNodes) };
+    let run = || subject.run(&seeds).unwrap_or_else(|failed| panic!("{failed}"));
+    let first = run();
+    assert!(first.coverage.of(Mark::SnapshotInstalled) > 0, "{first:?}");
+    assert_eq!(first, run());
 }
 
 #[test]

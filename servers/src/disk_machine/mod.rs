@@ -1,4 +1,4 @@
-//! State machines on disk ("State machines on disk" in `docs/internals/design.md`). Such a machine
+//! State machines on disk (`docs/internals/disk-machines.md`). Such a machine
 //! keeps a database in a subdirectory of the data directory, and stores a note with each commit. In
 //! place of snapshots the node writes checkpoints, which hold the sessions and name that directory.
 //!

@@ -1,4 +1,4 @@
-//! The notes in a database, and the decision whether it belongs to a log. No I/O decides anything.
+//! The notes in a database, and the decision whether it belongs to a log.
 //!
 //! ```text
 //! little-endian: CRC32C of the rest u32 · version u8 · cluster u64 · node u64
@@ -166,6 +166,12 @@ pub(super) fn check(
     }
     next.close(position, time);
     Ok((next, replies))
+}
+
+/// Returns whether the notes of an export, if it has any, end at this entry.
+pub(super) fn end_at(notes: &[Vec<u8>], position: LogPosition, time: LogTime) -> bool {
+    let records = notes.iter().filter_map(|note| Record::decode(note).ok());
+    records.map(|it| (it.position, it.time)).max().is_none_or(|last| last == (position, time))
 }
 
 #[cfg(test)]

@@ -21,6 +21,9 @@ use crate::storage::{self, Damage, Disk, OpenError, Wal, WalError};
 /// What a machine on disk expects of a snapshot or a data directory.
 pub(super) const ON_DISK: &str = "the data of a state machine on disk, not of one in memory";
 
+const WRONG_EXPORT: &str = "the leader's export does not show the snapshot's last entry: its \
+                            database was replaced, or its views show later changes";
+
 /// Where a start gets its database.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Plan {
@@ -134,6 +137,10 @@ impl OnDisk {
             if export.is_some() { "import a snapshot into" } else { "create a database in" };
         let failed = |error| WalError::new(directory.display().to_string(), action, error);
         let created = self.engine.create(&directory, export).and_then(|mut database| {
+            // The first database can only come from a backup, whose position was moved.
+            if !directory.ends_with(FIRST) && !notes::end_at(&database.notes()?, log.base(), time) {
+                return Err(io::Error::other(WRONG_EXPORT));
+            }
             // This also deletes the notes of the node that made the export.
             Record::first(cluster, node, log.base(), time)
                 .store(&mut *database, LogIndex(u64::MAX))?;
@@ -303,11 +310,13 @@ pub(crate) fn open_copy(
     })
 }
 
-/// Returns the name of the directory in which a start from this snapshot expects a database.
-pub fn directory_of(disk: &impl Disk, snapshot: Option<&SnapshotMeta>) -> Option<String> {
+/// Returns the name of the directory in which the next start expects a database, and whether
+/// anything is there. Only the state machine can tell more.
+pub fn directory_of(disk: &impl Disk) -> Option<(String, bool)> {
     list(disk).ok()?.iter().find(|name| *name == MARKER)?;
-    let position = snapshot.map_or(LogPosition::ZERO, |meta| meta.position);
-    let contents =
-        base(disk, storage::cluster_of(disk)?, position, &mut Sessions::default()).ok()?;
-    contents.map_or(Some(FIRST.to_owned()), |contents| contents.directory)
+    let newest = storage::inspect(disk).ok()?.snapshot.map_or(LogPosition::ZERO, |it| it.position);
+    let contents = base(disk, storage::cluster_of(disk)?, newest, &mut Sessions::default()).ok()?;
+    let name = contents.map_or(Some(FIRST.to_owned()), |contents| contents.directory)?;
+    let is_there = !machine::is_empty(&disk.path(&name)).ok()?;
+    Some((name, is_there))
 }

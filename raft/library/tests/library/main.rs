@@ -8,5 +8,6 @@ mod footprint;
 mod handle;
 mod lifecycle;
 mod migration;
+mod on_disk;
 mod settings;
 mod upgrades;

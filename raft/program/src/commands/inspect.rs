@@ -8,6 +8,7 @@ use console::text;
 use console::{logging, print};
 use jiff::Timestamp;
 use messages::{Entry, Item, Membership, NodeId, Payload, Term, split_origin};
+use servers::disk_machine;
 use servers::storage::application::Application;
 use servers::storage::{self, FolderDisk, Inspection, OpenError, Reach, Superblock, Verdict};
 use states::WallTime;
@@ -70,6 +71,16 @@ pub fn inspect(options: options::Inspect) -> anyhow::Result<()> {
     for segment in &inspection.segments {
         let (file, used, length) = (&segment.file, segment.used, segment.length);
         print::line(format_args!("file {file}: {used} of {length} bytes used"))?;
+    }
+    if let Some((name, is_there)) = disk_machine::directory_of(&disk) {
+        if !is_there && !matches!(inspection.verdict, Verdict::Damaged(_)) {
+            let missing =
+                format!("the database in {} is missing", options.folder.join(name).display());
+            return Err(Failure::new(exit::DATA, missing).into());
+        }
+        print::line(format_args!(
+            "database {name}: not checked, as only its application can read it"
+        ))?;
     }
     conclude(inspection)
 }

@@ -46,7 +46,7 @@ pub(crate) fn sync_tree(directory: &Path) -> io::Result<()> {
 }
 
 /// Copies a directory, if it exists. The copies can be written even if the originals cannot.
-pub fn copy_tree(from: &Path, to: &Path) -> io::Result<()> {
+pub(crate) fn copy_tree(from: &Path, to: &Path) -> io::Result<()> {
     if !from.try_exists()? {
         return Ok(());
     }
