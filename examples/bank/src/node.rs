@@ -46,6 +46,7 @@ pub async fn serve<const VERSION: u32>(
     address: &str,
     members: &[&str],
 ) -> Result<(), Box<dyn Error>> {
+    env_logger::init();
     let builder = Node::builder_on_disk::<Bank<VERSION>>("bank");
     let node = builder.data(data).address(address).members(members.to_vec()).start().await?;
     let listener = UnixListener::bind(data.with_extension("socket"))?;

@@ -15,6 +15,7 @@ use store::{Command, Query, Store};
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    env_logger::init_from_env(env_logger::Env::new().default_filter_or("warn"));
     let [_, http, data, address, members @ ..] = &Vec::from_iter(std::env::args())[..] else {
         return Err("usage: http-kv HTTP_ADDRESS DIRECTORY ADDRESS MEMBER...".into());
     };

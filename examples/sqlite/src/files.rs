@@ -30,7 +30,8 @@ const FRAME_SIZE: u64 = 24 + PAGE_SIZE;
 
 /// A checkpoint is attempted whenever the WAL has grown by this size.
 const CHECKPOINT_BYTES: u64 = 8 << 20;
-/// Beyond this size of the WAL, long queries are interrupted and checkpoints wait for readers.
+/// When the WAL passes a multiple of this size, all long queries are interrupted at once, and the
+/// checkpoint waits for them. Otherwise queries that overlap would let it grow for ever.
 const WAL_LIMIT: u64 = 64 << 20;
 const READER_WAIT: Duration = Duration::from_millis(100);
 
@@ -41,7 +42,8 @@ pub struct Files {
     database: Arc<File>,
     wal: Arc<File>,
     inodes: [u64; 2],
-    next_checkpoint: u64,
+    /// The size of the WAL when a checkpoint was last considered.
+    wal_size: u64,
     starts_generation: bool,
 }
 
@@ -86,7 +88,7 @@ impl Files {
             inodes: [database.metadata()?.ino(), wal.metadata()?.ino()],
             database,
             wal,
-            next_checkpoint: CHECKPOINT_BYTES,
+            wal_size: 0,
             starts_generation: checkpoint(&connection, "NOOP")? == 0,
         };
         Ok((connection, files))
@@ -100,16 +102,20 @@ impl Files {
         Ok(())
     }
 
-    pub fn after_commit(&mut self, connection: &Connection) -> Result<(), Error> {
+    pub fn checkpoint_if_due(&mut self, connection: &Connection) -> Result<(), Error> {
         self.size_if_in_place(DATABASE, self.inodes[0])?;
         let wal_size = self.size_if_in_place(WAL, self.inodes[1])?;
-        if wal_size <= CHECKPOINT_BYTES {
-            self.next_checkpoint = CHECKPOINT_BYTES;
-        } else if wal_size > self.next_checkpoint {
-            let mode = if wal_size > WAL_LIMIT { "TRUNCATE" } else { "PASSIVE" };
-            self.starts_generation = checkpoint(connection, mode)? == 0;
-            self.next_checkpoint = self.wal.metadata()?.len() + CHECKPOINT_BYTES;
+        let has_views = Arc::strong_count(&self.database) > 1;
+        if has_views {
+            return Ok(());
         }
+        let has_passed = |step: u64| wal_size.div_ceil(step) > self.wal_size.div_ceil(step).max(1);
+        if has_passed(CHECKPOINT_BYTES) {
+            let mode = if has_passed(WAL_LIMIT) { "TRUNCATE" } else { "PASSIVE" };
+            self.starts_generation = checkpoint(connection, mode)? == 0;
+        }
+        // After a complete checkpoint, the next commit starts the WAL again and cuts the file.
+        self.wal_size = if self.starts_generation { 0 } else { wal_size };
         Ok(())
     }
 
@@ -228,7 +234,7 @@ pub fn open_reader(directory: &Path) -> rusqlite::Result<Connection> {
 /// Returns a test of whether a reader that starts now has let the WAL grow too much.
 pub fn wal_overflow_check(directory: &Path) -> impl Fn() -> bool + use<> {
     let wal = directory.join(WAL);
-    let limit = WAL_LIMIT.max(size(&wal));
+    let limit = size(&wal).max(1).next_multiple_of(WAL_LIMIT);
     move || size(&wal) > limit
 }
 

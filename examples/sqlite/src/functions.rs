@@ -1,5 +1,8 @@
 //! Replaces the SQL functions whose results would differ between nodes. An authorizer could not
 //! forbid them instead, because it does not see the calls in column defaults.
+//!
+//! A replacement must be valid only where the original is, and with the same number of arguments.
+//! Otherwise it could get into a schema that other connections cannot load.
 
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{SystemTime, UNIX_EPOCH};
@@ -9,27 +12,29 @@ use rusqlite::{Connection, Error, Result, params_from_iter};
 
 use crate::Value;
 
-/// The name, the built-in function that computes it, and the position of its time argument.
-const TIME_FUNCTIONS: [(&str, &str, usize); 10] = [
-    ("current_date", "date", 0),
-    ("current_time", "time", 0),
-    ("current_timestamp", "datetime", 0),
-    ("date", "date", 0),
-    ("datetime", "datetime", 0),
-    ("julianday", "julianday", 0),
-    ("strftime", "strftime", 1),
-    ("time", "time", 0),
-    ("timediff", "timediff", 0),
-    ("unixepoch", "unixepoch", 0),
+/// The name, the number of arguments, and the built-in function that computes it.
+const TIME_FUNCTIONS: [(&str, i32, &str); 10] = [
+    ("current_date", 0, "date"),
+    ("current_time", 0, "time"),
+    ("current_timestamp", 0, "datetime"),
+    ("date", ANY, "date"),
+    ("datetime", ANY, "datetime"),
+    ("julianday", ANY, "julianday"),
+    ("strftime", ANY, "strftime"),
+    ("time", ANY, "time"),
+    ("timediff", 2, "timediff"),
+    ("unixepoch", ANY, "unixepoch"),
 ];
+const ANY: i32 = -1;
 
 /// These depend on the connection's history, on addresses in memory, or on the C compiler.
-const FORBIDDEN: [&str; 5] = [
-    "fts3_tokenizer",
-    "fts5_locale",
-    "sqlite_compileoption_get",
-    "sqlite_compileoption_used",
-    "total_changes",
+const FORBIDDEN: [(&str, i32); 6] = [
+    ("fts3_tokenizer", 1),
+    ("fts3_tokenizer", 2),
+    ("fts5_locale", 2),
+    ("sqlite_compileoption_get", 1),
+    ("sqlite_compileoption_used", 1),
+    ("total_changes", 0),
 ];
 
 /// All that the replaced functions depend on.
@@ -52,13 +57,13 @@ impl Functions {
         this.add(connection, "changes", 0, |inputs, _| Ok(inputs.changes.cast_signed().into()))?;
         this.add(connection, "random", 0, |inputs, _| Ok(inputs.random().into()))?;
         this.add(connection, "randomblob", 1, |inputs, call| inputs.random_blob(call.get(0)?))?;
-        for (name, function, at) in TIME_FUNCTIONS {
-            this.add(connection, name, -1, move |inputs, call| inputs.time(function, at, call))?;
+        for (name, arity, function) in TIME_FUNCTIONS {
+            this.add(connection, name, arity, move |inputs, call| inputs.time(function, call))?;
         }
-        for name in FORBIDDEN {
-            for arity in [-1, 1, 2] {
-                this.add(connection, name, arity, move |_, _| Err(differs(name)))?;
-            }
+        for (name, arity) in FORBIDDEN {
+            let flags = FunctionFlags::SQLITE_UTF8 | FunctionFlags::SQLITE_DIRECTONLY;
+            let fail = move |_: &Context| Err::<Value, _>(differs(name));
+            connection.create_scalar_function(name, arity, flags, fail)?;
         }
         Ok(this)
     }
@@ -100,7 +105,8 @@ impl Inputs {
     }
 
     /// Calls a built-in function with the replicated time in place of the current time.
-    fn time(&self, function: &str, time_at: usize, call: &Context) -> Result<Value> {
+    fn time(&self, function: &str, call: &Context) -> Result<Value> {
+        let time_at = usize::from(function == "strftime");
         let seconds = self.now.duration_since(UNIX_EPOCH).unwrap_or_default().as_secs_f64();
         let now =
             || self.call("datetime", &[Value::Real(seconds), "unixepoch".into(), "subsec".into()]);

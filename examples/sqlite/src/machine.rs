@@ -87,10 +87,11 @@ impl DiskMachine for Sqlite {
         self.files.before_commit(&self.sandbox.connection)?;
         self.run(COMMIT, [])?;
         self.uncommitted.clear();
-        Ok(self.files.after_commit(&self.sandbox.connection)?)
+        Ok(self.files.checkpoint_if_due(&self.sandbox.connection)?)
     }
 
     fn sync(&mut self) -> io::Result<SyncJob> {
+        self.files.checkpoint_if_due(&self.sandbox.connection)?;
         self.files.sync()
     }
 

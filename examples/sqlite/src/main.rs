@@ -5,6 +5,7 @@ use replicated_sqlite::{Database, Error, Sqlite, Statement, Value, long_query};
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    env_logger::init_from_env(env_logger::Env::new().default_filter_or("warn"));
     let [_, data, address, members @ ..] = &Vec::from_iter(std::env::args())[..] else {
         return Err("usage: replicated-sqlite DIRECTORY ADDRESS MEMBER...".into());
     };

@@ -28,7 +28,7 @@ const STEPS_PER_CHECK: i32 = 10_000;
 /// Tables whose content differs between nodes; the schema has page numbers. They are rejected by
 /// the statement's text, because the authorizer sees neither `REFERENCES` nor the source of every
 /// `INSERT ... SELECT *`.
-const LOCAL_TABLES: [&str; 4] = [NOTES, "dbstat", "sqlite_master", "sqlite_schema"];
+const LOCAL_TABLES: [&str; 5] = [NOTES, "dbstat", "pragma_", "sqlite_master", "sqlite_schema"];
 const NOTES: &str = "raft_notes";
 
 /// What SQLite's callbacks know of the running statement.
@@ -134,10 +134,8 @@ impl Sandbox {
 
     fn run(&self, statement: &Statement, writes: bool, budget: &mut Budget) -> Result<Rows, Error> {
         let mut prepared = self.connection.prepare_cached(&statement.sql)?;
-        if writes && prepared.is_explain() != 0 {
-            return reject("EXPLAIN is only allowed in a query");
-        }
-        let result = fetch(&mut prepared, &statement.values, writes, &mut budget.bytes);
+        admit(&prepared, writes)?;
+        let result = fetch(&mut prepared, &statement.values, &mut budget.bytes);
         budget.steps -= prepared.reset_status(StatementStatus::VmStep);
         match result {
             Err(Error::Io(_)) => result,
@@ -196,18 +194,28 @@ pub fn long_query(
     connection.progress_handler(STEPS_PER_CHECK, Some(should_stop))?;
     connection.set_limit(SQLITE_LIMIT_LENGTH, MAX_BYTES)?;
     let mut bytes_left = MAX_LONG_BYTES;
-    fetch(&mut connection.prepare(&statement.sql)?, &statement.values, false, &mut bytes_left)
+    let mut prepared = connection.prepare(&statement.sql)?;
+    admit(&prepared, false)?;
+    fetch(&mut prepared, &statement.values, &mut bytes_left)
+}
+
+fn admit(prepared: &rusqlite::Statement<'_>, writes: bool) -> Result<(), Error> {
+    if prepared.readonly() && prepared.column_count() == 0 && prepared.expanded_sql().is_none() {
+        reject("the statement is empty")
+    } else if writes && prepared.is_explain() != 0 {
+        reject("EXPLAIN is only allowed in a query")
+    } else if !writes && !prepared.readonly() {
+        reject("a query must not write")
+    } else {
+        Ok(())
+    }
 }
 
 fn fetch(
     prepared: &mut rusqlite::Statement<'_>,
     values: &[Value],
-    may_write: bool,
     bytes_left: &mut usize,
 ) -> Result<Rows, Error> {
-    if !may_write && !prepared.readonly() {
-        return reject("a query must not write");
-    }
     let columns = prepared.column_count();
     let mut cursor = prepared.query(params_from_iter(values))?;
     let mut rows = Vec::new();
@@ -230,7 +238,8 @@ fn fetch(
 
 fn step_error(error: rusqlite::Error) -> Error {
     match error.sqlite_error_code() {
-        Some(ErrorCode::ApiMisuse) => Error::Sql("the statement is empty".into()),
+        // Other statements are interrupted only for their steps, which `Sandbox::run` reports.
+        Some(ErrorCode::OperationInterrupted) => Error::Sql("interrupted to limit the WAL".into()),
         // SQLite has one code for this and for a full disk, where a system call has failed.
         Some(ErrorCode::DiskFull) if errno().0 == 0 => {
             Error::Sql("AUTOINCREMENT has no row id left".into())

@@ -84,7 +84,7 @@ fn the_wal_shrinks_when_a_reader_has_finished() {
     churn(&mut replica, 20);
     assert!(wal.metadata().unwrap().len() > 18 << 20);
     drop(view);
-    churn(&mut replica, 12);
+    churn(&mut replica, 2);
     assert!(wal.metadata().unwrap().len() < 11 << 20);
 }
 

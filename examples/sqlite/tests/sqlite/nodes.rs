@@ -34,6 +34,7 @@ async fn in_time<T>(future: impl Future<Output = T>) -> T {
 impl Cluster {
     /// Starts nodes whose table `t` holds this value.
     async fn holding(value: &str, nodes: usize) -> Cluster {
+        let _ = env_logger::builder().is_test(true).try_init();
         let members = (0..nodes).map(|_| free_address()).collect();
         let mut cluster =
             Cluster { nodes: Vec::new(), members, directory: TempDir::new().unwrap() };
@@ -116,7 +117,7 @@ async fn an_endless_query_neither_stops_writes_nor_fills_the_disk() {
     };
     tokio::select! {
         result = long_query(&cluster.nodes[0], Statement::new(endless, [])) => {
-            assert_eq!(result.unwrap_err().to_string(), "interrupted");
+            assert_eq!(result.unwrap_err().to_string(), "interrupted to limit the WAL");
         }
         () = writes => panic!("the query still runs"),
     }

@@ -99,10 +99,21 @@ fn the_schema_can_change() {
 }
 
 #[test]
+fn replaced_functions_leave_the_schema_readable() {
+    check(
+        "CREATE TABLE t (a CHECK (timediff(a))) => !number of arguments
+         CREATE TABLE t (a CHECK (total_changes(a))) => !number of arguments
+         CREATE TABLE t (a CHECK (fts3_tokenizer(a))) => !unsafe use
+         CREATE TABLE t (a CHECK (a IS date(a) AND a < CURRENT_DATE AND random() != changes()))
+         INSERT INTO t VALUES ('2000-01-01')",
+    );
+}
+
+#[test]
 fn what_is_not_replicated_is_refused() {
     check(
         "PRAGMA foreign_keys = OFF => !not authorized
-         SELECT * FROM pragma_page_count => !not authorized
+         CREATE TABLE pragma_table_list (a) => !may differ
          ATTACH ':memory:' AS other => !not authorized
          CREATE TEMP TABLE t (a) => !not authorized
          CREATE TABLE temp.t (a) => !not authorized
