@@ -12,6 +12,7 @@ use servers::node::founding::{Answer, Founder, Step};
 use servers::storage::{FolderDisk, WRONG_DATA};
 
 use crate::cluster::{Counter, Site, assert_has, counter, in_time, read, ready, until, write};
+use crate::on_disk::vault::vault;
 
 trait Adder: Application<Command = u64, Reply = u64, Query = (), Answer = u64> {}
 
@@ -64,6 +65,12 @@ async fn restores_and_recovers<A: Adder>(builder: fn() -> Builder<A>) {
 #[ignore = "slow"]
 async fn a_machine_in_memory_is_restored_and_recovered_once() {
     restores_and_recovers(counter).await;
+}
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn a_machine_on_disk_is_restored_and_recovered_once() {
+    restores_and_recovers(vault).await;
 }
 
 #[tokio::test]

@@ -1,6 +1,6 @@
 //! State machines on disk. Power failures are left to the simulator.
 
-mod vault;
+pub mod vault;
 
 use std::fs;
 use std::path::{Path, PathBuf};
