@@ -7,7 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use messages::{LogPosition, Operation};
 use runtime::Running;
-use servers::group::api::{ANY_AGE, Batch, DEPOSED, OTHER_CLUSTER, Outcome, WRONG_DATA};
+use servers::group::api::{ANY_AGE, BEHIND, Batch, DEPOSED, OTHER_CLUSTER, Outcome, WRONG_DATA};
 use servers::group::requests::Placement;
 use servers::node::clock::now;
 use servers::node::mailbox::Mailbox;
@@ -66,6 +66,7 @@ fn result(outcome: Outcome) -> Result<(Vec<Bytes>, Option<LogPosition>), Propose
         Outcome::Done { replies, position } => return Ok((replies, position)),
         Outcome::Uncertain { position } => return Err(ProposeError::Unknown(position)),
         Outcome::Stopped => return Err(ProposeError::Stopped),
+        BEHIND => "this node has not caught up with the leader",
         DEPOSED => "this node no longer leads that term",
         WRONG_DATA => "this node's data differs from that of the majority",
         OTHER_CLUSTER => "the other members belong to another cluster",

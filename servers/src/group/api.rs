@@ -45,6 +45,9 @@ pub const OTHER_CLUSTER: Outcome = Outcome::NoLeader { waited: 0, heard: 2, memb
 /// The outcome of a batch that is bound to a term which its node does not lead.
 pub const DEPOSED: Outcome = Outcome::NoLeader { waited: 0, heard: 3, members: 0 };
 
+/// The outcome of a read that has to run at its node, which has a leader but lacks entries.
+pub const BEHIND: Outcome = Outcome::NoLeader { waited: 0, heard: 4, members: 0 };
+
 /// Result of a batch.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Outcome {

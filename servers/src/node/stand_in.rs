@@ -55,11 +55,13 @@ pub struct Shared {
     pub signs: Vec<(NodeId, Vec<u8>)>,
 }
 
+type Thread = JoinHandle<Result<(), WalError>>;
+
 /// The handle of the thread, which ends when this is dropped.
 pub struct StandIn {
     shared: Arc<Mutex<Shared>>,
     pulse: Pulse,
-    thread: Option<(mpsc::Sender<()>, JoinHandle<Result<(), WalError>>)>,
+    thread: Option<(mpsc::Sender<()>, Thread)>,
 }
 
 fn lock(shared: &Mutex<Shared>) -> MutexGuard<'_, Shared> {

@@ -2,7 +2,7 @@
 //! versions.
 
 use messages::Operation;
-use servers::group::api::{Batch, DEPOSED, Outcome, Token};
+use servers::group::api::{BEHIND, Batch, DEPOSED, Outcome, Token};
 use servers::group::requests::Placement;
 use servers::group::server::Event;
 use states::Time;
@@ -40,6 +40,9 @@ fn a_barrier_waits_for_its_own_node() {
     bench.server_mut(3).brake(true);
     bench.submit(1, vec![command("a")]);
     bench.run_for(10);
+    let expired = submit(&mut bench, 3, Placement::Here, Vec::new());
+    bench.run_for(15_000);
+    assert_eq!(bench.outcome(expired), Some(&BEHIND));
     let barrier = submit(&mut bench, 3, Placement::Here, Vec::new());
     bench.run_for(1_000);
     assert_eq!((bench.history(3).len(), bench.outcome(barrier)), (0, None));

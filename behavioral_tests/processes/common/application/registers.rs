@@ -41,9 +41,9 @@ impl Application for Registers {
 }
 
 impl MemoryMachine for Registers {
-    fn apply(&mut self, at: At, (key, change): (String, Change)) -> Option<i64> {
+    fn apply(&mut self, _at: At, (key, change): (String, Change)) -> Option<i64> {
         if let Change::IncrementWith(other) = &change {
-            self.apply(at, (other.clone(), Change::Increment));
+            self.apply(_at, (other.clone(), Change::Increment));
         }
         let value = self.0.entry(key).or_default();
         match change {

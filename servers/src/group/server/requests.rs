@@ -9,7 +9,7 @@ use messages::{
 use states::{Answer, RequestId, Role, Time};
 
 use super::Server;
-use crate::group::api::{Batch, DEPOSED, NO_MEMBER, Outcome, Token, WRONG_DATA};
+use crate::group::api::{BEHIND, Batch, DEPOSED, NO_MEMBER, Outcome, Token, WRONG_DATA};
 use crate::group::applier::{AsOf, Finished};
 use crate::group::forward::Replied;
 use crate::group::proposals::{ask, refused, timed_out};
@@ -322,6 +322,11 @@ impl<M: StateMachine> Server<M> {
         let request = self.release(id).expect("it waits");
         if let Requester::Client(token) = request.requester {
             let outcome = match request.stage {
+                Stage::ReadAt(..) | Stage::Unplaced { .. }
+                    if request.placement == Placement::Here && self.led_by.is_some() =>
+                {
+                    BEHIND
+                }
                 Stage::Unplaced { .. } if self.copies.holds_back(&request) => {
                     refused(&request, Outcome::Busy)
                 }
