@@ -114,6 +114,12 @@ impl Admin {
     }
 
     async fn order(&self, name: &str, arguments: &[Vec<u8>]) -> Reply {
+        // After losing its disk, it would ask nobody, and bootstrap a second cluster.
+        if self.settings.is_standalone && name == "raft.member|add" {
+            return Reply::Error(
+                "ERR this node runs alone; restart it with Builder::members first".into(),
+            );
+        }
         let order = match self.view().order(name, arguments.iter().map(Vec::as_slice)) {
             Ok(order) => order,
             Err(error) => return error,

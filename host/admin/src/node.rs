@@ -44,6 +44,8 @@ pub struct Settings {
     pub snapshot_rate: u64,
     /// Number of hosts that the configuration lists, members or not.
     pub listed: usize,
+    /// The configuration lists no members at all.
+    pub is_standalone: bool,
     /// The node's protection.
     pub locks: Locks,
     /// Describes the certificates that are in use now.

@@ -149,7 +149,7 @@ impl Sources {
         }
         if let Some(first) = &self.first_members {
             let parsed = self.parse("migrate_from", &first.join(","))?;
-            if !parsed.iter().map(|member| &member.name).eq(first) {
+            if first.iter().any(|member| Address::read(member).is_err()) {
                 return Err(wrong("migrate_from", "expected HOST:PORT for each member"));
             }
             (config.cluster, config.rises) = (creation::by_names(first, &first[0]).cluster, true);

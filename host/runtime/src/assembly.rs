@@ -86,6 +86,7 @@ pub fn admin_settings(
         segment: config.segment,
         snapshot_rate: config.snapshot_rate,
         listed: config.members.len(),
+        is_standalone: config.is_standalone,
         locks: admin::locks::of(config),
         certificates: Box::new(move || certificates()),
         dialer: security.dialer.clone(),

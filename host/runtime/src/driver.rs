@@ -18,7 +18,7 @@ use servers::node::founding::Offer;
 use servers::node::start::Node;
 use servers::node::{clock, creation};
 use servers::storage::application::{self, Application};
-use servers::storage::{self, FolderDisk, Options};
+use servers::storage::{self, Disk, FolderDisk, OpenError, Options};
 use tokio::sync::{mpsc, watch};
 
 use crate::lobby::{self, Lobby};
@@ -179,6 +179,7 @@ impl<S: Service> Driver<S> {
             Action::Offer(offer, why) => self.offer(&offer, &why)?,
             Action::Create(new) => {
                 let mut disk = self.take_disk()?;
+                self.mark(&mut disk)?;
                 if self.restore.take_if(|_| !new.is_founder()).is_some() {
                     log::warn!("nothing is restored, since the listed members have a cluster");
                 }
@@ -257,14 +258,12 @@ impl<S: Service> Driver<S> {
         }
     }
 
-    /// Returns the directory, now that it is known to be this application's, and names it so.
-    fn take_disk(&mut self) -> Result<FolderDisk, Failure> {
-        let mut disk =
-            self.disk.take().map_or_else(|| FolderDisk::create(&self.settings.config.data), Ok)?;
-        if let Some(name) = self.settings.application.name() {
-            application::mark(&mut disk, name)?;
-        }
-        Ok(disk)
+    fn take_disk(&mut self) -> Result<FolderDisk, OpenError> {
+        self.disk.take().map_or_else(|| FolderDisk::create(&self.settings.config.data), Ok)
+    }
+
+    fn mark(&self, disk: &mut FolderDisk) -> Result<(), OpenError> {
+        self.settings.application.name().map_or(Ok(()), |name| application::mark(disk, name))
     }
 
     fn offer(&mut self, offer: &Offer, why: &str) -> Result<(), Failure> {
@@ -278,11 +277,15 @@ impl<S: Service> Driver<S> {
     }
 
     fn start(&mut self, start: &Start) -> Result<(), Failure> {
-        drop(self.take_disk()?);
+        let mut unlocked = self.take_disk()?.another();
         let cluster = start.identity.cluster;
         self.settings.config.cluster = cluster;
         match self.service.start(&self.settings, start, self.standing.subscribe()) {
-            Ok(node) => self.node = Some(node),
+            Ok(node) => {
+                // Only now, so that `Node::start` still opens a directory whose migration has failed.
+                self.mark(&mut unlocked)?;
+                self.node = Some(node);
+            }
             Err(NotStarted::Damaged(error)) => {
                 self.note(Directory::Damaged { cluster: Some(cluster), error })
             }

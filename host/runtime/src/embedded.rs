@@ -14,7 +14,7 @@ use servers::net::listen::Claimed;
 use servers::node::mailbox::Mailbox;
 use servers::node::start::Node;
 use servers::storage::application::Application;
-use states::{Micros, Role};
+use states::Role;
 use tokio::sync::watch;
 use tokio::task::spawn_local;
 
@@ -26,8 +26,8 @@ use crate::{
 
 /// The RAM that is assumed where the system does not tell it.
 const UNKNOWN_RAM: u64 = 1 << 30;
-/// Interval at which a leader checks that the cluster has its lease.
-const LEASE_INTERVAL: Duration = Duration::from_millis(250);
+/// Interval at which a leader checks whether it has to state the membership.
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// What an application says of its node.
 pub struct Embedded {
@@ -35,6 +35,8 @@ pub struct Embedded {
     pub application: String,
     /// The version of this program.
     pub version: u32,
+    /// Its machine takes commands as bytes, like those of `Node::start`.
+    pub is_untyped: bool,
     /// The lease that the node sets for the cluster while it leads.
     pub lease: Option<Duration>,
     /// The cluster was created by `Node::start`.
@@ -50,17 +52,9 @@ pub struct Embedded {
 /// What the service tells its handles.
 #[derive(Default)]
 pub(crate) struct Published {
-    pub mailbox: watch::Sender<Option<Mailbox>>,
     pub admin: watch::Sender<Option<Arc<Admin>>>,
     /// The node has come as far as it can without the others.
     pub needs_others: watch::Sender<bool>,
-}
-
-impl Published {
-    pub fn withdraw_node(&self) {
-        self.mailbox.send_replace(None);
-        self.admin.send_replace(None);
-    }
 }
 
 struct Host<'a, F> {
@@ -107,13 +101,12 @@ impl<M: StateMachine + 'static, F: FnMut() -> M> Service for Host<'_, F> {
         let (port, http) = claim_ports(config)?;
         let of_admin = assembly::admin_settings(config, &start.identity, security, application);
         let (published, encryption) = (self.published.admin.clone(), security.clients.clone());
-        let (mailboxes, lease) = (self.published.mailbox.clone(), self.embedded.lease);
+        let Embedded { lease, migrates, .. } = *self.embedded;
         let serve = move |mailbox: Mailbox| async move {
-            let admin = Admin::new(of_admin, mailbox.clone(), standing);
+            let admin = Admin::new(of_admin, mailbox, standing);
             published.send_replace(Some(Arc::clone(&admin)));
-            mailboxes.send_replace(Some(mailbox.clone()));
-            if let Some(lease) = lease {
-                spawn_local(keep_lease(Arc::clone(&admin), mailbox, lease));
+            if lease.is_some() || migrates {
+                spawn_local(state_membership(Arc::clone(&admin), lease, migrates));
             }
             let listen = |port: Claimed| port.listen().expect("the runtime takes a socket");
             #[cfg(feature = "http")]
@@ -143,13 +136,13 @@ impl<M: StateMachine + 'static, F: FnMut() -> M> Service for Host<'_, F> {
         found: &mut Directory,
     ) -> Result<Option<Restore>, Failure> {
         let Some(source) = &self.embedded.source else { return Ok(None) };
-        source.prepare(settings, found, self.embedded.version, &mut self.factory)
+        source.prepare(settings, found, self.embedded, &mut self.factory)
     }
 
     fn on_stage(&mut self, stage: Stage) {
         match stage {
             Stage::NeedsOthers => drop(self.published.needs_others.send_replace(true)),
-            Stage::Stopped => self.published.withdraw_node(),
+            Stage::Stopped => drop(self.published.admin.send_replace(None)),
             Stage::Bootstrap(_) => {}
         }
     }
@@ -169,12 +162,17 @@ fn claim(address: &str, what: &str, setter: &str) -> Result<Claimed, Failure> {
     ports::claim(address, |_| Ok(()), what, setter)
 }
 
-async fn keep_lease(admin: Arc<Admin>, mailbox: Mailbox, lease: Duration) {
+/// Has a leader write its lease into the membership. A migrated cluster needs such an entry anyway.
+/// It is refused until all nodes use the builder, and so records that for when one of them is gone.
+async fn state_membership(admin: Arc<Admin>, lease: Option<Duration>, migrates: bool) {
     loop {
-        let status = mailbox.status();
-        if status.role == Role::Leader && Micros(status.membership.lease) != lease.into() {
-            admin.set_lease(lease).await;
+        let status = admin.mailbox.status();
+        let stated = Duration::from_micros(status.membership.lease);
+        let wanted = lease.unwrap_or(stated);
+        let is_due = wanted != stated || (migrates && status.membership.version == 0);
+        if status.role == Role::Leader && is_due {
+            admin.set_lease(wanted).await;
         }
-        tokio::time::sleep(LEASE_INTERVAL).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }

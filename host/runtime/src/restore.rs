@@ -17,7 +17,7 @@ use servers::storage::backup::{self, LooseFile};
 use servers::storage::format::snapshot::Reader;
 use servers::storage::{self, FolderDisk, Identity, OpenError, Options, Superblock};
 
-use crate::Settings;
+use crate::{Embedded, Settings};
 
 /// Where a new cluster gets its state.
 #[derive(Clone, Debug)]
@@ -37,7 +37,7 @@ impl Source {
         &self,
         Settings { config, application, .. }: &Settings,
         found: &mut Directory,
-        version: u32,
+        embedded: &Embedded,
         machine: impl FnOnce() -> M,
     ) -> Result<Option<Restore>, Failure> {
         let (setter, path) = match self {
@@ -56,7 +56,7 @@ impl Source {
             Directory::Empty(Some(founder)) if founder.offer().objection.is_none() => {
                 let read = match self {
                     Source::Backup(_) => of_backup(path, application),
-                    Source::Survivor(_) => of_survivor(path, application, version, machine()),
+                    Source::Survivor(_) => of_survivor(path, application, embedded, machine()),
                 };
                 let (cluster, meta, restore) = read.map_err(refuse)?;
                 founder.restore(cluster, meta.position);
@@ -104,12 +104,12 @@ fn of_backup(path: &Path, own: &Application) -> Read {
 fn of_survivor(
     path: &Path,
     own: &Application,
-    version: u32,
+    embedded: &Embedded,
     machine: impl StateMachine + 'static,
 ) -> Read {
     let (name, disk) = (path.display(), FolderDisk::open_read_only(path).map_err(describe)?);
     let owner = application::of(&disk).map_err(describe)?;
-    if let Some(why) = owner.and_then(|owner| own.refusal(&owner, true)) {
+    if let Some(why) = owner.and_then(|owner| own.refusal(&owner, embedded.is_untyped)) {
         return Err(format!("{name} {why}"));
     }
     let superblock = Superblock::read(&disk).map_err(describe)?;
@@ -121,7 +121,7 @@ fn of_survivor(
     }
     let cluster = superblock.identity.cluster;
     let mut found = survivor::read(&disk, cluster, machine, None).map_err(describe)?;
-    let needed = found.state.1.version();
+    let (needed, version) = (found.state.1.version(), embedded.version);
     if needed > version {
         return Err(format!("{name} needs version {needed} of the application, not {version}"));
     }

@@ -31,7 +31,7 @@ pub struct Running(Arc<Shared>);
 
 struct Shared {
     embedded: Arc<Embedded>,
-    mailbox: watch::Receiver<Option<Mailbox>>,
+    /// `None` between incarnations. It closes at the end.
     admin: watch::Receiver<Option<Arc<Admin>>>,
     end: watch::Receiver<Option<Result<(), Error>>>,
     stop: Arc<Notify>,
@@ -66,7 +66,7 @@ impl Running {
     /// Submits a batch to the present incarnation, or to one that starts within the timeout.
     pub async fn submit(&self, batch: Batch, placement: Placement) -> Outcome {
         let (arrived, writes) = (batch.arrived, batch.operations.iter().any(Operation::is_command));
-        if let Some(node) = self.node().await.and_then(|_| self.admin()) {
+        if let Some(node) = self.serving().await {
             let outcome = node.mailbox.submit_if_serving(&node.standing, batch, placement).await;
             node.count(arrived, writes, &outcome);
             if !matches!(outcome, Outcome::Stopped) {
@@ -74,7 +74,7 @@ impl Running {
             }
             self.node().await; // shows whether it ends, or only heals
         }
-        if self.0.mailbox.has_changed().is_err() {
+        if self.0.admin.has_changed().is_err() {
             return Outcome::Stopped;
         }
         let members = self.config().members.len();
@@ -83,13 +83,18 @@ impl Running {
 
     /// Returns the present incarnation, or one that starts within the timeout.
     pub async fn node(&self) -> Option<Mailbox> {
-        let present = self.0.mailbox.borrow().clone();
+        Some(self.serving().await?.mailbox.clone())
+    }
+
+    /// Like [`node`](Self::node), with its administration.
+    pub async fn serving(&self) -> Option<Arc<Admin>> {
+        let present = self.admin();
         if is_running(&present) {
             return present;
         }
         Box::pin(async {
             tokio::select! {
-                node = self.next_node() => node,
+                node = self.next() => node,
                 () = self.sleep(self.config().client_timeout) => None,
             }
         })
@@ -98,12 +103,11 @@ impl Running {
 
     /// Waits until an incarnation runs. Returns `None` after the end.
     pub async fn next_node(&self) -> Option<Mailbox> {
-        self.mailbox().wait_for(is_running).await.ok()?.clone()
+        Some(self.next().await?.mailbox.clone())
     }
 
-    /// Returns a receiver of each incarnation, and of `None` between them. It closes at the end.
-    pub fn mailbox(&self) -> watch::Receiver<Option<Mailbox>> {
-        self.0.mailbox.clone()
+    async fn next(&self) -> Option<Arc<Admin>> {
+        self.0.admin.clone().wait_for(is_running).await.ok()?.clone()
     }
 
     /// Returns the administration of the present incarnation.
@@ -116,13 +120,11 @@ impl Running {
     /// # Errors
     /// If it ends before that.
     pub async fn ready(&self) -> Result<(), Error> {
-        while self.next_node().await.is_some() {
-            if let Some(node) = self.admin() {
-                if node.why_not_ready().is_none() {
-                    return Ok(());
-                }
-                node.catch_up().await; // only a read tells a follower how far it has to come
+        while let Some(node) = self.next().await {
+            if node.why_not_ready().is_none() {
+                return Ok(());
             }
+            node.catch_up().await; // only a read tells a follower how far it has to come
             self.sleep(POLL_INTERVAL).await;
         }
         self.ended().await.and(Err(Error::new("the node was shut down")))
@@ -187,7 +189,6 @@ impl Shared {
         let (ended, end) = watch::channel(None);
         let mut shared = Shared {
             embedded: Arc::clone(&embedded),
-            mailbox: published.mailbox.subscribe(),
             admin: published.admin.subscribe(),
             end,
             stop: Arc::default(),
@@ -201,7 +202,7 @@ impl Shared {
                 Ok(result) => result.map_err(Error::new),
                 Err(panic) => Err(Error::new(panic)),
             };
-            published.withdraw_node();
+            published.admin.send_replace(None);
             if let Err(error) = &result
                 && published.needs_others.is_closed()
             {
@@ -229,6 +230,6 @@ impl Drop for Shared {
     }
 }
 
-fn is_running(node: &Option<Mailbox>) -> bool {
-    node.as_ref().is_some_and(|node| !node.is_stopping())
+fn is_running(node: &Option<Arc<Admin>>) -> bool {
+    node.as_ref().is_some_and(|node| !node.mailbox.is_stopping())
 }

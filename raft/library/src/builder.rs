@@ -12,7 +12,8 @@ use config::embedded::{Given, Sources, check_application};
 use messages::LONGEST_LEASE;
 use runtime::{Embedded, Running, Source};
 
-use crate::{Application, Error, Handle, StateMachine};
+use crate::application::codec::is_untyped;
+use crate::{Application, Error, Handle, StateMachine, Untyped};
 
 type Starting = Pin<Box<dyn Future<Output = Result<Running, Error>> + Send>>;
 
@@ -61,7 +62,7 @@ impl<A: Application> Builder<A> {
 
     /// Sets the addresses of all nodes, this one included, each as `HOST:PORT` or `NAME=HOST:PORT`.
     /// If all have empty directories, they bootstrap a cluster. If the others have one, an empty
-    /// node joins it. Without members, the node runs alone.
+    /// node joins it. Without members, the node runs alone, and lets nobody join.
     pub fn members(mut self, members: impl IntoIterator<Item = impl AsRef<str>>) -> Self {
         self.sources.members = Some(strings(members));
         self
@@ -70,15 +71,6 @@ impl<A: Application> Builder<A> {
     /// Sets the data directory, which is created if it is missing.
     pub fn data(mut self, directory: impl Into<PathBuf>) -> Self {
         self.sources.data = Some(directory.into());
-        self
-    }
-
-    /// Continues the cluster that `Node::start` has created with these
-    /// [`Config::members`](crate::Config::members). Every node of that cluster needs this call, also
-    /// one that joins later. These members keep their ports for replication, and answer tools at
-    /// the port + 10000 (− 10000 above 55535).
-    pub fn migrate_from(mut self, members: impl IntoIterator<Item = impl AsRef<str>>) -> Self {
-        self.sources.first_members = Some(strings(members));
         self
     }
 
@@ -263,6 +255,7 @@ impl<A: Application> Builder<A> {
         Ok(Embedded {
             application: self.application.clone(),
             version: A::VERSION,
+            is_untyped: is_untyped::<A>(),
             lease: self.lease,
             source: self.source.clone(),
             waits_to_be_added: self.waits_to_be_added,
@@ -273,6 +266,17 @@ impl<A: Application> Builder<A> {
 
     fn with(mut self, setter: &'static str, key: &str, value: impl fmt::Display) -> Self {
         self.sources.values.push(Given { setter, key: key.to_owned(), value: value.to_string() });
+        self
+    }
+}
+
+impl Builder<Untyped> {
+    /// Continues the cluster that `Node::start` has created with these
+    /// [`Config::members`](crate::Config::members). Every node of that cluster needs this call, also
+    /// one that joins later. These members keep their ports for replication, and answer tools at
+    /// the port + 10000 (− 10000 above 55535).
+    pub fn migrate_from(mut self, members: impl IntoIterator<Item = impl AsRef<str>>) -> Self {
+        self.sources.first_members = Some(strings(members));
         self
     }
 }

@@ -205,6 +205,6 @@ impl<A> Handle<A> {
     }
 
     fn mailbox(&self) -> Option<Mailbox> {
-        self.running.mailbox().borrow().clone()
+        Some(self.running.admin()?.mailbox.clone())
     }
 }

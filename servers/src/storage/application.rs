@@ -36,7 +36,7 @@ impl Application {
             _ if self == found => return None,
             (Application::Named(_), Application::Unnamed) if migrates => return None,
             (Application::Named(_), Application::Unnamed) => {
-                "If that is this application, pass its members to Builder::migrate_from"
+                "If that is this application, use Node::builder_of_bytes, with migrate_from or recover"
             }
             _ => "Use another directory",
         };

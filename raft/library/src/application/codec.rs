@@ -12,7 +12,7 @@ use super::{Application, Untyped};
 /// Begins a result that is an error message. No MessagePack value begins with this byte.
 const FAILED: u8 = 0xc1;
 
-fn is_untyped<A: Application>() -> bool {
+pub fn is_untyped<A: Application>() -> bool {
     TypeId::of::<A>() == TypeId::of::<Untyped>()
 }
 

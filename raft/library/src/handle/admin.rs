@@ -134,7 +134,7 @@ impl<A> Handle<A> {
     }
 
     async fn admin(&self) -> Result<Arc<Admin>, Error> {
-        self.running.node().await.and_then(|_| self.running.admin()).ok_or_else(not_running)
+        self.running.serving().await.ok_or_else(not_running)
     }
 
     async fn blocking<E: std::error::Error + Send + 'static>(

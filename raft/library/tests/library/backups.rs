@@ -179,7 +179,7 @@ async fn a_directory_of_node_start_is_recovered_by_its_own_machine() {
     let node = Node::start_over_tcp(config, Objects::default()).await.unwrap();
     Batteries::new(&node).counter("visits").add(3).await.unwrap();
     node.shutdown().await.unwrap();
-    assert_has(refusal(&site, counter().recover(old.data(0))).await, "decode");
+    assert_has(refusal(&site, counter().recover(old.data(0))).await, "builder_of_bytes");
     let builder = |_| Node::builder_of_bytes("objects", Objects::default).recover(old.data(0));
     let nodes = site.start_all(builder).await;
     assert_eq!(Batteries::with_handle(&nodes[0]).counter("visits").get().await.unwrap(), 3);

@@ -64,7 +64,10 @@ async fn calls_without_a_cluster_fail_in_time() {
 async fn a_node_alone_grows_into_a_cluster_and_then_runs_alone_no_more() {
     let site = Site::new(3);
     let alone = || counter().address(site.address(0)).data(site.data(0)).start();
-    write(&alone().await.unwrap(), 7).await;
+    let (first, early) = (alone().await.unwrap(), site.start(1, counter()).await);
+    write(&first, 7).await;
+    assert_has(first.add_member(&site.address(1)).await.unwrap_err(), "Builder::members first");
+    drop((first, early));
     let nodes = site.start_all(|_| counter()).await;
     await_voters(&nodes[0], 3).await;
     assert_eq!(read(&nodes[2]).await, 7);
@@ -123,7 +126,8 @@ async fn the_directory_of_another_application_is_left_untouched() {
         let before = contents(&data);
         assert_has(site.place(0, counter()).data(&data).start().await.unwrap_err(), owner);
         if number < 2 {
-            let migrating = site.place(0, counter().migrate_from(site.members())).data(&data);
+            let untyped = Node::builder_of_bytes("counter", Objects::default);
+            let migrating = site.place(0, untyped.migrate_from(site.members())).data(&data);
             assert_has(migrating.start().await.unwrap_err(), owner);
             assert_has(old(data.clone()).await.unwrap_err(), "belongs to");
         }

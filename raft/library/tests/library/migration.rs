@@ -1,5 +1,6 @@
 //! A cluster of `Node::start` moves to the builder, node by node.
 
+use library::batteries::Objects;
 use library::{
     At, Builder, Chunks, Config, Handle, Node, StateMachine, Unreadable, Untyped, one_chunk,
 };
@@ -88,9 +89,29 @@ async fn members_change_once_all_have_migrated_and_then_nodes_heal() {
 }
 
 #[tokio::test]
-async fn another_list_leaves_the_directory_to_its_cluster() {
+#[ignore = "slow"]
+async fn a_migrated_cluster_removes_a_lost_node_after_a_restart() {
     let site = Site::new(3);
     drop(start_old(&site).await);
+    let nodes = site.start_all(|_| builder(&site)).await;
+    until("the record", async || nodes[0].status().filter(|it| it.membership.version > 0)).await;
+    drop(nodes);
+    let nodes = [site.start(0, builder(&site)).await, site.start(1, builder(&site)).await];
+    nodes[0].remove_member(&site.address(2)).await.unwrap();
+}
+
+#[tokio::test]
+async fn a_failed_migration_leaves_the_directory_to_its_cluster() {
+    let site = Site::new(3);
+    let old = start_old(&site).await;
+    until("a snapshot", async || old[0].snapshot().await.ok()).await;
+    drop(old);
+    for first in [&[][..], &["localhost"]] {
+        let wrong = site.place(0, builder(&site).migrate_from(first));
+        assert_has(wrong.start().await.unwrap_err(), "Builder::migrate_from");
+    }
+    let other = Node::builder_of_bytes("objects", Objects::default).migrate_from(site.members());
+    assert_has(site.place(0, other).start().await.unwrap_err(), "Nothing was changed");
     let wrong = site.place(0, builder(&site).migrate_from(&site.members()[..2]));
     assert_has(wrong.start().await.unwrap_err(), "was expected");
     start_old(&site).await;

@@ -19,8 +19,6 @@ async fn a_bad_setting_is_named_and_nothing_is_created() {
         (|it| it.members([""; 0]), "Builder::members"),
         (|it| it.members(["127.0.0.1:9", "localhost:9"]), "each member needs its own"),
         (|it| it.members(["0.0.0.0:9"]), "an address that other hosts can reach"),
-        (|it| it.migrate_from([""; 0]), "Builder::migrate_from"),
-        (|it| it.migrate_from(["localhost"]), "Builder::migrate_from"),
         (|it| it.data(""), "Builder::data"),
         (|it| it.heartbeat(Duration::ZERO), "Builder::heartbeat"),
         (|it| it.heartbeat(Duration::from_secs(1)), "at most half of raft.election"),
