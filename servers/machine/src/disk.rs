@@ -30,7 +30,7 @@ impl<'a> Note<'a> {
 pub type SyncJob = Box<dyn FnOnce() -> io::Result<()> + Send>;
 
 /// A deterministic state machine on bytes that lives in a directory. An error stops the node,
-/// except in an export. A command that fails in the same way on all nodes gets a reply instead.
+/// except in an export or a digest. A command that fails alike on all nodes gets a reply instead.
 pub trait DiskStateMachine: Sized + Send + 'static {
     /// The state at one moment, such as a read transaction.
     type View: Send + 'static;

@@ -28,10 +28,12 @@ pub(crate) use self::opening::{import, open, open_copy, refuse_directory};
 use self::pipe::Pipe;
 use crate::machine::disk::SyncJob;
 use crate::machine::{Applied, Chunks, DigestSteps, StateMachine, Unreadable};
+use crate::storage::Damage;
 use crate::storage::files::machine::Scratch;
 use crate::storage::format::record::mix;
 use crate::storage::snapshot_files::Whole;
 
+const CORRUPT: &str = "the state machine finds its database corrupt";
 const OPENED: &str = "the node has opened the machine";
 
 /// A state machine on disk. The node opens it when it starts.
@@ -46,8 +48,10 @@ pub struct OnDisk {
     keep_from: LogIndex,
     /// Microseconds by which the time of day is ahead of log time.
     wall_ahead: i64,
-    /// The first error, of any thread.
-    failure: Arc<OnceLock<String>>,
+    /// The first error that stops the node.
+    failure: OnceLock<String>,
+    /// The error of the newest digest. It must stop no node, since all may have it at once.
+    digest_error: Arc<OnceLock<io::Error>>,
     /// After opening: the replies to the session commands since the checkpoint.
     pub(crate) recovered: Replies,
     /// After an import: the checkpoint whose placing makes this database the node's.
@@ -65,7 +69,8 @@ impl OnDisk {
             record: Record::default(),
             keep_from: LogIndex(0),
             wall_ahead: 0,
-            failure: Arc::default(),
+            failure: OnceLock::new(),
+            digest_error: Arc::default(),
             recovered: Replies::new(),
             checkpoint: None,
             scratch: None,
@@ -112,6 +117,17 @@ impl OnDisk {
         self.run("sync", |database| database.sync())
     }
 
+    /// Returns why the newest digest is worthless, once its steps have ended.
+    pub fn digest_error(&self) -> Option<&io::Error> {
+        self.digest_error.get()
+    }
+
+    /// Returns the damage that the newest digest has met.
+    pub(crate) fn damage(&self) -> Option<Damage> {
+        self.digest_error().filter(|error| error.kind() == io::ErrorKind::InvalidData)?;
+        Some(Damage { file: self.directory.display().to_string(), offset: 0, what: CORRUPT })
+    }
+
     /// Calls the database, unless it has failed before.
     fn run<T>(
         &mut self,
@@ -128,6 +144,7 @@ impl OnDisk {
     fn pipe(&mut self, content: Content) -> Pipe {
         let source = self.run("read", |database| database.view(content));
         let source = source.ok_or_else(|| io::Error::other(self.failure().unwrap_or_default()));
+        let source = self.damage().map_or(source, |it| Err(io::Error::other(it.to_string())));
         let scratch = self.scratch.clone();
         Pipe::new(Box::new(move |out| {
             let _scratch = scratch;
@@ -137,7 +154,11 @@ impl OnDisk {
 }
 
 fn fail(failure: &OnceLock<String>, action: &str, directory: &Path, error: &io::Error) {
-    failure.get_or_init(|| format!("cannot {action} {}: {error}", directory.display()));
+    let advice = match error.kind() {
+        io::ErrorKind::InvalidData => ". If a majority runs, move that directory away and restart",
+        _ => "",
+    };
+    failure.get_or_init(|| format!("cannot {action} {}: {error}{advice}", directory.display()));
 }
 
 impl StateMachine for OnDisk {
@@ -181,12 +202,13 @@ impl StateMachine for OnDisk {
     }
 
     fn deep_digest(&mut self) -> DigestSteps {
-        let (failure, directory) = (Arc::clone(&self.failure), self.directory.clone());
+        self.digest_error = Arc::default();
+        let failure = Arc::clone(&self.digest_error);
         let mut pipe = self.pipe(Content::Digest);
         Box::new((0_u64..).map_while(move |place| {
             let chunk = pipe.next();
             if let Some(error) = pipe.take_read_error() {
-                fail(&failure, "compute the digest of", &directory, &error);
+                failure.get_or_init(|| error);
             }
             Some(mix(place << 32 | u64::from(crc32c::crc32c(&chunk?))))
         }))

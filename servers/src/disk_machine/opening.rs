@@ -9,8 +9,8 @@ use log::{info, warn};
 use messages::{ClusterId, LogIndex, LogPosition, NodeId, SnapshotMeta};
 use states::Log;
 
-use super::OnDisk;
 use super::notes::{self, Misfit, Record};
+use super::{CORRUPT, OnDisk};
 use crate::group::sessions::Sessions;
 use crate::group::snapshots::{Marked, Part, next_of_database};
 use crate::storage::files::machine::{self, FIRST, MARKER, Scratch};
@@ -172,7 +172,7 @@ impl OnDisk {
             Ok(None) => return Ok(Err(notes::MISSING)),
             Err(error) if error.error.kind() == io::ErrorKind::InvalidData => {
                 warn!("{error}");
-                return Ok(Err(Misfit::Damaged("the state machine finds its database corrupt")));
+                return Ok(Err(Misfit::Damaged(CORRUPT)));
             }
             Err(error) => return Err(error),
         };

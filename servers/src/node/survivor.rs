@@ -10,6 +10,7 @@ use states::Log;
 use crate::disk_machine::{self, OnDisk};
 use crate::group::applier::Applier;
 use crate::group::requests::Requests;
+use crate::group::server::Settings;
 use crate::group::sessions::Sessions;
 use crate::group::snapshots::{Replicated, restore};
 use crate::machine::StateMachine;
@@ -63,7 +64,10 @@ pub fn read<M: StateMachine>(
     let last = log.last();
     let mut applier = Applier::new(state, snapshot.as_ref());
     applier.replay(&log);
-    applier.apply(&log, &Requests::new(0), last.index, usize::MAX, None);
+    // In the usual steps, since each is a transaction of a machine on disk.
+    while applier.has_more(last.index) {
+        applier.apply(&log, &Requests::new(0), last.index, Settings::default().apply_budget, None);
+    }
     storage::WalError::check(applier.machine())?;
     let meta = SnapshotMeta {
         position: last,

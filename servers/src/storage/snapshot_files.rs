@@ -266,7 +266,8 @@ impl<D: Disk> SnapshotFiles<D> {
     /// # Errors
     /// If the disk fails. A full disk only ends this snapshot.
     pub fn go_on(&mut self) -> Result<Option<Taken>, WalError> {
-        let done = self.write_chunk();
+        let room = self.leave_room(self.taken_so_far().unwrap_or(0));
+        let done = room.and_then(|()| self.write_chunk());
         self.or_no_space(done)
     }
 
@@ -301,7 +302,7 @@ impl<D: Disk> SnapshotFiles<D> {
     /// # Errors
     /// If the disk fails. A full disk only drops what was received.
     pub fn store(&mut self, from: NodeId, part: &SnapshotPart) -> Result<Stored, WalError> {
-        match self.try_to_store(from, part) {
+        match self.leave_room(part.offset).and_then(|()| self.try_to_store(from, part)) {
             Err(error) if error.is_full() => {
                 self.drop_received()?;
                 Ok(Stored { wanted: 0, whole: None, lost: Some(error.to_string()) })

@@ -1,7 +1,8 @@
 //! The faults and checks that only state machines on disk have.
 
 use rand::RngExt;
-use servers::machine::{DigestSteps, StateMachine};
+use servers::disk_machine::OnDisk;
+use servers::machine::StateMachine;
 
 use crate::checks::Violation;
 use crate::disk::databases::Mistake;
@@ -31,17 +32,11 @@ impl<W: Workload> World<W> {
 
     /// At rest, each node has one database, which equals the reference, and no export.
     pub(crate) fn check_databases(&mut self) -> Result<(), Violation> {
-        let Some(expected) = self.checks.reference.on_disk_digest().map(sum) else { return Ok(()) };
-        for node in &mut self.nodes {
-            let id = node.id;
-            let Some(machine) = node.server_mut().map(|server| server.machine_mut()) else {
-                continue;
-            };
-            if machine.on_disk_digest().map(sum) != Some(expected) {
-                let why = machine.failure().unwrap_or("it has another digest".to_owned());
-                return Err(format!(
-                    "state-machine safety: {id}'s database differs at rest: {why}"
-                ));
+        let Some(expected) = digest(&mut *self.checks.reference)? else { return Ok(()) };
+        for server in self.nodes.iter_mut().filter_map(Node::server_mut) {
+            if digest(server.machine_mut())? != Some(expected) {
+                let id = server.replica().id;
+                return Err(format!("state-machine safety: {id}'s database differs at rest"));
             }
         }
         match self.happen_until(TIDIED, |world| !world.nodes.iter().any(Node::has_spare_copies))? {
@@ -53,6 +48,9 @@ impl<W: Workload> World<W> {
     }
 }
 
-fn sum(steps: DigestSteps) -> u64 {
-    steps.fold(0, u64::wrapping_add)
+/// The digest of a machine, if it is on disk.
+fn digest(machine: &mut impl StateMachine) -> Result<Option<u64>, Violation> {
+    let Some(machine) = OnDisk::of(machine) else { return Ok(None) };
+    let sum = machine.deep_digest().fold(0, u64::wrapping_add);
+    machine.digest_error().map_or(Ok(Some(sum)), |why| Err(format!("state machine: {why}")))
 }

@@ -418,6 +418,10 @@ impl Disk for SimulatedDisk {
         }
     }
 
+    fn has_room(&self, length: u64) -> bool {
+        !matches!(self.lock().room, Some(Room::Bytes(left)) if left < length)
+    }
+
     fn write_at(&mut self, name: &str, offset: u64, bytes: &[u8]) -> io::Result<()> {
         let mut platter = self.lock();
         platter.attempt(Operation::Write)?;

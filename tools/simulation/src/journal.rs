@@ -27,6 +27,11 @@ struct Journal {
 }
 
 impl Journal {
+    fn record(&self, note: Note<'_>) -> Vec<u8> {
+        let head = [self.hash.cast_signed(), note.key, note.keep_from, note.bytes.len() as i64];
+        [head.map(i64::to_be_bytes).as_flattened(), note.bytes].concat()
+    }
+
     fn keep(&mut self, note: Note<'_>) {
         self.notes.insert(note.key, note.bytes.into());
         self.notes = self.notes.split_off(&note.keep_from);
@@ -34,7 +39,7 @@ impl Journal {
 }
 
 impl DiskStateMachine for Journal {
-    type View = u64;
+    type View = Vec<u8>;
 
     fn open(directory: &Path) -> io::Result<Journal> {
         let path = directory.join(FILE);
@@ -69,33 +74,35 @@ impl DiskStateMachine for Journal {
     }
 
     fn query(&self, _: &[u8], reply: &mut Vec<u8>) -> io::Result<()> {
-        Journal::export(self.hash, reply)
+        reply.write_all(&self.hash.to_be_bytes())
     }
 
     fn commit(&mut self, note: Note<'_>) -> io::Result<()> {
         self.keep(note);
-        let head = [self.hash.cast_signed(), note.key, note.keep_from, note.bytes.len() as i64];
-        self.file.write_all(&[head.map(i64::to_be_bytes).as_flattened(), note.bytes].concat())
+        self.file.write_all(&self.record(note))
     }
 
     fn sync(&mut self) -> io::Result<SyncJob> {
         Ok(Box::new(|| Ok(())))
     }
 
-    fn view(&mut self) -> io::Result<u64> {
-        Ok(self.hash)
+    /// A file with two notes, which the importing node must delete. All would slow transfers down.
+    fn view(&mut self) -> io::Result<Vec<u8>> {
+        let notes = self.notes.iter().rev().take(2);
+        let records = notes.flat_map(|(key, bytes)| self.record(Note::new(*key, bytes, 0)));
+        Ok(self.hash.to_be_bytes().into_iter().chain(records).collect())
     }
 
-    fn export(hash: u64, out: &mut dyn Write) -> io::Result<()> {
-        out.write_all(&hash.to_be_bytes())
+    fn export(view: Vec<u8>, out: &mut dyn Write) -> io::Result<()> {
+        out.write_all(&view)
     }
 
     fn import(directory: &Path, from: &mut dyn Read) -> io::Result<()> {
         io::copy(from, &mut File::create(directory.join(FILE))?).map(drop)
     }
 
-    fn digest(hash: u64, out: &mut dyn Write) -> io::Result<()> {
-        Journal::export(hash, out)
+    fn digest(view: Vec<u8>, out: &mut dyn Write) -> io::Result<()> {
+        out.write_all(&view[..8])
     }
 }
 

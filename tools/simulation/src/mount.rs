@@ -156,6 +156,8 @@ impl Database for Mounted {
         if self.commits.is_multiple_of(COMMITS_PER_IMAGE) { self.write_image() } else { Ok(()) }
     }
 
+    /// The image may include later commits. It cannot be taken earlier, since a machine may write
+    /// its files only in the job.
     fn sync(&mut self) -> io::Result<SyncJob> {
         let job = self.database.sync()?;
         let (disk, name, place) = (self.mount.disk.clone(), self.name.clone(), self.place.clone());

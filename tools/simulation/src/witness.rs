@@ -194,11 +194,6 @@ impl<M: StateMachine> Witness<M> {
         witness
     }
 
-    /// The digest of the wrapped machine, if that is on disk.
-    pub(crate) fn on_disk_digest(&mut self) -> Option<DigestSteps> {
-        OnDisk::of(self).map(OnDisk::deep_digest)
-    }
-
     /// Makes this machine differ from all others, by a number that is new.
     pub fn flip(&self, number: u64) {
         self.memory.flipped.store(number, Ordering::Relaxed);

@@ -41,6 +41,13 @@ async fn refusal<A: Application>(site: &Site, node: usize, builder: Builder<A>) 
     in_time(run).await.unwrap_err().to_string()
 }
 
+async fn warns(node: &Handle<Vault>, text: &str) {
+    until(text, async || {
+        node.status()?.troubles.iter().any(|it| it.text.contains(text)).then_some(())
+    })
+    .await;
+}
+
 /// Returns the nodes 0 and 1, with a total of 7. The stopped node 2 needs an export, since a
 /// restarted node keeps no entries before its checkpoint.
 async fn leave_behind(site: &Site) -> Vec<Handle<Vault>> {
@@ -132,13 +139,9 @@ async fn each_kind_of_machine_refuses_the_directory_of_the_other() {
 #[tokio::test]
 #[ignore = "slow"]
 async fn an_error_or_a_panic_ends_the_node_and_no_command_applies_twice() {
-    for method in ["open", "notes", "apply", "query", "commit", "sync", "view", "digest"] {
-        // A panic in a digest only warns.
-        for how in ["error", "panic"].into_iter().take(if ["view", "digest"].contains(&method) {
-            1
-        } else {
-            2
-        }) {
+    for method in ["open", "notes", "apply", "query", "commit", "sync", "view"] {
+        // A panic in the view for a digest only warns.
+        for how in ["error", "panic"].into_iter().take(if method == "view" { 1 } else { 2 }) {
             let site = Site::new(1);
             run_once(&site).await;
             let switch = fault(&site.data(0), method);
@@ -240,7 +243,30 @@ async fn a_running_node_notices_that_its_database_is_gone() {
     let site = Site::new(1);
     let node = alone(&site).await;
     fs::remove_dir_all(site.data(0).join("machine-0")).unwrap();
-    let warns =
-        || node.status()?.troubles.iter().any(|it| it.text.contains("damaged")).then_some(());
-    until("a warning", async || warns()).await;
+    warns(&node, "damaged").await;
+}
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn a_failed_digest_warns_and_a_corrupt_database_is_not_exported() {
+    for (how, warning) in [("error", "digest is broken"), ("corrupt", "damaged")] {
+        let site = Site::new(1);
+        fs::write(fault(&site.data(0), "digest"), how).unwrap();
+        let node = site.start(0, vault()).await;
+        warns(&node, warning).await;
+        assert_eq!(write(&node, 1).await, 1);
+        assert_eq!(node.backup(site.directory.path().join("backup")).await.is_ok(), how == "error");
+    }
+}
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn a_node_whose_digest_finds_corruption_heals() {
+    let site = Site::new(3);
+    let (_nodes, data) = (leave_behind(&site).await, site.data(2));
+    fs::write(fault(&data, "digest"), "corrupt").unwrap();
+    let node = site.start(2, vault()).await;
+    until("a quarantine", async || data.join("aside-1").exists().then_some(())).await;
+    fs::remove_file(fault(&data, "digest")).unwrap();
+    assert_eq!(read(&node).await, 7);
 }

@@ -4,6 +4,7 @@
 use std::path::Path;
 use std::sync::Arc;
 
+use messages::health::Digest;
 use messages::{LogIndex, LogPosition, NodeId};
 use states::{Input, Micros};
 
@@ -11,6 +12,7 @@ use super::Server;
 use crate::disk_machine::OnDisk;
 use crate::group::api::{Snapshot, SnapshotError};
 use crate::group::snapshots::{Task, meta_at};
+use crate::lifecycle::health::Finding;
 use crate::machine::StateMachine;
 
 /// Time for which a follower may be silent and still cause an export.
@@ -76,6 +78,17 @@ impl<M: StateMachine> Server<M> {
         }
     }
 
+    /// A digest reads the whole database, so it also scrubs that.
+    pub(super) fn on_digested(&mut self, digest: Digest) {
+        let disk = OnDisk::of(&mut self.applier.machine);
+        let failed = disk.and_then(|disk| Some((disk.digest_error()?.to_string(), disk.damage())));
+        let Some((why, damage)) = failed else { return self.digests.on_digest(digest) };
+        self.digests.on_failure(digest.check, why);
+        if let Some(damage) = damage {
+            self.find(Finding::Damaged(damage));
+        }
+    }
+
     pub(super) fn queue_for_snapshot(&mut self, followers: Vec<NodeId>) {
         let Some(exports) = &mut self.exports else { return self.sending.add(followers) };
         let checkpoint = self.raft.replica.snapshot().map_or(LogIndex(0), |it| it.position.index);
@@ -105,7 +118,7 @@ impl<M: StateMachine> Server<M> {
             && let Some(meta) = meta_at(self.raft.replica.log(), &self.applier)
             && !meta.membership.voters.is_empty()
         {
-            exports.on_begun();
+            exports.on_begun(now);
             self.outbox.tasks.push(Task::Take { meta, chunks: self.applier.export() });
         }
         silent.into_iter().for_each(|node| self.step(Input::SnapshotFailed(node)));

@@ -94,7 +94,7 @@ impl<M: StateMachine> Server<M> {
                 self.step(Input::Fetched(fetch, entries));
             }
             SnapshotEvent::Restored => self.on_restored(),
-            SnapshotEvent::Digested(digest) => self.digests.on_digest(digest),
+            SnapshotEvent::Digested(digest) => self.on_digested(digest),
             SnapshotEvent::NotDigested(check, why) => self.digests.on_failure(check, why),
             SnapshotEvent::Reread(only, found) => {
                 self.rereading.on_read(only, self.now);

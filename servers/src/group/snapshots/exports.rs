@@ -8,7 +8,7 @@ use log::{info, warn};
 use messages::{LogIndex, LogPosition, NodeId};
 use states::{Micros, Time};
 
-use super::{RETRY, Task};
+use super::{LONGEST_RETRY, RETRY, Task};
 use crate::group::api::{NoSnapshot, SnapshotError};
 use crate::storage::snapshot_files::{Taken, Whole};
 
@@ -16,12 +16,15 @@ use crate::storage::snapshot_files::{Taken, Whole};
 const LINGER: Micros = Micros(10_000_000);
 /// Time after which a follower that waits and is not heard is given up.
 const TIMEOUT: Micros = Micros(2_000_000);
+/// The pause after a failed export is this many times as long as the attempt.
+const PAUSE_FACTOR: u64 = 4;
 
 #[derive(Default)]
 pub(crate) struct Exports {
     /// Oldest first.
     files: Vec<Export>,
-    is_taking: bool,
+    /// When the export began that is being written.
+    begun: Option<Time>,
     /// The followers that wait, each with the index from which the log is kept for it, and since when.
     followers: BTreeMap<NodeId, (LogIndex, Time)>,
     /// The index that a backup needs, until an export covers it.
@@ -51,7 +54,7 @@ impl Exports {
     }
 
     pub fn is_taking(&self) -> bool {
-        self.is_taking
+        self.begun.is_some()
     }
 
     /// Asks for an export that covers `index`.
@@ -87,17 +90,17 @@ impl Exports {
             Some(*index) > self.covered() && is_heard(*node)
         };
         (self.wanted.is_some() || self.followers.iter().any(waits))
-            && !self.is_taking
-            && now >= self.retry
+            && !self.is_taking()
+            && (now >= self.retry || self.wanted.is_some())
             && Some(applied) > self.covered()
     }
 
-    pub fn on_begun(&mut self) {
-        self.is_taking = true;
+    pub fn on_begun(&mut self, now: Time) {
+        self.begun = Some(now);
     }
 
     pub fn on_taken(&mut self, taken: Taken, now: Time) {
-        self.is_taking = false;
+        let took = now - self.begun.take().unwrap_or(now);
         let error = match taken {
             Taken::Whole(whole) => {
                 info!("exported the database up to {}, {} bytes", whole.meta.position, whole.size);
@@ -114,7 +117,8 @@ impl Exports {
                 SnapshotError::Machine(self.failure.insert(why).clone())
             }
         };
-        (self.error, self.wanted, self.retry) = (Some(error), None, now + RETRY);
+        let pause = Micros(took.0 * PAUSE_FACTOR).clamp(RETRY, LONGEST_RETRY);
+        (self.error, self.wanted, self.retry) = (Some(error), None, now + pause);
     }
 
     /// Keeps an export as long as this reader exists.

@@ -45,6 +45,12 @@ pub trait Disk: Send {
     /// it. Should be called again from time to time.
     fn prepare(&mut self, length: u64) -> bool;
 
+    /// Returns whether the file system has this much free space. If it does not tell, returns true,
+    /// so that writing is tried.
+    fn has_room(&self, _length: u64) -> bool {
+        true
+    }
+
     /// Overwrites part of an existing file. Extends it if the range goes beyond its end.
     fn write_at(&mut self, name: &str, offset: u64, bytes: &[u8]) -> io::Result<()>;
 

@@ -135,14 +135,6 @@ impl FolderDisk {
     fn remove_unused(&self, name: &str) {
         drop(fs::remove_file(self.folder.join(name))); // otherwise the next start removes it
     }
-
-    /// Returns whether the file system has this much free space. If it does not tell, returns true,
-    /// so that writing is tried.
-    fn has_room(&self, length: u64) -> bool {
-        statvfs(&self.folder).map_or(true, |system| {
-            system.f_bavail.saturating_mul(system.f_frsize) >= length.saturating_add(SPARED)
-        })
-    }
 }
 
 impl Disk for FolderDisk {
@@ -221,6 +213,12 @@ impl Disk for FolderDisk {
         let path = self.folder.join(prepared_name(length));
         self.preparation = Preparation::begin(path, length);
         true
+    }
+
+    fn has_room(&self, length: u64) -> bool {
+        statvfs(&self.folder).map_or(true, |system| {
+            system.f_bavail.saturating_mul(system.f_frsize) >= length.saturating_add(SPARED)
+        })
     }
 
     fn write_at(&mut self, name: &str, offset: u64, bytes: &[u8]) -> io::Result<()> {

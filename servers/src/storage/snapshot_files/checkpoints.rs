@@ -13,6 +13,9 @@ use crate::storage::files::machine::{self, MARKER};
 use crate::storage::format::snapshot::{self, Encoder};
 use crate::storage::{Disk, WalError};
 
+/// Space that a large export leaves free, in bytes.
+const RESERVE: u64 = 64 << 20;
+
 /// A checkpoint that is to be written.
 pub struct Checkpoint {
     /// What it covers.
@@ -96,6 +99,19 @@ impl<D: Disk> SnapshotFiles<D> {
 
     fn has_database(&self) -> bool {
         self.manifest.lock().database.is_some()
+    }
+
+    /// Fails before an export of `written` bytes fills the disk, since a commit that finds no space
+    /// stops the node.
+    pub(super) fn leave_room(&self, written: u64) -> Result<(), WalError> {
+        if written == 0 || !self.has_database() || self.disk.has_room(written.min(RESERVE)) {
+            return Ok(());
+        }
+        Err(WalError::new(
+            self.disk.describe(""),
+            "write an export to",
+            io::ErrorKind::StorageFull.into(),
+        ))
     }
 
     /// If the snapshot that was just completed is an export, gives it the name by which it is read.

@@ -30,7 +30,7 @@ pub fn calls(data: &Path, method: &str) -> u64 {
     fs::metadata(data.with_extension(method)).map_or(0, |file| file.len())
 }
 
-/// Returns the file that makes a method fail while it exists: by a panic if it says so.
+/// Returns the file that makes a method fail while it exists. Its content says how.
 pub fn fault(data: &Path, method: &str) -> PathBuf {
     data.with_extension(format!("{method}-fails"))
 }
@@ -43,6 +43,7 @@ fn enter(directory: &Path, method: &str) -> io::Result<()> {
     File::options().create(true).append(true).open(data.with_extension(method))?.write_all(b".")?;
     match fs::read_to_string(fault(data, method)).as_deref() {
         Ok("panic") => panic!("{method} is broken"),
+        Ok("corrupt") => Err(io::ErrorKind::InvalidData.into()),
         Ok(_) => Err(io::Error::other(format!("{method} is broken"))),
         Err(_) => Ok(()),
     }
