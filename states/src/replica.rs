@@ -61,6 +61,9 @@ pub struct Replica {
     pub(crate) slow_disk: bool,
     /// The node stands for no election.
     pub(crate) stands_back: bool,
+    /// As a leader, it keeps entries also for followers that it does not hear. For nodes whose
+    /// snapshots are far larger than the log between two of them.
+    pub pins_for_absent: bool,
     /// Index up to which a snapshot covers the entries, which stay only for other nodes.
     covered: LogIndex,
     /// Position after which the log begins, if the next write has to record it.
@@ -100,6 +103,7 @@ impl Replica {
             space: Space::Enough,
             slow_disk: false,
             stands_back: false,
+            pins_for_absent: false,
             covered: log.base().index,
             reset: None,
             was_empty: hard_state.forgetful && log.last() == LogPosition::ZERO,

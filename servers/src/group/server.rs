@@ -124,6 +124,7 @@ impl<M: StateMachine> Server<M> {
         applier.set_node(replica.id, settings.boot);
         applier.version = settings.version.max(1);
         applier.replay(replica.log());
+        replica.pins_for_absent = applier.machine.on_disk().is_some();
         let mut server = Server {
             exports: applier.machine.on_disk().map(|_| Exports::default()),
             requests: Requests::new(settings.waiting_bytes),

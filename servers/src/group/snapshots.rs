@@ -111,8 +111,8 @@ pub enum Task {
 pub enum SnapshotEvent {
     /// A snapshot of this node's state machine is complete, or has failed.
     Taken(Taken),
-    /// Likewise a checkpoint.
-    Checkpointed(Taken),
+    /// Likewise a checkpoint, with the size of the database in bytes.
+    Checkpointed(Taken, u64),
     /// A part was written, or was not the next one.
     Stored {
         /// The sender.

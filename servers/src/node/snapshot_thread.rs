@@ -361,7 +361,8 @@ pub fn perform<D: Disk>(
             Ok(snapshot_files.take(&meta, chunks)?.map(SnapshotEvent::Taken))
         }
         Task::Checkpoint(checkpoint) => {
-            Ok(Some(SnapshotEvent::Checkpointed(snapshot_files.take_checkpoint(checkpoint)?)))
+            let size = snapshot_files.disk().size_of_database(&checkpoint.directory);
+            Ok(Some(SnapshotEvent::Checkpointed(snapshot_files.take_checkpoint(checkpoint)?, size)))
         }
         Task::Store { from, part } => {
             let stored = snapshot_files.store(from, &part)?;

@@ -129,6 +129,9 @@ impl Progress {
     pub fn needs(&self, replica: &Replica) -> Option<LogIndex> {
         let is_heard = |(_, at)| replica.now < at + replica.config.election;
         match &self.flow {
+            Flow::Probe { .. } if replica.pins_for_absent => {
+                Some(self.matched).filter(|at| *at >= replica.log.base().index)
+            }
             Flow::Probe { .. } => {
                 let shelf = replica.log.base().index..replica.log.shelved().index;
                 Some(self.matched)

@@ -4,11 +4,12 @@ pub mod vault;
 
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use library::{Application, Builder, Consistency, DiskMachine, Handle};
 
 use self::vault::{FILE, Vault, calls, fault, vault};
-use crate::cluster::{Site, assert_has, counter, in_time, read, ready, until, write};
+use crate::cluster::{Site, assert_has, counter, in_time, leader, read, ready, until, write};
 
 fn names(data: &Path, prefix: &str) -> Vec<String> {
     let all =
@@ -39,6 +40,12 @@ async fn run_once(site: &Site) -> Vec<u8> {
 async fn refusal<A: Application>(site: &Site, node: usize, builder: Builder<A>) -> String {
     let run = async { site.place(node, builder).start().await?.ended().await };
     in_time(run).await.unwrap_err().to_string()
+}
+
+async fn add_concurrently(node: &Handle<Vault>, count: usize) {
+    let writes = std::iter::repeat_n(node.clone(), count)
+        .map(|node| async move { node.propose(1).await.unwrap() });
+    tokio::task::JoinSet::from_iter(writes).join_all().await;
 }
 
 async fn warns(node: &Handle<Vault>, text: &str) {
@@ -93,9 +100,7 @@ async fn a_restart_applies_nothing_again_and_keeps_the_replies_of_sessions() {
 async fn concurrent_commands_share_commits() {
     let site = Site::new(1);
     let node = alone(&site).await;
-    let writes =
-        std::iter::repeat_n(node, 400).map(|node| async move { node.propose(1).await.unwrap() });
-    tokio::task::JoinSet::from_iter(writes).join_all().await;
+    add_concurrently(&node, 400).await;
     assert!(calls(&site.data(0), "commit") < 400);
 }
 
@@ -213,6 +218,23 @@ async fn a_follower_switches_to_an_import_and_all_other_copies_go() {
     node.shutdown().await.unwrap();
     assert_eq!(read(&site.start(2, vault()).await).await, 7);
     assert_eq!(calls(&data, "import"), 2);
+}
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn a_follower_that_was_down_for_some_checkpoints_needs_no_export() {
+    let site = Site::new(3);
+    let builder = || vault().snapshot_after(64 << 10).election(Duration::from_secs(2));
+    let nodes = site.start_all(|_| builder()).await;
+    let leader = leader(&nodes).await;
+    let away = (leader + 1) % 3;
+    nodes[away].shutdown().await.unwrap();
+    for _ in 0..3 {
+        add_concurrently(&nodes[leader], 400).await;
+        nodes[leader].snapshot().await.unwrap();
+    }
+    assert_eq!(read(&site.start(away, builder()).await).await, 1_200);
+    assert_eq!(calls(&site.data(away), "import"), 0);
 }
 
 #[tokio::test]

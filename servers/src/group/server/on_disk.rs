@@ -58,13 +58,18 @@ impl<M: StateMachine> Server<M> {
         self.settings.resident_bytes.min(on_disk.unwrap_or(usize::MAX))
     }
 
-    /// Sets how much log is kept for followers, by the size of what they would get instead. That of
-    /// an export is known only at its end.
+    /// Sets how much log is kept for followers, by the size of what they would get instead. It is
+    /// more from the beginning of an export, whose size is not known yet, until they have caught up.
     pub(super) fn limit_log(&mut self) {
-        self.raft.replica.config.pinned_bytes = match &self.exports {
-            None => self.snapshots.log_limit(),
-            Some(exports) if exports.is_taking() => usize::MAX,
-            Some(exports) => self.snapshots.log_limit_for(exports.size),
+        let (replica, least) = (&mut self.raft.replica, self.snapshots.log_limit());
+        let Some(exports) = &mut self.exports else { return replica.config.pinned_bytes = least };
+        let usual = least.max(usize::try_from(exports.database_size / 2).unwrap_or(usize::MAX));
+        if exports.newest().is_none() && replica.log().all_bytes() <= usual {
+            exports.size = 0;
+        }
+        replica.config.pinned_bytes = match exports.is_taking() {
+            true => usize::MAX,
+            false => usual.max(self.snapshots.log_limit_for(exports.size)),
         };
     }
 

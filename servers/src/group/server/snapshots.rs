@@ -49,7 +49,8 @@ impl<M: StateMachine> Server<M> {
                 Some(exports) => exports.on_taken(taken, self.now),
                 None => self.outbox.jobs.extend(self.snapshots.on_taken(taken, self.now)),
             },
-            SnapshotEvent::Checkpointed(taken) => {
+            SnapshotEvent::Checkpointed(taken, size) => {
+                self.exports.iter_mut().for_each(|exports| exports.database_size = size);
                 self.outbox.jobs.extend(self.snapshots.on_taken(taken, self.now));
             }
             SnapshotEvent::InPlace(InPlace { whole, obsolete }) => {

@@ -30,8 +30,10 @@ pub(crate) struct Exports {
     /// The index that a backup needs, until an export covers it.
     wanted: Option<LogIndex>,
     retry: Time,
-    /// Size of the last export, in bytes.
+    /// Size of the last export in bytes, while a follower may still be catching up from it.
     pub size: u64,
+    /// Size of the database at the last checkpoint, in bytes.
+    pub database_size: u64,
     /// Why an export has failed, until those who wait are told.
     pub error: Option<SnapshotError>,
     /// The state machine's error in the last export.

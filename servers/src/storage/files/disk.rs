@@ -75,6 +75,11 @@ pub trait Disk: Send {
     /// frees its space at once, which takes time.
     fn close(&mut self, _name: &str) {}
 
+    /// Returns the size of the files in a database's directory in bytes, as far as it can be told.
+    fn size_of_database(&self, _name: &str) -> u64 {
+        0
+    }
+
     /// Returns the path of a database's directory.
     fn path(&self, name: &str) -> PathBuf {
         name.into()

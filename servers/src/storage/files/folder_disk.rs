@@ -271,6 +271,10 @@ impl Disk for FolderDisk {
         self.forget_handle(name);
     }
 
+    fn size_of_database(&self, name: &str) -> u64 {
+        machine::size(&self.path(name))
+    }
+
     fn path(&self, name: &str) -> PathBuf {
         self.folder.join(name)
     }

@@ -34,6 +34,14 @@ pub(crate) fn is_empty(directory: &Path) -> io::Result<bool> {
     Ok(!directory.try_exists()? || fs::read_dir(directory)?.next().is_none())
 }
 
+/// Returns the size of a directory's files, without those that are removed meanwhile.
+pub(crate) fn size(directory: &Path) -> u64 {
+    let of_entry = |entry: fs::DirEntry| {
+        entry.metadata().map_or(0, |it| if it.is_dir() { size(&entry.path()) } else { it.len() })
+    };
+    fs::read_dir(directory).into_iter().flatten().flatten().map(of_entry).sum()
+}
+
 /// Makes everything in a directory durable.
 pub(crate) fn sync_tree(directory: &Path) -> io::Result<()> {
     for entry in fs::read_dir(directory)? {
