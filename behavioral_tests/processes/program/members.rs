@@ -10,7 +10,9 @@ use client::{Client, Reply};
 use rustix::process::Signal;
 use tempfile::TempDir;
 
-use crate::common::application::{adopt_directory, also_embedded, data_address, serve};
+use crate::common::application::{
+    adopt_directory, also_embedded, data_address, is_embedded, serve,
+};
 use crate::common::cluster::{CALM, ask, await_some, ok};
 use crate::common::{PATIENCE, Ports, Process, init};
 use crate::program::output::{done, failed, run};
@@ -65,6 +67,14 @@ impl Club {
 
     /// Creates and starts the next node.
     pub fn create(&mut self, number: usize) {
+        if is_embedded() {
+            let members =
+                Vec::from_iter((1..=number).map(|it| format!("{it}={}", self.address(it))));
+            let node = format!("node = {{ name = '{number}', data = 'n{number}' }}");
+            let file = format!("{node}\ncluster.members = {members:?}\npeer.transport = 'zeromq'");
+            fs::write(self.file(number), file).expect("a file");
+            return self.serve(number);
+        }
         let (folder, address) = (self.folder.path().to_str().expect("text"), self.address(number));
         let told = done(&run(&["init", folder, "--join", &self.all(), "--member", &address]));
         assert!(told.starts_with(&format!("created node {number} of cluster ")), "{told}");
@@ -172,6 +182,7 @@ fn a_leader_that_stops_hands_over() {
     assert_eq!(node.exit_code(), Some(0));
     let next = said.rsplit(' ').next().and_then(|name| name.parse::<usize>().ok()).expect("a name");
     let next = club.nodes[next - 1].as_mut().expect("it runs");
+    next.log_where(|line| line.contains("follows node ")); // after the first election
     let stood = next.log_where(|line| line.contains("candidate in term "));
     assert!(stood.contains(" candidate in term ") && stood.ends_with("was follower"), "{stood}");
 }
@@ -208,7 +219,8 @@ fn bad_input_changes_no_member() {
         "no node answers",
     );
     failed(&run(&["init", new, "--join", &at]), 2, "--member");
-    failed(&run(&["init", new, "--join", &at, "--member", &at]), 2, &at);
+    let (code, why) = if is_embedded() { (1, "runs the application") } else { (2, &*at) };
+    failed(&run(&["init", new, "--join", &at, "--member", &at]), code, why);
     assert!(!folder.exists(), "nothing was created");
     failed(&member(&["add", &club.address(6)]), 69, "no node answers");
     failed(&member(&["add", &club.address(2)]), 1, "is a member already");

@@ -5,10 +5,10 @@ use std::collections::BTreeMap;
 use std::error::Error;
 use std::io::{BufReader, Write};
 use std::net::{TcpListener, TcpStream};
-use std::path::Path;
 use std::thread;
 
 use admin::{Dialer, Reply, resp};
+use config::embedded::Sources;
 use console::logging;
 use console::signals::{self, Hangup};
 use library::{Application, At, Consistency, Handle, MemoryMachine, Node, ProposeError, Role};
@@ -71,7 +71,8 @@ pub async fn run(flags: &[&str]) -> Result<(), Box<dyn Error>> {
     let (mut file, mut listen) = (None, None);
     for flag in flags.chunks(2) {
         builder = match *flag {
-            ["--config", path] => builder.config_file(*file.insert(Path::new(path))),
+            // As after `raft init --join`, a new node with a file does not add itself.
+            ["--config", path] => builder.config_file(*file.insert(path)).wait_to_be_added(),
             ["--restore", path] => builder.restore(path),
             ["--data", path] => builder.data(path),
             ["--client-listen", address] => builder.listen(*listen.insert(address)),
@@ -83,7 +84,8 @@ pub async fn run(flags: &[&str]) -> Result<(), Box<dyn Error>> {
             _ => panic!("unknown flag {flag:?}"),
         };
     }
-    let (config, ..) = config::load_extended(file, &[])?;
+    let file = file.map(Into::into);
+    let config = Sources { file, reads_environment: true, ..Sources::default() }.read()?;
     logging::start(&config.name, config.log_level, config.log_format);
     let mut stop = signals::take_over(Hangup::GoOn)?;
     let admin = listen.unwrap_or(&config.client_listen).to_owned();
