@@ -22,6 +22,8 @@ use replicated_sqlite::{Rows, Sqlite, Statement};
 use xxhash_rust::xxh3::{Xxh3, xxh3_64};
 
 const CLIENTS: usize = 6;
+/// Between the requests of a client. Snapshots yield to clients, and are slow if those never pause.
+const PAUSE: Duration = Duration::from_millis(50);
 const ACCOUNTS: i64 = 100;
 const DEPOSIT: i64 = 1000;
 /// With less data, the log may still be complete, so that an emptied node needs no snapshot.
@@ -121,6 +123,7 @@ impl Test {
                 Ok(()) => self.acknowledged.lock().unwrap().push(id),
                 Err(why) => assert_eq!(why, "CHECK constraint failed: balance >= 0"),
             }
+            thread::sleep(PAUSE);
         }
     }
 
@@ -132,14 +135,14 @@ impl Test {
                 [[(ACCOUNTS * DEPOSIT).into()]]
             );
             audits += 1;
-            thread::sleep(Duration::from_millis(20));
+            thread::sleep(PAUSE);
         }
         println!("the total was unchanged in all {audits} audits");
     }
 
     fn await_transfers(&self) {
         let count = || self.acknowledged.lock().unwrap().len();
-        let goal = count() + 200;
+        let goal = count() + 100;
         self.cluster.retry(|| if count() < goal { Err("no transfers".into()) } else { Ok(()) });
     }
 

@@ -105,6 +105,7 @@ impl Files {
     pub fn checkpoint_if_due(&mut self, connection: &Connection) -> Result<(), Error> {
         self.size_if_in_place(DATABASE, self.inodes[0])?;
         let wal_size = self.size_if_in_place(WAL, self.inodes[1])?;
+        self.wal_size = self.wal_size.min(wal_size);
         let has_views = Arc::strong_count(&self.database) > 1;
         if has_views {
             return Ok(());
@@ -135,11 +136,14 @@ impl Files {
         Ok(Box::new(move || wal.sync_data().and_then(|()| directory.sync_all())))
     }
 
-    pub fn view(&self, writer: &Connection) -> Result<View, Error> {
+    pub fn view(&mut self, writer: &Connection) -> Result<View, Error> {
+        // Unless an older reader is in the way, this leaves no WAL to export.
+        let wal_length = checkpoint(writer, "PASSIVE")?;
+        self.starts_generation = wal_length == 0;
         let reader = open_reader(&self.directory)?;
         reader.execute_batch("BEGIN")?;
         generation(&reader)?; // only a read starts the transaction
-        let wal = (self.wal.clone(), checkpoint(writer, "NOOP")?);
+        let wal = (self.wal.clone(), wal_length);
         let database = (self.database.clone(), self.database.metadata()?.len());
         Ok(View { reader, parts: [wal, database] })
     }

@@ -61,11 +61,17 @@ fn a_digest_covers_values_row_ids_and_the_schema() {
 
 #[test]
 fn an_export_shows_no_later_commit_or_checkpoint() {
-    let (with_wal, without_wal) = (filled(), filled().restart());
-    for mut replica in [with_wal, without_wal] {
+    for has_older_reader in [false, true] {
+        let mut replica = filled();
+        let older = has_older_reader.then(|| replica.machine.view().unwrap());
+        replica.write("INSERT INTO t VALUES (2)");
         let expected = replica.digest();
         let [exported, digested] = [(); 2].map(|()| replica.machine.view().unwrap());
-        churn(&mut replica, 12);
+        drop(older);
+        for _ in 0..2 {
+            churn(&mut replica, 1);
+            replica.machine.view().expect("a checkpoint");
+        }
         drop(replica.machine);
         let (mut bytes, directory) = (Vec::new(), TempDir::new().unwrap());
         Sqlite::export(exported, &mut bytes).unwrap();

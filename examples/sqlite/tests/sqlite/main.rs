@@ -6,7 +6,7 @@ mod statements;
 
 use std::time::{Duration, UNIX_EPOCH};
 
-use raft::simulation::Chance;
+use raft::simulation::{Chance, Seeds};
 use raft::{At, DiskMachine, LogIndex, LogTime, Note};
 use replicated_sqlite::{Output, Sqlite, Statement, View};
 use tempfile::TempDir;
@@ -80,7 +80,8 @@ fn replicas_agree_in_the_simulator() {
         transaction(sql)
     };
     let query = |_: &mut Chance| Statement::new("SELECT count(*), max(value) FROM t", []);
-    let report = raft::simulation::on_disk::<Sqlite>(command, query).run(1..4);
+    let simulation = raft::simulation::on_disk::<Sqlite>(command, query);
+    let report = simulation.run_as(&Seeds { steps: 3000, ..Seeds::new(1..5) });
     let report = report.unwrap_or_else(|failed| panic!("{failed}"));
     assert!(report.commits > 100 && report.crashes > 0);
 }
