@@ -200,7 +200,7 @@ OMITTED = [
     (TRUST, (0,)),
     (VALUES["content/introduction"], (0,)),
     (VALUES["content/recognition"], (0, 0, False)),
-    *((VALUES[f"content/health{kind}"], ([],)) for kind in ("", "/well", "/damaged_log")),
+    *((VALUES[f"content/health{kind}"], ([], 0)) for kind in ("", "/well", "/damaged_log")),
 ]
 
 
