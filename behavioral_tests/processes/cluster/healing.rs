@@ -43,6 +43,9 @@ fn flip(file: &File, start: u64, end: u64, text: &str) -> usize {
     if file.read_exact_at(&mut bytes, start).is_err() {
         return 0; // memory that the node has given back meanwhile
     }
+    if bytes.get(1..).is_none_or(|shifted| bytes.starts_with(shifted)) {
+        return 0; // all bytes are equal, as in most of a heap, and a debug build searches slowly
+    }
     let places = Vec::from_iter(memchr::memmem::find_iter(&bytes, text));
     for place in &places {
         file.write_all_at(b"9", start + (place + text.len() - 1) as u64).expect("written");
