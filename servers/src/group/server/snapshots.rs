@@ -121,7 +121,13 @@ impl<M: StateMachine> Server<M> {
     pub(crate) fn owed(&self) -> u64 {
         let is_exporting = self.exports.as_ref().is_some_and(|exports| exports.is_taking());
         let is_late = (is_exporting || self.sending.position().is_some()) && self.hurries();
-        if is_late || self.is_braked {
+        // A database can be so large that resting would leave a replica missing for hours.
+        let is_refilling = self.exports.as_ref().is_some_and(|exports| {
+            exports.has_followers()
+                || self.sending.position().is_some()
+                || self.receiving.has_begun()
+        });
+        if is_late || is_refilling || self.is_braked {
             u64::MAX
         } else {
             self.snapshots.owed(self.applier.logged())

@@ -55,6 +55,10 @@ impl Exports {
         self.newest().map(|whole| whole.meta.position.index)
     }
 
+    pub fn has_followers(&self) -> bool {
+        !self.followers.is_empty()
+    }
+
     pub fn is_taking(&self) -> bool {
         self.begun.is_some()
     }

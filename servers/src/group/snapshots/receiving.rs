@@ -51,6 +51,10 @@ impl<M: StateMachine> Receiving<M> {
         self.received.as_ref().filter(|whole| whole.meta == *meta)
     }
 
+    pub fn has_begun(&self) -> bool {
+        self.begun.is_some()
+    }
+
     pub fn has_file(&self) -> bool {
         self.received.is_some()
     }
