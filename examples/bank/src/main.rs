@@ -22,8 +22,8 @@ use replicated_sqlite::{Rows, Sqlite, Statement};
 use xxhash_rust::xxh3::{Xxh3, xxh3_64};
 
 const CLIENTS: usize = 6;
-/// Between the requests of a client. Snapshots yield to clients, and are slow if those never pause.
-const PAUSE: Duration = Duration::from_millis(50);
+/// Between the requests of a client.
+const PAUSE: Duration = Duration::from_millis(20);
 const ACCOUNTS: i64 = 100;
 const DEPOSIT: i64 = 1000;
 /// With less data, the log may still be complete, so that an emptied node needs no snapshot.
@@ -43,7 +43,7 @@ fn main() -> Result<(), Box<dyn Error>> {
 
 fn run(mib: u64) {
     let test = &Test {
-        cluster: Cluster::new(Duration::from_secs(60 + mib / 10)),
+        cluster: Cluster::new(Duration::from_secs(60.max(mib / 2))),
         bytes: mib << 20,
         next_id: AtomicI64::new(0),
         is_upgraded: AtomicBool::new(false),
