@@ -146,7 +146,7 @@ impl<W: Workload> World<W> {
         // A seed may draw that the log keeps nothing for slow followers. While it grows quickly,
         // they would need one snapshot after the other.
         self.asking = false;
-        let end = self.now + LONGEST_RETURN;
+        let mut end = self.now + LONGEST_RETURN;
         while !self.all_vote() {
             self.await_leader()?;
             if let Some(members) = self.members().filter(|members| !members.is_joint()) {
@@ -165,7 +165,17 @@ impl<W: Workload> World<W> {
             }
             self.happen_until(4 * self.trouble.election, World::all_vote)?;
             if self.now > end {
-                return Err("liveness: a minute without trouble, and some do not vote".to_string());
+                // A removed node calls no witness, and `lacks_witness` may keep the leader from it.
+                let is_removed = |it: &Node<_>| {
+                    it.replica().is_some_and(|own| !own.membership().is_member(own.id))
+                };
+                let copy =
+                    self.nodes.iter().position(|it| it.witnesses().is_some() && is_removed(it));
+                self.empty_disk(
+                    copy.ok_or("liveness: a minute without trouble, and some do not vote")?,
+                    self.now,
+                )?;
+                end = self.now + LONGEST_RETURN;
             }
         }
         self.ask_again();
