@@ -27,8 +27,20 @@ pub const STEPS: u64 = 20_000;
 /// Number of seeds from which on a batch must reach all faults and triggers of its profile.
 const PROFILE_BATCH: u64 = 100;
 
-/// Situations that a machine on disk cannot reach: it applies whole entries, and no time is due in it.
-const NOT_ON_DISK: &[Mark] = &[RETIRED, Mark::InParts, Mark::ReadHeld, Mark::Aged];
+/// What a large batch may lack.
+struct Allowance {
+    impossible: &'static [Mark],
+    /// Percentage of the seeds that may need fewer faults to commit enough, and the name of the rest.
+    thinned: (u64, &'static str),
+}
+
+const IN_MEMORY: Allowance =
+    Allowance { impossible: &[RETIRED], thinned: (1, "99 % of seeds with all their faults") };
+/// Such a machine applies whole entries, has nothing due by time, and waits for its own node's disk.
+const ON_DISK: Allowance = Allowance {
+    impossible: &[RETIRED, Mark::InParts, Mark::ReadHeld, Mark::Aged],
+    thinned: (4, "96 % of seeds with all their faults"),
+};
 
 /// Possible sizes of a simulated cluster.
 const NODES: RangeInclusive<usize> = 1..=7;
@@ -128,9 +140,7 @@ impl Seeds {
         }
         let total = total.into_inner().expect("no panic under it");
         match workload().profile() {
-            None if workload().machine().on_disk().is_some() => {
-                self.check_coverage_without(NOT_ON_DISK, total)
-            }
+            None if workload().machine().on_disk().is_some() => self.check_batch(ON_DISK, total),
             None => self.check_coverage(total),
             Some(profile) => self.check_profile(profile, total),
         }
@@ -182,10 +192,11 @@ impl Seeds {
     /// # Errors
     /// The faults and situations that never came up.
     pub fn check_coverage(&self, total: Report) -> Result<Report, Failed> {
-        self.check_coverage_without(&[RETIRED], total)
+        self.check_batch(IN_MEMORY, total)
     }
 
-    fn check_coverage_without(&self, impossible: &[Mark], total: Report) -> Result<Report, Failed> {
+    fn check_batch(&self, allowance: Allowance, total: Report) -> Result<Report, Failed> {
+        let Allowance { impossible, thinned } = allowance;
         let timeless = OF_TIME.iter().all(|mark| total.coverage.of(*mark) == 0);
         let asked = |name: &&str| !timeless || OF_TIME.iter().all(|mark| mark.name() != *name);
         let situations = total
@@ -194,7 +205,7 @@ impl Seeds {
             .filter(asked)
             .filter(|name| impossible.iter().all(|mark| mark.name() != *name));
         let excused = [
-            self.exceeds(&total, THINNED, 1).then_some("99 % of seeds with all their faults"),
+            self.exceeds(&total, THINNED, thinned.0).then_some(thinned.1),
             self.exceeds(&total, STRANDED, 5).then_some("95 % of seeds that recover"),
         ];
         let missed = situations.chain(total.faults.missed()).chain(excused.into_iter().flatten());
