@@ -64,10 +64,15 @@ impl Running {
     }
 
     /// Submits a batch to the present incarnation, or to one that starts within the timeout.
-    pub async fn submit(&self, batch: Batch, placement: Placement) -> Outcome {
+    /// With `shares`, a small command may share its log entry with others.
+    pub async fn submit(&self, batch: Batch, placement: Placement, shares: bool) -> Outcome {
         let (arrived, writes) = (batch.arrived, batch.operations.iter().any(Operation::is_command));
         if let Some(node) = self.serving().await {
-            let outcome = node.mailbox.submit_if_serving(&node.standing, batch, placement).await;
+            let outcome = match node.mailbox.refusal(&node.standing).await {
+                Some(refusal) => refusal,
+                None if shares => node.mailbox.submit_shared(batch, placement).await,
+                None => node.mailbox.submit_at(batch, placement).await,
+            };
             node.count(arrived, writes, &outcome);
             if !matches!(outcome, Outcome::Stopped) {
                 return outcome;

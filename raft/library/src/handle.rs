@@ -21,7 +21,7 @@ pub use self::events::{Event, Events};
 pub use self::leader::Leader;
 pub use self::session::TypedSession;
 use crate::application::codec;
-use crate::route::Route;
+use crate::route::{self, Route};
 use crate::{Application, Consistency, Error, ProposeError, Snapshot, Status};
 
 /// A running node. Clones share it, and it stops when the last one is dropped. A handle works on
@@ -59,6 +59,8 @@ impl<A> fmt::Debug for Handle<A> {
 
 impl<A: Application> Handle<A> {
     /// Applies a command once a majority has stored it, and returns the reply. Works on any node.
+    /// Concurrent commands may share a log entry, so tell them apart by
+    /// [`At::revision`](crate::At::revision).
     ///
     /// # Errors
     /// See [`ProposeError`], above all [`ProposeError::Unknown`]. In a [`session`](Self::session),
@@ -72,8 +74,10 @@ impl<A: Application> Handle<A> {
         command: A::Command,
         placement: Placement,
     ) -> Result<A::Reply, ProposeError> {
-        let operation = Operation::Command(self.admit(command).await?);
-        Self::reply(&self.route(placement).submit(operation, false).await?.0)
+        let command = self.admit(command).await?;
+        // A machine that was written for `Node::start` may rely on an index for each command.
+        let shares = !codec::is_untyped::<A>();
+        Self::reply(&route::propose(&self.running, command, placement, shares).await?)
     }
 
     /// Asks the state machine a question.

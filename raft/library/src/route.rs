@@ -40,11 +40,7 @@ impl Route {
         operation: Operation,
         stale: bool,
     ) -> Result<(Bytes, Option<LogPosition>), ProposeError> {
-        if operation.size() > MAX_COMMAND {
-            return Err(ProposeError::Refused(operation.size()));
-        }
-        let (mut replies, position) = result(self.send(vec![operation], stale).await)?;
-        Ok((replies.pop().expect("one reply for each operation"), position))
+        only_reply(self.send(checked(operation)?, stale).await)
     }
 
     /// Runs a linearizable read without queries.
@@ -56,9 +52,33 @@ impl Route {
         let batch = Batch { arrived: now(), operations, stale: stale.then_some(ANY_AGE) };
         match self {
             Route::Direct(mailbox) => mailbox.submit(batch).await,
-            Route::Runtime(running, placement) => running.submit(batch, *placement).await,
+            Route::Runtime(running, placement) => running.submit(batch, *placement, false).await,
         }
     }
+}
+
+/// Submits a command that, with `shares`, may share its log entry with those of other callers.
+pub async fn propose(
+    running: &Running,
+    command: Bytes,
+    placement: Placement,
+    shares: bool,
+) -> Result<Bytes, ProposeError> {
+    let operations = checked(Operation::Command(command))?;
+    let batch = Batch { arrived: now(), operations, stale: None };
+    Ok(only_reply(running.submit(batch, placement, shares).await)?.0)
+}
+
+fn checked(operation: Operation) -> Result<Vec<Operation>, ProposeError> {
+    if operation.size() > MAX_COMMAND {
+        return Err(ProposeError::Refused(operation.size()));
+    }
+    Ok(vec![operation])
+}
+
+fn only_reply(outcome: Outcome) -> Result<(Bytes, Option<LogPosition>), ProposeError> {
+    let (mut replies, position) = result(outcome)?;
+    Ok((replies.pop().expect("one reply for each operation"), position))
 }
 
 fn result(outcome: Outcome) -> Result<(Vec<Bytes>, Option<LogPosition>), ProposeError> {

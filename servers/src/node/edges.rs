@@ -4,7 +4,6 @@
 use log::{info, warn};
 use messages::Boot;
 use states::Space;
-use tokio::sync::oneshot;
 
 use crate::group::api::{Outcome, Token};
 use crate::group::outbox::Parcel;
@@ -14,6 +13,7 @@ use crate::node::clock::{now, wall};
 use crate::node::gate::Gate;
 use crate::node::mailbox::Mailbox;
 use crate::node::presence::Lookout;
+use crate::node::sharing::Recipient;
 use crate::node::stand_in::StandIn;
 use crate::node::turn::{Edges, Moment};
 use crate::storage::{WalError, Writer};
@@ -138,12 +138,12 @@ pub fn send_all<'a>(
 /// Channels for outcomes, by token. A token is reused after its batch was answered.
 #[derive(Default)]
 pub struct Waiting {
-    senders: Vec<Option<oneshot::Sender<Outcome>>>,
+    senders: Vec<Option<Recipient>>,
     free: Vec<usize>,
 }
 
 impl Waiting {
-    fn add(&mut self, sender: oneshot::Sender<Outcome>) -> Token {
+    fn add(&mut self, sender: Recipient) -> Token {
         let place = self.free.pop().unwrap_or(self.senders.len());
         if place == self.senders.len() {
             self.senders.push(None);
@@ -156,6 +156,6 @@ impl Waiting {
         let place = place as usize;
         let sender = self.senders[place].take().expect("one outcome a batch");
         self.free.push(place);
-        let _ = sender.send(outcome); // the receiver may be gone
+        sender.send(outcome);
     }
 }

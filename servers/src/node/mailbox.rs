@@ -26,6 +26,7 @@ use crate::node::held::{HeldSnapshot, PartRequest};
 use crate::node::history::History;
 use crate::node::observer::Observer;
 use crate::node::presence::Presence;
+use crate::node::sharing::{Recipient, Share};
 use crate::storage::WalError;
 
 /// A handle to a running server. Clones share one queue.
@@ -35,7 +36,7 @@ pub struct Mailbox {
 }
 
 /// A batch, and the channel for its outcome.
-pub type Letter = (Batch, Placement, oneshot::Sender<Outcome>);
+pub type Letter = (Batch, Placement, Recipient);
 
 #[derive(Debug)]
 struct Shared {
@@ -90,14 +91,26 @@ impl Mailbox {
         self.submit_at(batch, Placement::Anywhere).await
     }
 
-    pub(super) async fn submit_at(&self, batch: Batch, placement: Placement) -> Outcome {
+    /// Like [`submit`](Self::submit), with a limit on where the batch may run.
+    pub async fn submit_at(&self, batch: Batch, placement: Placement) -> Outcome {
         let writes = batch.operations.iter().any(Operation::is_command);
         let (sender, outcome) = oneshot::channel();
-        if !self.put((batch, placement, sender)) {
+        if self.put(|letters| letters.push((batch, placement, Recipient::One(sender)))).is_none() {
             return Outcome::Stopped;
         }
         let lost = if writes { Outcome::Uncertain { position: None } } else { Outcome::Stopped };
         outcome.await.unwrap_or(lost)
+    }
+
+    /// Submits a batch that, if it is one small command, may share its log entry with others.
+    pub async fn submit_shared(&self, batch: Batch, placement: Placement) -> Outcome {
+        if !Share::is_possible(&batch) {
+            return self.submit_at(batch, placement).await;
+        }
+        match self.put(|letters| Share::add(letters, batch, placement)) {
+            Some(share) => share.outcome().await,
+            None => Outcome::Stopped,
+        }
     }
 
     /// Returns the node's status after its last turn.
@@ -364,7 +377,7 @@ impl Mailbox {
         queue.admin_requests.clear(); // dropping the channels tells those who wait
         drop(queue);
         for (.., sender) in letters {
-            let _ = sender.send(Outcome::Stopped); // the receiver may be gone
+            sender.send(Outcome::Stopped);
         }
     }
 
@@ -382,19 +395,19 @@ impl Mailbox {
         answer.await.ok()
     }
 
-    /// Adds a batch. Returns false if the mailbox is closed.
-    fn put(&self, letter: Letter) -> bool {
+    /// Adds a batch. Returns `None` if the mailbox is closed.
+    fn put<T>(&self, add: impl FnOnce(&mut Vec<Letter>) -> T) -> Option<T> {
         let mut queue = lock(&self.shared.queue);
         if queue.closed {
-            return false;
+            return None;
         }
         let was_empty = queue.letters.is_empty();
-        queue.letters.push(letter);
+        let added = add(&mut queue.letters);
         drop(queue);
         if was_empty {
             self.wake();
         }
-        true
+        Some(added)
     }
 }
 

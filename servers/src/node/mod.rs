@@ -37,6 +37,7 @@ pub mod pace;
 mod polling;
 pub mod presence;
 mod serving;
+mod sharing;
 pub mod snapshot_thread;
 pub mod stand_in;
 pub mod start;

@@ -15,15 +15,23 @@ impl Mailbox {
         batch: Batch,
         placement: Placement,
     ) -> Outcome {
+        match self.refusal(standing).await {
+            Some(refusal) => refusal,
+            None => self.submit_at(batch, placement).await,
+        }
+    }
+
+    /// Waits until the node knows whether it serves. If it does not, returns every batch's outcome.
+    pub async fn refusal(&self, standing: &watch::Receiver<Standing>) -> Option<Outcome> {
         let mut service = standing.borrow().service;
         if service == Service::Pending {
             service = Box::pin(self.decided_service(standing.clone())).await;
         }
         match service {
-            Service::Open => self.submit_at(batch, placement).await,
-            Service::Pending => Outcome::Stopped,
-            Service::Removed => NO_MEMBER,
-            Service::OtherCluster => OTHER_CLUSTER,
+            Service::Open => None,
+            Service::Pending => Some(Outcome::Stopped),
+            Service::Removed => Some(NO_MEMBER),
+            Service::OtherCluster => Some(OTHER_CLUSTER),
         }
     }
 

@@ -10,4 +10,5 @@ mod lifecycle;
 mod migration;
 mod on_disk;
 mod settings;
+mod sharing;
 mod upgrades;

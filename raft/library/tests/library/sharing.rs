@@ -1,0 +1,52 @@
+//! Concurrent proposals share log entries, and each still has its own outcome.
+
+use library::{Application, At, MemoryMachine, Node};
+use serde::{Deserialize, Serialize};
+use tokio::task::JoinSet;
+
+use crate::cluster::{Site, in_time, read};
+
+/// Counts commands, and replies with each command and its place in its entry.
+#[derive(Clone, Default, Serialize, Deserialize)]
+struct Echo(usize);
+
+impl Application for Echo {
+    type Command = String;
+    type Reply = (String, usize);
+    type Query = ();
+    type Answer = usize;
+}
+
+impl MemoryMachine for Echo {
+    fn apply(&mut self, at: At, text: String) -> (String, usize) {
+        self.0 += 1;
+        (text, at.place)
+    }
+
+    fn query(&self, (): ()) -> usize {
+        self.0
+    }
+}
+
+#[tokio::test]
+async fn callers_that_share_an_entry_get_their_own_replies_at_every_node() {
+    const CALLERS: usize = 2000;
+    let site = Site::new(3);
+    let nodes = site.start_all(|_| Node::builder("echo", Echo::default)).await;
+    for node in &nodes {
+        let callers = (0..CALLERS).map(|length| {
+            let node = node.clone();
+            async move {
+                let (text, place) = node.propose("x".repeat(length)).await.unwrap();
+                assert_eq!(text.len(), length);
+                assert!(length <= 1024 || place == 0, "a large command has its own entry");
+                place
+            }
+        });
+        let places = in_time(JoinSet::from_iter(callers).join_all()).await;
+        assert!((1..64).contains(places.iter().max().unwrap()), "{places:?}");
+    }
+    for node in &nodes {
+        assert_eq!(read(node).await, 3 * CALLERS);
+    }
+}
