@@ -12,7 +12,7 @@ const LONGEST_SOURCE: usize = 500;
 const LONGEST_TEST: usize = 700;
 
 /// The top folders with packages, from the bottom of the house to its top.
-const FLOORS: [&str; 10] = [
+const FLOORS: [&str; 11] = [
     "messages",
     "states",
     "servers",
@@ -21,6 +21,7 @@ const FLOORS: [&str; 10] = [
     "tools",
     "languages",
     "raft",
+    "examples",
     "unit_tests",
     "behavioral_tests",
 ];
@@ -103,11 +104,13 @@ fn floor(path: &Path) -> usize {
 
 #[test]
 fn no_package_depends_on_a_higher_folder() {
-    let workspace = manifest(&root().join("Cargo.toml"));
     let mut arrows = 0;
     let all = FLOORS.iter().flat_map(|folder| files(&root().join(folder), "toml"));
     for path in all.filter(|path| path.ends_with("Cargo.toml")) {
         let package = manifest(&path);
+        let is_workspace = |it: &&Path| it.join("Cargo.lock").exists();
+        let top = path.ancestors().find(is_workspace).expect("a workspace");
+        let workspace = manifest(&top.join("Cargo.toml"));
         // Cargo builds a program only for the tests of its own package, so the tests that start
         // `raft` have their dependencies there.
         let own_tests = (path != root().join("raft/Cargo.toml")).then_some("dev-dependencies");
@@ -115,7 +118,7 @@ fn no_package_depends_on_a_higher_folder() {
         let tables = tables.map(|name| package.get(name?));
         for (name, needed) in tables.iter().flatten().filter_map(|each| each.as_table()).flatten() {
             let (base, needed) = match needed.get("workspace") {
-                Some(_) => (root(), &workspace["workspace"]["dependencies"][name]),
+                Some(_) => (top.to_owned(), &workspace["workspace"]["dependencies"][name]),
                 None => (path.with_file_name(""), needed),
             };
             if let Some(folder) = needed.get("path").and_then(|folder| folder.as_str()) {

@@ -271,6 +271,7 @@ mod tests {
             "space",
             "slow_disk",
             "stands_back",
+            "pins_for_absent",
             "covered",
             "reset",
             "handed_out",
