@@ -7,6 +7,7 @@ mod log;
 mod snapshot_files;
 
 mod backups;
+mod child_processes;
 mod damage;
 mod full_disk;
 mod log_format;

@@ -77,14 +77,24 @@ pub fn sync(folder: &Path) -> io::Result<()> {
     }
 }
 
-/// Locks a folder for the only process that may write to it. The lock lasts as long as the file is
-/// open.
-pub(in crate::storage) fn lock(folder: &Path) -> Result<File, OpenError> {
+/// The lock of a folder, until it is dropped.
+#[derive(Debug)]
+pub(in crate::storage) struct Lock(File);
+
+impl Drop for Lock {
+    fn drop(&mut self) {
+        // Closing is not enough: a child process shares the lock until its exec (flock(2)).
+        let _ = flock(&self.0, FlockOperation::Unlock);
+    }
+}
+
+/// Locks a folder for the only process that may write to it.
+pub(in crate::storage) fn lock(folder: &Path) -> Result<Lock, OpenError> {
     let path = folder.join(LOCK);
     let file = private_file().create(true).truncate(false).open(&path);
     let file = file.map_err(|error| cannot_create(&path, error))?;
     match try_lock(folder, &file, FlockOperation::NonBlockingLockExclusive)? {
-        Ok(()) => Ok(file),
+        Ok(()) => Ok(Lock(file)),
         Err(error) => {
             let why = format!("it cannot be locked: {error}");
             Err(cannot_create(&path, io::Error::new(error.kind(), why)))
@@ -92,12 +102,12 @@ pub(in crate::storage) fn lock(folder: &Path) -> Result<File, OpenError> {
     }
 }
 
-/// Keeps other processes from writing to a folder as long as the file is open. Returns no file if
+/// Keeps other processes from writing to a folder. Returns no lock if
 /// the folder was never opened. The inner error is the reason why it is unknown whether another
 /// process has the folder open.
 pub(in crate::storage) fn lock_to_read(
     folder: &Path,
-) -> Result<io::Result<Option<File>>, OpenError> {
+) -> Result<io::Result<Option<Lock>>, OpenError> {
     let file = match File::open(folder.join(LOCK)) {
         Ok(file) => file,
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Ok(None)),
@@ -105,7 +115,7 @@ pub(in crate::storage) fn lock_to_read(
     };
     // A shared lock: on NFS an exclusive one requires write access (flock(2)).
     let locked = try_lock(folder, &file, FlockOperation::NonBlockingLockShared)?;
-    Ok(locked.map(|()| Some(file)))
+    Ok(locked.map(|()| Some(Lock(file))))
 }
 
 fn try_lock(folder: &Path, file: &File, kind: FlockOperation) -> Result<io::Result<()>, OpenError> {

@@ -29,7 +29,7 @@ pub struct FolderDisk {
     /// Shared by all handles to the folder.
     freeing: Arc<Freeing>,
     /// Holds the lock. The system releases it when the process ends, however that happens.
-    _lock: Option<File>,
+    _lock: Option<folder::Lock>,
     /// Reason why the folder could not be locked, if it should be locked.
     unlockable: Option<io::Error>,
 }
@@ -76,7 +76,7 @@ impl FolderDisk {
         self.unlockable.as_ref()
     }
 
-    fn unlocked(folder: &Path, freeing: Arc<Freeing>, lock: Option<File>) -> FolderDisk {
+    fn unlocked(folder: &Path, freeing: Arc<Freeing>, lock: Option<folder::Lock>) -> FolderDisk {
         let folder = folder.to_owned();
         FolderDisk {
             folder,
