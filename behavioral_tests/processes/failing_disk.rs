@@ -37,7 +37,7 @@ fn log_file(data: &Path) -> PathBuf {
     logs.next().expect("a log")
 }
 
-/// Checks that a node exited with 74, and that its last log line, and no other, names the file.
+/// Checks that a node exited with 74, and names the file once in its log and in its last line.
 fn check_end(cluster: &mut Cluster, node: usize, doing: &str, error: &str) {
     assert_eq!(cluster.exit_code(node), Some(74));
     let log = cluster.log(node);
@@ -48,9 +48,10 @@ fn check_end(cluster: &mut Cluster, node: usize, doing: &str, error: &str) {
     };
     let naming: Vec<&String> =
         log.iter().filter(|line| line.contains(&*file.to_string_lossy())).collect();
-    let expected = format!("raft: cannot {doing} {}: {error}", file.display());
-    assert_eq!(naming, [&expected], "{log:#?}");
-    assert_eq!(log.last(), Some(&expected));
+    let cause = format!("cannot {doing} {}: {error}", file.display());
+    let [logged, _] = naming[..] else { panic!("{log:#?}") };
+    assert!(logged.ends_with(&format!("this node has stopped: {cause}")), "{log:#?}");
+    assert_eq!(log.last(), Some(&format!("raft: {cause}")));
 }
 
 fn a_failure_ends_the_node(call: &str, error: &str, doing: &str, text: &str) {
