@@ -9,7 +9,7 @@ use std::thread;
 use std::time::Duration;
 
 use benchmark::Load;
-use benchmark::generator::Generator;
+use benchmark::generator::{Generator, run_until};
 use serde_json::Value;
 
 use crate::common::raft;
@@ -478,6 +478,13 @@ fn nodes_within(folder: &Path) -> Vec<testbed::os::ProcessHandle> {
         assert!(start.elapsed() < crate::common::PATIENCE, "three nodes never run");
         thread::sleep(Duration::from_millis(5));
     }
+}
+
+#[test]
+fn a_load_that_is_stopped_at_once_still_measures_a_reply() {
+    let address = server(|stream| answering(stream, |_| Some("+OK\r\n")));
+    let load = Load { addresses: vec![address], clients: 1, ..Load::default() };
+    assert!(run_until(&load, &true.into()).expect("a connection").operations > 0);
 }
 
 #[test]

@@ -154,6 +154,9 @@ impl Generator {
         let reading = Reading::take(processes)?;
         let begin = self.now();
         self.findings.window = begin..begin + nanos(self.load.time);
+        // Short work beside the load can end before the first reply.
+        let patience = self.findings.window.end.min(begin + nanos(GRACE));
+        self.keep_up(patience, |findings| findings.operations > 0)?;
         self.keep_up(self.findings.window.end, is_stopped)?;
         self.findings.window.end = self.now().min(self.findings.window.end);
         let reading_at_end = Reading::take(processes)?;
