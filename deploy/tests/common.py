@@ -177,6 +177,9 @@ class Containers(Site):
         self.podman = ["podman", "--root", f"{self.folder}/storage", "--storage-driver", "vfs", "--runtime", "runc"]
         self.podman += ["--cgroup-manager", "cgroupfs", "--events-backend", "none"]
         run(*self.podman, "load", "--input", PACKAGES / f"raft-{VERSION}-image.tar")
+        # After a container ends, conmon starts Podman to clean up, which would create the storage again.
+        users = ("pgrep", "--full", f"{self.folder}/storage")
+        self.addCleanup(until, "Podman has ended", lambda: attempt(*users).returncode == 1)
         self.addCleanup(run, *self.podman, "rm", "--all", "--force", "--time", "0")
 
     def container(self, name, variables, *words):
