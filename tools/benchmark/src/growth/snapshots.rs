@@ -4,13 +4,12 @@
 use std::thread;
 use std::time::{Duration, Instant};
 
-use anyhow::ensure;
+use anyhow::{bail, ensure};
+use client::{Client, Reply};
 use console::exit::{self, Failure};
-use console::units;
 use messages::{Payload, split_origin};
 use servers::storage::{self, FolderDisk};
 use testbed::builder::Settings;
-use testbed::cluster::Cluster;
 use testbed::view::View;
 
 use super::serving::{self, Starts};
@@ -21,15 +20,11 @@ use crate::report::{grouped, in_micros};
 use crate::samples;
 use crate::{fill, generator};
 
-/// Maximum distance of the log from the threshold before a measurement, in bytes. A single client
-/// writes this much within a second or two.
-const MARGIN: u64 = 48 << 10;
-
 /// Pause between two queries of the nodes' status, which cost them something.
 const LOOK: Duration = Duration::from_millis(20);
 
-/// Returns the setting with which the first snapshot contains this many keys. It is taken when the
-/// log is a quarter to a half longer than it must be for all of them.
+/// Returns the setting with which the log holds this many keys and a quarter to a half more before a
+/// snapshot is due.
 pub fn threshold(keys: u64) -> Settings {
     match keys {
         10_000 => &[("RAFT_STORAGE_SNAPSHOT", "1250KiB")],
@@ -92,10 +87,8 @@ fn grow(bed: &mut Bed<'_>, entries: u64) -> anyhow::Result<u64> {
 /// Measures a point of the series `snapshot`: how long writes take while a snapshot is taken, and
 /// for the same time without one, and how long a node takes to start from the snapshot.
 pub fn snapshot(bed: &mut Bed<'_>, keys: u64) -> anyhow::Result<()> {
-    write_up_to_threshold(bed, keys)?;
+    let filled = write_keys(bed, keys)?;
     let name = bed.hosted.description();
-    // This load's writes take the log across the threshold, so that the nodes take their snapshots
-    // during it.
     let alone = Load { clients: 1, keys, warm_up: Some(Duration::ZERO), ..bed.load()? };
     // Shorter with few keys, because the threshold is then low and another snapshot would soon
     // follow.
@@ -103,7 +96,7 @@ pub fn snapshot(bed: &mut Bed<'_>, keys: u64) -> anyhow::Result<()> {
     let during = Load { time: PATIENCE, ..alone.clone() };
     let ((), found) = samples::beside(&during, &name, || {
         let begin = Instant::now();
-        wait_for_snapshots(&mut bed.hosted)?;
+        take_snapshots(&mut bed.hosted, filled + 1)?; // by then the load has begun
         thread::sleep(least.saturating_sub(begin.elapsed()));
         Ok(())
     })?;
@@ -127,10 +120,8 @@ pub fn snapshot(bed: &mut Bed<'_>, keys: u64) -> anyhow::Result<()> {
 /// until it serves, under load, and how this affects the load.
 pub fn catchup(bed: &mut Bed<'_>, keys: u64) -> anyhow::Result<()> {
     let (leader, empty) = (bed.leader, 3);
-    write_up_to_threshold(bed, keys)?;
-    let more = Load { keys: MARGIN / 64, ..bed.load()? };
-    fill::fill(more.addresses[0], &more)?;
-    wait_for_snapshots(&mut bed.hosted)?;
+    let filled = write_keys(bed, keys)?;
+    take_snapshots(&mut bed.hosted, filled)?;
     // As long as the log begins with the first entry, the node could catch up without a snapshot.
     bed.hosted.wait_until("the log is not cut", LOOK, |cluster| {
         cluster.views()[leader - 1].as_ref().is_some_and(|view| view.first > 1)
@@ -168,33 +159,27 @@ pub fn catchup(bed: &mut Bed<'_>, keys: u64) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Writes all keys to the leader, and then some of them again until the log is just short of the
-/// threshold. The first snapshot must contain all keys.
-fn write_up_to_threshold(bed: &mut Bed<'_>, keys: u64) -> anyhow::Result<()> {
-    let threshold = units::size(threshold(keys)[0].1).map_err(anyhow::Error::msg)?;
-    let mut load = Load { keys, ..bed.load()? };
-    let mut written = 0;
-    loop {
-        fill::fill(load.addresses[0], &load)?;
-        written += load.keys;
-        let View { log_bytes, snapshot, .. } = bed.hosted.view(bed.leader)?;
-        ensure!(snapshot == 0, "a snapshot was taken before all {keys} keys were written");
-        let left = threshold.saturating_sub(log_bytes);
-        if left <= MARGIN {
-            return Ok(());
-        }
-        // A write is assumed to take as much as earlier ones on average. The aim is lower, so that
-        // an error does not take the log across the threshold.
-        let each = log_bytes as f64 / written as f64;
-        let aim = left - (MARGIN / 2).max(left / 20);
-        load.keys = ((aim as f64 / each) as u64).clamp(1, keys);
-    }
+/// Writes all keys. Returns an index up to which the log holds them.
+fn write_keys(bed: &mut Bed<'_>, keys: u64) -> anyhow::Result<u64> {
+    let load = Load { keys, ..bed.load()? };
+    fill::fill(load.addresses[0], &load)?;
+    Ok(bed.hosted.view(bed.leader)?.last)
 }
 
-fn wait_for_snapshots(hosted: &mut Hosted) -> anyhow::Result<()> {
-    let running = hosted.processes().len();
-    let is_taken = |cluster: &mut Cluster| {
-        cluster.views().iter().flatten().filter(|view| view.snapshot > 0).count() == running
-    };
-    hosted.wait_until("not every node has taken a snapshot", LOOK, is_taken).map(drop)
+/// Has all running nodes take a snapshot at once that covers this index, and waits for them. The
+/// size of the log cannot time that: a slow or idle node takes its snapshots earlier.
+fn take_snapshots(hosted: &mut Hosted, index: u64) -> anyhow::Result<()> {
+    hosted.cluster.wait_until_applied(index)?;
+    let (addresses, mut clients) = (hosted.cluster.addresses(), Vec::new());
+    for number in hosted.cluster.heard() {
+        let mut client = Client::connect(&addresses[number - 1], PATIENCE)?;
+        client.send(&["RAFT.SNAPSHOT"])?;
+        clients.push((number, client));
+    }
+    for (number, mut client) in clients {
+        if let Reply::Error(why) = client.receive()? {
+            bail!("node {number} has taken no snapshot: {why}");
+        }
+    }
+    Ok(())
 }
