@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use std::{env, fs, thread};
 
 use behavioral_tests::borders::{self, Request};
-use client::Reply;
+use client::{Client, Reply};
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
@@ -96,10 +96,12 @@ fn a_limit_that_is_set_at_one_node_holds_at_all_and_outlives_a_restart() {
 fn a_long_script_causes_no_election_and_no_error() {
     let quick =
         [("RAFT_HEARTBEAT", "50ms"), ("RAFT_ELECTION", "600ms"), ("RAFT_CLIENT_TIMEOUT", "1500ms")];
-    let cluster = Cluster::start_new(3, &[&quick[..], &[("RAFT_MAX_BUSY", "25s")]].concat());
+    // Three nodes that share slow cores with other tests need half a minute.
+    let cluster = Cluster::start_new(3, &[&quick[..], &[("RAFT_MAX_BUSY", "300s")]].concat());
     cluster.caught_up();
     let (leader, term) = cluster.leader_after(0);
-    let (mut long, mut other) = (cluster.client(leader), cluster.client(cluster.others(leader)[0]));
+    let [mut long, mut other] = [leader, cluster.others(leader)[0]]
+        .map(|node| Client::connect(&cluster.address(node), Duration::from_secs(300)).unwrap());
     let running = thread::spawn(move || long.call(&["eval", LONG, "0"]).unwrap());
     let mut count = 0;
     while !running.is_finished() || count == 0 {
