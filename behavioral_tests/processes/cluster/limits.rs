@@ -124,7 +124,13 @@ fn a_leader_that_is_busy_for_longer_than_max_busy_is_replaced() {
     let mut long = cluster.client(leader);
     long.send(&["eval_ro", "while true do end", "0"]).unwrap();
     cluster.log_where(leader, |line| line.contains("busy with one request"));
-    cluster.leader_after(term);
+    // The old leader is not asked: it answers only when the script has used up its steps.
+    for node in cluster.others(leader) {
+        await_some("another leader", || {
+            let info = cluster.info(node);
+            info.leader().filter(|new| *new != leader && info.number("raft_term") > term)
+        });
+    }
 }
 
 #[test]
