@@ -215,9 +215,11 @@ mod tests {
         let (second, third) = (start(2).await, start(3).await);
         let refused = second.propose("three").await;
         assert!(matches!(refused, Err(ProposeError::NotApplied(_))), "{refused:?}");
-        let first = start(1).await;
-        assert_eq!(third.propose("three").await.expect("a majority").reply[0], 3);
-        for node in [first, second, third] {
+        let nodes = [start(1).await, second, third];
+        // The third gives up its open commands if it learns of a later incarnation of itself.
+        until_trusted(&nodes).await.expect("they meet again");
+        assert_eq!(nodes[2].propose("three").await.expect("a majority").reply[0], 3);
+        for node in nodes {
             node.shutdown().await.expect("a healthy disk");
         }
     }
