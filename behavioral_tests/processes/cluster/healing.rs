@@ -189,10 +189,18 @@ fn a_node_that_starts_on_a_damaged_log_heals_also_if_a_crash_interrupts_that() {
 fn with_two_of_three_damaged_nothing_is_erased() {
     let mut cluster = filled(3, &[]);
     cluster.ask(1, &["SET", "a later page", &"x".repeat(8192)]);
+    // With node 3, the first to find its damage could heal before the other has found its own.
+    cluster.kill(3);
     cluster.caught_up();
     for node in [1, 2] {
         flip_on_disk(&cluster, node, ".log", IN_THE_LOG);
     }
+    run(&cluster, 1, &["verify"]);
+    for node in [1, 2] {
+        cluster.log_where(node, |line| line.contains("only 0 besides it are healthy"));
+    }
+    cluster.start(3);
+    cluster.caught_up();
     let verified = run(&cluster, 3, &["verify"]);
     assert_eq!(verified.status.code(), Some(1));
     assert_eq!(String::from_utf8_lossy(&verified.stdout).matches("its log is damaged").count(), 2);
