@@ -8,7 +8,7 @@ import re
 import shutil
 import subprocess
 import sys
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from pathlib import Path
 
 from page import costs, disk, requests, sections
@@ -64,6 +64,10 @@ def large(options: Options) -> Iterator[str]:
         yield markdown(head, script(options.raft, "bench", "growth", "--only", series))
 
 
+def distance(options: Options) -> Iterator[str]:
+    yield script("distance.py", options.raft, *([f"--etcd={options.etcd}"] if options.etcd else []))
+
+
 def migration(options: Options) -> Iterator[str]:
     yield f"Importing an RDB file into the data directories of three nodes:\n\n{script('loading.py', options.raft)}"
     yield f"Replicating from a running Redis with `raft follow`:\n\n```text\n{script('following.py', options.raft)}```\n"
@@ -71,13 +75,14 @@ def migration(options: Options) -> Iterator[str]:
 
 
 # Each section's tables, and the programs in them. Failover comes before those that leave the disk with gigabytes to free.
-SECTIONS = {
+SECTIONS: dict[str, tuple[Callable[[Options], Iterator[str]], list[str]]] = {
     "disk": (lambda _: disk.table(), []),
     "failover": (failover, ["Raft"]),
     "small": (small, ["Raft", "Redis", "Valkey", "etcd"]),
     "expensive": (lambda options: costs.table(options.raft), ["Raft", "Redis"]),
     "large": (large, ["Raft", "Redis"]),
     "migration": (migration, ["Raft", "Redis"]),
+    "distance": (distance, ["Raft", "etcd"]),  # last, since it alone fails without root or etcd
 }
 
 

@@ -1,4 +1,4 @@
-"""Three hosts on one machine. Call `go_apart` first, so that the machine's own network stays untouched."""
+"""Three hosts on one machine. Call `enter_namespaces` first, so that the machine's own network stays untouched."""
 
 import contextlib
 import itertools

@@ -34,21 +34,30 @@ def until(holds: Callable[[], T]) -> T:
     raise TimeoutError(holds)
 
 
+def enter_namespaces(*more: str) -> None:
+    """Starts this program again with a network, mounts and processes of its own, which do not outlive it."""
+    if "IN_OWN_NAMESPACES" not in os.environ:
+        os.environ["IN_OWN_NAMESPACES"] = "1"
+        os.execvp("unshare", ["unshare", *more, "--net", "--pid", "--mount-proc", "--kill-child", sys.executable, *sys.argv])
+    ip("link set lo up")
+
+
 def go_apart(install: Path, variable: str) -> None:
-    """Installs, and starts this program again in namespaces of its own, with the installation's folder in the variable."""
+    """Installs, puts the installation's folder in the variable, and enters namespaces that need no root."""
     if variable not in os.environ:
         folder = subprocess.run([install], check=True, stdout=subprocess.PIPE, text=True).stdout.strip()
         os.environ.update({variable: folder, "NODE_PATH": f"{folder}/node_modules"})
-        # No process outlives the namespace.
-        apart = ["unshare", "--map-root-user", "--net", "--pid", "--mount-proc", "--kill-child"]
-        os.execvp("unshare", [*apart, sys.executable, *sys.argv])
-    ip("link set lo up")
+    enter_namespaces("--map-root-user")
 
 
 class Servers:
     def __init__(self, folder: Path, network: Network) -> None:
         self.folder, self.network, self.hosts = folder, network, network.hosts
         self.processes: dict[str, list[subprocess.Popen[bytes]]] = {}
+        self.environment = dict(os.environ)
+
+    def data(self, host: str) -> Path:
+        return self.folder / host
 
     def commands(self, host: str) -> list[list[str]]:
         raise NotImplementedError
@@ -58,9 +67,9 @@ class Servers:
         raise NotImplementedError
 
     def start(self, host: str) -> None:
-        prefix = self.network.prefix(host)
+        commands = ([*self.network.prefix(host), *words] for words in self.commands(host))
         with (self.folder / f"{host}.log").open("a") as log:
-            self.processes[host] = [subprocess.Popen([*prefix, *words], stdout=log, stderr=log) for words in self.commands(host)]
+            self.processes[host] = [subprocess.Popen(words, env=self.environment, stdout=log, stderr=log) for words in commands]
 
     def kill(self, host: str) -> None:
         for process in self.processes.pop(host):
@@ -78,11 +87,14 @@ class Raft(Servers):
     def __init__(self, folder: Path, program: str, network: Network = LOOPBACK) -> None:
         super().__init__(folder, network)
         self.program = program
+        self.environment["RAFT_CLIENT_PROTECTED"] = "false"
         run(program, "init", str(folder / "cluster"), "--members", ",".join(f"{host}:{PORT}" for host in self.hosts))
 
+    def data(self, host: str) -> Path:
+        return self.folder / f"cluster/n{self.hosts.index(host) + 1}"
+
     def commands(self, host: str) -> list[list[str]]:
-        config = self.folder / f"cluster/n{self.hosts.index(host) + 1}.toml"
-        return [["env", "RAFT_CLIENT_PROTECTED=false", self.program, "serve", "--config", str(config)]]
+        return [[self.program, "serve", "--config", f"{self.data(host)}.toml"]]
 
     def leader(self) -> str:
         def leads(host: str) -> bool:
@@ -106,19 +118,20 @@ class Redis(Servers):
         super().__init__(folder, network)
         first = self.hosts[0]
         for host in self.hosts:
-            (folder / host).mkdir()
-            both = f"bind {host}\nprotected-mode no\ndir {folder / host}\n"
-            (folder / host / "redis.conf").write_text(
+            own = self.data(host)
+            own.mkdir()
+            both = f"bind {host}\nprotected-mode no\ndir {own}\n"
+            (own / "redis.conf").write_text(
                 f'{both}port {PORT}\nappendonly yes\nappendfsync always\nsave ""\nrepl-diskless-sync-delay 0\n{settings}'
                 + (f"replicaof {first} {PORT}\n" if host != first else "")
             )
-            (folder / host / "sentinel.conf").write_text(
+            (own / "sentinel.conf").write_text(
                 f"{both}port {SENTINEL_PORT}\nsentinel monitor mymaster {first} {PORT} 2\n"
                 "sentinel down-after-milliseconds mymaster 1000\nsentinel failover-timeout mymaster 2000\n"
             )
 
     def commands(self, host: str) -> list[list[str]]:
-        own = self.folder / host
+        own = self.data(host)
         return [["redis-server", str(own / "redis.conf")], ["redis-server", str(own / "sentinel.conf"), "--sentinel"]]
 
     def leader(self) -> str:

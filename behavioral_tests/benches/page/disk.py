@@ -11,9 +11,9 @@ SECONDS = 3
 FILE = 32 << 20
 
 
-def write(size: int) -> list[float]:
+def write(size: int, folder: str = "/var/tmp") -> list[float]:
     """Returns the time that each write has taken."""
-    with tempfile.NamedTemporaryFile(dir="/var/tmp") as file, mmap.mmap(-1, size) as aligned:
+    with tempfile.NamedTemporaryFile(dir=folder) as file, mmap.mmap(-1, size) as aligned:
         file.write(bytes(FILE))
         os.fsync(file.fileno())
         aligned.write(os.urandom(size))

@@ -16,32 +16,32 @@ ROUNDS = 3
 Sample = tuple[float, float, float]
 
 
-def of_redis_protocol(raft: str, server: Server, load: Load, seconds: int = 1) -> Sample:
+def of_redis_protocol(raft: str, server: Server, load: Load, seconds: int) -> Sample:
     flags = "--op {} --clients {} --pipeline {} --warm-up 100ms -o json".format(*load).split()
-    flags += [f"--at=127.0.0.1:{server.port}", f"--pid={server.pid}", f"--time={seconds}"]
+    flags += [f"--at={server.host}:{server.port}", f"--pid={server.pid}", f"--time={seconds}"]
     found = json.loads(output(raft, "bench", *flags, variables=server.variables))
     assert not (found["errors"] or found["lost"] or found["unanswered"]), (server.name, found)
     return found["operations_per_second"], found["servers"]["cpu_us_per_operation"], found["latency_us"]["p99"]
 
 
-def of_etcd(server: Server, load: Load) -> Sample:
+def of_etcd(server: Server, load: Load, seconds: int) -> Sample:
     """h2load repeats one message of gRPC, so there is only one key."""
     operation, clients, pipeline = load
     method, message = ("Put", b"\x0a\x03key\x12\x40" + b"v" * 64) if operation == "set" else ("Range", b"\x0a\x03key")
     with tempfile.TemporaryDirectory() as folder:
         body, log, before = Path(folder, "body"), Path(folder, "log"), server.cpu()
         body.write_bytes(len(message).to_bytes(5, "big") + message)
-        flags = f"-D 1 -c {clients} -m {pipeline} -d {body} --log-file {log} -H content-type:application/grpc -H te:trailers"
-        said = output("h2load", *flags.split(), f"http://127.0.0.1:{server.port}/etcdserverpb.KV/{method}")
+        flags = f"-D {seconds} -c {clients} -m {pipeline} -d {body} --log-file {log} -H content-type:application/grpc -H te:trailers"
+        said = output("h2load", *flags.split(), f"http://{server.host}:{server.port}/etcdserverpb.KV/{method}")
         times = sorted(int(line.split()[2]) for line in log.read_text().splitlines() if line.split()[1] == "200")
     # An error of gRPC has the status 200, too, but no message.
     assert int(said.split(") data")[0].rsplit("(", 1)[1]) >= 20 * len(times) > 0, said
-    return len(times), (server.cpu() - before) * 1e6 / len(times), times[len(times) * 99 // 100]
+    return len(times) / seconds, (server.cpu() - before) * 1e6 / len(times), times[len(times) * 99 // 100]
 
 
-def sample(raft: str, server: Server, load: Load) -> Sample:
+def sample(raft: str, server: Server, load: Load, seconds: int = 1) -> Sample:
     os.sync()  # or this server would pay for what `appendfsync everysec` has left in the page cache
-    return of_etcd(server, load) if server.name == "etcd" else of_redis_protocol(raft, server, load)
+    return of_etcd(server, load, seconds) if server.name == "etcd" else of_redis_protocol(raft, server, load, seconds)
 
 
 def ratio(samples: list[Sample], baseline: list[Sample]) -> str:

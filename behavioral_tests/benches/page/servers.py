@@ -23,6 +23,7 @@ class Server:
     port: int
     pid: int
     variables: dict[str, str] = field(default_factory=dict)
+    host: str = "127.0.0.1"
 
     def cpu(self) -> float:
         """The seconds that its threads have run. Those that have ended count, too (proc_pid_stat(5))."""
@@ -46,6 +47,20 @@ def first(servers: list[Server], serves: Callable[[Server], bool]) -> Server:
             return server
         time.sleep(0.1)
     raise TimeoutError(f"{servers[0].name} does not serve")
+
+
+def etcd_command(program: str, address: str, peers: dict[str, str]) -> list[str]:
+    """`peers` has each member's address for its peers, by its address for clients."""
+    own, peer = f"http://{address}", f"http://{peers[address]}"
+    members = ",".join(f"{name}=http://{each}" for name, each in peers.items())
+    flags = f"--listen-client-urls {own} --advertise-client-urls {own} --listen-peer-urls {peer}"
+    return [program, *f"{flags} --initial-advertise-peer-urls {peer} --initial-cluster {members} --name {address}".split()]
+
+
+def etcd_leads(program: str, address: str) -> bool:
+    told = output(f"{program}ctl", f"--endpoints={address}", "endpoint", "status", "-w", "json")
+    states = [each["Status"] for each in json.loads(told or "null") or []]
+    return any(state.get("leader") == state["header"]["member_id"] for state in states)
 
 
 class Bed(contextlib.ExitStack):
@@ -106,17 +121,7 @@ class Bed(contextlib.ExitStack):
         return self.master([Server(name, port, self.start(words))], tls)
 
     def etcd(self, program: str) -> Server:
-        peers, started = {next(FREE): f"http://127.0.0.1:{next(FREE)}" for _ in range(3)}, []
-        members = ",".join(f"{port}={peer}" for port, peer in peers.items())
-        for port, peer in peers.items():
-            own = f"http://127.0.0.1:{port}"
-            flags = f"--listen-client-urls {own} --advertise-client-urls {own} --listen-peer-urls {peer}"
-            flags += f" --initial-advertise-peer-urls {peer} --initial-cluster {members} --name {port}"
-            started.append(Server("etcd", port, self.start([program, *flags.split()])))
-
-        def leads(server: Server) -> bool:
-            told = output(f"{program}ctl", f"--endpoints=127.0.0.1:{server.port}", "endpoint", "status", "-w", "json")
-            states = [each["Status"] for each in json.loads(told or "null") or []]
-            return any(state.get("leader") == state["header"]["member_id"] for state in states)
-
-        return first(started, leads)
+        ports = [next(FREE) for _ in range(3)]
+        peers = {f"127.0.0.1:{port}": f"127.0.0.1:{next(FREE)}" for port in ports}
+        started = [Server("etcd", port, self.start([*etcd_command(program, f"127.0.0.1:{port}", peers)])) for port in ports]
+        return first(started, lambda it: etcd_leads(program, f"127.0.0.1:{it.port}"))
