@@ -10,6 +10,11 @@ from page.servers import Bed, Server
 from repeat import TEN, VALUE, call, encode
 
 MILLION = 1_000_000
+# The standard functions that the scripts of job queues call most.
+LOOPS = """local numbers, sum = {}, 0
+for i = 1, 100 do numbers[i] = math.floor(tonumber(ARGV[1]) * i / 7) end
+for i, number in ipairs(numbers) do sum = sum + number + #string.sub(KEYS[1], 1, i) end
+return sum"""
 
 
 def cpu(server: Server, requests: list[bytes]) -> float:
@@ -46,10 +51,13 @@ def rows(server: Server) -> Iterator[tuple[str, float, str]]:
         starts = range(first, first + MILLION, 1000)
         cpu(server, [encode("sadd", key, *(f"member:{at + more}" for more in range(1000))) for at in starts])
     yield "`SUNIONSTORE` of two sets of a million", cpu(calm(server), [encode("sunionstore", "c", "a", "b")]), "s"
-    cpu(server, [encode("flushall"), encode("script", "load", TEN), encode("script", "load", "return 1")])
+    cpu(server, [encode("flushall"), *(encode("script", "load", script) for script in (TEN, LOOPS, "return 1"))])
     yield "200,000 calls of an empty script", cpu(calm(server), [call("return 1", ["k"], "a")] * 200_000), "s"
     ten = call(TEN, [f"key:{number}" for number in range(10)], VALUE)
     yield "50,000 calls of a script of ten `SET`", cpu(server, [ten] * 50_000), "s"
+    yield "10,000 calls of a script that loops over standard functions", cpu(server, [call(LOOPS, ["key"], "42")] * 10_000), "s"
+    visits = [encode("pfadd", f"visitors:{number % 200}", f"visitor:{number}") for number in range(200_000)]
+    yield "200,000 `PFADD`, to 200 keys", cpu(calm(server), visits), "s"
     long = [encode("set", f"key:{number}", "v" * 10_000) for number in range(100_000)]
     yield "`SET` of 100,000 new values of 10 kB", cpu(server, long), "s"
 
