@@ -106,8 +106,8 @@ impl Leader {
     }
 
     pub(crate) fn deadline(&self) -> Time {
-        let deadline = self.rounds.deadline();
-        self.leases.deferred_until().map_or(deadline, |until| until.min(deadline))
+        let others = [self.leases.deferred_until(), self.reads.deadline()];
+        others.into_iter().flatten().fold(self.rounds.deadline(), Time::min)
     }
 
     /// Returns the log time that an entry would get if it were appended now.
@@ -187,7 +187,7 @@ impl Leader {
         State::Leader(self)
     }
 
-    /// Handles the deadline. A heartbeat is due, which `finish` sends, or entries may be committed
+    /// Handles the deadline. A round is due, which `finish` sends, or entries may be committed
     /// again, or no quorum has answered for too long.
     pub(crate) fn on_timeout(mut self, replica: &mut Replica) -> State {
         if !self.hears_quorum(replica) {

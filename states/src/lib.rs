@@ -59,6 +59,7 @@ pub mod input;
 pub mod leader;
 mod lending;
 pub mod log;
+pub mod pacing;
 pub mod pre_candidate;
 pub mod quorum;
 pub mod raft;

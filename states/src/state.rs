@@ -235,7 +235,7 @@ impl State {
 
     /// Returns whether there is a leader as far as this node knows, so that it takes part in no
     /// election (thesis, section 4.2.3).
-    fn hears_leader(&self, replica: &Replica) -> bool {
+    pub fn hears_leader(&self, replica: &Replica) -> bool {
         match self {
             State::Follower(follower) => follower.hears_leader(replica),
             State::PreCandidate(_) | State::Candidate(_) => false,

@@ -375,7 +375,7 @@ pub static KEYS: &[Key] = &[
         name: "raft.max_in_flight",
         short: "max-in-flight",
         required: false,
-        comment: "maximum size of log entries in flight to a follower",
+        comment: "maximum size of log entries, or of a snapshot, in flight to a follower",
         read: |config, value| set(&mut config.max_in_flight, size(value, 64 << 10..=1 << 30)),
         show: |config| quoted(&units::size_text(config.max_in_flight)),
     },

@@ -33,6 +33,10 @@ pub struct Batch {
 /// The staleness of queries that this node answers from its own state, however old it is.
 pub const ANY_AGE: Micros = Micros(u64::MAX);
 
+/// Like [`ANY_AGE`] while this node hears a leader, or leads and hears a majority. Otherwise the
+/// queries are refused at once.
+pub const WHILE_LED: Micros = Micros(u64::MAX - 1);
+
 /// The outcome of every batch at a node whose data differs from a majority's.
 pub const WRONG_DATA: Outcome = Outcome::NoLeader { waited: 0, heard: 0, members: 0 };
 

@@ -8,6 +8,10 @@
 //! may be executed again have several copies, and their client gets the reply to the newest, which
 //! is also the last in the log: each copy is for one leader in one term, terms in the log never
 //! decrease, and a leader accepts no copy after a later one for the same term.
+//!
+//! A copy without a reply may only be slow, so a *poll* follows it: a copy without the operations.
+//! A leader that has the batch sends its result to the poll. One that has not takes the poll for a
+//! question, and its read index tells this node to send the batch again.
 
 use std::collections::BTreeMap;
 
@@ -23,7 +27,7 @@ use crate::group::proposals::refused;
 use crate::group::requests::{Avoid, ForwardedCopy, Request, Requester, Requests, Stage};
 use crate::storage::format::record::mix;
 
-/// Number of heartbeat intervals without a reply after which a forwarded read is sent again. A
+/// Number of heartbeat intervals without a reply after which a forwarded read is overdue. A
 /// batch that enters the log waits twice as long, and twice as long again after each copy, so that
 /// a busy leader does not get more work for being slow. Each MiB of a batch adds an interval.
 pub const SILENT_HEARTBEATS: u64 = 4;
@@ -52,8 +56,18 @@ pub struct Copies {
 struct Out {
     request: RequestId,
     bytes: usize,
+    /// The numbers of the polls behind it.
+    polls: Vec<u64>,
+    /// If this is a poll, the number of the copy that it follows.
+    follows: Option<u64>,
     /// The parts of a long reply that have arrived.
     answer: Vec<u8>,
+}
+
+impl Out {
+    fn new(request: RequestId, bytes: usize, follows: Option<u64>) -> Out {
+        Out { request, bytes, polls: Vec::new(), follows, answer: Vec::new() }
+    }
 }
 
 /// What a leader's reply means for a request.
@@ -62,6 +76,8 @@ pub enum Replied {
     Outcome(Outcome),
     /// The request is a question, whose reads may run at this index. The time is the leader's.
     ReadAt(LogIndex, LogTime),
+    /// The leader does not have the batch now. It may have had it.
+    Missing,
 }
 
 impl Copies {
@@ -105,14 +121,9 @@ impl Copies {
         if applied < Level::NINTH {
             requests.set_plain(id);
         }
-        let number = self.next;
-        self.next += 1;
-        let bytes = requests[id].bytes;
-        self.bytes += bytes;
-        self.out.insert(number, Out { request: id, bytes, answer: Vec::new() });
-        let mebibytes = (bytes >> 20) as u64;
-        let heartbeats = (SILENT_HEARTBEATS + mebibytes) << requests.hand_out(id);
-        let repeat = now + Micros(heartbeats * self.heartbeat.0);
+        let number = self.add(Out::new(id, requests[id].bytes, None));
+        requests.hand_out(id);
+        let repeat = self.overdue_at(&requests[id], now);
         Some(Forward {
             number,
             leader_term: term,
@@ -123,6 +134,50 @@ impl Copies {
             floor: requests.floor(),
             generation,
         })
+    }
+
+    /// Returns a poll for an overdue write or question, and its receiver. The answer to a question's
+    /// poll is as good as its own. The caller must be allowed to ask questions.
+    pub fn poll(
+        &mut self,
+        requests: &mut Requests,
+        id: RequestId,
+        generation: LogIndex,
+        now: Time,
+    ) -> Option<(NodeId, Forward)> {
+        let Request { stage: Stage::Forwarded(copy), writes, requester, .. } = requests[id] else {
+            return None;
+        };
+        if !writes && requester != Requester::Reads {
+            return None;
+        }
+        self.out.get_mut(&copy.number)?.polls.push(self.next);
+        let number = self.add(Out::new(id, 0, Some(copy.number)));
+        let repeat = self.overdue_at(&requests[id], now);
+        let first = requests.set_forwarded(id, ForwardedCopy { repeat, ..copy });
+        let poll = Forward {
+            number,
+            leader_term: copy.term,
+            operations: Vec::new(),
+            first: if writes { first } else { number },
+            takes_parts: true,
+            batch: id.0,
+            floor: requests.floor(),
+            generation,
+        };
+        Some((copy.to, poll))
+    }
+
+    fn add(&mut self, out: Out) -> u64 {
+        self.bytes += out.bytes;
+        self.out.insert(self.next, out);
+        self.next += 1;
+        self.next - 1
+    }
+
+    fn overdue_at(&self, request: &Request, now: Time) -> Time {
+        let heartbeats = (SILENT_HEARTBEATS + (request.bytes >> 20) as u64) << request.copies;
+        now + Micros(heartbeats * self.heartbeat.0)
     }
 
     /// Handles a reply to a copy. Returns `None` if its request waits on, or is gone.
@@ -141,6 +196,12 @@ impl Copies {
             }
             ForwardOutcome::ReadAt(index, time) if request.requester == Requester::Reads => {
                 return Some((id, Replied::ReadAt(index, time)));
+            }
+            // A refusal may be that of the poll itself, and so says nothing of the batch.
+            ForwardOutcome::ReadAt(..) | ForwardOutcome::NotAppended(_)
+                if reply.number != copy.number =>
+            {
+                return Some((id, Replied::Missing));
             }
             // No correct peer sends that.
             ForwardOutcome::Done(_) | ForwardOutcome::ReadAt(..) => return None,
@@ -184,14 +245,15 @@ impl Copies {
         (ack, outcome.ok().map(|outcome| ForwardReply { number, outcome }))
     }
 
-    /// Returns the request that waits for a reply to this copy from this node.
+    /// Returns the request that waits for a reply to this copy or poll from this node.
     fn awaited(
         &self,
         requests: &Requests,
         number: u64,
         to: NodeId,
     ) -> Option<(RequestId, ForwardedCopy)> {
-        let id = self.out.get(&number)?.request;
+        let out = self.out.get(&number)?;
+        let (id, number) = (out.request, out.follows.unwrap_or(number));
         match requests.get(id)?.stage {
             Stage::Forwarded(copy) if copy.number == number && copy.to == to => Some((id, copy)),
             _ => None,
@@ -202,6 +264,9 @@ impl Copies {
     /// once with the same leader.
     pub fn take_back(&mut self, requests: &mut Requests, number: u64, leader: NodeId, now: Time) {
         let Some((id, copy)) = self.awaited(requests, number, leader) else { return };
+        if copy.number != number {
+            return; // only a poll
+        }
         self.forget(number);
         let avoid = Avoid { leader, term: copy.term, until: now + self.heartbeat };
         requests.set(id, Stage::Unplaced { avoid: Some(avoid) });
@@ -211,7 +276,10 @@ impl Copies {
     /// ones, unless a part of their reply has come. Those in this node's own log are among them
     /// only if there is a new leader, since they may still be committed there.
     pub fn to_recall(&self, requests: &Requests, is_led: bool) -> Vec<RequestId> {
-        let unanswered = self.out.values().filter(|out| out.answer.is_empty());
+        let is_answered = |out: &Out| {
+            !out.answer.is_empty() || out.polls.iter().any(|poll| !self.out[poll].answer.is_empty())
+        };
+        let unanswered = self.copies().filter(|out| !is_answered(out));
         let mut ids: Vec<_> = unanswered.map(|out| out.request).collect();
         ids.retain(|id| requests.get(*id).is_some_and(Request::may_repeat));
         if is_led {
@@ -222,13 +290,19 @@ impl Copies {
         ids
     }
 
-    /// Forgets a copy. A reply to it is ignored from now on.
+    /// Forgets a copy and its polls. Replies to them are ignored from now on.
     pub fn forget(&mut self, number: u64) {
-        self.bytes -= self.out.remove(&number).map_or(0, |out| out.bytes);
+        let Some(out) = self.out.remove(&number) else { return };
+        self.bytes -= out.bytes;
+        out.polls.into_iter().for_each(|poll| self.forget(poll));
     }
 
     /// Returns the number of copies that may still be answered.
     pub fn count(&self) -> usize {
-        self.out.len()
+        self.copies().count()
+    }
+
+    fn copies(&self) -> impl Iterator<Item = &Out> {
+        self.out.values().filter(|out| out.follows.is_none())
     }
 }

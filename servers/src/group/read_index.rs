@@ -5,15 +5,10 @@
 use std::collections::BTreeMap;
 
 use messages::{Level, LogIndex};
-use states::{Micros, Replica, RequestId, Time};
+use states::{Micros, Replica, RequestId, Time, pacing};
 
-use crate::group::api::ANY_AGE;
+use crate::group::api::{ANY_AGE, WHILE_LED};
 use crate::group::requests::{Request, Requester, Requests, Stage};
-
-/// Maximum number of questions under way. With two, a read need not wait for the answer to a
-/// question that was sent before it arrived. With more, there would be many questions for few
-/// reads.
-const MOST: usize = 2;
 
 /// Number of heartbeat intervals after which the leader runs a read itself, if this node has not
 /// applied the log that far.
@@ -24,6 +19,8 @@ const PATIENCE: u64 = 4;
 pub(crate) struct Questions {
     /// Those under way, each with the reads that wait for its answer.
     open: BTreeMap<RequestId, Vec<RequestId>>,
+    /// When reads that wait behind them may get their own question.
+    deadline: Option<Time>,
     /// When the last answered one was asked, and its index: what is applied up to there is not
     /// older.
     answered: Option<(Time, LogIndex)>,
@@ -39,7 +36,12 @@ impl Questions {
         now: Time,
         expires: Time,
     ) -> Option<RequestId> {
-        if reads.is_empty() || self.open.len() >= MOST {
+        if reads.is_empty() {
+            return None;
+        }
+        let next_at = pacing::next_at(self.open.keys().map(|id| requests[*id].arrived));
+        if next_at.is_none_or(|at| now < at) {
+            self.deadline = next_at;
             return None;
         }
         let question = requests.add(Request::new(Requester::Reads, Vec::new(), now, expires))?;
@@ -48,6 +50,16 @@ impl Questions {
         }
         self.open.insert(question, reads);
         Some(question)
+    }
+
+    /// Returns when to ask again for the reads that had to wait.
+    pub fn deadline(&self) -> Option<Time> {
+        self.deadline
+    }
+
+    /// Forgets that time, since those reads are about to be placed again.
+    pub fn clear_deadline(&mut self) {
+        self.deadline = None;
     }
 
     /// Returns the number of questions that are under way.
@@ -75,7 +87,7 @@ impl Questions {
     /// Returns whether this node's state is at most so old. Its age counts from when a leader was
     /// asked, not from when the answer came.
     pub fn is_fresh(&self, age: Micros, now: Time, applied: LogIndex) -> bool {
-        age == ANY_AGE
+        matches!(age, ANY_AGE | WHILE_LED)
             || self.answered.is_some_and(|(asked, index)| now - asked <= age && index <= applied)
     }
 }
@@ -85,8 +97,13 @@ pub fn may_run_here(request: &Request, replica: &Replica, applied: Level) -> boo
     !request.writes
         && !request.is_for_leader
         && matches!(request.requester, Requester::Client(_))
-        // The leader takes a question for an echo, and that of a forgetful node must not count.
-        && !replica.is_forgetful()
+        && may_ask(replica, applied)
+}
+
+/// Returns whether this node may send its leader a batch without operations.
+pub fn may_ask(replica: &Replica, applied: Level) -> bool {
+    // The leader takes a question for an echo, and that of a forgetful node must not count.
+    !replica.is_forgetful()
         // What is applied is committed, so every leader from now on knows such questions.
         && applied >= Level::NINTH
 }

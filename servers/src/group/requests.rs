@@ -39,7 +39,7 @@ pub struct Request {
     pub may_still_apply: bool,
     /// Number of copies sent so far, at most `MOST_DOUBLINGS`. Stays zero if the batch does not
     /// enter the log.
-    copies: u32,
+    pub copies: u32,
     /// The first copy that was sent to the present leader in its term.
     first: Option<ForwardedCopy>,
     /// Time when the first bytes of the batch were read.
@@ -139,7 +139,7 @@ pub struct ForwardedCopy {
     /// The newest boot of the leader that was known when the copy was sent. A refusal by a later
     /// boot proves nothing, since the earlier one may have appended the copy.
     pub boot: Option<Boot>,
-    /// Time when another copy is sent if no reply has come and the batch is repeatable.
+    /// Time when a poll or another copy is sent if no reply has come and the batch is repeatable.
     pub repeat: Time,
 }
 
@@ -305,12 +305,10 @@ impl Requests {
         self.waiting_mut(id).is_for_leader = true;
     }
 
-    /// Counts a copy that is about to be sent. Returns the number of copies so far, at most
-    /// `MOST_DOUBLINGS`, and always 0 if the batch does not enter the log.
-    pub fn hand_out(&mut self, id: RequestId) -> u32 {
+    /// Counts a copy that is about to be sent.
+    pub fn hand_out(&mut self, id: RequestId) {
         let request = self.waiting_mut(id);
         request.copies = (request.copies + u32::from(request.writes)).min(MOST_DOUBLINGS);
-        request.copies
     }
 
     /// Notes that a copy was sent. Returns the number of the first copy for the same leader and

@@ -132,7 +132,7 @@ impl<M: StateMachine> Server<M> {
             questions: Questions::default(),
             applier,
             snapshots,
-            sending: Sending::new(settings.snapshot_part, settings.snapshot_rate),
+            sending: Sending::new(&settings, &replica.config),
             obsolete: Obsolete::default(),
             receiving: Receiving::new(),
             answers: Answers::new(&settings, heartbeat),
@@ -284,6 +284,7 @@ impl<M: StateMachine> Server<M> {
         let deadlines = [
             self.state().deadline(),
             self.requests.deadline(),
+            self.questions.deadline(),
             self.sending.deadline(),
             self.no_op_deadline(),
             self.orders.deadline(),

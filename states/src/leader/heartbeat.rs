@@ -94,8 +94,8 @@ impl Rounds {
         if is_due {
             self.next_heartbeat = now + replica.config.heartbeat;
         }
-        if for_reads && !is_due && make_quorum(replica, &self.fastest) {
-            self.ask_all_at = Some(now + PATIENCE);
+        if for_reads && !is_due && !widens && make_quorum(replica, &self.fastest) {
+            self.ask_all_at.get_or_insert(now + PATIENCE); // later rounds must not put it off
             return self.fastest.clone();
         }
         if for_reads || is_due || widens {
@@ -128,10 +128,11 @@ impl Rounds {
         }
         self.confirmed = round;
         self.fastest = echoed();
-        self.ask_all_at.take_if(|_| round == self.latest);
         while let Some((_, at)) = self.sent.pop_front_if(|(sent, _)| *sent <= round) {
             self.quorum_at = at;
         }
+        let oldest = self.sent.front().map(|(_, sent)| *sent + PATIENCE);
+        self.ask_all_at = self.ask_all_at.zip(oldest).map(|(at, oldest)| at.max(oldest));
     }
 }
 
@@ -200,7 +201,7 @@ impl Leader {
             replica.send(*peer, Message::Heartbeat(heartbeat));
         }
         if for_reads {
-            self.reads.ask(self.rounds.latest, replica.commit_index);
+            self.reads.ask(self.rounds.latest, replica.commit_index, replica.now);
         }
         self.count_echoes(replica); // its own included, which is all that a sole voter needs
     }

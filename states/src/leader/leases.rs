@@ -75,7 +75,7 @@ impl Leader {
         for id in self.reads.take_waiting() {
             replica.answer(id, Answer::ReadAt(replica.commit_index));
         }
-        lease == Lease::Aging && self.reads.may_ask()
+        lease == Lease::Aging && self.reads.may_ask(replica.now)
     }
 
     pub(crate) fn has_fresh_lease(&self, replica: &Replica) -> bool {

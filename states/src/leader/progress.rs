@@ -1,6 +1,7 @@
 //! The replication to one follower. Must never send more because of a reply without news, or
-//! messages would multiply: such replies change nothing, and lost messages are repaired after a
-//! time-out.
+//! messages would multiply: such replies change nothing. Must never take silence for a loss, or a
+//! slow link would fill with copies: it sends a *poll*, an empty append behind the entries, and sends
+//! them again only if that is refused.
 //!
 //! Invariant: `matched < next ≤ last + 1`.
 
@@ -10,7 +11,7 @@ use messages::{AppendEntries, Level, LogIndex, LogPosition, Round};
 
 use super::fetched::Fetched;
 use super::readmission::Readmission;
-use crate::{Micros, Replica, Time};
+use crate::{Replica, Time};
 
 /// Maximum size of the entries in a probe, in bytes. A probe finds out where the logs match, so its
 /// entries may well be refused.
@@ -38,9 +39,9 @@ pub(super) struct Progress {
 /// How entries are sent to a follower.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 enum Flow {
-    /// One append at a time, until one matches.
-    Probe { asked: Option<Time> },
-    /// Many appends in flight, without waiting for replies.
+    /// One append at a time, until one matches. `sent` is that append, if it has entries.
+    Probe { asked: Option<Time>, sent: Option<InFlight> },
+    /// Many appends in flight, without waiting for replies. Silence counts from `news`.
     Replicate { in_flight: VecDeque<InFlight>, news: Time },
     /// No entries. The log no longer has those that the follower needs, so it gets a snapshot,
     /// which covers everything up to this index.
@@ -53,6 +54,8 @@ pub(super) enum Next {
     Nothing,
     /// Entries, or a probe.
     Append(AppendEntries),
+    /// An empty append behind the entries in flight.
+    Poll(AppendEntries),
     /// Nothing until the entries from this index on are read from the disk.
     Fetch(LogIndex),
     /// A snapshot, which the server sends.
@@ -63,8 +66,29 @@ pub(super) enum Next {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct InFlight {
     previous: LogIndex,
-    last: LogIndex,
+    last: LogPosition,
     bytes: usize,
+    /// Whether a poll has followed it.
+    is_polled: bool,
+}
+
+impl InFlight {
+    /// Returns whether this is the refusal of the append, or of a poll behind it.
+    fn is_refused(&self, rejected: LogIndex) -> bool {
+        rejected == self.previous || (self.is_polled && rejected == self.last.index)
+    }
+}
+
+impl Flow {
+    /// Probes at once, or a heartbeat interval after `asked`.
+    fn probe(asked: Option<Time>) -> Flow {
+        Flow::Probe { asked, sent: None }
+    }
+
+    /// Returns whether entries in flight are overdue.
+    fn is_late(&self) -> bool {
+        matches!(self, Flow::Replicate { in_flight, .. } if in_flight.iter().any(|it| it.is_polled))
+    }
 }
 
 impl Progress {
@@ -79,7 +103,7 @@ impl Progress {
             level: level.map(|level| (level, now)),
             readmission: None,
             counted_at: (next > LogIndex(1)).then_some(now),
-            flow: Flow::Probe { asked: None },
+            flow: Flow::probe(None),
             fetched: Fetched::Nothing,
         }
     }
@@ -110,7 +134,7 @@ impl Progress {
     /// append of zero bytes.
     pub fn in_flight(&self) -> (usize, usize) {
         match &self.flow {
-            Flow::Probe { asked } => (usize::from(asked.is_some()), 0),
+            Flow::Probe { asked, .. } => (usize::from(asked.is_some()), 0),
             Flow::Replicate { in_flight, .. } => {
                 (in_flight.len(), in_flight.iter().map(|append| append.bytes).sum())
             }
@@ -127,24 +151,24 @@ impl Progress {
     /// it. One that is probed may only have had a slow moment, so it keeps those that take no
     /// memory, as long as it is heard.
     pub fn needs(&self, replica: &Replica) -> Option<LogIndex> {
-        let is_heard = |(_, at)| replica.now < at + replica.config.election;
+        let is_heard = self.level.is_some_and(|(_, at)| replica.now < at + replica.config.election);
         match &self.flow {
-            Flow::Probe { .. } if replica.pins_for_absent => {
+            Flow::Replicate { .. } if is_heard || !self.flow.is_late() => Some(self.matched),
+            Flow::Probe { .. } | Flow::Replicate { .. } if replica.pins_for_absent => {
                 Some(self.matched).filter(|at| *at >= replica.log.base().index)
             }
-            Flow::Probe { .. } => {
+            Flow::Probe { .. } | Flow::Replicate { .. } => {
                 let shelf = replica.log.base().index..replica.log.shelved().index;
-                Some(self.matched)
-                    .filter(|at| shelf.contains(at) && self.level.is_some_and(is_heard))
+                Some(self.matched).filter(|at| shelf.contains(at) && is_heard)
             }
-            Flow::Replicate { .. } => Some(self.matched),
             Flow::Snapshot { covers } => Some(*covers),
         }
     }
 
-    /// Returns whether all entries up to `last` that the follower lacks are under way to it.
+    /// Returns whether all entries up to `last` that the follower lacks are under way to it, and
+    /// none is overdue.
     pub fn keeps_up(&self, last: LogIndex) -> bool {
-        matches!(self.flow, Flow::Replicate { .. }) && self.next > last
+        matches!(self.flow, Flow::Replicate { .. }) && self.next > last && !self.flow.is_late()
     }
 
     /// Returns the newest heartbeat round that the follower echoed while it counted.
@@ -191,7 +215,7 @@ impl Progress {
                 self.flow = Flow::Replicate { in_flight: VecDeque::new(), news: now };
             }
             Flow::Replicate { in_flight, news } => {
-                while in_flight.pop_front_if(|append| append.last <= self.matched).is_some() {}
+                while in_flight.pop_front_if(|it| it.last.index <= self.matched).is_some() {}
                 self.next = self.next.max(self.matched.next());
                 if is_news {
                     *news = now;
@@ -221,7 +245,7 @@ impl Progress {
         let was_sent = matches!(self.flow, Flow::Snapshot { .. });
         if was_sent {
             self.next = self.matched.next();
-            self.flow = Flow::Probe { asked: Some(now) };
+            self.flow = Flow::probe(Some(now));
         }
         was_sent
     }
@@ -233,13 +257,17 @@ impl Progress {
             return; // an old refusal: the follower has that entry by now
         }
         match &self.flow {
-            Flow::Probe { .. } if rejected.next() == self.next => {
-                self.next = meet.index.next().min(rejected).max(self.matched.next());
-                self.flow = Flow::Probe { asked: None };
+            Flow::Probe { sent, .. }
+                if rejected.next() == self.next
+                    || sent.as_ref().is_some_and(|probe| probe.is_refused(rejected)) =>
+            {
+                let next = meet.index.next().min(rejected).min(self.next);
+                self.next = next.max(self.matched.next());
+                self.flow = Flow::probe(None);
             }
             // An append was lost on the way, so those after it could not match.
             Flow::Replicate { in_flight, .. }
-                if in_flight.iter().any(|append| append.previous == rejected) =>
+                if in_flight.iter().any(|append| append.is_refused(rejected)) =>
             {
                 self.probe();
             }
@@ -259,19 +287,6 @@ impl Progress {
             && meet.index < rejected
     }
 
-    /// Probes again if there are appends in flight and the follower has sent no news for two
-    /// heartbeat intervals, or more for a long entry. Returns whether it does.
-    pub fn repair_silence(&mut self, replica: &Replica) -> bool {
-        let Flow::Replicate { in_flight, news } = &self.flow else { return false };
-        let patience = replica.config.heartbeat;
-        let Some(oldest) = in_flight.front() else { return false };
-        if replica.now < *news + patience + patience + time_for(oldest.bytes, replica) {
-            return false;
-        }
-        self.probe();
-        true
-    }
-
     /// Handles a lost connection. The follower is probed, since it may have restarted and then does
     /// not know how far its log matches. If appends were in flight, the probe waits for a heartbeat
     /// interval. Returns whether there were any.
@@ -281,7 +296,7 @@ impl Progress {
             matches!(&self.flow, Flow::Replicate { in_flight, .. } if !in_flight.is_empty());
         if let Flow::Replicate { .. } = self.flow {
             self.next = self.matched.next();
-            self.flow = Flow::Probe { asked: was_under_way.then_some(now) };
+            self.flow = Flow::probe(was_under_way.then_some(now));
         }
         was_under_way
     }
@@ -292,9 +307,33 @@ impl Progress {
         if self.level.map_or(Level::FIRST, |(level, _)| level) < replica.log.level() {
             return Next::Nothing;
         }
+        let next = self.next_entries(replica, end);
+        if let Next::Nothing = next { self.poll(replica).map_or(next, Next::Poll) } else { next }
+    }
+
+    /// Returns a poll if a probe has had no reply for a heartbeat interval, or other appends for two.
+    fn poll(&mut self, replica: &Replica) -> Option<AppendEntries> {
+        let heartbeat = replica.config.heartbeat;
+        let (due, since, newest) = match &mut self.flow {
+            Flow::Probe { asked, sent } => ((*asked)? + heartbeat, asked.as_mut()?, sent.as_mut()?),
+            Flow::Replicate { in_flight, news } => {
+                (*news + heartbeat + heartbeat, news, in_flight.back_mut()?)
+            }
+            Flow::Snapshot { .. } => return None,
+        };
+        if replica.now < due {
+            return None;
+        }
+        (*since, newest.is_polled) = (replica.now, true);
+        let previous = newest.last;
+        Some(AppendEntries { previous, entries: Vec::new(), commit: replica.commit_index })
+    }
+
+    fn next_entries(&mut self, replica: &Replica, end: LogIndex) -> Next {
         let limit = match &self.flow {
-            // A probe is repeated at most once per heartbeat.
-            Flow::Probe { asked: Some(at) } if replica.now < *at + replica.config.heartbeat => {
+            Flow::Probe { sent: Some(_), .. } => return Next::Nothing,
+            // An empty probe is repeated at most once per heartbeat.
+            Flow::Probe { asked: Some(at), .. } if replica.now < *at + replica.config.heartbeat => {
                 return Next::Nothing;
             }
             Flow::Probe { .. } => PROBE_BYTES,
@@ -351,15 +390,17 @@ impl Progress {
 
     fn note_sent(&mut self, replica: &Replica, previous: LogIndex, entries: &[messages::Entry]) {
         let (now, bytes) = (replica.now, entries.iter().map(|entry| entry.size()).sum());
+        let last = entries.last().map(|entry| entry.position);
+        let append = last.map(|last| InFlight { previous, last, bytes, is_polled: false });
         match &mut self.flow {
-            Flow::Probe { asked } => *asked = Some(now + time_for(bytes, replica)),
+            Flow::Probe { asked, sent } => (*asked, *sent) = (Some(now), append),
             Flow::Replicate { in_flight, news } => {
                 if in_flight.is_empty() {
                     *news = now; // the wait for an answer begins
                 }
-                if let Some(last) = entries.last() {
-                    in_flight.push_back(InFlight { previous, last: last.position.index, bytes });
-                    self.next = last.position.index.next();
+                if let Some(append) = append {
+                    self.next = append.last.index.next();
+                    in_flight.push_back(append);
                 }
             }
             Flow::Snapshot { .. } => {}
@@ -368,16 +409,10 @@ impl Progress {
 
     fn probe(&mut self) {
         self.next = self.matched.next();
-        self.flow = Flow::Probe { asked: None };
+        self.flow = Flow::probe(None);
     }
 
     fn check(&self) {
         assert!(self.matched < self.next, "matched < next");
     }
-}
-
-/// Returns the time that long entries get to arrive and be stored: a heartbeat interval for each
-/// MiB. Otherwise they would be repeated faster than they travel.
-fn time_for(bytes: usize, replica: &Replica) -> Micros {
-    Micros((bytes >> 20) as u64 * replica.config.heartbeat.0)
 }

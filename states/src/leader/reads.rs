@@ -7,11 +7,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use messages::{LogIndex, NodeId, Round, Term};
 
 use super::Leader;
-use crate::{Answer, Micros, Replica, RequestId, Time, quorum};
-
-/// Maximum number of rounds for reads at the same time. With two, a read need not wait for the end
-/// of a round that was sent before it arrived. With more, there would be many rounds of few reads.
-const MOST: usize = 2;
+use crate::{Answer, Micros, Replica, RequestId, Time, pacing, quorum};
 
 /// Time after a follower's question in which it is told of each commit at once. A node whose clients
 /// wait for an element or a message asks more often than that.
@@ -43,6 +39,7 @@ struct Reader {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct Asked {
     round: Round,
+    at: Time,
     index: LogIndex,
     requests: Vec<RequestId>,
 }
@@ -59,8 +56,17 @@ impl Reads {
     }
 
     /// Returns whether another round may be sent for reads.
-    pub fn may_ask(&self) -> bool {
-        self.asked.len() < MOST
+    pub fn may_ask(&self, now: Time) -> bool {
+        self.next_round_at().is_some_and(|at| at <= now)
+    }
+
+    /// Returns when the reads that wait behind other rounds get their own.
+    pub fn deadline(&self) -> Option<Time> {
+        self.next_round_at().filter(|at| self.wait_for_round() && *at > Time(0))
+    }
+
+    fn next_round_at(&self) -> Option<Time> {
+        pacing::next_at(self.asked.iter().map(|asked| asked.at))
     }
 
     /// Returns the reads that wait for the next round, which they no longer need.
@@ -70,9 +76,9 @@ impl Reads {
 
     /// Assigns all waiting reads to this round. They can run at `index` once a quorum has echoed
     /// it.
-    pub fn ask(&mut self, round: Round, index: LogIndex) {
+    pub fn ask(&mut self, round: Round, index: LogIndex, at: Time) {
         let requests = self.take_waiting();
-        self.asked.push_back(Asked { round, index, requests });
+        self.asked.push_back(Asked { round, at, index, requests });
     }
 
     /// Returns all reads that have no index yet.
@@ -86,7 +92,9 @@ impl Leader {
     /// leader knows what is committed. "a leader must have the latest information on which entries
     /// are committed" (paper, section 8).
     pub(super) fn reads_want_round(&self, replica: &Replica) -> bool {
-        self.reads.wait_for_round() && self.reads.may_ask() && replica.commit_index >= self.no_op
+        self.reads.wait_for_round()
+            && self.reads.may_ask(replica.now)
+            && replica.commit_index >= self.no_op
     }
 
     /// Notes that a follower asks for an index. Returns it, if its reads need no round.

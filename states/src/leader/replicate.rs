@@ -41,12 +41,13 @@ impl Leader {
     pub(super) fn replicate(&mut self, replica: &mut Replica) {
         for (peer, progress) in &mut self.progress {
             let end = last_for(replica, *peer);
-            if progress.repair_silence(replica) {
-                replica.decide(Decision::Probing(*peer));
-            }
             match progress.next(replica, end) {
                 Next::Nothing => {}
                 Next::Append(request) => {
+                    replica.send(*peer, Message::AppendEntries(request));
+                }
+                Next::Poll(request) => {
+                    replica.decide(Decision::Probing(*peer));
                     replica.send(*peer, Message::AppendEntries(request));
                 }
                 Next::Fetch(index) => {

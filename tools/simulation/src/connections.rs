@@ -28,6 +28,11 @@ impl<W: Workload> World<W> {
     /// A process has ended. A peer that is linked with it may learn that the connection is closed,
     /// in most cases after the last frame that came over it.
     pub(crate) fn close_connections(&mut self, node: usize) {
+        if self.trouble.scenario.bandwidth.is_some() {
+            // Seconds of data wait in these connections, and end with them.
+            self.events.retain(|_, event| !matches!(event, Event::Frame { to, .. } if *to == node));
+            self.network.clear_lanes_to(node);
+        }
         for peer in 0..self.nodes.len() {
             if !self.nodes[peer].is_up()
                 || self.route(peer, self.member(node)) != Some(node)

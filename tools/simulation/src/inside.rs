@@ -32,8 +32,8 @@ impl<W: Workload> World<W> {
             let client = self.trouble.clients + tag as usize;
             let asked = Asked {
                 operations: batch.operations.clone(),
-                stale: false,
-                floor: self.checks.length(),
+                stale: batch.stale.is_some(),
+                floor: if batch.stale.is_some() { 0 } else { self.checks.length() },
                 moment: 0,
             };
             self.own_batches.insert(client, asked);

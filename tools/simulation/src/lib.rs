@@ -65,6 +65,7 @@ pub mod stated;
 pub mod stickiness;
 pub mod tally;
 pub mod trace;
+mod traffic;
 mod turns;
 mod twins;
 pub mod witness;

@@ -9,8 +9,6 @@ use messages::{
 
 use crate::checks::Violation;
 
-/// Maximum number of unanswered appends remembered for a follower.
-const REMEMBERED: usize = 64;
 /// Maximum number of forwarded reads remembered.
 const COPIES: usize = 512;
 
@@ -68,8 +66,8 @@ struct Follower {
     matched: LogIndex,
     /// Index of the last entry sent.
     sent_to: Option<LogIndex>,
-    /// Previous index of each append that the follower has not refused.
-    open: VecDeque<LogIndex>,
+    /// Number of the appends that the follower has not refused, by their previous index.
+    open: BTreeMap<LogIndex, u32>,
     /// Whether the follower has reported something new since entries were last sent again.
     news: bool,
     /// When entries were last sent again, on the leader's clock.
@@ -324,10 +322,7 @@ impl Lines {
             follower.news = false;
         }
         follower.sent_to = Some(end);
-        if follower.open.len() == REMEMBERED {
-            follower.open.pop_front();
-        }
-        follower.open.push_back(append.previous.index);
+        *follower.open.entry(append.previous.index).or_default() += 1;
         Ok(())
     }
 }
@@ -346,8 +341,8 @@ impl Follower {
             }
             AppendOutcome::Matched(_) => {}
             AppendOutcome::Mismatched { rejected, .. } => {
-                if let Some(place) = self.open.iter().position(|index| index == rejected) {
-                    self.open.remove(place);
+                if let Some(open @ 1..) = self.open.get_mut(rejected) {
+                    *open -= 1;
                     self.news = true;
                 }
             }

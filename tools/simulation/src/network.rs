@@ -34,7 +34,9 @@ struct Link {
     /// Number of partitions that cut it.
     cuts: u32,
     /// Arrival time of the last frame of each lane, duplicates excepted.
-    last_arrival: [u64; 2],
+    last_arrival: [u64; 3],
+    /// When each lane has carried the data that it was given, if its bandwidth is limited.
+    busy_until: [u64; 3],
     /// Latest arrival time of all frames, duplicates excepted. It may be that of an earlier frame,
     /// if frames overtake each other.
     latest: u64,
@@ -193,6 +195,20 @@ impl Network {
         Handed::Held
     }
 
+    /// Lets data take so much of a lane's time, behind what it has been given. Returns the end.
+    pub fn occupy(&mut self, link: LinkId, lane: Lane, now: u64, time: u64) -> u64 {
+        let until = &mut self.link(link).busy_until[lane as usize];
+        *until = now.max(*until) + time;
+        *until
+    }
+
+    /// Lets later frames to a node wait for no earlier ones.
+    pub fn clear_lanes_to(&mut self, node: usize) {
+        for link in self.links.iter_mut().skip(node).step_by(self.nodes) {
+            (link.busy_until, link.last_arrival) = Default::default();
+        }
+    }
+
     /// Returns the frames that the link held, in order, if its time is over.
     pub fn release(&mut self, link: LinkId, now: u64) -> VecDeque<(Lane, Vec<u8>)> {
         match self.link(link).stuck.take_if(|stuck| stuck.until <= now) {
@@ -271,11 +287,12 @@ impl Network {
     ) -> u64 {
         let link = self.link(link);
         let delay = trouble.delay + random.random_range(0..=trouble.jitter);
-        let at = now + if trouble.uneven { delay * link.delay / 100 } else { delay };
+        let at = now.max(link.busy_until[lane as usize])
+            + if trouble.uneven { delay * link.delay / 100 } else { delay };
         if trouble.reorder {
             return at;
         }
-        let last = &mut link.last_arrival[usize::from(lane == Lane::Log)];
+        let last = &mut link.last_arrival[lane as usize];
         *last = at.max(*last + 1);
         *last
     }

@@ -448,7 +448,8 @@ impl<W: Workload> World<W> {
                                 "read: {id} confirms a leader while it is forgetful"
                             ));
                         }
-                        if reads {
+                        // The poll for a write names that as its first copy.
+                        if reads && forward.first == forward.number {
                             seen.lines.on_copy(forward.number, self.now);
                         } else if again && is_of_session(&forward.operations) {
                             self.report.coverage.add(Mark::SessionPlacedAgain);

@@ -57,6 +57,8 @@ named! {
         SoleNode = "sole-node",
         /// Slow disks make leaders roll membership changes back while nodes are readmitted.
         Rollbacks = "rollbacks",
+        /// Entries, snapshots and forwarded writes take many heartbeats to pass the links.
+        SlowLinks = "slow-links",
     }
 }
 
@@ -169,6 +171,8 @@ pub struct Scenario {
     pub is_pinned: bool,
     /// Least time between two replacements of a member's directory, in microseconds.
     pub replacement_interval: u64,
+    /// Bytes of data that each lane of a link carries in a second, if that is limited.
+    pub bandwidth: Option<u64>,
 }
 
 impl Scenario {
@@ -212,6 +216,7 @@ impl Profile {
             Profile::Rollbacks => &[Empty, Empty, Change, Change, Change, Change, SlowDisks],
             Profile::Outages => &[Blackout, FailDisk, FailDisk, FailDisk, Restart],
             Profile::SoleNode => &[Corrupt],
+            Profile::SlowLinks => &[Crash, Transfer],
             Profile::Mixed => &[],
         }
     }
@@ -232,7 +237,7 @@ impl Profile {
             Profile::Joins => &[Changing, Quarantined],
             Profile::RepeatedLosses | Profile::HashedDamage => &[Readmitted],
             Profile::Fences => &[Fencing, Readmitted],
-            Profile::Mixed | Profile::SoleNode | Profile::Rollbacks => &[],
+            Profile::Mixed | Profile::SoleNode | Profile::Rollbacks | Profile::SlowLinks => &[],
         }
     }
 
@@ -329,6 +334,16 @@ impl Profile {
             Profile::Rollbacks => {
                 (trouble.nodes, trouble.think, scenario.is_reckless) = (5, 1_000_000, false);
                 scenario.interval = 100_000;
+            }
+            Profile::SlowLinks => {
+                let bandwidth = random.random_range(300..3_000);
+                (scenario.bandwidth, scenario.interval) = (Some(bandwidth), 5_000_000);
+                // Like TCP, since a loss is a reason to send again.
+                (trouble.loss, trouble.duplication, trouble.earlier_boots) = (0, 0, 0);
+                (trouble.reorder, trouble.clock_drift) = (false, 0);
+                trouble.delay = random.random_range(1_000..40_000);
+                trouble.snapshot_part = bandwidth * 2 / 3;
+                (trouble.snapshot_bytes, trouble.kept_bytes) = (1_000, 0);
             }
             Profile::Twins => trouble.fault_length = 3_000_000,
             Profile::Divergence => scenario.interval *= 2,

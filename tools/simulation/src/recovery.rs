@@ -109,7 +109,11 @@ impl<W: Workload> World<W> {
     }
 
     pub(crate) fn end_trouble(&mut self) -> Result<(), Violation> {
+        let has_backlogs = self.trouble.scenario.bandwidth.is_some();
         self.trouble = self.trouble.calm();
+        if has_backlogs {
+            self.happen_until(self.under_way_for(), |_| false)?;
+        }
         (self.flipping, self.foreign) = (false, 0);
         self.end_twins()?;
         let is_planned =

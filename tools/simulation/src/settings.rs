@@ -491,6 +491,7 @@ impl Trouble {
                 faults: Vec::new(),
                 triggers: Vec::new(),
                 unreliable_answers: 0,
+                bandwidth: None,
                 ..self.scenario
             },
             ..self.clone()

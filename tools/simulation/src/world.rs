@@ -26,6 +26,7 @@ use crate::settings::{Kind, Trouble};
 use crate::stated::Stated;
 use crate::tally::Tally;
 use crate::trace;
+use crate::traffic::Traffic;
 use crate::twins::Twins;
 use crate::workload::{Checked, Workload};
 
@@ -151,6 +152,7 @@ pub struct World<W: Workload> {
     /// Two bits for each listed host of another cluster: it is down (0), is busy (1), or answers.
     pub(crate) foreign: u32,
     pub(crate) network: Network,
+    pub(crate) traffic: Traffic,
     pub(crate) clients: Clients<W>,
     /// The batches under way that nodes have submitted themselves, and how many have ended.
     pub(crate) own_batches: BTreeMap<usize, Asked>,
@@ -215,6 +217,7 @@ impl<W: Workload> World<W> {
             twins: None,
             foreign: 0,
             network,
+            traffic: Traffic::default(),
             clients,
             own_batches: BTreeMap::new(),
             own_outcomes: 0,
@@ -444,6 +447,7 @@ impl<W: Workload> World<W> {
         for envelope in &envelopes {
             self.check_promise(link, &envelope.content)?;
         }
+        self.transmit(link, lane, &envelopes)?;
         let again = self.happens(self.trouble.earlier_boots).then(|| frame.clone());
         match self.network.hand(link, lane, frame) {
             Handed::Free(frame) => self.travel(link, lane, frame),

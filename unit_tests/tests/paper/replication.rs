@@ -70,6 +70,7 @@ fn the_leader_retries_append_entries_indefinitely() {
     assert_eq!(cluster.node(3).log(), log(&[1]));
     cluster.heal();
     cluster.timeout(1);
+    cluster.timeout(1);
     cluster.settle();
     assert_eq!(cluster.node(3).log(), log(&[1, 1]));
 }

@@ -187,8 +187,9 @@ fn a_stale_match_sends_nothing_to_a_silent_follower() {
         cluster.propose(1, 1, None); // 3@1 to 6@1, which n2 never acknowledges
     }
     for _ in 0..3 {
-        cluster.timeout(1); // n2 is probed after two heartbeats without an acknowledgement
+        cluster.timeout(1); // n2 is polled after two heartbeats without an acknowledgement
     }
+    cluster.input(1, inputs::mismatched(2, 1, 6, messages::LogPosition::new(2, 1)));
     let stale = inputs::matched(2, 1, 2);
     for _ in 0..5 {
         let effects = cluster.input(1, stale.clone());

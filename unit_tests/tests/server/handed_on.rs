@@ -2,7 +2,7 @@
 //! result.
 
 use bytes::Bytes;
-use messages::{Entry, LogIndex, Payload};
+use messages::{Entry, ForwardOutcome, LogIndex, NotAppended, Payload};
 use servers::group::api::{Outcome, Token};
 
 use crate::cluster::{Bench, command, query};
@@ -90,4 +90,48 @@ fn long_batches_wait_for_each_other_at_a_follower_and_short_ones_pass() {
     bench.heal();
     bench.run_for(200);
     assert!(tokens.iter().all(|token| matches!(bench.outcome(*token), Some(Outcome::Done { .. }))));
+}
+
+fn copies_with_data(bench: &Bench) -> usize {
+    bench.forwards().iter().filter(|copy| !copy.operations.is_empty()).count()
+}
+
+#[test]
+fn a_batch_that_is_only_slow_is_forwarded_once() {
+    let mut bench = Bench::newest(3);
+    bench.hold(2, 1);
+    let token = bench.submit(2, vec![command("a")]);
+    bench.run_for(2_000);
+    bench.heal();
+    bench.run_for(1);
+    assert!(is_first(&bench, token));
+    assert_eq!(copies_with_data(&bench), 1);
+}
+
+#[test]
+fn a_batch_that_was_lost_is_forwarded_again() {
+    for nodes in [3, 5] {
+        let mut bench = Bench::newest(nodes);
+        bench.lose_next_forward();
+        let token = bench.submit(2, vec![command("a")]);
+        bench.run_for(500);
+        assert!(is_first(&bench, token));
+        assert_eq!(copies_with_data(&bench), 2);
+    }
+}
+
+/// The batch is in the log, so its client must never hear that it had no effect.
+#[test]
+fn the_refusal_of_a_poll_is_none_of_its_batch() {
+    let mut bench = Bench::newest(3);
+    bench.slow_disks(&[1, 2, 3]);
+    let token = bench.submit(2, vec![command("a")]);
+    bench.run_for(500);
+    let (poll, number) = bench.last_forward();
+    assert_eq!(poll.operations, []);
+    bench.deliver_reply(1, 2, number, ForwardOutcome::NotAppended(NotAppended::Busy));
+    bench.run_for(1);
+    bench.slow_disks(&[]);
+    bench.run_for(100);
+    assert!(is_first(&bench, token));
 }

@@ -1,7 +1,7 @@
 //! Reads that run where their client is, though another node leads: they see what was answered to
 //! anybody before, or are no older than their client allows.
 
-use servers::group::api::Outcome;
+use servers::group::api::{Outcome, WHILE_LED};
 use states::Micros;
 
 use crate::cluster::{Bench, command, query};
@@ -129,5 +129,49 @@ fn a_read_at_a_slow_follower_runs_as_soon_as_that_has_the_write() {
         bench.complete_writes(2);
         bench.run_for(5);
         assert_eq!(done(bench.outcome(read)), [format!("x={count}")]);
+    }
+}
+
+#[test]
+fn reads_far_from_the_leader_wait_for_no_earlier_question() {
+    let mut bench = Bench::newest(3);
+    bench.hold(2, 1);
+    let mut reads = Vec::new();
+    for _ in 0..150 {
+        reads.push(bench.submit(2, vec![query("x")]));
+        bench.run_for(1);
+    }
+    bench.run_for(10);
+    assert!(bench.forwards_sent() < 50, "they still share their questions");
+    bench.heal();
+    [1, 2].into_iter().for_each(|node| bench.turn(node));
+    assert!(reads.iter().all(|read| done(bench.outcome(*read)) == ["x=0"]));
+}
+
+#[test]
+fn the_late_answer_to_a_question_counts() {
+    let mut bench = Bench::newest(3);
+    bench.hold(2, 1);
+    let read = bench.submit(2, vec![query("x")]);
+    bench.run_for(1);
+    bench.lose_forwards();
+    bench.run_for(1_000);
+    bench.heal();
+    bench.run_for(1);
+    assert_eq!(done(bench.outcome(read)), ["x=0"]);
+}
+
+/// A blocking pop that began there would leave its client without an answer.
+#[test]
+fn a_node_that_is_cut_off_refuses_a_peek() {
+    for node in [1, 2] {
+        let mut bench = Bench::newest(3);
+        bench.isolate(node);
+        let early = bench.submit_aged(node, WHILE_LED, vec![query("x")]);
+        bench.run_for(300);
+        let late = bench.submit_aged(node, WHILE_LED, vec![query("x")]);
+        bench.run_for(1);
+        assert_eq!(done(bench.outcome(early)), ["x=0"]);
+        assert!(matches!(bench.outcome(late), Some(Outcome::NoLeader { .. })));
     }
 }

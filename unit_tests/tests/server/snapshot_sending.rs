@@ -34,10 +34,32 @@ fn what_was_lost_is_sent_again() {
     leader.has_taken(0);
     leader.read_all();
     leader.sent.clear();
+    leader.has_taken(200);
     leader.pass(600);
-    assert_eq!(leader.parts(), [(0, 0)], "how far is it?");
+    assert_eq!(leader.parts(), [(200, 0)], "how far is it?");
     leader.has_taken(200);
     assert_eq!(leader.wanted, [200, 300].map(|offset| wanted(offset, 100)));
+}
+
+/// Each part takes longer than the leader waits before it asks. Its questions travel behind them.
+#[test]
+fn what_is_only_slow_is_not_sent_again() {
+    let mut leader = Leading::with_snapshot_of(400, quickly());
+    leader.has_taken(0);
+    leader.read_all();
+    for taken in [100, 200, 300, 400] {
+        leader.pass(700);
+        leader.has_taken(taken);
+        assert_eq!(leader.wanted, []);
+    }
+}
+
+#[test]
+fn as_much_of_a_snapshot_is_under_way_as_of_the_log() {
+    let mut leader = Leading::with_snapshot_of(1 << 30, Settings::default());
+    leader.has_taken(0);
+    let bytes: usize = leader.wanted.iter().map(|part| part.length).sum();
+    assert_eq!(bytes, states::Config::default().window_bytes);
 }
 
 /// Parts are sent within the configured bytes per second.

@@ -9,12 +9,12 @@ use messages::{
 use states::{Answer, RequestId, Role, Time};
 
 use super::Server;
-use crate::group::api::{BEHIND, Batch, DEPOSED, NO_MEMBER, Outcome, Token, WRONG_DATA};
+use crate::group::api::{BEHIND, Batch, DEPOSED, NO_MEMBER, Outcome, Token, WHILE_LED, WRONG_DATA};
 use crate::group::applier::{AsOf, Finished};
 use crate::group::forward::Replied;
 use crate::group::proposals::{ask, refused, timed_out};
-use crate::group::read_index::{NEVER, end_of_patience, may_run_here};
-use crate::group::requests::{PeerCopy, Placement, Request, Requester, Stage};
+use crate::group::read_index::{NEVER, end_of_patience, may_ask, may_run_here};
+use crate::group::requests::{ForwardedCopy, PeerCopy, Placement, Request, Requester, Stage};
 use crate::machine::StateMachine;
 
 impl<M: StateMachine> Server<M> {
@@ -40,6 +40,9 @@ impl<M: StateMachine> Server<M> {
         let is_led = self.state().leader(replica).is_some();
         if (stale.is_some() || !is_led) && !replica.membership().is_member(replica.id) {
             return self.outbox.replies.push((token, NO_MEMBER));
+        }
+        if stale == Some(WHILE_LED) && (!self.state().hears_leader(replica) || self.is_vacant()) {
+            return self.outbox.replies.push((token, BEHIND));
         }
         let expires = arrived + self.settings.client_timeout;
         let mut request = Request::new(Requester::Client(token), operations, arrived, expires);
@@ -106,6 +109,7 @@ impl<M: StateMachine> Server<M> {
     /// Passes every request that nobody has to the rules, or forwards it if another node leads.
     pub(super) fn place_requests(&mut self) {
         self.place_again = false;
+        self.questions.clear_deadline();
         if self.state().successor().is_some() {
             return; // its successor gets them, within milliseconds
         }
@@ -222,6 +226,7 @@ impl<M: StateMachine> Server<M> {
                 }
                 self.release(question);
             }
+            Some((id, Replied::Missing)) => self.recall(id),
             None => {}
         }
     }
@@ -266,7 +271,7 @@ impl<M: StateMachine> Server<M> {
                 Stage::Unplaced { .. } if expired => self.time_out(id),
                 _ if expired => {} // may still be answered in this turn
                 Stage::Unplaced { .. } => self.requests.set(id, Stage::Unplaced { avoid: None }),
-                Stage::Forwarded(_) if self.requests[id].may_repeat() => self.recall(id),
+                Stage::Forwarded(_) if self.requests[id].may_repeat() => self.on_overdue(id),
                 Stage::ReadAt(_, until) if until <= self.now => self.leave_to_leader(id),
                 // It was only woken to get more time.
                 Stage::Forwarded(_) | Stage::ReadAt(..) | Stage::Asked | Stage::Appended(_) => {}
@@ -289,6 +294,20 @@ impl<M: StateMachine> Server<M> {
                 _ => {}
             }
         }
+    }
+
+    /// Polls the leader for a copy without a reply. Where that is not possible, another copy goes.
+    fn on_overdue(&mut self, id: RequestId) {
+        let replica = &self.raft.replica;
+        let is_of_term = |copy: ForwardedCopy| copy.term == replica.term();
+        if may_ask(replica, self.applier.level())
+            && matches!(self.requests[id].stage, Stage::Forwarded(copy) if is_of_term(copy))
+            && let Some((leader, poll)) =
+                self.copies.poll(&mut self.requests, id, replica.generation(), self.now)
+        {
+            return self.send(leader, Content::Forward(poll));
+        }
+        self.recall(id);
     }
 
     /// Gives up waiting for the present copy of a request.

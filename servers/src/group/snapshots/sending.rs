@@ -6,18 +6,20 @@ use std::collections::VecDeque;
 
 use bytes::Bytes;
 use messages::{LogPosition, NodeId, SnapshotMeta, SnapshotPart, SnapshotPartReply, Term};
-use states::{Input, Micros, Raft, State, Time};
+use states::{Config, Input, Micros, Raft, State, Time};
 
 use super::Task;
 use crate::group::api::Filled;
+use crate::group::settings::Settings;
 
-/// Maximum number of parts under way to a follower.
-const WINDOW: u64 = 4;
-/// Time without a reply after which the parts under way count as lost, and the follower is asked
-/// how much it has.
-const REPEAT: Micros = Micros(500_000);
-/// Time without progress after which a follower is given up.
-const PATIENCE: Micros = Micros(2_000_000);
+/// Least and greatest number of parts that may be under way to a follower. With parts of the usual
+/// size, the greatest fits into the queue that the transport has for a lane.
+const WINDOW: (u64, u64) = (4, 64);
+/// Time without progress after which the follower is asked how much it has; half an election
+/// timeout if that is longer.
+const SILENCE: Micros = Micros(500_000);
+/// Number of such times after which it is given up.
+const PATIENCE: u64 = 4;
 /// Bytes of a complete snapshot that a follower checks in a microsecond, on a slow disk.
 const CHECKED: u64 = 32;
 
@@ -30,6 +32,9 @@ pub(crate) struct Sending {
     part: u64,
     /// Maximum number of bytes per second; 0 for none.
     rate: u64,
+    /// Maximum number of bytes under way.
+    window: u64,
+    silence: Micros,
 }
 
 /// A snapshot under way to a follower.
@@ -45,22 +50,30 @@ struct Transfer {
     asked: bool,
     /// Time when the follower last took something, or said that it has everything.
     progress: Time,
-    /// Time when something was last sent.
+    /// Time when something was last sent or taken.
     last: Time,
     /// Time when the next part may leave.
     next: Time,
 }
 
 impl Sending {
-    pub fn new(part: u64, rate: u64) -> Sending {
-        Sending { needy: VecDeque::new(), transfer: None, part: part.max(1), rate }
+    pub fn new(settings: &Settings, config: &Config) -> Sending {
+        let part = settings.snapshot_part.max(1);
+        Sending {
+            needy: VecDeque::new(),
+            transfer: None,
+            part,
+            rate: settings.snapshot_rate,
+            window: (config.window_bytes as u64).clamp(WINDOW.0 * part, WINDOW.1 * part),
+            silence: SILENCE.max(Micros(config.election.0 / 2)),
+        }
     }
 
     /// Returns when the transfer needs attention.
     pub fn deadline(&self) -> Option<Time> {
         let transfer = self.transfer.as_ref()?;
-        let repeat = (transfer.last + REPEAT).min(transfer.end_of_patience());
-        Some(if transfer.has_room(self.part) { transfer.next.min(repeat) } else { repeat })
+        let repeat = (transfer.last + self.silence).min(transfer.end_of_patience(self.silence));
+        Some(if transfer.has_room(self.window) { transfer.next.min(repeat) } else { repeat })
     }
 
     /// Returns whether a transfer can begin.
@@ -106,7 +119,7 @@ impl Sending {
     pub fn give_up(&mut self, now: Time, state: &State) -> Option<Input> {
         self.needy.retain(|peer| state.needs_snapshot(*peer));
         self.transfer.take_if(|each| !state.needs_snapshot(each.to));
-        let given_up = self.transfer.take_if(|each| now >= each.end_of_patience())?;
+        let given_up = self.transfer.take_if(|each| now >= each.end_of_patience(self.silence))?;
         self.needy.retain(|peer| *peer != given_up.to);
         Some(Input::SnapshotFailed(given_up.to))
     }
@@ -120,7 +133,7 @@ impl Sending {
         newest: Option<(&SnapshotMeta, u64)>,
     ) -> Option<(NodeId, SnapshotPart)> {
         let transfer = match &mut self.transfer {
-            Some(transfer) if now < transfer.last + REPEAT => return None,
+            Some(transfer) if now < transfer.last + self.silence => return None,
             Some(transfer) => transfer,
             none => none.insert(Transfer::new(self.needy.pop_front()?, newest?, now)),
         };
@@ -130,7 +143,7 @@ impl Sending {
 
     /// Returns the next part that is to be read now. The rate does not limit a node that `hurries`.
     pub fn next_read(&mut self, now: Time, hurries: bool) -> Option<Task> {
-        let transfer = self.transfer.as_mut().filter(|each| each.has_room(self.part))?;
+        let transfer = self.transfer.as_mut().filter(|each| each.has_room(self.window))?;
         if !hurries && now < transfer.next {
             return None;
         }
@@ -182,10 +195,14 @@ impl Sending {
         if wanted > transfer.taken || wanted == transfer.size {
             transfer.progress = now;
         }
-        if wanted < transfer.taken || transfer.asked {
-            transfer.sent = wanted; // the follower has lost its part, or what was sent got lost
+        if wanted > transfer.taken {
+            // This may be the late reply to a part. That to the question then comes behind the rest.
+            transfer.last = now;
+            transfer.asked &= wanted < transfer.sent;
+        } else if std::mem::take(&mut transfer.asked) || wanted < transfer.taken {
+            transfer.sent = wanted; // what was sent got lost, or the follower has lost its part
         }
-        (transfer.asked, transfer.taken) = (false, wanted);
+        transfer.taken = wanted;
         transfer.sent = transfer.sent.max(wanted);
     }
 }
@@ -196,9 +213,10 @@ impl Transfer {
         Transfer { to, meta, size, taken: 0, sent: 0, asked: false, progress, last, next }
     }
 
-    fn end_of_patience(&self) -> Time {
+    fn end_of_patience(&self, silence: Micros) -> Time {
         let is_being_checked = self.sent == self.size && self.taken < self.size;
-        self.progress + PATIENCE + Micros(if is_being_checked { self.size / CHECKED } else { 0 })
+        let check = if is_being_checked { self.size / CHECKED } else { 0 };
+        self.progress + Micros(PATIENCE * silence.0 + check)
     }
 
     fn part(&self, term: Term, offset: u64, bytes: Bytes) -> SnapshotPart {
@@ -206,7 +224,7 @@ impl Transfer {
     }
 
     /// Returns whether another part may be sent before the next reply.
-    fn has_room(&self, part: u64) -> bool {
-        !self.asked && self.sent < self.size && self.sent < self.taken + WINDOW * part
+    fn has_room(&self, window: u64) -> bool {
+        !self.asked && self.sent < self.size && self.sent < self.taken + window
     }
 }

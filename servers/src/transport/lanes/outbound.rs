@@ -31,8 +31,9 @@ use crate::transport::{Change, Lane, MAX_FRAME, Sent, Trouble};
 const BACKLOG_BYTES: usize = MAX_FRAME;
 /// Memory that a waiting frame takes in addition to its bytes.
 const FRAME_OVERHEAD: usize = 64;
-/// Size of the kernel's buffer in bytes. The kernel may hold more.
-const SEND_BUFFER: u32 = 256 << 10;
+/// Size of the kernel's buffer for the control lane, in bytes. The kernel fits those of the other
+/// lanes to the link, unless a size is set.
+const CONTROL_BUFFER: u32 = 256 << 10;
 /// Maximum number of frames that are passed to the kernel at once.
 const GATHERED: usize = 32;
 
@@ -409,7 +410,7 @@ async fn connect<P: Protocol>(
     preamble: Preamble,
 ) -> Result<Socket, Trouble> {
     let failed = |error: io::Error| place::trouble(words.to_owned(), &error);
-    let stream = open(address).await.map_err(failed)?;
+    let stream = open(address, preamble.lane).await.map_err(failed)?;
     let greeting = async {
         let mut stream = security.connect(stream, preamble.to).await?;
         greet::<P>(&mut stream, &preamble).await.map(|answer| (stream, answer))
@@ -424,12 +425,14 @@ async fn connect<P: Protocol>(
     }
 }
 
-async fn open(address: SocketAddr) -> io::Result<TcpStream> {
+async fn open(address: SocketAddr, lane: Lane) -> io::Result<TcpStream> {
     let socket = match address {
         SocketAddr::V4(_) => TcpSocket::new_v4(),
         SocketAddr::V6(_) => TcpSocket::new_v6(),
     }?;
-    socket.set_send_buffer_size(SEND_BUFFER)?;
+    if lane == Lane::Control {
+        socket.set_send_buffer_size(CONTROL_BUFFER)?;
+    }
     let stream = timeout(CONNECT_LIMIT, socket.connect(address)).await??;
     // If nobody listens, the kernel may have connected the socket to itself.
     if stream.local_addr()? == stream.peer_addr()? {

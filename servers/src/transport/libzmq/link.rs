@@ -26,6 +26,7 @@ const RECONNECT_MILLIS: i32 = 50;
 const RECONNECT_MAX_MILLIS: i32 = 500;
 const HEARTBEAT_MILLIS: i32 = 250;
 const HEARTBEAT_TIMEOUT_MILLIS: i32 = 750;
+/// Small, because ZeroMQ's PING waits behind it, and closes the connection if it is late.
 const SEND_BUFFER: i32 = 256 << 10;
 
 /// One lane to one peer.

@@ -1,0 +1,99 @@
+//! Counts the data on links of limited bandwidth, and checks that little of it is a copy of what is
+//! still on its way. Only data takes time there: simulated commands are as short as a frame's header,
+//! and stand for long ones.
+
+use std::collections::BTreeMap;
+
+use messages::{Content, Envelope, Message, Operation, Term};
+use servers::transport::Lane;
+
+use crate::checks::Violation;
+use crate::network::LinkId;
+use crate::workload::Workload;
+use crate::world::World;
+
+/// Maximum number of bytes sent for 100 that had to be. A restart may cause a few copies.
+const MOST_PERCENT: u64 = 120;
+/// Number of bytes below which that share says nothing.
+const FEW: u64 = 2_000;
+
+/// A piece of data: its kind, the term in which it is sent, and two numbers that name it there.
+type Piece = (&'static str, Term, u64, u64);
+
+/// The data that has been sent.
+#[derive(Default)]
+pub struct Traffic {
+    /// When each piece has passed a link to a run of its receiver.
+    passed: BTreeMap<(LinkId, u32, Piece), u64>,
+    /// For each kind, the bytes that had to be sent, and all that were.
+    bytes: BTreeMap<&'static str, (u64, u64)>,
+}
+
+impl<W: Workload> World<W> {
+    /// Lets the data in a frame take its time on a link, if the bandwidth is limited.
+    pub(crate) fn transmit(
+        &mut self,
+        link: LinkId,
+        lane: Lane,
+        envelopes: &[Envelope],
+    ) -> Result<(), Violation> {
+        let Some(bandwidth) = self.trouble.scenario.bandwidth else { return Ok(()) };
+        if !self.nodes[link.1].is_up() {
+            return Ok(()); // without a connection, nothing leaves
+        }
+        for (piece, size) in pieces(envelopes) {
+            let until =
+                self.network.occupy(link, lane, self.now, size as u64 * 1_000_000 / bandwidth);
+            self.traffic.on_sent(
+                (link, self.nodes[link.1].run()),
+                (piece, size),
+                (self.now, until),
+            )?;
+        }
+        Ok(())
+    }
+}
+
+/// Returns the data in a frame, with the size of each piece.
+fn pieces(envelopes: &[Envelope]) -> Vec<(Piece, usize)> {
+    let mut pieces = Vec::new();
+    for envelope in envelopes {
+        match &envelope.content {
+            Content::Raft { term, message: Message::AppendEntries(append) } => {
+                for entry in &append.entries {
+                    pieces.push((("entries", *term, entry.position.index.0, 0), entry.size()));
+                }
+            }
+            Content::SnapshotPart(part) if !part.bytes.is_empty() => {
+                let piece = ("snapshots", part.term, part.meta.position.index.0, part.offset);
+                pieces.push((piece, part.bytes.len()));
+            }
+            Content::Forward(copy) if copy.operations.iter().any(Operation::is_command) => {
+                let piece = ("forwarded writes", copy.leader_term, copy.first, 0);
+                pieces.push((piece, envelope.content.size()));
+            }
+            _ => {}
+        }
+    }
+    pieces
+}
+
+impl Traffic {
+    /// Notes a piece that is on a link from `now` until `until`.
+    fn on_sent(
+        &mut self,
+        (link, run): (LinkId, u32),
+        (piece, size): (Piece, usize),
+        (now, until): (u64, u64),
+    ) -> Result<(), Violation> {
+        let (kind, size) = (piece.0, size as u64);
+        let is_copy = self.passed.insert((link, run, piece), until).is_some_and(|at| at > now);
+        let (needed, sent) = self.bytes.entry(kind).or_default();
+        *needed += if is_copy { 0 } else { size };
+        *sent += size;
+        if *sent > FEW && 100 * *sent > MOST_PERCENT * *needed {
+            return Err(format!("flood: {sent} bytes of {kind} were sent where {needed} would do"));
+        }
+        Ok(())
+    }
+}
