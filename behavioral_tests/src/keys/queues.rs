@@ -178,7 +178,9 @@ impl Node {
     /// Checks that a node without errands has no element for its sleepers, or is about to act.
     fn check_sleepers(&self, store: &Store, now: Time) -> Result<(), Violation> {
         let mut length = Vec::new();
-        if self.hub.sleeping() > 0 && self.hub.deadline().is_none_or(|due| due > now + SOON) {
+        let acts =
+            self.hub.is_yielding() || self.hub.deadline().is_some_and(|due| due <= now + SOON);
+        if self.hub.sleeping() > 0 && !acts {
             store.query(&SCOPE.around(&encode("llen q")), &mut length);
         }
         match &length[..] {

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use messages::Operation;
-use servers::group::api::{Batch, Outcome};
+use servers::group::api::{Batch, Outcome, WHILE_LED};
 use states::Time;
 use store::events::Line;
 
@@ -26,8 +26,9 @@ pub struct Purpose(pub(crate) Reason);
 #[derive(Debug)]
 pub enum Reason {
     Look(Look),
-    /// The numbers of the waiters.
-    Attempts(Vec<u64>),
+    Peek(Vec<Line>),
+    /// The numbers of the waiters, and when their attempts began.
+    Attempts(Vec<u64>, Time),
     /// The tickets of changes of subscriptions.
     Changes(Vec<u64>),
     Gone,
@@ -49,7 +50,9 @@ pub struct Outbox {
 
 impl Outbox {
     pub fn send(&mut self, reason: Reason, operations: Vec<Operation>, now: Time) {
-        let batch = Batch { arrived: now, operations, stale: None };
+        // A node that is cut off must make no attempt, since it would not learn the outcome.
+        let stale = matches!(reason, Reason::Peek(_)).then_some(WHILE_LED);
+        let batch = Batch { arrived: now, operations, stale };
         self.errands.push(Errand { batch, purpose: Purpose(reason) });
     }
 }

@@ -65,6 +65,9 @@ pub struct Hub {
     permits: BTreeMap<u64, Permit>,
     silent: Silent,
     outbox: Outbox,
+    is_peeking: bool,
+    /// A peek has ended since the last step. A look waits for one peek, which may make it needless.
+    has_peeked: bool,
     is_looking: bool,
     /// When the last look began, or was refused.
     looked: Time,
@@ -98,6 +101,8 @@ impl Hub {
             events,
             patience,
             outbox: Outbox::default(),
+            is_peeking: false,
+            has_peeked: false,
             is_looking: false,
             looked: Time(0),
             next_look: Time(0),
@@ -214,6 +219,11 @@ impl Hub {
         self.waiters.sleeping()
     }
 
+    /// Returns whether an element is left to another node for the moment.
+    pub fn is_yielding(&self) -> bool {
+        self.waiters.is_yielding()
+    }
+
     /// Returns whether a waiter is about to be served, as far as the events are taken.
     pub fn is_astir(&self) -> bool {
         self.waiters.is_astir()
@@ -265,12 +275,21 @@ impl Hub {
         if self.caches_expire_at().is_some_and(|due| due <= now) {
             self.trackers.close_all(&mut self.outbox);
         }
+        if !self.is_peeking
+            && let lines = self.waiters.begin_peek()
+            && !lines.is_empty()
+        {
+            let query = Operation::Query(waits::question(&lines).into());
+            self.outbox.send(Reason::Peek(lines), vec![query], now);
+            self.is_peeking = true;
+        }
         if self.look_at().is_some_and(|due| due <= now) {
             let look = self.waiters.begin_look();
             let query = Operation::Query(waits::question(&look.lines).into());
             self.outbox.send(Reason::Look(look), vec![query], now);
             (self.is_looking, self.looked) = (true, now);
         }
+        self.has_peeked = false;
         for epoch in self.silent.find(self.subscribers.epoch(), now, lead) {
             self.outbox.send(
                 Reason::Gone,
@@ -306,8 +325,16 @@ impl Hub {
         self.take_events(now);
         match reason {
             Reason::Look(look) => self.on_look(look, outcome, now),
-            Reason::Attempts(waiters) => {
-                self.waiters.on_attempts(&waiters, outcome, &mut self.outbox)
+            Reason::Peek(lines) => {
+                (self.is_peeking, self.has_peeked) = (false, true);
+                if let Some((_, sights)) =
+                    errands::reply(outcome, 0).and_then(|it| waits::sights(it))
+                {
+                    self.waiters.on_peek(&lines, sights, now);
+                }
+            }
+            Reason::Attempts(waiters, begun) => {
+                self.waiters.on_attempts(&waiters, outcome, now - begun, &mut self.outbox)
             }
             Reason::Changes(tickets) => {
                 self.subscribers.on_outcome(&tickets, outcome, now, &mut self.outbox)
@@ -323,7 +350,8 @@ impl Hub {
     fn look_at(&self) -> Option<Time> {
         let has_listeners =
             !self.waiters.is_empty() || !self.subscribers.is_empty() || self.trackers.len() > 0;
-        let due = if self.waiters.wants_look() { self.next_look } else { self.looked + PULSE };
+        let is_wanted = self.waiters.wants_look() && (self.has_peeked || !self.is_peeking);
+        let due = if is_wanted { self.next_look } else { self.looked + PULSE };
         (has_listeners && !self.is_looking).then_some(due)
     }
 

@@ -5,6 +5,7 @@
 use std::collections::BTreeMap;
 
 use messages::NodeId;
+use states::Micros;
 use store::events::Line;
 use store::waits::size_in_look;
 
@@ -12,43 +13,61 @@ use store::waits::size_in_look;
 const MOST_LINES: usize = 4096;
 const LONGEST_LINE: usize = 1024 + 64;
 
+/// Least and greatest time for which an element is left to the nodes whose turn it is. They may be
+/// dead.
+const GRACE: (u64, u64) = (10_000, 1_000_000);
+
 #[derive(Default)]
-pub struct Turns(BTreeMap<Line, Vec<NodeId>>);
+pub struct Turns {
+    lines: BTreeMap<Line, Vec<NodeId>>,
+    /// How long this node's last two attempts took. One of them may have met an election.
+    attempts: [u64; 2],
+}
 
 impl Turns {
+    pub fn note_attempt(&mut self, took: Micros) {
+        self.attempts = [self.attempts[1], took.0];
+    }
+
+    /// Returns the time that another node gets for its attempt. It needs a round trip, as this one
+    /// does.
+    pub fn grace(&self) -> Micros {
+        Micros(GRACE.1.min(GRACE.0 + self.attempts[0].min(self.attempts[1])))
+    }
+
     pub fn note(&mut self, line: &Line, node: NodeId, is_served: bool) {
         if is_served {
             return self.strike(line, |other| other == node);
         }
-        if self.0.len() >= MOST_LINES {
-            self.0.pop_first();
+        if self.lines.len() >= MOST_LINES {
+            self.lines.pop_first();
         }
         if !self.has(line, node) && size_in_look(line) <= LONGEST_LINE {
-            self.0.entry(line.clone()).or_default().push(node);
+            self.lines.entry(line.clone()).or_default().push(node);
         }
     }
 
     pub fn has(&self, line: &Line, node: NodeId) -> bool {
-        self.0.get(line).is_some_and(|nodes| nodes.contains(&node))
+        self.lines.get(line).is_some_and(|nodes| nodes.contains(&node))
     }
 
     /// Returns the nodes that go before this one.
     pub fn before(&self, line: &Line, node: NodeId) -> &[NodeId] {
-        self.0
+        self.lines
             .get(line)
             .and_then(|nodes| nodes.split(|other| *other == node).next())
             .unwrap_or_default()
     }
 
     pub fn strike(&mut self, line: &Line, goes: impl Fn(NodeId) -> bool) {
-        let Some(nodes) = self.0.get_mut(line) else { return };
+        let Some(nodes) = self.lines.get_mut(line) else { return };
         nodes.retain(|node| !goes(*node));
         if nodes.is_empty() {
-            self.0.remove(line);
+            self.lines.remove(line);
         }
     }
 
     pub fn clear(&mut self) {
-        self.0.clear();
+        self.lines.clear();
     }
 }

@@ -2,6 +2,8 @@
 //! then as many of its oldest waiters make an attempt. Must never answer nil unless a look or an
 //! attempt has found nothing, nor while an attempt is under way.
 
+mod peeks;
+
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::rc::Rc;
 
@@ -16,9 +18,6 @@ use crate::errands::{self, Look, MOST_BYTES, Outbox, Reason, said};
 use crate::inbox::Inbox;
 use crate::turns::Turns;
 use crate::waiter::{Stage, Waiter};
-
-/// Time for which an element is left to the nodes whose turn it is. They may be dead.
-const GRACE: Micros = Micros(10_000);
 
 /// Time for which the turns are still followed after the last waiter, which may soon be back.
 const AFTERWARDS: Micros = Micros(10_000_000);
@@ -37,6 +36,14 @@ struct Queue {
     available: u64,
     /// The end of the grace for other nodes.
     held_until: Option<Time>,
+    /// An attempt has found nothing since the last look, so this node's own state may mislead.
+    has_missed: bool,
+}
+
+impl Queue {
+    fn unpromised(&self, sight: Sight) -> u64 {
+        u128::from(sight.count).saturating_sub(self.promised) as u64
+    }
 }
 
 pub struct Waiters {
@@ -50,6 +57,8 @@ pub struct Waiters {
     /// The lines that need a look, and those of the look that is under way.
     doubted: BTreeSet<Line>,
     looked_at: BTreeSet<Line>,
+    /// The lines that have changed or got a waiter since the last peek.
+    unpeeked: BTreeSet<Line>,
     newcomers: VecDeque<u64>,
     /// The waiters that make an attempt, and those of them whose attempt is not sent yet.
     trying: BTreeSet<u64>,
@@ -71,6 +80,7 @@ impl Waiters {
             lines: BTreeMap::new(),
             doubted: BTreeSet::new(),
             looked_at: BTreeSet::new(),
+            unpeeked: BTreeSet::new(),
             newcomers: VecDeque::new(),
             trying: BTreeSet::new(),
             unsent: Vec::new(),
@@ -109,6 +119,10 @@ impl Waiters {
         waits.into_iter().chain(graces).min()
     }
 
+    pub fn is_yielding(&self) -> bool {
+        !self.graces.is_empty()
+    }
+
     pub fn is_astir(&self) -> bool {
         !(self.trying.is_empty() && self.doubted.is_empty() && self.looked_at.is_empty())
     }
@@ -139,6 +153,7 @@ impl Waiters {
         lines.iter().for_each(|line| self.serve(line, now));
         if !self.trying.contains(&number) {
             self.newcomers.push_back(number);
+            self.unpeeked.extend(lines);
         }
     }
 
@@ -198,6 +213,7 @@ impl Waiters {
             queue.idle.remove(&number);
             if queue.idle.is_empty() && queue.trying == 0 {
                 self.lines.remove(line);
+                self.unpeeked.remove(line);
                 let is_wanted = self.lines_of(&line.0).next().is_some();
                 self.events.watch(&line.0, is_wanted);
             }
@@ -215,6 +231,7 @@ impl Waiters {
     pub fn on_change(&mut self, key: &Key) {
         let idle = self.lines_of(key).filter(|(_, queue)| !queue.idle.is_empty());
         let lines = Vec::from_iter(idle.map(|(line, _)| line.clone()));
+        self.unpeeked.extend(lines.iter().cloned());
         self.doubted.extend(lines);
     }
 
@@ -230,7 +247,8 @@ impl Waiters {
             && let Some(&first) = queue.idle.first()
         {
             if queue.available <= others {
-                self.graces.insert((*queue.held_until.get_or_insert(now + GRACE), line.clone()));
+                let until = *queue.held_until.get_or_insert(now + self.turns.grace());
+                self.graces.insert((until, line.clone()));
                 return;
             }
             self.begin(first, Some(line));
@@ -326,12 +344,19 @@ impl Waiters {
             while !left.is_empty() {
                 let count = errands::fitting(left.iter().map(|(_, attempt)| attempt.size()));
                 let (numbers, operations) = left.drain(..count).unzip();
-                outbox.send(Reason::Attempts(numbers), operations, now);
+                outbox.send(Reason::Attempts(numbers, now), operations, now);
             }
         }
     }
 
-    pub fn on_attempts(&mut self, numbers: &[u64], outcome: &Outcome, outbox: &mut Outbox) {
+    pub fn on_attempts(
+        &mut self,
+        numbers: &[u64],
+        outcome: &Outcome,
+        took: Micros,
+        outbox: &mut Outbox,
+    ) {
+        self.turns.note_attempt(took);
         for (at, &number) in numbers.iter().enumerate() {
             self.rest(number);
             let Some(waiter) = self.all.get_mut(&number) else { continue };
@@ -343,7 +368,8 @@ impl Waiters {
                 waiter.has_found_nothing |= is_nil;
                 waiter.inbox.is_asleep.set(true);
                 for line in &waiter.wait.lines {
-                    self.lines.entry(line.clone()).and_modify(|queue| queue.available = 0);
+                    let Some(queue) = self.lines.get_mut(line) else { continue };
+                    (queue.available, queue.has_missed) = (0, true);
                 }
                 self.settle(number);
             } else if matches!(own, Outcome::Uncertain { .. }) {
@@ -396,7 +422,7 @@ impl Waiters {
         look.newcomers.iter().for_each(|number| self.welcome(*number, &seen));
         for (line, sight) in seen {
             let Some(queue) = self.lines.get_mut(line) else { continue };
-            queue.available = u128::from(sight.count).saturating_sub(queue.promised) as u64;
+            (queue.available, queue.has_missed) = (queue.unpromised(sight), false);
             queue.held_until.take_if(|_| queue.available == 0);
             let is_ready = |number: &u64| {
                 line.1 != Want::Entry

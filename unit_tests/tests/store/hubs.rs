@@ -75,11 +75,23 @@ impl Pair {
         text(&self.catch_up(node))
     }
 
+    /// Returns the errands that need the cluster. Peeks get what the node has applied so far.
     fn errands(&mut self, node: usize) -> Vec<Errand> {
         self.nodes[node]
             .hub
             .step(self.now, || (node == A).then(|| Lead { term: Term(1), peers: Vec::new() }));
-        self.nodes[node].hub.take_errands()
+        let Node { store, hub, .. } = &mut self.nodes[node];
+        let mut errands = hub.take_errands();
+        let peek = errands.extract_if(.., |errand| errand.batch.stale.is_some()).next();
+        if let Some(Errand { batch, purpose }) = peek {
+            let [Operation::Query(query)] = &batch.operations[..] else { panic!("{batch:?}") };
+            let mut reply = Vec::new();
+            store.query(query, &mut reply);
+            let outcome = Outcome::Done { replies: vec![reply.into()], position: None };
+            hub.on_outcome(purpose, &outcome, self.now);
+            errands.extend(self.errands(node));
+        }
+        errands
     }
 
     fn errand(&mut self, node: usize) -> Errand {
@@ -116,12 +128,12 @@ impl Pair {
         }
     }
 
-    /// Lets a node look. Returns the attempt that it then makes.
+    /// Lets a node apply the log. Returns the attempt that it then makes, without a look.
     fn attempt(&mut self, node: usize) -> Errand {
         self.catch_up(node);
-        let look = self.errand(node);
-        self.run(node, node, look);
-        self.errand(node)
+        let attempt = self.errand(node);
+        assert!(attempt.batch.operations[0].is_command());
+        attempt
     }
 
     fn inbox(&mut self) -> Rc<Inbox> {
@@ -188,6 +200,67 @@ fn a_node_that_lags_answers_no_nil_beside_an_element() {
     pair.run(B, B, look);
     pair.settle(B);
     assert_eq!(mail(&waiter), ["*2 $1 q $3 job"]);
+}
+
+#[test]
+fn a_pop_of_what_its_node_has_asks_the_cluster_once() {
+    for (push, pop) in [
+        ("rpush|q|job", "brpop|none|q|0"),
+        ("zadd|q|1|job", "bzpopmin|q|0"),
+        ("xadd|s|1|f|job", "xreadgroup|group|g|c|block|0|streams|s|>"),
+    ] {
+        let mut pair = Pair::new();
+        pair.write(B, "xgroup|create|s|g|0|mkstream");
+        pair.write(B, push);
+        let waiter = pair.wait(B, pop);
+        let attempt = pair.attempt(B);
+        pair.run(B, B, attempt);
+        assert!(mail(&waiter)[0].contains("job"), "{pop}");
+    }
+}
+
+#[test]
+fn an_element_that_only_a_lagging_node_has_causes_one_attempt() {
+    let mut pair = Pair::new();
+    pair.write(B, "rpush|q|job");
+    pair.write(A, "lpop|q");
+    let _first = pair.wait(B, "blpop|q|0");
+    let attempt = pair.errand(B);
+    pair.run(B, A, attempt);
+    let _second = pair.wait(B, "blpop|q|0");
+    let look = pair.errand(B);
+    assert!(!look.batch.operations[0].is_command());
+}
+
+#[test]
+fn a_node_that_lags_takes_no_old_entry_for_a_new_one() {
+    let mut pair = Pair::new();
+    pair.write(A, "xadd|s|1|f|old");
+    let reader = pair.wait(B, "xread|block|0|streams|s|$");
+    let look = pair.errand(B);
+    pair.run(B, B, look);
+    pair.settle(B);
+    assert!(mail(&reader).is_empty());
+}
+
+#[test]
+fn a_distant_node_gets_a_round_trip_for_its_turn() {
+    let (mut pair, round_trip) = (Pair::new(), Micros(40_000));
+    let [_, _, near] = [A; 3].map(|node| pair.sleeper(node, "blpop|q|0"));
+    let far = pair.sleeper(B, "blpop|q|0");
+    for _ in 0..2 {
+        pair.write(A, "rpush|q|early");
+        let errands = pair.errands(A);
+        pair.now = pair.now + round_trip;
+        errands.into_iter().for_each(|errand| pair.run(A, A, errand));
+        pair.settle(A);
+    }
+    pair.settle(B);
+    pair.write(A, "rpush|q|job");
+    pair.settle(A);
+    pair.now = pair.now + round_trip;
+    [A, B].into_iter().for_each(|node| pair.settle(node));
+    assert_eq!((mail(&near).len(), mail(&far).len()), (0, 1));
 }
 
 #[test]
@@ -375,6 +448,7 @@ fn a_node_that_hears_the_leader_and_applies_nothing_closes_its_trackers_in_time(
     for quarter in 1..=13 {
         assert_eq!(pair.closed(B), 0, "after {quarter} quarters of a second");
         pair.now = Time(quarter * 250_000);
+        pair.wait(B, "blpop|q|0"); // its peek is no news from the leader
         pair.errands(B).into_iter().for_each(|look| pair.run(B, A, look));
         if quarter == 8 {
             pair.write(A, "set|k|1");

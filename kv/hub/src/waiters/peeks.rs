@@ -1,0 +1,40 @@
+//! A *peek* asks this node's own state what a line can take, which spares a pop the round trip of a
+//! look. That state may be behind, so a peek must never do more than start attempts: it proves no
+//! emptiness, and resolves no `$`.
+
+use states::Time;
+use store::events::{Line, Want};
+use store::waits::{Sight, size_in_look};
+
+use super::Waiters;
+use crate::errands;
+use crate::waiter::Stage;
+
+impl Waiters {
+    /// Returns the lines to peek at. Those that do not fit are left to their look.
+    pub fn begin_peek(&mut self) -> Vec<Line> {
+        let is_worth = |line: &Line| {
+            let queue = self.lines.get(line).filter(|_| line.1 != Want::Entry);
+            queue.is_some_and(|queue| !queue.idle.is_empty() && !queue.has_missed)
+        };
+        let mut lines =
+            Vec::from_iter(std::mem::take(&mut self.unpeeked).into_iter().filter(is_worth));
+        lines.truncate(errands::fitting(lines.iter().map(size_in_look)));
+        lines
+    }
+
+    pub fn on_peek(&mut self, lines: &[Line], sights: impl Iterator<Item = Sight>, now: Time) {
+        for (line, sight) in lines.iter().zip(sights) {
+            let Some(queue) = self.lines.get_mut(line).filter(|it| !it.has_missed) else {
+                continue;
+            };
+            queue.available = queue.available.max(queue.unpromised(sight));
+            self.serve(line, now);
+            if self.lines[line].idle.is_empty() {
+                self.doubted.remove(line);
+            }
+        }
+        let is_new = |number: &u64| self.all.get(number).is_some_and(|it| it.stage == Stage::New);
+        while self.newcomers.pop_back_if(|number| !is_new(number)).is_some() {}
+    }
+}
