@@ -4,6 +4,7 @@ mod applications;
 mod catching_up;
 mod chaos;
 mod counts;
+mod distance;
 mod durability;
 mod events;
 mod forwarding;

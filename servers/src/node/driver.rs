@@ -352,8 +352,8 @@ impl<M: StateMachine + 'static> Driver<M> {
         if server.now() < self.troubles.deadline() {
             return self.troubles.complete(status);
         }
-        let facts = Facts::gather(server, stand_in.lock().transport.as_ref(), gate, writer);
-        mailbox.observer().on_facts(&facts);
+        let mut facts = Facts::gather(server, stand_in.lock().transport.as_ref(), gate, writer);
+        mailbox.observer().exchange_facts(&mut facts);
         for (peer, _) in facts.peers.iter().filter(|(_, peer)| peer.unreachable.is_some()) {
             if let Some(other) = gate.directory.addresses.note_failure(*peer) {
                 stand_in.lock().transport.connect(*peer, other);

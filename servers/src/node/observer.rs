@@ -2,19 +2,21 @@
 //! trips of heartbeats, and one write each second. Must never grow with the time or the load, nor
 //! hold a key or a value.
 
+mod round_trips;
 mod steps;
 mod trail;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use messages::{Content, Envelope, LogIndex, LogPosition, Message, NodeId, Round, Term};
+use messages::{Content, Envelope, LogIndex, LogPosition, Message, NodeId, Term};
 use states::{Decision, Log, Micros, Role, Time};
 
+pub use self::round_trips::RoundTrips;
+use self::round_trips::Stopwatch;
 pub use self::steps::Step;
 pub use self::trail::Trail;
 use crate::group::server::Server;
 use crate::machine::StateMachine;
-use crate::node::clock::now;
 use crate::node::troubles::Facts;
 use crate::transport::Trouble;
 
@@ -22,8 +24,6 @@ use crate::transport::Trouble;
 const MOST_STEPS: usize = 500;
 /// Maximum number of terms that are told of a log.
 const MOST_TERMS: usize = 12;
-/// Time after which a heartbeat without a reply counts as lost.
-const LOST: Micros = Micros(5_000_000);
 
 /// A node's part in the protocol after a turn.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -51,8 +51,7 @@ pub struct Link {
     pub round_trip: Option<Micros>,
     /// The reason why the other one is not reached.
     pub failure: Option<Trouble>,
-    /// The heartbeat that is being timed.
-    timed: Option<(Round, Time)>,
+    stopwatch: Stopwatch,
 }
 
 /// Watches one node. Its driver tells it everything.
@@ -90,7 +89,7 @@ impl Observer {
     pub(super) fn on_frame(&mut self, is_sent: bool, peer: NodeId, envelopes: &[Envelope]) {
         for envelope in envelopes {
             let Content::Raft { term, message } = &envelope.content else { continue };
-            self.time_heartbeat(peer, message);
+            self.time(is_sent, peer, *term, message);
             let Some((kind, is_of_log)) = steps::kind_of(message) else { continue };
             if !is_of_log || (*term > self.settled && self.appends.insert((peer, kind))) {
                 let what = if is_sent { "sends" } else { "gets" };
@@ -99,23 +98,14 @@ impl Observer {
         }
     }
 
-    fn time_heartbeat(&mut self, peer: NodeId, message: &Message) {
-        match message.unstamped() {
-            _ if message.is_sign_of_life() => {}
-            Message::Heartbeat(beat) if self.stand.role == Role::Leader.name() => {
-                let (link, now) = (self.links.entry(peer).or_default(), self.turn);
-                if link.timed.is_none_or(|(_, sent)| now > sent + LOST) {
-                    link.timed = Some((beat.round, self::now()));
-                }
-            }
-            Message::HeartbeatReply(reply) => {
-                let Some(link) = self.links.get_mut(&peer) else { return };
-                let answered = link.timed.take_if(|(round, _)| *round <= reply.round);
-                if let Some((_, sent)) = answered.filter(|(round, _)| *round == reply.round) {
-                    link.round_trip = Some(now() - sent);
-                }
-            }
-            _ => {}
+    fn time(&mut self, is_sent: bool, peer: NodeId, term: Term, message: &Message) {
+        let Some(link) = self.links.get_mut(&peer).filter(|_| !message.is_sign_of_life()) else {
+            return;
+        };
+        if is_sent {
+            link.stopwatch.on_sent(term, message, self.turn);
+        } else if let Some(time) = link.stopwatch.on_received(term, message.unstamped()) {
+            link.round_trip = (self.stand.role == Role::Leader.name()).then_some(time);
         }
     }
 
@@ -129,10 +119,13 @@ impl Observer {
         }
     }
 
-    pub(super) fn on_facts(&mut self, facts: &Facts) {
+    /// Learns which peers are reached, and adds the round trips since the last call.
+    pub(super) fn exchange_facts(&mut self, facts: &mut Facts) {
         self.links.retain(|id, _| facts.peers.contains_key(id));
-        for (id, peer) in &facts.peers {
-            self.links.entry(*id).or_default().failure.clone_from(&peer.unreachable);
+        for (id, peer) in &mut facts.peers {
+            let link = self.links.entry(*id).or_default();
+            link.failure.clone_from(&peer.unreachable);
+            peer.round_trips = link.stopwatch.measured.take();
         }
     }
 
@@ -151,7 +144,7 @@ impl Observer {
         let (log, hard, leader) = (replica.log(), replica.hard_state(), state.leader(replica));
         let is_new = (hard.term, state.role().name()) != (self.stand.term, self.stand.role);
         if is_new {
-            self.links.values_mut().for_each(|it| (it.round_trip, it.timed) = (None, None));
+            self.links.values_mut().for_each(|it| it.round_trip = None);
             (self.trail, self.following) = (None, None);
         }
         if hard.term != self.stand.term {

@@ -7,6 +7,7 @@
 //! `docs/warnings.md` explains the log lines to users.
 
 mod checks;
+mod distance;
 mod episodes;
 pub mod health;
 mod pace;
@@ -21,6 +22,7 @@ use messages::{LogIndex, LogPosition, NodeId};
 use states::{Decision, Micros, Time};
 
 use self::checks::View;
+use self::distance::Distances;
 use self::episodes::Episodes;
 pub(super) use self::episodes::plain;
 use self::pace::Pace;
@@ -32,6 +34,7 @@ use crate::lifecycle::vitals::Integrity;
 use crate::machine::StateMachine;
 use crate::node::directory::Directory;
 use crate::node::gate::{Gate, Refusal};
+use crate::node::observer::RoundTrips;
 use crate::storage::Writer;
 use crate::transport::{self, Transport};
 
@@ -96,6 +99,8 @@ pub struct Peer {
     pub needs_snapshot: bool,
     /// The node is a follower of this one and its disk is full.
     pub is_full: bool,
+    /// The round trips to it since the last look.
+    pub round_trips: Option<RoundTrips>,
 }
 
 /// The problems at one node.
@@ -105,6 +110,7 @@ pub struct Troubles {
     election: Micros,
     next_look: Time,
     pace: Pace,
+    distances: Distances,
     disk: Disk,
     /// Peers that were heard at the last look.
     heard: BTreeSet<NodeId>,
@@ -152,6 +158,7 @@ impl Facts {
             unreachable: transport.trouble(id),
             needs_snapshot: state.needs_snapshot(id),
             is_full: state.is_full(id),
+            round_trips: None,
         };
         Facts {
             peers: replica.membership().followers(replica.id).map(|id| (id, peer(id))).collect(),
@@ -172,6 +179,7 @@ impl Troubles {
             election,
             next_look: Time(0),
             pace: Pace::default(),
+            distances: Distances::default(),
             disk: Disk::default(),
             heard: BTreeSet::new(),
             unreached: BTreeMap::new(),
@@ -228,6 +236,7 @@ impl Troubles {
                 || is_deaf(id)
         };
         self.pace.look(now, status, cannot);
+        self.distances.look(now, facts);
         self.complete(status);
         if facts.disk_round != self.disk.round {
             self.disk = Disk { round: facts.disk_round, since: now };
@@ -244,6 +253,7 @@ impl Troubles {
             log_rests: std::mem::replace(&mut self.end, status.last) == status.last,
             disk_waits: self.disk.round.map_or(Micros(0), |_| now - self.disk.since),
             role_changes: self.is_restless().then(|| self.changes.iter().sum()),
+            excessive_round_trip: self.distances.excess(status, self.election),
         };
         let findings = checks::all(&view);
         let heard = view.peers(true).map(|peer| peer.id).collect();

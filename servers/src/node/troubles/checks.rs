@@ -10,14 +10,14 @@ use states::{Decision, Micros, Role, Time};
 
 use super::episodes::Finding;
 use super::pace::Pace;
-use super::{Facts, Signs, health};
+use super::{Facts, Signs, distance, health};
 use crate::group::api::{PeerStatus, Status, WrongClock};
 use crate::node::directory::Directory;
 use crate::node::gate::Refusal;
 use crate::transport::Trouble;
 
 /// Time to wait for problems that are certain, so that they are seen more than once.
-const AT_ONCE: Micros = Micros(1_000_000);
+pub(super) const AT_ONCE: Micros = Micros(1_000_000);
 /// Time to wait for problems that may pass by themselves.
 const SOON: Micros = Micros(2_000_000);
 /// Time to wait for what may take a while in a healthy cluster.
@@ -26,7 +26,7 @@ const LATER: Micros = Micros(10_000_000);
 /// Time after which a problem that is visible at each look counts as over.
 const STEADY: Micros = Micros(1_000_000);
 /// Time after which a problem that only shows in single messages counts as over.
-const SELDOM: Micros = Micros(10_000_000);
+pub(super) const SELDOM: Micros = Micros(10_000_000);
 
 /// What is known at a look.
 pub(super) struct View<'a> {
@@ -46,15 +46,18 @@ pub(super) struct View<'a> {
     pub log_rests: bool,
     /// Number of recent changes of role, if there are too many.
     pub role_changes: Option<usize>,
+    /// The round-trip time to a majority, if it is too long.
+    pub excessive_round_trip: Option<Micros>,
 }
 
 type Check = fn(&View<'_>) -> Vec<Finding>;
 
-const CHECKS: [Check; 15] = [
+const CHECKS: [Check; 16] = [
     outsider,
     moved,
     no_leader,
     restless,
+    distance::distant,
     own_disk,
     silent,
     unreached,

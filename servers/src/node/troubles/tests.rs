@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{Directory, Facts, Notice, Peer, Troubles};
+use super::{Directory, Facts, Notice, Peer, RoundTrips, Troubles};
 use crate::group::api::{PeerStatus, Status, Usage, WrongClock};
 use crate::node::gate::Refusal;
 use crate::transport;
@@ -533,4 +533,20 @@ fn what_comes_from_outside_stays_on_its_line() {
     scene.falls_silent(SECOND);
     let told = scene.tells(10);
     assert!(told.starts_with("! node 2\\n\\u{1b}[31m has been silent"), "{told}");
+}
+
+#[test]
+fn a_distant_majority_is_told_with_the_values_to_set() {
+    let lasting = |millis: u64| Some(RoundTrips { count: 1, least: Micros(millis * 1_000) });
+    let mut scene = Scene::leader();
+    scene.facts_of(THIRD).round_trips = lasting(400);
+    scene.facts_of(SECOND).round_trips = lasting(100);
+    scene.is_quiet(20);
+    scene.facts_of(SECOND).round_trips = lasting(123);
+    scene.is_quiet(5);
+    let told = scene.tells(5);
+    let values =
+        "raft.election to 1300ms, raft.heartbeat to 130ms, and client.timeout to at least 6s";
+    assert!(told.contains("after 123 ms") && told.ends_with(values), "{told}");
+    assert_eq!(scene.kinds(), ["distant"]);
 }
