@@ -33,6 +33,7 @@ use std::time::Duration;
 
 use messages::{Level, Operation};
 use servers::group::api::{Batch, Outcome};
+use servers::machine::MAX_PREFETCH;
 use servers::net::socket::Socket;
 use states::Time;
 use store::{reply, scope};
@@ -193,6 +194,7 @@ impl<B: Backend> Connection<B> {
             };
             self.prefetch();
             if let Some(Outcome::Done { position, replies }) = &outcome {
+                replies.iter().take(MAX_PREFETCH).for_each(|reply| prefetch::buffer(reply));
                 self.state.position = position.or(self.state.position);
                 self.requests.keep_put_off(replies);
             }

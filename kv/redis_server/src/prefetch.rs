@@ -9,6 +9,8 @@ use pin_project_lite::pin_project;
 
 /// Size of a line of the processor's caches, in bytes.
 const LINE: usize = 64;
+/// Bytes of a buffer after which the processor fetches the rest by itself, as it is read in order.
+const MOST: usize = 32 * LINE;
 /// The cache that is nearest to the processor, as `branches` numbers them.
 const NEAREST: i32 = 0;
 
@@ -18,10 +20,10 @@ pub fn value<T>(value: &T) {
     lines(std::ptr::from_ref(value).cast(), size_of::<T>());
 }
 
-/// Asks for the beginning of a buffer, where a short request or reply is or will be.
+/// Asks for the beginning of a buffer, where short requests or replies are or will be.
 #[inline]
 pub fn buffer<T>(buffer: &[T]) {
-    lines(buffer.as_ptr().cast(), LINE);
+    lines(buffer.as_ptr().cast(), size_of_val(buffer).clamp(LINE, MOST));
 }
 
 #[inline]

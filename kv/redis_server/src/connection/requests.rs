@@ -110,9 +110,9 @@ impl Pipeline {
         }
     }
 
-    /// Asks for the memory of the first request.
+    /// Asks for the memory of the first requests.
     pub fn prefetch(&self) {
-        prefetch::buffer(&self.bytes);
+        prefetch::buffer(&self.bytes[..0]); // replies seldom need them
         prefetch::buffer(&self.held);
     }
 

@@ -152,6 +152,12 @@ impl Pair {
         if let Form::Value(value) = self.body.form() { Some(value) } else { None }
     }
 
+    /// The allocation of a short string.
+    #[inline]
+    pub fn short(&self) -> Option<&Short> {
+        if let Body::Short(short) = &self.body { Some(short) } else { None }
+    }
+
     pub fn held_mut(&mut self) -> Option<&mut Value> {
         if let Form::Value(value) = self.body.form_mut() { Some(value) } else { None }
     }

@@ -6,6 +6,9 @@ use std::ops::Deref;
 use machine::defrag::{Defragment, Pass};
 use triomphe::{Arc, ThinArc};
 
+/// Size of a line of the processor's caches, in bytes.
+pub const LINE: usize = 64;
+
 /// Bytes that clones share.
 #[derive(Clone, Debug)]
 pub struct Thin(ThinArc<(), u8>);
@@ -13,6 +16,14 @@ pub struct Thin(ThinArc<(), u8>);
 impl Thin {
     pub fn new(bytes: &[u8]) -> Thin {
         Thin(ThinArc::from_header_and_slice((), bytes))
+    }
+
+    /// Asks for the first bytes without waiting for them, or for their length.
+    #[inline]
+    pub fn prefetch(&self) {
+        for offset in [0, LINE, 2 * LINE - 1] {
+            branches::prefetch_read_data::<_, 0>(self.0.heap_ptr().wrapping_byte_add(offset));
+        }
     }
 
     pub fn is_shared(&self) -> bool {

@@ -11,12 +11,10 @@ use crate::commands::table;
 use crate::keyspace::pair::Pair;
 use crate::keyspace::view::View;
 use crate::memory::collection::prefetch::{self, Access};
+use crate::memory::thin::LINE;
 use crate::protocol::arguments::Arguments;
 use crate::protocol::categories::FAST;
 use crate::protocol::scope::Scope;
-
-/// Size of a line of the processor's caches, in bytes.
-const LINE: usize = 64;
 
 /// Prefetches only the first key of each command: most commands have one key, as their first
 /// argument. And most use the same database as the others.
@@ -49,7 +47,8 @@ pub fn first_keys(view: View, commands: &[&[u8]]) {
 
 /// Prefetches the keys and values of pairs.
 pub fn values<'a>(pairs: impl Iterator<Item = &'a Pair> + Clone) {
-    let spans = pairs.map(|pair| pair.value().spans());
+    pairs.clone().filter_map(Pair::short).for_each(|short| short.bytes().prefetch());
+    let spans = pairs.filter_map(Pair::held).map(|value| value.as_type().spans());
     black_box(spans.clone().map(|[first, _]| first.len()).fold(0, usize::wrapping_add));
     black_box(spans.flatten().map(read_lines).fold(0, u8::wrapping_add));
 }
