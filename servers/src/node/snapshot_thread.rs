@@ -387,6 +387,7 @@ pub fn perform<D: Disk>(
             Ok(Some(SnapshotEvent::Reread(only, snapshot_files.rereader(|| true).read(only))))
         }
         Task::Probe => {
+            snapshot_files.disk().yield_spares(0); // others may have filled the disk
             let found = snapshot_files.rereader(|| true).probe();
             Ok((found != Found::default()).then_some(SnapshotEvent::Probed(found)))
         }

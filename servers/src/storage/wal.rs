@@ -267,6 +267,9 @@ impl<D: Disk> Wal<D> {
         if let [older, _] = newest[..] {
             obsolete.extend(self.drop_segments(older.index));
         }
+        // Until the next snapshot, the log grows by the size of this one, or as much as last time.
+        let by_size = whole.size.div_ceil(self.next_length(0)) as usize;
+        self.disk.limit_spares(by_size.max(self.row.len()));
         let mut manifest = self.manifest.lock();
         manifest.snapshot = manifest.snapshot.max(Some(whole.meta.position));
         if manifest.snapshot == Some(whole.meta.position)

@@ -45,11 +45,17 @@ pub trait Disk: Send {
     /// it. Should be called again from time to time.
     fn prepare(&mut self, length: u64) -> bool;
 
-    /// Returns whether the file system has this much free space. If it does not tell, returns true,
-    /// so that writing is tried.
+    /// Returns whether the file system has this much free space, after spare files have yielded. If
+    /// it does not tell, returns true, so that writing is tried.
     fn has_room(&self, _length: u64) -> bool {
         true
     }
+
+    /// Sets how many removed segments may be kept as spare files, for `create` to reuse.
+    fn limit_spares(&mut self, _count: usize) {}
+
+    /// Frees the spare files if they take more space than is free besides `needed` bytes.
+    fn yield_spares(&self, _needed: u64) {}
 
     /// Overwrites part of an existing file. Extends it if the range goes beyond its end.
     fn write_at(&mut self, name: &str, offset: u64, bytes: &[u8]) -> io::Result<()>;

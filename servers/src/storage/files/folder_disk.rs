@@ -131,6 +131,18 @@ impl FolderDisk {
         is_there
     }
 
+    fn is_free(&self, length: u64) -> bool {
+        statvfs(&self.folder).map_or(true, |system| {
+            system.f_bavail.saturating_mul(system.f_frsize) >= length.saturating_add(SPARED)
+        })
+    }
+
+    /// Frees the spare files if an error says that space is short, which a quota does not announce.
+    /// Returns whether there were any.
+    fn makes_way(&self, error: &io::Error) -> bool {
+        is_no_space(error) && self.freeing.release_spares()
+    }
+
     /// Removes a file that could not be filled, since others need its space.
     fn remove_unused(&self, name: &str) {
         drop(fs::remove_file(self.folder.join(name))); // otherwise the next start removes it
@@ -172,7 +184,10 @@ impl Disk for FolderDisk {
         } else if self.has_room(length) {
             let unfinished = format!("{name}{UNFINISHED}");
             let source = self.folder.join(&unfinished);
-            spare_files::fill(&source, length).inspect_err(|_| self.remove_unused(&unfinished))?;
+            spare_files::fill(&source, length).inspect_err(|error| {
+                self.remove_unused(&unfinished);
+                self.makes_way(error);
+            })?;
             source
         } else {
             return Err(io::ErrorKind::StorageFull.into());
@@ -188,7 +203,7 @@ impl Disk for FolderDisk {
             skipped.stop();
             self.remove_unused(&prepared_name(skipped.length));
         }
-        if self.freeing.has_spared(length) {
+        if self.freeing.promise(length) {
             return true;
         }
         if let Some(preparation) = &mut self.preparation {
@@ -216,18 +231,31 @@ impl Disk for FolderDisk {
     }
 
     fn has_room(&self, length: u64) -> bool {
-        statvfs(&self.folder).map_or(true, |system| {
-            system.f_bavail.saturating_mul(system.f_frsize) >= length.saturating_add(SPARED)
-        })
+        self.yield_spares(length);
+        self.is_free(length)
+    }
+
+    fn limit_spares(&mut self, count: usize) {
+        self.freeing.limit_spares(count);
+    }
+
+    fn yield_spares(&self, needed: u64) {
+        let spare = self.freeing.spare_bytes();
+        if spare > 0 && !self.is_free(needed.saturating_add(spare)) {
+            self.freeing.release_spares();
+        }
     }
 
     fn write_at(&mut self, name: &str, offset: u64, bytes: &[u8]) -> io::Result<()> {
         self.freeing.make_room(bytes.len() as u64);
-        self.handle(name)?.write_at(offset, bytes)
+        match self.handle(name)?.write_at(offset, bytes) {
+            Err(error) if self.makes_way(&error) => self.handle(name)?.write_at(offset, bytes),
+            done => done,
+        }
     }
 
     fn sync(&mut self, name: &str) -> io::Result<()> {
-        self.handle(name)?.sync()
+        self.handle(name)?.sync().inspect_err(|error| _ = self.makes_way(error))
     }
 
     fn uncache(&mut self, name: &str, end: u64) {

@@ -1,6 +1,6 @@
 //! Work on large files beside the log, on threads of their own: filling the next segment with
-//! zeros, and freeing the space of files that are no longer needed, unless one can become the next
-//! segment. Must never hurry unless told to, or unless the folder would grow: the disk is there for
+//! zeros, and freeing the space of files that are no longer needed, unless they can become later
+//! segments. Must never hurry unless told to, or unless the folder would grow: the disk is there for
 //! the log.
 
 use std::fs::{self, OpenOptions};
@@ -127,8 +127,8 @@ fn fill_at(path: &Path, length: u64, pace: &Pace) -> io::Result<()> {
     file.sync()
 }
 
-/// Large files that are no longer needed. One is kept if it has the length of the log's next file:
-/// then that need not be filled, which would write as much again as the log does. The others are
+/// Large files that are no longer needed. Some are kept if they have the length of the log's next
+/// file, since filling new ones would write as much again as the log does. The others are
 /// removed one after the other, in steps, because a file system that frees 64 MiB at once blocks
 /// all syncs for 15 ms or more. The steps grow with what is written meanwhile, since no fixed pace
 /// keeps up with every disk and load. When this is dropped, the rest is removed at once.
@@ -143,8 +143,12 @@ struct Leftovers {
     freer: Option<Freer>,
     /// Length of the file that was asked for last, in bytes.
     wanted: u64,
-    /// The file that is kept, and its length.
-    spared: Option<(PathBuf, u64)>,
+    /// The kept file that the log counts on as its next segment.
+    promised: Option<PathBuf>,
+    /// Further files of the wanted length.
+    spares: Vec<PathBuf>,
+    /// Maximum number of those. One is always allowed.
+    limit: usize,
 }
 
 #[derive(Debug)]
@@ -183,17 +187,48 @@ impl Backlog {
 }
 
 impl Freeing {
-    /// Returns whether a file of this length is kept. If not, the next one of this length will be.
-    pub fn has_spared(&self, length: u64) -> bool {
-        let mut leftovers = self.lock();
-        leftovers.wanted = length;
-        leftovers.spared.as_ref().is_some_and(|(_, spared)| *spared == length)
+    /// Sets a kept file of this length aside for `take_spared`, and returns whether there is one.
+    /// From now on, only files of this length are kept.
+    pub fn promise(&self, length: u64) -> bool {
+        let leftovers = &mut *self.lock();
+        if std::mem::replace(&mut leftovers.wanted, length) != length {
+            remove_all(leftovers.spares.drain(..).chain(leftovers.promised.take()));
+        }
+        leftovers.promised = leftovers.promised.take().or_else(|| leftovers.spares.pop());
+        leftovers.promised.is_some()
     }
 
-    /// Takes the kept file if it has this length.
+    /// Takes a kept file of this length.
     pub fn take_spared(&self, length: u64) -> Option<PathBuf> {
-        let spared = self.lock().spared.take_if(|(_, spared)| *spared == length);
-        spared.map(|(path, _)| path)
+        let mut leftovers = Some(self.lock()).filter(|leftovers| leftovers.wanted == length)?;
+        leftovers.promised.take().or_else(|| leftovers.spares.pop())
+    }
+
+    /// Sets the maximum number of spare files, and frees those beyond it.
+    pub fn limit_spares(&self, limit: usize) {
+        let mut leftovers = self.lock();
+        leftovers.limit = limit;
+        let (kept, length) = (limit.min(leftovers.spares.len()), leftovers.wanted);
+        let surplus = leftovers.spares.split_off(kept);
+        drop(leftovers);
+        for path in surplus {
+            drop(self.free(path, length)); // otherwise the next start removes it
+        }
+    }
+
+    /// Returns the space that `release_spares` would free, in bytes.
+    pub fn spare_bytes(&self) -> u64 {
+        let leftovers = self.lock();
+        leftovers.spares.len() as u64 * leftovers.wanted
+    }
+
+    /// Removes the spare files at once, except a promised one. Returns whether there were any.
+    pub fn release_spares(&self) -> bool {
+        // The lock is held, so that no other thread finds the disk full meanwhile.
+        let spares = &mut self.lock().spares;
+        let were_any = !spares.is_empty();
+        remove_all(spares.drain(..));
+        were_any
     }
 
     /// Keeps a file if one of its length will be needed; frees it otherwise. Nothing may use the
@@ -203,8 +238,8 @@ impl Freeing {
     /// If the file cannot be freed; see `free`.
     pub fn spare_or_free(&self, path: PathBuf, length: u64) -> io::Result<()> {
         let mut leftovers = self.lock();
-        if leftovers.wanted == length && leftovers.spared.is_none() {
-            leftovers.spared = Some((path, length));
+        if leftovers.wanted == length && leftovers.spares.len() < leftovers.limit.max(1) {
+            leftovers.spares.push(path);
             return Ok(());
         }
         drop(leftovers);
@@ -245,16 +280,20 @@ impl Freeing {
 
 impl Drop for Freeing {
     fn drop(&mut self) {
-        let Leftovers { freer, spared, .. } =
+        let Leftovers { freer, promised, spares, .. } =
             std::mem::take(self.leftovers.get_mut().unwrap_or_else(PoisonError::into_inner));
-        if let Some((path, _)) = spared {
-            drop(fs::remove_file(path)); // otherwise the next start removes it
-        }
+        remove_all(spares.into_iter().chain(promised));
         if let Some(Freer { files, pace, thread }) = freer {
             pace.set(Pace::FAST, &thread);
             drop(files);
             drop(thread.join()); // a panic in it was printed
         }
+    }
+}
+
+fn remove_all(paths: impl Iterator<Item = PathBuf>) {
+    for path in paths {
+        drop(fs::remove_file(path)); // otherwise the next start removes it
     }
 }
 
