@@ -83,6 +83,6 @@ impl Replica {
         }
         self.contradicts(LogPosition { term: self.term(), index })
             || self.log.time_at(index).is_some_and(|own| own != time)
-            || self.log.time_at(self.commit_index).is_some_and(|own| own < time)
+            || self.log.latest_time_at(self.commit_index).is_some_and(|own| own < time)
     }
 }

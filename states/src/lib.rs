@@ -75,7 +75,7 @@ pub use effects::{Decision, Effects, Fetch, HardState, Refusal, Role, Write};
 pub use follower::Follower;
 pub use input::{Answer, Input, RequestId, Space, WriteId};
 pub use leader::Leader;
-pub use log::Log;
+pub use log::{Log, Piece, Shelf};
 pub use pre_candidate::PreCandidate;
 pub use raft::Raft;
 pub use replica::Replica;

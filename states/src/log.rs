@@ -15,7 +15,7 @@ use messages::{
     Entry, Fence, Level, LogIndex, LogPosition, LogTime, Membership, Payload, SnapshotMeta, Term,
 };
 
-use self::shelf::Shelf;
+pub use self::shelf::{Piece, Shelf};
 use crate::WriteId;
 
 /// Memory that an item takes besides its size, in bytes. For short commands, that is most of it.
@@ -26,7 +26,8 @@ const OF_ITEM: usize = 64;
 pub struct Log {
     /// Position before the first entry. A snapshot covers everything up to it.
     base: LogPosition,
-    base_time: LogTime,
+    /// `None` at index zero, and at the end of a run that was truncated on the shelf.
+    base_time: Option<LogTime>,
     base_level: Level,
     /// Entries that raise the level: the index, and the new level.
     raised: Vec<(LogIndex, Level)>,
@@ -60,20 +61,20 @@ pub struct Log {
 impl Log {
     /// Creates a complete log from entries recovered from disk, which are durable.
     pub fn recovered(entries: Vec<Entry>) -> Log {
-        Log::default().and_recovered(entries)
+        Log::recovered_with(None, Shelf::default(), entries)
     }
 
     /// Creates a log that begins after a snapshot, from entries recovered from disk, which are
     /// durable.
     pub fn recovered_after(meta: &SnapshotMeta, entries: Vec<Entry>) -> Log {
-        Log::after(meta).and_recovered(entries)
+        Log::recovered_with(Some(meta), Shelf::default(), entries)
     }
 
     /// Creates an empty log that begins after a snapshot.
     fn after(meta: &SnapshotMeta) -> Log {
         Log {
             base: meta.position,
-            base_time: meta.time,
+            base_time: Some(meta.time),
             base_level: meta.level,
             base_wall_ahead: meta.wall_ahead(),
             base_members: Arc::clone(&meta.membership),
@@ -82,10 +83,28 @@ impl Log {
         }
     }
 
-    fn and_recovered(mut self, entries: Vec<Entry>) -> Log {
-        entries.into_iter().for_each(|entry| self.append(entry));
-        (self.handed_out, self.durable) = (self.last().index, self.last().index);
-        self
+    /// Creates a log from all that was recovered: the shelf follows the snapshot, and the entries
+    /// follow the shelf.
+    pub fn recovered_with(
+        snapshot: Option<&SnapshotMeta>,
+        shelf: Shelf,
+        entries: Vec<Entry>,
+    ) -> Log {
+        let mut log = Log { shelf, ..snapshot.map_or_else(Log::default, Log::after) };
+        std::mem::take(&mut log.shelf.facts).iter().for_each(|entry| log.note_facts(entry));
+        entries.into_iter().for_each(|entry| log.append(entry));
+        (log.handed_out, log.durable) = (log.last().index, log.last().index);
+        log
+    }
+
+    /// Returns the memory that an entry takes in a log, in bytes.
+    pub fn memory_of(entry: &Entry) -> usize {
+        entry.size() + items_of(entry) * OF_ITEM
+    }
+
+    /// Returns what is known of the entries that lie only on disk.
+    pub fn shelf(&self) -> &Shelf {
+        &self.shelf
     }
 
     /// Returns the position before the first entry; index zero if the log is complete.
@@ -105,16 +124,12 @@ impl Log {
 
     /// Returns the position before the first entry in memory.
     pub fn shelved(&self) -> LogPosition {
-        self.shelf.newest().map_or(self.base, |run| run.last)
+        self.shelf.last().unwrap_or(self.base)
     }
 
     /// Returns the lowest index up to which shelved entries can be forgotten, if there are any.
     pub(crate) fn first_run_end(&self) -> Option<LogIndex> {
         self.shelf.run_of(self.base.index).map(|run| run.last.index)
-    }
-
-    fn shelved_time(&self) -> LogTime {
-        self.shelf.newest().map_or(self.base_time, |run| run.time)
     }
 
     /// Returns the position of the last entry, or the base if there is none.
@@ -124,7 +139,8 @@ impl Log {
 
     /// Returns the log time of the last entry, or the base's if there is none.
     pub fn last_time(&self) -> LogTime {
-        self.entries.back().map_or_else(|| self.shelved_time(), |entry| entry.time)
+        let shelved = || self.time_at(self.shelved().index).unwrap_or_default();
+        self.entries.back().map_or_else(shelved, |entry| entry.time)
     }
 
     /// Returns the log's level after its last entry.
@@ -167,14 +183,13 @@ impl Log {
         self.clocks.last().map_or(self.base_wall_ahead, |(_, ahead)| *ahead)
     }
 
-    /// Returns the wall clocks' time at the log time of the entry at `index`, as the log up to
-    /// there recorded it. Returns zero if there is no record, or if the entry's log time is not
-    /// known.
-    pub fn wall_at(&self, index: LogIndex) -> u64 {
+    /// Returns the wall clocks' time at the entry with this index and log time, as the log up to
+    /// there recorded it. Returns zero if there is no record.
+    pub fn wall_at(&self, index: LogIndex, time: LogTime) -> u64 {
         let said = self.clocks.iter().rfind(|(at, _)| *at <= index);
         match said.map_or(self.base_wall_ahead, |(_, ahead)| *ahead) {
             0 => 0,
-            ahead => self.time_at(index).map_or(0, |time| time.0.saturating_add_signed(ahead)),
+            ahead => time.0.saturating_add_signed(ahead),
         }
     }
 
@@ -198,16 +213,22 @@ impl Log {
         if index <= self.base.index {
             return (index == self.base.index).then_some(self.base.term);
         }
-        let shelved = || self.shelf.run_of(index).map(|run| run.last.term);
+        let shelved = || self.shelf.term_at(index);
         self.entry(index).map(|entry| entry.position.term).or_else(shelved)
     }
 
-    /// Returns the log time at `index`; `None` after the end and before the last shelved entry.
+    /// Returns the log time at `index`; `None` outside the log, and for most shelved entries.
     pub fn time_at(&self, index: LogIndex) -> Option<LogTime> {
-        if index == self.shelved().index {
-            return Some(self.shelved_time());
+        if index == self.base.index {
+            return self.base_time.or((index == LogIndex(0)).then(LogTime::default));
         }
-        self.entry(index).map(|entry| entry.time)
+        let shelved = || self.shelf.newest().filter(|run| run.last.index == index)?.time;
+        self.entry(index).map(|entry| entry.time).or_else(shelved)
+    }
+
+    /// Like [`time_at`](Self::time_at), but returns an upper bound for a shelved entry.
+    pub(crate) fn latest_time_at(&self, index: LogIndex) -> Option<LogTime> {
+        self.time_at(index).or_else(|| self.shelf.run_of(index)?.time)
     }
 
     /// Returns whether the log has an entry with this index and term (paper, section 5.3: the
@@ -255,6 +276,13 @@ impl Log {
         assert_eq!(entry.position.index, last.index.next(), "no gap in the log");
         assert!(entry.position.term >= last.term, "terms never fall along the log");
         assert!(entry.time >= self.last_time(), "log time never falls");
+        self.note_facts(&entry);
+        self.bytes += entry.size();
+        self.items += items_of(&entry);
+        self.entries.push_back(entry);
+    }
+
+    fn note_facts(&mut self, entry: &Entry) {
         if let Payload::Level(level) = entry.payload {
             self.raised.push((entry.position.index, level.max(self.level())));
         }
@@ -267,19 +295,17 @@ impl Log {
         if let Payload::Fence { node, emptied } = entry.payload {
             self.add_fence(node, entry.position.index, emptied.then_some(entry.time));
         }
-        self.bytes += entry.size();
-        self.items += items_of(&entry);
-        self.entries.push_back(entry);
     }
 
     /// Removes the entries from `first` on. Writes that contain them no longer make anything at
     /// their indexes durable, so an acknowledgement of an overwritten entry never counts.
     pub fn truncate(&mut self, first: LogIndex) {
-        assert!(first > self.shelved().index, "what has left the memory is committed");
+        assert!(first > self.base.index, "what a snapshot covers is committed");
         let kept = LogIndex(first.0 - 1);
         while let Some(last) = self.entries.pop_back_if(|entry| entry.position.index > kept) {
             self.uncount(&last);
         }
+        self.shelf.forget_after(kept);
         self.fences.retain(|fence| fence.index <= kept);
         self.raised.retain(|(index, _)| *index <= kept);
         self.clocks.retain(|(index, _)| *index <= kept);
@@ -319,7 +345,7 @@ impl Log {
         let most = self.bytes.saturating_sub(bytes);
         while let Some(first) = self.entries.pop_front_if(|entry| entry.position.index <= index) {
             self.uncount(&first);
-            (self.base, self.base_time) = (first.position, first.time);
+            (self.base, self.base_time) = (first.position, Some(first.time));
             if self.bytes <= most {
                 break;
             }

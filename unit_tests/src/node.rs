@@ -162,7 +162,7 @@ impl Node {
         let term = log.term_at(index).expect("an entry in memory");
         let time = log.time_at(index).expect("an entry in memory");
         let (position, level) = (LogPosition { term, index }, log.level());
-        let wall = log.wall_at(index);
+        let wall = log.wall_at(index, time);
         let meta =
             SnapshotMeta { position, time, membership, level, wall, fences: log.fences_at(index) };
         self.disk.snapshot = Some(meta.clone());

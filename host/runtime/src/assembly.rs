@@ -24,7 +24,7 @@ const LARGE_SNAPSHOT: u64 = 8 << 20;
 pub fn log_options(config: &Config) -> Options {
     let default = Options::default();
     let first_segment = default.first_segment.min(config.segment);
-    Options { first_segment, segment: config.segment }
+    Options { first_segment, segment: config.segment, ..Options::DEFAULT }
 }
 
 /// Returns the connections to the listed members, and to those that a leader has named.

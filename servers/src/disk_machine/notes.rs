@@ -33,7 +33,7 @@ pub(super) struct Record {
     cluster: u64,
     node: u64,
     pub position: LogPosition,
-    time: LogTime,
+    pub time: LogTime,
     /// Links the notes with replies, so that a missing one is noticed.
     previous: LogIndex,
     replies: Replies,
@@ -153,7 +153,7 @@ pub(super) fn check(
         return Err(BEHIND);
     }
     // A cluster that has begun anew under the same ids repeats positions, but not their times.
-    if !log.holds(position) || log.time_at(position.index) != Some(time) {
+    if !log.holds(position) || log.time_at(position.index).is_some_and(|own| own != time) {
         return Err(AHEAD);
     }
     let (mut replies, mut covered) = (Replies::new(), checkpoint);

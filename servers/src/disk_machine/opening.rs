@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use log::{info, warn};
 use messages::{ClusterId, LogIndex, LogPosition, NodeId, SnapshotMeta};
-use states::Log;
+use states::{Log, Piece};
 
 use super::notes::{self, Misfit, Record};
 use super::{CORRUPT, OnDisk};
@@ -16,7 +16,7 @@ use crate::group::snapshots::{Marked, Part, next_of_database};
 use crate::storage::files::machine::{self, FIRST, MARKER, Scratch};
 use crate::storage::format::snapshot::Reader;
 use crate::storage::snapshot_files::{SnapshotFiles, Whole};
-use crate::storage::{self, Damage, Disk, OpenError, Wal, WalError};
+use crate::storage::{self, Damage, Disk, Fetcher, OpenError, Wal, WalError};
 
 /// What a machine on disk expects of a snapshot or a data directory.
 pub(super) const ON_DISK: &str = "the data of a state machine on disk, not of one in memory";
@@ -153,6 +153,17 @@ impl OnDisk {
             .map_err(|_| failed(io::Error::other(lost)).into())
     }
 
+    /// Completes the checks of `load` if the database ends at a shelved entry, whose time is only
+    /// on disk.
+    fn check_time(&self, disk: &impl Disk, name: &str, log: &Log) -> Result<(), OpenError> {
+        let last = self.record.position.index;
+        let Some(piece) = log.shelf().piece_from(last) else { return Ok(()) };
+        match Fetcher::default().read(disk, Piece { last, ..piece })?[0].time == self.record.time {
+            true => Ok(()),
+            false => Err(notes::AHEAD.at(disk.describe(name))),
+        }
+    }
+
     /// Opens a database if it belongs to this log.
     fn load(
         &mut self,
@@ -179,9 +190,9 @@ impl OnDisk {
         let checked = notes::check(notes, cluster, node, log);
         Ok(checked.map(|(record, replies)| {
             let index = record.position.index;
-            self.wall_ahead = match log.wall_at(index) {
+            self.wall_ahead = match log.wall_at(index, record.time) {
                 0 => 0,
-                wall => log.time_at(index).unwrap_or_default().to_wall(wall),
+                wall => record.time.to_wall(wall),
             };
             (self.database, self.directory) = (Some(database), directory);
             (self.record, self.recovered) = (record, replies);
@@ -233,6 +244,7 @@ pub(crate) fn open<D: Disk>(
         Plan::Open => {
             let loaded = machine.load(disk.path(&name), owner.cluster, Some(owner.node), log)?;
             loaded.map_err(|misfit| misfit.at(disk.describe(&name)))?;
+            machine.check_time(&disk, &name, log)?;
             info!("the database in {name} has applied the log up to {}", machine.position());
         }
         Plan::Create => {
@@ -307,7 +319,8 @@ pub(crate) fn open_copy(
                 .into()
         }
         misfit => misfit.at(disk.describe(name)),
-    })
+    })?;
+    machine.check_time(disk, name, log)
 }
 
 /// Returns the name of the directory in which the next start expects a database, and whether

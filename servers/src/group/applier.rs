@@ -8,20 +8,21 @@
 
 mod items;
 mod on_disk;
+mod pieces;
 mod reads;
 mod replies;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
 use messages::{
-    Boot, Entry, Item, Level, LogIndex, LogPosition, LogTime, NodeId, Operation, Origin, Payload,
-    SnapshotMeta, Term, split_origin,
+    Boot, Entry, Level, LogIndex, LogPosition, LogTime, NodeId, Operation, Payload, SnapshotMeta,
+    Term,
 };
 use states::{Log, Micros, RequestId};
 
 pub use self::items::Change;
-use self::items::apply_item;
+use self::items::{apply_item, command_of, items_of, origin_of};
 use self::replies::Replies;
 use crate::group::overtime::Overtime;
 use crate::group::requests::{Request, Requests};
@@ -100,6 +101,10 @@ pub struct Applier<M> {
     /// Level of the log up to `applied`, or of the entry after it once that was begun.
     level: Level,
     applied: LogIndex,
+    /// Log time at `applied`, which the log does not know of a shelved entry.
+    pub(super) time: LogTime,
+    /// Committed entries right after `applied` that were read from the disk.
+    loaded: VecDeque<Entry>,
     /// Size of the entries applied since the last snapshot, in bytes.
     logged: u64,
     /// The time that they have taken, as far as the driver has told it.
@@ -146,6 +151,8 @@ impl<M: StateMachine> Applier<M> {
             sessions,
             level: snapshot.map_or(Level::FIRST, |meta| meta.level),
             applied: snapshot.map_or(LogIndex(0), |meta| meta.position.index),
+            time: snapshot.map_or(LogTime(0), |meta| meta.time),
+            loaded: VecDeque::new(),
             logged: 0,
             worked: Micros(0),
             overtime: Overtime::default(),
@@ -260,6 +267,7 @@ impl<M: StateMachine> Applier<M> {
         self.sessions = restored.1;
         self.replaced = Some(std::mem::replace(&mut self.machine, restored.0));
         (self.applied, self.level) = (applied, meta.level);
+        (self.time, self.loaded) = (meta.time, VecDeque::new());
         (self.logged, self.worked) = (0, Micros(0));
         (self.progress, self.is_vacant) = (None, false);
         self.prefetched = 0;
@@ -326,22 +334,29 @@ impl<M: StateMachine> Applier<M> {
     ) -> Vec<Finished> {
         let mut finished = Vec::new();
         let mut left = budget;
+        let mut loaded = std::mem::take(&mut self.loaded);
         while left == budget || (left > 0 && !self.has_done_enough()) {
-            if self.run_read(log, requests, &mut left, now, &mut finished) {
+            if self.run_read(requests, &mut left, now, &mut finished) {
                 continue;
             }
             if self.applied >= commit || self.is_outdated() {
                 break;
             }
             let next = self.applied.next();
-            let entry = log.entry(next).expect("a committed entry is in the log");
-            let later = (next.0 + 1..=commit.0).map_while(|index| log.entry(LogIndex(index)));
+            let entry_at = |index: u64| {
+                log.entry(LogIndex(index)).or_else(|| loaded.get((index - next.0) as usize))
+            };
+            let entry = entry_at(next.0).expect("a committed entry is in the log, or loaded");
+            let later = (next.0 + 1..=commit.0).map_while(entry_at);
             if let Some(is_repeated) = self.apply_entry(entry, later, requests, &mut left) {
                 self.logged += entry.size() as u64;
                 let own = self.own_request(entry, requests).filter(|_| !is_repeated);
                 self.settle(entry.position, own, is_repeated, &mut finished);
+                self.time = entry.time;
+                loaded.pop_front();
             }
         }
+        self.loaded = loaded;
         self.commit(log);
         finished
     }
@@ -472,26 +487,4 @@ fn prefetch<'a, M: StateMachine>(machine: &M, next: impl Iterator<Item = &'a [u8
         machine.prefetch(&commands[..count]);
     }
     count
-}
-
-fn origin_of(entry: &Entry) -> Option<&Origin> {
-    let Payload::Batch(items) = &entry.payload else { return None };
-    split_origin(items).0
-}
-
-/// Returns the items that answer the operations of the entry's batch.
-fn items_of(entry: &Entry) -> &[Item] {
-    match &entry.payload {
-        Payload::NoOp
-        | Payload::Level(_)
-        | Payload::Clock(_)
-        | Payload::Members(_)
-        | Payload::Fence { .. } => &[],
-        Payload::Batch(items) => split_origin(items).1,
-    }
-}
-
-/// Returns the command that the state machine will get for an item, or nothing.
-fn command_of(item: &Item) -> &[u8] {
-    item.command().map_or(&[], |command| command)
 }

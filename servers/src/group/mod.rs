@@ -36,6 +36,7 @@ mod peers;
 mod preference;
 mod proposals;
 mod read_index;
+mod replay;
 pub mod report;
 pub mod requests;
 mod rereading;

@@ -37,6 +37,7 @@ use crate::group::peers::Peers;
 use crate::group::preference::Preference;
 use crate::group::proposals::refused;
 use crate::group::read_index::Questions;
+use crate::group::replay::Replay;
 use crate::group::requests::{Requests, Stage};
 use crate::group::rereading::Rereading;
 pub use crate::group::settings::Settings;
@@ -52,6 +53,7 @@ pub struct Server<M> {
     settings: Settings,
     raft: Raft,
     applier: Applier<M>,
+    replay: Replay,
     requests: Requests,
     copies: Copies,
     questions: Questions,
@@ -123,7 +125,6 @@ impl<M: StateMachine> Server<M> {
         let mut applier = Applier::new(replicated, replica.snapshot());
         applier.set_node(replica.id, settings.boot);
         applier.version = settings.version.max(1);
-        applier.replay(replica.log());
         replica.pins_for_absent = applier.machine.on_disk().is_some();
         let mut server = Server {
             exports: applier.machine.on_disk().map(|_| Exports::default()),
@@ -131,6 +132,7 @@ impl<M: StateMachine> Server<M> {
             copies: Copies::new(settings.boot, heartbeat, timeout),
             questions: Questions::default(),
             applier,
+            replay: Replay::new(settings.resident_bytes),
             snapshots,
             sending: Sending::new(&settings, &replica.config),
             obsolete: Obsolete::default(),
@@ -261,7 +263,8 @@ impl<M: StateMachine> Server<M> {
         self.send_answers();
         self.look_after_health();
         self.update_vitals();
-        let log = self.raft.replica.log();
+        let (log, commit) = (self.raft.replica.log(), self.raft.replica.commit_index());
+        self.outbox.tasks.extend(self.replay.task(log, commit, &self.applier));
         self.outbox.tasks.extend(self.snapshots.take_if_due(self.now, log, &mut self.applier));
     }
 

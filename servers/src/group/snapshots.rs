@@ -14,7 +14,7 @@ use std::sync::Arc;
 use log::warn;
 use messages::health::{Check, Digest};
 use messages::{Entry, LogIndex, LogPosition, NodeId, SnapshotMeta, SnapshotPart, Term};
-use states::{Fetch, Log, Micros, Time};
+use states::{Fetch, Log, Micros, Piece, Time};
 
 use crate::group::api::{NoSnapshot, SnapshotError};
 use crate::group::applier::Applier;
@@ -81,6 +81,8 @@ pub enum Task {
     },
     /// Read entries of the log. `SnapshotEvent::Fetched` follows.
     Fetch(Fetch),
+    /// Read entries that this node has yet to apply. `SnapshotEvent::Loaded` follows.
+    Load(Piece),
     /// Restore a snapshot into the result of `Server::fresh`. `Server::restored` and
     /// `SnapshotEvent::Restored` follow.
     Restore(Whole),
@@ -137,6 +139,8 @@ pub enum SnapshotEvent {
     },
     /// Entries of the log were read; none if they could not be.
     Fetched(Fetch, Vec<Entry>),
+    /// Likewise for this node itself.
+    Loaded(Piece, Vec<Entry>),
     /// A snapshot was restored and passed to `Server::restored`.
     Restored,
     /// A snapshot is in place.
@@ -418,8 +422,8 @@ impl Snapshots {
 /// Returns what a snapshot of the applied state covers.
 pub(crate) fn meta_at(log: &Log, applier: &Applier<impl StateMachine>) -> Option<SnapshotMeta> {
     let index = applier.applied();
-    let (position, time) = (LogPosition { term: log.term_at(index)?, index }, log.time_at(index)?);
+    let (position, time) = (LogPosition { term: log.term_at(index)?, index }, applier.time);
     let membership = Arc::clone(log.membership_at(index));
-    let (level, wall) = (applier.level(), log.wall_at(index));
+    let (level, wall) = (applier.level(), log.wall_at(index, time));
     Some(SnapshotMeta { position, time, membership, level, wall, fences: log.fences_at(index) })
 }

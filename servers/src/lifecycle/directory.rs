@@ -4,7 +4,7 @@
 use std::io;
 use std::path::Path;
 
-use messages::{Boot, Payload};
+use messages::Boot;
 use states::Config;
 
 use super::{
@@ -81,10 +81,7 @@ fn is_unused(disk: &impl Disk) -> bool {
 
 fn has_other_voters(disk: &impl Disk, identity: &Identity) -> Result<bool, OpenError> {
     let found = storage::inspect(disk)?;
-    let in_log = found.entries.iter().rev().find_map(|entry| match &entry.payload {
-        Payload::Members(members) => Some(&**members),
-        _ => None,
-    });
+    let in_log = found.logged_members();
     Ok(
         match in_log
             .or(found.snapshot.as_ref().map(|meta| &*meta.membership))
@@ -103,8 +100,8 @@ fn has_other_voters(disk: &impl Disk, identity: &Identity) -> Result<bool, OpenE
 fn may_have_changed_members(disk: &impl Disk) -> Result<bool, OpenError> {
     let found = storage::inspect(disk)?;
     Ok(matches!(found.verdict, storage::Verdict::Damaged(_))
-        || found.snapshot.is_some_and(|meta| meta.membership.version > 0)
-        || found.entries.iter().any(|entry| matches!(entry.payload, Payload::Members(_))))
+        || found.snapshot.as_ref().is_some_and(|meta| meta.membership.version > 0)
+        || found.logged_members().is_some())
 }
 
 /// Performs [`Action::Create`]. The superblock comes last, so a directory with an identity always

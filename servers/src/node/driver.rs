@@ -203,6 +203,7 @@ impl<M: StateMachine + 'static> Driver<M> {
             RealEdges { stand_in, gate, boot, writer, mailbox, waiting, lookout, drained: false };
         turn::take(server, &mut edges, &mut self.events)?;
         server.check_machine()?;
+        server.check_replay()?;
         // Only now, since whoever has submitted one of this turn's batches may have subscribed before.
         server.changes().take_if(|_| !mailbox.feed().has_subscribers());
         match server.take_replaced() {

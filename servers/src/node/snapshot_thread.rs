@@ -13,7 +13,7 @@ use std::{io, mem};
 use log::{info, warn};
 use messages::SnapshotMeta;
 use messages::health::{Check, Digest};
-use states::{Micros, Time};
+use states::{Micros, Piece, Time};
 
 use crate::disk_machine::{self, OnDisk};
 use crate::group::snapshots::{Replicated, SnapshotEvent, Task, restore};
@@ -216,7 +216,12 @@ where
             let is_idle = self.queued.is_empty() && !self.snapshot_files.is_taking();
             let rest = Duration::from_micros(rests_until.0.saturating_sub(now().0));
             match self.incoming.recv_timeout(if is_idle { Duration::MAX } else { rest }) {
-                Ok(order @ Order::Task(Task::Fetch(_) | Task::Probe | Task::MarkAsWrong, _)) => {
+                Ok(
+                    order @ Order::Task(
+                        Task::Fetch(_) | Task::Load(_) | Task::Probe | Task::MarkAsWrong,
+                        _,
+                    ),
+                ) => {
                     self.carry_out(order)?;
                 }
                 Ok(order) => self.queued.push_back(order),
@@ -377,8 +382,10 @@ pub fn perform<D: Disk>(
             Ok(Some(SnapshotEvent::Read { to, position, offset, bytes }))
         }
         Task::Fetch(fetch) => {
-            Ok(Some(SnapshotEvent::Fetched(fetch, snapshot_files.fetch(fetch.first, fetch.last))))
+            let piece = Piece { first: fetch.first, last: fetch.last, bytes: Piece::BYTES };
+            Ok(Some(SnapshotEvent::Fetched(fetch, snapshot_files.fetch(piece))))
         }
+        Task::Load(piece) => Ok(Some(SnapshotEvent::Loaded(piece, snapshot_files.fetch(piece)))),
         Task::Discard(whole) => snapshot_files.discard(&whole).map(|()| None),
         Task::Abandon(index) => snapshot_files.abandon(index).map(|()| None),
         Task::Remove(names) => snapshot_files.remove_obsolete(&names).map(|()| None),

@@ -262,6 +262,7 @@ where
     if machine.on_disk().is_some() {
         settings.log.segment = settings.log.segment.min(SEGMENT_WITH_DATABASE);
     }
+    settings.log.resident = settings.config.pinned_bytes / 2;
     let disk = FolderDisk::open(&settings.folder).map_err(StartError::Storage)?;
     let seed = rand::rng().next_u64();
     let opened = storage::open_at(settings.above, disk, &settings.expected, &settings.log, seed)
@@ -290,12 +291,13 @@ where
     if let Some(cut) = &opened.recovered.cut {
         warn!("{cut}");
     }
-    let (term, entries) = (opened.recovered.hard_state.term, opened.recovered.entries.len());
+    let term = opened.recovered.hard_state.term;
+    let entries = opened.recovered.shelf.count() + opened.recovered.entries.len();
     let server_settings = Settings {
         client_timeout: settings.client_timeout,
         max_busy: settings.max_busy,
         log_bytes: settings.log_bytes,
-        resident_bytes: settings.config.pinned_bytes / 2,
+        resident_bytes: settings.log.resident,
         waiting_bytes: settings.waiting_bytes,
         snapshot_bytes: settings.snapshot_bytes,
         vacates_from: settings.vacates_from,

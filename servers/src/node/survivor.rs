@@ -2,17 +2,14 @@
 //! of a cluster whose majority is lost, or that has applied what it should not have. Must never
 //! change the folder.
 
-use std::sync::Arc;
-
 use messages::{ClusterId, LogIndex, SnapshotMeta};
 use states::Log;
 
 use crate::disk_machine::{self, OnDisk};
 use crate::group::applier::Applier;
-use crate::group::requests::Requests;
 use crate::group::server::Settings;
 use crate::group::sessions::Sessions;
-use crate::group::snapshots::{Replicated, restore};
+use crate::group::snapshots::{Replicated, meta_at, restore};
 use crate::machine::StateMachine;
 use crate::storage::{self, Disk, Inspection, OpenError, Reach, Verdict};
 
@@ -42,17 +39,16 @@ pub fn read<M: StateMachine>(
             found = storage::inspect_from(disk, Reach::Oldest)?;
         }
         found.drop_detached_entries();
+        found.shelf.forget_after(until);
         found.entries.retain(|entry| entry.position.index <= until);
     }
-    let Inspection { snapshot, entries, verdict, .. } = found;
+    let mut fetcher = found.fetcher();
+    let Inspection { snapshot, shelf, entries, verdict, .. } = found;
     if let (Verdict::Damaged(damage), None) = (verdict, until) {
         return Err(damage.into());
     }
     let mut state = (machine, Sessions::default());
-    let log = match &snapshot {
-        None => Log::recovered(entries),
-        Some(meta) => Log::recovered_after(meta, entries),
-    };
+    let log = Log::recovered_with(snapshot.as_ref(), shelf, entries);
     if let Some(machine) = OnDisk::of(&mut state.0) {
         disk_machine::open_copy(machine, &mut state.1, disk, cluster, &log)?;
     } else {
@@ -61,21 +57,12 @@ pub fn read<M: StateMachine>(
             restore(&mut storage::snapshot(disk, cluster, meta.position)?, &mut state)?;
         }
     }
-    let last = log.last();
+    let mut read = |piece| fetcher.read(disk, piece);
     let mut applier = Applier::new(state, snapshot.as_ref());
-    applier.replay(&log);
+    applier.replay(&log, &mut read)?;
     // In the usual steps, since each is a transaction of a machine on disk.
-    while applier.has_more(last.index) {
-        applier.apply(&log, &Requests::new(0), last.index, Settings::default().apply_budget, None);
-    }
+    applier.apply_all(&log, log.last().index, Settings::default().apply_budget, read)?;
     storage::WalError::check(applier.machine())?;
-    let meta = SnapshotMeta {
-        position: last,
-        time: log.last_time(),
-        membership: Arc::clone(log.membership()),
-        level: log.level(),
-        wall: log.wall_at(last.index),
-        fences: log.fences_at(last.index),
-    };
+    let meta = meta_at(&log, &applier).expect("the log holds what was applied");
     Ok(Survivor { meta, state: applier.into_state() })
 }

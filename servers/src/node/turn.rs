@@ -17,7 +17,7 @@ use crate::machine::StateMachine;
 use crate::node::creation::has_hashed_ids;
 use crate::node::directory::Directory;
 use crate::node::gate::Gate;
-use crate::storage::{Disk, Identity, OpenError, Opened, Wal};
+use crate::storage::{Disk, Fetcher, Identity, OpenError, Opened, Wal};
 use crate::transport::Change;
 
 /// A moment, by both clocks of a node.
@@ -129,17 +129,16 @@ pub fn start<M: StateMachine, D: Disk>(
     } = opened;
     let config = Config { first_level, ..config };
     let mut replicated = (machine, Sessions::new(settings.sessions));
-    let log = match &recovered.snapshot {
-        None => Log::recovered(recovered.entries),
-        Some(meta) => Log::recovered_after(meta, recovered.entries),
-    };
+    let log = Log::recovered_with(recovered.snapshot.as_ref(), recovered.shelf, recovered.entries);
     let size = load(&mut replicated, &mut wal, &log, recovered.snapshot.as_ref())?;
-    let covered = recovered.snapshot.as_ref().map_or(LogPosition::ZERO, |meta| meta.position);
-    for entry in log.slice(covered.index.next(), usize::MAX) {
+    let (mut fetcher, resident) =
+        (Fetcher::default(), log.slice(log.shelved().index.next(), usize::MAX));
+    fetcher.visit::<OpenError>(wal.disk(), log.shelf(), resident, |entry| {
         if let Payload::Batch(items) = &entry.payload {
             items.iter().filter_map(Item::command).for_each(|each| replicated.0.on_recovered(each));
         }
-    }
+        Ok(())
+    })?;
     let is_unused = log.last() == LogPosition::ZERO && recovered.hard_state == HardState::default();
     let mut replica = Replica::recovered(
         identity.node,
@@ -159,6 +158,7 @@ pub fn start<M: StateMachine, D: Disk>(
     }
     let settings = Settings { boot, lineage, is_wrong, ..settings };
     let mut server = Server::new(settings, replica, replicated, size, now, wall);
+    server.replay_sessions(|piece| fetcher.read(wal.disk(), piece))?;
     server.has_cut_tail = recovered.cut.is_some();
     let mut gate = Gate::new(identity.cluster, identity.node);
     gate.directory = Directory::of(identity.members.clone());

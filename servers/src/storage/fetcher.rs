@@ -1,31 +1,67 @@
-//! Finds committed entries in the files of a running node's log, for followers that are far behind.
+//! Finds shelved entries in the files of a log, to replay them or for followers that are far behind.
 //! The files also hold entries that were replaced later, which have other terms.
 
 use std::collections::VecDeque;
+use std::io;
 
-use messages::{Entry, LogIndex, LogPosition};
+use messages::{Entry, LogIndex};
+use states::{Piece, Shelf};
 
-use crate::storage::Disk;
 use crate::storage::batches::{Batches, Place};
 use crate::storage::format::segment::SegmentId;
 use crate::storage::recovery::segment_ids;
+use crate::storage::{Disk, WalError};
 
-/// Size of the entries after which no further batch is read, in bytes.
-const ENOUGH: usize = 2 << 20;
 /// Number of places that are remembered: enough for several followers, each of which may go back.
 const MARKS: usize = 64;
 
+/// A reader of shelved entries.
 #[derive(Default)]
-pub(super) struct Fetcher {
+pub struct Fetcher {
+    /// Number of the last segment that counts, in a log that may be damaged after it.
+    last_segment: Option<u64>,
     /// Where earlier reads have ended, each with an index that is not before that place.
     marks: VecDeque<(LogIndex, SegmentId, Place)>,
 }
 
 impl Fetcher {
-    /// Returns the entry at `next` and some that follow in its term, up to `last`. Returns none if
-    /// it cannot be read.
-    pub fn fetch(&mut self, disk: &impl Disk, mut next: LogPosition, last: LogIndex) -> Vec<Entry> {
-        let (ids, mut found, mut size) = (segment_ids(disk).unwrap_or_default(), Vec::new(), 0);
+    pub(super) fn up_to(last_segment: Option<u64>) -> Fetcher {
+        Fetcher { last_segment, marks: VecDeque::new() }
+    }
+
+    /// Shows all entries of a shelf in order, and then those `after` it.
+    ///
+    /// # Errors
+    /// If an entry cannot be read, or `show` fails.
+    pub fn visit<'a, E: From<WalError>>(
+        &mut self,
+        disk: &impl Disk,
+        shelf: &Shelf,
+        after: impl IntoIterator<Item = &'a Entry>,
+        mut show: impl FnMut(&Entry) -> Result<(), E>,
+    ) -> Result<(), E> {
+        let mut next = shelf.first().map(|first| first.index);
+        while let Some(piece) = next.and_then(|index| shelf.piece_from(index)) {
+            let entries = self.read(disk, piece)?;
+            entries.iter().try_for_each(&mut show)?;
+            next = entries.last().map(|entry| entry.position.index.next());
+        }
+        after.into_iter().try_for_each(show)
+    }
+
+    /// Returns the entries of a piece: at least the first.
+    pub(crate) fn read(&mut self, disk: &impl Disk, piece: Piece) -> Result<Vec<Entry>, WalError> {
+        Some(self.fetch(disk, piece)).filter(|entries| !entries.is_empty()).ok_or_else(|| {
+            let why = io::Error::other(format!("entry {} is no longer readable", piece.first));
+            WalError::new(disk.describe(""), "read the log in", why)
+        })
+    }
+
+    /// Like [`read`](Self::read), but returns no entries instead of an error.
+    pub(super) fn fetch(&mut self, disk: &impl Disk, piece: Piece) -> Vec<Entry> {
+        let Piece { first: mut next, last, bytes } = piece;
+        let (mut ids, mut found, mut size) = (segment_ids(disk).unwrap_or_default(), Vec::new(), 0);
+        ids.retain(|id| self.last_segment.is_none_or(|last| id.sequence <= last));
         let open = |id: &SegmentId| Batches::open(disk, *id, || true).ok();
         // Once an entry is written for the last time, the log never ends before it again.
         let is_before = |id| open(id).is_some_and(|it| it.head.last.index < next.index);
@@ -35,6 +71,7 @@ impl Fetcher {
             batches.next = marks.map(|(.., place)| *place).max().unwrap_or(batches.next);
             while let (place, Ok(entries)) = (batches.next, batches.read()) {
                 let mut is_passed = false;
+                let end = entries.last().map(|entry| entry.position);
                 for entry in entries {
                     if entry.position == next && next.index <= last {
                         (size, next.index) = (size + entry.size(), next.index.next());
@@ -43,7 +80,9 @@ impl Fetcher {
                         is_passed |= entry.position.term == next.term && entry.position > next;
                     }
                 }
-                if size >= ENOUGH || next.index > last {
+                if size > bytes || next.index > last {
+                    let is_used_up = end == found.last().map(|entry| entry.position);
+                    let place = if is_used_up { batches.next } else { place };
                     self.marks.truncate(MARKS);
                     self.marks.push_front((next.index, *id, place));
                     return found;

@@ -1,12 +1,14 @@
 //! Reads the folder of a stopped node, and changes nothing.
 
-use messages::{ClusterId, Entry, LogPosition, Payload, SnapshotMeta};
-use states::{HardState, WallTime};
+use messages::{ClusterId, Entry, LogPosition, Membership, Payload, SnapshotMeta};
+use states::{HardState, Shelf, WallTime};
 
 use crate::storage::format::segment::{HEAD, Head, SegmentId};
 use crate::storage::format::snapshot;
 use crate::storage::recovery::{self, Examined, Reach};
-use crate::storage::{Cut, Damage, Disk, OpenError, Superblock, is_wrong};
+use crate::storage::{
+    Cut, Damage, Disk, Fetcher, OpenError, Options, Superblock, WalError, is_wrong,
+};
 
 /// The content of a data folder.
 #[derive(Clone, Debug)]
@@ -17,7 +19,9 @@ pub struct Inspection {
     pub hard_state: HardState,
     /// The snapshot from which the log was read.
     pub snapshot: Option<SnapshotMeta>,
-    /// The entries of the log after that snapshot; if the log is damaged, those before the damage.
+    /// The entries after that snapshot that did not fit into memory.
+    pub shelf: Shelf,
+    /// The entries after those; if the log is damaged, those before the damage.
     pub entries: Vec<Entry>,
     /// The log's files, in order.
     pub segments: Vec<SegmentReport>,
@@ -36,22 +40,52 @@ impl Inspection {
     /// Drops the entries if the snapshot before them is lost, since they cannot be applied then.
     pub fn drop_detached_entries(&mut self) {
         let covered = self.snapshot.as_ref().map_or(LogPosition::ZERO, |meta| meta.position);
-        if self.entries.first().is_some_and(|entry| entry.position.index != covered.index.next()) {
-            self.entries.clear();
+        if self.span().is_some_and(|[first, _]| first.index != covered.index.next()) {
+            (self.shelf, self.entries) = Default::default();
         }
     }
 
-    /// Returns the position of the snapshot, if there is one, and that of each entry, with what the
-    /// wall clocks showed then.
-    pub fn moments(&self) -> impl Iterator<Item = (LogPosition, WallTime)> {
-        let mut ahead = self.snapshot.as_ref().map_or(0, SnapshotMeta::wall_ahead);
-        let covered = self.snapshot.iter().map(|meta| (meta.position, meta.time, &Payload::NoOp));
-        let entries = self.entries.iter().map(|entry| (entry.position, entry.time, &entry.payload));
-        covered.chain(entries).map(move |(position, time, payload)| {
-            if let Payload::Clock(wall) = payload {
-                ahead = time.to_wall(*wall);
+    /// Returns the positions of the first and the last entry.
+    pub fn span(&self) -> Option<[LogPosition; 2]> {
+        let first = self.shelf.first().or(self.entries.first().map(|entry| entry.position))?;
+        Some([first, self.entries.last().map(|entry| entry.position).or(self.shelf.last())?])
+    }
+
+    /// Returns the members that the log states last.
+    pub(crate) fn logged_members(&self) -> Option<&Membership> {
+        self.shelf.facts().iter().chain(&self.entries).rev().find_map(|entry| {
+            match &entry.payload {
+                Payload::Members(members) => Some(&**members),
+                _ => None,
             }
-            (position, WallTime(time.0.saturating_add_signed(ahead)))
+        })
+    }
+
+    pub(crate) fn fetcher(&self) -> Fetcher {
+        Fetcher::up_to(self.segments.last().map(|segment| segment.sequence))
+    }
+
+    /// Returns the position of the snapshot, with what the wall clocks showed then.
+    pub fn moment_of_snapshot(&self) -> Option<(LogPosition, WallTime)> {
+        let meta = self.snapshot.as_ref()?;
+        Some((meta.position, WallTime(meta.time.0.saturating_add_signed(meta.wall_ahead()))))
+    }
+
+    /// Shows each entry after the snapshot, with what the wall clocks showed then.
+    ///
+    /// # Errors
+    /// If an entry cannot be read again, or `show` fails.
+    pub fn visit<E: From<WalError>>(
+        &self,
+        disk: &impl Disk,
+        mut show: impl FnMut(&Entry, WallTime) -> Result<(), E>,
+    ) -> Result<(), E> {
+        let mut ahead = self.snapshot.as_ref().map_or(0, SnapshotMeta::wall_ahead);
+        self.fetcher().visit(disk, &self.shelf, &self.entries, |entry| {
+            if let Payload::Clock(wall) = entry.payload {
+                ahead = entry.time.to_wall(wall);
+            }
+            show(entry, WallTime(entry.time.0.saturating_add_signed(ahead)))
         })
     }
 }
@@ -92,7 +126,8 @@ pub fn inspect(disk: &impl Disk) -> Result<Inspection, OpenError> {
 pub fn inspect_from(disk: &impl Disk, reach: Reach) -> Result<Inspection, OpenError> {
     let superblock = Superblock::read(disk);
     let recorded = superblock.as_ref().map_or(0, |superblock| superblock.synced);
-    let examined = recovery::examine(disk, cluster_of(disk), reach, recorded)?;
+    let examined =
+        recovery::examine(disk, cluster_of(disk), reach, recorded, Options::DEFAULT.resident)?;
     let is_wrong = is_wrong(disk)?;
     let verdict = match (&examined.damage, examined.cut(disk)) {
         (Some(damage), _) => Verdict::Damaged(damage.clone()),
@@ -101,7 +136,8 @@ pub fn inspect_from(disk: &impl Disk, reach: Reach) -> Result<Inspection, OpenEr
     };
     let segments = segment_reports(disk, &examined);
     let Examined { hard_state, snapshot, entries, .. } = examined;
-    Ok(Inspection { superblock, hard_state, snapshot, entries, segments, verdict, is_wrong })
+    let (shelf, entries) = entries.into_parts();
+    Ok(Inspection { superblock, hard_state, snapshot, shelf, entries, segments, verdict, is_wrong })
 }
 
 /// Returns the cluster that a data directory belongs to. If the superblock is damaged or missing,

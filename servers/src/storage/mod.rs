@@ -13,7 +13,7 @@
 //! - [`application`]: whose state machine the folder holds;
 //! - `inspect`: reads the folder of a stopped node; [`reread`]: that of a running one, which
 //!   must hold what the `manifest` lists;
-//! - `fetcher`: finds entries for followers; `batches`: reads a segment for it and for `reread`;
+//! - `fetcher`: finds shelved entries; `batches`: reads a segment for it and for `reread`;
 //! - [`backup`]: snapshots outside of any data folder.
 
 pub mod application;
@@ -36,6 +36,7 @@ pub mod wal;
 pub mod writer;
 
 pub use error::{Cut, Damage, OpenError, WalError};
+pub use fetcher::Fetcher;
 pub use files::aside::{is_half_aside, set_aside};
 pub use files::disk::Disk;
 pub use files::folder::sync as sync_folder;

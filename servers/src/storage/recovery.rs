@@ -7,13 +7,15 @@
 //! batches, since sectors that were not synced reach the disk in any order. See "The log's tail" in
 //! `docs/internals/design.md`.
 
+mod entries;
 mod joining;
 
 use std::collections::VecDeque;
 
-use messages::{Entry, LogIndex, LogPosition, Payload, SnapshotMeta, Term};
+use messages::{Entry, LogIndex, LogPosition, SnapshotMeta, Term};
 use states::HardState;
 
+use self::entries::Entries;
 pub use self::joining::Reach;
 pub(crate) use self::joining::examine;
 use crate::storage::format::record::{HEADER, Header, RecordFault, decode_records};
@@ -39,7 +41,7 @@ pub(crate) struct Examined {
     /// Descriptions of damaged snapshots.
     pub(crate) lost: Vec<String>,
     /// The entries of the log; only those after the snapshot once that was found.
-    pub(crate) entries: Vec<Entry>,
+    pub(crate) entries: Entries,
     /// Position before the first of these entries, as far as the log says.
     pub(crate) before: LogPosition,
     /// Last position of the log on disk.
@@ -103,9 +105,9 @@ enum Refused {
     Unsupported(OpenError),
 }
 
-fn examine_log(disk: &impl Disk, covered: LogIndex) -> Result<Examined, OpenError> {
+fn examine_log(disk: &impl Disk, resident: usize) -> Result<Examined, OpenError> {
     let ids = segment_ids(disk)?;
-    let mut reader = Reader::new(covered);
+    let mut reader = Reader::new(resident);
     let mut broken: Option<Break> = None;
     let first = ids.first().map_or(0, |id| id.sequence);
     if first == 0 || (first > 1 && snapshot::all(disk)?.is_empty()) {
@@ -156,12 +158,10 @@ struct Reader {
     log: Examined,
     /// The end of the last batch, and the reason why no other follows it there.
     stopped: Option<Break>,
-    /// The last entry whose commands are not needed.
-    covered: LogIndex,
 }
 
 impl Reader {
-    fn new(covered: LogIndex) -> Reader {
+    fn new(resident: usize) -> Reader {
         Reader {
             log: Examined {
                 owner: None,
@@ -170,7 +170,7 @@ impl Reader {
                 hard_state: HardState::default(),
                 snapshot: None,
                 lost: Vec::new(),
-                entries: Vec::new(),
+                entries: Entries::new(resident),
                 before: LogPosition::ZERO,
                 last: LogPosition::ZERO,
                 contradicted: false,
@@ -182,7 +182,6 @@ impl Reader {
                 damage: None,
             },
             stopped: None,
-            covered,
         }
     }
 
@@ -318,7 +317,7 @@ impl Reader {
         &mut self,
         header: &Header,
         reset: Option<LogPosition>,
-        mut entries: Vec<Entry>,
+        entries: Vec<Entry>,
     ) -> Result<(), &'static str> {
         let (old, new) = (self.log.hard_state, header.hard_state);
         if new.term < old.term {
@@ -330,11 +329,6 @@ impl Reader {
         if let Some(position) = reset {
             self.log.entries.clear();
             (self.log.before, self.log.last) = (position, position);
-        }
-        for entry in entries.iter_mut().take_while(|entry| entry.position.index <= self.covered) {
-            if let Payload::Batch(_) = entry.payload {
-                entry.payload = Payload::NoOp;
-            }
         }
         splice(&mut self.log, entries)?;
         if self.log.last.term > new.term {
@@ -378,16 +372,14 @@ fn splice(log: &mut Examined, entries: Vec<Entry>) -> Result<(), &'static str> {
     if first.index == LogIndex(0) || first.index > log.last.index.next() {
         return Err("there is a gap in the log");
     }
-    match first.index.0.checked_sub(log.before.index.0 + 1) {
-        Some(kept) => log.entries.truncate(kept as usize),
-        None => {
-            log.entries.clear();
-            // The term of the entry before was removed with its segment. It is at most that of the
-            // next entry.
-            log.before = LogPosition { term: Term(0), index: LogIndex(first.index.0 - 1) };
-        }
+    let kept = LogIndex(first.index.0 - 1);
+    log.entries.forget_after(kept);
+    if kept < log.before.index {
+        // The term of the entry before was removed with its segment. It is at most that of the
+        // next entry.
+        log.before = LogPosition { term: Term(0), index: kept };
     }
-    log.last = log.entries.last().map_or(log.before, |entry| entry.position);
+    log.last = log.entries.last().unwrap_or(log.before);
     for entry in entries {
         if entry.position.index != log.last.index.next() {
             return Err("there is a gap in the log");

@@ -9,6 +9,7 @@ use std::io;
 use std::sync::{Arc, Weak};
 
 use messages::{ClusterId, Entry, LogIndex, LogPosition, NodeId, SnapshotMeta, SnapshotPart};
+use states::Piece;
 
 pub use self::checkpoints::Checkpoint;
 pub(crate) use self::seeding::put;
@@ -183,10 +184,9 @@ impl<D: Disk> SnapshotFiles<D> {
         Rereader { disk: self.disk.another(), cluster, manifest, pause }
     }
 
-    /// Reads the committed entry at `first` from the log, and some more of its term up to `last`.
-    /// Returns none if it is gone or damaged.
-    pub fn fetch(&mut self, first: LogPosition, last: LogIndex) -> Vec<Entry> {
-        self.fetcher.fetch(&self.disk, first, last)
+    /// Reads a piece of the log. Returns no entries if its first is gone or damaged.
+    pub fn fetch(&mut self, piece: Piece) -> Vec<Entry> {
+        self.fetcher.fetch(&self.disk, piece)
     }
 
     /// Notes in the folder that its data is wrong, unless the disk has no room even for that.

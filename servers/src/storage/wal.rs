@@ -13,7 +13,7 @@ mod settling;
 use std::collections::VecDeque;
 
 use messages::{Entry, LogIndex, LogPosition, SnapshotMeta};
-use states::{HardState, Space, Write, WriteId};
+use states::{HardState, Shelf, Space, Write, WriteId};
 
 use crate::storage::files::disk::{Blank, is_no_space};
 use crate::storage::format::record::{self, HEADER, Header, mix};
@@ -25,7 +25,7 @@ use crate::storage::snapshot_files::{InPlace, SnapshotFiles, Whole};
 use crate::storage::staged::{PAGE, Staged};
 use crate::storage::{Cut, Disk, OpenError, Owner, Superblock, WalError};
 
-/// Sizes of the log's files.
+/// Sizes of the log's files, and of its part in memory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Options {
     /// Size of the first segment in bytes. It is small, so that a new node starts at once.
@@ -33,11 +33,19 @@ pub struct Options {
     /// Maximum size of a segment in bytes. Each segment is twice as large as the one before, up to
     /// this. A batch that does not fit gets a segment of its own size.
     pub segment: u64,
+    /// Memory for the entries that opening the log returns, in bytes. Older ones stay on disk.
+    pub resident: usize,
+}
+
+impl Options {
+    /// The usual sizes.
+    pub const DEFAULT: Options =
+        Options { first_segment: 1 << 20, segment: 64 << 20, resident: 32 << 20 };
 }
 
 impl Default for Options {
     fn default() -> Options {
-        Options { first_segment: 1 << 20, segment: 64 << 20 }
+        Options::DEFAULT
     }
 }
 
@@ -48,7 +56,9 @@ pub struct Recovered {
     pub hard_state: HardState,
     /// The snapshot before the log.
     pub snapshot: Option<SnapshotMeta>,
-    /// The entries after the snapshot.
+    /// The entries after the snapshot that did not fit into memory.
+    pub shelf: Shelf,
+    /// The entries after those.
     pub entries: Vec<Entry>,
     /// Descriptions of damaged snapshots, which an older one and the log replace.
     pub lost: Vec<String>,
@@ -153,7 +163,13 @@ impl<D: Disk> Wal<D> {
             Err(OpenError::Empty { .. }) => 0,
             superblock => superblock?.synced,
         };
-        let mut examined = recovery::examine(&disk, Some(owner.cluster), Reach::Newest, recorded)?;
+        let mut examined = recovery::examine(
+            &disk,
+            Some(owner.cluster),
+            Reach::Newest,
+            recorded,
+            options.resident,
+        )?;
         if let Some(damage) = examined.damage {
             return Err(damage.into());
         }
@@ -191,7 +207,8 @@ impl<D: Disk> Wal<D> {
             wal.sync()?;
         }
         wal.manifest.lock().snapshot = snapshot.as_ref().map(|meta| meta.position);
-        Ok((wal, Recovered { hard_state, snapshot, entries, lost, cut }))
+        let (shelf, entries) = entries.into_parts();
+        Ok((wal, Recovered { hard_state, snapshot, shelf, entries, lost, cut }))
     }
 
     /// Returns the offset at which the log ends, including what is staged.

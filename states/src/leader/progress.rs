@@ -361,7 +361,7 @@ impl Progress {
             let entries = replica.log.slice(self.next, limit);
             entries.take_while(|entry| entry.position.index <= end).cloned().collect()
         } else if let Some(entries) = self.fetched.slice(self.next, limit) {
-            entries // they are committed, so none is beyond `end`
+            Vec::from_iter(entries.into_iter().take_while(|entry| entry.position.index <= end))
         } else {
             return self.fetch(replica);
         };

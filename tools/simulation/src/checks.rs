@@ -55,7 +55,7 @@ pub struct Checks<M> {
 /// An entry that some node wrote.
 #[derive(Debug)]
 struct Written {
-    term: Term,
+    entry: Entry,
     /// Hash of this entry and all before it.
     chain: u64,
     /// The nodes on whose disks it is durable, one bit each.
@@ -162,7 +162,11 @@ impl<M: StateMachine> Checks<M> {
                     if self.written.len() <= place {
                         self.written.resize_with(place + 1, Vec::new);
                     }
-                    self.written[place].push(Written { term, chain: link, holders: 0 });
+                    self.written[place].push(Written {
+                        entry: entry.clone(),
+                        chain: link,
+                        holders: 0,
+                    });
                 }
             }
         }
@@ -171,7 +175,13 @@ impl<M: StateMachine> Checks<M> {
 
     fn find(&mut self, position: LogPosition) -> Option<&mut Written> {
         let place = position.index.0.checked_sub(1)? as usize;
-        self.written.get_mut(place)?.iter_mut().find(|written| written.term == position.term)
+        self.written.get_mut(place)?.iter_mut().find(|written| written.entry.position == position)
+    }
+
+    /// Returns an entry of this log, even if it lies only on the node's disk.
+    pub fn entry(&mut self, log: &Log, index: LogIndex) -> Option<Entry> {
+        let position = LogPosition { term: log.term_at(index)?, index };
+        log.entry(index).cloned().or_else(|| Some(self.find(position)?.entry.clone()))
     }
 
     /// These entries became durable on the node's disk.
@@ -309,7 +319,7 @@ impl<M: StateMachine> Checks<M> {
             return Err(format!("state-machine safety: a snapshot covers {base}, not committed"));
         }
         for index in from.max(base.index).0 + 1..=to.0 {
-            let entry = log.entry(LogIndex(index)).ok_or("committed beyond the log")?;
+            let entry = &self.entry(log, LogIndex(index)).ok_or("committed beyond the log")?;
             let fact = (entry.position.term, payload_hash(entry));
             match self.committed.get(index as usize - 1) {
                 Some(known) if *known == fact => {}

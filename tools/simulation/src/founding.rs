@@ -23,7 +23,7 @@ use crate::{Fate, SimulatedDisk};
 const EVENTS: usize = 3_000;
 /// Number of rounds after that within which all must be members.
 const CALM_ROUNDS: usize = 20;
-const OPTIONS: Options = Options { first_segment: 16 << 10, segment: 16 << 10 };
+const OPTIONS: Options = Options { first_segment: 16 << 10, segment: 16 << 10, ..Options::DEFAULT };
 
 /// What has happened in a run.
 #[derive(Clone, Copy, Debug, Default)]

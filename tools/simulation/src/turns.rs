@@ -62,6 +62,13 @@ impl<W: Workload> World<W> {
             self.nodes[node].leave_undone(turn.effects());
             return self.on_disk_error(node, format!("state machine: {why}"));
         }
+        if let Some(error) = self.nodes[node].server().and_then(|it| it.check_replay().err()) {
+            self.nodes[node].leave_undone(turn.effects());
+            return match self.nodes[node].is_rotten() {
+                true => self.kill(node),
+                false => self.on_disk_error(node, error.to_string()),
+            };
+        }
         self.report.turns += 1;
         self.report.steps += turn.inputs;
         self.check(node, &turn)?;

@@ -14,7 +14,7 @@ use states::{HardState, Write, WriteId};
 use super::Choices;
 
 /// Small segments, so that a short log has several.
-pub const OPTIONS: Options = Options { first_segment: 2048, segment: 2048 };
+pub const OPTIONS: Options = Options { first_segment: 2048, segment: 2048, ..Options::DEFAULT };
 
 /// The content of a folder's files, by name.
 pub type Files = BTreeMap<String, Vec<u8>>;

@@ -449,7 +449,8 @@ fn the_clock_is_read_after_what_waits_was_gathered() {
     let (cluster, own, peer) = (ClusterId(7), NodeId(1), NodeId(2));
     let members = [own, peer].map(|node| (node, node.to_string())).into();
     let identity = Identity { cluster, node: own, members, joined: false };
-    let options = storage::Options { first_segment: 4096, segment: 4096 };
+    let options =
+        storage::Options { first_segment: 4096, segment: 4096, ..storage::Options::DEFAULT };
     let mut disk = SimulatedDisk::new();
     create(&mut disk, &identity, &options, 1).unwrap();
     let opened = storage::open(disk, &identity.expected(), &options, 2).unwrap();

@@ -115,7 +115,7 @@ fn a_cluster_that_begins_with_a_state_has_ids_and_positions_of_its_own() {
             let disk = FolderDisk::open(&founder.folder).expect("a folder");
             let opened = storage::open(disk, &identity.expected(), &options, 5).expect("whole");
             assert_eq!(opened.first_level, Level::NINTH);
-            let Recovered { hard_state, snapshot, entries, lost, cut } = opened.recovered;
+            let Recovered { hard_state, snapshot, entries, lost, cut, .. } = opened.recovered;
             assert_eq!((entries, lost, cut), (vec![], vec![], None));
             assert_eq!(hard_state, HardState { term: at(5, 3).term, ..HardState::NEW });
             let snapshot = snapshot.expect("it begins with one");

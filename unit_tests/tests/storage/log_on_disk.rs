@@ -26,7 +26,7 @@ use simulation::{Fate, SimulatedDisk};
 use states::{HardState, Write, WriteId};
 
 const OWNER: Owner = Owner { cluster: ClusterId(7), node: NodeId(1) };
-const SMALL: Options = Options { first_segment: 4096, segment: 4096 };
+const SMALL: Options = Options { first_segment: 4096, segment: 4096, ..Options::DEFAULT };
 
 fn entry(index: u64, term: u64, bytes: usize) -> Entry {
     let command = Bytes::from(vec![b'x'; bytes]);

@@ -31,6 +31,10 @@ fn reopened(disk: &SimulatedDisk) -> Result<Recovered, OpenError> {
     open(&disk.fork(), 99).map(|(_, recovered)| recovered)
 }
 
+fn piece(first: LogPosition, last: u64) -> states::Piece {
+    states::Piece { first, last: LogIndex(last), bytes: states::Piece::BYTES }
+}
+
 fn positions(recovered: &Recovered) -> Vec<LogPosition> {
     recovered.entries.iter().map(|entry| entry.position).collect()
 }
@@ -77,17 +81,17 @@ fn entries_are_fetched_from_among_those_that_were_replaced() {
     for first in (1..=38).chain((1..=38).rev()) {
         let (term, last) = if first <= 12 { (1, 12) } else { (3, 38) };
         for last in [first, last] {
-            let fetched = files.fetch(at(first, term), LogIndex(last));
+            let fetched = files.fetch(piece(at(first, term), last));
             assert_eq!(fetched, entries(first, term, last + 1 - first).entries);
         }
     }
-    assert_eq!(files.fetch(at(41, 3), LogIndex(41)), []);
+    assert_eq!(files.fetch(piece(at(41, 3), 41)), []);
 
     // Here the entry that was replaced lies in the same file as the one that counts.
     for index in 41..=44 {
         folder.append(index, 2 * index, 1);
         folder.append(index, 2 * index + 1, 1);
-        let fetched = files.fetch(at(index, 2 * index + 1), LogIndex(index));
+        let fetched = files.fetch(piece(at(index, 2 * index + 1), index));
         assert_eq!(fetched, entries(index, 2 * index + 1, 1).entries);
     }
 }

@@ -13,7 +13,7 @@ use servers::storage::{
 use simulation::{Fate, SimulatedDisk};
 use states::{HardState, Write, WriteId};
 
-const SMALL: Options = Options { first_segment: 4096, segment: 4096 };
+const SMALL: Options = Options { first_segment: 4096, segment: 4096, ..Options::DEFAULT };
 
 fn identity() -> Identity {
     let members = [(NodeId(10), "n1".to_owned()), (NodeId(20), "n2".to_owned())];

@@ -353,13 +353,16 @@ fn a_log_remembers_what_it_said_of_clocks() {
         payload,
     };
     let mut log = Log::recovered_after(&meta(1_700), vec![entry(6, Payload::NoOp)]);
-    assert_eq!((log.wall_ahead(), log.wall_at(messages::LogIndex(6))), (700, 6_700));
+    assert_eq!(
+        (log.wall_ahead(), log.wall_at(messages::LogIndex(6), LogTime(6_000))),
+        (700, 6_700)
+    );
     log.append(entry(7, Payload::Clock(6_000)));
     log.append(entry(8, Payload::Clock(8_001)));
-    assert_eq!((log.wall_ahead(), log.wall_at(messages::LogIndex(7))), (1, 6_000));
+    assert_eq!((log.wall_ahead(), log.wall_at(messages::LogIndex(7), LogTime(7_000))), (1, 6_000));
     log.truncate(messages::LogIndex(8));
     assert_eq!(log.wall_ahead(), -1_000);
-    assert_eq!(log.wall_at(messages::LogIndex(6)), 6_700);
+    assert_eq!(log.wall_at(messages::LogIndex(6), LogTime(6_000)), 6_700);
     log.reset(&meta(0));
-    assert_eq!((log.wall_ahead(), log.wall_at(messages::LogIndex(5))), (0, 0));
+    assert_eq!((log.wall_ahead(), log.wall_at(messages::LogIndex(5), LogTime(5_000))), (0, 0));
 }

@@ -10,8 +10,9 @@ use simulation::{Fate, SimulatedDisk};
 use states::{HardState, Write, WriteId};
 
 pub const OWNER: Owner = Owner { cluster: ClusterId(7), node: NodeId(1) };
-pub const TINY: Options = Options { first_segment: 2048, segment: 2048 };
-pub const PAGES: Options = Options { first_segment: 16 << 10, segment: 16 << 10 };
+pub const TINY: Options = Options { first_segment: 2048, segment: 2048, ..Options::DEFAULT };
+pub const PAGES: Options =
+    Options { first_segment: 16 << 10, segment: 16 << 10, ..Options::DEFAULT };
 
 /// The content of a log.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

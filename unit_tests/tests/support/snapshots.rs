@@ -17,7 +17,7 @@ use states::{HardState, Write, WriteId};
 
 pub const OWNER: Owner = Owner { cluster: ClusterId(7), node: NodeId(1) };
 /// Small segments, so that a short log has several.
-pub const TINY: Options = Options { first_segment: 2048, segment: 2048 };
+pub const TINY: Options = Options { first_segment: 2048, segment: 2048, ..Options::DEFAULT };
 
 pub fn at(index: u64, term: u64) -> LogPosition {
     LogPosition::new(index, term)

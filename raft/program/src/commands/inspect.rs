@@ -20,8 +20,8 @@ use super::backup::content::{Checked, Keys};
 use super::ownership;
 use crate::options;
 
-/// Number of lines that are printed at once. An old log has millions.
-const LINES: usize = 1_000;
+/// Number of bytes that are printed at once. An old log has millions of lines.
+const PRINTED: usize = 64 << 10;
 
 /// Maximum number of bytes that are shown of an argument.
 const SHOWN: usize = 64;
@@ -58,16 +58,16 @@ pub fn inspect(options: options::Inspect) -> anyhow::Result<()> {
         print::line(format_args!("the data of {owner}"))?;
     }
     print::text(heading(&inspection))?;
-    let mut term = Term(0);
-    let mut moments = inspection.moments().skip(inspection.snapshot.iter().len());
-    for entries in inspection.entries.chunks(LINES) {
-        let timed = entries.iter().zip(&mut moments).map(|(entry, (_, at))| {
-            let time = if options.times { time(at) + "  " } else { String::new() };
-            time + &line(entry, &mut term, &owner) + "\n"
-        });
-        print::text(timed.collect::<String>())?;
-    }
-    drop(moments);
+    let (mut term, mut lines) = (Term(0), String::new());
+    inspection.visit(&disk, |entry, at| {
+        let time = if options.times { time(at) + "  " } else { String::new() };
+        lines.extend([&time, &line(entry, &mut term, &owner), "\n"]);
+        if lines.len() >= PRINTED {
+            print::text(std::mem::take(&mut lines))?;
+        }
+        anyhow::Ok(())
+    })?;
+    print::text(lines)?;
     for segment in &inspection.segments {
         let (file, used, length) = (&segment.file, segment.used, segment.length);
         print::line(format_args!("file {file}: {used} of {length} bytes used"))?;
@@ -163,13 +163,12 @@ fn heading(inspection: &Inspection) -> String {
         None => "voted for nobody".into(),
     };
     text.push_str(&format!("term {}, {vote}\n", state.term));
-    let entries = &inspection.entries;
-    match (entries.first(), entries.last()) {
-        (Some(first), Some(last)) => {
-            let (first, last) = (first.position, last.position);
-            text.push_str(&format!("{} entries, {first} to {last}\n", entries.len()));
+    match inspection.span() {
+        Some([first, last]) => {
+            let count = inspection.shelf.count() + inspection.entries.len();
+            text.push_str(&format!("{count} entries, {first} to {last}\n"));
         }
-        _ => text.push_str("no entries\n"),
+        None => text.push_str("no entries\n"),
     }
     text
 }

@@ -87,11 +87,18 @@ fn look(folder: &Path, until: Option<Until>) -> Result<Left<'_>, OpenError> {
     let mut found = storage::inspect_from(&disk, Reach::Oldest)?;
     let owner = ownership::of(&disk, &found);
     found.drop_detached_entries();
-    let reach = found.moments().next().zip(found.moments().last()).map(<[_; 2]>::from);
-    let until = until.and_then(|until| {
-        let (kept, _) = found.moments().take_while(|each| !until.is_before(*each)).last()?;
-        until.is_met_by(kept).then_some(kept)
-    });
+    let (mut reach, mut kept, mut is_past) = (None, None, false);
+    let mut note = |moment: (LogPosition, WallTime)| {
+        reach.get_or_insert([moment; 2])[1] = moment;
+        is_past |= until.is_none_or(|until| until.is_before(moment));
+        kept = if is_past { kept } else { Some(moment.0) };
+    };
+    found.moment_of_snapshot().into_iter().for_each(&mut note);
+    found.visit::<OpenError>(&disk, |entry, at| {
+        note((entry.position, at));
+        Ok(())
+    })?;
+    let until = until.and_then(|until| kept.filter(|kept| until.is_met_by(*kept)));
     let last = reach.map_or(LogPosition::ZERO, |[_, (last, _)]| last);
     let (is_wrong, is_suspect, doubt) =
         (found.is_wrong, found.is_suspect(), inspect::doubt(&found));

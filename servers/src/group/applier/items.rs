@@ -1,7 +1,7 @@
 //! What one item of a batch does to the state machine and the sessions.
 
 use bytes::Bytes;
-use messages::{Item, SessionId};
+use messages::{Entry, Item, Origin, Payload, SessionId, split_origin};
 
 use crate::disk_machine::OnDisk;
 use crate::group::sessions::Sessions;
@@ -50,4 +50,26 @@ pub(super) fn apply_item<M: StateMachine>(
         Item::Origin(_) => {} // only the first item of a batch has a meaning
         Item::Version(version) => sessions.raise_version(*version),
     }
+}
+
+pub(super) fn origin_of(entry: &Entry) -> Option<&Origin> {
+    let Payload::Batch(items) = &entry.payload else { return None };
+    split_origin(items).0
+}
+
+/// Returns the items that answer the operations of the entry's batch.
+pub(super) fn items_of(entry: &Entry) -> &[Item] {
+    match &entry.payload {
+        Payload::NoOp
+        | Payload::Level(_)
+        | Payload::Clock(_)
+        | Payload::Members(_)
+        | Payload::Fence { .. } => &[],
+        Payload::Batch(items) => split_origin(items).1,
+    }
+}
+
+/// Returns the command that the state machine will get for an item, or nothing.
+pub(super) fn command_of(item: &Item) -> &[u8] {
+    item.command().map_or(&[], |command| command)
 }

@@ -1,28 +1,33 @@
 //! What the applier does for a state machine on disk: it commits between entries, and after a start
 //! it brings the sessions from the checkpoint to where the database is.
 
-use messages::SnapshotMeta;
-use states::{Log, Micros};
+use messages::{Entry, LogPosition, SnapshotMeta};
+use states::{Log, Micros, Piece};
 
 use super::Applier;
 use crate::disk_machine::{OnDisk, Replies};
-use crate::group::requests::Requests;
 use crate::group::snapshots::Marked;
 use crate::machine::{Applied, Chunks, StateMachine, Unreadable};
+use crate::storage::WalError;
 use crate::storage::snapshot_files::Checkpoint;
 
 impl<M: StateMachine> Applier<M> {
     /// Runs the entries that a database has applied already through the sessions alone.
-    pub fn replay(&mut self, log: &Log) {
-        let Some(disk) = OnDisk::of(&mut self.machine) else { return };
+    pub(crate) fn replay(
+        &mut self,
+        log: &Log,
+        read: impl FnMut(Piece) -> Result<Vec<Entry>, WalError>,
+    ) -> Result<(), WalError> {
+        let Some(disk) = OnDisk::of(&mut self.machine) else { return Ok(()) };
         let recorded = Recorded(std::mem::take(&mut disk.recovered));
         let noted: usize = recorded.0.iter().map(|(_, reply)| reply.len()).sum();
         let mut replay = Applier::new((recorded, std::mem::take(&mut self.sessions)), None);
-        (replay.applied, replay.level) = (self.applied, self.level);
-        replay.apply(log, &Requests::new(0), disk.position().index, usize::MAX, None);
-        (self.applied, self.level) = (replay.applied, replay.level);
+        (replay.applied, replay.level, replay.time) = (self.applied, self.level, self.time);
+        replay.apply_all(log, disk.position().index, usize::MAX, read)?;
+        (self.applied, self.level, self.time) = (replay.applied, replay.level, replay.time);
         (self.sessions, self.logged) = (replay.sessions, replay.logged + noted as u64);
         self.machine.raise_level(self.level);
+        Ok(())
     }
 
     /// Commits what was applied. Notes count as log, since only checkpoints let them go.
@@ -30,8 +35,8 @@ impl<M: StateMachine> Applier<M> {
         if let Some(disk) = OnDisk::of(&mut self.machine)
             && disk.position().index < self.applied
         {
-            let entry = log.entry(self.applied).expect("it was just applied");
-            self.logged += disk.commit(entry.position, entry.time) as u64;
+            let term = log.term_at(self.applied).expect("it was just applied");
+            self.logged += disk.commit(LogPosition { term, index: self.applied }, self.time) as u64;
         }
     }
 

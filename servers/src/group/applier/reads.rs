@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use messages::{LogIndex, LogTime, Operation};
-use states::{Log, RequestId};
+use states::RequestId;
 
 use super::{Applier, AsOf, Finished, prefetch};
 use crate::group::requests::Requests;
@@ -22,7 +22,6 @@ impl<M: StateMachine> Applier<M> {
 
     pub(super) fn run_read(
         &mut self,
-        log: &Log,
         requests: &Requests,
         left: &mut usize,
         now: Option<LogTime>,
@@ -32,7 +31,7 @@ impl<M: StateMachine> Applier<M> {
         self.prefetch_reads(requests);
         let as_of = self.reads.remove(&key).expect("just found");
         let (id, queries) = (key.1, &requests[key.1].operations);
-        finished.push(match self.read(log, queries, as_of, now) {
+        finished.push(match self.read(queries, as_of, now) {
             Some(replies) => {
                 *left = left.saturating_sub(queries.len().max(1));
                 Finished::Read { id, replies }
@@ -60,31 +59,28 @@ impl<M: StateMachine> Applier<M> {
     /// `index`, or because they ask for something that is due.
     pub fn read_at_once(
         &mut self,
-        log: &Log,
         index: LogIndex,
         queries: &[Operation],
         now: LogTime,
     ) -> Option<Vec<Bytes>> {
         let may_run = self.is_readable_at(index) && !self.is_vacant && !self.has_done_enough();
-        may_run.then(|| self.read(log, queries, AsOf::Now, Some(now)))?
+        may_run.then(|| self.read(queries, AsOf::Now, Some(now)))?
     }
 
     /// Returns the replies to queries, or `None` if they must wait because they ask for something
     /// that is due.
     fn read(
         &mut self,
-        log: &Log,
         queries: &[Operation],
         as_of: AsOf,
         now: Option<LogTime>,
     ) -> Option<Vec<Bytes>> {
-        let last = log.time_at(self.applied).unwrap_or_default();
         let now = match as_of {
             AsOf::Now | AsOf::Heard => now,
             AsOf::Then(time) => Some(time),
             AsOf::Applied => None,
         };
-        let now = now.map(|now| now.max(last));
+        let now = now.map(|now| now.max(self.time));
         let waits = matches!(as_of, AsOf::Now | AsOf::Then(_));
         if waits && now.is_some_and(|now| self.is_due(queries, now)) {
             return None;

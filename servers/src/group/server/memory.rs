@@ -1,6 +1,8 @@
 //! What a server gives up so that its memory suffices: its old state while it restores a large
 //! snapshot, applying while a copy of the state is read, and entries that it cannot apply yet.
 
+use std::io;
+
 use messages::LogIndex;
 use states::{Input, Role};
 
@@ -8,6 +10,7 @@ use super::Server;
 use crate::group::snapshots::Task;
 use crate::machine::StateMachine;
 use crate::machine::defrag::Pass;
+use crate::storage::WalError;
 
 impl<M: StateMachine> Server<M> {
     /// Returns whether the state machine was dropped for a snapshot that is being restored.
@@ -41,7 +44,7 @@ impl<M: StateMachine> Server<M> {
     /// Returns the index up to which entries may be applied now.
     pub(super) fn applicable(&self) -> LogIndex {
         let waits = self.is_braked || self.is_vacant();
-        let commit = self.replica().commit_index();
+        let commit = self.applier.at_hand(self.replica().log(), self.replica().commit_index());
         // A database must not get ahead of the log, from which a start rebuilds the sessions.
         let durable = if self.exports.is_some() { self.replica().log().durable() } else { commit };
         if waits { self.applied() } else { commit.min(durable) }
@@ -53,6 +56,21 @@ impl<M: StateMachine> Server<M> {
         let (replica, resident) = (self.replica(), self.settings.resident_bytes);
         let most = resident.saturating_add(replica.config.uncommitted_bytes);
         replica.log().bytes() > most && self.has_entries_to_apply()
+    }
+
+    /// Checks that the entries that the start has left on disk could be read so far.
+    ///
+    /// # Errors
+    /// If not. The node must exit, and its next start deals with the damage.
+    pub fn check_replay(&self) -> Result<(), WalError> {
+        let Some(position) = self.replay.unreadable else { return Ok(()) };
+        let why = io::Error::other("it has become unreadable since the node started");
+        Err(WalError::new(format!("entry {position} of the log"), "replay", why))
+    }
+
+    /// Returns whether new entries have piled up behind those that a start has left on disk.
+    pub(super) fn outruns_replay(&self) -> bool {
+        self.applied() < self.replica().log().shelved().index && self.is_flooded()
     }
 
     /// Fills a vacant server with the restored state if the rules do not install its snapshot, since

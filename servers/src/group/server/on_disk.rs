@@ -5,8 +5,8 @@ use std::path::Path;
 use std::sync::Arc;
 
 use messages::health::Digest;
-use messages::{LogIndex, LogPosition, NodeId};
-use states::{Input, Micros};
+use messages::{Entry, LogIndex, LogPosition, NodeId};
+use states::{Input, Micros, Piece};
 
 use super::Server;
 use crate::disk_machine::OnDisk;
@@ -14,11 +14,20 @@ use crate::group::api::{Snapshot, SnapshotError};
 use crate::group::snapshots::{Task, meta_at};
 use crate::lifecycle::health::Finding;
 use crate::machine::StateMachine;
+use crate::storage::WalError;
 
 /// Time for which a follower may be silent and still cause an export.
 const HEARD_WITHIN: Micros = Micros(2_000_000);
 
 impl<M: StateMachine> Server<M> {
+    /// Brings the sessions to where a database is. Must be called before the first turn.
+    pub(crate) fn replay_sessions(
+        &mut self,
+        read: impl FnMut(Piece) -> Result<Vec<Entry>, WalError>,
+    ) -> Result<(), WalError> {
+        self.applier.replay(self.raft.replica.log(), read)
+    }
+
     /// Returns the state machine, to take a digest of it.
     pub fn machine_mut(&mut self) -> &mut M {
         &mut self.applier.machine

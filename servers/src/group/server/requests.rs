@@ -81,7 +81,7 @@ impl<M: StateMachine> Server<M> {
         }
         self.reads_left -= operations.len();
         let now = self.raft.log_time()?;
-        self.applier.read_at_once(replica.log(), replica.commit_index(), operations, now)
+        self.applier.read_at_once(replica.commit_index(), operations, now)
     }
 
     /// Handles a batch that another node forwards to the leader, which this node may be.
@@ -152,8 +152,8 @@ impl<M: StateMachine> Server<M> {
                 _ => self.reply(id, refused(&self.requests[id], WRONG_DATA)),
             };
         }
-        let is_overdue = self.snapshots.is_overdue(self.applier.logged());
-        if is_overdue && self.requests[id].writes && self.state().role() == Role::Leader {
+        let is_behind = self.snapshots.is_overdue(self.applier.logged()) || self.outruns_replay();
+        if is_behind && self.requests[id].writes && self.state().role() == Role::Leader {
             return self.on_answer(id, Answer::Busy);
         }
         let input = ask(&mut self.requests, id, &self.raft.replica, self.settings.boot);

@@ -88,11 +88,18 @@ impl<M: StateMachine> Server<M> {
             }
             SnapshotEvent::Fetched(fetch, entries) => {
                 let covered = self.snapshot().map(|newest| newest.position.index);
-                if entries.is_empty() && covered < Some(fetch.first.index) {
+                let is_unapplied =
+                    fetch.first.index > self.applied() && self.replica().log().holds(fetch.first);
+                if entries.is_empty() && is_unapplied {
+                    self.replay.unreadable = Some(fetch.first);
+                } else if entries.is_empty() && covered < Some(fetch.first.index) {
                     self.rereading.want();
                     self.want_snapshot();
                 }
                 self.step(Input::Fetched(fetch, entries));
+            }
+            SnapshotEvent::Loaded(piece, entries) => {
+                self.replay.on_loaded(piece, entries, &mut self.applier);
             }
             SnapshotEvent::Restored => self.on_restored(),
             SnapshotEvent::Digested(digest) => self.on_digested(digest),

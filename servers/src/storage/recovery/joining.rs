@@ -18,34 +18,16 @@ pub enum Reach {
 
 /// Reads the whole log and changes nothing. Damage is part of the result; an error only means that
 /// the log could not be read. Snapshots must belong to `cluster`, or without one to the cluster
-/// that the log names. `recorded` is the synced offset in the superblock.
+/// that the log names. `recorded` is the synced offset in the superblock. The newest entries stay
+/// in memory, up to `resident` bytes.
 pub(crate) fn examine(
     disk: &impl Disk,
     cluster: Option<ClusterId>,
     reach: Reach,
     recorded: u64,
+    resident: usize,
 ) -> Result<Examined, OpenError> {
-    // The log reaches back to the older snapshot. Its commands are kept only as far as the newest
-    // does not cover them, and it is read again if that one turns out to be damaged.
-    let newest = snapshot::all(disk)?.pop().filter(|_| reach == Reach::Newest);
-    if let Some(newest) = newest {
-        let log = examine_after(disk, cluster, reach, recorded, newest.index)?;
-        if log.damage.is_none() && log.snapshot.as_ref().is_some_and(|it| it.position == newest) {
-            return Ok(log);
-        }
-    }
-    examine_after(disk, cluster, reach, recorded, LogIndex(0))
-}
-
-/// Like [`examine`], but the entries up to `covered` lose their commands.
-fn examine_after(
-    disk: &impl Disk,
-    cluster: Option<ClusterId>,
-    reach: Reach,
-    recorded: u64,
-    covered: LogIndex,
-) -> Result<Examined, OpenError> {
-    let mut log = examine_log(disk, covered)?;
+    let mut log = examine_log(disk, resident)?;
     log.check_level(disk)?;
     if let Some(last) = log.segments.last().filter(|_| recorded > log.end) {
         let what = "the log ends here, but was synced further: its end or a later segment is lost";
@@ -95,7 +77,7 @@ impl Examined {
     /// Fails if the log reaches a level that this program does not know. Everything else that it
     /// cannot read comes after that.
     fn check_level(&self, disk: &impl Disk) -> Result<(), OpenError> {
-        let levels = self.entries.iter().filter_map(|entry| match entry.payload {
+        let levels = self.entries.in_memory().filter_map(|entry| match entry.payload {
             Payload::Level(level) => Some(level),
             Payload::NoOp
             | Payload::Batch(_)
@@ -111,12 +93,11 @@ impl Examined {
 
     /// Returns whether the log goes on from this position.
     fn holds(&self, position: LogPosition) -> bool {
-        let Some(place) = position.index.0.checked_sub(self.before.index.0) else { return false };
-        match (place as usize).checked_sub(1) {
-            // Without a term, nothing known contradicts it.
-            None => self.before.term == Term(0) || self.before == position,
-            Some(place) => self.entries.get(place).is_some_and(|entry| entry.position == position),
+        if position.index != self.before.index {
+            return self.entries.holds(position);
         }
+        // Without a term, nothing known contradicts it.
+        self.before.term == Term(0) || self.before == position
     }
 
     /// Combines snapshot and log (paper, section 7): entries that the snapshot covers are dropped,
@@ -138,7 +119,7 @@ impl Examined {
                 .get_or_insert(damage(covered, "the snapshot is of a term above the node's"));
         }
         if self.holds(covered) {
-            self.entries.drain(..(covered.index.0 - self.before.index.0) as usize);
+            self.entries.forget_up_to(covered.index);
         } else {
             self.entries.clear();
             self.contradicted = true;

@@ -42,15 +42,13 @@ pub fn restart(bed: &mut Bed<'_>, entries: u64) -> anyhow::Result<()> {
     bed.hosted.cluster.node(bed.follower).kill()?;
     let disk = FolderDisk::open_read_only(&bed.hosted.cluster.data(bed.follower))?;
     let log = storage::inspect(&disk)?;
-    let writes = log.entries.iter().map(|entry| match &entry.payload {
-        Payload::NoOp
-        | Payload::Level(_)
-        | Payload::Clock(_)
-        | Payload::Members(_)
-        | Payload::Fence { .. } => 0,
-        Payload::Batch(items) => split_origin(items).1.len(),
-    });
-    let (writes, count) = (writes.sum::<usize>(), log.entries.len());
+    let (mut writes, count) = (0, log.shelf.count() + log.entries.len());
+    log.visit(&disk, |entry, _| {
+        if let Payload::Batch(items) = &entry.payload {
+            writes += split_origin(items).1.len();
+        }
+        anyhow::Ok(())
+    })?;
     let bytes: u64 = log.segments.iter().map(|segment| segment.used).sum();
     let mut figures = starts.figures();
     figures.extend([("entries", count as f64), ("writes", writes as f64)]);

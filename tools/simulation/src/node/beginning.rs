@@ -8,9 +8,11 @@ use servers::lifecycle::{self, Creation, Directory, Host, Origin, Report, Start,
 use servers::machine::StateMachine;
 use servers::node::creation;
 use servers::node::turn::{self, Started};
-use servers::storage::{self, Disk, Expected, Identity, OpenError, Opened, Options};
+use servers::storage::{
+    self, Disk, Expected, Fetcher, Identity, OpenError, Opened, Options, Recovered,
+};
 use states::random::SplitMix64;
-use states::{Config, Micros};
+use states::{Config, Micros, Shelf};
 
 use super::health::Flips;
 use super::{Cluster, Node, Up};
@@ -24,7 +26,8 @@ use crate::settings::{Kind, Trouble};
 use crate::witness::Witness;
 
 /// Small segments, so that runs cross many of them.
-pub(super) const OPTIONS: Options = Options { first_segment: 16 << 10, segment: 64 << 10 };
+pub(super) const OPTIONS: Options =
+    Options { first_segment: 16 << 10, segment: 64 << 10, ..Options::DEFAULT };
 
 /// Result of a start.
 #[derive(Debug)]
@@ -188,12 +191,13 @@ impl<M: StateMachine> Node<M> {
         self.run += 1;
         let expected = start.identity.expected();
         self.spare_last_writes(&expected);
-        let opened = storage::open_at(start.above, self.disk.clone(), &expected, &OPTIONS, seed);
+        let options = Options { resident: trouble.resident_bytes, ..OPTIONS };
+        let opened = storage::open_at(start.above, self.disk.clone(), &expected, &options, seed);
         let opened = match opened {
             Ok(opened) => Opened { is_older: start.is_rolled_back, ..opened },
             Err(error) => return self.fail_to_start(error, &expected),
         };
-        let recovered = &opened.recovered;
+        let recovered = &self.with_all_entries(&opened.recovered)?;
         self.change = self.promises.on_recovered(self.id, recovered)?;
         if let Some(ledger) = &mut self.ledger {
             ledger.on_recovered(recovered.hard_state, &recovered.entries);
@@ -260,6 +264,19 @@ impl<M: StateMachine> Node<M> {
             self.copy_disk();
         }
         Ok(Beginning::Started { cut, snapshot })
+    }
+
+    /// Adds the entries that a start has left on disk, so that they are checked, too.
+    fn with_all_entries(&self, recovered: &Recovered) -> Result<Recovered, Violation> {
+        let mut entries = Vec::new();
+        let keep = |entry: &Entry| {
+            entries.push(entry.clone());
+            Ok::<_, OpenError>(())
+        };
+        Fetcher::default()
+            .visit(&self.disk.fork(), &recovered.shelf, &recovered.entries, keep)
+            .map_err(|error| format!("storage: the log of {}: {error}", self.id))?;
+        Ok(Recovered { shelf: Shelf::default(), entries, ..recovered.clone() })
     }
 
     /// A start may fail only by a fault that the simulator has planned.

@@ -12,7 +12,7 @@ use crate::disk::{Extent, Room, SimulatedDisk};
 use crate::ledger::Ledger;
 use crate::settings::{DAMAGES, Kind};
 
-const OPTIONS: Options = Options { first_segment: 4 << 10, segment: 8 << 10 };
+const OPTIONS: Options = Options { first_segment: 4 << 10, segment: 8 << 10, ..Options::DEFAULT };
 
 /// A node's log of large entries, each written and synced as a batch of its own.
 struct Grown {

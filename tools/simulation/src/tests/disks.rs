@@ -16,7 +16,14 @@ fn batch(term: u64, vote: Option<NodeId>, entries: &[Entry]) -> Write {
 
 /// What a restart finds, without a snapshot.
 fn found(hard_state: HardState, entries: &[Entry]) -> Recovered {
-    Recovered { hard_state, snapshot: None, entries: entries.to_vec(), lost: Vec::new(), cut: None }
+    Recovered {
+        hard_state,
+        snapshot: None,
+        shelf: states::Shelf::default(),
+        entries: entries.to_vec(),
+        lost: Vec::new(),
+        cut: None,
+    }
 }
 
 fn vote(term: u64) -> Content {
