@@ -26,8 +26,8 @@ pub struct Settings {
     /// Growth of the log, in bytes, after which the next snapshot is taken. If the last snapshot is
     /// larger than this, its size counts instead.
     pub snapshot_bytes: u64,
-    /// Memory for the log that a start reads, in bytes. However large snapshots are, one is due at
-    /// half of it. At twice as much, writes are refused. Long replies to other nodes get as much.
+    /// Room for the log after the newest snapshot, in bytes, unless twice that snapshot is more. At
+    /// twice the room, writes are refused. Also the memory for long replies to other nodes.
     pub log_bytes: u64,
     /// Size of the log in memory above which applied entries are left to the disk, in bytes.
     pub resident_bytes: usize,

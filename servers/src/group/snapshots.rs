@@ -188,8 +188,8 @@ pub(crate) struct Snapshots {
     growth: u64,
     /// Configured limit of the log that is kept for followers, in bytes.
     pinned_bytes: usize,
-    /// Memory for the log after the newest snapshot, which a start reads, in bytes.
-    room: u64,
+    /// See [`Settings::log_bytes`].
+    log_bytes: u64,
     /// Size of the entries between the newest snapshot in place and the last that began, in bytes.
     uncovered: u64,
     lull: Lull,
@@ -209,8 +209,8 @@ impl Snapshots {
         settings: &Settings,
         pinned_bytes: usize,
     ) -> Snapshots {
-        let (growth, room) = (settings.snapshot_bytes, settings.log_bytes);
-        Snapshots { newest, growth, pinned_bytes, room, ..Snapshots::default() }
+        let (growth, log_bytes) = (settings.snapshot_bytes, settings.log_bytes);
+        Snapshots { newest, growth, pinned_bytes, log_bytes, ..Snapshots::default() }
     }
 
     pub fn newest(&self) -> Option<&(SnapshotMeta, u64)> {
@@ -219,12 +219,13 @@ impl Snapshots {
 
     /// Returns the growth of the log after which the next snapshot is taken, in bytes.
     pub fn due_after(&self) -> u64 {
-        self.size().min(self.room / 2).max(self.growth)
+        self.size().max(self.growth)
     }
 
-    /// Returns the growth of the log between two snapshots if memory is plenty, in bytes.
-    pub fn usual_log(&self) -> u64 {
-        self.size().max(self.growth)
+    /// Returns how long the log after the newest snapshot should get at most, in bytes. A start
+    /// replays it, and the disk must hold it.
+    fn room(&self) -> u64 {
+        self.log_bytes.max(self.pinned_bytes as u64).max(2 * self.size())
     }
 
     fn size(&self) -> u64 {
@@ -252,7 +253,7 @@ impl Snapshots {
     /// Returns whether the log may not grow until a snapshot is in place. `logged` bytes were
     /// applied since the last one began.
     pub fn is_overdue(&self, logged: u64) -> bool {
-        (self.uncovered + logged) / 2 > self.room.max(self.pinned_bytes as u64)
+        (self.uncovered + logged) / 2 > self.room()
     }
 
     /// Returns how many bytes of the present snapshot should be written after `logged` bytes of log.
@@ -268,7 +269,7 @@ impl Snapshots {
     }
 
     fn share(&self, size: u64, logged: u64) -> u64 {
-        let half = self.room.max(self.pinned_bytes as u64) / 2 + 1;
+        let half = self.room() / 2 + 1;
         u64::try_from(u128::from(logged) * u128::from(size) / u128::from(half)).unwrap_or(u64::MAX)
     }
 

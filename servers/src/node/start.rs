@@ -66,7 +66,7 @@ pub struct NodeSettings {
     pub waiting_bytes: usize,
     /// Growth of the log, in bytes, after which the next snapshot is taken.
     pub snapshot_bytes: u64,
-    /// Memory for the log, in bytes: see [`Settings::log_bytes`].
+    /// See [`Settings::log_bytes`].
     pub log_bytes: u64,
     /// See [`Settings::vacates_from`].
     pub vacates_from: u64,

@@ -120,7 +120,7 @@ impl<M: StateMachine> Server<M> {
 
     /// Returns whether the log has grown so much that a follower must get its snapshot soon.
     fn hurries(&self) -> bool {
-        self.replica().log().all_bytes() as u64 / 2 >= self.snapshots.usual_log()
+        self.replica().log().all_bytes() as u64 / 2 >= self.snapshots.due_after()
     }
 
     /// Returns how many bytes of the snapshot that is being taken should be written by now; all if
