@@ -158,30 +158,34 @@ def catch_up(lab: Lab) -> Iterator[str]:
         yield f"| {cluster.name} | {seconds:.1f} s | {plain / seconds:.2f} |"
 
 
-def write_all(cluster: Cluster, size: int) -> int:
-    """Sets the same keys at each call. Returns the bytes written to the leader's disk so far."""
+def write_all(cluster: Cluster, size: int, passes: int) -> int:
+    """Sets the same keys in each pass. Returns the bytes written to the leader's disk so far."""
     writers, value = 16, 16 << 10
 
     def write(first: int) -> None:
         client = cluster.client(cluster.leader)
-        for number in range(first, size // value, writers):
-            client.set(f"key:{number}", incompressible(value))
+        for number in range(first, passes * size // value, writers):
+            client.set(f"key:{number % (size // value)}", incompressible(value))
 
     with ThreadPoolExecutor(writers) as pool:
         list(pool.map(write, range(writers)))
-    wait_until_quiet(cluster.written[cluster.leader])
     return cluster.written[cluster.leader]()
 
 
 def amplification(lab: Lab) -> Iterator[str]:
-    yield "| 200 MiB are overwritten, slow disks | bytes written to the leader's disk per byte |\n|---|---:|"
-    ours, theirs = lab.clusters(slow_disks=True)
-    for cluster, memory in (ours, "1 GiB"), (ours, "4 GiB"), (theirs, ""):
-        cluster.variables["RAFT_MEMORY"] = memory
+    """A pass is one snapshot interval. The load never pauses, since an idle node takes its snapshot early."""
+    yield "| 100 MiB are overwritten continuously, slow disks | bytes written to the leader's disk per byte |\n|---|---:|"
+    size, (ours, theirs) = 100 * MIB, lab.clusters(slow_disks=True)
+    ours.variables["RAFT_MEMORY"] = "512 MiB"
+    # Our log takes four passes to reach its full size. etcd has no such cycle.
+    for cluster, warm_up, passes in (ours, 4, 5), (theirs, 1, 2):
         with cluster:
-            filled, overwritten = write_all(cluster, 200 * MIB), write_all(cluster, 200 * MIB)
-        name = f"{cluster.name} with `node.memory` of {memory}" if memory else cluster.name
-        yield f"| {name} | {(overwritten - filled) / (200 * MIB):.2f} |"
+            before, after = write_all(cluster, size, warm_up), write_all(cluster, size, passes)
+            name = cluster.name
+            if cluster is ours:
+                used, limit = (int(Connection(PORT, cluster.leader).info(field)) for field in ("used_memory", "maxmemory"))
+                name += f" at {used / limit:.0%} of its memory limit"
+        yield f"| {name} | {(after - before) / (passes * size):.2f} |"
 
 
 TABLES = {each.__name__: each for each in (throughput, latency, large_values, catch_up, amplification, calibration)}
