@@ -110,6 +110,49 @@ fn a_cluster_of_one_refuses_writes_while_its_disk_is_full() {
     assert_eq!(cluster.info(1).number("raft_disk_full"), 0);
 }
 
+/// Returns a node with 6 MB of data, and segments that it keeps for reuse. Its disk is full.
+fn full_with_spare_segments(verify: &str) -> Cluster {
+    let mut cluster = found(1, in_memory);
+    cluster.set(1, "RAFT_STORAGE_SEGMENT", "2MiB");
+    cluster.set(1, "RAFT_STORAGE_SNAPSHOT", "1GiB");
+    cluster.set(1, "RAFT_STORAGE_VERIFY", verify);
+    cluster.start_all();
+    let mut client = cluster.client(1);
+    for _ in 0..2 {
+        (0..200).for_each(|number| assert_eq!(set(&mut client, number % 100), ok()));
+        ask(&mut client, &["RAFT.SNAPSHOT"]);
+    }
+    await_some("spare segments", || (spare_segments(&cluster) >= 5).then_some(()));
+    assert_eq!(set(&mut client, 0), ok());
+    let system = rustix::fs::statvfs(cluster.data(1)).expect("a file system");
+    let ballast = vec![1; (system.f_bavail * system.f_frsize) as usize];
+    drop(fs::write(cluster.data(1).join("ballast"), ballast)); // the node may have taken some
+    cluster
+}
+
+fn spare_segments(cluster: &Cluster) -> usize {
+    let files = fs::read_dir(cluster.data(1)).expect("a folder").flatten();
+    files.filter(|file| file.file_name().to_string_lossy().starts_with("gone-")).count()
+}
+
+#[test]
+#[ignore = "needs the right to mount"]
+fn spare_segments_make_way_for_a_snapshot() {
+    if namespace::is_inside(&[]) {
+        let reply = full_with_spare_segments("0s").ask(1, &["RAFT.SNAPSHOT"]);
+        assert!(!matches!(reply, Reply::Error(_)), "{reply:?}");
+    }
+}
+
+#[test]
+#[ignore = "needs the right to mount"]
+fn spare_segments_make_way_for_other_users_of_the_disk() {
+    if namespace::is_inside(&[]) {
+        let cluster = full_with_spare_segments("600s");
+        await_some("free space", || (spare_segments(&cluster) <= 1).then_some(()));
+    }
+}
+
 /// A leader without space gives up its leadership, and the two other nodes go on. When there is
 /// space again, the former leader catches up.
 #[test]

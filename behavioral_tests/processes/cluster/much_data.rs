@@ -4,6 +4,7 @@ use std::fs;
 use std::io::Write;
 use std::net::TcpStream;
 use std::os::unix::fs::FileExt;
+use std::process::Command;
 
 use client::Reply;
 
@@ -29,11 +30,31 @@ fn lengthen_log(cluster: &Cluster, node: usize, mebibytes: u64) {
     assert_eq!(ask(&mut client, &["SET", "a", "last"]), ok());
 }
 
+fn damage_second_segment(cluster: &Cluster, node: usize) {
+    let files = cluster.data(node).read_dir().unwrap().map(|file| file.unwrap().path());
+    let mut segments = Vec::from_iter(files.filter(|it| it.extension() == Some("log".as_ref())));
+    segments.sort();
+    let file = fs::File::options().write(true).open(&segments[1]).unwrap();
+    file.write_all_at(b"rot", 200_000).and_then(|()| file.sync_all()).unwrap();
+}
+
 /// Returns the most memory that a process has had, unless it has ended.
 fn peak_of(id: u32) -> Option<u64> {
     let status = fs::read_to_string(format!("/proc/{id}/status")).ok()?;
     let line = status.lines().find_map(|line| line.strip_prefix("VmHWM:"))?;
     Some(line.trim_end_matches("kB").trim().parse::<u64>().ok()? << 10)
+}
+
+/// Runs a command. Returns its output, and the most memory that it had.
+fn measure(command: &mut Command) -> (String, u64) {
+    let output = tempfile::NamedTempFile::new().unwrap();
+    let (mut child, mut most) = (command.stdout(output.reopen().unwrap()).spawn().unwrap(), 0);
+    await_some("its end", || {
+        most = peak_of(child.id()).unwrap_or(most);
+        child.try_wait().unwrap()
+    });
+    assert!(child.wait().unwrap().success(), "{command:?}");
+    (fs::read_to_string(output).unwrap(), most)
 }
 
 /// Returns a cluster with 64 MiB in its snapshots, its leader, and a node that has missed 3 MiB.
@@ -73,11 +94,7 @@ fn a_node_gets_what_it_has_missed_from_the_leaders_disk() {
 #[ignore = "slow"]
 fn a_node_gets_all_even_if_that_log_is_damaged() {
     let (mut cluster, leader, away) = with_a_node_away();
-    let files = cluster.data(leader).read_dir().unwrap().map(|file| file.unwrap().path());
-    let mut segments = Vec::from_iter(files.filter(|it| it.extension() == Some("log".as_ref())));
-    segments.sort();
-    let file = fs::File::options().write(true).open(&segments[1]).unwrap();
-    file.write_all_at(b"rot", 200_000).and_then(|()| file.sync_all()).unwrap();
+    damage_second_segment(&cluster, leader);
     cluster.start(away);
     cluster.log_where(leader, |line| line.contains("a batch is corrupt"));
     let mut client = cluster.client(away);
@@ -116,13 +133,7 @@ fn a_backup_is_made_and_restored_in_less_memory_than_its_data() {
     let run = |line: &str| {
         let mut command = raft();
         command.args(line.split(' ')).env("RAFT_AT", cluster.address(1)).current_dir(&folder);
-        let mut child = command.stdout(std::process::Stdio::piped()).spawn().unwrap();
-        let mut most = 0;
-        await_some("its end", || {
-            most = peak_of(child.id()).unwrap_or(most);
-            child.try_wait().unwrap()
-        });
-        let said = String::from_utf8(child.wait_with_output().unwrap().stdout).unwrap();
+        let (said, most) = measure(&mut command);
         assert!(said.contains(" 4702 keys "), "{line}: {said}");
         (said.split_once("digest ").expect("a digest").1[..16].to_owned(), most)
     };
@@ -148,6 +159,71 @@ fn a_copy_for_a_replica_that_reads_nothing_ends_before_the_memory_does() {
     cluster.log_where(1, |line| line.contains("sending a copy"));
     fill(&cluster, 1, 96);
     cluster.log_where(1, |line| line.contains("too little memory for the copy"));
+}
+
+#[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs /proc")]
+#[cfg_attr(target_os = "linux", ignore = "slow")]
+fn a_log_that_is_larger_than_the_memory_is_replayed_inspected_and_recovered() {
+    let settings = [("RAFT_STORAGE_SNAPSHOT", "1GiB"), ("RAFT_STORAGE_SEGMENT", "4MiB")];
+    let mut cluster = Cluster::start_new(1, &settings);
+    for _ in 0..192 {
+        lengthen_log(&cluster, 1, 1);
+        cluster.ask(1, &["INCR", "count"]);
+    }
+    assert_eq!(cluster.info(1).number("raft_snapshot_index"), 0);
+    cluster.kill(1);
+
+    let (listed, inspecting) = measure(raft().arg("inspect").arg(cluster.data(1)));
+    let counts = Vec::from_iter(listed.lines().filter(|line| line.ends_with("INCR count")));
+    assert_eq!(counts.len(), 192);
+    let (until, _) = counts[140].split_once(' ').unwrap();
+    let (folder, mut recover) = (tempfile::tempdir().unwrap(), raft());
+    recover.arg("recover").arg(folder.path().join("new")).arg("--from").arg(cluster.data(1));
+    let (said, recovering) =
+        measure(recover.args(["--members", &cluster.address(1), "--until", until]));
+    assert!(said.contains(&format!(": 2 keys up to {until},")), "{said}");
+
+    cluster.set(1, "RAFT_STORAGE_SNAPSHOT", "2MiB");
+    cluster.set(1, "RAFT_MEMORY", "128MiB");
+    cluster.start(1);
+    cluster.caught_up();
+    assert_eq!(cluster.ask(1, &["INCR", "count"]), Reply::Integer(193));
+    let starting = cluster.node(1).pid().and_then(peak_of).unwrap();
+    let peaks = [inspecting, recovering, starting].map(|peak| peak / MIB);
+    assert!(peaks.iter().all(|peak| *peak < 128), "{peaks:?} MiB");
+}
+
+#[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs /proc")]
+#[cfg_attr(target_os = "linux", ignore = "slow")]
+fn a_full_node_writes_each_byte_about_twice() {
+    let settings = [("RAFT_MEMORY", "256MiB"), ("RAFT_STORAGE_SEGMENT", "4MiB")];
+    let mut cluster = Cluster::start_new(1, &settings);
+    let io = format!("/proc/{}/io", cluster.node(1).pid().unwrap());
+    let written_after = |mebibytes| {
+        lengthen_log(&cluster, 1, mebibytes);
+        let io = fs::read_to_string(&io).unwrap();
+        io.lines().find_map(|line| line.strip_prefix("wchar: ")?.parse::<u64>().ok()).unwrap()
+    };
+    fill(&cluster, 1, 44); // the limit is 48 MiB
+    let (warm, end) = (written_after(4 * 44), written_after(5 * 44));
+    let factor = (end - warm) as f64 / (5 * 44 * MIB) as f64;
+    assert!((1.5..2.5).contains(&factor), "{factor}");
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_node_exits_if_its_log_is_damaged_before_it_is_replayed() {
+    let mut cluster = Cluster::start_new(2, &[]);
+    lengthen_log(&cluster, cluster.leader(), 3);
+    cluster.kill_all();
+    cluster.set(1, "RAFT_STORAGE_SNAPSHOT", "256KiB");
+    cluster.start(1);
+    cluster.info(1); // it runs, but cannot know what is committed
+    damage_second_segment(&cluster, 1);
+    cluster.start(2);
+    assert_eq!(cluster.exit_code(1), Some(74));
 }
 
 #[test]

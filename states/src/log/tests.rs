@@ -149,3 +149,23 @@ fn entries_that_have_left_the_memory_keep_their_terms() {
         assert_eq!((log.base(), log.all_bytes()), (at(6, 4), 0));
     }
 }
+
+#[test]
+fn entries_that_a_start_has_left_on_disk_can_be_replaced() {
+    let timed = |(index, term)| Entry { time: LogTime(index), ..entry(at(index, term)) };
+    let whole = Log::recovered((1..).zip([1, 1, 2, 2, 2, 4]).map(timed).collect());
+    for (shelved, first) in (0..=6).flat_map(|count| (1..=6).map(move |first| (count, first))) {
+        let (mut shelf, mut entries) = (Shelf::default(), Vec::from(whole.entries.clone()));
+        entries.drain(..shelved).for_each(|entry| shelf.add_recovered(entry));
+        let (mut log, mut plain) = (Log::recovered_with(None, shelf, entries), whole.clone());
+        for log in [&mut log, &mut plain] {
+            log.truncate(LogIndex(first));
+            log.append(timed((first, 5)));
+        }
+        assert_eq!((log.last(), log.durable()), (plain.last(), plain.durable()));
+        for index in (0..8).map(LogIndex) {
+            assert_eq!(log.term_at(index), plain.term_at(index));
+            assert!([None, plain.time_at(index)].contains(&log.time_at(index)));
+        }
+    }
+}
