@@ -217,21 +217,24 @@ const USUAL: &[(&str, u32)] = &[
 /// one shows only with the delay that moves the end past a payment.
 #[test]
 fn usual_scripts_take_the_steps_that_they_always_did() {
+    let sums =
+        USUAL.iter().map(|&(script, _)| (script, sum_of_steps(script, || Budget::new(MAX_STEPS))));
+    assert_eq!(sums.collect::<Vec<_>>(), USUAL);
+}
+
+fn sum_of_steps(script: &str, budget: fn() -> Budget) -> u32 {
     // Two long strings are equal, and the third differs only in a byte that Lua does not hash.
     let long = ["a".repeat(600), "a".repeat(600), "b".to_owned() + &"a".repeat(599)];
     let engine = Engine::default();
-    let sums = USUAL.iter().map(|&(script, _)| {
-        let delayed = format!("for _ = 1, tonumber(ARGV[6]) do end {script}");
-        let steps = (0..500).map(|delay| {
-            let delay = delay.to_string();
-            let arguments = ["me", "12", &long[0], &long[1], &long[2], &delay].map(str::as_bytes);
-            let (reply, _, left) = run_with(&engine, &delayed, &arguments, MAX_STEPS);
-            assert!(!reply.starts_with('-'), "{script}: {reply}");
-            MAX_STEPS - left
-        });
-        (script, steps.sum())
+    let delayed = format!("for _ = 1, tonumber(ARGV[6]) do end {script}");
+    let steps = (0..500).map(|delay| {
+        let delay = delay.to_string();
+        let arguments = ["me", "12", &long[0], &long[1], &long[2], &delay].map(str::as_bytes);
+        let (reply, _, left) = run_on(&engine, &delayed, &arguments, &budget());
+        assert!(reply.starts_with(['+', ':', '$', '*']), "{script}: {reply}");
+        budget().left() - left
     });
-    assert_eq!(sums.collect::<Vec<_>>(), USUAL);
+    steps.sum()
 }
 
 #[test]

@@ -137,3 +137,23 @@ fn memory_and_steps_do_not_depend_on_earlier_runs() {
         [(816, 617), (83_360, 77_174), (14_567, 31_426), (15_728, 3_143), (19_352, 28_935)]
     );
 }
+
+/// Scripts like those of job queues.
+const QUEUES: [&str; 5] = [
+    "",
+    "local t = {} for i, word in ipairs(ARGV) do table.insert(t, word:sub(2, 9)) t[word] = word:len() end
+    for key in pairs(t) do tostring(key):byte(1) end return {unpack(t)}",
+    "return math.max(math.floor(1.5), math.min(math.ceil(2.5), math.abs(-tonumber(ARGV[2])))) .. ''",
+    "redis.call(1.5, '+OK\\r\\n') redis.pcall('-ERR no\\r\\n') pcall(redis.call, {})
+    return redis.call('*3\\r\\n$1\\r\\na\\r\\n$-1\\r\\n%1\\r\\n:1\\r\\n+OK\\r\\n')",
+    "pcall(cmsgpack.unpack, '\\146\\1') return cjson.encode(cmsgpack.unpack(cmsgpack.pack({a = {1, true, 'b'}})))",
+];
+
+/// The numbers are replicated state.
+#[test]
+fn scripts_of_queues_take_the_steps_that_they_always_did() {
+    assert_eq!(
+        QUEUES.map(|script| sum_of_steps(script, small)),
+        [373_780, 1_605_720, 520_280, 1_378_670, 1_284_670]
+    );
+}
