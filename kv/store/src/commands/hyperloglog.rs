@@ -3,10 +3,9 @@
 
 mod registers;
 
-use std::cmp::Reverse;
 use std::f64::consts::LOG2_E;
 
-use registers::{INDEX_BITS, REGISTERS, Register};
+use registers::{INDEX_BITS, REGISTERS, Register, merged};
 
 use crate::commands::row::Price::PerArgument;
 use crate::commands::row::{Call, NINTH, Row, row};
@@ -52,14 +51,6 @@ fn hash(bytes: &[u8]) -> u64 {
 fn register(member: &[u8]) -> Register {
     let hash = hash(member);
     (hash as usize % REGISTERS, 1 + (hash >> INDEX_BITS | 1 << COUNTED_BITS).trailing_zeros() as u8)
-}
-
-/// Keeps the highest value of each register, in order.
-fn merged(one: &[Register], other: &[Register]) -> Vec<Register> {
-    let mut both = [one, other].concat();
-    both.sort_by_key(|(index, value)| (*index, Reverse(*value)));
-    both.dedup_by_key(|(index, _)| *index);
-    both
 }
 
 fn union(view: View, mut keys: Arguments) -> Result<Vec<Register>> {
@@ -115,13 +106,14 @@ fn pfadd(store: &mut Store, call: &mut Call) -> Result {
         }
         sparse => {
             store.view().spend(sparse.map_or(0, <[u8]>::len) / A_UNIT);
-            let old = sparse.map(registers::decode).transpose()?;
-            let new = merged(old.as_deref().unwrap_or_default(), &added);
-            let has_changed = old.as_ref() != Some(&new);
-            if has_changed {
-                store.set(key, &registers::encode(&new), Lifetime::AsBefore);
+            let changed = match sparse.and_then(|sparse| registers::spliced(sparse, &added)) {
+                Some(changed) => changed,
+                None => registers::rewritten(sparse, &added)?,
+            };
+            if let Some(string) = &changed {
+                store.set(key, string, Lifetime::AsBefore);
             }
-            reply::boolean(call.reply, has_changed);
+            reply::boolean(call.reply, changed.is_some());
         }
     }
     Ok(())

@@ -1,6 +1,9 @@
 //! The registers of a HyperLogLog as a string, in the format of Redis: a header, then six bits for
 //! each register (dense) or runs of equal ones (sparse). Clients can store any bytes there.
 
+use std::cmp::Reverse;
+use std::ops::Range;
+
 use crate::protocol::error::Result;
 
 pub const INDEX_BITS: u32 = 14;
@@ -10,6 +13,9 @@ const HEADER: usize = 16;
 const DENSE_SIZE: usize = HEADER + REGISTERS * 6 / 8;
 const MAX_SPARSE_SIZE: usize = 3000;
 const MAX_SPARSE_VALUE: u8 = 32;
+
+/// Number of registers beyond which one rewrite is faster than a splice for each.
+const MAX_SPLICES: usize = 4;
 
 /// The last bit of a header says that the count which Redis keeps there is outdated.
 const OUTDATED: u8 = 0x80;
@@ -51,13 +57,18 @@ pub fn raised(dense: &[u8], (index, value): Register) -> [(usize, [u8; 3]); 2] {
 
 /// Returns the registers in order.
 pub fn decode(string: &[u8]) -> Result<Vec<Register>> {
-    const DAMAGED: &str = "INVALIDOBJ Corrupted HLL object detected";
     if is_dense(string)? {
         let all = (0..REGISTERS).map(|index| (index, get(string, index)));
         return Ok(all.filter(|(_, value)| *value > 0).collect());
     }
-    let (mut runs, mut registers, mut index) = (string[HEADER..].iter().copied(), Vec::new(), 0);
-    while index < REGISTERS {
+    decode_runs(&string[HEADER..], 0..REGISTERS)
+}
+
+/// Decodes runs that must cover exactly `indexes`.
+fn decode_runs(runs: &[u8], indexes: Range<usize>) -> Result<Vec<Register>> {
+    const DAMAGED: &str = "INVALIDOBJ Corrupted HLL object detected";
+    let (mut runs, mut registers, mut index) = (runs.iter().copied(), Vec::new(), indexes.start);
+    while index < indexes.end {
         index += match runs.next().ok_or(DAMAGED)? {
             short @ ..LONG_ZEROS => 1 + usize::from(short),
             high @ LONG_ZEROS..VALUES => {
@@ -73,12 +84,12 @@ pub fn decode(string: &[u8]) -> Result<Vec<Register>> {
             }
         };
     }
-    if index == REGISTERS && runs.len() == 0 { Ok(registers) } else { Err(DAMAGED.into()) }
+    if index == indexes.end && runs.len() == 0 { Ok(registers) } else { Err(DAMAGED.into()) }
 }
 
 /// Encodes registers that are in order.
 pub fn encode(registers: &[Register]) -> Vec<u8> {
-    sparse(registers).unwrap_or_else(|| {
+    sparse(&[], registers, 0..REGISTERS, &[]).unwrap_or_else(|| {
         let mut dense = header(0);
         dense.resize(DENSE_SIZE, 0);
         for register in registers {
@@ -94,13 +105,21 @@ fn header(encoding: u8) -> Vec<u8> {
     [&b"HYLL"[..], &[encoding], &[0; 10], &[OUTDATED]].concat()
 }
 
-fn sparse(registers: &[Register]) -> Option<Vec<u8>> {
+/// Encodes the registers of `indexes`, between the runs of the others.
+fn sparse(
+    before: &[u8],
+    registers: &[Register],
+    indexes: Range<usize>,
+    after: &[u8],
+) -> Option<Vec<u8>> {
     let put_zeros = |string: &mut Vec<u8>, count: usize| match count {
         0 => {}
         1..=64 => string.push(count as u8 - 1),
         _ => string.extend([LONG_ZEROS | ((count - 1) >> 8) as u8, (count - 1) as u8]),
     };
-    let (mut string, mut next) = (header(1), 0);
+    let (mut string, mut next) = (header(1), indexes.start);
+    string.reserve(before.len() + 3 * registers.len() + 2 + after.len());
+    string.extend(before);
     for run in
         registers.chunk_by(|one, next| (one.0 + 1, one.1) == *next).flat_map(|run| run.chunks(4))
     {
@@ -109,6 +128,116 @@ fn sparse(registers: &[Register]) -> Option<Vec<u8>> {
         string.push(VALUES + (value - 1) * 4 + (run.len() as u8 - 1));
         next = index + run.len();
     }
-    put_zeros(&mut string, REGISTERS - next);
+    put_zeros(&mut string, indexes.end - next);
+    string.extend(after);
     (string.len() <= MAX_SPARSE_SIZE).then_some(string)
+}
+
+/// Keeps the highest value of each register, in order.
+pub fn merged(one: &[Register], other: &[Register]) -> Vec<Register> {
+    let mut both = [one, other].concat();
+    both.sort_by_key(|(index, value)| (*index, Reverse(*value)));
+    both.dedup_by_key(|(index, _)| *index);
+    both
+}
+
+/// A string with raised registers; `None` if all were high enough.
+type Changed = Option<Vec<u8>>;
+
+pub fn rewritten(string: Option<&[u8]>, added: &[Register]) -> Result<Changed> {
+    let old = string.map(decode).transpose()?;
+    let new = merged(old.as_deref().unwrap_or_default(), added);
+    Ok((old.as_ref() != Some(&new)).then(|| encode(&new)))
+}
+
+/// Returns the same as [`rewritten`], but decodes only the runs around each register. Declines
+/// unless the string is as [`encode`] writes it, and stays sparse.
+pub fn spliced(string: &[u8], added: &[Register]) -> Option<Changed> {
+    if !(1..=MAX_SPLICES).contains(&added.len()) || string.len() > MAX_SPARSE_SIZE {
+        return None;
+    }
+    added.iter().try_fold(None, |changed: Changed, register| {
+        let runs = &changed.as_deref().unwrap_or(string)[HEADER..];
+        let (bytes, indexes) = surroundings(runs, register.0)?;
+        let old = decode_runs(&runs[bytes.clone()], indexes.clone()).ok()?;
+        let new = merged(&old, &[*register]);
+        if new == old {
+            return Some(changed);
+        }
+        sparse(&runs[..bytes.start], &new, indexes, &runs[bytes.end..]).map(Some)
+    })
+}
+
+/// Returns the bytes and the indexes from the run with the last zero before `target` to that with
+/// the first zero after it; `None` if the runs are damaged or differ from those of [`encode`].
+fn surroundings(runs: &[u8], target: usize) -> Option<(Range<usize>, Range<usize>)> {
+    let (mut begin, mut end, mut at, mut index) = ((0, 0), None, 0, 0);
+    // The value that the previous run could have held more of.
+    let mut unfinished = u8::MAX;
+    while let Some(&first) = runs.get(at) {
+        let is_zero = first < VALUES;
+        if index < target && is_zero {
+            begin = (at, index);
+        }
+        let value = if is_zero { 0 } else { first / 4 };
+        if value == unfinished {
+            return None;
+        }
+        unfinished = if !is_zero & (first % 4 == 3) { u8::MAX } else { value };
+        index += 1 + if (LONG_ZEROS..VALUES).contains(&first) {
+            at += 1;
+            let more = u16::from_be_bytes([first - LONG_ZEROS, *runs.get(at)?]);
+            (more >= LONG_ZEROS.into()).then_some(usize::from(more))?
+        } else {
+            usize::from(if is_zero { first } else { first % 4 })
+        };
+        at += 1;
+        if end.is_none() && index > target + 1 && is_zero {
+            end = Some((at, index));
+        }
+    }
+    let end = end.unwrap_or((at, index));
+    (index == REGISTERS).then_some((begin.0..end.0, begin.1..end.1))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_splice_gives_the_bytes_of_a_rewrite() {
+        let mut draws = (0_u64..).map(|count| super::super::hash(&count.to_le_bytes()) as usize);
+        let mut below = |limit: usize| draws.next().unwrap() % limit;
+        // Narrow spans at both ends have long runs of equal values; the widest turns dense.
+        for (span, highest) in [(20, 33), (60, 2), (400, 1), (2000, 3), (REGISTERS, 9)] {
+            let mut string = encode(&[]);
+            for _ in 0..span {
+                let added = Vec::from_iter((0..=below(MAX_SPLICES)).map(|_| {
+                    ((REGISTERS - span / 2 + below(span)) % REGISTERS, 1 + below(highest) as u8)
+                }));
+                let expected = rewritten(Some(&string), &added).unwrap();
+                if expected.as_ref().is_some_and(|new| new.len() == DENSE_SIZE) {
+                    assert_eq!(spliced(&string, &added), None);
+                    break;
+                }
+                assert_eq!(spliced(&string, &added).as_ref(), Some(&expected));
+                string = expected.unwrap_or(string);
+            }
+        }
+    }
+
+    #[test]
+    fn runs_that_a_rewrite_would_change_or_refuse_are_not_spliced() {
+        for runs in [
+            &b"\x00\x00\x80\x7f\xfc"[..],
+            b"\x40\x3f\x80\x7f\xbe",
+            b"\x82\x80\x7f\xfb",
+            b"\x7f\xfe",
+            b"\x7f\xff\x80",
+            b"\x7f",
+            b"",
+        ] {
+            assert_eq!(spliced(&[&header(1), runs].concat(), &[(9000, 1)]), None, "{runs:?}");
+        }
+    }
 }
