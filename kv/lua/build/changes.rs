@@ -49,6 +49,11 @@ pub const CHANGES: &[Change] = &[
     ("ltable.c", "Node *n = mainposition(t, key);\n    do {", "int met = 0; @ raft_count_key(n, met);"),
     ("ltable.c", "Node *nold = t->node;", "@ if (L->is_metered) raft_meter.steps += oldasize + 4 * twoto(oldhsize);"),
 
+    // Shortcuts. The new field lies in padding, since the size of a function is replicated state.
+    ("lobject.h", "lu_byte nupvalues;", "@ signed char shortcut;"),
+    ("lfunc.c", "c->l.isC = 0;", "@ c->l.shortcut = 0;"),
+    ("ldo.c", "Proto *p = cl->p;", "@ if (cl->shortcut && raft_take_shortcut(L, funcr, nresults)) return PCRC;"),
+
     // Results in which processors and C libraries differ.
     ("lcode.c", "case OP_POW: r =", "case OP_POW: if (raft_meter.is_on) return 0; r ="),
     ("lstrlib.c", "(int)luaL_checknumber(L, arg)", "raft_int(luaL_checknumber(L, arg))"),

@@ -15,7 +15,7 @@ fn main() -> Result<()> {
     let out = PathBuf::from(env::var("OUT_DIR")?);
     let copy = out.join("source");
     fs::create_dir_all(&copy)?;
-    let mut files = vec![PathBuf::from("build/meter.c")];
+    let mut files = vec![PathBuf::from("build/meter.c"), PathBuf::from("build/shortcuts.c")];
     for file in fs::read_dir(original(&out.join("probe"))?)? {
         let file = file?;
         let target = copy.join(file.file_name());

@@ -67,6 +67,10 @@ double raft_printed(double number);
 /* `%`, without fusing the product and the difference into one rounding, as compilers do for ARM. */
 double raft_modulo(double dividend, double divisor);
 
+/* Returns whether the shortcut of the function at this offset of the stack has answered its call. */
+struct lua_State;
+int raft_take_shortcut(struct lua_State *L, ptrdiff_t function, int wanted);
+
 #undef lua_number2integer
 #define lua_number2integer(integer, number) ((integer) = raft_long(number))
 

@@ -1,6 +1,14 @@
 //! Lua 5.1 for mlua, with the changes of `build/changes.rs`, and the meter that these add. Each
 //! thread has a meter of its own. While it is off, Lua does what it does without the changes.
 
+#[allow(unsafe_code, reason = "drives a coroutine through Lua's C API")]
+mod runner;
+#[allow(unsafe_code, reason = "reads and writes a stack through Lua's C API")]
+mod stack;
+
+pub use runner::{Callee, Request, Runner, attacher};
+pub use stack::{Returned, Scalar, Stack};
+
 #[allow(unsafe_code, reason = "these are in build/meter.c, and only use the thread's own numbers")]
 unsafe extern "C" {
     safe fn raft_meter_reset(is_on: bool, most_bytes: usize);

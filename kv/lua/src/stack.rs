@@ -1,0 +1,193 @@
+//! Values on Lua's stack, without the reference that mlua makes for each.
+
+use std::ffi::c_int;
+use std::marker::PhantomData;
+
+use mlua::{Lua, RegistryKey, Value, ffi, lua_State};
+
+/// The free slots that `build/shortcuts.c` provides.
+const ROOM: c_int = 40;
+
+unsafe extern "C" {
+    fn raft_list_length(state: *mut lua_State, index: c_int) -> c_int;
+}
+
+/// A value that has no identity.
+#[derive(Clone, Copy, Debug)]
+#[allow(missing_docs, reason = "these are Lua's types")]
+pub enum Scalar<'a> {
+    Nil,
+    Boolean(bool),
+    Number(f64),
+    String(&'a [u8]),
+}
+
+/// # Safety
+/// The slot must exist, and keep its value for `'a`.
+#[inline]
+unsafe fn scalar<'a>(state: *mut lua_State, index: c_int) -> Option<Scalar<'a>> {
+    // SAFETY: each value is read as the type that it has, and Lua never moves a string.
+    unsafe {
+        match ffi::lua_type(state, index) {
+            ffi::LUA_TNIL => Some(Scalar::Nil),
+            ffi::LUA_TBOOLEAN => Some(Scalar::Boolean(ffi::lua_toboolean(state, index) != 0)),
+            ffi::LUA_TNUMBER => Some(Scalar::Number(ffi::lua_tonumber(state, index))),
+            ffi::LUA_TSTRING => {
+                let mut length = 0;
+                let first = ffi::lua_tolstring(state, index, &mut length);
+                Some(Scalar::String(std::slice::from_raw_parts(first.cast(), length)))
+            }
+            _ => None,
+        }
+    }
+}
+
+/// The arguments of a call, and the values that are pushed above them. A change returns `None` and
+/// has no effect if the stack is full, or lacks the values for it.
+#[derive(Debug)]
+pub struct Stack<'a> {
+    state: *mut lua_State,
+    arguments: c_int,
+    pub(crate) pushed: c_int,
+    lifetime: PhantomData<&'a Lua>,
+}
+
+impl<'a> Stack<'a> {
+    /// # Safety
+    /// The stack must have [`ROOM`], and no other user for `'a`.
+    pub(crate) unsafe fn new(state: *mut lua_State) -> Stack<'a> {
+        // SAFETY: the caller lends the state.
+        let arguments = unsafe { ffi::lua_gettop(state) };
+        Stack { state, arguments, pushed: 0, lifetime: PhantomData }
+    }
+
+    /// Iterates over the arguments; `None` stands for one that is no scalar.
+    #[inline]
+    pub fn arguments(&self) -> impl ExactSizeIterator<Item = Option<Scalar<'a>>> + use<'a> {
+        let state = self.state;
+        // SAFETY: no method removes or replaces an argument.
+        (0..self.arguments).map(move |at| unsafe { scalar(state, at + 1) })
+    }
+
+    #[inline]
+    fn reserve(&mut self) -> Option<()> {
+        (self.pushed < ROOM).then(|| self.pushed += 1)
+    }
+
+    /// Pushes a scalar.
+    #[inline]
+    pub fn push(&mut self, value: Scalar) -> Option<()> {
+        // SAFETY: the slot is reserved.
+        self.reserve().map(|()| unsafe {
+            match value {
+                Scalar::Nil => ffi::lua_pushnil(self.state),
+                Scalar::Boolean(yes) => ffi::lua_pushboolean(self.state, yes.into()),
+                Scalar::Number(number) => ffi::lua_pushnumber(self.state, number),
+                Scalar::String(bytes) => {
+                    let first = if bytes.is_empty() { c"".as_ptr() } else { bytes.as_ptr().cast() };
+                    ffi::lua_pushlstring_(self.state, first, bytes.len());
+                }
+            }
+        })
+    }
+
+    /// Pushes a value of the registry.
+    #[inline]
+    pub fn push_registered(&mut self, key: &RegistryKey) -> Option<()> {
+        // SAFETY: the slot is reserved, and the registry is a table.
+        self.reserve()
+            .map(|()| unsafe { ffi::lua_rawgeti_(self.state, ffi::LUA_REGISTRYINDEX, key.id()) })
+    }
+
+    /// Pushes a new table with memory for some elements and fields.
+    #[inline]
+    pub fn push_table(&mut self, elements: usize, fields: u8) -> Option<()> {
+        let elements = c_int::try_from(elements).ok()?;
+        // SAFETY: the slot is reserved.
+        self.reserve()
+            .map(|()| unsafe { ffi::lua_createtable(self.state, elements, fields.into()) })
+    }
+
+    /// Returns whether a pushed value, counted from 1 at the top, has a type.
+    #[inline]
+    fn has(&self, depth: c_int, kind: c_int) -> bool {
+        // SAFETY: the slot exists.
+        depth <= self.pushed && unsafe { ffi::lua_type(self.state, -depth) } == kind
+    }
+
+    /// Pops a value into the table below it.
+    #[inline]
+    pub fn set_element(&mut self, index: usize) -> Option<()> {
+        let index = c_int::try_from(index).ok()?;
+        self.has(2, ffi::LUA_TTABLE).then(|| {
+            self.pushed -= 1;
+            // SAFETY: the table and the value are there.
+            unsafe { ffi::lua_rawseti_(self.state, -2, index) }
+        })
+    }
+
+    /// Pops a value and its key, which must be a string, into the table below them.
+    #[inline]
+    pub fn set_field(&mut self) -> Option<()> {
+        (self.has(3, ffi::LUA_TTABLE) && self.has(2, ffi::LUA_TSTRING)).then(|| {
+            self.pushed -= 2;
+            // SAFETY: the table and the value are there, and the key is valid.
+            unsafe { ffi::lua_rawset(self.state, -3) }
+        })
+    }
+}
+
+/// The result of a run, or a part of it. It owns a slot of the coroutine, and all above that.
+#[derive(Debug)]
+pub struct Returned<'a> {
+    pub(crate) lua: &'a Lua,
+    pub(crate) state: *mut lua_State,
+    pub(crate) index: c_int,
+}
+
+impl Returned<'_> {
+    /// Returns the value if it is a scalar.
+    #[inline]
+    pub fn scalar(&self) -> Option<Scalar<'_>> {
+        // SAFETY: this owns the slot.
+        unsafe { scalar(self.state, self.index) }
+    }
+
+    /// Returns the number of elements before the first nil; `None` if the value is no table, may
+    /// have strings as keys, or is nested too deeply for [`element`](Returned::element).
+    pub fn list_length(&self) -> Option<usize> {
+        // SAFETY: this owns the slot.
+        let length = || unsafe { raft_list_length(self.state, self.index) };
+        self.has_elements().then(length)?.try_into().ok()
+    }
+
+    fn has_elements(&self) -> bool {
+        // SAFETY: this owns the slot.
+        self.index + 2 < ROOM && unsafe { ffi::lua_type(self.state, self.index) } == ffi::LUA_TTABLE
+    }
+
+    /// Returns an element of a list, counted from 1.
+    pub fn element(&mut self, index: usize) -> Option<Returned<'_>> {
+        let index = c_int::try_from(index).ok().filter(|_| self.has_elements())?;
+        // SAFETY: the value is a table, and nothing borrows the slots above it.
+        unsafe {
+            ffi::lua_settop(self.state, self.index);
+            ffi::lua_rawgeti_(self.state, self.index, index);
+        }
+        Some(Returned { index: self.index + 1, ..*self })
+    }
+
+    /// Converts the value for mlua.
+    ///
+    /// # Errors
+    /// If mlua holds too many values.
+    pub fn value(&self) -> mlua::Result<Value> {
+        // SAFETY: the coroutine belongs to `lua`, and `element` leaves a slot for the copy.
+        unsafe {
+            self.lua.exec_raw((), |main| {
+                ffi::lua_pushvalue(self.state, self.index);
+                ffi::lua_xmove(self.state, main, 1);
+            })
+        }
+    }
+}
