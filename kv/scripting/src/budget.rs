@@ -16,6 +16,15 @@ pub(crate) const VALUE: usize = 12;
 /// The price of printing a number that is no integer.
 pub(crate) const FRACTION: usize = 80;
 
+/// The level whose rules a run follows.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum Rules {
+    #[default]
+    Ninth,
+    Tenth,
+    Eleventh,
+}
+
 /// What a run has left.
 #[derive(Debug, Default)]
 pub struct Budget {
@@ -23,6 +32,7 @@ pub struct Budget {
     /// The limit of memory in bytes; `None` at level 9.
     bytes: Cell<Option<usize>>,
     lacks_memory: Cell<bool>,
+    rules: Cell<Rules>,
 }
 
 /// A run has asked for more than it had.
@@ -37,7 +47,16 @@ impl Budget {
 
     /// Creates a budget for a run by the rules of level 10.
     pub fn metered(steps: u32, bytes: usize) -> Budget {
-        Budget { bytes: Cell::new(Some(bytes)), ..Budget::new(steps) }
+        Budget {
+            bytes: Cell::new(Some(bytes)),
+            rules: Cell::new(Rules::Tenth),
+            ..Budget::new(steps)
+        }
+    }
+
+    /// Creates a budget for a run by the rules of level 11.
+    pub fn with_shortcuts(steps: u32, bytes: usize) -> Budget {
+        Budget { rules: Cell::new(Rules::Eleventh), ..Budget::metered(steps, bytes) }
     }
 
     /// Number of steps that are left.
@@ -86,6 +105,18 @@ impl Budget {
         self.bytes.get()
     }
 
+    /// Appends bytes to a buffer outside of Lua.
+    pub(crate) fn append(&self, out: &mut Vec<u8>, bytes: &[u8]) -> Result<(), Exhausted> {
+        self.spend_bytes(bytes.len())?;
+        self.hold(out.len() + bytes.len())?;
+        out.extend_from_slice(bytes);
+        Ok(())
+    }
+
+    pub(crate) fn rules(&self) -> Rules {
+        self.rules.get()
+    }
+
     pub(crate) fn lacks_memory(&self) -> bool {
         self.lacks_memory.get()
     }
@@ -97,6 +128,7 @@ impl Budget {
     pub(crate) fn adopt(&self, other: &Budget) {
         self.steps.set(other.steps.get());
         self.bytes.set(other.bytes());
+        self.rules.set(other.rules());
         self.lacks_memory.set(other.lacks_memory());
     }
 }

@@ -3,15 +3,18 @@
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
+use std::sync::Arc;
 
+use lua::{Callee, Runner};
 use mlua::{
-    Error, Function, HookTriggers, IntoLuaMulti, Lua, LuaOptions, MultiValue, RegistryKey, StdLib,
-    Table, Value, VmState,
+    Error, Function, HookTriggers, IntoLuaMulti, Lua, LuaOptions, RegistryKey, StdLib, Table,
+    Value, VmState,
 };
 
-use super::budget::{BYTES_A_STEP, Budget};
+use super::budget::{BYTES_A_STEP, Budget, Rules};
 use super::collisions::LONG;
 use super::native::{Call, Context, FEW, Failure, Library, Outcome, Settings};
+use super::shortcuts::{self, Calls};
 use super::{
     Definitions, Ended, Host, Program, Run, Sha, compiler, header, json, msgpack, numbers, redis,
     registration, replies, strings, structs,
@@ -25,6 +28,7 @@ const SANDBOX: &str = concat!(
 );
 
 const METERED: &str = include_str!("sandbox/metered.lua");
+const SHORTCUTS: &str = include_str!("sandbox/shortcuts.lua");
 
 /// Parts of the errors for what Redis allows more of. A script that ends with one counts as ended
 /// by a limit.
@@ -73,27 +77,31 @@ const MAX_KEPT: usize = 16 << 20;
 /// Maximum number of frames that the sandbox puts above a script's own.
 const OWN_FRAMES: usize = 24;
 
+/// A source, and its function.
+type Compiled = (Arc<[u8]>, Rc<RegistryKey>);
+
 /// A Lua state with the sandbox in it.
 #[derive(Debug)]
 pub struct Interpreter {
     /// `run` of `sandbox/run.lua`.
     entry: Function,
+    /// What calls `entry` for a script or a function, from level 11 on.
+    runner: Option<Runner>,
     /// Programs by their SHA and whether they are libraries. With the source, since SHAs can
     /// collide.
-    compiled: BTreeMap<(Sha, bool), (Vec<u8>, RegistryKey)>,
+    compiled: BTreeMap<(Sha, bool), Compiled>,
     /// Size of all these sources, in bytes.
     sources: usize,
     context: Rc<Context>,
     /// Bytes in use after the last collection.
     kept: usize,
-    /// Whether it follows the rules of level 10.
-    pub is_metered: bool,
+    pub rules: Rules,
     lua: Lua,
 }
 
 impl Interpreter {
-    /// Lua's meter must be switched as `is_metered` says.
-    pub fn new(is_metered: bool) -> mlua::Result<Interpreter> {
+    /// Lua's meter must be on, except at level 9.
+    pub fn new(rules: Rules) -> mlua::Result<Interpreter> {
         let lua = Lua::new_with(StdLib::STRING | StdLib::TABLE | StdLib::MATH, LuaOptions::new())?;
         lua.gc_stop();
         let context = Rc::new(Context::default());
@@ -105,11 +113,14 @@ impl Interpreter {
         let payer = Rc::clone(&context);
         let pay = lua
             .create_function(move |_, steps: f64| Ok(payer.budget.spend(steps as usize).is_ok()))?;
-        let (more, long) = if is_metered { (METERED, f64::INFINITY) } else { ("", LONG as f64) };
-        let given =
-            (natives, pay, lua.create_function(locate)?, BYTES_A_STEP, FEW, HOOK_PERIOD, long);
-        let sandbox = [SANDBOX, more, "return run"].concat();
-        let entry = lua.load(sandbox).set_name("=sandbox").call(given)?;
+        let (sandbox, long) = match rules {
+            Rules::Ninth => (SANDBOX.to_owned(), LONG as f64),
+            Rules::Tenth => ([SANDBOX, METERED].concat(), f64::INFINITY),
+            Rules::Eleventh => ([SANDBOX, METERED, SHORTCUTS].concat(), f64::INFINITY),
+        };
+        let (locate, attach) = (lua.create_function(locate)?, lua::attacher(&lua)?);
+        let given = (natives, pay, locate, BYTES_A_STEP, FEW, HOOK_PERIOD, long, attach);
+        let entry = lua.load(sandbox + "return run").set_name("=sandbox").call(given)?;
         let payer = Rc::clone(&context);
         lua.set_global_hook(
             HookTriggers::new().every_nth_instruction(HOOK_PERIOD),
@@ -119,12 +130,13 @@ impl Interpreter {
             },
         )?;
         Ok(Interpreter {
+            runner: (rules == Rules::Eleventh).then(|| Runner::new(&lua, &entry)).transpose()?,
             entry,
             compiled: BTreeMap::new(),
             sources: 0,
             context,
             kept: lua.used_memory(),
-            is_metered,
+            rules,
             lua,
         })
     }
@@ -142,6 +154,7 @@ impl Interpreter {
         if self.lua.used_memory() < 2 * self.kept + GARBAGE {
             return self.sources <= MAX_KEPT;
         }
+        self.runner.iter_mut().for_each(Runner::rewind);
         let collected = self.lua.gc_collect();
         self.lua.gc_stop();
         self.kept = self.lua.used_memory();
@@ -152,11 +165,14 @@ impl Interpreter {
         self.compile(script, false).map(drop)
     }
 
-    fn compile(&mut self, program: Program, is_library: bool) -> Result<Function, String> {
-        let cached = self.compiled.get(&(program.sha, is_library));
-        let cached = cached.filter(|(source, _)| source == program.source);
-        if let Some(function) = cached.and_then(|(_, key)| self.lua.registry_value(key).ok()) {
-            return Ok(function);
+    fn compile(&mut self, program: Program, is_library: bool) -> Result<Rc<RegistryKey>, String> {
+        if let Some((source, key)) = self.compiled.get_mut(&(program.sha, is_library)) {
+            if !Arc::ptr_eq(source, program.source) && source == program.source {
+                *source = Arc::clone(program.source); // saves comparing the texts next time
+            }
+            if Arc::ptr_eq(source, program.source) {
+                return Ok(Rc::clone(key));
+            }
         }
         let (name, kind) = if is_library {
             ("@user_function", "function")
@@ -164,13 +180,16 @@ impl Interpreter {
             ("@user_script", "script (new function)")
         };
         let code = header::split(program.source).1;
-        let function = compiler::compile(&self.lua, code, name, self.budget())
+        let register =
+            |function| self.lua.create_registry_value(function).or(Err("stack overflow".into()));
+        let key = compiler::compile(&self.lua, code, name, self.budget())
+            .and_then(register)
+            .map(Rc::new)
             .map_err(|message| format!("ERR Error compiling {kind}: {message}"))?;
-        if let Ok(key) = self.lua.create_registry_value(&function) {
-            self.compiled.insert((program.sha, is_library), (program.source.to_vec(), key));
-            self.sources += program.source.len();
-        }
-        Ok(function)
+        self.compiled
+            .insert((program.sha, is_library), (Arc::clone(program.source), Rc::clone(&key)));
+        self.sources += program.source.len();
+        Ok(key)
     }
 
     /// Returns whether the program succeeded, and its result or the report of its error. A new
@@ -188,7 +207,7 @@ impl Interpreter {
         paid.or(Err("ERR Error compiling function: the source is too large"))?;
         let chunk = self.compile(library, true)?;
         *self.context.settings() = Settings::default();
-        let text = match self.enter((chunk, library.source.len(), true)) {
+        let text = match self.enter((&*chunk, library.source.len(), true)) {
             Ok((true, _)) => return Ok(std::mem::take(&mut self.context.settings().definitions)),
             Ok((false, report)) => String::from_utf8_lossy(&read_report(&report).0).into_owned(),
             Err(_) => "ERR FUNCTION LOAD timeout".to_owned(),
@@ -199,7 +218,7 @@ impl Interpreter {
     /// Appends the reply, or else a part of it and returns why the rest is missing.
     pub fn run(&mut self, run: Run, host: &mut dyn Host, reply: &mut Vec<u8>) -> Result<(), Ended> {
         let chunk = self.compile(run.program, run.function.is_some()).map_err(Ended::Invalid)?;
-        self.answer(chunk, run, host, reply).map_err(|failure| match failure {
+        self.answer(&chunk, run, host, reply).map_err(|failure| match failure {
             _ if self.budget().lacks_memory() => Ended::Memory,
             _ if self.budget().is_exhausted() => Ended::Steps,
             Failure::Reply(text) => Ended::Nesting(String::from_utf8_lossy(&text).into_owned()),
@@ -208,30 +227,44 @@ impl Interpreter {
     }
 
     fn answer(
-        &self,
-        chunk: Function,
+        &mut self,
+        chunk: &RegistryKey,
         run: Run,
         host: &mut dyn Host,
         reply: &mut Vec<u8>,
     ) -> Outcome {
         *self.context.settings() = Settings { random: run.seed, ..Settings::default() };
-        let (keys, arguments) = (self.list(run.keys)?, self.list(run.arguments)?);
-        let mut commands = redis::Commands::new(host);
-        let (succeeded, result) = self.lua.scope(|scope| {
-            let host = scope.create_function_mut(
-                |lua, (request, count, values): (u8, usize, MultiValue)| {
-                    self.context
-                        .call(lua, "call", count, values, |call| commands.ask(call, request))
-                },
-            )?;
-            let (size, name) = (run.program.source.len(), run.function);
-            Ok(self.enter((chunk, size, name.is_some(), name, keys, arguments, host)))
-        })??;
+        let context @ Context { budget, .. } = &*self.context;
+        let mut calls = Calls { context, commands: redis::Commands::new(host) };
+        let report = if let Some((runner, bytes)) = self.runner.as_mut().zip(budget.bytes()) {
+            lua::switch(true); // compiling must not count
+            budget.spend(HOOK_PERIOD as usize)?;
+            let ended =
+                runner.run(bytes, &mut calls, |stack| shortcuts::push_run(stack, chunk, &run));
+            budget.spend(0)?;
+            let (succeeded, result) = ended.ok_or("stack overflow")?;
+            if succeeded {
+                return replies::write_returned(result, context.settings().is_resp3, budget, reply);
+            }
+            result.value()?
+        } else {
+            let (keys, arguments) = (self.list(run.keys)?, self.list(run.arguments)?);
+            let (succeeded, result) = self.lua.scope(|scope| {
+                let host = scope.create_function_mut(|lua, request| calls.request(lua, request))?;
+                let (size, name) = (run.program.source.len(), run.function);
+                Ok(self.enter((chunk, size, name.is_some(), name, keys, arguments, host)))
+            })??;
+            if succeeded {
+                return replies::write(&result, context.settings().is_resp3, budget, reply);
+            }
+            result
+        };
+        self.write_error(&report, run, reply)
+    }
+
+    fn write_error(&self, report: &Value, run: Run, reply: &mut Vec<u8>) -> Outcome {
         let settings = self.context.settings();
-        if succeeded {
-            return replies::write(&result, settings.is_resp3, self.budget(), reply);
-        }
-        let (mut text, place) = read_report(&result);
+        let (mut text, place) = read_report(report);
         if let Some(place) = place {
             let function = run.function.and_then(|name| settings.definitions.get(name));
             let name = function.map_or(&run.program.sha[..], |function| function.name.as_bytes());
@@ -239,7 +272,7 @@ impl Interpreter {
         }
         self.budget().spend_bytes(text.len())?;
         let names = |limit: &&str| text.windows(limit.len()).any(|part| part == limit.as_bytes());
-        if self.is_metered && OWN_LIMITS.iter().any(names) {
+        if self.rules != Rules::Ninth && OWN_LIMITS.iter().any(names) {
             return Err(Failure::Reply(text));
         }
         replies::put_line(b'-', &text, reply);

@@ -10,6 +10,7 @@
 //! - `interpreter`: the Lua state; `sandbox/*.lua`: all that scripts see of it;
 //! - `native`: functions in Rust that scripts call, namely those of `redis`, `registration`,
 //!   `strings` with `patterns`, `numbers`, `json`, `msgpack` and `structs`;
+//! - `shortcuts`: the commonest calls without mlua, from level 11 on;
 //! - `replies`: RESP to Lua and back; `words`: a command for the host.
 
 mod budget;
@@ -26,6 +27,7 @@ mod patterns;
 mod redis;
 mod registration;
 mod replies;
+mod shortcuts;
 mod strings;
 mod structs;
 #[cfg(test)]
@@ -34,6 +36,7 @@ mod words;
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 pub use budget::{Budget, Exhausted, MAX_STEPS};
 pub use compiler::price as price_of_compiling;
@@ -76,7 +79,7 @@ pub struct Program<'a> {
     /// The [`sha`] of the source.
     pub sha: Sha,
     /// The source, with its header.
-    pub source: &'a [u8],
+    pub source: &'a Arc<[u8]>,
 }
 
 /// The input of one run.
@@ -160,10 +163,10 @@ impl Engine {
     }
 
     fn with<T>(&self, budget: &Budget, act: impl FnOnce(&mut Interpreter) -> T) -> T {
-        let is_metered = budget.bytes().is_some();
-        let kept = self.0.take().filter(|kept| kept.is_metered == is_metered); // a panic drops it
+        let (rules, is_metered) = (budget.rules(), budget.bytes().is_some());
+        let kept = self.0.take().filter(|kept| kept.rules == rules); // a panic drops it
         lua::switch(is_metered);
-        let new = || Box::new(Interpreter::new(is_metered).expect("the sandbox is valid Lua"));
+        let new = || Box::new(Interpreter::new(rules).expect("the sandbox is valid Lua"));
         let mut interpreter = kept.unwrap_or_else(new);
         lua::switch(is_metered); // making it must not count
         interpreter.budget().adopt(budget);

@@ -1,10 +1,12 @@
 //! The library `cmsgpack`: MessagePack without its binary and extension types.
 
+use lua::{Scalar, Stack};
 use mlua::{Table, Value};
 
-use super::budget::VALUE;
+use super::budget::{Budget, VALUE};
 use super::native::{Call, Library, MAX_DEPTH, Outcome, fields, number_of, shape};
 use super::numbers::{canonical, truncate};
+use super::shortcuts;
 
 pub const CMSGPACK: Library = &[
     ("pack", pack),
@@ -148,22 +150,65 @@ fn take_number(marker: u8, rest: &mut &[u8]) -> Outcome<f64> {
     })
 }
 
-fn take_value(call: &Call, rest: &mut &[u8], depth: usize) -> Outcome<Value> {
-    call.budget.spend(VALUE)?;
+/// The beginning of a value.
+enum Head<'a> {
+    Scalar(Scalar<'a>),
+    /// The marker of the short form, and the length.
+    Table(u8, u64),
+}
+
+fn take_head<'a>(rest: &mut &'a [u8]) -> Outcome<Head<'a>> {
     let marker = take(rest, 1)?[0];
     let (kind, length) = match marker {
-        NIL => return Ok(Value::Nil),
-        FALSE | TRUE => return Ok(Value::Boolean(marker == TRUE)),
+        NIL => return Ok(Head::Scalar(Scalar::Nil)),
+        FALSE | TRUE => return Ok(Head::Scalar(Scalar::Boolean(marker == TRUE))),
         SHORT_MAP..SHORT_STRING => (marker & 0xf0, u64::from(marker & 15)),
         SHORT_STRING..NIL => (SHORT_STRING, u64::from(marker - SHORT_STRING)),
         STRING_8..ARRAY_16 => (SHORT_STRING, take_unsigned(rest, 1 << (marker - STRING_8))?),
         ARRAY_16..MAP_16 => (SHORT_ARRAY, take_unsigned(rest, 2 << (marker - ARRAY_16))?),
         MAP_16..SHORT_NEGATIVE => (SHORT_MAP, take_unsigned(rest, 2 << (marker - MAP_16))?),
-        _ => return take_number(marker, rest).map(canonical).map(Value::Number),
+        _ => return Ok(Head::Scalar(Scalar::Number(canonical(take_number(marker, rest)?)))),
     };
-    if kind == SHORT_STRING {
-        return call.new_string(take(rest, length)?);
+    Ok(match kind {
+        SHORT_STRING => Head::Scalar(Scalar::String(take(rest, length)?)),
+        _ => Head::Table(kind, length),
+    })
+}
+
+/// `cmsgpack.unpack`, if the values fit on the stack and all keys are strings.
+pub fn shortcut(stack: &mut Stack, budget: &Budget) -> Option<()> {
+    let Scalar::String(mut rest) = stack.arguments().next()?? else { return None };
+    while !rest.is_empty() {
+        push_value(stack, budget, &mut rest)?;
     }
+    Some(())
+}
+
+fn push_value(stack: &mut Stack, budget: &Budget, rest: &mut &[u8]) -> Option<()> {
+    let (kind, length) = match take_head(rest).ok()? {
+        Head::Scalar(scalar) => return shortcuts::push(stack, budget, scalar),
+        Head::Table(kind, length) => (kind, length),
+    };
+    // Reserving memory would change the length of a list with nils, and the order of `pairs`.
+    shortcuts::push_table(stack, budget, 0, 0)?;
+    (1..=length as usize).try_for_each(|index| {
+        push_value(stack, budget, rest)?;
+        match kind {
+            SHORT_ARRAY => stack.set_element(index),
+            _ => push_value(stack, budget, rest).and_then(|()| stack.set_field()),
+        }
+    })
+}
+
+fn take_value(call: &Call, rest: &mut &[u8], depth: usize) -> Outcome<Value> {
+    call.budget.spend(VALUE)?;
+    let (kind, length) = match take_head(rest)? {
+        Head::Scalar(Scalar::Nil) => return Ok(Value::Nil),
+        Head::Scalar(Scalar::Boolean(yes)) => return Ok(Value::Boolean(yes)),
+        Head::Scalar(Scalar::Number(number)) => return Ok(Value::Number(number)),
+        Head::Scalar(Scalar::String(string)) => return call.new_string(string),
+        Head::Table(kind, length) => (kind, length),
+    };
     if depth == MAX_DEPTH {
         return Err("Too many nested tables in input.".into());
     }

@@ -22,7 +22,7 @@ pub const FEW: usize = 40;
 pub const MAX_DEPTH: usize = 200;
 
 /// The price of a call.
-const CALL: usize = 30;
+pub const CALL: usize = 30;
 
 /// Functions by their names.
 pub type Library = &'static [(&'static str, fn(&mut Call) -> Outcome)];
@@ -271,10 +271,7 @@ impl Call<'_> {
 
     /// Appends bytes to a string that is being made.
     pub fn append(&self, out: &mut Vec<u8>, bytes: &[u8]) -> Outcome {
-        self.budget.spend_bytes(bytes.len())?;
-        self.budget.hold(out.len() + bytes.len())?;
-        out.extend_from_slice(bytes);
-        Ok(())
+        Ok(self.budget.append(out, bytes)?)
     }
 }
 

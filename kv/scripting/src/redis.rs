@@ -1,9 +1,10 @@
 //! The library `redis`.
 
+use lua::{Scalar, Stack};
 use mlua::Value;
 
 use super::native::{Call, Failure, Library, Outcome, number_of};
-use super::{Host, Words, numbers, replies, sha};
+use super::{Budget, Host, Words, numbers, replies, sha};
 
 pub const REDIS: Library = &[
     ("sha1hex", sha1hex),
@@ -29,11 +30,18 @@ pub struct Commands<'a> {
     host: &'a mut dyn Host,
     words: Words,
     reply: Vec<u8>,
+    /// Whether the shortcut has executed the command, so that only the reply is left to convert.
+    is_executed: bool,
 }
 
 impl<'a> Commands<'a> {
     pub fn new(host: &'a mut dyn Host) -> Commands<'a> {
-        Commands { host, words: Words::with_capacity(USUAL), reply: Vec::with_capacity(USUAL) }
+        Commands {
+            host,
+            words: Words::with_capacity(USUAL),
+            reply: Vec::with_capacity(USUAL),
+            is_executed: false,
+        }
     }
 
     /// `redis.call`, `redis.pcall` and `redis.acl_check_cmd`.
@@ -51,11 +59,53 @@ impl<'a> Commands<'a> {
         }
     }
 
-    fn execute(&mut self, call: &mut Call) -> Outcome<Value> {
-        call.budget.spend(COMMAND)?;
-        self.take_words(call)?;
+    /// Comes before each `redis.call` and `redis.pcall`, from level 11 on.
+    pub fn shortcut(
+        &mut self,
+        stack: &mut Stack,
+        budget: &Budget,
+        is_resp3: bool,
+        is_discarded: bool,
+    ) -> Option<()> {
+        self.is_executed = false;
+        if stack.arguments().len() == 0 {
+            return None;
+        }
+        budget.spend(COMMAND).ok()?;
+        self.words.clear();
+        for argument in stack.arguments() {
+            match argument? {
+                Scalar::String(word) => budget.append(&mut self.words.bytes, word).ok()?,
+                Scalar::Number(number) => self.append_number(number, budget).ok()?,
+                _ => return None,
+            }
+            self.words.cut();
+        }
+        self.send(budget).ok()?;
+        self.is_executed = true;
+        match self.reply[..] {
+            _ if is_resp3 => None,
+            [b'+' | b':' | b'$', ..] if is_discarded => budget.spend_bytes(self.reply.len()).ok(),
+            _ => replies::push(stack, budget, &mut &self.reply[..]),
+        }
+    }
+
+    fn append_number(&mut self, number: f64, budget: &Budget) -> Outcome {
+        self.words.bytes.extend(numbers::print(number, numbers::EXACT, budget)?.as_bytes());
+        Ok(())
+    }
+
+    fn send(&mut self, budget: &Budget) -> Outcome {
         self.reply.clear();
-        self.host.call(&self.words, call.budget, &mut self.reply)?;
+        Ok(self.host.call(&self.words, budget, &mut self.reply)?)
+    }
+
+    fn execute(&mut self, call: &mut Call) -> Outcome<Value> {
+        if !self.is_executed {
+            call.budget.spend(COMMAND)?;
+            self.take_words(call)?;
+            self.send(call.budget)?;
+        }
         if self.reply.starts_with(b"-") {
             return Err(Failure::Reply(error_text(&self.reply)));
         }
@@ -69,9 +119,7 @@ impl<'a> Commands<'a> {
         for at in 0..call.count {
             let value = call.lend(at)?;
             if let Some(number) = number_of(&value) {
-                self.words
-                    .bytes
-                    .extend(numbers::print(number, numbers::EXACT, call.budget)?.bytes());
+                self.append_number(number, call.budget)?;
             } else {
                 let wrong = || {
                     Failure::reply("Lua redis lib command arguments must be strings or integers")

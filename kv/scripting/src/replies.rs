@@ -2,11 +2,12 @@
 //! the two nils of RESP2, and `&` for an array of pairs; a script sees them in the protocol that it
 //! has chosen.
 
+use lua::{Returned, Scalar, Stack};
 use mlua::{IntoLua, Lua, Table, Value};
 
 use super::budget::{Budget, VALUE};
 use super::native::{Call, MAX_DEPTH, Outcome, fields, number_of, shape};
-use super::numbers;
+use super::{numbers, shortcuts};
 
 const UNREADABLE: &str = "the reply of the command is not RESP";
 
@@ -37,10 +38,8 @@ pub fn put_line(kind: u8, text: &[u8], out: &mut Vec<u8>) {
 /// Takes a reply of the host from the front of `rest`.
 pub fn read(call: &Call, rest: &mut &[u8]) -> Outcome<Value> {
     call.budget.spend(VALUE)?;
-    let line = rest.iter().position(|byte| *byte == b'\n').and_then(|end| rest.split_off(..=end));
-    let Some([kind, text @ .., _, _]) = line else { return Err(UNREADABLE.into()) };
-    let number =
-        || str::from_utf8(text).ok().and_then(|text| text.parse::<f64>().ok()).ok_or(UNREADABLE);
+    let (kind, text) = take_line(rest).ok_or(UNREADABLE)?;
+    let number = || parse(text).ok_or(UNREADABLE);
     let tag = |tag, value: Value| Ok(tagged(call.lua, tag, value)?);
     match (kind, call.settings.is_resp3) {
         (b'$' | b'*', true) if text == b"-1" => Ok(Value::Nil),
@@ -93,13 +92,55 @@ pub fn read(call: &Call, rest: &mut &[u8]) -> Outcome<Value> {
         }
         (b'*' | b'%' | b'~' | b'&' | b'^', _) => {
             let table = call.new_table()?;
-            for index in 1..=number()? as usize * if matches!(kind, b'%' | b'&') { 2 } else { 1 } {
+            for index in 1..=flat_length(*kind, number()?) {
                 table.raw_seti(index, read(call, rest)?)?;
             }
             Ok(Value::Table(table))
         }
         _ => Err(UNREADABLE.into()),
     }
+}
+
+/// Like [`read`], for the usual replies in RESP2. Declines all others, and errors.
+pub fn push(stack: &mut Stack, budget: &Budget, rest: &mut &[u8]) -> Option<()> {
+    let scalar = match take_line(rest)? {
+        (b'$' | b'*', b"-1") => Scalar::Boolean(false),
+        (b'$', length) => Scalar::String(take_body(rest, parse(length)?).ok()?),
+        (b':', digits) => Scalar::Number(parse(digits)?),
+        (b',', digits) => Scalar::String(digits),
+        (b'+', status) => {
+            shortcuts::push_table(stack, budget, 0, 1)?;
+            stack.push(Scalar::String(b"ok"))?;
+            shortcuts::push(stack, budget, Scalar::String(status))?;
+            return stack.set_field();
+        }
+        (kind @ (b'*' | b'%' | b'~' | b'&' | b'^'), count) => {
+            let length = flat_length(*kind, parse(count)?);
+            shortcuts::push_table(stack, budget, length, 0)?;
+            return (1..=length).try_for_each(|index| {
+                push(stack, budget, rest)?;
+                stack.set_element(index)
+            });
+        }
+        _ => return None,
+    };
+    shortcuts::push(stack, budget, scalar)
+}
+
+/// Returns the number of elements that a collection has in RESP2.
+fn flat_length(kind: u8, count: f64) -> usize {
+    count as usize * if matches!(kind, b'%' | b'&') { 2 } else { 1 }
+}
+
+/// Returns the first byte of a line, and its text.
+fn take_line<'a>(rest: &mut &'a [u8]) -> Option<(&'a u8, &'a [u8])> {
+    let end = rest.iter().position(|byte| *byte == b'\n')?;
+    let [kind, text @ .., _, _] = rest.split_off(..=end)? else { return None };
+    Some((kind, text))
+}
+
+fn parse(number: &[u8]) -> Option<f64> {
+    str::from_utf8(number).ok()?.parse().ok()
 }
 
 fn take_body<'a>(rest: &mut &'a [u8], length: f64) -> Outcome<&'a [u8]> {
@@ -111,6 +152,16 @@ pub fn write(value: &Value, is_resp3: bool, budget: &Budget, out: &mut Vec<u8>) 
     Writer { is_resp3, budget, begin: out.len(), out }.value(value, 0)
 }
 
+/// Like [`write()`], for a result that is still on Lua's stack.
+pub fn write_returned(
+    value: Returned,
+    is_resp3: bool,
+    budget: &Budget,
+    out: &mut Vec<u8>,
+) -> Outcome {
+    Writer { is_resp3, budget, begin: out.len(), out }.returned(value, 0)
+}
+
 struct Writer<'a> {
     is_resp3: bool,
     budget: &'a Budget,
@@ -120,6 +171,25 @@ struct Writer<'a> {
 }
 
 impl Writer<'_> {
+    fn returned(&mut self, mut value: Returned, depth: usize) -> Outcome {
+        match value.scalar() {
+            Some(Scalar::Nil) => self.value(&Value::Nil, depth),
+            Some(Scalar::Boolean(yes)) => self.value(&Value::Boolean(yes), depth),
+            Some(Scalar::Number(number)) => self.value(&Value::Number(number), depth),
+            Some(Scalar::String(string)) => self.bulk(b'$', b"", string),
+            None => {
+                let Some(count) = value.list_length() else {
+                    return self.value(&value.value()?, depth);
+                };
+                self.budget.spend(count)?;
+                self.header(b'*', count)?;
+                (1..=count).try_for_each(|index| {
+                    self.returned(value.element(index).ok_or("stack overflow")?, depth + 1)
+                })
+            }
+        }
+    }
+
     fn value(&mut self, value: &Value, depth: usize) -> Outcome {
         match value {
             Value::String(string) => self.bulk(b'$', b"", &string.as_bytes()),

@@ -1,6 +1,7 @@
 //! No script can make nodes differ, crash or hang.
 
 mod metered;
+mod shortcuts;
 
 use super::*;
 
@@ -26,7 +27,7 @@ fn run_on(
     arguments: &[&[u8]],
     budget: &Budget,
 ) -> (String, usize, u32) {
-    let program = Program { sha: sha(source.as_bytes()), source: source.as_bytes() };
+    let program = Program { sha: sha(source.as_bytes()), source: &source.as_bytes().into() };
     let run = Run { program, function: None, keys: &[b"key"], arguments, seed: 1 };
     let (mut host, mut reply) = (Echo(0), Vec::new());
     let told = match engine.run(run, &mut host, budget, &mut reply) {
@@ -61,10 +62,11 @@ fn check_on(lines: &str, budget: fn() -> Budget) {
     }
 }
 
-/// Checks such lines at both levels.
+/// Checks such lines at all levels.
 fn check(lines: &str) {
     check_on(lines, || Budget::new(MAX_STEPS));
     check_on(lines, || Budget::metered(MAX_STEPS, 64 << 20));
+    check_on(lines, || Budget::with_shortcuts(MAX_STEPS, 64 << 20));
 }
 
 #[test]
@@ -108,6 +110,7 @@ fn neither_addresses_nor_garbage_show() {
     let depth = "local n = 0 local function f() n = n + 1 f() end pcall(f) return n";
     check_on(&format!("{depth} => :16376"), || Budget::new(MAX_STEPS));
     check_on(&format!("{depth} => :16378"), || Budget::metered(MAX_STEPS, 64 << 20));
+    check_on(&format!("{depth} => :16378"), || Budget::with_shortcuts(MAX_STEPS, 64 << 20));
 }
 
 #[test]

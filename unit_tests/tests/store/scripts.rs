@@ -153,3 +153,24 @@ fn a_store_with_scripts_can_be_shared_between_threads() {
         std::thread::scope(|scope| scope.spawn(|| ask(&store, "eval_ro|return 1|0")).join());
     assert_eq!(reply.unwrap(), ":1");
 }
+
+/// Returns a random number whose seed includes the steps of a script that needs a deep stack.
+fn drawn_after_a_script(level: Level) -> String {
+    let deep = "eval|local function f(n) return n > 0 and f(math.floor(n - 1)) end \
+        return f(200) or redis.call('incr', 'n')|0";
+    let both = transaction(&[deep, "eval|return math.random(1e9)|0"]);
+    apply(&mut upgraded_to(level, Store::new()), 2, &both)
+}
+
+#[test]
+fn at_level_10_a_script_takes_the_steps_that_it_always_did() {
+    assert_eq!(drawn_after_a_script(Level::TENTH), "*2 :1 :431243668");
+}
+
+#[test]
+fn a_local_read_does_not_change_the_steps_of_a_later_script() {
+    // Each thread has its own Lua state.
+    let after_restart = std::thread::spawn(|| drawn_after_a_script(Level::NEWEST)).join().unwrap();
+    assert_eq!(ask(&upgraded(Store::new()), "eval_ro|return unpack({1}, 1, 3000)|0"), ":1");
+    assert_eq!(drawn_after_a_script(Level::NEWEST), after_restart);
+}

@@ -1,24 +1,30 @@
-//! The rules of level 10.
+//! The rules that hold from level 10 on.
 
 use super::*;
 
-const MEMORY: usize = 4 << 20;
+pub const MEMORY: usize = 4 << 20;
 
-fn small() -> Budget {
+type Level = fn(u32, usize) -> Budget;
+
+pub fn small() -> Budget {
     Budget::metered(1 << 26, MEMORY)
+}
+
+fn check_metered(lines: &str) {
+    check_on(lines, small);
+    check_on(lines, shortcuts::eleventh);
 }
 
 #[test]
 #[ignore = "slow"]
 fn what_redis_allows_is_allowed() {
-    check_on(
+    check_metered(
         "return _G.KEYS[1] .. #_G['ARGV'] => $4 key0
         return _G.OTHER => nonexistent
         local t = {} for i = 1, 5000 do table.insert(t, 1, i) end return t[1] => :5000
         local t, pad = {}, ('x'):rep(1000) for i = 1001, 2500 do t[#t + 1] = pad .. i .. pad end return #t => :1500
         local sum = 0 for i = 1, 1e6 do sum = sum + i % 2 end return sum => :500000
         return 'a' .. setmetatable({}, {__concat = type}) => $6 string",
-        small,
     );
     check_on("return _G.KEYS => nonexistent\n'a' => Invalid", || Budget::new(MAX_STEPS));
     let joins = "return 'a' .. setmetatable({}, {__concat = type}) => __concat";
@@ -28,14 +34,13 @@ fn what_redis_allows_is_allowed() {
 /// The results are those of Redis on x86-64.
 #[test]
 fn numbers_are_the_same_on_all_processors() {
-    check_on(
+    check_metered(
         "return (1766000000 * 1103515245 + 12345) % 2147483647 => :877503744
         local a = 1766000000 return (a * 1103515245 + 12345) % 2147483647 => :877503744
         local a = 1766000000123 return tostring(a % (1000 / 3)) .. '.' => $4 123.
         return ('%x %u %d %d'):format(-1, 2^63, 2^63, 0 / 0) => $78 ffffffffffffffff 9223372036854775808 -9223372036854775808 -9223372036854775808
         return ('%x'):format(2^64) => $1 0
         return {('%c.'):format(2^40 + 65), string.char(1e30):byte()} => *2 $1 . :0",
-        small,
     );
 }
 
@@ -52,6 +57,9 @@ fn no_way_of_taking_memory_passes_the_limit() {
         "t[#t + 1] = 1",
         "t[-#t - i] = 1",
         "t = {t}",
+        "table.insert(t, i)",
+        "tostring(i)",
+        "cmsgpack.unpack('\\145\\144')",
         "local u = t t = function() return u end",
         "t[#t + 1] = s .. i",
         "s = s .. s .. s .. s .. s .. s .. s .. s",
@@ -72,7 +80,7 @@ fn no_way_of_taking_memory_passes_the_limit() {
         "local function f(...) f(...) end f(unpack({}, 1, 7000))",
     ];
     let start = "local s, t = ('x'):rep(4000), {} for i = 1, math.huge do";
-    check_on(&ways.map(|way| format!("{start} {way} end => Memory")).join("\n"), small);
+    check_metered(&ways.map(|way| format!("{start} {way} end => Memory")).join("\n"));
 }
 
 /// Each takes time by the size of its operands in a single instruction.
@@ -90,15 +98,17 @@ fn work_inside_lua_is_paid_for() {
         ),
     ] {
         let script = format!("{setup} while true do redis.call(':1\\r\\n') {work} end");
-        let budget = Budget::metered(1 << 25, MEMORY);
-        let (ended, rounds, _) = run_on(&Engine::default(), &script, &[], &budget);
-        assert!(ended == "Steps" && (1..10_000).contains(&rounds), "{work}: {ended}, {rounds}");
+        for level in [Budget::metered, Budget::with_shortcuts] {
+            let budget = level(1 << 25, MEMORY);
+            let (ended, rounds, _) = run_on(&Engine::default(), &script, &[], &budget);
+            assert!(ended == "Steps" && (1..10_000).contains(&rounds), "{work}: {ended}, {rounds}");
+        }
     }
 }
 
 /// Returns the least memory with which a script gets to its end.
-fn needed_memory(script: &str, engine: &dyn Fn() -> Engine) -> usize {
-    let ends = |bytes| run_on(&engine(), script, &[], &Budget::metered(MAX_STEPS, bytes)).0;
+fn needed_memory(script: &str, level: Level, engine: &dyn Fn() -> Engine) -> usize {
+    let ends = |bytes| run_on(&engine(), script, &[], &level(MAX_STEPS, bytes)).0;
     let (mut lacking, mut enough) = (0, 1 << 18);
     while lacking + 1 < enough {
         let middle = usize::midpoint(lacking, enough);
@@ -111,6 +121,19 @@ fn needed_memory(script: &str, engine: &dyn Fn() -> Engine) -> usize {
 #[test]
 #[ignore = "slow"]
 fn memory_and_steps_do_not_depend_on_earlier_runs() {
+    assert_eq!(
+        costs(Budget::metered),
+        [(816, 617), (83_360, 77_174), (14_567, 31_426), (15_728, 3_143), (19_352, 28_935)]
+    );
+    assert_eq!(
+        costs(Budget::with_shortcuts),
+        [(1, 513), (82_490, 76_170), (13_431, 31_874), (13_984, 2_905), (18_216, 28_783)]
+    );
+}
+
+/// Returns the memory and the steps of some scripts, in which a new and a used engine must agree.
+fn costs(level: Level) -> [(usize, u32); 5] {
+    let small = || level(1 << 26, MEMORY);
     let scripts = [
         "return 1",
         "local t = {} for i = 1, 200 do t['k' .. i] = tostring({}) end return cjson.decode(cjson.encode(t)).k1",
@@ -125,21 +148,17 @@ fn memory_and_steps_do_not_depend_on_earlier_runs() {
         }
         engine
     };
-    let costs = scripts.map(|script| {
-        let bytes = needed_memory(script, &Engine::default);
-        assert_eq!(bytes, needed_memory(script, &used), "{script}");
+    scripts.map(|script| {
+        let bytes = needed_memory(script, level, &Engine::default);
+        assert_eq!(bytes, needed_memory(script, level, &used), "{script}");
         let outcome = run_on(&Engine::default(), script, &[], &small());
         assert_eq!(outcome, run_on(&used(), script, &[], &small()), "{script}");
         (bytes, small().left() - outcome.2)
-    });
-    assert_eq!(
-        costs,
-        [(816, 617), (83_360, 77_174), (14_567, 31_426), (15_728, 3_143), (19_352, 28_935)]
-    );
+    })
 }
 
 /// Scripts like those of job queues.
-const QUEUES: [&str; 5] = [
+pub const QUEUES: [&str; 5] = [
     "",
     "local t = {} for i, word in ipairs(ARGV) do table.insert(t, word:sub(2, 9)) t[word] = word:len() end
     for key in pairs(t) do tostring(key):byte(1) end return {unpack(t)}",

@@ -5,7 +5,7 @@ mod budgets;
 pub mod functions;
 pub mod host;
 
-use scripting::{Budget, Engine, Flags, Run, Sha};
+use scripting::{Engine, Flags, Run, Sha};
 
 use crate::commands::keys::is_flush_mode;
 use crate::commands::row::Price::Forbidden;
@@ -203,7 +203,7 @@ fn keep(store: &mut Store, text: &[u8], is_loaded: bool) -> Result<Source> {
     if store.state.scripts.cache.get(&source.sha).is_none() {
         scripting::script_flags(text)?;
         store.view().pay(scripting::price_of_compiling(text))?;
-        let rules = if store.is_metered() { Budget::metered(0, 0) } else { Budget::new(0) };
+        let rules = budgets::metered(store, 0).unwrap_or_default();
         ENGINE.with(|engine| engine.check(source.program(), &rules))?;
     }
     store.state.scripts.cache.insert(source.clone(), is_loaded, store.state.revision);

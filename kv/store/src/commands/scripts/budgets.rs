@@ -1,7 +1,9 @@
 //! What a run of Lua may take, and how it ends if that is not enough.
 
+use messages::Level;
 use scripting::{Budget, Ended, MAX_STEPS};
 
+use crate::keyspace::store::Store;
 use crate::keyspace::view::View;
 use crate::protocol::error::{Error, Result};
 
@@ -16,9 +18,9 @@ pub struct Grant {
 impl Grant {
     pub fn new(view: View, is_write: bool) -> Result<Grant> {
         let store = view.store;
-        let budget = match store.is_metered() {
-            true => Budget::metered(view.steps_left() as u32, store.state.limits.scratch),
-            false => store.request.allowance.grant(is_write)?,
+        let budget = match metered(store, view.steps_left() as u32) {
+            Some(budget) => budget,
+            None => store.request.allowance.grant(is_write)?,
         };
         Ok(Grant { end: store.meter().steps() + budget.left() as usize, budget, is_write })
     }
@@ -37,6 +39,13 @@ impl Grant {
             false => view.store.request.allowance.settle(self.is_write, &self.budget),
         }
     }
+}
+
+/// Returns a budget by the rules of the store's level; `None` at level 9.
+pub fn metered(store: &Store, steps: u32) -> Option<Budget> {
+    let has_shortcuts = store.state.level >= Level::ELEVENTH;
+    let budget = if has_shortcuts { Budget::with_shortcuts } else { Budget::metered };
+    store.is_metered().then(|| budget(steps, store.state.limits.scratch))
 }
 
 /// Returns the error for a run that did not get to its end.

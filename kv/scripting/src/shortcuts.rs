@@ -1,0 +1,70 @@
+//! The calls between Lua and Rust that bypass mlua, from level 11 on. A shortcut raises no errors:
+//! it declines, and then the function that it stands in for runs.
+
+use lua::{Callee, Request, Scalar, Stack};
+use mlua::{Lua, MultiValue, RegistryKey};
+
+use super::budget::{Budget, VALUE};
+use super::native::{CALL, Context};
+use super::redis::Commands;
+use super::{Run, msgpack};
+
+// As `sandbox/shortcuts.lua` numbers them.
+const COMMAND: i32 = 1;
+const UNPACK: i32 = 2;
+
+/// Maximum number of elements that get their memory before they are paid for.
+const MAX_RESERVED: usize = 1024;
+
+/// What one run calls.
+pub struct Calls<'a> {
+    pub context: &'a Context,
+    pub commands: Commands<'a>,
+}
+
+impl Callee for Calls<'_> {
+    fn shortcut(&mut self, number: i32, stack: &mut Stack, is_discarded: bool) -> Option<()> {
+        let budget = &self.context.budget;
+        budget.spend(CALL).ok()?;
+        match number {
+            COMMAND => {
+                let is_resp3 = self.context.settings().is_resp3;
+                self.commands.shortcut(stack, budget, is_resp3, is_discarded)
+            }
+            UNPACK => msgpack::shortcut(stack, budget),
+            _ => None,
+        }
+    }
+
+    fn request(&mut self, lua: &Lua, (kind, count, values): Request) -> mlua::Result<MultiValue> {
+        self.context.call(lua, "call", count, values, |call| self.commands.ask(call, kind))
+    }
+}
+
+/// Pushes the arguments of `run` in `sandbox/run.lua`, except for the host function.
+pub fn push_run(stack: &mut Stack, chunk: &RegistryKey, run: &Run) -> Option<()> {
+    stack.push_registered(chunk)?;
+    stack.push(Scalar::Number(run.program.source.len() as f64))?;
+    stack.push(Scalar::Boolean(run.function.is_some()))?;
+    stack.push(run.function.map_or(Scalar::Nil, |name| Scalar::String(name.as_bytes())))?;
+    for strings in [run.keys, run.arguments] {
+        stack.push_table(strings.len(), 0)?;
+        for (index, string) in (1..).zip(strings) {
+            stack.push(Scalar::String(string))?;
+            stack.set_element(index)?;
+        }
+    }
+    Some(())
+}
+
+/// Pays for a scalar, and pushes it.
+pub fn push(stack: &mut Stack, budget: &Budget, value: Scalar) -> Option<()> {
+    budget.spend_bytes(if let Scalar::String(bytes) = value { bytes.len() } else { 0 }).ok()?;
+    stack.push(value)
+}
+
+/// Pays for a table, and pushes it.
+pub fn push_table(stack: &mut Stack, budget: &Budget, elements: usize, fields: u8) -> Option<()> {
+    budget.spend(2 * VALUE).ok()?;
+    stack.push_table(elements.min(MAX_RESERVED), fields)
+}
