@@ -80,6 +80,7 @@ SECTIONS: dict[str, tuple[Callable[[Options], Iterator[str]], list[str]]] = {
     "failover": (failover, ["Raft"]),
     "small": (small, ["Raft", "Redis", "Valkey", "etcd"]),
     "expensive": (lambda options: costs.table(options.raft), ["Raft", "Redis"]),
+    "jobs": (lambda options: costs.jobs(options.raft), ["Raft", "Redis"]),
     "large": (large, ["Raft", "Redis"]),
     "migration": (migration, ["Raft", "Redis"]),
     "distance": (distance, ["Raft", "etcd"]),  # last, since it alone fails without root or etcd

@@ -1,9 +1,12 @@
-"""What expensive commands cost one node, compared with Redis: the CPU time of the whole process, or its memory."""
+"""What expensive commands cost, compared with Redis: the CPU time or the memory of a process, and the rate of a job queue."""
 
+import os
 import socket
+import subprocess
 import threading
 import time
 from collections.abc import Iterator
+from pathlib import Path
 from statistics import median
 
 from connection import Connection
@@ -12,6 +15,8 @@ from repeat import TEN, VALUE, call, encode
 
 MILLION = 1_000_000
 ROUNDS = 7
+JOBS = Path(__file__).resolve().parents[1] / "jobs"
+JOB_ROUNDS = 5
 # The standard functions that the scripts of job queues call most.
 LOOPS = """local numbers, sum = {}, 0
 for i = 1, 100 do numbers[i] = math.floor(tonumber(ARGV[1]) * i / 7) end
@@ -68,6 +73,11 @@ def short_requests() -> Iterator[tuple[str, list[bytes]]]:
     yield "`PFADD`, until a key has seen 1,000 members", [encode("del", *keys), *visits]
 
 
+def ratio(rounds: list[tuple[float, float]]) -> str:
+    ratios = [own / peer for own, peer in rounds]
+    return f"{median(ratios):.2f} ({min(ratios):.2f}–{max(ratios):.2f})"
+
+
 def repeated(ours: Server, theirs: Server) -> Iterator[str]:
     """The servers take turns, because a shared machine changes its speed within seconds."""
     yield "| one call of | Raft | Redis | ratio |\n|---|---:|---:|---|"
@@ -76,8 +86,7 @@ def repeated(ours: Server, theirs: Server) -> Iterator[str]:
     for name, requests in short_requests():
         rounds = [(cpu(calm(ours), requests), cpu(theirs, requests)) for _ in range(ROUNDS)]
         one, other = (median(times) * MILLION / len(requests) for times in zip(*rounds))
-        ratios = [own / peer for own, peer in rounds]
-        yield f"| {name} | {one:.3g} µs | {other:.3g} µs | {median(ratios):.2f} ({min(ratios):.2f}–{max(ratios):.2f}) |"
+        yield f"| {name} | {one:.3g} µs | {other:.3g} µs | {ratio(rounds)} |"
 
 
 def table(raft: str) -> Iterator[str]:
@@ -91,3 +100,19 @@ def table(raft: str) -> Iterator[str]:
     yield ""
     with Bed(raft) as bed:
         yield from repeated(bed.ours("Raft", nodes=1), bed.redis("Redis"))
+
+
+def jobs(raft: str) -> Iterator[str]:
+    modules = Path(subprocess.check_output([JOBS / "install"], text=True).strip(), "node_modules")
+
+    def rate(server: Server) -> float:
+        cpu(server, [encode("flushall")])
+        words = ["node", str(JOBS / "bull.cjs"), "rate", f"{server.host}:{server.port}"]
+        return float(subprocess.check_output(words, env=os.environ | {"NODE_PATH": str(modules)}, timeout=120))
+
+    with Bed(raft) as bed:
+        ours, theirs = bed.ours("Raft"), bed.redis("Redis")
+        rounds = [(rate(ours), rate(theirs)) for _ in range(JOB_ROUNDS)]
+    one, other = map(median, zip(*rounds))
+    yield "| load | Raft | Redis | ratio |\n|---|---:|---:|---|"
+    yield f"| BullMQ jobs per second | {one:,.0f} | {other:,.0f} | {ratio(rounds)} |"
