@@ -16,7 +16,7 @@ from repeat import TEN, VALUE, call, encode
 MILLION = 1_000_000
 ROUNDS = 7
 JOBS = Path(__file__).resolve().parents[1] / "jobs"
-JOB_ROUNDS = 5
+JOB_ROUNDS = 3
 # The standard functions that the scripts of job queues call most.
 LOOPS = """local numbers, sum = {}, 0
 for i = 1, 100 do numbers[i] = math.floor(tonumber(ARGV[1]) * i / 7) end
