@@ -171,33 +171,73 @@ pub fn spliced(string: &[u8], added: &[Register]) -> Option<Changed> {
 /// Returns the bytes and the indexes from the run with the last zero before `target` to that with
 /// the first zero after it; `None` if the runs are damaged or differ from those of [`encode`].
 fn surroundings(runs: &[u8], target: usize) -> Option<(Range<usize>, Range<usize>)> {
-    let (mut begin, mut end, mut at, mut index) = ((0, 0), None, 0, 0);
-    // The value that the previous run could have held more of.
-    let mut unfinished = u8::MAX;
-    while let Some(&first) = runs.get(at) {
-        let is_zero = first < VALUES;
-        if index < target && is_zero {
-            begin = (at, index);
-        }
-        let value = if is_zero { 0 } else { first / 4 };
-        if value == unfinished {
-            return None;
-        }
-        unfinished = if !is_zero & (first % 4 == 3) { u8::MAX } else { value };
-        index += 1 + if (LONG_ZEROS..VALUES).contains(&first) {
-            at += 1;
-            let more = u16::from_be_bytes([first - LONG_ZEROS, *runs.get(at)?]);
-            (more >= LONG_ZEROS.into()).then_some(usize::from(more))?
-        } else {
-            usize::from(if is_zero { first } else { first % 4 })
-        };
-        at += 1;
-        if end.is_none() && index > target + 1 && is_zero {
-            end = Some((at, index));
+    const STRIDE: usize = 32;
+    let previous = previous_bytes(runs);
+    // These passes have no branches, so that the compiler can vectorize them.
+    let pairs = || previous.iter().zip(runs).map(|(previous, byte)| (*previous, *byte));
+    let lengths = Vec::from_iter(pairs().map(covered));
+    let sum = |part: &[u16]| part.iter().map(|length| u32::from(*length)).sum::<u32>() as usize;
+    let is_wasteful = pairs().fold(false, |any, pair| any | could_be_shorter(pair));
+    if is_wasteful || is_long(previous[runs.len()]) || sum(&lengths) != REGISTERS {
+        return None;
+    }
+    let (mut at, mut index) = (0, 0);
+    for stride in [STRIDE, 1] {
+        for length in lengths[at..].chunks(stride).map(sum) {
+            if index + length > target {
+                break;
+            }
+            (at, index) = (at + stride, index + length);
         }
     }
-    let end = end.unwrap_or((at, index));
-    (index == REGISTERS).then_some((begin.0..end.0, begin.1..end.1))
+    let (mut bytes, mut indexes) = (at..at, index..index);
+    let begins_zeros = |at: usize| runs[at] < VALUES && !is_long(previous[at]);
+    while bytes.start > 0 && !(indexes.start < target && begins_zeros(bytes.start)) {
+        bytes.start -= 1;
+        indexes.start -= usize::from(lengths[bytes.start]);
+    }
+    while bytes.end < runs.len() && !(indexes.end > target + 1 && previous[bytes.end] < LONG_ZEROS)
+    {
+        indexes.end += usize::from(lengths[bytes.end]);
+        bytes.end += 1;
+    }
+    Some((bytes, indexes))
+}
+
+fn is_long(first: u8) -> bool {
+    (LONG_ZEROS..VALUES).contains(&first)
+}
+
+/// Returns the byte before each byte, and before the end. The second byte of a long run of zeros
+/// appears as a short one, so that it cannot be mistaken for another kind.
+fn previous_bytes(runs: &[u8]) -> Vec<u8> {
+    const ONES: u64 = 0x0101_0101_0101_0101;
+    const EVEN: u64 = 0x00ff_00ff_00ff_00ff;
+    let (mut all, mut carried) = ([&[u8::MAX], runs, &[0; 7]].concat(), 0);
+    for eight in all[1..].as_chunks_mut().0 {
+        let bytes = u64::from_le_bytes(*eight);
+        let long = (((bytes >> 6) & !(bytes >> 7) & ONES) * 0xff) & !carried;
+        // In a row of bytes that look long, every other one is. Adding 1 at its start clears a row.
+        let in_odd_rows = long.wrapping_add(long & !(long << 8) & EVEN & ONES);
+        let firsts = long & (in_odd_rows ^ EVEN);
+        *eight = (bytes & !((firsts << 8) | carried)).to_le_bytes();
+        carried = firsts >> 56;
+    }
+    all
+}
+
+/// Returns the number of registers that a byte adds.
+fn covered((previous, byte): (u8, u8)) -> u16 {
+    let more = u16::from(byte & if byte < VALUES { LONG_ZEROS - 1 } else { 3 });
+    let as_first = 1 + if is_long(byte) { more << 8 } else { more };
+    if is_long(previous) { byte.into() } else { as_first }
+}
+
+fn could_be_shorter((previous, byte): (u8, u8)) -> bool {
+    let few_zeros = (previous == LONG_ZEROS) & (byte < LONG_ZEROS);
+    let split_zeros = (previous < LONG_ZEROS) & (byte < VALUES);
+    let split_values = (previous >= VALUES) & (previous % 4 < 3) & (previous / 4 == byte / 4);
+    few_zeros | split_zeros | split_values
 }
 
 #[cfg(test)]
@@ -233,8 +273,9 @@ mod tests {
             b"\x40\x3f\x80\x7f\xbe",
             b"\x82\x80\x7f\xfb",
             b"\x7f\xfe",
+            b"\x7f\xfe\x00",
             b"\x7f\xff\x80",
-            b"\x7f",
+            b"\x7f\xfd\x80\x40",
             b"",
         ] {
             assert_eq!(spliced(&[&header(1), runs].concat(), &[(9000, 1)]), None, "{runs:?}");
