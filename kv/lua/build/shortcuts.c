@@ -216,6 +216,22 @@ void raft_rewind(lua_State *L) {
   if (L->size_ci != FIRST_FRAMES) luaD_reallocCI(L, FIRST_FRAMES);
 }
 
+/* Pushes what lua_createtable(L, length, 0) would, and registers it. Reuses the registered table
+   unless that has got a metatable or a hash part. */
+void raft_push_recycled(lua_State *L, int key, int length) {
+  const TValue *old = luaH_getnum(hvalue(registry(L)), key);
+  Table *list = is_plain(old) ? hvalue(old) : NULL;
+  if (list && list->lastfree == list->node && ttisnil(gkey(list->node))) {
+    for (int at = 0; at < list->sizearray; at++) setnilvalue(list->array + at);
+    if (list->sizearray != length) luaH_resizearray(L, list, length);
+    push(L, old);
+  } else {
+    lua_createtable(L, length, 0);
+    lua_rawseti(L, LUA_REGISTRYINDEX, key);
+    lua_rawgeti(L, LUA_REGISTRYINDEX, key);
+  }
+}
+
 /* Calls the first value on the stack with the others. Returns whether that has returned. */
 _Bool raft_run(lua_State *L, InRust *shortcuts) {
   in_rust = shortcuts;

@@ -8,7 +8,7 @@ use std::ptr::NonNull;
 
 use mlua::{Error, Function, Lua, MultiValue, RegistryKey, Thread, ffi, lua_State};
 
-use crate::{Returned, Stack};
+use crate::{Returned, Scalar, Stack};
 
 type Shortcuts = unsafe extern "C" fn(*mut lua_State, c_int, bool) -> c_int;
 
@@ -71,6 +71,8 @@ pub fn attacher(lua: &Lua) -> mlua::Result<Function> {
 pub struct Runner {
     entry: RegistryKey,
     host: RegistryKey,
+    /// The tables of the last run's lists. They would be most of a short run's garbage.
+    lists: [RegistryKey; 2],
     coroutine: Thread,
     lua: Lua,
 }
@@ -87,31 +89,44 @@ impl Runner {
         Ok(Runner {
             entry: lua.create_registry_value(entry)?,
             host: lua.create_registry_value(host)?,
+            lists: [lua.create_registry_value(false)?, lua.create_registry_value(false)?],
             coroutine: lua.create_thread(entry.clone())?,
             lua: lua.clone(),
         })
     }
 
-    /// Drops what the last run has left.
-    pub fn rewind(&mut self) {
+    /// Leaves the values of the last run to the collector.
+    ///
+    /// # Errors
+    /// If Lua lacks stack.
+    pub fn release(&mut self) -> mlua::Result<()> {
+        self.rewind();
+        self.lists.iter_mut().try_for_each(|list| self.lua.replace_registry_value(list, false))
+    }
+
+    fn rewind(&mut self) {
         // SAFETY: the coroutine runs, and its values are borrowed, only while `self` is borrowed.
         unsafe { raft_rewind(self.coroutine.state()) }
     }
 
-    /// Calls the function with what `arguments` pushes and the host function, metered as after
+    /// Calls the function with `chunk`, `scalars`, `lists` and the host function, metered as after
     /// [`begin_run`](crate::begin_run). Returns its first two results; `None` if it does not return.
     pub fn run(
         &mut self,
         most_bytes: usize,
         mut callee: &mut dyn Callee,
-        arguments: impl FnOnce(&mut Stack) -> Option<()>,
+        chunk: &RegistryKey,
+        scalars: &[Scalar],
+        lists: [&[&[u8]]; 2],
     ) -> Option<(bool, Returned<'_>)> {
         self.rewind();
         let state = self.coroutine.state();
         // SAFETY: rewinding has made the room.
         let mut stack = unsafe { Stack::new(state) };
         stack.push_registered(&self.entry)?;
-        arguments(&mut stack)?;
+        stack.push_registered(chunk)?;
+        scalars.iter().try_for_each(|scalar| stack.push(*scalar))?;
+        self.lists.iter().zip(lists).try_for_each(|(key, list)| stack.push_list(key, list))?;
         stack.push_registered(&self.host)?;
         crate::begin_run(most_bytes);
         CALLEE.set(Some(NonNull::from(&mut callee).cast()));

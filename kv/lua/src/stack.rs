@@ -9,6 +9,7 @@ use mlua::{Lua, RegistryKey, Value, ffi, lua_State};
 const ROOM: c_int = 40;
 
 unsafe extern "C" {
+    fn raft_push_recycled(state: *mut lua_State, key: c_int, length: c_int);
     fn raft_list_length(state: *mut lua_State, index: c_int) -> c_int;
 }
 
@@ -93,7 +94,7 @@ impl<'a> Stack<'a> {
 
     /// Pushes a value of the registry.
     #[inline]
-    pub fn push_registered(&mut self, key: &RegistryKey) -> Option<()> {
+    pub(crate) fn push_registered(&mut self, key: &RegistryKey) -> Option<()> {
         // SAFETY: the slot is reserved, and the registry is a table.
         self.reserve()
             .map(|()| unsafe { ffi::lua_rawgeti_(self.state, ffi::LUA_REGISTRYINDEX, key.id()) })
@@ -106,6 +107,17 @@ impl<'a> Stack<'a> {
         // SAFETY: the slot is reserved.
         self.reserve()
             .map(|()| unsafe { ffi::lua_createtable(self.state, elements, fields.into()) })
+    }
+
+    /// Pushes a list of strings, if possible in the table that the last call has left at `key`.
+    pub(crate) fn push_list(&mut self, key: &RegistryKey, strings: &[&[u8]]) -> Option<()> {
+        let length = c_int::try_from(strings.len()).ok()?;
+        // SAFETY: the slot is reserved.
+        self.reserve().map(|()| unsafe { raft_push_recycled(self.state, key.id(), length) })?;
+        (1..).zip(strings).try_for_each(|(index, string)| {
+            self.push(Scalar::String(string))?;
+            self.set_element(index)
+        })
     }
 
     /// Returns whether a pushed value, counted from 1 at the top, has a type.

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use lua::{Callee, Runner};
+use lua::{Callee, Runner, Scalar};
 use mlua::{
     Error, Function, HookTriggers, IntoLuaMulti, Lua, LuaOptions, RegistryKey, StdLib, Table,
     Value, VmState,
@@ -14,7 +14,7 @@ use mlua::{
 use super::budget::{BYTES_A_STEP, Budget, Rules};
 use super::collisions::LONG;
 use super::native::{Call, Context, FEW, Failure, Library, Outcome, Settings};
-use super::shortcuts::{self, Calls};
+use super::shortcuts::Calls;
 use super::{
     Definitions, Ended, Host, Program, Run, Sha, compiler, header, json, msgpack, numbers, redis,
     registration, replies, strings, structs,
@@ -154,8 +154,8 @@ impl Interpreter {
         if self.lua.used_memory() < 2 * self.kept + GARBAGE {
             return self.sources <= MAX_KEPT;
         }
-        self.runner.iter_mut().for_each(Runner::rewind);
-        let collected = self.lua.gc_collect();
+        let released = self.runner.iter_mut().try_for_each(Runner::release);
+        let collected = released.and_then(|()| self.lua.gc_collect());
         self.lua.gc_stop();
         self.kept = self.lua.used_memory();
         collected.is_ok() && self.kept <= MAX_KEPT
@@ -236,11 +236,16 @@ impl Interpreter {
         *self.context.settings() = Settings { random: run.seed, ..Settings::default() };
         let context @ Context { budget, .. } = &*self.context;
         let mut calls = Calls { context, commands: redis::Commands::new(host) };
+        let (size, name) = (run.program.source.len(), run.function);
         let report = if let Some((runner, bytes)) = self.runner.as_mut().zip(budget.bytes()) {
             lua::switch(true); // compiling must not count
             budget.spend(HOOK_PERIOD as usize)?;
-            let ended =
-                runner.run(bytes, &mut calls, |stack| shortcuts::push_run(stack, chunk, &run));
+            let scalars = [
+                Scalar::Number(size as f64),
+                Scalar::Boolean(name.is_some()),
+                name.map_or(Scalar::Nil, |name| Scalar::String(name.as_bytes())),
+            ];
+            let ended = runner.run(bytes, &mut calls, chunk, &scalars, [run.keys, run.arguments]);
             budget.spend(0)?;
             let (succeeded, result) = ended.ok_or("stack overflow")?;
             if succeeded {
@@ -251,7 +256,6 @@ impl Interpreter {
             let (keys, arguments) = (self.list(run.keys)?, self.list(run.arguments)?);
             let (succeeded, result) = self.lua.scope(|scope| {
                 let host = scope.create_function_mut(|lua, request| calls.request(lua, request))?;
-                let (size, name) = (run.program.source.len(), run.function);
                 Ok(self.enter((chunk, size, name.is_some(), name, keys, arguments, host)))
             })??;
             if succeeded {

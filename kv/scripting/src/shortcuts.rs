@@ -2,12 +2,12 @@
 //! it declines, and then the function that it stands in for runs.
 
 use lua::{Callee, Request, Scalar, Stack};
-use mlua::{Lua, MultiValue, RegistryKey};
+use mlua::{Lua, MultiValue};
 
 use super::budget::{Budget, VALUE};
+use super::msgpack;
 use super::native::{CALL, Context};
 use super::redis::Commands;
-use super::{Run, msgpack};
 
 // As `sandbox/shortcuts.lua` numbers them.
 const COMMAND: i32 = 1;
@@ -39,22 +39,6 @@ impl Callee for Calls<'_> {
     fn request(&mut self, lua: &Lua, (kind, count, values): Request) -> mlua::Result<MultiValue> {
         self.context.call(lua, "call", count, values, |call| self.commands.ask(call, kind))
     }
-}
-
-/// Pushes the arguments of `run` in `sandbox/run.lua`, except for the host function.
-pub fn push_run(stack: &mut Stack, chunk: &RegistryKey, run: &Run) -> Option<()> {
-    stack.push_registered(chunk)?;
-    stack.push(Scalar::Number(run.program.source.len() as f64))?;
-    stack.push(Scalar::Boolean(run.function.is_some()))?;
-    stack.push(run.function.map_or(Scalar::Nil, |name| Scalar::String(name.as_bytes())))?;
-    for strings in [run.keys, run.arguments] {
-        stack.push_table(strings.len(), 0)?;
-        for (index, string) in (1..).zip(strings) {
-            stack.push(Scalar::String(string))?;
-            stack.set_element(index)?;
-        }
-    }
-    Some(())
 }
 
 /// Pays for a scalar, and pushes it.

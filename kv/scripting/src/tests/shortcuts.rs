@@ -142,6 +142,9 @@ fn the_coroutine_keeps_nothing_of_earlier_runs() {
         "for i = 1, 30000 do local garbage = {} end",
         "coroutine.wrap(function() redis.pcall('-ERR no\\r\\n') coroutine.yield() end)()",
         "coroutine.yield()",
+        "for i = 1, 9 do table.insert(ARGV, i) end return ARGV",
+        "KEYS.x = 1 KEYS.x = nil ARGV.n = (ARGV.n or 0) + 1 return ARGV.n",
+        "local old = KEYS.x setmetatable(KEYS, {__index = type}) return old",
         "string.rep('x', 1e9)",
     ];
     let used = Engine::default();
