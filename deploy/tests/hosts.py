@@ -52,7 +52,7 @@ class Hosts(Site):
         (deb,) = PACKAGES.glob(f"raft_{VERSION}_*.deb")
         run("lintian", "--fail-on", "error,warning", deb)
         run("promtool", "test", "rules", ROOT / "deploy/monitoring/alerts.test.yaml")
-        run("shellcheck", *(ROOT / "deploy" / name for name in ("package", "raft-backup", "test")))
+        run("shellcheck", *(ROOT / "deploy" / name for name in ("build", "package", "raft-backup", "test")))
 
     def test_from_nothing_to_production(self):
         shutil.copytree(PACKAGES, self.folder / "home")

@@ -12,7 +12,8 @@ DOCS = Path(__file__).resolve().parents[3] / "docs"
 
 
 def version(program: str) -> str:
-    return str(re.findall(r"\d+\.\d+\.\d+", output(program, "--version"))[0])
+    build = " with PGO" if Path(f"{program}.profdata").exists() else ""  # deploy/build leaves the profile there
+    return str(re.findall(r"\d+\.\d+\.\d+", output(program, "--version"))[0]) + build
 
 
 def write(page: str, mark: str, text: str, programs: dict[str, str]) -> None:
