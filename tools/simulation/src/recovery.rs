@@ -263,7 +263,9 @@ impl<W: Workload> World<W> {
         }
         // Both must hold at the same moment: while something is due by log time, no-op entries
         // still come.
-        let rests = |world: &World<W>| world.nodes.iter().all(is_idle) && world.is_settled();
+        let rests = |world: &World<W>| {
+            world.nodes.iter().all(|node| is_idle(node) && node.is_at_rest()) && world.is_settled()
+        };
         if !self.happen_until(SETTLE, rests)? {
             let loads: Vec<Load> =
                 self.nodes.iter().filter_map(Node::server).map(Server::load).collect();

@@ -151,7 +151,11 @@ impl<M: StateMachine> Node<M> {
             Some(kind) => damage::damage(&disk, *kind, random),
             None => damage::damage_tail(&disk, random),
         };
-        let verdict = match storage::open(disk.fork(), &self.expected(cluster), &OPTIONS, 1) {
+        let opened = storage::open(disk.fork(), &self.expected(cluster), &OPTIONS, 1);
+        // A database keeps its notes only back to the older checkpoint, however long the log is.
+        let lacks_checkpoints =
+            disk.databases() > 0 && opened.as_ref().is_ok_and(|it| it.recovered.lost.len() > 1);
+        let verdict = match opened {
             Err(_) => Verdict::Refused,
             Ok(it) if self.promises.clone().on_recovered(self.id, &it.recovered).is_ok() => {
                 Verdict::Survived
@@ -171,7 +175,7 @@ impl<M: StateMachine> Node<M> {
         }
         self.disk = disk;
         (self.flips.in_files, self.flips.in_log) = (true, true);
-        self.flips.is_unreadable = verdict == Verdict::Refused;
+        self.flips.is_unreadable = verdict == Verdict::Refused || lacks_checkpoints;
         Ok(Some(verdict))
     }
 }
