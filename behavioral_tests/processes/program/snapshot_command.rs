@@ -8,7 +8,7 @@ use std::process::Output;
 
 use rustix::process::Signal;
 
-use crate::common::cluster::{Cluster, bulk, ok};
+use crate::common::cluster::{Cluster, await_some, bulk, ok};
 use crate::common::raft;
 
 fn snapshot(cluster: &Cluster, node: usize) -> Output {
@@ -138,16 +138,23 @@ fn what_a_node_holds_stays_within_its_limits() {
 #[test]
 #[ignore = "slow"]
 fn a_node_that_takes_nothing_of_a_snapshot_is_given_up_and_said() {
-    let small = [("RAFT_STORAGE_SNAPSHOT", "64KiB")];
-    let mut cluster = Cluster::start_new(3, &small);
+    let slow = [("RAFT_STORAGE_SNAPSHOT", "64KiB"), ("RAFT_STORAGE_SNAPSHOT_RATE", "1MiB")];
+    let mut cluster = Cluster::start_new(3, &slow);
     let leader = cluster.leader();
     let gone = cluster.others(leader)[0];
     cluster.caught_up();
-    cluster.signal(gone, Signal::STOP); // not killed: a node without connections is sent none
-    let value = "x".repeat(4_000);
-    for number in 0..100 {
-        assert_eq!(cluster.ask(leader, &["SET", &format!("key{}", number % 5), &value]), ok());
+    cluster.kill(gone);
+    let value = "x".repeat(100_000);
+    for number in 0..40 {
+        assert_eq!(cluster.ask(leader, &["SET", &format!("key{number}"), &value]), ok());
     }
+    cluster.ask(leader, &["RAFT.SNAPSHOT"]);
+    cluster.start(gone);
+    await_some("the transfer begins", || {
+        let mut files = std::fs::read_dir(cluster.data(gone)).ok()?.flatten();
+        files.find(|file| file.file_name().to_string_lossy().starts_with("received-"))
+    });
+    cluster.signal(gone, Signal::STOP);
     let line = cluster.log_where(leader, |line| line.contains("gives up sending"));
     assert!(line.contains(" WARN "), "{line}");
     assert!(line.contains(&format!("a snapshot to node {gone}, which accepts none")), "{line}");
