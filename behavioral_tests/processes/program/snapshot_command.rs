@@ -151,7 +151,7 @@ fn a_node_that_takes_nothing_of_a_snapshot_is_given_up_and_said() {
     cluster.ask(leader, &["RAFT.SNAPSHOT"]);
     cluster.start(gone);
     await_some("the transfer begins", || {
-        let mut files = std::fs::read_dir(cluster.data(gone)).ok()?.flatten();
+        let mut files = fs::read_dir(cluster.data(gone)).ok()?.flatten();
         files.find(|file| file.file_name().to_string_lossy().starts_with("received-"))
     });
     cluster.signal(gone, Signal::STOP);

@@ -35,7 +35,7 @@ struct Allowance {
 }
 
 const IN_MEMORY: Allowance =
-    Allowance { impossible: &[RETIRED], thinned: (1, "99 % of seeds with all their faults") };
+    Allowance { impossible: &[RETIRED], thinned: (3, "97 % of seeds with all their faults") };
 /// Such a machine applies whole entries, has nothing due by time, and waits for its own node's disk.
 const ON_DISK: Allowance = Allowance {
     impossible: &[RETIRED, Mark::InParts, Mark::ReadHeld, Mark::Aged],

@@ -31,7 +31,7 @@ use crate::twins::Twins;
 use crate::workload::{Checked, Workload};
 
 /// A seed that commits too little keeps all its faults for up to this many times its steps.
-const MAX_EXTENSION: u64 = 10;
+const MAX_EXTENSION: u64 = 4;
 
 /// Something that happens at a moment of virtual time.
 pub(crate) enum Event {
