@@ -139,11 +139,11 @@ def catch_up_time(cluster: Cluster, network: DistantNetwork, size: int) -> float
             client = cluster.client(cluster.leader)
             for number in range(size // MIB):
                 client.set(f"key:{number}", incompressible(MIB))
-            client.set("last", "value")
+            last = client.revision()
             os.sync()
             distance.enter_context(network.apart(FAR))
             begun = time.monotonic()
-        until(lambda: cluster.client(cluster.follower).exists("last", local=True))
+        until(lambda: cluster.client(cluster.follower).revision() >= last)
         return time.monotonic() - begun
 
 

@@ -24,7 +24,10 @@ class Client(Protocol):
 
     def set(self, key: str, value: str) -> None: ...
 
-    def exists(self, key: str, local: bool = False) -> bool: ...
+    def exists(self, key: str) -> bool: ...
+
+    def revision(self) -> int:
+        """How far the node itself has applied the log."""
 
 
 class RedisClient:
@@ -35,10 +38,12 @@ class RedisClient:
         self.connection.stream.sendall(encode("set", key, value))
         self.connection.reply()
 
-    def exists(self, key: str, local: bool = False) -> bool:
-        if local:
-            self.connection.text("READONLY")
+    def exists(self, key: str) -> bool:
         return self.connection.text(f"EXISTS {key}") == "1"
+
+    def revision(self) -> int:
+        """A read would not tell: a node that loads a snapshot forwards even those after `READONLY`."""
+        return int(self.connection.info("raft_applied_index"))
 
 
 class EtcdClient:
@@ -59,8 +64,11 @@ class EtcdClient:
     def set(self, key: str, value: str) -> None:
         self.post("put", {}, key=key, value=value)
 
-    def exists(self, key: str, local: bool = False) -> bool:
-        return "kvs" in self.post("range", {"serializable": local}, key=key)
+    def exists(self, key: str) -> bool:
+        return "kvs" in self.post("range", {}, key=key)
+
+    def revision(self) -> int:
+        return int(self.post("range", {"serializable": True}, key="none")["header"]["revision"])
 
 
 class Etcd(Servers):
