@@ -16,6 +16,7 @@ const TRICKLE: u64 = 256 << 10;
 /// Trims memory each time that the log has become shorter and writes are calm. Must run on the
 /// node's thread, since mimalloc has a heap for each.
 pub async fn trim_when_calm(mailbox: Mailbox) {
+    disposal::trim_with(|| allocator::collect(true));
     let (mut trimmed, mut base, mut bytes) = (LogPosition::ZERO, LogPosition::ZERO, 0);
     loop {
         tokio::time::sleep(LOOK).await;

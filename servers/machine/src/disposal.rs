@@ -4,7 +4,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicUsize};
 use std::sync::mpsc::{self, Sender};
-use std::sync::{LazyLock, Mutex, PoisonError};
+use std::sync::{LazyLock, Mutex, OnceLock, PoisonError};
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
@@ -18,6 +18,7 @@ const MUCH: usize = 2 << 20;
 static WAITING: AtomicUsize = AtomicUsize::new(0);
 static IS_WANTED: AtomicBool = AtomicBool::new(false);
 static WATCHER: Mutex<Option<Waker>> = Mutex::new(None);
+static TRIM: OnceLock<fn()> = OnceLock::new();
 
 /// A value, and about the bytes that it holds.
 type Garbage = (Box<dyn Send>, usize);
@@ -82,4 +83,14 @@ pub fn collect(allocator: impl FnOnce(bool)) {
     let is_wanted = IS_WANTED.load(Relaxed);
     allocator(is_wanted);
     IS_WANTED.fetch_and(!is_wanted, Relaxed);
+}
+
+/// Sets what [`trim`] does, for an allocator that has a heap for each thread.
+pub fn trim_with(allocator: fn()) {
+    TRIM.get_or_init(|| allocator);
+}
+
+/// Gives the calling thread's free memory back to the kernel, before that thread sleeps for long.
+pub fn trim() {
+    TRIM.get().inspect(|allocator| allocator());
 }

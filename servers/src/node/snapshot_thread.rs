@@ -17,7 +17,7 @@ use states::{Micros, Piece, Time};
 
 use crate::disk_machine::{self, OnDisk};
 use crate::group::snapshots::{Replicated, SnapshotEvent, Task, restore};
-use crate::machine::disposal::dispose_and_wait;
+use crate::machine::disposal::{dispose_and_wait, trim};
 use crate::machine::{DigestSteps, StateMachine};
 use crate::node::clock::now;
 use crate::node::held::PartRequest;
@@ -31,6 +31,8 @@ use crate::storage::{Disk, OpenError, WalError};
 const REST: Duration = Duration::from_millis(2);
 /// Pause after each 256 KiB that are read to find damage.
 const REST_OF_READS: Duration = Duration::from_millis(8);
+/// Idle time after which the thread trims its heap, in which others have freed the chunks that it read.
+const UNTIL_TRIM: Micros = Micros(1_000_000);
 
 /// Result of the thread's work.
 pub enum Report<M> {
@@ -212,10 +214,12 @@ where
     /// Takes orders until the rest is over and there is work. Entries of the log are read at once,
     /// since a follower must get them faster than the log grows. Returns false at the node's end.
     fn gather(&mut self, rests_until: Time) -> Result<bool, WalError> {
+        let mut trim_at = Some(now() + UNTIL_TRIM);
         loop {
             let is_idle = self.queued.is_empty() && !self.snapshot_files.is_taking();
-            let rest = Duration::from_micros(rests_until.0.saturating_sub(now().0));
-            match self.incoming.recv_timeout(if is_idle { Duration::MAX } else { rest }) {
+            let until = if is_idle { trim_at } else { Some(rests_until) };
+            let rest = until.map(|until| Duration::from_micros(until.0.saturating_sub(now().0)));
+            match self.incoming.recv_timeout(rest.unwrap_or(Duration::MAX)) {
                 Ok(
                     order @ Order::Task(
                         Task::Fetch(_) | Task::Load(_) | Task::Probe | Task::MarkAsWrong,
@@ -225,6 +229,10 @@ where
                     self.carry_out(order)?;
                 }
                 Ok(order) => self.queued.push_back(order),
+                Err(RecvTimeoutError::Timeout) if is_idle => {
+                    trim();
+                    trim_at = None;
+                }
                 Err(RecvTimeoutError::Timeout) => return Ok(true),
                 Err(RecvTimeoutError::Disconnected) => return Ok(!self.queued.is_empty()),
             }
