@@ -108,13 +108,17 @@ impl Process {
 
     /// Returns the next line of stdout, `None` after the last.
     pub fn line(&mut self) -> Option<String> {
-        match self.lines.recv_timeout(PATIENCE) {
+        self.line_within(PATIENCE)
+    }
+
+    pub fn line_within(&mut self, time: Duration) -> Option<String> {
+        match self.lines.recv_timeout(time) {
             Ok(line) => {
                 self.read.push(line.clone());
                 Some(line)
             }
             Err(RecvTimeoutError::Disconnected) => None,
-            Err(RecvTimeoutError::Timeout) => panic!("silent for 30 s\n{}", self.last_words()),
+            Err(RecvTimeoutError::Timeout) => panic!("silent for {time:?}\n{}", self.last_words()),
         }
     }
 

@@ -23,7 +23,8 @@ fn play(script: &str, arguments: &[&str]) -> Played {
     let mut process = Process::start(&mut demo(arguments));
     process.input().write_all(script.as_bytes()).expect("the demonstration reads");
     process.end_input();
-    while process.line().is_some() {}
+    // The search of `verify` is limited in steps, whose time depends on the machine's load.
+    while process.line_within(10 * PATIENCE).is_some() {}
     let code = process.exit_code();
     Played { code, lines: process.lines_read().to_vec(), errors: process.errors() }
 }
