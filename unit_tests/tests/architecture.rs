@@ -154,6 +154,7 @@ fn the_store_has_floors_and_no_circle() {
         "subscriptions",
         "feed",
         "link",
+        "staged",
         "events",
         "keyspace",
         "commands",

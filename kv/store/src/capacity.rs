@@ -6,13 +6,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use messages::NodeId;
 
 use crate::protocol::arguments::{self, Arguments};
-use crate::protocol::limits::MAX_REPLY;
+use crate::protocol::limits::{MAX_REPLY, MAX_REQUEST, MAX_UNSTAGED};
 
 /// Marks the chunk of a snapshot with the [`Capacity`].
 pub(crate) const MARK: &[u8] = b"capacity";
 
 /// Precedes each voter under pressure in that chunk.
 const PRESSED: &[u8] = b"pressed";
+/// Precedes each member there whose memory does not count for the limit.
+const UNCOUNTED: &[u8] = b"uncounted";
 
 const MIB: u64 = 1 << 20;
 
@@ -26,6 +28,15 @@ const PARTS: u64 = 4;
 /// On a large node, these needs are a smaller share. The data get half of its memory, as far as
 /// that leaves this much.
 const BESIDES_A_HALF: u64 = 1024 * MIB;
+
+/// A request may take this part of a member's memory: the client's connection, the log, the staged
+/// parts, their sum, the value and a snapshot may each hold a copy.
+pub const PARTS_FOR_REQUEST: u64 = 16;
+
+/// Returns the size of the largest request that a member with so much memory can take.
+pub fn largest_request(memory: u64) -> usize {
+    (memory / PARTS_FOR_REQUEST).clamp(MAX_UNSTAGED as u64, MAX_REQUEST as u64) as usize
+}
 
 /// Maximum number of nodes whose memory is recorded.
 const MAX_HOSTS: usize = 256;
@@ -167,9 +178,31 @@ pub struct Capacity {
     /// From level 11 on, the voters that have told that they are short of memory. The store is full
     /// meanwhile.
     pub pressed: BTreeSet<NodeId>,
+    /// From level 11 on, memory that limits only the size of requests: that of learners, and of
+    /// voters that are too small for the data.
+    pub uncounted: BTreeMap<NodeId, u64>,
 }
 
 impl Capacity {
+    /// Returns the memory that a member has told last.
+    pub fn memory_of(&self, node: NodeId) -> Option<u64> {
+        self.uncounted.get(&node).copied().or_else(|| Some(self.hosts.get(&node)?.memory))
+    }
+
+    /// Returns how many bytes all staged requests may have together.
+    pub(crate) fn room_for_staged(&self) -> u64 {
+        let all =
+            self.hosts.values().map(|host| host.memory).chain(self.uncounted.values().copied());
+        (all.min().unwrap_or(0) / PARTS_FOR_REQUEST).min(4 * MAX_REQUEST as u64)
+    }
+
+    pub(crate) fn learn_uncounted(&mut self, node: NodeId, memory: Option<u64>) {
+        self.uncounted.remove(&node);
+        if self.uncounted.len() < MAX_HOSTS {
+            self.uncounted.extend(memory.map(|memory| (node, memory)));
+        }
+    }
+
     /// Returns the voter with the least memory.
     pub fn smallest(&self) -> Option<(NodeId, Host)> {
         self.hosts.iter().map(|(node, host)| (*node, *host)).min_by_key(|(_, host)| host.memory)
@@ -217,6 +250,7 @@ impl Capacity {
             }
         }
         self.hosts.insert(node, host);
+        self.uncounted.remove(&node);
     }
 
     /// Returns the [`lowered_limit`](Self::lowered_limit), unless that is intended: a voter's
@@ -250,6 +284,9 @@ impl Capacity {
             words.extend(host.words());
         }
         words.extend(self.pressed.iter().flat_map(|node| [PRESSED.to_vec(), word(node.0)]));
+        for (node, memory) in &self.uncounted {
+            words.extend([UNCOUNTED.to_vec(), word(node.0), word(*memory)]);
+        }
         arguments::encode(words.iter().map(Vec::as_slice))
     }
 
@@ -257,15 +294,17 @@ impl Capacity {
     pub(crate) fn take(words: &mut Arguments) -> Option<Capacity> {
         let (floor, evicted) = (number(words.next()?)?, number(words.next()?)?);
         let (setting, mut hosts) = (Setting::take(words)?, BTreeMap::new());
-        let mut pressed = BTreeSet::new();
+        let (mut pressed, mut uncounted) = (BTreeSet::new(), BTreeMap::new());
         while let Some(first) = words.next() {
             if first == PRESSED {
                 pressed.insert(node(words.next()?)?);
+            } else if first == UNCOUNTED {
+                uncounted.insert(node(words.next()?)?, number(words.next()?)?);
             } else {
                 hosts.insert(node(first)?, Host::take(words)?);
             }
         }
-        Some(Capacity { setting, hosts, floor, evicted, pressed })
+        Some(Capacity { setting, hosts, floor, evicted, pressed, uncounted })
     }
 }
 

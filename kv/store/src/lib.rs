@@ -7,8 +7,8 @@
 //! 1. `protocol`: requests, replies and errors as bytes;
 //! 2. `memory`: the hash table, the tree and the other structures that hold data;
 //! 3. `types`: what a key can hold, and the forms of each type in snapshots and in `DUMP`;
-//! 4. [`users`], `scripts`, `capacity`, `subscriptions`, `feed` and `link`: the replicated state
-//!    besides the keys; `events`: what the store tells its node;
+//! 4. [`users`], `scripts`, `capacity`, `subscriptions`, `feed`, `link` and `staged`: the
+//!    replicated state besides the keys; `events`: what the store tells its node;
 //! 5. `keyspace`: the [`Store`], and the ways to read and change its keys;
 //! 6. [`commands`]: a row and a handler for each command;
 //! 7. `state_machine`: entries, queries and snapshots.
@@ -25,6 +25,7 @@ pub mod link;
 mod memory;
 mod protocol;
 mod scripts;
+mod staged;
 mod state_machine;
 #[doc(hidden)]
 pub mod subscriptions;
@@ -36,10 +37,12 @@ pub use keyspace::meter::{BATCH_IS_SPENT, OUT_OF_MEMORY};
 pub use keyspace::store::{EXPIRED_AN_ENTRY, Store};
 pub use memory::table;
 pub use protocol::limits::{MAX_REPLY, MAX_VALUE};
+#[doc(hidden)]
+pub use protocol::limits::{MAX_REQUEST, MAX_UNSTAGED};
 pub use protocol::{arguments, categories, glob, reply, scope};
 pub use state_machine::{dump, transactions};
 #[doc(hidden)]
-pub use state_machine::{export, listening, loading, passing, telling, upkeep, waits};
+pub use state_machine::{export, listening, loading, passing, staging, telling, upkeep, waits};
 
 /// The numbered databases.
 pub mod databases {

@@ -9,6 +9,7 @@ pub mod passing;
 mod prefetch;
 mod requests;
 mod snapshot;
+pub mod staging;
 pub mod telling;
 pub mod transactions;
 pub mod upkeep;
@@ -36,6 +37,8 @@ use crate::users::{mirror, owner};
 impl StateMachine for Store {
     fn apply(&mut self, at: Applied, command: &[u8], reply: &mut Vec<u8>) {
         self.begin_request(at);
+        let staged = staging::take(self, command);
+        let command = staged.as_deref().unwrap_or(command);
         let Some((scope, request)) = self.decode(command, reply) else { return };
         self.request.scope = scope;
         self.request.draws = Draws::default();
@@ -87,6 +90,7 @@ impl StateMachine for Store {
     fn advance(&mut self, at: Applied) {
         self.begin_entry(at);
         self.agree_on_hasher(at);
+        self.state.staged.expire(at.time);
         self.begin_notes(at.revision());
         self.remove_due(if self.is_metered() { 8 * EXPIRED_AN_ENTRY } else { EXPIRED_AN_ENTRY });
         self.remove_expired_fields(8 * EXPIRED_AN_ENTRY);
@@ -103,7 +107,9 @@ impl StateMachine for Store {
     }
 
     fn next_due(&self) -> Option<LogTime> {
-        if self.must_evict() { Some(self.state.now.time) } else { self.next_expiry() }
+        let of_keys =
+            if self.must_evict() { Some(self.state.now.time) } else { self.next_expiry() };
+        of_keys.into_iter().chain(self.state.staged.first_deadline()).min()
     }
 
     fn is_due(&self, query: &[u8], now: LogTime) -> bool {

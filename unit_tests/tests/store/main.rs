@@ -21,5 +21,6 @@ mod scripts;
 mod sessions;
 mod sessions_library;
 mod sessions_snapshot;
+mod staging;
 mod streams;
 mod wall_clocks;

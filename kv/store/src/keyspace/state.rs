@@ -22,6 +22,7 @@ use crate::memory::hasher::Hasher;
 use crate::protocol::scope::Scope;
 use crate::scripts::Scripts;
 use crate::scripts::allowance::Allowance;
+use crate::staged::Staged;
 use crate::subscriptions::Subscriptions;
 use crate::users::all::Users;
 use crate::users::mirror::Mirror;
@@ -55,6 +56,7 @@ pub struct Replicated {
     pub notified: Classes,
     pub feed: Feed,
     pub link: Link,
+    pub staged: Staged,
 }
 
 /// The request that is being applied, and the budgets of its entry. Each entry starts from the

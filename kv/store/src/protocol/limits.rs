@@ -1,4 +1,9 @@
-//! Limits on values and replies.
+//! Limits on requests, values and replies.
+
+/// Maximum size of a request or transaction from level 11 on, in bytes.
+pub const MAX_REQUEST: usize = 64 << 20;
+/// Maximum size of one that is a single log entry. Every cluster takes that, from level 9 on.
+pub const MAX_UNSTAGED: usize = 16 << 20;
 
 /// Maximum size of a string, in bytes. It decides what a command does, so it changes only with the
 /// level.

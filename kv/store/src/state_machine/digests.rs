@@ -74,6 +74,7 @@ fn with_the_rest(store: &Store, databases: u64) -> u64 {
         notified,
         feed,
         link,
+        staged,
         databases: _, // the argument
         level: _,     // a property of the log
         limits: _,    // derived
@@ -83,8 +84,9 @@ fn with_the_rest(store: &Store, databases: u64) -> u64 {
     let all = fold(pairs.wrapping_add(removals.digest()), *revision);
     let chunks = [capacity.chunk(), telling::chunk(*notified, feed), link.chunk()];
     let of_chunks = chunks.iter().flatten().map(|chunk| hasher::hash_key(chunk));
-    let all =
-        of_chunks.chain([scripts.digest(), subscriptions.digest()]).fold(all, u64::wrapping_add);
+    let all = of_chunks
+        .chain([scripts.digest(), subscriptions.digest(), staged.digest()])
+        .fold(all, u64::wrapping_add);
     match (now.ahead.unwrap_or(0), *logged_ahead) {
         (0, 0) => all,
         (ahead, told) => fold(fold(all, ahead as u64), told as u64),

@@ -9,7 +9,7 @@ use crate::keyspace::view::View;
 use crate::protocol::arguments::Arguments;
 use crate::protocol::reply;
 use crate::protocol::scope::Scope;
-use crate::state_machine::{export, listening, telling, upkeep, waits};
+use crate::state_machine::{export, listening, staging, telling, upkeep, waits};
 
 impl Store {
     /// Returns the scope and the arguments of a request. Appends an error and returns `None` if the
@@ -50,6 +50,9 @@ impl Store {
     fn execute_own(&mut self, request: Arguments, reply: &mut Vec<u8>) -> Option<()> {
         if let Some(attempt) = request.behind_name(waits::TRY) {
             return waits::attempt(self, attempt, reply);
+        }
+        if staging::apply(self, request.clone(), reply).is_some() {
+            return Some(());
         }
         match upkeep::apply(self, request.clone())
             .or_else(|| telling::set(self, &request))

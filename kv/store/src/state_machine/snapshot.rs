@@ -23,7 +23,7 @@ use crate::state_machine::{prefetch, telling};
 use crate::types::forms::Record;
 use crate::types::value::Value;
 use crate::users::all::{self, Users};
-use crate::{feed, subscriptions};
+use crate::{feed, staged, subscriptions};
 
 /// Maximum size of the pairs in a chunk, in bytes. A larger pair has a chunk of its own.
 const CHUNK: usize = 64 << 10;
@@ -78,6 +78,7 @@ impl StoreChunks {
             notified,
             feed,
             link,
+            staged,
             level: _,  // the snapshot's header has it
             limits: _, // derived
         } = &mut store.state;
@@ -94,6 +95,7 @@ impl StoreChunks {
         first.extend(telling::chunk(*notified, feed));
         first.extend(link.chunk());
         let first = first.into_iter().chain(subscriptions.chunks(CHUNK));
+        let first = first.chain(staged.clone().into_chunks());
         let first = Box::new(first.chain(feed.freeze().map(|block| block.chunk())));
         let touches = databases.iter_mut().map(|each| each.touches.freeze()).collect();
         let databases = databases.iter_mut().map(|each| each.pairs.freeze().peekable());
@@ -232,6 +234,7 @@ pub fn read(store: &mut Store, chunk: &[u8]) -> Option<()> {
         (telling::MARK, 1) => telling::read(store, parts.shift()),
         (link::MARK, 8) => Link::read(parts).map(|link| store.state.link = link),
         (feed::MARK, 2) => store.state.feed.read(parts.shift(), parts.shift()),
+        (staged::MARK, 2) => store.state.staged.read(parts.shift(), parts.shift()),
         (TOUCHES, 2) => read_touches(store, parts.shift(), parts.shift()),
         (all::MARK, _) => Users::decode(chunk).map(|users| store.set_users(users)),
         (PAIRS, count) if count % 4 == 0 => read_keys(store, &[0], parts, read_pair),

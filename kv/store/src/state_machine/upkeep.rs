@@ -13,6 +13,7 @@ use crate::state_machine::telling::Telling;
 
 const SET: &[u8] = b"raft.limit";
 const HOST: &[u8] = b"raft.host";
+const MEMORY: &[u8] = b"raft.memory";
 const PRESSURE: &[u8] = b"raft.pressure";
 const TOUCH: &[u8] = b"raft.touch";
 pub(super) const UNTOUCHING: &[u8] = b"raft.untouching";
@@ -24,7 +25,7 @@ pub const GAUGE: &[u8] = b"\x01\x0araft.gauge";
 /// it is empty if there is nothing to report.
 pub const READS: &[u8] = b"\x01\x0araft.reads";
 
-fn encode(name: &[u8], words: impl IntoIterator<Item = Vec<u8>>) -> Vec<u8> {
+pub(super) fn encode(name: &[u8], words: impl IntoIterator<Item = Vec<u8>>) -> Vec<u8> {
     let words = Vec::from_iter([name.to_vec()].into_iter().chain(words));
     arguments::encode(words.iter().map(Vec::as_slice))
 }
@@ -38,6 +39,11 @@ pub fn set(setting: Setting) -> Vec<u8> {
 pub fn tell(node: NodeId, host: Option<Host>) -> Vec<u8> {
     let id = capacity::word(node.0);
     encode(HOST, [id].into_iter().chain(host.into_iter().flat_map(Host::words)))
+}
+
+/// Returns the command that records or forgets the memory of a member, without effect on the limit.
+pub fn tell_memory(node: NodeId, memory: Option<u64>) -> Vec<u8> {
+    encode(MEMORY, [node.0].into_iter().chain(memory).map(capacity::word))
 }
 
 /// Returns the command that records whether a voter is short of memory.
@@ -66,6 +72,10 @@ pub(super) fn apply(store: &mut Store, mut request: Arguments) -> Option<()> {
             let (node, used) = (capacity::node(request.shift())?, store.used());
             let host = Host::take(&mut request)?;
             store.change_capacity(|capacity| capacity.learn(node, host, used));
+        }
+        (MEMORY, 1 | 2) if store.state.level >= Level::ELEVENTH => {
+            let node = capacity::node(request.shift())?;
+            store.state.capacity.learn_uncounted(node, capacity::number(request.shift()));
         }
         (PRESSURE, 2) if store.state.level >= Level::ELEVENTH => {
             let (node, pressed) =
