@@ -2,12 +2,98 @@
 
 use client::Reply;
 
-use crate::common::cluster::Cluster;
+use super::limits::{MIB, is_error};
+use crate::common::cluster::{Cluster, ask, await_some, builder, ok};
+use crate::common::raft;
+
+const ROOMY: [(&str, &str); 2] = [("RAFT_MEMORY", "1GiB"), ("RAFT_CLIENT_TIMEOUT", "15s")];
+
+/// Returns a text in which a part at the wrong place would show.
+fn text(mebibytes: usize) -> String {
+    String::from_iter((0..mebibytes << 4).map(|block| format!("{block:08}").repeat(8 << 10)))
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_large_transaction_is_applied_once_although_the_leader_dies_between_its_parts() {
+    let mut cluster = Cluster::create(&builder(3, &ROOMY).links());
+    cluster.start_all();
+    let (before, leader) = (cluster.caught_up(), cluster.leader());
+    let follower = cluster.others(leader)[0];
+    cluster.links.throttle(follower, leader, Some(4 << 20));
+    let (mut client, job) = (cluster.client(follower), "j".repeat(10_000));
+    let requests =
+        [vec![vec!["multi"]], vec![vec!["rpush", "jobs", &job]; 2_000], vec![vec!["exec"]]];
+    client.send_all(&requests.concat()).unwrap();
+    let applied = || cluster.info(follower).number("raft_applied_index");
+    await_some("some parts", || (applied() >= before + 5).then_some(()));
+    assert_eq!(cluster.ask(leader, &["llen", "jobs"]), Reply::Integer(0));
+    cluster.kill(leader);
+    let last = (0..2_002).fold(Reply::Nil, |_, _| client.receive().unwrap());
+    assert!(last == Reply::Array((1..=2_000).map(Reply::Integer).collect()));
+    cluster.start(leader);
+    assert_eq!(cluster.ask(leader, &["llen", "jobs"]), Reply::Integer(2_000));
+    assert!(
+        raft().args(["verify", "--at", &cluster.address(1)]).output().unwrap().status.success()
+    );
+}
+
+#[test]
+#[ignore = "slow"]
+fn large_requests_work_with_users_databases_sessions_and_tracking() {
+    let cluster = Cluster::start_new(1, &ROOMY);
+    let (mut client, value) = (cluster.client(1), text(21));
+    for line in
+        ["acl setuser app on >pw ~* +@all", "auth app pw", "select 3", "client tracking on noloop"]
+    {
+        assert_eq!(ask(&mut client, &Vec::from_iter(line.split(' '))), ok());
+    }
+    let Reply::Integer(session) = ask(&mut client, &["raft.session", "open"]) else {
+        panic!("an id")
+    };
+    let append = ["raft.do", &session.to_string(), "1", "append", "k", &value];
+    (0..2).for_each(|_| assert_eq!(ask(&mut client, &append), Reply::Integer(21 << 20)));
+    assert_eq!(ask(&mut client, &["set", "k", "short", "ifeq", &value]), ok());
+    assert_eq!(
+        ask(&mut client, &["eval_ro", "return #ARGV[1]", "1", "k", &value]),
+        Reply::Integer(21 << 20)
+    );
+    assert_eq!(cluster.ask(1, &["dbsize"]), Reply::Integer(0));
+
+    assert!(is_error(&ask(&mut client, &["brpoplpush", "a", &value, "1"]), "command): 16.0 MiB"));
+    assert_eq!(ask(&mut client, &["config", "set", "maxmemory", "40mb"]), ok());
+    assert!(is_error(&ask(&mut client, &append), "(half of maxmemory): 20.0 MiB"));
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_small_learner_keeps_large_requests_out_of_the_log_until_it_is_removed() {
+    let mut cluster = Cluster::create(&builder(1, &ROOMY).room(1));
+    cluster.start_all();
+    cluster.set(1, "RAFT_MEMORY", "256MiB");
+    let learner = cluster.join().expect("a node with the new setting of the first");
+    let change = |words: &[&str]| {
+        let done =
+            raft().arg("member").args(words).args(["--yes", "--at", &cluster.address(1)]).output();
+        assert!(done.as_ref().unwrap().status.success(), "{done:?}");
+    };
+    change(&["add", &cluster.address(learner), "--learner"]);
+    let value = text(60);
+    for (node, whose) in [(1, "node 2"), (learner, "this node")] {
+        let reply = cluster.ask(node, &["set", "k", &value]);
+        assert!(is_error(&reply, &format!("of the memory of {whose}): 16.0 MiB")), "{reply:?}");
+    }
+    assert!(cluster.info(learner).number("raft_log_bytes") < MIB);
+    change(&["remove", "2"]);
+    assert_eq!(cluster.ask(1, &["set", "k", &value]), ok());
+    assert!(cluster.ask(1, &["get", "k"]) == Reply::Bulk(value.into()));
+}
 
 #[test]
 #[ignore = "slow"]
 fn the_longest_string_reaches_a_node_that_was_away_and_outlives_a_restart() {
     let settings = [
+        ("RAFT_MEMORY", "2GiB"),
         ("RAFT_HEARTBEAT", "300ms"),
         ("RAFT_ELECTION", "3s"),
         ("RAFT_CLIENT_TIMEOUT", "25s"),
@@ -15,12 +101,11 @@ fn the_longest_string_reaches_a_node_that_was_away_and_outlives_a_restart() {
     ];
     let mut cluster = Cluster::start_new(3, &settings);
     cluster.caught_up();
+    await_some("all reports", || (cluster.info(1).number("raft_memory_untold") == 0).then_some(()));
     let [follower, away] = cluster.others(cluster.leader())[..] else { panic!("two followers") };
     cluster.kill(away);
     let (mut whole, longest) = (String::new(), (16 << 20) - 16);
-    for (letter, length) in
-        [("a", longest), ("b", longest), ("c", longest), ("d", longest), ("e", 64)]
-    {
+    for (letter, length) in [("a", longest), ("b", 3 * longest), ("e", 64)] {
         let part = letter.repeat(length);
         whole += &part;
         assert_eq!(

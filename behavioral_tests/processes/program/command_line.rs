@@ -372,7 +372,7 @@ fn check_config_says_where_each_value_comes_from() {
         ("client.password_file = \"\"", "default".into()),
         ("client.protected = false", "default".into()),
         ("client.timeout = \"2.5s\"", "default".into()),
-        ("client.max_request = \"16MiB\"", "default".into()),
+        ("client.max_request = \"64MiB\"", "default".into()),
         ("client.max_clients = 10000", "default".into()),
         ("client.max_waiting = \"64MiB\"", "default".into()),
         ("client.stall = \"30s\"", "default".into()),

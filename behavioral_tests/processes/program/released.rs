@@ -122,6 +122,24 @@ fn folders_of_released_versions_answer_as_they_did() {
 }
 
 #[test]
+#[ignore = "slow"]
+fn large_requests_need_the_upgrade_and_a_file_without_the_old_limit() {
+    let version = versions().into_iter().find(|it| it.ends_with("a6e9e4e")).expect("0.2.0");
+    let (ports, folder) = (Ports::claim(10).unwrap(), tempfile::tempdir().unwrap());
+    let (file, address) = (restore(&version, folder.path(), &ports), ports.address(0));
+    let value = "v".repeat(17 << 20);
+    let set = |node: &mut Process| {
+        format!("{:?}", ask(&mut client(address, node), &["set", "k", &value]))
+    };
+    assert!(set(&mut serve(&file, address)).contains("(client.max_request): 16.0 MiB"));
+    fs::write(&file, fs::read_to_string(&file).unwrap().replace("max_request =", "#")).unwrap();
+    let mut node = serve(&file, address);
+    assert!(set(&mut node).contains("(until `raft upgrade`): 16.0 MiB"));
+    assert!(upgrade(address).status.success());
+    assert_eq!(set(&mut node), "Status(\"OK\")");
+}
+
+#[test]
 fn a_new_cluster_of_raft_run_rises_once_every_member_is_heard() {
     let (ports, folder) =
         (Ports::claim(10).expect("free ports"), tempfile::tempdir().expect("a folder"));

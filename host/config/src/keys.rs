@@ -183,8 +183,8 @@ pub static KEYS: &[Key] = &[
         name: "client.max_request",
         short: "client-max-request",
         required: false,
-        comment: "maximum size of a request",
-        read: |config, value| set(&mut config.max_request, size(value, 1 << 10..=16 << 20)),
+        comment: "maximum size of a request or transaction",
+        read: |config, value| set(&mut config.max_request, size(value, 1 << 10..=64 << 20)),
         show: |config| quoted(&units::size_text(config.max_request)),
     },
     Key {

@@ -254,7 +254,7 @@ impl Default for Config {
             password: None,
             protected: false,
             client_timeout: Duration::from_millis(2_500),
-            max_request: 16 << 20,
+            max_request: 64 << 20,
             max_clients: 10_000,
             max_waiting: 64 << 20,
             stall: Duration::from_secs(30),

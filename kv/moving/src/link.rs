@@ -222,6 +222,6 @@ impl Link {
         let cluster = Cluster::new(Some(&self.cluster.addresses().join(",")));
         let cluster = cluster.map_err(|failure| Error::Refused(failure.to_string()))?;
         let link = Link { has_answered: true, ..Link::new(cluster).with_patience(self.patience) };
-        Ok(Feeder::new(link, from, max_request))
+        Ok(Feeder::new(link, from, max_request.min(store::MAX_UNSTAGED)))
     }
 }

@@ -7,6 +7,7 @@ mod ahead;
 mod compose;
 mod delays;
 mod fetching;
+mod large;
 mod listening;
 mod monitors;
 mod part;
@@ -15,6 +16,7 @@ mod requests;
 mod routing;
 pub mod rules;
 mod sharing;
+mod size_limit;
 mod slow;
 pub mod spares;
 mod staleness;
@@ -52,13 +54,14 @@ use crate::state::ConnectionState;
 use admission::Told;
 use ahead::Ahead;
 use requests::{Pipeline, scope_query};
+use size_limit::SizeLimit;
 
 /// Number of bytes read ahead at which reading pauses while a batch is in flight.
 const MAX_AHEAD: usize = 256 << 10;
 
-/// Number of bytes read ahead at which reading pauses while the client reads no replies. Many
-/// clients send a whole pipeline before they read; with a small limit, both sides would wait for
-/// each other.
+/// Number of bytes read ahead at which reading pauses while the client reads no replies, unless a
+/// transaction may be larger. Many clients send a whole pipeline before they read; with a small
+/// limit, both sides would wait for each other.
 const MAX_AHEAD_UNREAD: usize = 16 << 20;
 
 /// Time that a request waits for a majority if an earlier one of the connection waited in vain.
@@ -120,7 +123,7 @@ impl<B: Backend> Connection<B> {
             stream,
             state: ConnectionState::new(client),
             requests: Pipeline::new(
-                place.server.settings.max_request,
+                SizeLimit::of_node(&place.server),
                 backend.status().level,
                 login,
                 Rc::clone(&place.server.memory.pressure),
@@ -370,6 +373,9 @@ impl<B: Backend> Connection<B> {
         }
         let answer = match refusal {
             Some(refusal) => refusal,
+            None if let Some(large) = large::find(&batch) => {
+                Box::pin(self.submit_large(batch, large)).await?
+            }
             None => {
                 let mut outcome = pin!(backend.submit(batch));
                 poll_fn(|cx| self.poll_reading(cx, outcome.as_mut())).await?
@@ -417,6 +423,9 @@ impl<B: Backend> Connection<B> {
         if let ProtocolError::Foreign(protocol) = error {
             let (now, from) = ((server.settings.clock)(), self.stream.tcp().peer_addr().ok());
             server.strangers.note(now, from, protocol, self.requests.parser.foreign());
+        } else if self.requests.parser.is_oversized() {
+            let subject = format!("Protocol error: {error}: it");
+            self.out.extend(self.requests.admission.limit.refusal(&subject));
         } else {
             reply::error_bytes(&mut self.out, &error.text());
         }

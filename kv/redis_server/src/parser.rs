@@ -21,6 +21,9 @@ pub const MAX_LINE: usize = 64 << 10;
 /// Maximum number of arguments of a request, as in Redis.
 pub const MAX_ARGUMENTS: i64 = 1 << 22;
 
+/// Maximum size of an argument in Redis, in bytes. A longer one counts as malformed.
+const LONGEST_OF_REDIS: usize = 512 << 20;
+
 /// Maximum number of arguments before a client has logged in, as in Redis.
 const UNAUTHENTICATED_ARGUMENTS: i64 = 10;
 /// Maximum size of an argument until then, in bytes. It is above all that [`short_line`] reads.
@@ -130,6 +133,11 @@ impl Parser {
     /// Returns the size of an incomplete line.
     pub(crate) fn buffered(&self) -> usize {
         self.line.len()
+    }
+
+    /// Returns whether the present request is well-formed so far, but exceeds the limit.
+    pub(crate) fn is_oversized(&self) -> bool {
+        self.size > self.max_request
     }
 
     /// Returns whether the parser is between two requests.
@@ -343,10 +351,12 @@ impl Parser {
             return Err(ProtocolError::UnauthenticatedLength);
         }
         let length = length
-            .filter(|&length| length <= self.max_request)
+            .filter(|&length| length <= self.max_request.max(LONGEST_OF_REDIS))
             .ok_or(ProtocolError::InvalidLength)?;
         self.size += number_size(length) + length;
-        if self.size > self.max_request {
+        if length > self.max_request {
+            return Err(ProtocolError::InvalidLength);
+        } else if self.is_oversized() {
             return Err(ProtocolError::RequestTooLong);
         }
         put_number(output, length);

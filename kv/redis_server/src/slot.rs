@@ -81,6 +81,16 @@ impl Slot {
         matches!(self, Slot::Store(command) | Slot::Once(Once::Do { command, .. }) if command.changes_users())
     }
 
+    /// Returns whether the request can be staged, or needs no other node. The hub and orders cannot
+    /// stage theirs.
+    pub fn may_be_large(self) -> bool {
+        match self {
+            Slot::Store(command) => !command.may_wait(),
+            Slot::Own(command) => matches!(command.name, "echo" | "ping"),
+            _ => true,
+        }
+    }
+
     /// Returns whether the request is refused while memory is short. One of a session may repeat an
     /// earlier one, so only the store can refuse that.
     pub fn needs_memory(self) -> bool {

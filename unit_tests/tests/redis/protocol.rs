@@ -300,16 +300,15 @@ fn one_client_too_many_is_told_so() {
 #[test]
 fn requests_over_the_limit_are_refused_after_the_replies_before_them() {
     let server = open(|settings| settings.max_request = 1 << 20);
+    let [long, big] = ["invalid bulk length", "too big request"]
+        .map(|it| format!("{it}: it exceeds the limit of a request (client.max_request): 1.0 MiB"));
     for (bytes, error) in [
-        (&b"*2\r\n$3\r\nget\r\n$1048577\r\n"[..], "invalid bulk length"),
+        (&b"*2\r\n$3\r\nget\r\n$1048577\r\n"[..], &long[..]),
         (b"*2\r\n$3\r\nget\r\n$4294967296\r\n", "invalid bulk length"),
         (b"*4194305\r\n", "invalid multibulk length"),
         (&b"*1\r\n".repeat(200_000), "expected '$', got '*'"),
         (&vec![b'x'; 1 << 20], "too big inline request"),
-        (
-            &[&b"*2\r\n$1000000\r\n"[..], &[b'x'; 1_000_002], b"$1000000\r\n"].concat(),
-            "too big request",
-        ),
+        (&[&b"*2\r\n$1000000\r\n"[..], &[b'x'; 1_000_002], b"$1000000\r\n"].concat(), &big),
     ] {
         let mut client = server.connect();
         client.send(&pipeline("set a 1\nping"));

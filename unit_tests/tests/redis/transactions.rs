@@ -476,7 +476,7 @@ fn what_is_queued_and_watched_is_bounded() {
     let value = "x".repeat(4000);
     let set = format!("set a {value}");
     let got = replies(&mut client, &format!("multi\n{set}\n{set}\n{set}\nget a\nexec\nget a"));
-    let too_long = "-ERR transaction exceeds the limit of a request (client.max_request)|";
+    let too_long = "-ERR transaction exceeds the limit of a request (client.max_request): 9.8 KiB|";
     let aborted = "-EXECABORT Transaction discarded because of previous errors.|";
     assert_eq!(got, ["+OK|", "+QUEUED|", "+QUEUED|", too_long, "+QUEUED|", aborted, "$-1|"]);
     for _ in 0..100 {

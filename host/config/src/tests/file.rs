@@ -64,7 +64,7 @@ fn a_short_file_is_filled_up_with_the_documented_defaults() {
         transport: Transport::ZeroMq,
         client_listen: "127.0.0.1:7001".into(),
         client_timeout: Duration::from_millis(2_500),
-        max_request: 16_777_216,
+        max_request: 67_108_864,
         max_clients: 10_000,
         max_waiting: 67_108_864,
         stall: Duration::from_secs(30),
@@ -218,8 +218,8 @@ fn a_value_out_of_range_names_the_range() {
             "conf/n1.toml:20: client.max_clients = 0: expected a whole number from 1 to 1000000",
         ),
         (
-            "[client]\nmax_request = \"17MiB\"\n",
-            "conf/n1.toml:20: client.max_request = \"17MiB\": expected a size from \"1KiB\" to \"16MiB\"",
+            "[client]\nmax_request = \"65MiB\"\n",
+            "conf/n1.toml:20: client.max_request = \"65MiB\": expected a size from \"1KiB\" to \"64MiB\"",
         ),
         (
             "[storage]\nsegment = \"1KiB\"\n",

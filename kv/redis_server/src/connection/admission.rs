@@ -7,9 +7,10 @@ use messages::Level;
 use states::Time;
 use store::arguments::Arguments;
 use store::users::Refusal;
-use store::{OUT_OF_MEMORY, rows as stored};
+use store::{MAX_UNSTAGED, OUT_OF_MEMORY, rows as stored};
 
-use super::transactions::Transactions;
+use super::size_limit::SizeLimit;
+use super::transactions::{TOO_LONG, Transactions};
 use super::{routing, rules};
 use crate::commands::{Command, Kind};
 use crate::fetch::Fetch;
@@ -37,6 +38,7 @@ pub enum Told {
 pub struct Admission {
     pub login: Rc<Login>,
     pub pressure: Rc<Pressure>,
+    pub limit: SizeLimit,
     /// Whether reads are answered from this node's state, however old it is.
     pub reads_locally: bool,
     /// Whether the client has subscriptions in RESP2.
@@ -117,6 +119,9 @@ impl Admission {
             _ if self.pressure.refuses_growth() && slot.needs_memory() => {
                 Err(format!("-{OUT_OF_MEMORY}\r\n").into())
             }
+            _ if request.len() > MAX_UNSTAGED && !slot.may_be_large() => {
+                Err(SizeLimit::OF_COMMAND.refusal("request"))
+            }
             _ if slot.changes_users() => rules::for_the_log(slot, request).map(Some),
             _ => Ok(None),
         };
@@ -136,7 +141,13 @@ impl Admission {
             }
         }
         transactions.scope.user = login.stated();
-        Ok(routing::route(transactions, slot, &bytes[begin..]))
+        match routing::route(transactions, slot, &bytes[begin..]) {
+            Slot::Said(TOO_LONG) => {
+                bytes.splice(begin.., self.limit.refusal("transaction"));
+                Ok(Slot::Denied { ends: false, name: slot.name() })
+            }
+            routed => Ok(routed),
+        }
     }
 
     /// Returns whether the cluster is asked before a request is let in.

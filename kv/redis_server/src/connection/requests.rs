@@ -15,6 +15,7 @@ use store::waits::Wait;
 use super::admission::{Admission, Told};
 use super::part::Part;
 use super::sharing::{Holds, Kind};
+use super::size_limit::SizeLimit;
 use super::transactions::{Transaction, Transactions};
 use crate::commands::{self, Command};
 use crate::fetch::Fetch;
@@ -81,16 +82,16 @@ pub struct Pipeline {
 }
 
 impl Pipeline {
-    /// Creates an empty collection. `max_request` is the maximum size of a request, and of a
-    /// transaction, in bytes. The log has reached at least `level`.
+    /// Creates an empty collection. The log has reached at least `level`.
     pub fn new(
-        max_request: usize,
+        limit: SizeLimit,
         level: Level,
         login: Rc<Login>,
         pressure: Rc<Pressure>,
     ) -> Pipeline {
         Pipeline {
-            parser: Parser::new(max_request),
+            parser: Parser::new(limit.bytes),
+            transactions: Transactions::new(limit.bytes, level),
             bytes: Vec::new(),
             alone: None,
             held: Vec::new(),
@@ -101,12 +102,12 @@ impl Pipeline {
             admission: Admission {
                 login,
                 pressure,
+                limit,
                 reads_locally: false,
                 only_listens: false,
                 is_reserved: false,
             },
             parked: None,
-            transactions: Transactions::new(max_request, level),
         }
     }
 

@@ -26,7 +26,8 @@ const OF_WATCHED: usize = 128;
 pub const QUEUED: &[u8] = b"+QUEUED\r\n";
 const EXEC_ALONE: &[u8] = b"-ERR EXEC without MULTI\r\n";
 const ABORTED: &[u8] = b"-EXECABORT Transaction discarded because of previous errors.\r\n";
-const TOO_LONG: &[u8] = b"-ERR transaction exceeds the limit of a request (client.max_request)\r\n";
+/// Stands for the error that names the limit.
+pub const TOO_LONG: &[u8] = b"-ERR transaction is too long\r\n";
 const TOO_MANY: &[u8] = b"-ERR watched keys exceed the limit of a request (client.max_request)\r\n";
 pub const NO_DATABASE: &[u8] = b"-ERR DB index is out of range\r\n";
 
@@ -332,6 +333,7 @@ impl Transaction {
         });
         let commands: Vec<Cow<[u8]>> = commands.collect();
         let mut encoded = transactions::encode(watched, commands.iter().map(AsRef::as_ref));
+        drop(commands);
         let of_user = Slot::Exec.stated(Scope { user: self.after.user, ..Scope::default() });
         // So a cluster whose level is too low for one command executes none.
         let scopes = self.commands().filter_map(|(.., scope)| scope);

@@ -20,6 +20,8 @@ const KEPT: usize = 16 << 10;
 const LINGER: Duration = Duration::from_secs(1);
 /// Maximum number of bytes that are still read after the last reply.
 const LINGER_BYTES: usize = 64 << 20;
+/// Factor on both after a request that is only too large. Its client reads when it has sent all.
+const AFTER_OVERSIZED: u8 = 8;
 
 impl<B: Backend> Connection<B> {
     /// Sends `out` to the client, and reads ahead meanwhile. Returns whether it had to wait.
@@ -61,7 +63,8 @@ impl<B: Backend> Connection<B> {
         if wrote.is_ready() {
             return wrote;
         }
-        let most = if self.state.login.is_stranger() { 0 } else { MAX_AHEAD_UNREAD };
+        let most = MAX_AHEAD_UNREAD.max(self.requests.admission.limit.bytes);
+        let most = if self.state.login.is_stranger() { 0 } else { most };
         while !self.ended && self.ahead.bytes < most {
             ready!(self.poll_read(cx, true))?;
             self.show();
@@ -74,9 +77,10 @@ impl<B: Backend> Connection<B> {
     pub(super) async fn linger(&mut self) -> io::Result<()> {
         self.state.client.inbox.end();
         tokio::time::timeout(LINGER, self.stream.shutdown()).await??;
+        let factor = if self.requests.parser.is_oversized() { AFTER_OVERSIZED } else { 1 };
         let mut discarded = 0;
         let drain = poll_fn(|cx| {
-            while discarded < LINGER_BYTES {
+            while discarded < LINGER_BYTES * usize::from(factor) {
                 let mut buffer = self.place.server.buffer.borrow_mut();
                 let mut buffer = ReadBuf::new(&mut buffer);
                 ready!(Pin::new(&mut self.stream).poll_read(cx, &mut buffer))?;
@@ -87,6 +91,6 @@ impl<B: Backend> Connection<B> {
             }
             Poll::Ready(Ok(()))
         });
-        tokio::time::timeout(LINGER, drain).await?
+        tokio::time::timeout(LINGER * u32::from(factor), drain).await?
     }
 }

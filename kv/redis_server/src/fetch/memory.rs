@@ -93,9 +93,11 @@ pub async fn keep_memory_limit<B: Backend>(server: Rc<RedisServer>, backend: Rc<
         server.memory.note_shortfall(status.id, (server.settings.clock)());
         let follows_reads = capacity.policy().follows_reads();
         if status.level >= Level::TENTH && status.leader.is_some() {
-            let news = own_news(server, backend, &status, is_replacement)
-                .await
-                .or_else(|| departure(&status, &capacity));
+            let news = match own_news(server, backend, &status, is_replacement).await {
+                None => own_memory(server, backend, &status).await,
+                news => news,
+            };
+            let news = news.or_else(|| departure(&status, &capacity));
             let mut commands = Vec::from_iter(
                 pressure(server, &status, &capacity).into_iter().chain(news).map(Bytes::from),
             );
@@ -138,6 +140,20 @@ async fn own_news(
     Some(upkeep::tell(node, own.filter(|host| !is_too_small(*host))))
 }
 
+/// Returns the command that corrects the memory by which this member limits requests, if
+/// [`own_news`] does not.
+async fn own_memory(
+    server: &RedisServer,
+    backend: &impl Backend,
+    status: &Status,
+) -> Option<Vec<u8>> {
+    let memory = Some(server.memory.host.get()?.memory);
+    let is_due = |gauge: &Gauge| gauge.capacity.memory_of(status.id) != memory;
+    let may_tell = status.level >= Level::ELEVENTH && status.membership.is_member(status.id);
+    (may_tell && is_due(&server.memory.gauge()) && is_due(&current(server, backend).await?))
+        .then(|| upkeep::tell_memory(status.id, memory))
+}
+
 /// Returns the command that corrects whether this voter is short of memory. A leader also ends the
 /// pressure of those that cannot: they are silent, or no voters.
 fn pressure(server: &RedisServer, status: &Status, capacity: &Capacity) -> Option<Vec<u8>> {
@@ -151,8 +167,12 @@ fn pressure(server: &RedisServer, status: &Status, capacity: &Capacity) -> Optio
     (status.role == Role::Leader).then(|| upkeep::pressure(*gone, false))
 }
 
-/// At the leader, returns the command that forgets the memory of a node that is no voter any more.
+/// At the leader, returns the command that forgets the memory of a former voter or member.
 fn departure(status: &Status, capacity: &Capacity) -> Option<Vec<u8>> {
-    let gone = capacity.hosts.keys().find(|node| !status.membership.is_voter(**node))?;
-    (status.role == Role::Leader).then(|| upkeep::tell(*gone, None))
+    let voter = capacity.hosts.keys().find(|node| !status.membership.is_voter(**node));
+    let member = capacity.uncounted.keys().find(|node| !status.membership.is_member(**node));
+    voter
+        .map(|node| upkeep::tell(*node, None))
+        .or_else(|| member.map(|node| upkeep::tell_memory(*node, None)))
+        .filter(|_| status.role == Role::Leader)
 }
