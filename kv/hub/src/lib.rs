@@ -250,6 +250,7 @@ impl Hub {
                 Event::Tried { node, lines, is_served } => {
                     self.waiters.on_tried(node, &lines, is_served, now)
                 }
+                Event::Read(waiter, reply) => self.waiters.on_read(waiter, reply),
                 Event::Published(message) => self.subscribers.deliver(&message, &mut self.outbox),
                 Event::Listened { epoch, ticket, users } => {
                     self.subscribers.on_listened(epoch, ticket, &users, &mut self.outbox);
@@ -372,7 +373,8 @@ impl Hub {
             }
             return;
         };
-        self.waiters.on_look(look, sights, now);
+        self.waiters.on_look(&look, sights, now);
+        self.waiters.leave_with_store(&look.newcomers, revision);
         // The leader runs the reads of a node that cannot apply its log. That node has no events.
         let applied = self.events.revision();
         let earlier = self.behind.filter(|(awaited, _)| *awaited > applied);

@@ -3,6 +3,7 @@
 //! attempt has found nothing, nor while an attempt is under way.
 
 mod peeks;
+mod streams;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::rc::Rc;
@@ -166,9 +167,13 @@ impl Waiters {
 
     pub fn leave(&mut self, client: u64) {
         let Some(number) = self.by_client.get(&client).copied() else { return };
+        self.withdraw(number);
+        self.remove(number);
+    }
+
+    fn withdraw(&mut self, number: u64) {
         self.unsent.retain(|other| *other != number);
         self.rest(number);
-        self.remove(number);
     }
 
     pub fn end_all(&mut self, outcome: &Outcome) {
@@ -206,6 +211,7 @@ impl Waiters {
     fn remove(&mut self, number: u64) -> Option<Waiter> {
         let waiter = self.all.remove(&number)?;
         waiter.inbox.is_asleep.set(false);
+        self.events.remove_reader(number);
         self.by_client.remove(&waiter.inbox.client);
         waiter.deadline.inspect(|deadline| _ = self.deadlines.remove(&(*deadline, number)));
         for line in &waiter.wait.lines {
@@ -416,7 +422,7 @@ impl Waiters {
         }
     }
 
-    pub fn on_look(&mut self, look: Look, sights: impl Iterator<Item = Sight>, now: Time) {
+    pub fn on_look(&mut self, look: &Look, sights: impl Iterator<Item = Sight>, now: Time) {
         self.looked_at.clear();
         let seen = BTreeMap::from_iter(look.lines.iter().zip(sights));
         look.newcomers.iter().for_each(|number| self.welcome(*number, &seen));
@@ -442,7 +448,7 @@ impl Waiters {
             }
             self.serve(line, now);
         }
-        for number in look.newcomers {
+        for &number in &look.newcomers {
             self.all
                 .get(&number)
                 .filter(|waiter| waiter.stage == Stage::Asleep)

@@ -3,8 +3,9 @@
 
 pub mod keys;
 pub(crate) mod outlet;
+mod readers;
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
@@ -12,8 +13,12 @@ use std::task::{Context, Poll, Waker};
 
 use messages::NodeId;
 
+pub use crate::events::keys::Key;
 use crate::events::keys::{Classes, Note, Notes};
 use crate::events::outlet::{Closed, Outlet, Terms};
+pub use crate::events::readers::Reader;
+use crate::events::readers::Readers;
+use crate::memory::stream::Id;
 use crate::protocol::scope::DATABASES;
 use crate::subscriptions::{Audience, Epoch};
 use crate::users::all::Users;
@@ -21,17 +26,12 @@ use crate::users::all::Users;
 /// Size of the messages that may wait here, in bytes. More are a [gap](Event::Gap).
 const MOST_BYTES: usize = 64 << 20;
 
+/// Size of the queries and replies of [`Reader`]s after which, until the events are taken, the others
+/// have to ask for themselves.
+const MOST_READ: usize = 16 << 20;
+
 /// Those who wait for the feed of changes wait for the empty key of this database, which is none.
 pub(crate) const OF_FEED: u8 = DATABASES;
-
-/// A key with its database.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Key {
-    /// The number of the database.
-    pub database: u8,
-    /// The key.
-    pub name: Arc<[u8]>,
-}
 
 /// What somebody waits for in a key.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -74,6 +74,8 @@ pub enum Event {
         /// Whether the waiter is done.
         is_served: bool,
     },
+    /// The reply to the [`Reader`] with this number.
+    Read(u64, Vec<u8>),
     /// A message that has subscribers.
     Published(Box<Message>),
     /// A change of subscriptions has taken effect.
@@ -129,6 +131,7 @@ struct Shared {
     has_waiters: AtomicBool,
     has_subscribers: AtomicBool,
     has_trackers: AtomicBool,
+    has_changed_streams: AtomicBool,
     /// Number of stores that were made to replace another.
     successors: AtomicU64,
     /// The one of them that was last seen to serve.
@@ -145,6 +148,9 @@ struct Queue {
     bytes: usize,
     /// The keys that are watched, by database, each with whether the events have it.
     watched: [HashMap<Arc<[u8]>, bool>; OF_FEED as usize + 1],
+    readers: Readers,
+    /// The bytes that count towards [`MOST_READ`].
+    read_bytes: usize,
     reader: Option<Waker>,
     outlets: Vec<Weak<Outlet>>,
 }
@@ -195,7 +201,7 @@ impl Events {
     pub fn take(&self) -> Vec<Event> {
         let mut queue = self.queue();
         let events = std::mem::take(&mut queue.events);
-        queue.bytes = 0;
+        (queue.bytes, queue.read_bytes) = (0, 0);
         for event in &events {
             if let Event::Changed(key) = event
                 && let Some(is_told) = queue.watched(key.database).get_mut(&key.name)
@@ -214,6 +220,38 @@ impl Events {
             watched.entry(Arc::clone(&key.name)).or_default();
         } else {
             watched.remove(&key.name);
+        }
+    }
+
+    /// Has a reader of watched keys answered by an [`Event::Read`].
+    pub fn add_reader(&self, number: u64, reader: Reader) {
+        self.queue().readers.add(number, reader);
+    }
+
+    /// Ends that.
+    pub fn remove_reader(&self, number: u64) {
+        self.queue().readers.remove(number);
+    }
+
+    #[inline]
+    pub(crate) fn has_changed_streams(&self) -> bool {
+        self.0.has_changed_streams.load(Relaxed)
+    }
+
+    pub(crate) fn take_changed_streams(&self) -> BTreeSet<Key> {
+        self.0.has_changed_streams.store(false, Relaxed);
+        std::mem::take(&mut self.queue().readers.changed)
+    }
+
+    /// Answers the readers of a stream to which the entry `newest` is new.
+    pub(crate) fn answer_readers(&self, key: &Key, newest: Id, answer: impl Fn(&[u8]) -> Vec<u8>) {
+        let mut queue = self.queue();
+        while queue.read_bytes < MOST_READ
+            && let Some((number, query)) = queue.readers.take(key, newest, self.revision())
+        {
+            let reply = answer(&query);
+            queue.read_bytes += query.len() + reply.len();
+            queue.push(Event::Read(number, reply));
         }
     }
 
@@ -300,9 +338,14 @@ impl Events {
 
     pub(crate) fn tell_changed(&self, database: u8, key: &[u8]) {
         let mut queue = self.queue();
-        if let Some(is_told @ false) = queue.watched(database).get_mut(key) {
-            *is_told = true;
-            queue.push(Event::Changed(Key { database, name: key.into() }));
+        let Some(is_told) = queue.watched(database).get_mut(key) else { return };
+        let key = || Key { database, name: key.into() };
+        if !std::mem::replace(is_told, true) {
+            queue.push(Event::Changed(key()));
+        }
+        if !queue.readers.is_empty() && database != OF_FEED {
+            queue.readers.changed.insert(key());
+            self.0.has_changed_streams.store(true, Relaxed);
         }
     }
 

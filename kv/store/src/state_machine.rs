@@ -56,6 +56,7 @@ impl StateMachine for Store {
         self.end_notes();
         self.end_effects();
         self.request.scope = Scope::default();
+        self.serve_readers(|query, reply| self.view().answer(query, true, reply));
     }
 
     fn on_recovered(&self, command: &[u8]) {

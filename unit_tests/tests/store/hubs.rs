@@ -456,3 +456,33 @@ fn a_node_that_hears_the_leader_and_applies_nothing_closes_its_trackers_in_time(
     }
     assert_eq!(pair.closed(B), 1);
 }
+
+#[test]
+fn a_blocked_reader_gets_an_entry_that_the_next_command_removes() {
+    for removal in ["del|s", "xtrim|s|maxlen|0", "xadd|s|maxlen|1|2|f|w", "set|s|text", "flushall"]
+    {
+        let mut pair = Pair::new();
+        let readers =
+            ["0", "$", "+"].map(|id| pair.sleeper(B, &format!("xread|block|0|streams|t|s|$|{id}")));
+        let later = pair.sleeper(B, "xread|block|0|streams|s|9");
+        pair.write(A, "xadd|s|1|f|v");
+        pair.write(A, removal);
+        pair.settle(B);
+        for reader in readers {
+            assert!(mail(&reader).concat().ends_with("*1 *2 $3 1-0 *2 $1 f $1 v"), "{removal}");
+        }
+        assert!(mail(&later).is_empty());
+    }
+}
+
+#[test]
+fn a_node_that_lags_gives_a_reader_no_entry_that_was_gone_before_it_asked() {
+    let mut pair = Pair::new();
+    pair.write(A, "xadd|s|1|f|old");
+    pair.write(A, "del|s");
+    let reader = pair.wait(B, "xread|block|0|streams|s|0");
+    let look = pair.errand(B);
+    pair.run(B, A, look);
+    pair.settle(B);
+    assert!(mail(&reader).is_empty());
+}

@@ -1,12 +1,22 @@
 //! What happens to keys, under the names and in the classes of Redis's keyspace notifications.
 
 use std::fmt;
+use std::sync::Arc;
 
 use crate::protocol::categories::{self, Categories};
 
 /// The letters of `notify-keyspace-events` in the order in which Redis prints them. A letter's
 /// place is its bit, also in snapshots.
 const LETTERS: &[u8] = b"g$lshzxetdnKE";
+
+/// A key with its database.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Key {
+    /// The number of the database.
+    pub database: u8,
+    /// The key.
+    pub name: Arc<[u8]>,
+}
 
 /// A set of classes of events, and of the two kinds of channels that carry them.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -11,6 +11,7 @@ use crate::events::outlet::Closed;
 use crate::events::{Event, Events};
 use crate::keyspace::state::Local;
 use crate::keyspace::store::Store;
+use crate::memory::element::End;
 use crate::users::all::Users;
 use crate::users::mirror::Mirror;
 
@@ -104,6 +105,28 @@ impl Store {
     pub(crate) fn tell_waiters(&self, event: impl Fn() -> Option<Event>) {
         if let Some(event) = self.local.events.has_waiters().then(event).flatten() {
             self.local.events.tell(event);
+        }
+    }
+
+    /// After a request, runs the queries of the blocked readers to which it has given an entry.
+    #[inline]
+    pub(crate) fn serve_readers(&self, run: impl Fn(&[u8], &mut Vec<u8>)) {
+        let events = &self.local.events;
+        if !events.has_changed_streams() {
+            return;
+        }
+        for key in events.take_changed_streams() {
+            let Ok(Some(stream)) = self.view().of_database(key.database).stream(&key.name) else {
+                continue;
+            };
+            events.answer_readers(&key, stream.id_at(End::Back), |query| {
+                let mut reply = Vec::new();
+                run(query, &mut reply);
+                // The batch whose queries are being metered does not pay for this.
+                self.local.of_queries.set_steps(0);
+                self.local.of_queries.end_request(0);
+                reply
+            });
         }
     }
 

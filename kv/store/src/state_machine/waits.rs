@@ -10,7 +10,7 @@ use crate::commands::blocking::Pops;
 use crate::commands::row::Call;
 use crate::commands::streams::reading::{LAST, Reading};
 use crate::commands::{changes, table};
-use crate::events::{Event, Key, Line, OF_FEED, Want};
+use crate::events::{Event, Key, Line, OF_FEED, Reader, Want};
 use crate::keyspace::store::Store;
 use crate::keyspace::view::View;
 use crate::memory::element::{End, Kind};
@@ -115,6 +115,20 @@ impl Wait {
         words.extend(request.map(|word| word as &[u8]));
         words.splice(first..first + ids.len(), ids.iter().map(Vec::as_slice));
         self.scope.around(&arguments::encode(words))
+    }
+
+    /// Returns an `XREAD` as the store runs it, once a look at the revision `since` has resolved `$`.
+    pub fn reader(&self, node: NodeId, since: u64) -> Option<Reader> {
+        if self.writes() || self.is_for_feed() {
+            return None;
+        }
+        let streams =
+            self.lines.iter().zip(&self.after).map(|((key, _), id)| Some((key.clone(), (*id)?)));
+        Some(Reader {
+            streams: streams.collect::<Option<_>>()?,
+            query: self.attempt(node, true),
+            since,
+        })
     }
 
     fn is_for_feed(&self) -> bool {
