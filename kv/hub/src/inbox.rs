@@ -6,6 +6,7 @@ use std::rc::Rc;
 use std::task::Waker;
 
 use servers::group::api::Outcome;
+use states::Time;
 use store::users::UserId;
 
 use crate::errands::Outbox;
@@ -32,6 +33,8 @@ pub struct Inbox {
     bytes: Cell<usize>,
     pub(crate) counts: Cell<[usize; 3]>,
     pub(crate) is_asleep: Cell<bool>,
+    /// A hash of the stream consumer for which it last made an attempt, and when.
+    pub(crate) last_seen: Cell<Option<(u64, Time)>>,
     pub(crate) is_resp3: Cell<bool>,
     /// Whether the connection is about to be closed, and gets nothing more.
     is_shut: Cell<bool>,

@@ -1,17 +1,22 @@
 //! One client that waits.
 
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::rc::Rc;
 
 use servers::group::api::Outcome;
-use states::Time;
+use states::{Micros, Time};
 use store::events::Key;
 use store::waits::{Id, Wait};
 
 use crate::inbox::Inbox;
 
+/// Time after which a consumer that asks again enters the log even if there is nothing for it.
+const SEEN_FOR: Micros = Micros(1_000_000);
+
 pub struct Waiter {
     pub inbox: Rc<Inbox>,
     pub wait: Wait,
+    pub since: Time,
     pub deadline: Option<Time>,
     pub stage: Stage,
     /// Whether a look or an attempt has found all its keys empty.
@@ -32,18 +37,34 @@ pub enum Stage {
 }
 
 impl Waiter {
-    pub fn new(inbox: Rc<Inbox>, wait: Wait, deadline: Option<Time>) -> Waiter {
+    pub fn new(inbox: Rc<Inbox>, wait: Wait, since: Time, deadline: Option<Time>) -> Waiter {
         let mut by_key = Vec::from_iter(0..wait.lines.len());
         by_key.sort_by_key(|line| &wait.lines[*line].0);
         Waiter {
             inbox,
             wait,
+            since,
             deadline,
             stage: Stage::New,
             has_found_nothing: false,
             ending: None,
             by_key,
         }
+    }
+
+    fn consumer(&self) -> Option<u64> {
+        let names = (self.wait.consumer()?, &self.wait.lines);
+        Some(BuildHasherDefault::<DefaultHasher>::new().hash_one(names))
+    }
+
+    /// Returns whether it needs an attempt to create its consumer, or to reset the idle time.
+    pub fn is_unseen(&self) -> bool {
+        let recent = self.inbox.last_seen.get().filter(|(_, at)| self.since < *at + SEEN_FOR);
+        self.consumer().is_some_and(|own| recent.is_none_or(|(seen, _)| seen != own))
+    }
+
+    pub fn note_attempt(&self, now: Time) {
+        self.inbox.last_seen.set(self.consumer().map(|consumer| (consumer, now)));
     }
 
     fn lines_of(&self, key: &Key) -> impl Iterator<Item = usize> {

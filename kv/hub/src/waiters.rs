@@ -146,7 +146,7 @@ impl Waiters {
             .map(Time);
         self.deadlines.extend(deadline.map(|deadline| (deadline, number)));
         self.by_client.insert(inbox.client, number);
-        self.all.insert(number, Waiter::new(inbox, wait, deadline));
+        self.all.insert(number, Waiter::new(inbox, wait, now, deadline));
         for line in &lines {
             self.events.watch(&line.0, true);
             self.lines.entry(line.clone()).or_default().idle.insert(number);
@@ -337,7 +337,8 @@ impl Waiters {
             }
         }
         let attempts = std::mem::take(&mut self.unsent).into_iter().map(|number| {
-            let Waiter { wait, inbox, .. } = &self.all[&number];
+            let waiter @ Waiter { wait, inbox, .. } = &self.all[&number];
+            waiter.note_attempt(now);
             let request = wait.attempt(self.node, inbox.is_asleep()).into();
             (
                 number,
@@ -470,8 +471,8 @@ impl Waiters {
             is_empty &= sight.count == 0 && after.is_none_or(|id| id >= sight.newest);
         }
         (waiter.stage, waiter.has_found_nothing) = (Stage::Asleep, is_empty && !is_wrong);
-        if is_wrong {
-            self.begin(number, None); // for the store's error
+        if is_wrong || (is_empty && waiter.is_unseen()) {
+            self.begin(number, None); // for the store's error, or for its list of consumers
         }
     }
 }

@@ -34,7 +34,7 @@ const MOST_READ: usize = 16 << 20;
 pub(crate) const OF_FEED: u8 = DATABASES;
 
 /// What somebody waits for in a key.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Want {
     /// An element of a list.
     Element,

@@ -192,9 +192,7 @@ fn readers_of_a_stream_get_what_is_new_and_each_group_gets_it_once() {
         assert_eq!(next(reader), "*1 *2 $1 x *1 *2 $3 2-0 *2 $1 f $3 new");
     }
     client.call("xgroup destroy x g");
-    assert!(
-        next(&mut second).starts_with("-NOGROUP the consumer group this client was blocked on")
-    );
+    assert!(next(&mut second).starts_with("-NOGROUP No such key 'x' or consumer group 'g'"));
     client.call("xadd x 3 f last");
     assert!(next(&mut later).ends_with("$3 3-0 *2 $1 f $4 last"));
 }
@@ -209,4 +207,20 @@ fn a_node_without_a_leader_ends_its_waits() {
         members: 3,
     });
     assert!(next(&mut waiter).starts_with("-CLUSTERDOWN no leader"));
+}
+
+#[test]
+fn a_consumer_whose_stream_goes_gets_the_error_of_its_level() {
+    for (level, command, error) in [
+        (Level::TENTH, "del x", "-UNBLOCKED"),
+        (Level::NEWEST, "del x", "-NOGROUP No such key"),
+        (Level::NEWEST, "flushall", "-NOGROUP No such key"),
+        (Level::NEWEST, "set x text", "-WRONGTYPE"),
+    ] {
+        let server = open_at(level, |_| {});
+        server.connect().call("xgroup create x g $ mkstream");
+        let [mut consumer] = sleepers(&server, ["xreadgroup group g c block 0 streams x >"]);
+        server.connect().call(command);
+        assert!(next(&mut consumer).starts_with(error), "{command}");
+    }
 }

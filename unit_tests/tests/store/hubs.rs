@@ -486,3 +486,20 @@ fn a_node_that_lags_gives_a_reader_no_entry_that_was_gone_before_it_asked() {
     pair.settle(B);
     assert!(mail(&reader).is_empty());
 }
+
+#[test]
+fn a_consumer_that_polls_an_empty_stream_is_seen_once_a_second() {
+    let mut pair = Pair::new();
+    pair.write(A, "xgroup|create|s|g|0|mkstream");
+    let (inbox, poll) = (pair.inbox(), request("xreadgroup|group|g|worker|block|100|streams|s|>"));
+    for _ in 0..25 {
+        let wait = Wait::of(Scope::default(), Arguments::again(&poll)).expect("it waits");
+        pair.nodes[B].hub.wait(Rc::clone(&inbox), wait, pair.now);
+        pair.settle(B);
+        pair.now = pair.now + Micros(100_000);
+        pair.settle(B);
+        assert_eq!(mail(&inbox), ["*-1"]);
+    }
+    assert_eq!(pair.log.len(), 1 + 3);
+    assert!(pair.write(A, "xinfo|consumers|s|g").contains("worker"));
+}

@@ -10,7 +10,7 @@ use crate::protocol::categories::{self, Categories};
 const LETTERS: &[u8] = b"g$lshzxetdnKE";
 
 /// A key with its database.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Key {
     /// The number of the database.
     pub database: u8,

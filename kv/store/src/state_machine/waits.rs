@@ -131,6 +131,14 @@ impl Wait {
         })
     }
 
+    /// Returns the name of the consumer, for `XREADGROUP`.
+    pub fn consumer(&self) -> Option<&[u8]> {
+        self.lines.first().filter(|(_, want)| matches!(want, Want::Delivery(_)))?;
+        let mut request = Arguments::again(&self.request);
+        request.next();
+        Reading::parse(request, true).ok()?.group.map(|[_, consumer]| consumer)
+    }
+
     fn is_for_feed(&self) -> bool {
         self.lines.first().is_some_and(|(key, _)| key.database == OF_FEED)
     }

@@ -3,6 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use messages::Level;
+
 use super::replies::{no_key_or_group, put_array, put_entries, put_entry, put_id};
 use super::{effects, ids};
 use crate::commands::elements::FEWER_ELEMENTS;
@@ -143,7 +145,9 @@ struct Delivery {
 }
 
 fn group_of<'a>(view: View<'a>, key: &[u8], name: &[u8]) -> Result<(&'a Stream, Group)> {
-    let (stream, has_slept) = (view.stream(key), view.store.request.has_slept);
+    // Only Redis 7.0 has other errors for a consumer that was blocked.
+    let has_slept = view.store.request.has_slept && view.store.state.level < Level::ELEVENTH;
+    let stream = view.stream(key);
     if has_slept && !matches!(stream, Ok(Some(_))) {
         return Err("UNBLOCKED the stream key no longer exists".into());
     }
