@@ -15,6 +15,7 @@ mod memory;
 mod modes;
 mod monitoring;
 mod much_data;
+mod order;
 mod permissions;
 mod queues;
 mod restarts;

@@ -6,10 +6,11 @@
 //! - `turns`: which node's waiters go first; `waiter`, `waiters`: the lines of this node;
 //! - `subscribers`: its subscriptions, and their epoch; `silent`: the epochs of nodes that are gone;
 //! - `trackers`: its clients with caches; `readers`: the keys that they have read;
-//! - `permissions`: who may go on listening.
+//! - `permissions`: who may go on listening; `order`: which requests must not overtake all this.
 
 mod errands;
 mod inbox;
+mod order;
 mod permissions;
 mod readers;
 mod silent;
@@ -32,6 +33,7 @@ use store::waits::{self, Wait};
 
 pub use errands::{Errand, Purpose};
 pub use inbox::Inbox;
+pub use order::{Barrier, Conflicts};
 pub use silent::Lead;
 pub use subscribers::Wish;
 pub use trackers::Interest;
@@ -57,6 +59,8 @@ pub struct Hub {
     patience: Micros,
     waiters: Waiters,
     subscribers: Subscribers,
+    /// The clients that have sent a change of subscriptions, and when it arrived.
+    changing: BTreeMap<u64, Time>,
     trackers: Trackers,
     /// The trackers have heard of all that was acknowledged before this moment.
     heard_until: Time,
@@ -69,6 +73,8 @@ pub struct Hub {
     /// A peek has ended since the last step. A look waits for one peek, which may make it needless.
     has_peeked: bool,
     is_looking: bool,
+    /// Number of looks that have ended.
+    looks: u64,
     /// When the last look began, or was refused.
     looked: Time,
     /// The earliest time of the next one.
@@ -92,6 +98,7 @@ impl Hub {
         Hub {
             waiters: Waiters::new(node, events.clone()),
             subscribers: Subscribers::new(epoch, most_bytes),
+            changing: BTreeMap::new(),
             trackers: Trackers::new(most_bytes, seed),
             heard_until: Time(0),
             monitors: BTreeMap::new(),
@@ -104,6 +111,7 @@ impl Hub {
             is_peeking: false,
             has_peeked: false,
             is_looking: false,
+            looks: 0,
             looked: Time(0),
             next_look: Time(0),
             behind: None,
@@ -199,6 +207,7 @@ impl Hub {
     pub fn leave(&mut self, client: u64) {
         self.waiters.leave(client);
         self.subscribers.leave(client);
+        self.changing.remove(&client);
         self.trackers.leave(client);
         self.monitors.remove(&client);
         self.permits.remove(&client);
@@ -358,6 +367,7 @@ impl Hub {
 
     fn on_look(&mut self, look: Look, outcome: &Outcome, now: Time) {
         self.is_looking = false;
+        self.looks += 1;
         let reply = errands::reply(outcome, 0);
         // Below level 10 the reply is an error, which shows all the same that this node follows.
         let seen = reply.map(|reply| waits::sights(reply).map_or(0, |(revision, _)| revision));

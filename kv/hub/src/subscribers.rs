@@ -4,6 +4,7 @@
 
 use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 use std::rc::Rc;
 
 use bytes::Bytes;
@@ -117,6 +118,12 @@ impl Subscribers {
 
     pub fn is_empty(&self) -> bool {
         self.all.is_empty() && self.changes.is_empty()
+    }
+
+    /// Returns the tickets from the oldest change on that has not taken effect.
+    pub fn open_tickets(&self) -> Range<u64> {
+        let next = self.last_ticket + 1;
+        self.changes.keys().next().copied().unwrap_or(next)..next
     }
 
     pub fn deadline(&self) -> Option<Time> {

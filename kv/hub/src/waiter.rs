@@ -67,7 +67,7 @@ impl Waiter {
         self.inbox.last_seen.set(self.consumer().map(|consumer| (consumer, now)));
     }
 
-    fn lines_of(&self, key: &Key) -> impl Iterator<Item = usize> {
+    pub fn lines_of(&self, key: &Key) -> impl Iterator<Item = usize> {
         let key_of = |line: &usize| &self.wait.lines[*line].0;
         let first = self.by_key.partition_point(|line| key_of(line) < key);
         self.by_key[first..].iter().copied().take_while(move |line| key_of(line) == key)

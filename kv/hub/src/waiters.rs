@@ -2,6 +2,7 @@
 //! then as many of its oldest waiters make an attempt. Must never answer nil unless a look or an
 //! attempt has found nothing, nor while an attempt is under way.
 
+mod order;
 mod peeks;
 mod streams;
 

@@ -10,6 +10,7 @@ mod fetching;
 mod large;
 mod listening;
 mod monitors;
+mod order;
 mod part;
 mod replica;
 mod requests;
@@ -98,6 +99,8 @@ pub struct Connection<B> {
     borrows: bool,
     /// See [`Holding::kept_bytes`].
     kept: usize,
+    /// Whether the hub expects a change of its subscriptions.
+    is_changing: bool,
 }
 
 /// A part of one of the server's sums, until dropped. `CLIENT KILL` ends a task wherever it waits.
@@ -137,6 +140,7 @@ impl<B: Backend> Connection<B> {
             out: Vec::new(),
             borrows: false,
             kept: 0,
+            is_changing: false,
         }
     }
 
@@ -163,19 +167,27 @@ impl<B: Backend> Connection<B> {
                 }
             }
             if let Some((ask, arrived)) = self.requests.take_parked() {
-                let told = Box::pin(self.ask_for_users(ask, arrived)).await?;
+                let told = match ask {
+                    Some(ask) => Box::pin(self.ask_for_users(ask, arrived)).await?,
+                    None => Told::NotAsked,
+                };
                 self.requests.on_request(arrived, told);
                 continue;
             }
             if self.requests.is_empty() && self.requests.broken.is_none() {
                 return Ok(());
             }
+            self.expect_change(self.requests.next_subscription());
             if self.requests.may_affect_listening() {
                 self.follow_state();
+                self.ahead.read_subscriptions(&mut self.requests);
             }
             self.show();
             if server.pause.get().is_some() {
                 Box::pin(self.sit_out_pause()).await?;
+            }
+            if let Some(barrier) = self.find_barrier() {
+                Box::pin(self.wait_at(barrier)).await?;
             }
             monitors::show(&server, &self.state.client, &self.requests);
             let (is_for_hub, stale) = (self.requests.for_the_hub().is_some(), self.staleness());
@@ -313,6 +325,7 @@ impl<B: Backend> Connection<B> {
         while !self.place.server.stopping.get() && !self.requests.is_full() && !self.ended {
             match self.poll_read(cx, false)? {
                 Poll::Pending if self.requests.is_empty() => {
+                    self.expect_change(None);
                     if self.requests.size() == 0 {
                         self.borrows |= spares::put_back(&mut self.requests, &mut self.out);
                     }

@@ -6,7 +6,7 @@ use store::rows::{self as stored, Invalid};
 use store::scope::Scope;
 use store::users::Claim;
 
-use crate::commands::{Command, find};
+use crate::commands::{Command, Kind, find};
 use crate::counterparts;
 use crate::once::Once;
 
@@ -74,6 +74,12 @@ impl Slot {
         let stored = stored.and_then(|request| stored::resolve(request, Level::NEWEST).ok());
         let stored = stored.map(|(command, arguments)| command.claim(arguments, Level::NEWEST));
         own.and_then(|command| command.claim(all)).into_iter().chain(stored)
+    }
+
+    /// Returns whether the request subscribes or unsubscribes.
+    #[inline]
+    pub fn changes_subscriptions(self) -> bool {
+        matches!(self, Slot::Own(Command { kind: Kind::Listen(..), .. }))
     }
 
     /// Returns whether the request changes users.

@@ -131,6 +131,7 @@ struct Shared {
     has_waiters: AtomicBool,
     has_subscribers: AtomicBool,
     has_trackers: AtomicBool,
+    is_notifying: AtomicBool,
     has_changed_streams: AtomicBool,
     /// Number of stores that were made to replace another.
     successors: AtomicU64,
@@ -264,6 +265,15 @@ impl Events {
     /// Says whether the node needs to know of every change of a key.
     pub fn set_trackers(&self, has_trackers: bool) {
         self.0.has_trackers.store(has_trackers, Relaxed);
+    }
+
+    /// Returns whether keyspace notifications are on, so that any write may send a message.
+    pub fn is_notifying(&self) -> bool {
+        self.0.is_notifying.load(Relaxed)
+    }
+
+    pub(crate) fn set_notified(&self, classes: Classes) {
+        self.0.is_notifying.store(classes.has_channels(), Relaxed);
     }
 
     /// Returns the revision of the last command that this node has applied.

@@ -224,3 +224,35 @@ fn a_consumer_whose_stream_goes_gets_the_error_of_its_level() {
         assert!(next(&mut consumer).starts_with(error), "{command}");
     }
 }
+
+#[test]
+fn pipelined_subscriptions_share_an_entry_and_keep_their_replies() {
+    let server = open(|_| {});
+    let mut client = server.connect();
+    client.send(&pipeline("subscribe a \n subscribe b \n SUBSCRIBE a \n get k"));
+    for end in ["a :1", "b :2", "a :2", "allowed in this context"] {
+        assert!(next(&mut client).ends_with(end), "{end}");
+    }
+    assert_eq!(entries(&server), 1);
+
+    let old = open_at(Level::NINTH, |_| {});
+    let mut client = old.connect();
+    client.send(&pipeline("subscribe a \n subscribe b \n ping"));
+    for part in ["raft upgrade", "raft upgrade", "+PONG"] {
+        assert!(next(&mut client).contains(part), "{part}");
+    }
+}
+
+#[test]
+fn a_slow_subscription_holds_up_messages_and_no_other_write() {
+    let server = open(|_| {});
+    let [mut subscriber, mut publisher] = [(); 2].map(|()| server.connect());
+    subscriber.send(&pipeline("subscribe hold c"));
+    while entries(&server) == 0 {
+        publisher.call("ping");
+    }
+    publisher.send(&pipeline("publish c m"));
+    assert_eq!(server.connect().text("set k 1"), "+OK\r\n");
+    server.script.hold.add_permits(1);
+    assert_eq!(next(&mut publisher), ":1");
+}

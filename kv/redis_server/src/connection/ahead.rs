@@ -33,11 +33,25 @@ impl Ahead {
 
     /// Moves requests into `requests` until that is full or nothing is left.
     pub fn read(&mut self, requests: &mut Pipeline) {
-        while !requests.is_full() {
+        self.feed(requests, |requests| !requests.is_full(), Pipeline::read);
+    }
+
+    /// Lets pipelined changes of subscriptions share the batch, and so one entry of the log.
+    pub fn read_subscriptions(&mut self, requests: &mut Pipeline) {
+        self.feed(requests, Pipeline::takes_subscriptions, Pipeline::read_subscription);
+    }
+
+    fn feed(
+        &mut self,
+        requests: &mut Pipeline,
+        has_room: impl Fn(&Pipeline) -> bool,
+        read: impl Fn(&mut Pipeline, &mut &[u8], Time),
+    ) {
+        while has_room(requests) {
             let Some(chunk) = self.chunks.front_mut() else { return };
             let mut rest = &chunk.bytes[chunk.read..];
             let before = rest.len();
-            requests.read(&mut rest, chunk.at);
+            read(requests, &mut rest, chunk.at);
             self.bytes -= before - rest.len();
             chunk.read = chunk.bytes.len() - rest.len();
             if rest.is_empty() {

@@ -97,6 +97,7 @@ impl<B: Backend> Connection<B> {
     /// client has gone.
     async fn nap(&mut self, span: Micros) -> io::Result<()> {
         let (server, inbox) = (Rc::clone(&self.place.server), Rc::clone(&self.state.client.inbox));
+        self.expect_change(None);
         let span = Duration::from_micros(span.0);
         let mut woken = pin!(tokio::time::timeout(span, server.release.notified()));
         let napping = poll_fn(|cx| {

@@ -2,6 +2,7 @@
 
 use std::io;
 
+use servers::group::api::Outcome;
 use store::arguments::Arguments;
 
 use super::Connection;
@@ -35,6 +36,9 @@ impl<B: Backend> Connection<B> {
         {
             fetched.new_limit = memory::set(commands, server, backend).await;
             fetched.lacks_level = fetched.new_limit.is_none();
+            if let Some(Outcome::Done { position: None, .. }) = fetched.new_limit {
+                memory::current(server, backend).await; // so that this node has applied it, too
+            }
         }
         Ok(fetched)
     }

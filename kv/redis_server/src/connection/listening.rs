@@ -23,8 +23,12 @@ fn memory_of_names(count: usize, bytes: usize) -> usize {
 
 impl<B: Backend> Connection<B> {
     /// Returns what a change of subscriptions takes, or the reason to refuse it.
-    pub(super) fn price_names(&self, names: &Arguments, adds: bool) -> Result<usize, &'static str> {
-        let bytes = memory_of_names(names.len(), names.size());
+    pub(super) fn price_names(
+        &self,
+        names: &[Arguments],
+        adds: bool,
+    ) -> Result<usize, &'static str> {
+        let bytes = names.iter().map(|it| memory_of_names(it.len(), it.size())).sum();
         if adds {
             self.afford(self.kept, bytes)
         } else {

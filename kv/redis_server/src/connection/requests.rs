@@ -1,6 +1,8 @@
 //! Collects a connection's requests into batches for the node (docs/internals/design.md, "Order within a
 //! connection"). A batch must never exceed its limits, unless it is a single request.
 
+mod order;
+
 use std::rc::Rc;
 
 use bytes::Bytes;
@@ -78,7 +80,8 @@ pub struct Pipeline {
     pub transactions: Transactions,
     pub admission: Admission,
     /// The question for which a request after those that are held waits, and when that arrived.
-    parked: Option<(Ask, Time)>,
+    /// Without a question, it waits only for their replies.
+    parked: Option<(Option<Ask>, Time)>,
 }
 
 impl Pipeline {
@@ -170,7 +173,7 @@ impl Pipeline {
 
     /// Returns the question for which the next request waits, if all before it are answered. The
     /// caller must pass the result to [`on_request`](Pipeline::on_request).
-    pub fn take_parked(&mut self) -> Option<(Ask, Time)> {
+    pub fn take_parked(&mut self) -> Option<(Option<Ask>, Time)> {
         self.parked.take_if(|_| self.held.is_empty())
     }
 
@@ -207,7 +210,7 @@ impl Pipeline {
         let slot = match self.admission.admit(&mut self.transactions, request, at, told) {
             Ok(slot) => slot,
             Err(ask) => {
-                self.parked = Some((ask, at));
+                self.parked = Some((Some(ask), at));
                 return;
             }
         };
@@ -272,7 +275,7 @@ impl Pipeline {
         self.held[..self.batch].iter().map(|held| held.scope.unwrap_or_default().database)
     }
 
-    /// Returns the batch's only request with its scope, if that is for the hub.
+    /// Returns the batch's first request with its scope, if that is for the hub.
     pub fn for_the_hub(&self) -> Option<(Slot, Scope, Arguments<'_>)> {
         let held = self.held.first().filter(|held| held.kind == Some(Kind::Alone))?;
         if matches!(held.slot, Slot::Own(command) if command.awaits_holders()) {

@@ -6,12 +6,11 @@ use std::rc::Rc;
 use std::task::Poll;
 
 use hub::Wish;
-use messages::{Level, Operation};
+use messages::Operation;
 use servers::group::api::{Batch, Outcome};
 use store::arguments::Arguments;
-use store::events::Key;
-use store::scope::Scope;
 
+use super::requests::Pipeline;
 use super::{Connection, MAX_AHEAD_UNREAD};
 use crate::backend::Backend;
 use crate::commands::{Command, Kind};
@@ -26,9 +25,17 @@ const PUSHED: usize = 64 << 10;
 const MOST_AWAITED: usize = 8;
 
 impl<B: Backend> Connection<B> {
-    /// Hands the batch's request to the hub, and waits for its outcome. Fails as soon as the client
-    /// has gone, so that nothing is popped for it.
+    /// Hands the batch's requests to the hub as one, and waits for the outcome. Fails as soon as the
+    /// client has gone, so that nothing is popped for it.
     pub(super) async fn ask_hub(&mut self) -> io::Result<Outcome> {
+        let mut outcome = self.ask_hub_once().await?;
+        if let Outcome::Done { replies, .. } = &mut outcome {
+            replies.resize(self.requests.slots().count(), replies[0].clone());
+        }
+        Ok(outcome)
+    }
+
+    async fn ask_hub_once(&mut self) -> io::Result<Outcome> {
         let (server, inbox) = (Rc::clone(&self.place.server), Rc::clone(&self.state.client.inbox));
         let (Some(listeners), Some((slot, scope, request))) =
             (&server.listeners, self.requests.for_the_hub())
@@ -39,8 +46,12 @@ impl<B: Backend> Connection<B> {
         let charged = match slot {
             _ if server.stopping.get() => return Ok(Outcome::Stopped),
             Slot::Own(&Command { kind: Kind::Listen(audience, adds), .. }) => {
-                self.price_names(&request, adds).inspect(|_| {
-                    let wish = Wish { audience, adds, names: request.skip(1).collect() };
+                let changes =
+                    self.requests.slots().filter(|(slot, _)| slot.changes_subscriptions());
+                let all = Vec::from_iter(changes.map(|(_, request)| Arguments::again(request)));
+                self.price_names(&all, adds).inspect(|_| {
+                    let names = all.into_iter().flat_map(|request| request.skip(1)).collect();
+                    let wish = Wish { audience, adds, names };
                     listeners.tell(|hub| hub.listen(&inbox, wish, now));
                 })
             }
@@ -114,31 +125,20 @@ impl<B: Backend> Connection<B> {
         let Some(listeners) = &server.listeners else { return self.submit(batch).await };
         let (operations, clock, mut left) =
             (batch.operations.clone(), server.settings.clock, MOST_AWAITED);
-        let is_early = || {
-            let keys = || Vec::from_iter(operations.iter().flat_map(keys_of));
+        let is_early = |requests: &Pipeline| {
+            let keys = || Vec::from_iter(requests.stored().flat_map(|stored| stored.keys()));
             listeners.is_astir(clock) && listeners.hub.borrow().may_change(&keys())
         };
         loop {
-            while left > 0 && is_early() {
+            while left > 0 && is_early(&self.requests) {
                 listeners.progress.notified().await;
                 left -= 1;
             }
             let outcome = self.submit(batch).await?;
-            if left == 0 || !matches!(outcome, Outcome::Done { .. }) || !is_early() {
+            if left == 0 || !matches!(outcome, Outcome::Done { .. }) || !is_early(&self.requests) {
                 return Ok(outcome);
             }
             batch = Batch { arrived: clock(), operations: operations.clone(), stale: None };
         }
     }
-}
-
-fn keys_of(operation: &Operation) -> Vec<Key> {
-    let Operation::Query(query) = operation else { return Vec::new() };
-    let mut request = Arguments::again(query);
-    let database = Scope::take(&mut request).unwrap_or_default().database;
-    let found = store::rows::resolve(request, Level::NEWEST).into_iter();
-    found
-        .flat_map(|(row, arguments)| row.keys.named(arguments))
-        .map(|name| Key { database, name: name.into() })
-        .collect()
 }

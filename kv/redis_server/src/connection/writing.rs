@@ -36,6 +36,7 @@ impl<B: Backend> Connection<B> {
                 Poll::Ready(wrote) => wrote?,
                 Poll::Pending => {
                     has_waited = true;
+                    self.expect_change(None);
                     self.show();
                     let step = poll_fn(|cx| self.poll_write(cx, written));
                     Box::pin(tokio::time::timeout(stall, step)).await??
@@ -76,6 +77,7 @@ impl<B: Backend> Connection<B> {
     /// reply.
     pub(super) async fn linger(&mut self) -> io::Result<()> {
         self.state.client.inbox.end();
+        self.expect_change(None);
         tokio::time::timeout(LINGER, self.stream.shutdown()).await??;
         let factor = if self.requests.parser.is_oversized() { AFTER_OVERSIZED } else { 1 };
         let mut discarded = 0;

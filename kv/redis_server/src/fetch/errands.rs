@@ -24,6 +24,7 @@ pub async fn drive_hub<B: Backend>(server: Rc<RedisServer>, backend: Rc<B>) {
             hub.step(now, || Lead::of(backend.status()));
             (hub.take_errands(), hub.take_closed(), hub.deadline())
         };
+        listeners.stepped.notify_waiters();
         for errand in errands {
             tokio::task::spawn_local(run(errand, Rc::clone(&server), Rc::clone(&backend)));
         }

@@ -17,11 +17,19 @@ pub struct Listeners {
     pub work: Notify,
     /// Wakes those who wait for the outcome of any errand.
     pub progress: Notify,
+    /// Wakes those who wait at a barrier.
+    pub stepped: Notify,
 }
 
 impl Listeners {
     pub fn new(hub: Hub, events: Events) -> Listeners {
-        Listeners { hub: RefCell::new(hub), events, work: Notify::new(), progress: Notify::new() }
+        Listeners {
+            hub: RefCell::new(hub),
+            events,
+            work: Notify::new(),
+            progress: Notify::new(),
+            stepped: Notify::new(),
+        }
     }
 
     /// Returns whether a waiter is about to be served.

@@ -54,6 +54,7 @@ impl Store {
             || self.local.events.revision() != self.state.revision
         {
             self.local.events.set_revision(self.state.revision);
+            self.local.events.set_notified(self.state.notified);
             self.local.events.tell(Event::Gap);
             self.local.events.close_outlets(&Closed::Gap);
             self.tell_epochs();

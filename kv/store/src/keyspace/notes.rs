@@ -116,6 +116,7 @@ impl Store {
             self.wake_readers_of_feed();
         }
         (self.state.notified, self.state.feed.most) = (notified, feed_bytes);
+        self.local.events.set_notified(notified);
         self.begin_notes(self.state.revision);
     }
 

@@ -1,0 +1,51 @@
+//! Which waiters a later write of this node could overtake. Only those count that came `before` it,
+//! so new ones cannot starve it.
+
+use states::Time;
+use store::events::{Key, Line, Want};
+
+use super::{Queue, Waiters};
+use crate::waiter::{Stage, Waiter};
+
+impl Waiters {
+    /// Iterates over the readers of a stream that have not had their first look.
+    fn new_readers(&self, key: &Key, before: Time) -> impl Iterator<Item = &Waiter> {
+        let idle = self.lines.get(&(key.clone(), Want::Entry)).into_iter().flat_map(|it| &it.idle);
+        let newest = idle.rev().map(|number| &self.all[number]);
+        newest.take_while(|it| it.stage == Stage::New).filter(move |it| it.since <= before)
+    }
+
+    fn lines_before(&self, key: &Key, before: Time) -> impl Iterator<Item = (&Line, &Queue)> {
+        self.lines_of(key).filter(move |(_, queue)| {
+            queue.idle.first().is_some_and(|oldest| self.all[oldest].since <= before)
+        })
+    }
+
+    fn is_tried(&self, key: &Key, before: Time) -> bool {
+        let mut trying = self.trying.iter().map(|number| &self.all[number]);
+        self.lines_of(key).any(|(_, queue)| queue.trying > 0)
+            && trying.any(|it| it.since <= before && it.lines_of(key).next().is_some())
+    }
+
+    /// Returns whether a reader would take an entry that is added now for an old one.
+    pub fn lacks_last_id(&self, key: &Key, before: Time) -> bool {
+        self.new_readers(key, before).any(|reader| reader.after(key).any(|id| id.is_none()))
+    }
+
+    /// Returns whether a removal could take what is due to a waiter. The store itself serves readers
+    /// that sleep.
+    pub fn is_contested(&self, key: &Key, before: Time) -> bool {
+        let is_open = |line: &Line| {
+            line.1 != Want::Entry || self.doubted.contains(line) || self.looked_at.contains(line)
+        };
+        self.lines_before(key, before).any(|(line, _)| is_open(line))
+            || self.new_readers(key, before).next().is_some()
+            || self.is_tried(key, before)
+    }
+
+    /// Returns whether the waiters of a key may still take something.
+    pub fn is_serving(&self, key: &Key, before: Time, has_looked: bool) -> bool {
+        self.lines_before(key, before).any(|(_, queue)| !has_looked || queue.held_until.is_some())
+            || self.is_tried(key, before)
+    }
+}

@@ -1,0 +1,106 @@
+//! Keeps a batch behind the subscriptions and blocked clients that reached this node before it. Must
+//! not delay a batch that cannot affect them.
+
+use std::collections::BTreeMap;
+use std::future::poll_fn;
+use std::io;
+use std::pin::pin;
+use std::rc::Rc;
+
+use hub::{Barrier, Conflicts};
+use states::Time;
+use store::categories::{PUBSUB, SCRIPTING, STREAM};
+use store::events::Key;
+use store::rows::Row;
+
+use super::Connection;
+use crate::backend::Backend;
+use crate::server::listeners::Listeners;
+
+fn removes(row: &Row) -> bool {
+    row.keys.first.last() == Some(&"delete")
+}
+
+impl<B: Backend> Connection<B> {
+    /// Tells the hub when the client's next change of subscriptions arrived. Others wait for that, so
+    /// it must be `None` whenever the connection waits for its client.
+    #[inline]
+    pub(super) fn expect_change(&mut self, arrived: Option<Time>) {
+        if (std::mem::replace(&mut self.is_changing, arrived.is_some()) || self.is_changing)
+            && let Some(listeners) = &self.place.server.listeners
+        {
+            listeners.tell(|hub| hub.expect_change(self.state.client.id, arrived));
+        }
+    }
+
+    /// Returns the barrier at which the batch must wait, and may shorten the batch.
+    #[inline]
+    pub(super) fn find_barrier(&mut self) -> Option<Box<Barrier>> {
+        let listeners = self.place.server.listeners.as_ref().filter(|it| {
+            let hub = it.hub.borrow();
+            (hub.has_waiters() || hub.is_changing()) && self.requests.for_the_hub().is_none()
+        })?;
+        let (_, arrived) = self.requests.last()?;
+        let conflicts = self.conflicts(listeners, arrived);
+        if conflicts == Conflicts::default() {
+            return None;
+        }
+        if let Some(place) = self.removal_after_push(&conflicts.removed) {
+            self.requests.cut(place);
+            return self.find_barrier();
+        }
+        Some(Box::new(listeners.tell(|hub| hub.barrier(conflicts, self.state.client.id, arrived))))
+    }
+
+    fn conflicts(&self, listeners: &Listeners, arrived: Time) -> Conflicts {
+        let (mut conflicts, hub) = (Conflicts::default(), listeners.hub.borrow());
+        let (is_changing, is_notifying) = (hub.is_changing(), listeners.events.is_notifying());
+        self.requests.stored().for_each(|stored| {
+            let row = stored.row;
+            conflicts.publishes |= is_changing
+                && (row.stated.meets(PUBSUB.and(SCRIPTING)) || (is_notifying && row.is_write()));
+            if removes(row) {
+                conflicts
+                    .removed
+                    .extend(stored.keys().filter(|key| hub.is_contested(key, arrived)));
+            } else if row.grows && row.stated.meets(STREAM.and(SCRIPTING)) {
+                conflicts
+                    .appended
+                    .extend(stored.keys().filter(|key| hub.lacks_last_id(key, arrived)));
+            }
+        });
+        conflicts
+    }
+
+    /// Finds the first request that removes from one of these keys after an earlier one has added to
+    /// it. The waiters are served between the two.
+    fn removal_after_push(&self, keys: &[Key]) -> Option<usize> {
+        let mut pushes = BTreeMap::from_iter(keys.iter().map(|key| (key.clone(), usize::MAX)));
+        for stored in self.requests.stored() {
+            for key in stored.keys() {
+                match pushes.get_mut(&key) {
+                    Some(first) if removes(stored.row) && *first < stored.place => {
+                        return Some(stored.place);
+                    }
+                    Some(first) if stored.row.grows && !removes(stored.row) => {
+                        *first = stored.place.min(*first)
+                    }
+                    _ => {}
+                }
+            }
+        }
+        None
+    }
+
+    pub(super) async fn wait_at(&mut self, barrier: Box<Barrier>) -> io::Result<()> {
+        let server = Rc::clone(&self.place.server);
+        let Some(listeners) = &server.listeners else { return Ok(()) };
+        let holds = || listeners.hub.borrow().holds(&barrier);
+        let mut passed = pin!(tokio::time::timeout(barrier.timeout, async {
+            while holds() {
+                listeners.stepped.notified().await;
+            }
+        }));
+        poll_fn(|cx| self.poll_reading(cx, passed.as_mut())).await.map(drop)
+    }
+}
