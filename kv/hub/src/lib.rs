@@ -178,6 +178,12 @@ impl Hub {
         self.trackers.begin_batch(client, keys, &mut self.outbox);
     }
 
+    /// Adds the keys that the batch's scripts have read; `None` if they are not all known.
+    pub fn extend_batch(&mut self, client: u64, keys: Option<&[&[u8]]>, now: Time) {
+        self.take_events(now);
+        self.trackers.extend_batch(client, keys, &mut self.outbox);
+    }
+
     /// Notes that the replies have left, and that the reads saw all changes up to a revision.
     pub fn end_batch(&mut self, client: u64, revision: u64, now: Time) {
         self.take_events(now);

@@ -1,6 +1,7 @@
 //! Which tracking client has read which key. Must never forget a key without telling its readers.
 
 use std::collections::BTreeMap;
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::ops::Bound::{Excluded, Unbounded};
 
 /// Bytes that a key counts for besides its own, and that each of its readers does.
@@ -34,9 +35,10 @@ impl Readers {
         self.bytes
     }
 
-    /// Notes that a client is about to read a key. Returns whether [`end`](Readers::end) is due.
-    pub fn begin(&mut self, client: u64, key: &[u8]) -> bool {
-        let new = Reader { client, revision: 0, is_reading: true };
+    /// Notes that a client reads a key, which may have changed meanwhile at the revision `changed`.
+    /// Returns whether [`end`](Readers::end) is due.
+    pub fn begin(&mut self, client: u64, key: &[u8], changed: u64) -> bool {
+        let new = Reader { client, revision: changed, is_reading: true };
         let Some(readers) = self.keys.get_mut(key) else {
             self.keys.insert(key.into(), vec![new]);
             self.bytes += key.len() + OF_KEY + OF_READER;
@@ -93,5 +95,39 @@ impl Readers {
             self.bytes -= key.len() + OF_KEY;
         }
         taken
+    }
+}
+
+/// When keys have last changed, for those of which the node learns only after a script has read
+/// them. Keys share buckets, so a change of another key may count, but none is missed.
+#[derive(Default)]
+pub struct Changes(Vec<Bucket>);
+
+#[derive(Clone, Copy, Default)]
+struct Bucket {
+    revision: u64,
+    author: Option<u64>,
+    /// The last revision of any other author.
+    of_others: u64,
+}
+
+impl Changes {
+    fn bucket(&mut self, key: &[u8]) -> &mut Bucket {
+        const BUCKETS: usize = 1 << 14;
+        self.0.resize(BUCKETS, Bucket::default());
+        &mut self.0[BuildHasherDefault::<DefaultHasher>::new().hash_one(key) as usize % BUCKETS]
+    }
+
+    /// `author` is the client that need not hear of the change.
+    pub fn note(&mut self, key: &[u8], revision: u64, author: Option<u64>) {
+        let bucket = self.bucket(key);
+        let of_others = if bucket.author == author { bucket.of_others } else { bucket.revision };
+        *bucket = Bucket { revision, author, of_others };
+    }
+
+    /// Returns the revision of the last change of which a client must hear.
+    pub fn last(&mut self, key: &[u8], client: u64) -> u64 {
+        let bucket = self.bucket(key);
+        if bucket.author == Some(client) { bucket.of_others } else { bucket.revision }
     }
 }

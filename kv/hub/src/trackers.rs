@@ -14,7 +14,7 @@ use store::users::Users;
 use crate::errands::Outbox;
 use crate::inbox::{Inbox, Post, Push, TOO_SLOW};
 use crate::permissions::REVOKED;
-use crate::readers::Readers;
+use crate::readers::{Changes, Readers};
 
 /// Maximum size of the table of keys and their readers, in bytes: room for a million short keys.
 const MOST_TRACKED: usize = 160 << 20;
@@ -108,6 +108,7 @@ pub struct Trackers {
     /// Those of them that have prefixes.
     broadcast: BTreeSet<u64>,
     readers: Readers,
+    changes: Changes,
     most_tracked: usize,
     post: Post,
     /// Added to a client's number, it is the mark of its writes. Other nodes have other ones.
@@ -121,6 +122,7 @@ impl Trackers {
             all: BTreeMap::new(),
             broadcast: BTreeSet::new(),
             readers: Readers::default(),
+            changes: Changes::default(),
             most_tracked: MOST_TRACKED.min(most_bytes / 2),
             post: Post::new(most_bytes / 2),
             first_mark,
@@ -190,7 +192,17 @@ impl Trackers {
     pub fn begin_batch(&mut self, client: u64, keys: &[&[u8]], outbox: &mut Outbox) {
         let Some(tracker) = self.all.get_mut(&client) else { return };
         tracker.held = tracker.interest.redirect.is_some().then(Vec::new);
-        let new = keys.iter().filter(|key| self.readers.begin(client, key));
+        let new = keys.iter().filter(|key| self.readers.begin(client, key, 0));
+        tracker.reading.extend(new.map(|key| Box::from(*key)));
+        self.forget(usize::MAX, outbox);
+    }
+
+    pub fn extend_batch(&mut self, client: u64, keys: Option<&[&[u8]]>, outbox: &mut Outbox) {
+        let Some(tracker) = self.all.get_mut(&client) else { return };
+        let Some(keys) = keys else { return tracker.invalidate(&[], &self.post, outbox) };
+        let new = keys
+            .iter()
+            .filter(|key| self.readers.begin(client, key, self.changes.last(key, client)));
         tracker.reading.extend(new.map(|key| Box::from(*key)));
         self.forget(usize::MAX, outbox);
     }
@@ -243,11 +255,9 @@ impl Trackers {
         for (note, key) in notes.iter() {
             let ignores_own =
                 |client: &u64| self.all.get(client).is_some_and(|it| it.interest.ignores_own);
-            let mut clients = self.readers.on_change(
-                key,
-                note.revision,
-                client_of(note.author).filter(ignores_own),
-            );
+            let spared = client_of(note.author).filter(ignores_own);
+            self.changes.note(key, note.revision, spared);
+            let mut clients = self.readers.on_change(key, note.revision, spared);
             clients.retain(|client| {
                 self.all.get(client).is_some_and(|it| users.may_inspect(it.inbox.user(), key))
             });

@@ -21,6 +21,7 @@ mod size_limit;
 mod slow;
 pub mod spares;
 mod staleness;
+mod traces;
 mod tracking;
 mod transactions;
 mod waiting;
@@ -189,14 +190,24 @@ impl<B: Backend> Connection<B> {
             if let Some(barrier) = self.find_barrier() {
                 Box::pin(self.wait_at(barrier)).await?;
             }
-            monitors::show(&server, &self.state.client, &self.requests);
+            let is_traced = self.needs_traces();
+            if !is_traced && monitors::exist(&server) {
+                monitors::show(
+                    &server,
+                    &self.state.client,
+                    &self.requests,
+                    &monitors::Traces::new(),
+                );
+            }
             let (is_for_hub, stale) = (self.requests.for_the_hub().is_some(), self.staleness());
             let batch = if is_for_hub { None } else { self.requests.batch(stale) };
             let outcome = match batch {
                 None if is_for_hub => Some(Box::pin(self.ask_hub()).await?),
                 Some(batch) if self.surely_fits(&batch) => {
                     Some(match self.reads_beside_waiters(&batch) {
-                        _ if self.is_tracking() => Box::pin(self.submit_tracked(batch)).await?,
+                        _ if is_traced || self.is_tracking() => {
+                            Box::pin(self.submit_observed(batch, is_traced)).await?
+                        }
                         true => Box::pin(self.read_behind_waiters(batch)).await?,
                         false => self.submit(batch).await?,
                     })

@@ -4,6 +4,7 @@ pub mod allowance;
 pub mod cache;
 pub mod libraries;
 pub mod source;
+pub mod trace;
 
 use crate::memory::hasher;
 use crate::scripts::cache::Cache;

@@ -41,6 +41,9 @@ impl StateMachine for Store {
         let command = staged.as_deref().unwrap_or(command);
         let Some((scope, request)) = self.decode(command, reply) else { return };
         self.request.scope = scope;
+        if let Some(within) = telling::begin_trace(self, scope, &request) {
+            return self.apply_traced(at, within, reply);
+        }
         self.request.draws = Draws::default();
         owner::put(scope, &self.state.users, reply);
         self.begin_notes(self.state.revision);
@@ -162,6 +165,13 @@ impl StateMachine for Store {
 }
 
 impl Store {
+    #[cold]
+    fn apply_traced(&mut self, at: Applied, command: &[u8], reply: &mut Vec<u8>) {
+        let begin = reply.len();
+        self.apply(at, command, reply);
+        self.request.of_entry.end_request(self.request.tracer.end(reply, begin));
+    }
+
     /// Returns the request within a [signed](telling::signed) one, and adopts its author and scope.
     #[inline]
     fn unsigned<'a>(&mut self, request: Arguments<'a>) -> Arguments<'a> {
@@ -268,6 +278,10 @@ impl View<'_> {
             && !is_nested
         {
             self.store.untouching(|| self.answer(inner.shift(), true, reply));
+        } else if let Some(within) = telling::begin_trace(self.store, scope, &request) {
+            let begin = reply.len();
+            self.answer(within, true, reply);
+            self.store.request.tracer.end(reply, begin);
         } else if query == databases::KEYSPACE {
             databases::put_keyspace(self.store, reply);
         } else if query == upkeep::GAUGE {

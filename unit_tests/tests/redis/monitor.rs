@@ -1,6 +1,6 @@
 //! `MONITOR`.
 
-use crate::resp_server::{open, pipeline, request};
+use crate::resp_server::{open, open_upgraded, pipeline, request};
 use crate::waiting::next;
 
 #[test]
@@ -51,4 +51,20 @@ fn a_monitor_that_never_reads_is_closed() {
         client.reply();
     }
     assert!(!client.text("client list").contains(" flags=O "));
+}
+
+#[test]
+fn it_shows_the_calls_of_scripts_and_the_end_of_an_aborted_transaction() {
+    let server = open_upgraded();
+    let [mut monitor, mut client] = [(); 2].map(|()| server.connect());
+    monitor.call("monitor");
+    client.send(&pipeline(
+        "eval redis.call('select',3);return(redis.call('incr','n')) 0 \n ping
+         eval_ro return(redis.call('strlen','n')) 0 \n multi \n nonsense \n exec",
+    ));
+    assert_eq!([(); 3].map(|()| next(&mut client)), [":1", "+PONG", ":0"]);
+    let lines = r#"] "eval"|lua] "select"|[3 lua] "incr" "n"|"ping"|"eval_ro"|[0 lua] "strlen"|"multi"|"exec""#;
+    for part in lines.split('|') {
+        assert!(next(&mut monitor).contains(part), "{part}");
+    }
 }

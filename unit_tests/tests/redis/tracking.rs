@@ -141,3 +141,28 @@ fn a_broadcast_names_only_keys_that_the_user_may_read_and_a_transaction_cannot_b
     writer.call("mset secret 1 own 1");
     assert_eq!(next(&mut reader), ">2 $10 invalidate *1 $3 own");
 }
+
+#[test]
+fn the_keys_that_a_script_reads_are_tracked_whatever_it_declares() {
+    let server = open_upgraded();
+    let [mut cache, mut writer] = [(); 2].map(|()| server.connect());
+    cache.call("hello 3");
+    cache.call("client tracking on optin");
+    writer.call("mset read 1 declared 1 unwanted 1");
+    for requests in ["eval_ro READ", "eval READ", "multi \n eval READ \n exec"] {
+        let requests = requests.replace("READ", "return(redis.call('get','read')) 1 declared");
+        cache.send(&pipeline(&format!(
+            "eval redis.call('get','unwanted') 0 \n client caching yes \n {requests}"
+        )));
+        assert!(mail(&mut cache).concat().ends_with("$1 1"), "{requests}");
+        writer.call("mset read 1 declared 1 unwanted 1");
+        assert_eq!(mail(&mut cache), [">2 $10 invalidate *1 $4 read"], "{requests}");
+    }
+    for (script, keys) in [
+        ("redis.call('get','k');redis.call('set','k',1)", "*1 $1 k"),
+        ("redis.call('get',string.rep('k',2^21))", "_"),
+    ] {
+        cache.send(&pipeline(&format!("client caching yes \n eval {script} 0")));
+        assert_eq!(mail(&mut cache), ["+OK", "_", &format!(">2 $10 invalidate {keys}")]);
+    }
+}

@@ -1,10 +1,12 @@
 //! Shows a batch to the clients that have sent `MONITOR`. Must never show a password.
 
+use std::collections::BTreeMap;
 use std::fmt::Write;
 
 use console::text::quoted;
 use store::arguments::Arguments;
 use store::categories::ADMIN;
+use store::telling::Trace;
 
 use super::requests::Pipeline;
 use super::slow;
@@ -12,36 +14,50 @@ use crate::server::RedisServer;
 use crate::server::roster::Client;
 use crate::slot::Slot;
 
-/// Shows the requests that are about to be executed. As in Redis, those of a transaction come with
-/// its `EXEC`, and those for operators not at all.
+/// What the scripts of a batch have called, by the places of their requests.
+pub type Traces = BTreeMap<usize, Trace>;
+
+/// Returns whether any client monitors.
 #[inline]
-pub fn show(server: &RedisServer, client: &Client, requests: &Pipeline) {
-    if let Some(listeners) = server.listeners.as_ref().filter(|it| it.hub.borrow().has_monitors()) {
-        let lines = lines((server.settings.wall)().0, client, requests);
+pub fn exist(server: &RedisServer) -> bool {
+    server.listeners.as_ref().is_some_and(|it| it.hub.borrow().has_monitors())
+}
+
+/// Shows a batch. As in Redis, the requests of a transaction come with its `EXEC`, and those for
+/// operators not at all.
+pub fn show(server: &RedisServer, client: &Client, requests: &Pipeline, traces: &Traces) {
+    if let Some(listeners) = server.listeners.as_ref().filter(|_| exist(server)) {
+        let lines = lines((server.settings.wall)().0, client, requests, traces);
         let now = (server.settings.clock)();
         listeners.tell(|hub| lines.into_iter().for_each(|line| hub.show(line, now)));
     }
 }
 
-fn lines(micros: u64, client: &Client, requests: &Pipeline) -> Vec<Vec<u8>> {
+fn lines(micros: u64, client: &Client, requests: &Pipeline, traces: &Traces) -> Vec<Vec<u8>> {
+    let line = |database: u8, source: &str, words: Arguments, harmless: usize| {
+        let (seconds, micros) = (micros / 1_000_000, micros % 1_000_000);
+        let mut line = format!("+{seconds}.{micros:06} [{database} {source}]");
+        for (number, word) in words.enumerate() {
+            let _ =
+                write!(line, " {}", quoted(if number < harmless { word } else { b"(redacted)" }));
+        }
+        Vec::from(line + "\r\n")
+    };
+    let of_client = |((slot, request), database): ((Slot, &[u8]), u8)| {
+        let harmless = is_shown(slot).then(|| slow::harmless_words(slot))?;
+        Some(line(database, &client.address, Arguments::again(request), harmless))
+    };
     let (mut lines, mut executed) = (Vec::new(), requests.executed());
-    for request @ ((slot, _), _) in requests.slots().zip(requests.databases()) {
-        let transaction = matches!(slot, Slot::Exec).then(|| executed.next()).flatten();
-        let queued = transaction.into_iter().flat_map(|it| it.queued().zip(it.databases()));
-        for ((slot, request), database) in
-            queued.chain([request]).filter(|((slot, _), _)| is_shown(*slot))
-        {
-            let (seconds, micros) = (micros / 1_000_000, micros % 1_000_000);
-            let mut line = format!("+{seconds}.{micros:06} [{database} {}]", client.address);
-            let harmless = slow::harmless_words(slot);
-            for (number, word) in Arguments::again(request).enumerate() {
-                let _ = write!(
-                    line,
-                    " {}",
-                    quoted(if number < harmless { word } else { b"(redacted)" })
-                );
+    for (place, request @ ((slot, _), _)) in requests.slots().zip(requests.databases()).enumerate()
+    {
+        let calls = traces.get(&place).into_iter().flat_map(Trace::calls);
+        let calls = calls.map(|(database, words)| line(database, "lua", words, usize::MAX));
+        match matches!(slot, Slot::Exec).then(|| executed.next()).flatten() {
+            Some(transaction) => {
+                let queued = transaction.queued().zip(transaction.databases());
+                lines.extend(queued.filter_map(of_client).chain(calls).chain(of_client(request)));
             }
-            lines.push((line + "\r\n").into());
+            None => lines.extend(of_client(request).into_iter().chain(calls)),
         }
     }
     lines
@@ -51,6 +67,7 @@ fn is_shown(slot: Slot) -> bool {
     match slot {
         Slot::Store(command) => !command.stated.meets(ADMIN),
         Slot::Own(command) => !command.marks.meets(ADMIN),
+        Slot::Said(reply) => reply.starts_with(b"-EXECABORT"),
         _ => slot.name().is_some(),
     }
 }

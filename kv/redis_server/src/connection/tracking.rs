@@ -1,6 +1,7 @@
 //! A connection's part in `CLIENT TRACKING`. Must tell the hub a key before its read is submitted,
-//! or a change could come between the two.
+//! or else [as one of a script](hub::Hub::extend_batch), since a change can come between the two.
 
+use std::collections::BTreeSet;
 use std::io;
 
 use messages::{Level, Operation};
@@ -10,6 +11,7 @@ use store::categories::SCRIPTING;
 use store::{rows, telling, waits};
 
 use super::Connection;
+use super::monitors::{self, Traces};
 use super::requests::{MAX_REQUESTS, Pipeline};
 use super::sharing::Kind;
 use super::transactions::QUEUED;
@@ -23,20 +25,27 @@ struct Reads<'a> {
     /// Whether `CLIENT CACHING` has made the next command an exception.
     is_excepted: bool,
     keys: Vec<&'a [u8]>,
-    /// Number of operations before the first that reads one of them.
+    /// Whether traces will tell what scripts read. If not, the keys that they declare count.
+    is_traced: bool,
+    /// The places of the requests whose traces count.
+    scripts: BTreeSet<usize>,
+    /// Number of operations before the first that reads a tracked key.
     before: usize,
 }
 
 impl<'a> Reads<'a> {
-    fn of(requests: &'a Pipeline, &Tracking { choice, is_excepted, .. }: &Tracking) -> Reads<'a> {
-        let mut reads = Reads { choice, is_excepted, keys: Vec::new(), before: 0 };
+    fn of(requests: &'a Pipeline, tracking: &Tracking, is_traced: bool) -> Reads<'a> {
+        let &Tracking { choice, is_excepted, .. } = tracking;
+        let (keys, scripts) = Default::default();
+        let mut reads = Reads { choice, is_excepted, keys, is_traced, scripts, before: 0 };
         let mut executed = requests.executed();
-        for (slot, request) in requests.slots() {
+        for (place, (slot, request)) in requests.slots().enumerate() {
             let transaction = matches!(slot, Slot::Exec).then(|| executed.next()).flatten();
             let queued = transaction.into_iter().flat_map(|transaction| transaction.queued());
-            queued.chain([(slot, request)]).for_each(|(slot, request)| reads.add(slot, request));
-            reads.before +=
-                usize::from(reads.keys.is_empty() && Kind::of(slot, transaction).is_some());
+            queued
+                .chain([(slot, request)])
+                .for_each(|(slot, request)| reads.add(place, slot, request));
+            reads.before += usize::from(reads.is_empty() && Kind::of(slot, transaction).is_some());
             // An exception holds for a whole transaction.
             reads.is_excepted &= matches!(slot, Slot::Said(QUEUED))
                 || slot.name().is_some_and(|name| name == "multi" || name.starts_with("client|"));
@@ -44,21 +53,31 @@ impl<'a> Reads<'a> {
         reads
     }
 
-    fn add(&mut self, slot: Slot, request: &'a [u8]) {
+    fn is_empty(&self) -> bool {
+        self.keys.is_empty() && self.scripts.is_empty()
+    }
+
+    fn add(&mut self, place: usize, slot: Slot, request: &'a [u8]) {
         let request = Arguments::again(request);
         match slot {
             Slot::Own(command) if command.name == "client|caching" => {
                 self.is_excepted |= self.choice.takes(command.arguments(request).shift());
             }
-            // A script may read any of the keys that it declares.
-            Slot::Store(row) if !row.is_write() || row.stated.meets(SCRIPTING) => {
-                let is_tracked = self.is_excepted == (self.choice == Choice::OptIn);
-                let found = rows::resolve(request, Level::NEWEST).ok().filter(|_| is_tracked);
-                self.keys.extend(found.into_iter().flat_map(|(row, rest)| row.keys.named(rest)));
+            _ if self.is_excepted != (self.choice == Choice::OptIn) => {}
+            Slot::Store(row) if self.is_traced && row.stated.meets(SCRIPTING) => {
+                self.scripts.insert(place);
             }
+            Slot::Store(_) => self.keys.extend(keys_read(request)),
             _ => {}
         }
     }
+}
+
+/// Iterates over the keys of a read, or those that a script declares.
+fn keys_read(request: Arguments<'_>) -> impl Iterator<Item = &[u8]> {
+    let found = rows::resolve(request, Level::NEWEST).into_iter();
+    let reads = found.filter(|(row, _)| !row.is_write() || row.stated.meets(SCRIPTING));
+    reads.flat_map(|(row, rest)| row.keys.named(rest))
 }
 
 impl<B: Backend> Connection<B> {
@@ -67,9 +86,19 @@ impl<B: Backend> Connection<B> {
         self.state.client.tracking.borrow().is_some()
     }
 
-    /// Has a batch executed, and the keys that it reads tracked.
-    pub(super) async fn submit_tracked(&mut self, mut batch: Batch) -> io::Result<Outcome> {
-        let question = self.prepare_tracked(&mut batch.operations);
+    /// Has a batch executed, the keys that it reads tracked, and its scripts' calls shown.
+    pub(super) async fn submit_observed(
+        &mut self,
+        mut batch: Batch,
+        is_traced: bool,
+    ) -> io::Result<Outcome> {
+        let question = self.prepare_tracked(&mut batch.operations, is_traced);
+        if is_traced {
+            self.ask_for_traces(&mut batch.operations);
+        }
+        if let Some(at) = question {
+            batch.operations.insert(at, Operation::Query(waits::question(&[]).into()));
+        }
         let mut outcome = match self.reads_beside_waiters(&batch) {
             true => self.read_behind_waiters(batch).await?,
             false => self.submit(batch).await?,
@@ -81,13 +110,31 @@ impl<B: Backend> Connection<B> {
         {
             tracking.read_at = revision;
         }
+        if is_traced {
+            let traces = self.take_traces(&mut outcome);
+            monitors::show(&self.place.server, &self.state.client, &self.requests, &traces);
+            self.track_scripts(&traces);
+        }
         Ok(outcome)
     }
 
-    /// Tells the hub the keys, and signs the writes of which the client wants to hear nothing. Also
-    /// asks the store for its revision, so that a follower does not tell of changes that the reads
-    /// have seen. Returns the place of that question.
-    fn prepare_tracked(&self, operations: &mut Vec<Operation>) -> Option<usize> {
+    fn track_scripts(&self, traces: &Traces) {
+        let (server, client) = (&self.place.server, &self.state.client);
+        let tracking = client.tracking.borrow();
+        let tracking = tracking.as_deref().filter(|it| !it.is_broadcast());
+        let (Some(listeners), Some(tracking)) = (&server.listeners, tracking) else { return };
+        let Reads { scripts, .. } = Reads::of(&self.requests, tracking, true);
+        for trace in scripts.iter().filter_map(|place| traces.get(place)) {
+            let keys = Vec::from_iter(trace.calls().flat_map(|(_, call)| keys_read(call)));
+            let keys = (!trace.is_partial).then_some(&keys[..]);
+            listeners.tell(|hub| hub.extend_batch(client.id, keys, (server.settings.clock)()));
+        }
+    }
+
+    /// Tells the hub the keys, and signs the writes of which the client wants to hear nothing. Returns
+    /// the place at which to ask the store for its revision, so that a follower does not tell of
+    /// changes that the reads have seen.
+    fn prepare_tracked(&self, operations: &mut [Operation], is_traced: bool) -> Option<usize> {
         let (server, client) = (&self.place.server, &self.state.client);
         let (listeners, tracking) = (server.listeners.as_ref()?, client.tracking.borrow());
         let tracking = tracking.as_deref()?;
@@ -103,18 +150,17 @@ impl<B: Backend> Connection<B> {
                 }
             }
         }
-        let Reads { keys, before, .. } = Reads::of(&self.requests, tracking);
-        let keys = if tracking.is_broadcast() { &[] } else { &keys[..] };
+        let reads = Reads::of(&self.requests, tracking, is_traced);
+        let keys = if tracking.is_broadcast() { &[] } else { &reads.keys[..] };
         listeners.tell(|hub| hub.begin_batch(client.id, keys, (server.settings.clock)()));
-        let asks = !keys.is_empty() && before < operations.len() && operations.len() < MAX_REQUESTS;
-        asks.then(|| operations.insert(before, Operation::Query(waits::question(&[]).into())))?;
-        Some(before)
+        let fits = reads.before < operations.len() && operations.len() < MAX_REQUESTS;
+        (fits && !reads.is_empty() && !tracking.is_broadcast()).then_some(reads.before)
     }
 
     /// Keeps an exception of `CLIENT CACHING` for the next batch, if this one has not used it.
     pub(super) fn keep_exception(&self) {
         if let Some(tracking) = &mut *self.state.client.tracking.borrow_mut() {
-            tracking.is_excepted = Reads::of(&self.requests, tracking).is_excepted;
+            tracking.is_excepted = Reads::of(&self.requests, tracking, true).is_excepted;
         }
     }
 

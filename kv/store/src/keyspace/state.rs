@@ -22,6 +22,7 @@ use crate::memory::hasher::Hasher;
 use crate::protocol::scope::Scope;
 use crate::scripts::Scripts;
 use crate::scripts::allowance::Allowance;
+use crate::scripts::trace::Tracer;
 use crate::staged::Staged;
 use crate::subscriptions::Subscriptions;
 use crate::users::all::Users;
@@ -78,6 +79,7 @@ pub struct Request {
     pub journal: Journal,
     /// Whether it is for a client that has waited with it.
     pub has_slept: bool,
+    pub tracer: Tracer,
 }
 
 impl Request {

@@ -1,5 +1,7 @@
-//! The nodes' own commands about the events of keys, from level 10 on: one sets what is told, and one
-//! says which client has written. They have no rows, so no client can send them.
+//! The nodes' own commands about the events of keys, from level 10 on: one sets what is told, one says
+//! which client has written, and one asks what scripts call. They have no rows, so no client can send them.
+
+use messages::Level;
 
 use crate::capacity::{number, word};
 use crate::events::keys::Classes;
@@ -8,6 +10,9 @@ use crate::keyspace::store::Store;
 use crate::memory::deadline::Scale;
 use crate::memory::sorted::{numbers, of_numbers};
 use crate::protocol::arguments::{self, Arguments};
+use crate::protocol::scope::Scope;
+use crate::scripts::trace::TRACED;
+pub use crate::scripts::trace::Trace;
 use crate::state_machine::listening::encode;
 
 const SET: &[u8] = b"raft.tell";
@@ -44,6 +49,25 @@ impl Telling {
 /// Returns a command that does the same, and whose events bear this mark.
 pub fn signed(author: u64, command: &[u8]) -> Vec<u8> {
     encode([SIGNED, &author.to_le_bytes(), command])
+}
+
+/// Returns a command or a query that does the same from level 11 on, and whose reply has a [`Trace`].
+pub fn traced(request: &[u8]) -> Vec<u8> {
+    Scope { level: Level::ELEVENTH, ..Scope::default() }
+        .around(&arguments::encode([TRACED, request]))
+}
+
+/// Begins the trace of such a request, and returns the one within it.
+#[inline]
+pub(super) fn begin_trace<'a>(
+    store: &Store,
+    scope: Scope,
+    request: &Arguments<'a>,
+) -> Option<&'a [u8]> {
+    if scope.level < Level::ELEVENTH || store.request.tracer.is_on() {
+        return None;
+    }
+    request.behind_name(TRACED)?.next().inspect(|_| store.request.tracer.begin())
 }
 
 /// Executes the command that changes the settings; `None` if the request is none.

@@ -67,6 +67,7 @@ pub struct Caller<'a> {
     may_write: bool,
     /// Whether the store is at its memory limit, and the script has not written yet.
     is_full: bool,
+    is_traced: bool,
     find: Find,
     /// Memory for the next request.
     encoded: Vec<u8>,
@@ -84,11 +85,18 @@ fn listed(names: &[&'static str], request: &Arguments) -> Option<&'static str> {
 impl<'s> Caller<'s> {
     pub fn new(access: Access<'s>, may_write: bool, is_full: bool, find: Find) -> Caller<'s> {
         let database = access.view().scope.database;
-        Caller { access, database, may_write, is_full, find, encoded: Vec::new() }
+        let is_traced = access.view().store.request.tracer.is_on();
+        Caller { access, database, may_write, is_full, is_traced, find, encoded: Vec::new() }
     }
 
     fn view(&self) -> View<'_> {
         self.access.view().of_database(self.database)
+    }
+
+    fn trace(&self, request: &Arguments) {
+        if self.is_traced {
+            self.view().store.request.tracer.note(self.database, request);
+        }
     }
 
     fn is_forbidden(&self, request: &Arguments) -> bool {
@@ -187,11 +195,13 @@ impl<'s> Caller<'s> {
             return Ok(());
         }
         if let Some(name) = listed(EMULATED, &request) {
+            self.trace(&request);
             self.emulate(name, &request.skip(1).collect::<Vec<_>>(), reply);
             return Ok(());
         }
-        let admitted = self.admit(request).map_err(|text| reply::error(reply, text));
+        let admitted = self.admit(request.clone()).map_err(|text| reply::error(reply, text));
         let Ok((row, arguments)) = admitted else { return Ok(()) };
+        self.trace(&request);
         self.is_full &= !row.is_write();
         let call = Call { row, arguments, reply, find: self.find };
         if !self.view().store.is_metered() {

@@ -1,0 +1,78 @@
+//! The commands that the scripts of one request have called, for `MONITOR` and for tracking.
+
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use crate::protocol::arguments::{self, Arguments};
+
+/// Names a traced request, and begins its reply.
+pub(crate) const TRACED: &[u8] = b"raft.trace";
+
+/// Maximum size of the calls, in bytes.
+const MOST_BYTES: usize = 1 << 20;
+
+/// The calls of a request.
+#[derive(Debug, Default)]
+pub struct Trace {
+    /// Each is its database, and then its arguments.
+    calls: Vec<Vec<u8>>,
+    bytes: usize,
+    /// Whether some did not fit.
+    pub is_partial: bool,
+}
+
+impl Trace {
+    /// Iterates over the calls, each with its database.
+    pub fn calls(&self) -> impl Iterator<Item = (u8, Arguments<'_>)> {
+        self.calls.iter().filter_map(|call| Some((*call.first()?, Arguments::decode(&call[1..])?)))
+    }
+
+    /// Splits the reply to a traced request into its calls and the reply for the client.
+    pub fn split(reply: &[u8]) -> Option<(Trace, &[u8])> {
+        let (&[is_partial, a, b, c, d], rest) = reply.strip_prefix(TRACED)?.split_first_chunk()?;
+        let (calls, rest) = rest.split_at_checked(u32::from_le_bytes([a, b, c, d]) as usize)?;
+        let (bytes, calls) = (calls.len(), Arguments::decode(calls).into_iter().flatten());
+        Some((
+            Trace { calls: calls.map(Vec::from).collect(), bytes, is_partial: is_partial > 0 },
+            rest,
+        ))
+    }
+}
+
+/// Holds the trace while such a request runs. Queries share the store, hence the lock.
+#[derive(Debug, Default)]
+pub(crate) struct Tracer(Mutex<Option<Trace>>);
+
+impl Tracer {
+    fn trace(&self) -> MutexGuard<'_, Option<Trace>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub fn is_on(&self) -> bool {
+        self.trace().is_some()
+    }
+
+    pub fn begin(&self) {
+        *self.trace() = Some(Trace::default());
+    }
+
+    pub fn note(&self, database: u8, request: &Arguments) {
+        let Some(trace) = &mut *self.trace() else { return };
+        if trace.bytes + request.size() > MOST_BYTES {
+            trace.is_partial = true;
+            return;
+        }
+        let mut call = vec![database];
+        request.encode(&mut call);
+        trace.bytes += call.len();
+        trace.calls.push(call);
+    }
+
+    /// Puts the trace before the reply that starts at `begin`. Returns its size.
+    pub fn end(&self, reply: &mut Vec<u8>, begin: usize) -> usize {
+        let Trace { calls, is_partial, .. } = self.trace().take().unwrap_or_default();
+        let calls = arguments::encode(calls.iter().map(Vec::as_slice));
+        let length = (calls.len() as u32).to_le_bytes();
+        reply.splice(begin..begin, [TRACED, &[is_partial.into()], &length, &calls].concat());
+        calls.len()
+    }
+}
