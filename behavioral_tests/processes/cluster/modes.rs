@@ -133,3 +133,24 @@ fn readonly_hides_no_write_from_the_clients_of_a_former_master() {
     assert_eq!(ask(&mut reconnected, &["READONLY"]), ok());
     assert!(reconnected.call(&["GET", "a"]).expect("a reply").is_unavailable());
 }
+
+#[test]
+#[ignore = "slow"]
+fn the_counts_of_subscribers_add_up_over_all_nodes_and_over_the_masters() {
+    let cluster = Cluster::start_new(3, &[("RAFT_CLIENT_MODE", "cluster")]);
+    let mut subscriber = cluster.client(cluster.others(cluster.leader())[0]);
+    for command in ["SUBSCRIBE", "SSUBSCRIBE", "PSUBSCRIBE"] {
+        ask(&mut subscriber, &[command, "c"]);
+    }
+    for node in cluster.all() {
+        let share = i64::from(node == cluster.leader());
+        for count in ["NUMSUB", "SHARDNUMSUB"] {
+            assert_eq!(
+                list(cluster.ask(node, &["PUBSUB", count, "c"])),
+                [bulk("c"), Reply::Integer(share)]
+            );
+        }
+        assert_eq!(cluster.ask(node, &["PUBSUB", "NUMPAT"]), Reply::Integer(share));
+        assert_eq!(list(cluster.ask(node, &["PUBSUB", "CHANNELS"])).len() as i64, share);
+    }
+}

@@ -248,3 +248,13 @@ fn any_node_has_the_leader_replaced_for_those_who_may() {
         assert_eq!(named() == host_and_port(&cluster.address(second)), reply != "OK");
     }
 }
+
+#[test]
+#[ignore = "slow"]
+fn nodes_that_call_themselves_masters_are_not_listed_as_replicas() {
+    let cluster = Cluster::start_new(3, &[("RAFT_CLIENT_MODE", "master")]);
+    let address = sentinel(&cluster, cluster.leader());
+    assert_eq!(described(&address, "REPLICAS"), BTreeMap::new());
+    assert!(says(&address, "INFO").contains("slaves=0,sentinels=3"));
+    assert_eq!(cluster.info(cluster.leader()).number("connected_slaves"), 0);
+}

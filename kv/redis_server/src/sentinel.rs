@@ -3,6 +3,7 @@
 //! by its answers. Must never name a leader that its node has given up: a client asks the next
 //! sentinel only if this one names none, and would else come back to a node that is cut off.
 
+mod addresses;
 mod channels;
 mod descriptions;
 mod failover;
@@ -28,6 +29,7 @@ use crate::place::Place;
 use crate::protocol::{Protocol, redis_version};
 use crate::server::topology::{Topology, redis_id};
 use crate::server::{ACCEPT_PAUSE, RedisServer};
+use addresses::Addresses;
 use channels::Channels;
 use descriptions::Description;
 use failover::Credentials;
@@ -37,6 +39,9 @@ const MOST: usize = 16 << 10;
 
 /// Time after a start within which the nodes have a leader and have reported to each other.
 const FIRST_REPORTS: Duration = Duration::from_secs(3);
+
+/// Time between two look-ups of the members' names, while none comes or goes.
+const LOOKUP_INTERVAL: Duration = Duration::from_secs(30);
 
 const NO_SUCH_MASTER: &str = "ERR No such master with that name";
 
@@ -75,6 +80,7 @@ pub struct Sentinel<B> {
     server: Rc<RedisServer>,
     backend: Rc<B>,
     begun: Instant,
+    addresses: Addresses,
 }
 
 /// One client's connection.
@@ -94,17 +100,19 @@ struct Talk<B> {
 impl<B: Backend> Sentinel<B> {
     /// Creates the sentinel of a node, for the cluster that clients call `name`.
     pub fn new(name: String, server: Rc<RedisServer>, backend: Rc<B>) -> Sentinel<B> {
-        Sentinel { name, server, backend, begun: Instant::now() }
+        Sentinel { name, server, backend, begun: Instant::now(), addresses: Addresses::default() }
     }
 
     /// Answers clients until the server stops. Must run where local tasks can be spawned.
     pub async fn serve(self, mut listeners: Listeners, leadership: watch::Receiver<Leadership>) {
         let server = Rc::clone(&self.server);
         let sentinel = Rc::new(self);
+        let mut resolving = std::pin::pin!(sentinel.resolve_names());
         loop {
             let accepted = tokio::select! {
                 accepted = listeners.accept() => accepted,
                 () = server.stopped() => return,
+                () = &mut resolving => return,
             };
             let Ok(stream) = accepted else {
                 tokio::time::sleep(ACCEPT_PAUSE).await;
@@ -131,6 +139,18 @@ impl<B: Backend> Sentinel<B> {
         self.server.topology(&self.backend.status())
     }
 
+    /// Never returns.
+    async fn resolve_names(&self) {
+        let mut presence = self.server.presence.clone();
+        loop {
+            self.addresses.refresh(self.topology()).await;
+            tokio::select! {
+                Ok(()) = presence.changed() => {}
+                () = tokio::time::sleep(LOOKUP_INTERVAL) => {}
+            }
+        }
+    }
+
     /// Soon after a start, waits until the other nodes have told their ports. Some clients ask for
     /// them only once.
     async fn await_ports(&self) {
@@ -148,6 +168,7 @@ impl<B: Backend> Sentinel<B> {
         Description {
             name: &self.name,
             topology,
+            addresses: &self.addresses,
             epoch: status.term,
             level: status.level,
             down_after,

@@ -320,7 +320,13 @@ impl RedisServer {
                 && node != status.id
                 && !self.heard(&status.peers).any(|peer| peer.id == node)
         };
-        Topology::new(status, &self.presence.borrow(), |node| self.member(status, node), is_silent)
+        Topology::new(
+            status,
+            self.mode,
+            &self.presence.borrow(),
+            |node| self.member(status, node),
+            is_silent,
+        )
     }
 
     /// Returns the number of open connections.

@@ -1,6 +1,7 @@
 //! Composes the replies to a batch from its outcome. Must keep the order of the requests.
 
 use servers::group::api::Outcome;
+use store::categories::PUBSUB;
 use store::{reply, scope};
 
 use super::transactions::NO_DATABASE;
@@ -9,6 +10,7 @@ use crate::backend::Backend;
 use crate::commands::Kind;
 use crate::execute;
 use crate::fetch::Fetched;
+use crate::handlers::cluster::share_of_subscribers;
 use crate::replies::{self, Asked, Replies};
 use crate::slot::{self, Slot};
 use crate::state::Node;
@@ -34,7 +36,14 @@ impl<B: Backend> Connection<B> {
                 Slot::Store(command) => {
                     let asked = Asked { name: command.name, writes: command.is_write() };
                     if let Some(reply) = replies.next(asked, &mut self.out) {
-                        replies::put(reply, self.state.protocol, &mut self.out);
+                        let share =
+                            || share_of_subscribers(command.name, reply, &self.state, &node);
+                        let share = command.stated.meets(PUBSUB).then(share).flatten();
+                        replies::put(
+                            share.as_deref().unwrap_or(reply),
+                            self.state.protocol,
+                            &mut self.out,
+                        );
                     }
                 }
                 Slot::Own(command) if matches!(command.kind, Kind::Listen(..)) => {

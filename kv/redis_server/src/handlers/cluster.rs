@@ -7,11 +7,13 @@ use std::fmt::Write;
 use config::extended::ClientMode;
 use crc::{CRC_16_XMODEM, Crc};
 use messages::{NodeId, Term};
+use states::Role;
 use store::reply;
 
 use crate::protocol::Protocol;
+use crate::replies;
 use crate::server::topology::{Host, Topology, redis_id};
-use crate::state::{Call, ConnectionState};
+use crate::state::{Call, ConnectionState, Node};
 
 const SLOTS: u16 = 16_384;
 static CHECKSUM: Crc<u16> = Crc::<u16>::new(&CRC_16_XMODEM);
@@ -220,6 +222,39 @@ pub fn help(_: &mut ConnectionState, mut call: Call) {
     if is_enabled(&mut call) {
         reply::lines(call.out, HELP);
     }
+}
+
+/// Returns a follower's share of the store's reply to `PUBSUB`, if that is not all of it. Clients add
+/// up the replies of all nodes, or of all masters, so only the leader counts the subscribers.
+pub fn share_of_subscribers(
+    command: &str,
+    whole: &[u8],
+    state: &ConnectionState,
+    node: &Node,
+) -> Option<Vec<u8>> {
+    let subcommand =
+        command.strip_prefix("pubsub|").filter(|_| node.server.mode == ClientMode::Cluster)?;
+    // node-redis asks only its master, and keeps that after a leadership transfer.
+    let asks_no_other =
+        state.client.library[0].borrow().starts_with("node-redis") && state.reads_stale.is_none();
+    if asks_no_other || whole.starts_with(b"-") || (node.status)().role == Role::Leader {
+        return None;
+    }
+    let mut out = Vec::new();
+    match subcommand {
+        "numpat" => reply::integer(&mut out, 0),
+        "channels" | "shardchannels" => reply::array(&mut out, 0),
+        "numsub" | "shardnumsub" => {
+            let parts = replies::parts(whole)?;
+            reply::array(&mut out, parts.len());
+            for name in parts.into_iter().step_by(2) {
+                out.extend_from_slice(name);
+                reply::integer(&mut out, 0);
+            }
+        }
+        _ => return None,
+    }
+    Some(out)
 }
 
 /// Executes `ASKING`, which changes nothing, since no slot ever moves.

@@ -56,12 +56,12 @@ pub(super) fn mode(server: &RedisServer) -> &'static str {
     if server.mode == ClientMode::Cluster { "cluster" } else { "standalone" }
 }
 
-/// Returns the followers that this node hears, if it leads.
+/// Returns the replicas that this node hears, if it leads.
 pub(super) fn followers<'a>(
     server: &RedisServer,
     status: &Status,
     topology: &'a Topology,
 ) -> Vec<&'a Host> {
     let heard = server.heard(&status.peers).filter(|_| status.role == Role::Leader);
-    heard.filter_map(|peer| topology.host(peer.id)).collect()
+    heard.filter_map(|peer| topology.replicas().find(|host| host.id == peer.id)).collect()
 }

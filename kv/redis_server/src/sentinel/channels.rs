@@ -118,7 +118,7 @@ impl Channels {
         } else if !was_led {
             news.push(("-sdown", format!("master {name} {new}")));
         }
-        for host in now.others(Some(master.id)) {
+        for host in now.replicas() {
             // What happened to replicas while there was no master is told now.
             let is_known = was_led && last.as_ref() == Some(&new);
             let before = self.known.host(host.id).filter(|_| is_known);

@@ -7,6 +7,7 @@ use std::time::Duration;
 use messages::{Level, Term};
 use store::reply;
 
+use super::addresses::Addresses;
 use crate::protocol::{Protocol, redis_version};
 use crate::server::topology::{Endpoint, Host, Topology, redis_id};
 
@@ -17,6 +18,7 @@ pub struct Description<'a> {
     /// The name under which clients know the cluster.
     pub name: &'a str,
     pub topology: Topology,
+    pub addresses: &'a Addresses,
     pub epoch: Term,
     pub level: Level,
     /// Time after which a silent leader is replaced.
@@ -30,13 +32,15 @@ pub fn joined((host, port): &Endpoint) -> String {
 }
 
 impl Description<'_> {
-    fn replicas(&self) -> impl Iterator<Item = &Host> + Clone {
-        self.topology.others(self.topology.master().map(|master| master.id))
+    fn replicas(&self) -> impl Iterator<Item = (&Host, Endpoint)> {
+        self.topology
+            .replicas()
+            .filter_map(|host| Some((host, self.addresses.of(host, &host.address)?)))
     }
 
-    fn sentinels(&self) -> impl Iterator<Item = (&Host, &Endpoint)> + Clone {
+    fn sentinels(&self) -> impl Iterator<Item = (&Host, Endpoint)> {
         let others = self.topology.others(Some(self.topology.own));
-        others.filter_map(|host| Some((host, host.sentinel.as_ref()?)))
+        others.filter_map(|host| Some((host, self.addresses.of(host, host.sentinel.as_ref()?)?)))
     }
 
     fn voters(&self) -> impl Iterator<Item = &Host> {
@@ -95,8 +99,8 @@ impl Description<'_> {
         // As Redis writes an unknown master.
         let (ip, port) = master.map_or(("?", 0), |it| (it.address.0.as_str(), it.address.1));
         reply::array(out, self.replicas().count());
-        for host in self.replicas() {
-            let mut fields = self.common("slave", joined(&host.address), &host.address, host);
+        for (host, address) in self.replicas() {
+            let mut fields = self.common("slave", joined(&address), &address, host);
             let is_linked = master.is_some() && !host.is_down;
             fields.extend([
                 ("master-link-down-time", "0".to_owned()),
@@ -115,7 +119,7 @@ impl Description<'_> {
     pub fn put_sentinels(&self, out: &mut Vec<u8>) {
         reply::array(out, self.sentinels().count());
         for (host, address) in self.sentinels() {
-            let mut fields = self.common("sentinel", redis_id(host.id), address, host);
+            let mut fields = self.common("sentinel", redis_id(host.id), &address, host);
             fields.extend([
                 ("last-hello-message", host.silence.as_millis().to_string()),
                 ("voted-leader", "?".to_owned()),
@@ -142,8 +146,8 @@ impl Description<'_> {
             None => ("odown", "?:0".to_owned()),
         };
         let (name, id) = (self.name, redis_id(self.topology.own));
-        let (slaves, sentinels) =
-            (self.topology.hosts.len().saturating_sub(1), self.sentinels().count() + 1);
+        let slaves = self.replicas().count().min(self.topology.hosts.len().saturating_sub(1));
+        let sentinels = self.sentinels().count() + 1;
         let version = redis_version(self.level);
         let text = format!(
             "# Server\r\nredis_version:{version}\r\nredis_mode:sentinel\r\nrun_id:{id}\r\n\r\n\

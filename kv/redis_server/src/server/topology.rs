@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use config::create::SENTINEL_PORT_OFFSET;
+use config::extended::ClientMode;
 use messages::{LogIndex, NodeId};
 use servers::group::api::Status;
 use servers::node::presence::Presence;
@@ -40,6 +41,7 @@ pub struct Topology {
     /// This node, which may be no member.
     pub own: NodeId,
     leader: Option<NodeId>,
+    mode: ClientMode,
     /// Whether the members that are not down can elect a leader.
     pub has_majority: bool,
 }
@@ -58,6 +60,7 @@ impl Topology {
     /// `is_silent` stands in for members that `presence` lacks.
     pub fn new(
         status: &Status,
+        mode: ClientMode,
         presence: &Presence,
         member: impl Fn(NodeId) -> Option<Member>,
         is_silent: impl Fn(NodeId) -> bool,
@@ -94,6 +97,7 @@ impl Topology {
             hosts: status.membership.all().chain(leaving).filter_map(host).collect(),
             own: status.id,
             leader: status.leader,
+            mode,
             has_majority: quorum::agrees(&status.membership, |id| !is_down(id)),
         }
     }
@@ -111,6 +115,12 @@ impl Topology {
     /// milliseconds before it gives it up.
     pub fn master(&self) -> Option<&Host> {
         self.leader().filter(|leader| !leader.is_down)
+    }
+
+    /// Returns the members that call themselves replicas. Clients check that.
+    pub fn replicas(&self) -> impl Iterator<Item = &Host> + Clone {
+        self.others(self.master().map(|master| master.id))
+            .filter(|_| self.mode != ClientMode::Master)
     }
 
     /// Returns all members but one.

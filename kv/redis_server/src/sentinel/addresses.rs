@@ -1,0 +1,38 @@
+//! The last known addresses of the members. A host that is down may have no name, as a pending pod
+//! has none, and Redisson gives up a sentinel that lists a name which does not resolve.
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+
+use servers::net::names;
+
+use crate::server::topology::{Endpoint, Host, Topology};
+
+#[derive(Default)]
+pub struct Addresses(RefCell<BTreeMap<String, IpAddr>>);
+
+impl Addresses {
+    /// Looks up the names of all members.
+    pub async fn refresh(&self, Topology { hosts, .. }: Topology) {
+        let endpoints = hosts.iter().flat_map(|host| host.sentinel.iter().chain([&host.address]));
+        let mut asked = BTreeMap::new();
+        for (name, _) in endpoints.filter(|(name, _)| name.parse::<IpAddr>().is_err()) {
+            asked.entry(name).or_insert_with(|| names::ask(&format!("{name}:0")));
+        }
+        self.0.borrow_mut().retain(|name, _| asked.contains_key(name));
+        for (name, answer) in asked {
+            if let Ok(Ok(found)) = answer.await {
+                self.0.borrow_mut().insert(name.clone(), found[0].ip());
+            }
+        }
+    }
+
+    /// Returns what clients are told for an endpoint of a member; `None` if it has to be left out.
+    pub fn of(&self, host: &Host, (name, port): &Endpoint) -> Option<Endpoint> {
+        if !host.is_down || name.parse::<IpAddr>().is_ok() {
+            return Some((name.clone(), *port));
+        }
+        self.0.borrow().get(name).map(|address| (address.to_string(), *port))
+    }
+}
