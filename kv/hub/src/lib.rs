@@ -142,6 +142,11 @@ impl Hub {
         self.tell_store(now);
     }
 
+    /// Returns the numbers of channels, patterns and channels of shards that have subscribers here.
+    pub fn subscribed_names(&self) -> [usize; 3] {
+        self.subscribers.count_names()
+    }
+
     /// Begins to tell a client of changes, or goes on with another interest.
     pub fn track(&mut self, inbox: &Rc<Inbox>, interest: Interest, now: Time) {
         self.take_events(now);

@@ -126,6 +126,10 @@ impl Subscribers {
         self.changes.keys().next().copied().unwrap_or(next)..next
     }
 
+    pub fn count_names(&self) -> [usize; 3] {
+        self.by_name.each_ref().map(BTreeMap::len)
+    }
+
     pub fn deadline(&self) -> Option<Time> {
         self.next.filter(|_| self.changes.values().any(|change| !change.is_sent))
     }

@@ -29,6 +29,7 @@ pub async fn serve<B: Backend>(
             tokio::join!(
                 users::make_sure(&asking, &*asked),
                 chores::close_idle(&asking),
+                chores::sample_rates(&asking),
                 chores::save_in_background(&asking, &*asked),
             )
         };

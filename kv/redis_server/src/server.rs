@@ -3,7 +3,7 @@
 
 pub mod access;
 pub mod adjustable;
-mod denials;
+pub mod denials;
 mod link;
 pub mod listeners;
 pub mod login;
@@ -249,15 +249,6 @@ impl RedisServer {
     pub(crate) fn blocked(&self) -> usize {
         let held_up = self.roster.all().iter().filter(|client| client.is_held_up()).count();
         held_up + self.listeners.as_ref().map_or(0, |listeners| listeners.hub.borrow().sleeping())
-    }
-
-    /// Returns the number of clients that track keys.
-    pub(crate) fn tracking(&self) -> usize {
-        self.listeners.as_ref().map_or(0, |listeners| listeners.hub.borrow().tracking())
-    }
-
-    pub(crate) fn tracked_keys(&self) -> usize {
-        self.listeners.as_ref().map_or(0, |listeners| listeners.hub.borrow().tracked_keys())
     }
 
     /// Closes a client as soon as its user may no longer run the command by which it listens.

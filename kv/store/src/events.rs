@@ -1,6 +1,7 @@
 //! How a store tells its node's connections what it applies. Nothing that is replicated may depend
 //! on this, and while nobody listens, a command pays for no more than a flag.
 
+pub mod counts;
 pub mod keys;
 pub(crate) mod outlet;
 mod readers;
@@ -13,6 +14,7 @@ use std::task::{Context, Poll, Waker};
 
 use messages::NodeId;
 
+use crate::events::counts::Counts;
 pub use crate::events::keys::Key;
 use crate::events::keys::{Classes, Note, Notes};
 use crate::events::outlet::{Closed, Outlet, Terms};
@@ -139,6 +141,7 @@ struct Shared {
     serving: AtomicU64,
     /// The revision of the store that was last seen to serve.
     revision: AtomicU64,
+    counts: Counts,
     queue: Mutex<Queue>,
 }
 
@@ -274,6 +277,12 @@ impl Events {
 
     pub(crate) fn set_notified(&self, classes: Classes) {
         self.0.is_notifying.store(classes.has_channels(), Relaxed);
+    }
+
+    /// Returns what this node has counted.
+    #[inline]
+    pub fn counts(&self) -> &Counts {
+        &self.0.counts
     }
 
     /// Returns the revision of the last command that this node has applied.

@@ -312,3 +312,22 @@ fn replies_and_errors_are_those_of_redis() {
         }
     }
 }
+
+#[test]
+fn info_counts_what_exporters_read() {
+    let server = open(|_| {});
+    let [mut client, mut subscriber] = [(); 2].map(|()| server.connect());
+    subscriber.call("psubscribe p");
+    let requests = "set k 1; get k; get none; mget k none k; eval_ro redis.call('get','k') 1 k; incr n; \
+        hset h f v; hexpire h 100 fields 1 f; set old 1 pxat 1; auth nobody wrong; watch k";
+    requests.split("; ").for_each(|request| drop(client.call(request)));
+    let has = |fields: &str| {
+        let info = server.connect().text("info");
+        fields.split(' ').for_each(|it| assert!(info.contains(&format!("{it}\r")), "{it}: {info}"));
+    };
+    has("aof_enabled:1 aof_last_write_status:ok rdb_changes_since_last_save:1 subexpiry=1");
+    has("pubsub_clients:1 pubsub_patterns:1 pubsub_channels:0 watching_clients:1");
+    has("keyspace_hits:4 keyspace_misses:2 expired_keys:1 acl_access_denied_auth:1");
+    client.call("config resetstat");
+    has("keyspace_hits:0 keyspace_misses:0 expired_keys:0 acl_access_denied_auth:0");
+}

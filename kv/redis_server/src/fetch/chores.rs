@@ -1,5 +1,5 @@
-//! What a node does beside its connections: it closes those that are idle, and takes the snapshots
-//! of `BGSAVE`.
+//! What a node does beside its connections: it closes those that are idle, samples their rates, and takes
+//! the snapshots of `BGSAVE`.
 
 use std::time::Duration;
 
@@ -32,6 +32,14 @@ pub async fn close_idle(server: &RedisServer) {
                 server.roster.remove(client.id).inspect(AbortHandle::abort);
             }
         }
+    }
+}
+
+/// Samples the rates of commands and traffic. Never returns.
+pub async fn sample_rates(server: &RedisServer) {
+    loop {
+        server.statistics.borrow_mut().sample((server.settings.clock)());
+        tokio::time::sleep(LOOK).await;
     }
 }
 

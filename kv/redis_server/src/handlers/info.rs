@@ -1,6 +1,7 @@
 //! `INFO`: the fields that Redis clients look for, and a section `Raft` about this node and its
 //! cluster. Must never report anything that is not true.
 
+use std::env::consts::{ARCH, OS};
 use std::fmt::Write;
 
 use admin::metrics::process;
@@ -13,6 +14,8 @@ use store::upkeep::Gauge;
 
 use super::role;
 use crate::protocol::redis_version;
+use crate::server::denials::REASONS;
+use crate::server::roster::Client;
 use crate::server::statistics::Calls;
 use crate::server::topology::Host;
 use crate::state::{Call, ConnectionState, Node};
@@ -65,6 +68,7 @@ fn server(node: &Node, status: &Status, text: &mut String) -> std::fmt::Result {
     write!(text, "redis_version:{}\r\n", redis_version(status.level))?;
     write!(text, "raft_version:{}\r\n", env!("CARGO_PKG_VERSION"))?;
     write!(text, "redis_mode:{}\r\n", role::mode(node.server))?;
+    write!(text, "os:{}{} {ARCH}\r\n", OS[..1].to_uppercase(), &OS[1..])?;
     write!(text, "arch_bits:{}\r\n", usize::BITS)?;
     write!(text, "process_id:{}\r\n", std::process::id())?;
     write!(text, "run_id:{}\r\n", node.server.run_id)?;
@@ -77,7 +81,12 @@ fn server(node: &Node, status: &Status, text: &mut String) -> std::fmt::Result {
 fn clients(node: &Node, _: &Status, text: &mut String) -> std::fmt::Result {
     write!(text, "connected_clients:{}\r\n", node.server.connected())?;
     write!(text, "blocked_clients:{}\r\n", node.server.blocked())?;
-    write!(text, "tracking_clients:{}\r\n", node.server.tracking())?;
+    let all = node.server.roster.all();
+    let count = |is_one: fn(&Client) -> bool| all.iter().filter(|client| is_one(client)).count();
+    let listeners = node.server.listeners.as_ref();
+    write!(text, "tracking_clients:{}\r\n", listeners.map_or(0, |it| it.hub.borrow().tracking()))?;
+    write!(text, "pubsub_clients:{}\r\n", count(|it| it.inbox.is_subscribed()))?;
+    write!(text, "watching_clients:{}\r\n", count(|it| it.holding.get().watched_keys > 0))?;
     write!(text, "maxclients:{}\r\n", node.server.settings.max_clients)
 }
 
@@ -90,11 +99,17 @@ fn memory(node: &Node, status: &Status, text: &mut String) -> std::fmt::Result {
         ("used_memory_peak", peak),
         ("maxmemory", capacity.limit().unwrap_or(0)),
     ];
-    for (name, bytes) in sizes {
+    let of_host = node.server.memory.host.get().map(|host| ("total_system_memory", host.memory));
+    for (name, bytes) in sizes.into_iter().chain(of_host) {
         write!(text, "{name}:{bytes}\r\n")?;
         write!(text, "{name}_human:{}\r\n", human(bytes))?;
     }
     write!(text, "maxmemory_policy:{}\r\n", capacity.policy().name())?;
+    write!(text, "used_memory_dataset:{used}\r\n")?;
+    write!(text, "mem_fragmentation_ratio:{:.2}\r\n", resident as f64 / used.max(1) as f64)?;
+    write!(text, "mem_fragmentation_bytes:{}\r\n", resident as i64 - used as i64)?;
+    write!(text, "mem_clients_normal:{}\r\n", node.server.held.get())?;
+    write!(text, "mem_replication_backlog:{}\r\n", status.log_bytes)?;
     let smallest = capacity.smallest().map_or(0, |(_, host)| host.memory);
     write!(text, "raft_memory_of_smallest_voter:{smallest}\r\n")?;
     write!(text, "raft_memory_pressure:{}\r\n", capacity.pressed.len())?;
@@ -112,14 +127,33 @@ fn human(bytes: u64) -> String {
     }
 }
 
-/// The log is always loaded on a node that answers, so only a link loads.
-fn persistence(node: &Node, _: &Status, text: &mut String) -> std::fmt::Result {
+/// The log is always loaded on a node that answers, so only a link loads. It stands for the
+/// append-only file, and is never rewritten: snapshots replace its beginning.
+fn persistence(node: &Node, status: &Status, text: &mut String) -> std::fmt::Result {
     let saves = &node.server.saves;
     let link = node.server.memory.gauge().link;
     write!(text, "loading:{}\r\n", u8::from(link.is_partial))?;
+    write!(text, "async_loading:0\r\n")?;
+    let saved = status.snapshot.map_or(0, |snapshot| snapshot.position.index.0);
+    write!(
+        text,
+        "rdb_changes_since_last_save:{}\r\n",
+        status.applied_index.0.saturating_sub(saved)
+    )?;
     write!(text, "rdb_bgsave_in_progress:{}\r\n", u8::from(saves.is_running.get()))?;
     write!(text, "rdb_last_save_time:{}\r\n", saves.last.get())?;
-    write!(text, "rdb_last_bgsave_status:{}\r\n", if saves.has_failed.get() { "err" } else { "ok" })
+    let verdict = |has_failed| if has_failed { "err" } else { "ok" };
+    let is_failing = status
+        .troubles
+        .iter()
+        .any(|it| it.kind == "snapshot-failed" && it.about.is_none_or(|id| id == status.id));
+    write!(text, "rdb_last_bgsave_status:{}\r\n", verdict(is_failing || saves.has_failed.get()))?;
+    write!(text, "aof_enabled:1\r\naof_rewrite_in_progress:0\r\naof_rewrite_scheduled:0\r\n")?;
+    write!(text, "aof_last_bgrewrite_status:{}\r\n", verdict(is_failing))?;
+    write!(text, "aof_last_write_status:{}\r\n", verdict(status.space != Space::Enough))?;
+    let base = status.snapshot.map_or(0, |snapshot| snapshot.bytes);
+    write!(text, "aof_current_size:{}\r\n", base + status.usage.since_snapshot.used as u64)?;
+    write!(text, "aof_base_size:{base}\r\n")
 }
 
 fn stats(node: &Node, _: &Status, text: &mut String) -> std::fmt::Result {
@@ -128,9 +162,27 @@ fn stats(node: &Node, _: &Status, text: &mut String) -> std::fmt::Result {
     write!(text, "total_commands_processed:{}\r\n", statistics.total().count)?;
     write!(text, "total_net_input_bytes:{}\r\n", statistics.received_bytes)?;
     write!(text, "total_net_output_bytes:{}\r\n", statistics.sent_bytes)?;
+    let [commands, received, sent] = statistics.rates;
+    write!(text, "instantaneous_ops_per_sec:{commands}\r\n")?;
+    write!(text, "instantaneous_input_kbps:{:.2}\r\n", received as f64 / 1024.0)?;
+    write!(text, "instantaneous_output_kbps:{:.2}\r\n", sent as f64 / 1024.0)?;
     write!(text, "rejected_connections:{}\r\n", statistics.rejected_connections)?;
     write!(text, "evicted_keys:{}\r\n", node.server.memory.gauge().capacity.evicted)?;
-    write!(text, "tracking_total_keys:{}\r\n", node.server.tracked_keys())?;
+    let listeners = node.server.listeners.as_ref();
+    if let Some(counts) = listeners.map(|it| it.events.counts()) {
+        write!(text, "expired_keys:{}\r\n", counts.expired.get())?;
+        write!(text, "keyspace_hits:{}\r\n", counts.hits.get())?;
+        write!(text, "keyspace_misses:{}\r\n", counts.misses.get())?;
+    }
+    let [channels, patterns, shards] =
+        listeners.map_or([0; 3], |it| it.hub.borrow().subscribed_names());
+    write!(text, "pubsub_channels:{channels}\r\npubsub_patterns:{patterns}\r\n")?;
+    write!(text, "pubsubshard_channels:{shards}\r\n")?;
+    let tracked = listeners.map_or(0, |it| it.hub.borrow().tracked_keys());
+    write!(text, "tracking_total_keys:{tracked}\r\n")?;
+    for ((_, reason), count) in REASONS.iter().zip(node.server.guard.denials.borrow().counts) {
+        write!(text, "acl_access_denied_{reason}:{count}\r\n")?;
+    }
     write!(text, "total_error_replies:{}\r\n", statistics.errors)
 }
 
@@ -163,9 +215,17 @@ fn among_nodes(node: &Node, status: &Status, text: &mut String) -> std::fmt::Res
         write!(text, "master_port:{port}\r\n")?;
     }
     write!(text, "master_link_status:{}\r\n", if status.leader.is_some() { "up" } else { "down" })?;
+    let silence = topology.leader().map_or(-1, |leader| leader.silence.as_secs() as i64);
+    write!(text, "master_last_io_seconds_ago:{silence}\r\n")?;
+    write!(text, "master_sync_in_progress:{}\r\n", u8::from(!admin::commands::has_data(status)))?;
     write!(text, "slave_repl_offset:{}\r\n", status.last.index)?;
+    write!(
+        text,
+        "slave_priority:{}\r\n",
+        if status.membership.is_voter(status.id) { 100 } else { 0 }
+    )?;
     write!(text, "slave_read_only:0\r\n")?;
-    write!(text, "connected_slaves:0\r\n")
+    write!(text, "connected_slaves:0\r\nmaster_repl_offset:{}\r\n", status.last.index)
 }
 
 fn cpu(_: &Node, _: &Status, text: &mut String) -> std::fmt::Result {

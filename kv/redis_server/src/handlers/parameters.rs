@@ -247,6 +247,9 @@ fn changes(settings: &Settings, mut words: Arguments) -> Result<Changes, String>
 }
 
 pub(crate) fn config_resetstat(_: &mut ConnectionState, call: Call) {
-    call.node.server.statistics.take();
+    let server = call.node.server;
+    server.statistics.take();
+    server.guard.denials.borrow_mut().counts = Default::default();
+    server.listeners.iter().for_each(|listeners| listeners.events.counts().reset());
     reply::ok(call.out);
 }

@@ -17,10 +17,16 @@ const SPAN: Micros = Micros(60_000_000);
 /// The fields that describe a refusal, by their names in Redis.
 const FIELDS: [&str; 4] = ["reason", "context", "object", "username"];
 
+/// The reasons for a refusal, each with its name in `INFO`.
+pub const REASONS: [(&str, &str); 4] =
+    [("auth", "auth"), ("command", "cmd"), ("key", "key"), ("channel", "channel")];
+
 /// The latest refusals, newest first.
 #[derive(Default)]
 pub struct Denials {
     entries: VecDeque<Entry>,
+    /// Number of refusals for each of the [`REASONS`].
+    pub counts: [u64; REASONS.len()],
     next_id: usize,
     failed_logins: u64,
     warned: Option<Time>,
@@ -42,6 +48,9 @@ fn describe(client: Option<SocketAddr>) -> String {
 impl Denials {
     /// Records a refusal with its [`FIELDS`].
     pub fn note(&mut self, fields: [&[u8]; FIELDS.len()], client: Option<SocketAddr>, now: Time) {
+        for (count, (reason, _)) in self.counts.iter_mut().zip(REASONS) {
+            *count += u64::from(fields[0] == reason.as_bytes());
+        }
         let fields = fields.map(|field| field[..field.len().min(LONGEST)].to_vec());
         let same =
             self.entries.iter().position(|old| old.fields == fields && now < old.last + SPAN);

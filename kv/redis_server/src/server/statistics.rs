@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use states::Micros;
+use states::{Micros, Time};
 
 /// Number of buckets with a bound. The bounds are the powers of two from 1 µs to 18 minutes.
 const BUCKETS: usize = 31;
@@ -26,6 +26,9 @@ pub struct Statistics {
     pub failed_reads: u64,
     pub errors: u64,
     pub errors_by_code: BTreeMap<String, u64>,
+    /// Commands, received bytes and sent bytes per second, between the last two samples.
+    pub rates: [u64; 3],
+    sampled: Option<(Time, [u64; 3])>,
     commands: Vec<(&'static str, Calls)>,
     /// Places in `commands` by the address and length of the name, which compare faster than its
     /// letters.
@@ -118,6 +121,15 @@ impl Statistics {
             *count += 1;
         } else if self.errors_by_code.len() < MOST_CODES {
             self.errors_by_code.insert(code.to_owned(), 1);
+        }
+    }
+
+    /// Updates the rates.
+    pub fn sample(&mut self, now: Time) {
+        let totals = [self.total().count, self.received_bytes, self.sent_bytes];
+        if let Some((then, before)) = self.sampled.replace((now, totals)) {
+            let micros = (now - then).0.max(1);
+            self.rates = std::array::from_fn(|at| (totals[at] - before[at]) * 1_000_000 / micros);
         }
     }
 

@@ -53,7 +53,12 @@ pub fn put_keyspace(store: &Store, reply: &mut Vec<u8>) {
     for (number, database) in store.state.databases.iter().enumerate() {
         let (keys, expires) = (database.pairs.len(), database.deadlines.count());
         if keys > 0 {
-            lines += &format!("db{number}:keys={keys},expires={expires},avg_ttl=0\r\n");
+            lines += &format!("db{number}:keys={keys},expires={expires},avg_ttl=0");
+            // Only where it is not zero, since older exporters drop a line with four fields.
+            lines += &match database.field_deadlines.count() {
+                0 => "\r\n".to_owned(),
+                hashes => format!(",subexpiry={hashes}\r\n"),
+            };
         }
     }
     reply::bulk(reply, lines.as_bytes());

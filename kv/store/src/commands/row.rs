@@ -397,7 +397,9 @@ impl<'a> Call<'a> {
             _ if begin > MAX_REPLY && !view.store.is_metered() => {
                 Err("ERR replies exceed 64 MiB: ask for less at a time".into())
             }
-            Handler::Read(handler) => self.admit(view).and_then(|()| handler(view, self)),
+            Handler::Read(handler) => self.admit(view).and_then(|()| {
+                view.counting(&self.row.keys, self.arguments.clone(), || handler(view, self))
+            }),
             Handler::Write(_) => {
                 self.check_rights(view).and(Err("ERR a query must not write".into()))
             }

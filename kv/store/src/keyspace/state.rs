@@ -8,6 +8,7 @@ use messages::Level;
 
 use crate::capacity::{Capacity, Limits};
 use crate::events::Events;
+use crate::events::counts::Count;
 use crate::events::keys::{Classes, Noting};
 use crate::feed::Feed;
 use crate::keyspace::database::Databases;
@@ -106,6 +107,8 @@ pub(super) struct Local {
     pub mirror: Mirror,
     pub of_queries: Meter,
     pub reads: Reads,
+    /// Look-ups that have found no key. One command may make several for the same key.
+    pub failed_lookups: Count,
     pub noting: Noting,
     pub events: Events,
     pub effects: Effects,

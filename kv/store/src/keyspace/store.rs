@@ -161,6 +161,7 @@ impl Store {
         self.request.deadlines_set += usize::from(expires);
         if is_new {
             if let Some(events) = expiry {
+                self.local.events.counts().expired.add(1);
                 events.iter().for_each(|event| self.note(*event, key));
                 self.send_command(&[b"DEL", key]);
             }
@@ -223,6 +224,7 @@ impl Store {
         {
             self.telling(*event, |store| store.announce(key));
         }
+        self.local.events.counts().expired.add(is_due.into());
         (!is_due).then_some(pair)
     }
 

@@ -5,6 +5,9 @@ use crate::keyspace::database::Database;
 use crate::keyspace::pair::Pair;
 use crate::keyspace::store::Store;
 use crate::memory::deadline::Clock;
+use crate::protocol::arguments::Arguments;
+use crate::protocol::key_uses::KeyUses;
+use crate::protocol::keys::Keys;
 use crate::protocol::scope::Scope;
 
 /// A store at a time, which may be later than that of the last entry.
@@ -57,11 +60,33 @@ impl<'a> View<'a> {
     #[inline]
     pub fn pair(self, key: &[u8]) -> Option<&'a Pair> {
         let hash = self.store.state.hasher.hash(key);
-        let pair = self.database().pairs.find(hash, |pair| pair.key() == key)?;
-        if self.store.local.reads.are_noted {
+        let pair = self.database().pairs.find(hash, |pair| pair.key() == key);
+        if let Some(pair) = pair.filter(|_| self.store.local.reads.are_noted) {
             self.note_read(hash, pair);
         }
-        (!pair.is_due(self.now)).then_some(pair)
+        let pair = pair.filter(|pair| !pair.is_due(self.now));
+        if pair.is_none() {
+            self.store.local.failed_lookups.add(1);
+        }
+        pair
+    }
+
+    /// Runs a read, and counts its keys as hits or misses. It looks them up again only if there are
+    /// several, and one was missing.
+    #[inline]
+    pub fn counting<T>(self, keys: &KeyUses, arguments: Arguments, read: impl FnOnce() -> T) -> T {
+        let local = &self.store.local;
+        let before = local.failed_lookups.get();
+        let result = read();
+        let has_missed = local.failed_lookups.get() != before;
+        let counts = local.events.counts();
+        let count = |is_miss| if is_miss { counts.misses.add(1) } else { counts.hits.add(1) };
+        match keys.places {
+            Keys::First => count(has_missed),
+            Keys::Declared => {} // a script's calls count
+            _ => keys.named(arguments).for_each(|key| count(has_missed && !self.contains(key))),
+        }
+        result
     }
 
     /// Returns the string of a key; `None` also if it holds another type.

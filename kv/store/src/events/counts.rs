@@ -1,0 +1,41 @@
+//! What a node counts for `INFO`. Only one thread counts.
+
+use std::sync::atomic::AtomicU64;
+use std::sync::atomic::Ordering::Relaxed;
+
+/// A number that queries can raise, which share the store.
+#[derive(Debug, Default)]
+pub struct Count(AtomicU64);
+
+impl Count {
+    /// Returns the number.
+    #[inline]
+    pub fn get(&self) -> u64 {
+        self.0.load(Relaxed)
+    }
+
+    #[inline]
+    pub(crate) fn add(&self, more: usize) {
+        self.0.store(self.get().wrapping_add(more as u64), Relaxed);
+    }
+}
+
+/// The counts since the node's start, or the last reset.
+#[derive(Debug, Default)]
+pub struct Counts {
+    /// Keys that reads have found.
+    pub hits: Count,
+    /// Keys that they have not.
+    pub misses: Count,
+    /// Keys that were removed or replaced after their deadline.
+    pub expired: Count,
+}
+
+impl Counts {
+    /// Sets all to zero.
+    pub fn reset(&self) {
+        [&self.hits, &self.misses, &self.expired]
+            .iter()
+            .for_each(|count| count.0.store(0, Relaxed));
+    }
+}
