@@ -281,7 +281,7 @@ impl View<'_> {
         } else if let Some(within) = telling::begin_trace(self.store, scope, &request) {
             let begin = reply.len();
             self.answer(within, true, reply);
-            self.store.request.tracer.end(reply, begin);
+            self.store.meter().end_request(self.store.request.tracer.end(reply, begin));
         } else if query == databases::KEYSPACE {
             databases::put_keyspace(self.store, reply);
         } else if query == upkeep::GAUGE {

@@ -143,16 +143,13 @@ fn persistence(node: &Node, status: &Status, text: &mut String) -> std::fmt::Res
     write!(text, "rdb_bgsave_in_progress:{}\r\n", u8::from(saves.is_running.get()))?;
     write!(text, "rdb_last_save_time:{}\r\n", saves.last.get())?;
     let verdict = |has_failed| if has_failed { "err" } else { "ok" };
-    let is_failing = status
-        .troubles
-        .iter()
-        .any(|it| it.kind == "snapshot-failed" && it.about.is_none_or(|id| id == status.id));
+    let is_failing = status.troubles.iter().any(|it| it.kind == "snapshot-failed");
     write!(text, "rdb_last_bgsave_status:{}\r\n", verdict(is_failing || saves.has_failed.get()))?;
     write!(text, "aof_enabled:1\r\naof_rewrite_in_progress:0\r\naof_rewrite_scheduled:0\r\n")?;
     write!(text, "aof_last_bgrewrite_status:{}\r\n", verdict(is_failing))?;
     write!(text, "aof_last_write_status:{}\r\n", verdict(status.space != Space::Enough))?;
     let base = status.snapshot.map_or(0, |snapshot| snapshot.bytes);
-    write!(text, "aof_current_size:{}\r\n", base + status.usage.since_snapshot.used as u64)?;
+    write!(text, "aof_current_size:{}\r\n", base + status.usage.since_snapshot.used)?;
     write!(text, "aof_base_size:{base}\r\n")
 }
 

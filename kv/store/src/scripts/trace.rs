@@ -7,8 +7,9 @@ use crate::protocol::arguments::{self, Arguments};
 /// Names a traced request, and begins its reply.
 pub(crate) const TRACED: &[u8] = b"raft.trace";
 
-/// Maximum size of the calls, in bytes.
+/// Maximum size of the calls, in bytes, and what each counts for besides its own.
 const MOST_BYTES: usize = 1 << 20;
+const OF_CALL: usize = 64;
 
 /// The calls of a request.
 #[derive(Debug, Default)]
@@ -63,16 +64,16 @@ impl Tracer {
         }
         let mut call = vec![database];
         request.encode(&mut call);
-        trace.bytes += call.len();
+        trace.bytes += OF_CALL + call.len();
         trace.calls.push(call);
     }
 
     /// Puts the trace before the reply that starts at `begin`. Returns its size.
     pub fn end(&self, reply: &mut Vec<u8>, begin: usize) -> usize {
-        let Trace { calls, is_partial, .. } = self.trace().take().unwrap_or_default();
+        let Trace { calls, is_partial, bytes } = self.trace().take().unwrap_or_default();
         let calls = arguments::encode(calls.iter().map(Vec::as_slice));
         let length = (calls.len() as u32).to_le_bytes();
         reply.splice(begin..begin, [TRACED, &[is_partial.into()], &length, &calls].concat());
-        calls.len()
+        bytes
     }
 }
