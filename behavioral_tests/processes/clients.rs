@@ -1,6 +1,6 @@
 //! Existing Redis clients against real nodes. The environment variable `RAFT_CLIENTS` names the
-//! folder where they are installed: a Python environment with redis-py in `venv`, and node-redis in
-//! `node`.
+//! folder where they are installed: a Python environment with redis-py in `venv`, and the packages
+//! from npm in `node`.
 
 use std::io::{self, BufRead, BufReader, Write};
 use std::net::{Ipv4Addr, TcpListener, TcpStream};
@@ -144,6 +144,33 @@ fn clients_of_redis_sentinel_find_the_next_leader() {
 #[ignore = "needs redis-cli, redis-py and node-redis; .ci/run installs them"]
 fn a_client_of_redis_cluster_finds_the_next_leader() {
     goes_on("cluster", 0, &mut python("cluster_redis_py.py"));
+}
+
+#[test]
+#[ignore = "needs Socket.IO, ioredis and node-redis; .ci/run installs them"]
+fn socket_io_finds_all_sockets_after_a_change_of_the_leader() {
+    let mut cluster = Cluster::start_new(3, &[("RAFT_CLIENT_MODE", "cluster")]);
+    let port = |node| cluster.address(node).rsplit_once(':').expect("HOST:PORT").1.to_owned();
+    let ports = Vec::from_iter(cluster.all().into_iter().map(port));
+    for (library, steps) in [("node-redis", 2), ("ioredis", 3)] {
+        let mut command = node("cluster_socket_io.cjs");
+        command.arg(library).args(&ports).stdin(Stdio::piped()).stdout(Stdio::piped());
+        let mut client = command.spawn().expect("it is installed");
+        let mut times = BufReader::new(client.stdout.take().expect("piped")).lines();
+        for step in ["start", "transfer", "kill"].into_iter().take(steps) {
+            let leader = cluster.leader();
+            match step {
+                "transfer" => {
+                    assert!(matches!(cluster.ask(leader, &["RAFT.TRANSFER"]), Reply::Bulk(_)))
+                }
+                "kill" => cluster.kill(leader),
+                _ => {}
+            }
+            writeln!(client.stdin.as_ref().expect("piped"), "{step}").expect("it runs");
+            println!("{library}, {step}: {} ms", times.next().expect(step).expect("text"));
+        }
+        assert!(client.wait().expect("it ends").success());
+    }
 }
 
 /// A server that counts `INCR` commands, and closes the connection instead of replying to one. To

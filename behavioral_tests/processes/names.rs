@@ -11,10 +11,10 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::Duration;
 
-use client::Client;
+use client::{Client, Reply};
 use rustix::process::Signal;
 
-use crate::common::cluster::{Cluster, ask, await_some, ok};
+use crate::common::cluster::{Cluster, ask, await_some, bulk, ok};
 use crate::common::{PATIENCE, namespace};
 
 const TRANSPORTS: [&str; 2] = ["zeromq", "tcp"];
@@ -193,4 +193,41 @@ fn a_member_that_comes_back_at_another_address_is_found() {
         assert_eq!(cluster.ask(3, &["SET", "key", "after"]), ok(), "{transport}");
         cluster.caught_up();
     }
+}
+
+#[test]
+#[ignore = "needs the right to make namespaces"]
+fn sentinel_lists_no_name_that_has_gone_with_its_host() {
+    if !namespace::is_inside(&["--net"]) {
+        return;
+    }
+    let names = Names::new("127.0.0.1 n1.test n2.test n3.test\n");
+    let mut cluster = found_with("tcp", |cluster, text| {
+        cluster.all().into_iter().fold(text, |text, node| {
+            let address = cluster.address(node);
+            text.replace(&address, &address.replace("127.0.0.1", &format!("n{node}.test")))
+        })
+    });
+    let port: u16 = cluster.address(1).rsplit_once(':').unwrap().1.parse().unwrap();
+    let await_hosts = |wanted: &[&str]| {
+        await_some("the other sentinels", || {
+            let mut client =
+                Client::connect(&format!("127.0.0.1:{}", port + 20_000), PATIENCE).ok()?;
+            let Reply::Array(all) = ask(&mut client, &["SENTINEL", "SENTINELS", "mymaster"]) else {
+                return None;
+            };
+            let has = |host: &&str| {
+                all.iter().any(|it| matches!(it, Reply::Array(it) if it[3] == bulk(host)))
+            };
+            (all.len() == wanted.len() && wanted.iter().all(has)).then_some(())
+        });
+    };
+    cluster.start_all();
+    await_hosts(&["n2.test", "n3.test"]);
+    cluster.kill(3);
+    names.tell("127.0.0.1 n1.test n2.test\n");
+    await_hosts(&["n2.test", "127.0.0.1"]);
+    cluster.kill(1);
+    cluster.start(1);
+    await_hosts(&["n2.test"]);
 }
