@@ -11,6 +11,7 @@ const RACES: &[(&str, &str, usize, &str)] = &[
     ("subscribe a#; ping; psubscribe p#:*", "multi; publish p#:1 m; exec", 1, "1"),
     ("set a 1; ssubscribe a#", "spublish a# m", 1, "1"),
     ("psubscribe a#; subscribe b#", "eval return(redis.call('publish','b#',1)) 0", 1, "1"),
+    ("auth default any; subscribe a#", "publish a# m", 1, "1"),
     ("subscribe a#", "pubsub numsub a#", 1, "1"),
     ("subscribe a#; unsubscribe", "publish a# m", 1, "0"),
     ("psubscribe a#; subscribe __keyspace@0__:k#", "set k# 1", 0, "set"),

@@ -168,6 +168,9 @@ impl<B: Backend> Connection<B> {
                 }
             }
             if let Some((ask, arrived)) = self.requests.take_parked() {
+                if self.ahead.bytes > 0 {
+                    self.expect_change(Some(arrived)); // a subscription may follow the login
+                }
                 let told = match ask {
                     Some(ask) => Box::pin(self.ask_for_users(ask, arrived)).await?,
                     None => Told::NotAsked,

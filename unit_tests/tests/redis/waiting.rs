@@ -256,3 +256,12 @@ fn a_slow_subscription_holds_up_messages_and_no_other_write() {
     server.script.hold.add_permits(1);
     assert_eq!(next(&mut publisher), ":1");
 }
+
+#[test]
+fn a_subscriber_that_has_quit_is_not_counted() {
+    let server = open(|_| {});
+    let mut subscriber = server.connect();
+    subscriber.call("subscribe c");
+    subscriber.call("quit");
+    assert_eq!(server.connect().text("publish c m"), ":0\r\n");
+}

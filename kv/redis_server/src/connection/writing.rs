@@ -77,7 +77,7 @@ impl<B: Backend> Connection<B> {
     /// reply.
     pub(super) async fn linger(&mut self) -> io::Result<()> {
         self.state.client.inbox.end();
-        self.expect_change(None);
+        self.place.server.leave_hub(self.state.client.id);
         tokio::time::timeout(LINGER, self.stream.shutdown()).await??;
         let factor = if self.requests.parser.is_oversized() { AFTER_OVERSIZED } else { 1 };
         let mut discarded = 0;
