@@ -202,17 +202,19 @@ fn sentinel_lists_no_name_that_has_gone_with_its_host() {
         return;
     }
     let names = Names::new("127.0.0.1 n1.test n2.test n3.test\n");
+    let port = |cluster: &Cluster, node| {
+        cluster.address(node).rsplit_once(':').unwrap().1.parse::<u16>().unwrap() + 20_000
+    };
     let mut cluster = found_with("tcp", |cluster, text| {
         cluster.all().into_iter().fold(text, |text, node| {
-            let address = cluster.address(node);
-            text.replace(&address, &address.replace("127.0.0.1", &format!("n{node}.test")))
+            let port = port(cluster, node);
+            text.replace(&format!("127.0.0.1:{port}"), &format!("n{node}.test:{port}"))
         })
     });
-    let port: u16 = cluster.address(1).rsplit_once(':').unwrap().1.parse().unwrap();
+    let address = format!("127.0.0.1:{}", port(&cluster, 1));
     let await_hosts = |wanted: &[&str]| {
         await_some("the other sentinels", || {
-            let mut client =
-                Client::connect(&format!("127.0.0.1:{}", port + 20_000), PATIENCE).ok()?;
+            let mut client = Client::connect(&address, PATIENCE).ok()?;
             let Reply::Array(all) = ask(&mut client, &["SENTINEL", "SENTINELS", "mymaster"]) else {
                 return None;
             };
