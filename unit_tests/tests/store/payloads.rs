@@ -24,6 +24,16 @@ fn ziplist(entries: &[&[u8]]) -> Vec<u8> {
 }
 
 #[test]
+fn what_a_redis_cluster_migrates_is_restored_from_level_11_on() {
+    let request = arguments::encode([&b"RESTORE-ASKING"[..], b"k", b"0", &sealed(b"\0\x01v", 9)]);
+    for (level, keys) in [(Level::TENTH, 0), (Level::ELEVENTH, 1)] {
+        let mut node = Node { store: upgraded_to(level, Store::new()), index: 1 };
+        node.apply(&request);
+        assert_eq!(node.store.len(), keys);
+    }
+}
+
+#[test]
 fn old_forms_are_read_from_level_10_on() {
     let numbers = ziplist(&[
         b"\xf1",

@@ -29,6 +29,7 @@ pub fn of(row: &Row, specs: &[KeySpec]) -> impl Iterator<Item = &'static str> {
         ("blocking", is(BLOCKING)),
         ("loading", needs_no_data && !is_of_cluster),
         ("stale", (needs_no_data && row.name != "asking") || runs_script || keeps_script),
+        ("asking", row.name == "restore-asking"),
         ("fast", is(FAST)),
         ("no_auth", row.is_free),
         ("no_mandatory_keys", runs_script),

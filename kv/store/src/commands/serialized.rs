@@ -1,5 +1,7 @@
 //! `DUMP` and `RESTORE`, in the format of Redis, so that keys can move between the two.
 
+use messages::Level;
+
 use crate::commands::elements::FEWER_ELEMENTS;
 use crate::commands::expiry::{Form, RequestedTtl};
 use crate::commands::row::Price::{By, Growth};
@@ -27,6 +29,9 @@ pub const ROWS: &[Row] = &[
         .reads(dump),
     row("restore", -4, NINTH, &[KEYSPACE, DANGEROUS], key(REPLACES), Growth(4), "K 0 N")
         .tells("").grows(restore),
+    // What `MIGRATE` sends from a node of a Redis Cluster.
+    row("restore-asking", -4, Level::ELEVENTH, &[KEYSPACE, DANGEROUS], key(REPLACES), Growth(4),
+        "K 0 N").tells("").grows(restore),
 ];
 
 fn price_of_dump(bill: Bill) -> usize {
