@@ -29,6 +29,7 @@ const SANDBOX: &str = concat!(
 
 const METERED: &str = include_str!("sandbox/metered.lua");
 const SHORTCUTS: &str = include_str!("sandbox/shortcuts.lua");
+const VALKEY: &str = include_str!("sandbox/valkey.lua");
 
 /// Parts of the errors for what Redis allows more of. A script that ends with one counts as ended
 /// by a limit.
@@ -116,7 +117,7 @@ impl Interpreter {
         let (sandbox, long) = match rules {
             Rules::Ninth => (SANDBOX.to_owned(), LONG as f64),
             Rules::Tenth => ([SANDBOX, METERED].concat(), f64::INFINITY),
-            Rules::Eleventh => ([SANDBOX, METERED, SHORTCUTS].concat(), f64::INFINITY),
+            Rules::Eleventh => ([SANDBOX, METERED, SHORTCUTS, VALKEY].concat(), f64::INFINITY),
         };
         let (locate, attach) = (lua.create_function(locate)?, lua::attacher(&lua)?);
         let given = (natives, pay, locate, BYTES_A_STEP, FEW, HOOK_PERIOD, long, attach);

@@ -46,6 +46,21 @@ fn a_node_that_serves_reads_and_one_that_restarts_agree_with_the_others() {
     agree_at(Level::NEWEST, "$-1");
 }
 
+#[test]
+fn scripts_and_functions_know_the_name_server_from_level_11_on() {
+    let script = request("eval|return _G.server == redis and server.call('incr', 'n')|0");
+    let library = request(
+        "function|load|#!lua name=lib\nlocal version = server.VALKEY_VERSION_NUM \
+         server.register_function('f', function() return server.call('incr', 'n') end)",
+    );
+    let mut store = upgraded_to(Level::TENTH, Store::new());
+    assert!(apply(&mut store, 1, &script).contains("variable 'server'"));
+    assert!(apply(&mut store, 2, &library).contains("variable 'server'"));
+    store.raise_level(Level::ELEVENTH);
+    assert_eq!([apply(&mut store, 3, &script), apply(&mut store, 4, &library)], [":1", "$3 lib"]);
+    assert_eq!(apply(&mut restored(&mut store), 5, &request("fcall|f|0")), ":2");
+}
+
 /// `counted` is what stays of the count of a script that meets a limit.
 fn agree_at(level: Level, counted: &str) {
     let mut nodes = [(); 3].map(|()| upgraded_to(level, Store::new()));
