@@ -8,13 +8,14 @@ use std::sync::Arc;
 use config::extended::Extended;
 use config::tls::Mode;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::client::{Resumption, WebPkiServerVerifier};
+use rustls::client::{Resumption, WebPkiServerVerifier, verify_server_name};
 use rustls::crypto::CryptoProvider;
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::danger::ClientCertVerifier;
-use rustls::server::{NoServerSessionStorage, WebPkiClientVerifier};
+use rustls::server::{NoServerSessionStorage, ParsedCertificate, WebPkiClientVerifier};
 use rustls::{
-    ClientConfig, DigitallySignedStruct, Error, RootCertStore, ServerConfig, SignatureScheme,
+    CertificateError, ClientConfig, DigitallySignedStruct, Error, RootCertStore, ServerConfig,
+    SignatureScheme,
 };
 
 use crate::expiry::{self, End};
@@ -62,10 +63,17 @@ pub struct Outgoing {
     verifier: Arc<WebPkiServerVerifier>,
 }
 
-/// Takes a certificate for the name that is asked for, or else for the host that was called: no
-/// public authority vouches for the names of nodes.
+/// Takes what the usual verifier does, and one more kind of certificate.
 #[derive(Debug)]
-struct OrHost(Arc<WebPkiServerVerifier>, Option<ServerName<'static>>);
+struct Lenient(Arc<WebPkiServerVerifier>, Also);
+
+#[derive(Debug)]
+enum Also {
+    /// One for the host that was called: no public authority vouches for the names of nodes.
+    ForHost(Option<ServerName<'static>>),
+    /// One of these, whoever has signed it, and even if it is marked as a CA.
+    Pinned(Vec<CertificateDer<'static>>),
+}
 
 impl Files {
     pub fn read(config: &Extended) -> Result<Files, String> {
@@ -94,7 +102,7 @@ impl Files {
         let invalid = |error| certificate.blame(describe(&error));
         let is_for_peers = config.tls.peers != Mode::Off;
         let address = config.me().filter(|_| !is_for_peers).map(|me| &*me.client);
-        let of_servers = OrHost(of_servers, address.and_then(host));
+        let of_servers = Lenient(of_servers, Also::ForHost(address.and_then(host)));
         for member in [None].into_iter().chain(is_for_peers.then_some(Some(&*config.name))) {
             of_servers
                 .verify_server_cert(own, between, &name_of(member)?, &[], now)
@@ -196,14 +204,39 @@ impl Outgoing {
 
     /// Returns the settings for the port for clients at this `HOST:PORT`.
     pub fn to(&self, address: &str) -> Arc<ClientConfig> {
+        self.taking(Also::ForHost(host(address)))
+    }
+
+    /// Returns the settings for a server that may show one of these certificates as its own.
+    pub fn pinning(&self, trusted: Vec<CertificateDer<'static>>) -> Arc<ClientConfig> {
+        self.taking(Also::Pinned(trusted))
+    }
+
+    fn taking(&self, also: Also) -> Arc<ClientConfig> {
         let mut settings = ClientConfig::clone(&self.settings);
-        let verifier = OrHost(Arc::clone(&self.verifier), host(address));
+        let verifier = Lenient(Arc::clone(&self.verifier), also);
         settings.dangerous().set_certificate_verifier(Arc::new(verifier));
         Arc::new(settings)
     }
 }
 
-impl ServerCertVerifier for OrHost {
+/// Returns whether a certificate was refused for its place in a chain. Its dates are checked earlier.
+fn is_about_chain(error: &Error) -> bool {
+    match error {
+        Error::InvalidCertificate(CertificateError::Other(other)) => {
+            matches!(other.0.downcast_ref(), Some(webpki::Error::CaUsedAsEndEntity))
+        }
+        other => *other == CertificateError::UnknownIssuer.into(),
+    }
+}
+
+/// Returns whether a certificate was refused because it has no `subjectAltName` at all.
+fn is_nameless(error: &Error) -> bool {
+    let Error::InvalidCertificate(why) = error else { return false };
+    matches!(why, CertificateError::NotValidForNameContext { presented, .. } if presented.is_empty())
+}
+
+impl ServerCertVerifier for Lenient {
     fn verify_server_cert(
         &self,
         shown: &CertificateDer,
@@ -213,8 +246,18 @@ impl ServerCertVerifier for OrHost {
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
         let verify = |name: &ServerName| self.0.verify_server_cert(shown, between, name, ocsp, now);
-        verify(name)
-            .or_else(|error| self.1.as_ref().and_then(|host| verify(host).ok()).ok_or(error))
+        verify(name).or_else(|error| match &self.1 {
+            Also::ForHost(Some(host)) => verify(host).or(Err(error)),
+            Also::Pinned(all)
+                if all.contains(shown) && (is_about_chain(&error) || is_nameless(&error)) =>
+            {
+                match verify_server_name(&ParsedCertificate::try_from(shown)?, name) {
+                    Err(error) if !is_nameless(&error) => Err(error),
+                    _ => Ok(ServerCertVerified::assertion()),
+                }
+            }
+            _ => Err(error),
+        })
     }
 
     fn verify_tls12_signature(

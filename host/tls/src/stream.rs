@@ -34,7 +34,8 @@ pub struct Connector {
     pub(crate) secret: Option<Arc<ClientConfig>>,
 }
 
-/// Connects to servers that are no nodes. Their certificates must name their hosts.
+/// Connects to servers that are no nodes. Their certificates must name their hosts, unless they
+/// name none and are themselves among the trusted ones.
 #[derive(Clone, Debug)]
 pub struct Foreign(Arc<ClientConfig>);
 
@@ -84,7 +85,8 @@ impl Connector {
     pub fn of_node(tls: &Tls) -> Result<Option<Connector>, String> {
         let Some(authority) = &tls.authority else { return Ok(None) };
         let own = tls.certificate.as_deref().zip(tls.key.as_deref());
-        let certified = read_files(authority, own.filter(|_| tls.client_certificates))?;
+        let certified =
+            read_files(&Pem::read(authority)?, own.filter(|_| tls.client_certificates))?;
         Ok(Some(Connector { certified: Some(certified), secret: None }))
     }
 
@@ -128,7 +130,8 @@ impl Connector {
 impl Foreign {
     /// Reads the files. `own` are those of a certificate and its key. The error names the cause.
     pub fn new(authority: &Path, own: Option<(&Path, &Path)>) -> Result<Foreign, String> {
-        Ok(Foreign(read_files(authority, own)?.settings))
+        let authority = Pem::read(authority)?;
+        Ok(Foreign(read_files(&authority, own)?.pinning(authority.certificates()?)))
     }
 
     /// Does the handshake with the server at this `HOST:PORT`, over a socket that blocks.
@@ -138,13 +141,13 @@ impl Foreign {
     }
 }
 
-fn read_files(authority: &Path, own: Option<(&Path, &Path)>) -> Result<Outgoing, String> {
+fn read_files(authority: &Pem, own: Option<(&Path, &Path)>) -> Result<Outgoing, String> {
     let own = match own {
         Some((certificate, key)) => Some((Pem::read(certificate)?, Pem::read(key)?)),
         None => None,
     };
     let own = own.as_ref().map(|(certificate, key)| (certificate, key));
-    Outgoing::new(&Pem::read(authority)?, own)
+    Outgoing::new(authority, own)
 }
 
 impl From<TcpStream> for Stream {
