@@ -72,7 +72,7 @@ fn a_node_takes_the_advice_and_keeps_the_port() {
 #[test]
 fn an_env_file_is_checked_on_any_host() {
     let text = "RAFT_CLUSTER_MEMBERS=a=192.0.2.201,b=192.0.2.202\nRAFT_CLUSTER_SECRET=0123456789abcdef0123\n\
-                RAFT_MEMROY=1\nRAFT_CLIENT_LISTEN=0.0.0.0:6379";
+                RAFT_MEMROY=1\nRAFT_CLIENT_LISTEN=0.0.0.0:6379\nRAFT_PEER_LISTEN=localhost:17001";
     let output = check(&[("raft.env", text)]);
     assert!(output.status.success(), "{output:?}");
     let said = String::from_utf8([output.stdout, output.stderr].concat()).expect("text");
@@ -81,6 +81,7 @@ fn an_env_file_is_checked_on_any_host() {
         "known one is RAFT_MEMORY",
         "this host is not one of",
         "client.listen is 0.0.0.0:6379, but",
+        "localhost:17001, a loopback address",
     ] {
         assert!(said.contains(line) && !said.contains("abcdef"), "no {line}: {said}");
     }

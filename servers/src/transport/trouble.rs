@@ -68,7 +68,7 @@ impl fmt::Display for Trouble {
             }
             Trouble::Closed { address } => write!(
                 f,
-                "what listens at {address} closes the connection; is it a node, and with the same transport, secret and TLS?"
+                "what listens at {address} closes the connection; is the node down behind a proxy, or has it another transport, secret or TLS?"
             ),
             Trouble::Other { address, why } => write!(f, "{address} cannot be reached: {why}"),
         }

@@ -89,12 +89,30 @@ pub fn unlisted_addresses(config: &Extended) -> Vec<String> {
     let ports =
         [("peer", &config.peer_listen, &own.peer), ("client", &config.client_listen, &own.client)];
     let differing = ports.into_iter().filter(|(_, listens, listed)| differ(listens, listed));
-    Vec::from_iter(differing.map(|(kind, listens, listed)| {
+    let warnings = differing.map(|(kind, listens, listed)| {
         format!(
             "{kind}.listen is {listens}, but cluster.members has this node at {listed}: unless that \
              is forwarded, no {kind} that uses the list reaches this node"
         )
-    }))
+    });
+    warnings.chain(hidden_from_peers(config)).collect()
+}
+
+/// Returns a warning if the node listens for distant peers at a loopback address. Debian gives one
+/// to the host's own name.
+fn hidden_from_peers(config: &Extended) -> Option<String> {
+    let is_distant = |address: &str| {
+        let found = names::resolve_within(address, LOOK_UP);
+        found.is_ok_and(|found| found.iter().any(|socket| !socket.ip().is_loopback()))
+    };
+    let listens = &config.peer_listen;
+    (is_loopback(listens) && config.members.iter().any(|it| is_distant(&it.peer))).then(|| {
+        format!(
+            "peer.listen is {listens}, a loopback address on this host, so members on other hosts \
+             cannot connect; correct /etc/hosts, or set peer.listen to 0.0.0.0:{}",
+            port(listens)
+        )
+    })
 }
 
 /// Returns a warning for each file with a secret, a password or a key that all users can read.
