@@ -7,6 +7,7 @@ mod follow_refusals;
 mod link;
 mod link_import;
 mod out;
+mod plan;
 mod reader;
 pub mod redis;
 mod switch;

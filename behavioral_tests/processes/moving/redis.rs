@@ -69,9 +69,14 @@ impl Redis {
         self.folder.path()
     }
 
+    /// Opens a connection, and does not log in.
+    pub fn stranger(&self) -> Client {
+        Client::connect(&self.address(), PATIENCE).expect("it listens")
+    }
+
     /// Opens a connection, and logs in if the server was started with `--requirepass`.
     pub fn client(&self) -> Client {
-        let mut client = Client::connect(&self.address(), PATIENCE).expect("it listens");
+        let mut client = self.stranger();
         if let Some(pair) = self.words.windows(2).find(|pair| pair[0] == "--requirepass") {
             assert_eq!(client.call(&["AUTH", &pair[1]]).expect("an answer"), ok());
         }

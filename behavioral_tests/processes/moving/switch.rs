@@ -18,17 +18,17 @@ use crate::common::{PATIENCE, Ports, Process, raft};
 use crate::program::encryption::{self, succeeds};
 
 /// A pause that a debug build on a busy machine keeps.
-const LONG: &str = "--pause=20s";
+pub const LONG: &str = "--pause=20s";
 
 /// A Redis, and a cluster that follows it.
-struct Move {
-    redis: Redis,
-    cluster: Cluster,
-    follower: Process,
+pub struct Move {
+    pub redis: Redis,
+    pub cluster: Cluster,
+    pub follower: Process,
 }
 
 impl Move {
-    fn begin(redis: Redis, nodes: usize) -> Move {
+    pub fn begin(redis: Redis, nodes: usize) -> Move {
         let cluster = Cluster::start_new(nodes, &[]);
         run(&mut redis.client(), &["set a 1", "select 3", "rpush b x y"]);
         let follower = Process::start(&mut command("follow", &redis.url(), &cluster));
@@ -36,18 +36,18 @@ impl Move {
         Move { redis, cluster, follower }
     }
 
-    fn command(&self, flags: &[&str]) -> Command {
+    pub fn command(&self, flags: &[&str]) -> Command {
         let mut command = command("switch", &self.redis.url(), &self.cluster);
         command.args(flags);
         command
     }
 
-    fn ends_with(&self, flags: &[&str], code: i32, texts: &[&str]) {
+    pub fn ends_with(&self, flags: &[&str], code: i32, texts: &[&str]) {
         ends_with(&mut self.command(flags), code, texts);
     }
 
     /// Checks that the Redis is the master, and that the cluster's feed is off.
-    fn is_as_before(&self) {
+    pub fn is_as_before(&self) {
         assert_eq!(self.redis.ask(&["SET", "a", "1"]), ok());
         assert!(refuses(self.cluster.ask(1, &["SET", "a", "1"]), "READONLY"));
         assert!(refuses(self.cluster.ask(1, &["RAFT.CHANGES", "$"]), "ERR the feed"));
@@ -64,7 +64,7 @@ impl Move {
     }
 }
 
-fn command(name: &str, url: &str, cluster: &Cluster) -> Command {
+pub fn command(name: &str, url: &str, cluster: &Cluster) -> Command {
     let mut command = raft();
     command.args([name, url, "--at", &cluster.address(cluster.all().len())]);
     command.env("REDIS_PASSWORD", "s3cret");
@@ -76,12 +76,12 @@ fn phase(cluster: &Cluster) -> Reply {
     pairs[1].clone()
 }
 
-fn refuses(reply: Reply, start: &str) -> bool {
+pub fn refuses(reply: Reply, start: &str) -> bool {
     matches!(reply, Reply::Error(error) if error.starts_with(start))
 }
 
 #[track_caller]
-fn ends_with(command: &mut Command, code: i32, texts: &[&str]) {
+pub fn ends_with(command: &mut Command, code: i32, texts: &[&str]) {
     ended_with(&mut Process::start(command), code, texts);
 }
 
@@ -151,7 +151,7 @@ fn there_and_back(name: &str, nodes: usize) {
     let writes = writer(it.redis.client());
     it.ends_with(&["--compare"], 0, &["No difference in "]);
     it.ends_with(
-        &["--yes", LONG],
+        &["--yes", LONG, "--allow-less-protection"],
         0,
         &["send it CONFIG SET min-replicas-to-write 0", "--users", "Switched"],
     );
@@ -213,7 +213,9 @@ fn both_sides_may_have_tls_and_a_password_of_their_own() {
     ends_with(tool("switch OLD --yes").arg(LONG), 0, &["Switched"]);
     let next = (writes.join().unwrap() + 1).to_string();
     ends_with(&mut tool("cli incr count"), 0, &[&next]);
-    ends_with(tool("switch OLD --yes --back --save old.rdb").arg(LONG), 0, &["Switched"]);
+    let mut back = tool("switch OLD --yes --back --save old.rdb");
+    ends_with(back.arg(LONG), 1, &["requires TLS"]);
+    ends_with(back.arg("--allow-less-protection"), 0, &["Switched"]);
     assert_eq!(redis.ask(&["GETDEL", "count"]), bulk(&next));
 }
 

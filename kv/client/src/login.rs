@@ -147,7 +147,9 @@ pub fn is_about_password(text: &str) -> bool {
     ["NOAUTH ", "WRONGPASS "].iter().any(|word| text.contains(word))
 }
 
-pub(crate) fn is_about_tls(error: &str) -> bool {
+/// Returns whether this is the error of a node that requires TLS.
+#[doc(hidden)]
+pub fn is_about_tls(error: &str) -> bool {
     error.ends_with("only TLS.")
 }
 

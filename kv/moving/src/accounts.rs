@@ -1,24 +1,33 @@
-//! The users of a server, which are in neither its files nor its stream.
+//! A user of any supported server, and the translation of its rules for another. Must never leave
+//! out a rule that would restrict the user there.
 
-use anyhow::Context;
-use client::Client;
+use client::{Client, Reply};
+use messages::Level;
+use store::arguments::{self, Arguments};
+use store::rows::{self, NO_KEYS};
+use store::scope::DATABASES;
+use store::users::rule::UNKNOWN_NAME;
+use store::users::user::User;
+use store::users::{Claim, DEFAULT_NAME, Rights};
 
 use crate::quoting::shown;
-use crate::talk::{self, bytes, items, request};
+use crate::rehearsal::Rehearsal;
+use crate::survey;
+use crate::talk::{self, Request, bytes, items, request};
 
-/// A user, with the hashes of its passwords.
+/// Commands that Redis 7 has moved: their categories in Redis 6, and those that have changed.
+const MOVED: [(&str, &str, &str); 3] = [
+    ("select readonly readwrite asking", "@keyspace @fast", "@keyspace @connection"),
+    ("wait", "@keyspace @slow", "@keyspace @connection @blocking"),
+    ("role", "@dangerous @fast", "@admin"),
+];
+
+/// A user.
+#[derive(Clone)]
 pub struct Account {
-    name: Vec<u8>,
-    rules: Vec<Vec<u8>>,
-}
-
-/// Returns the users that the first server has and the second lacks. `default` is among them, as the
-/// last, if it keeps anybody out at the first, and nobody at the second.
-pub fn lacking(first: &mut Client, second: &mut Client) -> anyhow::Result<Vec<Account>> {
-    let (mut all, present) = (list(first)?, list(second)?);
-    all.retain(|account| present.iter().all(|other| other.name != account.name));
-    all.sort_by_key(Account::is_default);
-    Ok(all)
+    pub name: Vec<u8>,
+    /// Split at blanks, also within selectors.
+    pub rules: Vec<Vec<u8>>,
 }
 
 /// Returns their names, for a sentence.
@@ -26,30 +35,183 @@ pub fn names(accounts: &[Account]) -> String {
     Vec::from_iter(accounts.iter().map(|account| shown(&account.name))).join(", ")
 }
 
-/// Returns all users but the one that a new server has.
-fn list(client: &mut Client) -> anyhow::Result<Vec<Account>> {
+/// Returns the users of a server, with `default` as the last.
+pub fn list(client: &mut Client) -> anyhow::Result<Vec<Account>> {
+    let is_of_redis_6 = survey::release(&talk::info(client, "server")?) < (7, 0);
     let lines = talk::ask(client, request!["ACL", "LIST"])?;
-    let accounts = items(&lines).iter().filter_map(|line| {
-        let mut words = bytes(line).split(|byte| *byte == b' ').skip(1).map(<[u8]>::to_vec);
-        Some(Account { name: words.next()?, rules: words.collect() })
-    });
-    Ok(accounts.filter(|account| !account.is_default() || !account.is_open()).collect())
+    let mut all = Vec::from_iter(items(&lines).iter().filter_map(|it| Account::read(bytes(it))));
+    if is_of_redis_6 {
+        all.iter_mut().for_each(Account::keep_meaning_of_redis_6);
+    }
+    all.sort_by_key(Account::is_default);
+    Ok(all)
+}
+
+/// Lets a server check rules, and changes nothing: it names the first invalid one, and the last is.
+pub fn dry_run(client: &mut Client, rules: &[Vec<u8>]) -> anyhow::Result<()> {
+    const LAST: &str = "end-of-dry-run";
+    let request = [&request!["ACL", "SETUSER", "dry-run"], rules, &request![LAST]].concat();
+    talk::send(client, std::slice::from_ref(&request))?;
+    match talk::receive(client, 1)?.remove(0) {
+        Reply::Error(error) if error.contains(&format!("modifier '{LAST}'")) => Ok(()),
+        Reply::Error(error) => Err(talk::refusal(client, &request, &error)),
+        _ => anyhow::bail!("{} does not check the rules of users", client.address()),
+    }
+}
+
+/// Returns whether the rules of a server cannot name this command or `@category`.
+pub fn is_unknown_at(client: &mut Client, name: &[u8]) -> bool {
+    dry_run(client, &[[b"+", name].concat()]).is_err_and(|it| it.to_string().contains(UNKNOWN_NAME))
+}
+
+/// Like [`is_unknown_at`], for this program.
+pub fn is_unknown_here(name: &[u8]) -> bool {
+    let request = arguments::encode([&b"ACL"[..], b"SETUSER", b"any", &[b"+", name].concat()]);
+    redis_server::users_for_the_log(&request)
+        .is_err_and(|reply| String::from_utf8_lossy(&reply).contains(UNKNOWN_NAME))
+}
+
+/// Returns whether this is a rule of Valkey that allows every database that we have.
+fn allows_all_databases(rule: &[u8]) -> bool {
+    let rule = String::from_utf8_lossy(rule).to_lowercase();
+    let has_all =
+        |list: &str| (0..DATABASES).all(|ours| list.split(',').any(|it| it.parse() == Ok(ours)));
+    rule == "alldbs" || rule.strip_prefix("db=").is_some_and(has_all)
 }
 
 impl Account {
+    /// Reads a line of the form `user NAME RULE ...`.
+    pub fn read(line: &[u8]) -> Option<Account> {
+        let mut words = line.split(u8::is_ascii_whitespace).filter(|word| !word.is_empty());
+        words.next().filter(|word| word == b"user")?;
+        Some(Account { name: words.next()?.into(), rules: words.map(Vec::from).collect() })
+    }
+
     pub fn is_default(&self) -> bool {
-        self.name == b"default"
+        self.name == DEFAULT_NAME
     }
 
-    fn is_open(&self) -> bool {
-        let has = |rule: &str| self.rules.iter().any(|own| own == rule.as_bytes());
-        let takes_away = self.rules.iter().any(|rule| rule.starts_with(b"-"));
-        ["on", "nopass", "~*", "+@all"].into_iter().all(has) && !takes_away
+    pub fn has(&self, rule: &str) -> bool {
+        self.rules.iter().any(|own| own.eq_ignore_ascii_case(rule.as_bytes()))
     }
 
-    /// Makes this user at a server.
-    pub fn create(&self, client: &mut Client) -> anyhow::Result<()> {
-        let request = [request!["ACL", "SETUSER", self.name, "reset"], self.rules.clone()].concat();
-        talk::ask(client, request).map(drop).with_context(|| format!("user {}", shown(&self.name)))
+    fn beginning(&self, start: &'static str) -> impl Iterator<Item = &Vec<u8>> {
+        self.rules.iter().filter(move |rule| rule.starts_with(start.as_bytes()))
+    }
+
+    /// Returns whether anybody can log in as this user.
+    pub fn needs_no_password(&self) -> bool {
+        self.has("on") && self.has("nopass")
+    }
+
+    /// Returns whether this is the user that a new server has.
+    pub fn is_initial(&self) -> bool {
+        self.is_default()
+            && ["on", "nopass", "~*", "&*", "+@all"].iter().all(|rule| self.has(rule))
+            && self.beginning("-").next().is_none()
+            && !self.is_limited_to_databases()
+    }
+
+    pub fn is_limited_to_databases(&self) -> bool {
+        self.has("resetdbs") || self.beginning("db=").any(|rule| !allows_all_databases(rule))
+    }
+
+    pub fn has_passwords_of(&self, other: &Account) -> bool {
+        other.beginning("#").all(|hash| self.rules.contains(hash))
+    }
+
+    pub fn names_channels(&self) -> bool {
+        self.has("allchannels") || self.has("resetchannels") || self.beginning("&").next().is_some()
+    }
+
+    /// Adds the rules that Redis 6 implies: all channels, and the categories that commands had.
+    pub fn keep_meaning_of_redis_6(&mut self) {
+        let lower = |rule: &Vec<u8>| match &*String::from_utf8_lossy(rule).to_lowercase() {
+            "allcommands" => "+@all".to_owned(),
+            "nocommands" | "reset" => "-@all".to_owned(),
+            other => other.to_owned(),
+        };
+        let rules = Vec::from_iter(self.rules.iter().map(lower));
+        let is_about = |rule: &str, names: &str| {
+            names.split(' ').any(|name| rule.strip_prefix(['+', '-']) == Some(name))
+        };
+        for (commands, categories, changed) in MOVED {
+            for command in commands.split(' ') {
+                let last = |names: &str| rules.iter().rposition(|rule| is_about(rule, names));
+                let decisive = last(&format!("@all {command} {categories}"));
+                if last(changed) < decisive.or(Some(0)) {
+                    continue;
+                }
+                let sign = decisive.map_or("-", |at| &rules[at][..1]);
+                self.rules.push(format!("{sign}{command}").into());
+                let later = rules[decisive.unwrap_or(0)..].iter();
+                let parts = later.filter(|rule| rule.starts_with(&format!("+{command}|")));
+                self.rules.extend(parts.map(|rule| rule.clone().into_bytes()));
+            }
+        }
+        if !self.names_channels() {
+            self.rules.push(b"&*".into());
+        }
+    }
+
+    /// Removes the rules that would have no effect at a server that `lacks` some commands and
+    /// categories. Returns a sentence that names them.
+    pub fn translate(&mut self, mut lacks: impl FnMut(&[u8]) -> bool) -> Option<String> {
+        let (mut omitted, mut is_in_selector) = (Vec::new(), false);
+        for word in std::mem::take(&mut self.rules) {
+            let opens = !is_in_selector && word.starts_with(b"(");
+            let closes = (is_in_selector || opens) && word.ends_with(b")");
+            is_in_selector = (is_in_selector || opens) && !closes;
+            match &word[opens.into()..word.len() - usize::from(closes)] {
+                // With a stray parenthesis, a selector was misread, and the user must be refused.
+                rule @ [b'+' | b'-', name @ ..] if !name.ends_with(b")") && lacks(name) => {
+                    omitted.push(shown(rule));
+                }
+                rule if allows_all_databases(rule) => {}
+                _ => {
+                    self.rules.push(word);
+                    continue;
+                }
+            }
+            self.rules.extend(opens.then(|| b"(".into()));
+            if let Some(last) = self.rules.last_mut().filter(|_| closes) {
+                last.push(b')');
+            }
+        }
+        (!omitted.is_empty()).then(|| {
+            let (name, omitted) = (shown(&self.name), omitted.join(" "));
+            format!("User {name} loses rules for commands that the destination lacks: {omitted}.")
+        })
+    }
+
+    /// Returns the request that makes this user.
+    pub fn request(&self) -> Request {
+        [request!["ACL", "SETUSER", self.name, "reset"], self.rules.clone()].concat()
+    }
+
+    /// Returns whether this user may have a command on data, a key or a channel that the other
+    /// lacks. Servers list equal permissions in different words, so the rules are evaluated.
+    pub fn exceeds(&self, other: &Account) -> bool {
+        let mut rehearsal = Rehearsal::at(Level::NEWEST);
+        for (name, account) in [(b"0", self), (b"1", other)] {
+            let mut account = Account { name: name.into(), ..account.clone() };
+            account.translate(is_unknown_here);
+            let _ = rehearsal.user(&account.request()); // fails for restrictions that we lack
+        }
+        let users = rehearsal.users();
+        let Some((id, user)) = users.named(b"0") else { return false };
+        let Some((other_id, other)) = users.named(b"1") else { return true };
+        let has_more = |patterns: fn(&Rights) -> Vec<Vec<u8>>, all: &[u8]| {
+            let of = |user: &User| Vec::from_iter(user.rights().flat_map(patterns));
+            let others = of(other);
+            of(user).iter().any(|own| others.iter().all(|it| it != own && it != all))
+        };
+        let mut commands = rows::runnable().filter(|row| !row.name.starts_with("raft."));
+        has_more(Rights::key_rules, b"~*")
+            || has_more(Rights::channel_rules, b"&*")
+            || commands.any(|row| {
+                let claim = Claim::new(row.name, row.categories(), &NO_KEYS, Arguments::none());
+                users.admit(id, claim.clone()).is_ok() && users.admit(other_id, claim).is_err()
+            })
     }
 }

@@ -11,6 +11,7 @@ mod snapshot;
 mod source;
 mod unpacking;
 mod users;
+mod zeros;
 
 use std::io::BufRead;
 use std::path::{Path, PathBuf};
@@ -18,6 +19,7 @@ use std::path::{Path, PathBuf};
 use console::exit::{self, Failure};
 pub use losses::{Drops, Loss};
 pub use reading::Summary;
+pub(crate) use reading::Unfit;
 use reading::{Item, Reading, Sink};
 use source::Source;
 pub use source::{Gauge, is_piped, open, unreadable};
@@ -124,7 +126,8 @@ impl Files {
         let mut beside = self.beside.iter().map(|folder| folder.join(users::FILE));
         let found =
             beside.find(|file| !drops.allow(Loss::Users) && file.symlink_metadata().is_ok());
-        named.or(found.as_deref()).map(Users::read).transpose()
+        let is_of_redis_6 = self.sources[0].head.starts_with(b"REDIS0009");
+        named.or(found.as_deref()).map(|path| Users::read(path, is_of_redis_6)).transpose()
     }
 
     /// Reads all as requests, like [`rdb`]. Those of a transaction come only if it is complete.

@@ -4,9 +4,11 @@
 //! - `admission`: how it begins; `position`: what the link stores;
 //! - `receiver`: the thread that reads from the `master` into the `spool`;
 //! - here, and in `stream`: the way from there into the cluster;
-//! - `report`, `lag`: what people are told.
+//! - `report`, `lag`: what people are told;
+//! - `failover`: never being promoted; `trial`: the dry run of a copy.
 
 pub(crate) mod admission;
+mod failover;
 mod lag;
 mod master;
 mod position;
@@ -14,6 +16,7 @@ mod receiver;
 mod report;
 mod spool;
 mod stream;
+pub(crate) mod trial;
 
 use std::convert::Infallible;
 use std::fs::File;
@@ -40,7 +43,9 @@ use self::spool::{Folder, Reach, Spool};
 use self::stream::Stream;
 use crate::files::{self, Drops, Put, Summary};
 use crate::link::{self, Feeder, Link, Phase, Status};
+use crate::rehearsal::Rehearsal;
 use crate::server::{Info, Server};
+use crate::survey::{EXPOSED, FENCE, Ours};
 
 /// For how long a cluster without a leader is tried at the start. Later it is tried for ever.
 const FIRST_PATIENCE: Duration = Duration::from_secs(10);
@@ -87,12 +92,25 @@ pub fn follow(order: Order) -> anyhow::Result<()> {
         }
         Err(failure) => bail!(failure),
     };
+    if matches!(start, Start::Begin { .. })
+        && server.asks_password().is_ok_and(|asks| asks)
+        && Ours::at(at).asks_password().is_ok_and(|asks| !asks)
+    {
+        logging::say(&format!("warning: {EXPOSED}"));
+    }
     let level = Level(info(at, "raft")?.and_then(|it| it.number("raft_level")).unwrap_or(0));
     let (report, link) = (Report::start(server), link.with_patience(Duration::MAX));
     let mut follower = Follower { order, folder, report, link, level, status, begins: None };
     let Err(error) = follower.run(start);
     follower.report.end();
-    explain(error)
+    if is_shut_out_by_switch(&error, server) { Ok(()) } else { explain(error) }
+}
+
+/// A switch may give the cluster a password before this process has seen the link end.
+fn is_shut_out_by_switch(error: &anyhow::Error, server: &Server) -> bool {
+    let fence = || server.setting(&mut server.connect().ok()?, FENCE.0).ok()?;
+    matches!(error.downcast_ref(), Some(link::Error::Refused(why)) if client::login::is_denial(why))
+        && fence().is_some_and(|value| value == FENCE.1)
 }
 
 /// Checks that a server can be followed, and returns its `INFO replication`.
@@ -223,7 +241,8 @@ impl Follower<'_> {
     fn take(&mut self, Copy { file, offset, spool }: Copy) -> anyhow::Result<()> {
         self.report.follow(&spool);
         // A copy that cannot be loaded leaves the cluster as it is.
-        let checked = self.read("checking the copy", &file, &mut |_, _| Ok(()))?;
+        let mut rehearsal = Rehearsal::at(self.level);
+        let checked = self.read("checking the copy", &file, &mut |_, it| rehearsal.code(it))?;
         let status = self.check_link()?;
         self.check_loss(&status, &spool.reach().id, checked.keys)?;
         self.status = match self.begins.take() {

@@ -1,6 +1,7 @@
 //! Moves data in from Redis or Valkey, and out again. All of it runs outside the state machine, so
 //! a new version of their formats needs no level.
 
+mod access;
 mod accounts;
 pub mod compare;
 pub mod files;
@@ -8,6 +9,7 @@ pub mod follow;
 pub mod link;
 pub mod plan;
 mod quoting;
+pub mod rehearsal;
 pub mod server;
 mod survey;
 pub mod switch;

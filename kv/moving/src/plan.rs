@@ -1,6 +1,8 @@
 //! Tells what a move from the old server would bring, and what stands in its way. Must change nothing
 //! on either side.
 
+mod dry_runs;
+
 use std::collections::BTreeMap;
 
 use anyhow::bail;
@@ -12,7 +14,6 @@ use messages::Level;
 use store::MAX_VALUE;
 use store::scope::DATABASES;
 
-use crate::accounts;
 use crate::compare::{Key, named};
 use crate::files::Loss;
 use crate::follow::admission::{self, Start};
@@ -26,8 +27,6 @@ use crate::talk::{self, Scan, bytes, items, number, request};
 const TYPES: [&str; 6] = ["string", "hash", "list", "set", "zset", "stream"];
 /// Stands for the type of a string that is longer than a value may be here.
 const TOO_LONG: &str = "too long";
-/// The settings that change what clients see.
-const SETTINGS: [&str; 2] = ["maxmemory-policy", "notify-keyspace-events"];
 
 struct Plan<'a> {
     order: Order<'a>,
@@ -35,6 +34,10 @@ struct Plan<'a> {
     node: Client,
     /// The old server's `INFO`, from before the plan has sent it more than that.
     info: Info,
+    /// The cluster's.
+    level: Level,
+    /// Why only a full copy can tell whether the data load.
+    doubt: Option<&'static str>,
     facts: Vec<String>,
     warnings: Vec<String>,
     obstacles: Vec<String>,
@@ -47,13 +50,18 @@ pub fn plan(order: Order) -> anyhow::Result<()> {
     server.check_kind(&mut old)?;
     let (info, node) = (server.info(&mut old, "all")?, ours.connect()?);
     let [facts, warnings, obstacles] = Default::default();
-    let mut plan = Plan { order, old, node, info, facts, warnings, obstacles };
+    let (level, doubt) = (Level::NEWEST, None);
+    let mut plan = Plan { order, old, node, info, level, doubt, facts, warnings, obstacles };
     plan.cluster(&ours)?;
     plan.keys()?;
     plan.memory()?;
     plan.commands()?;
-    plan.besides_keys()?;
+    plan.functions();
+    plan.users(&ours)?;
+    plan.left_behind();
+    plan.permissions();
     plan.replication()?;
+    plan.copy()?;
     let (kind, version) = survey::version(&plan.info);
     print::line(format!(
         "From {kind} {version} at {server} to the cluster at {}.",
@@ -93,6 +101,7 @@ impl Plan<'_> {
             self.obstacles.push(format!("The cluster has level {level}; run raft upgrade."));
             return Ok(());
         }
+        self.level = Level(level);
         let (status, keys) =
             (Link::new(ours.cluster()?).status()?, survey::count_keys(&mut self.node)?);
         let Order { server, replace, .. } = self.order;
@@ -111,6 +120,10 @@ impl Plan<'_> {
         let mut databases = survey::databases(&mut self.old)?;
         databases.retain(|(number, _)| *number < DATABASES.into());
         let mut types = self.census(&databases)?;
+        let is_redis = survey::version(&self.info).0 == "Redis";
+        if types.contains_key("stream") && is_redis && survey::release(&self.info) >= (8, 6) {
+            self.doubt = Some("streams may remember producers");
+        }
         let known = TYPES.iter().filter_map(|name| Some((types.remove(*name)?.0, name)));
         let known = Vec::from_iter(known);
         let total: u64 = known.iter().map(|(count, _)| count).sum();
@@ -170,12 +183,16 @@ impl Plan<'_> {
         let requests = Vec::from_iter(keys.iter().map(|key| request!["TYPE", key]));
         let types = talk::ask_all(&mut self.old, &requests)?;
         let mut kinds = Vec::from_iter(types.iter().map(|it| bytes(it).escape_ascii().to_string()));
-        let strings = Vec::from_iter((0..keys.len()).filter(|at| kinds[*at] == "string"));
-        let requests = Vec::from_iter(strings.iter().map(|at| request!["STRLEN", keys[*at]]));
-        talk::send(&mut self.old, &requests)?;
-        for (length, at) in talk::receive(&mut self.old, requests.len())?.iter().zip(strings) {
-            if number(length) > Some(MAX_VALUE as i64) {
-                kinds[at] = TOO_LONG.to_owned();
+        let sizes = Vec::from_iter(keys.iter().zip(&kinds).map(|(key, kind)| match &**kind {
+            "string" => request!["STRLEN", key],
+            _ => request!["MEMORY", "USAGE", key, "SAMPLES", "100"],
+        }));
+        talk::send(&mut self.old, &sizes)?;
+        for (size, kind) in talk::receive(&mut self.old, sizes.len())?.iter().zip(&mut kinds) {
+            match &**kind {
+                _ if number(size) <= Some(MAX_VALUE as i64) => {}
+                "string" => *kind = TOO_LONG.to_owned(),
+                _ => self.doubt = Some("a collection may have an element that is too long"),
             }
         }
         Ok(kinds)
@@ -238,52 +255,20 @@ impl Plan<'_> {
         Ok(())
     }
 
-    fn besides_keys(&mut self) -> anyhow::Result<()> {
-        let libraries = items(&self.order.server.call(&mut self.old, &["FUNCTION", "LIST"])?).len();
-        if libraries > 0 {
-            self.facts.push(format!("Function libraries: {libraries}."));
-        }
-        match accounts::lacking(&mut self.old, &mut self.node) {
-            Ok(accounts) if accounts.is_empty() => {}
-            Ok(accounts) => self.warnings.push(format!(
-                "The users {} are migrated only with raft switch --users.",
-                accounts::names(&accounts)
-            )),
-            Err(error) => {
-                self.warnings.push(format!("Users are not migrated, and cannot be listed: {error}"))
-            }
-        }
+    fn left_behind(&mut self) {
         if let Some(count @ 1..) = self.info.number("number_of_cached_scripts") {
             self.warnings.push(format!(
                 "Cached scripts are not migrated: {count}. Clients get NOSCRIPT, after which \
                  most resend their scripts."
             ));
         }
-        for name in SETTINGS {
-            let ours = talk::ask(&mut self.node, request!["CONFIG", "GET", name])?;
-            let ours = items(&ours).get(1).map(bytes);
-            if let Some(value) = self.order.server.setting(&mut self.old, name)?
-                && !value.is_empty()
-                && ours != Some(value.as_bytes())
-            {
-                let value = text::plain(&value);
-                self.warnings
-                    .push(format!("Settings are not migrated: raft cli config set {name} {value}"));
-            }
-        }
-        Ok(())
+        self.warnings.extend(survey::settings(&mut self.old, &mut self.node));
     }
 
     fn replication(&mut self) -> anyhow::Result<()> {
         let (server, old) = (self.order.server, &mut self.old);
-        let is_renamed = items(&server.call(old, &["COMMAND", "INFO", "psync"])?) == [Reply::Nil];
-        let user = server.call(old, &["ACL", "WHOAMI"])?;
-        let trial =
-            server.call(old, &[&b"ACL"[..], b"DRYRUN", bytes(&user), b"PSYNC", b"?", b"-1"])?;
-        if is_renamed || matches!(trial, Reply::Bulk(_)) {
-            self.obstacles.push(
-                "The old server forbids PSYNC, at least to this user. Allow it, or load a file with raft import.".into(),
-            );
+        if self.info.text("role") != Some("master") {
+            self.warnings.push("It is a replica, so raft switch needs its master's URL.".into());
         }
         if let Some(size @ ..SMALL_BACKLOG) = self.info.number("repl_backlog_size") {
             self.warnings.push(format!(

@@ -38,7 +38,7 @@ pub struct Options {
     /// may be in $REDIS_PASSWORD instead
     #[structopt(value_name = "URL")]
     url: String,
-    /// CA certificates to verify the old server with [default: the system's]
+    /// CA certificates to verify the old server with, or its own certificate [default: the system's]
     #[structopt(long, value_name = "FILE", parse(from_os_str))]
     old_ca: Option<PathBuf>,
     /// Client certificate to present to the old server
@@ -93,6 +93,19 @@ impl Server {
     /// Returns `HOST:PORT`.
     pub fn address(&self) -> &str {
         &self.address
+    }
+
+    pub(crate) fn uses_tls(&self) -> bool {
+        self.tls.is_some()
+    }
+
+    /// Returns whether clients have to log in.
+    pub(crate) fn asks_password(&self) -> Result<bool, Failure> {
+        match (Server { user: None, password: None, ..self.clone() }).connect() {
+            Ok(_) => Ok(false),
+            Err(failure) if failure.code() == exit::UNAVAILABLE => Err(failure),
+            Err(failure) => Ok(!failure.to_string().contains("NOPERM ")),
+        }
     }
 
     /// Connects and logs in. After a failure with the code [`exit::UNAVAILABLE`], here and below,
@@ -202,7 +215,11 @@ impl Server {
     pub(crate) fn lost(&self, error: &io::Error) -> Failure {
         let is_of_tls = error.kind() == io::ErrorKind::PermissionDenied;
         let reason = client::reason(error).replace("$RAFT_CERT and $RAFT_KEY", "--old-cert");
-        let advice = if reason.contains("unknown CA") { " (--old-ca)" } else { "" };
+        let advice = match () {
+            () if reason.contains("unknown CA") => " (--old-ca)",
+            () if reason.contains("marked as a CA") => ", or trust it as it is with --old-ca",
+            () => "",
+        };
         let code = if is_of_tls { exit::FAILED } else { exit::UNAVAILABLE };
         Failure::new(code, format!("the old server {self}: {reason}{advice}"))
     }

@@ -8,10 +8,19 @@ use console::text;
 use store::scope::DATABASES;
 
 use crate::server::{Info, Server, TIMEOUT};
-use crate::talk::{self, items, number};
+use crate::talk::{self, bytes, items, number, request};
 
 /// The setting that fences the old server, and its value.
 pub const FENCE: (&str, &str) = ("min-replicas-to-write", "1000");
+
+/// The warning for a cluster that has no password while the old server has one.
+pub const EXPOSED: &str = "clients can read the data from the cluster without the password that \
+    the old server requires; set client.password to prevent that";
+
+/// The settings that change what clients see.
+const SETTINGS: [&str; 2] = ["maxmemory-policy", "notify-keyspace-events"];
+/// The commands that operators commonly disable by `rename-command`.
+const DANGEROUS: [&str; 6] = ["flushall", "flushdb", "keys", "config", "eval", "monitor"];
 
 /// Our cluster, as `--at` names it.
 #[derive(Clone)]
@@ -32,6 +41,13 @@ impl Ours {
         cluster.call(&["PING"]).map_err(|error| error.failure())?;
         connect(cluster.address())
     }
+
+    /// Returns whether clients have to log in at that node.
+    pub fn asks_password(&self) -> anyhow::Result<bool> {
+        let mut node = self.connect()?;
+        talk::send(&mut node, &[request!["RESET"], request!["PING"]])?;
+        Ok(matches!(&talk::receive(&mut node, 2)?[1], Reply::Error(it) if it.starts_with("NOAUTH")))
+    }
 }
 
 /// Connects to one of our nodes.
@@ -45,6 +61,38 @@ pub fn version(info: &Info) -> (&'static str, String) {
         Some(version) => ("Valkey", text::plain(version)),
         None => ("Redis", text::plain(info.text("redis_version").unwrap_or_default())),
     }
+}
+
+/// Returns the first two numbers of that version.
+pub fn release(info: &Info) -> (u32, u32) {
+    let (_, version) = version(info);
+    let mut numbers = version.split('.').map(|number| number.parse().unwrap_or(0));
+    (numbers.next().unwrap_or(0), numbers.next().unwrap_or(0))
+}
+
+/// Returns a sentence for each setting of one server that clients would miss at the other.
+pub fn settings(from: &mut Client, to: &mut Client) -> Vec<String> {
+    let value = |client: &mut Client, name| {
+        let pair = talk::ask(client, request!["CONFIG", "GET", name]).ok()?;
+        Some(text::plain(&String::from_utf8_lossy(bytes(items(&pair).get(1)?))))
+    };
+    let mut all = Vec::from_iter(SETTINGS.into_iter().filter_map(|name| {
+        let wanted = value(from, name).filter(|it| !it.is_empty())?;
+        (value(to, name).as_ref() != Some(&wanted)).then(|| {
+            format!("Settings are not migrated. Send {}: config set {name} {wanted}", to.address())
+        })
+    }));
+    let disabled = Vec::from_iter(DANGEROUS.into_iter().filter(|name| lacks(from, name)));
+    if !disabled.is_empty() {
+        let (from, rules) = (from.address(), disabled.join(" -"));
+        all.push(format!("Commands are disabled only at {from}. Give users the rules -{rules}"));
+    }
+    all
+}
+
+/// Returns whether a server says that it has no command of this name.
+pub fn lacks(client: &mut Client, name: &str) -> bool {
+    talk::ask(client, request!["COMMAND", "INFO", name]).is_ok_and(|it| items(&it) == [Reply::Nil])
 }
 
 /// Returns each database that has keys, and their number.
@@ -92,15 +140,12 @@ pub fn why_no_fence(server: &Server, old: &mut Client) -> anyhow::Result<Option<
     let probe = server.call(old, &["CONFIG", "SET", "is-config-set-allowed", "yes"])?;
     let may_set = matches!(probe, Reply::Error(error) if error.contains("is-config-set-allowed")
         && !error.starts_with("ERR unknown command"));
-    let (_, version) = version(&server.info(old, "server")?);
+    let release = release(&server.info(old, "server")?);
     let used = Info::of(&server.call(old, &["INFO", "commandstats"])?);
     let has_run = |name| used.as_ref().is_none_or(|used| used.text(name).is_some());
     let why = if !may_set || server.setting(old, FENCE.0)?.is_none() {
         "forbids CONFIG"
-    } else if version.starts_with(['5', '6'])
-        && version[1..].starts_with('.')
-        && ["cmdstat_eval", "cmdstat_evalsha"].into_iter().any(has_run)
-    {
+    } else if release < (7, 0) && ["cmdstat_eval", "cmdstat_evalsha"].into_iter().any(has_run) {
         "runs scripts, which before Redis 7 write through the fence"
     } else {
         return Ok(None);

@@ -5,8 +5,10 @@
 mod changes;
 mod inward;
 mod outward;
+mod readiness;
 mod tracker;
 mod user;
+mod users;
 mod worker;
 
 use std::ffi::OsString;
@@ -28,7 +30,8 @@ use self::outward::Outward;
 use self::tracker::{QUIET, Tally};
 use self::user::User;
 use self::worker::{Order, Sides, Worker};
-use crate::accounts::{self, Account};
+use crate::access::{Access, Guard};
+use crate::accounts::Account;
 use crate::compare::{Difference, Kinship, MOST_DIFFERENCES, Pair, named};
 use crate::link::{Link, Phase};
 use crate::server::Server;
@@ -47,9 +50,12 @@ pub struct Options {
     /// Does not ask for confirmation
     #[structopt(long)]
     yes: bool,
-    /// Migrates the users, with their passwords and permissions
+    /// Migrates the users, with their passwords and permissions; also after a switch without them
     #[structopt(long)]
     users: bool,
+    /// Switches even if the destination lacks a password, TLS or restrictions of the source
+    #[structopt(long, conflicts_with = "compare")]
+    allow_less_protection: bool,
     /// Maximum time that writes are paused; after that, the switch is aborted
     #[structopt(long, value_name = "DURATION", default_value = "2s", parse(try_from_str = words::duration))]
     pause: Duration,
@@ -72,8 +78,8 @@ pub struct Options {
 
 /// What differs between the two directions.
 trait Way {
-    /// Connects to the master and to its replica.
-    fn clients(&self) -> anyhow::Result<[Client; 2]>;
+    /// Connects to the replica.
+    fn replica(&self) -> anyhow::Result<Client>;
 
     fn sides(&self) -> anyhow::Result<Sides>;
 
@@ -132,12 +138,26 @@ pub fn switch(server: &Server, at: Option<&str>, options: &Options) -> anyhow::R
     if options.compare {
         return compare(server, &ours, options, &user);
     }
-    survey::sentinels(server, &mut old)?.iter().for_each(|text| say(text));
-    if options.back {
-        guide(&mut Outward::begin(server, &ours, options, &user)?, &ours, options, &user)
-    } else {
-        guide(&mut Inward::begin(server, &ours, options)?, &ours, options, &user)
+    let guards = (Guard::of_old(server)?, Guard::of_ours(&ours)?);
+    let (from, to) = if options.back { (guards.1, guards.0) } else { guards };
+    let mut access = Access { from, to };
+    if options.users && !options.back && inward::is_done(server, &ours)? {
+        let accounts = users::choose(&mut access, options, &user)?;
+        if !accounts.is_empty() {
+            user.confirm("The cluster has switched already. Carry the missing users over?")?;
+            return users::create(&accounts, || ours.connect());
+        }
     }
+    let inward = (!options.back).then(|| Inward::begin(server, &ours, options)).transpose()?;
+    let settings = survey::settings(&mut access.from.client, &mut access.to.client);
+    settings.iter().chain(&survey::sentinels(server, &mut old)?).for_each(|text| say(text));
+    let accounts = users::choose(&mut access, options, &user).context("not switched")?;
+    users::check_protection(&access, &accounts, options).context("not switched")?;
+    let mut way: Box<dyn Way> = match inward {
+        Some(inward) => Box::new(inward),
+        None => Box::new(Outward::begin(server, &ours, &access.from, options, &user)?),
+    };
+    guide(&mut *way, &ours, &accounts, options, &user)
 }
 
 fn compare(server: &Server, ours: &Ours, options: &Options, user: &User) -> anyhow::Result<()> {
@@ -171,10 +191,17 @@ fn compare(server: &Server, ours: &Ours, options: &Options, user: &User) -> anyh
     Ok(print::line(format!("No difference in {} keys{busy}.", tally.keys))?)
 }
 
-fn guide(way: &mut dyn Way, ours: &Ours, options: &Options, user: &User) -> anyhow::Result<()> {
+fn guide(
+    way: &mut dyn Way,
+    ours: &Ours,
+    accounts: &[Account],
+    options: &Options,
+    user: &User,
+) -> anyhow::Result<()> {
     let unswitched = |error: anyhow::Error| error.context("not switched");
     let feed = FeedOn::new(ours.cluster()?).map_err(unswitched)?;
-    let (worker, default) = prepare(way, ours.cluster()?, options, user).map_err(unswitched)?;
+    let (others, default) = accounts.split_at(accounts.partition_point(|it| !it.is_default()));
+    let worker = prepare(way, ours.cluster()?, others, options, user).map_err(unswitched)?;
     let start = Instant::now();
     let opened = behind_fence(way, &worker, options, user).map_err(NotOpened::Surely);
     let tally = match opened.and_then(|tally| way.open().map(|()| tally)) {
@@ -191,62 +218,35 @@ fn guide(way: &mut dyn Way, ours: &Ours, options: &Options, user: &User) -> anyh
         }
     };
     let took = start.elapsed();
-    tell_unfinished(&tally);
-    say(&way.farewell());
     drop(feed);
     // This may shut out the connections that the switch needs, so it comes last.
-    if let Some(default) = default {
-        let created = way.clients().and_then(|[_, mut new]| default.create(&mut new));
-        created.context("switched, but without the default user")?;
-        say(
-            "The default user is carried over, too: clients and raft itself need its password now.",
-        );
+    let created = users::create(default, || way.replica());
+    tell_unfinished(&tally);
+    say(&way.farewell());
+    if options.back && !accounts.is_empty() {
+        say("Send the old server ACL SAVE or CONFIG REWRITE, or a restart removes its new users.");
     }
+    let advice = if options.back { "set it with ACL SETUSER" } else { "repeat this with --users" };
+    created.with_context(|| format!("switched, but without the default user; {advice}"))?;
     Ok(print::line(format!("Switched. Writes were paused for {}.", seconds(took)))?)
 }
 
-/// Does all that comes before the fence. Returns the user `default`, if it is to be carried over.
+/// Does all that comes before the fence.
 fn prepare(
     way: &dyn Way,
     cluster: Cluster,
+    accounts: &[Account],
     options: &Options,
     user: &User,
-) -> anyhow::Result<(Worker, Option<Account>)> {
-    let mut accounts = wanted_accounts(way, options, user)?;
+) -> anyhow::Result<Worker> {
     let worker = Worker::start(way.sides()?, cluster, options.clone())?;
     let tally = worker.report(user, None)?.unwrap_or_default();
     say(&format!("No difference in {} keys.", tally.keys));
     user.confirm(&way.announce())?;
-    let default = accounts.pop_if(|account| account.is_default());
-    if !accounts.is_empty() {
-        let [_, mut new] = way.clients()?;
-        accounts.iter().try_for_each(|account| account.create(&mut new))?;
-        say(&format!("{} now has the users {}.", new.address(), accounts::names(&accounts)));
-    }
+    users::create(accounts, || way.replica())?;
     worker.order(Order::Prepare);
     worker.report(user, None)?;
-    Ok((worker, default))
-}
-
-fn wanted_accounts(way: &dyn Way, options: &Options, user: &User) -> anyhow::Result<Vec<Account>> {
-    let [mut master, mut replica] = way.clients()?;
-    let accounts = match accounts::lacking(&mut master, &mut replica) {
-        Err(error) if !options.users => {
-            say(&format!("Users are not carried over, since they cannot be listed: {error}"));
-            Vec::new()
-        }
-        listed => listed?,
-    };
-    if accounts.is_empty() || options.users {
-        return Ok(accounts);
-    }
-    let lack = format!("{} lacks the users {}.", replica.address(), accounts::names(&accounts));
-    if user.agrees {
-        say(&format!("{lack} --users would carry them over."));
-    } else if user.ask(&format!("{lack} Carry them over, with their passwords and permissions?"))? {
-        return Ok(accounts);
-    }
-    Ok(Vec::new())
+    Ok(worker)
 }
 
 fn behind_fence(

@@ -5,7 +5,7 @@ use std::fs;
 use moving::files::Files;
 use store::arguments::Arguments;
 
-use crate::{aof, drops, filled, folder, rdb, refused, requests, requests_of};
+use crate::{aof, ask, drops, filled, folder, rdb, refused, requests, requests_of};
 
 #[test]
 fn commands_come_with_their_databases_and_without_what_is_around_them() {
@@ -26,6 +26,19 @@ fn a_torn_end_needs_its_flag_and_takes_its_whole_transaction_along() {
         let all = requests(&file, "torn-end").unwrap();
         assert!(all.starts_with("0 set a 1; dropped (torn-end): the last "), "{all}");
     }
+}
+
+#[test]
+fn zeros_count_as_a_torn_end_only_at_the_end() {
+    let (first, transfer, zeros) = (aof("set a 1"), aof("multi; del b; exec"), vec![0; 150_000]);
+    for end in 0..transfer.len() {
+        let file = [&first, &transfer[..end], &zeros].concat();
+        refused(requests(&file, ""), &[&format!("last {} bytes", end + zeros.len()), "torn-end"]);
+        assert!(requests(&file, "torn-end").unwrap().starts_with("0 set a 1; dropped"));
+    }
+    refused(requests(&[&first[..], &zeros, &first].concat(), "torn-end"), &["redis-check-aof"]);
+    let store = filled(&client::request(&[&b"set"[..], b"a", &zeros])).unwrap();
+    assert_eq!([ask(&store, "strlen a"), ask(&store, "bitcount a")], [":150000", ":0"]);
 }
 
 #[test]
@@ -130,7 +143,9 @@ fn users_come_with_hashed_passwords_and_errors_show_none() {
     assert_eq!(users(text, "").unwrap(), [&ada, "ACL SETUSER default reset off"]);
     assert_eq!(users("nonsense", "users").unwrap(), [""; 0]);
     for (text, what) in [
-        ("user a on\nuser b +json.get", "line 2: user \"b\": \"+json.get\" is refused"),
+        ("user a on\nuser b -flushal", "line 2: user \"b\": \"-flushal\" is refused"),
+        ("user a db=1", "\"db=1\" is refused"),
+        ("user a ~* ~b", "word 4 of the line is refused"),
         ("user a on >top secret", "line 1: user \"a\": word 5 of the line is refused"),
         ("user a (>secret +get)", "a rule is refused"),
         ("user a (>secret", "parenthesis"),
@@ -139,5 +154,30 @@ fn users_come_with_hashed_passwords_and_errors_show_none() {
     ] {
         refused(users(text, ""), &[what, "--drop users"]);
         assert!(!users(text, "").unwrap_err().contains("secret"), "{text}");
+    }
+}
+
+#[test]
+fn rules_keep_the_meaning_that_they_had_at_their_server() {
+    for (version, given, rules, note) in [
+        (9, "on +get", "on +get &*", "all, as in Redis 6"),
+        (10, "on +get", "on +get", "none, as in Redis 7"),
+        (9, "&a +host: +POST -stralgo", "&a", "\"+host:\" \"+POST\" \"-stralgo\""),
+        (9, "&a +@all -@admin", "&a +@all -@admin +role", ""),
+        (
+            9,
+            "&a +@connection +select|1",
+            "&a +@connection +select|1 -select +select|1 -readonly -readwrite -asking -wait",
+            "",
+        ),
+        (14, "-@array (+json.get ~a +get -@search)", "( ~a +get)", "\"-@search\""),
+    ] {
+        let (head, line) = (format!("REDIS{version:04}"), format!("user a {given}"));
+        let folder = folder(&[("dump.rdb", head.as_bytes()), ("users.acl", line.as_bytes())]);
+        let files = Files::open(&folder.path().join("dump.rdb")).unwrap();
+        let users = files.users(None, &drops("")).unwrap().unwrap();
+        let words = Vec::from_iter(Arguments::again(&users.requests[0]).skip(4)).join(&b' ');
+        assert_eq!(String::from_utf8(words).unwrap(), rules);
+        assert!(users.notes.concat().contains(note), "{:?}", users.notes);
     }
 }

@@ -122,3 +122,14 @@ fn keys_expire_only_behind_the_last_command() {
     assert_eq!(ask(&store, "mget a b"), "*2 $1 2 $1 6");
     assert_eq!((ask(&store, "hgetall h"), store.len()), ("%1 $1 f $1 2".into(), 3));
 }
+
+#[test]
+fn what_other_servers_keep_in_auxiliary_fields_is_kept_or_told() {
+    let expiry = b"\xfa\x13keydb-subexpire-key\x01m\xfa\x14keydb-subexpire-when\x0d3000000000000";
+    let store = filled(&rdb(&[b"\x04\x01h\x02\x01m\x011\x01n\x012", expiry])).unwrap();
+    assert_eq!(ask(&store, "hpexpiretime h fields 2 m n"), "*2 :3000000000000 :-1");
+    let set = rdb(&[b"\x02\x01s\x01\x01m", expiry]);
+    refused(requests(&set, ""), &["\"m\" in key \"s\"", "--drop member-ttls"]);
+    assert!(requests(&set, "member-ttls").unwrap().starts_with("0 SADD s m; dropped"));
+    assert!(requests(&rdb(&[b"\xfa\x05index\x01i"]), "").unwrap().contains("such as \"index\""));
+}

@@ -10,6 +10,7 @@ use store::scope::DATABASES;
 
 use super::losses::Loss;
 use super::reading::{Item, Reading, shown_key};
+use super::zeros::Trimmed;
 use crate::quoting::shown;
 
 /// Maximum size of a command, in bytes: what Redis holds of a client's requests.
@@ -31,7 +32,7 @@ struct Command {
 }
 
 struct Commands<'a> {
-    input: &'a mut dyn BufRead,
+    input: Trimmed<'a>,
     /// The place of the next byte.
     offset: u64,
     parser: Parser,
@@ -47,6 +48,7 @@ enum Next {
 
 /// Reads commands up to the end of the input. Only the last of several files may end within one.
 pub fn read(input: &mut dyn BufRead, is_last: bool, reading: &mut Reading) -> anyhow::Result<()> {
+    let input = Trimmed::new(input);
     let mut commands = Commands { input, offset: reading.offset, parser: Parser::new(LONGEST) };
     let mut command = Command { offset: 0, database: 0, encoded: Vec::new() };
     let mut transaction: Option<(u64, Vec<Command>)> = None;
@@ -55,13 +57,18 @@ pub fn read(input: &mut dyn BufRead, is_last: bool, reading: &mut Reading) -> an
         reading.offset = command.offset;
         match (next, &transaction) {
             (Next::Command, _) => reading.summary.is_only_base = false,
-            (Next::Invalid(cause), _) => return Err(reading.fault(cause)),
+            (Next::Invalid(cause), _) => {
+                return Err(reading.fault(format_args!(
+                    "the file is damaged: {cause}; redis-check-aof --fix truncates it here, and \
+                     loses all later commands"
+                )));
+            }
             (Next::End | Next::Torn, Some((begin, _))) => {
                 reading.offset = *begin;
                 break "transaction";
             }
-            (Next::Torn, None) => break "command",
-            (Next::End, None) => return Ok(()),
+            (Next::End, None) if commands.input.zeros == 0 => return Ok(()),
+            (Next::End | Next::Torn, None) => break "command",
         }
         let mut words = Arguments::again(&command.encoded);
         let name = words.shift();
@@ -82,7 +89,8 @@ pub fn read(input: &mut dyn BufRead, is_last: bool, reading: &mut Reading) -> an
             put(&command, reading)?;
         }
     };
-    let what = format!("the last {} bytes, an incomplete {torn}", commands.offset - reading.offset);
+    let size = commands.offset + commands.input.zeros as u64 - reading.offset;
+    let what = format!("the last {size} bytes, an incomplete {torn}");
     if !is_last {
         return Err(reading.fault(format_args!("{what}: the file is truncated, and others follow")));
     }
@@ -135,14 +143,13 @@ impl Commands<'_> {
                 Some(_) => {}
             }
             let mut line = Vec::new();
-            self.offset += self.input.take(MAX_LINE as u64).read_until(b'\n', &mut line)? as u64;
+            self.offset +=
+                self.input.by_ref().take(MAX_LINE as u64).read_until(b'\n', &mut line)? as u64;
             match &line[..] {
                 [b'#', .., b'\n'] => {}
                 [b'#', ..] if line.len() < MAX_LINE => return Ok(Next::Torn),
                 mark if mark.len() == END_OF_COPY && mark.iter().all(u8::is_ascii_hexdigit) => {}
-                _ => {
-                    return Ok(Next::Invalid("the file is damaged: no command begins here".into()));
-                }
+                _ => return Ok(Next::Invalid("no command begins here".into())),
             }
         }
     }
@@ -159,7 +166,7 @@ impl Commands<'_> {
                 Ok(Progress::Request) => return Ok(Next::Command),
                 Ok(Progress::Partial) if length == 0 => return Ok(Next::Torn),
                 Ok(Progress::Partial) => {}
-                Err(error) => return Ok(Next::Invalid(format!("the file is damaged: {error}"))),
+                Err(error) => return Ok(Next::Invalid(error.to_string())),
             }
         }
     }

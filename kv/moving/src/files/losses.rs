@@ -21,12 +21,14 @@ pub enum Loss {
     Producers,
     /// The incomplete command or transaction at the end of the last append-only file.
     TornEnd,
-    /// The file of users beside the data.
+    /// The file of users beside the data, or in a plan the users that cannot be migrated.
     Users,
+    /// The times to live that KeyDB gives to members of sets and sorted sets.
+    MemberTtls,
 }
 
 /// Each kind in their order, with its word for the flag, and what is wrong.
-const KINDS: [(Loss, &str, &str); 7] = [
+const KINDS: [(Loss, &str, &str); 8] = [
     (Loss::Modules, "modules", "there are no modules here"),
     (Loss::Arrays, "arrays", "there are no arrays here"),
     (Loss::Databases, "databases", "there are only the databases 0 to 15 here"),
@@ -34,6 +36,7 @@ const KINDS: [(Loss, &str, &str); 7] = [
     (Loss::Producers, "producers", "streams keep no ids of XADD IDMP here"),
     (Loss::TornEnd, "torn-end", "the file is truncated, by a crash or in a copy"),
     (Loss::Users, "users", ""),
+    (Loss::MemberTtls, "member-ttls", "only keys and hash fields have a time to live here"),
 ];
 
 impl Loss {
@@ -82,7 +85,7 @@ impl FromStr for Loss {
 #[derive(Clone, Debug, Default, StructOpt)]
 pub struct Drops {
     /// Skips these kinds of Redis data instead of failing: modules, arrays, databases (above 15),
-    /// long-strings, producers, torn-end, users
+    /// long-strings, producers, torn-end, users, member-ttls
     #[structopt(long = "drop", value_name = "KIND,...", require_delimiter = true)]
     pub kinds: Vec<Loss>,
 }

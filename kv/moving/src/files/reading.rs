@@ -41,6 +41,8 @@ pub struct Summary {
     pub stream_database: u64,
     /// How often each kind was left out, and where first.
     pub(super) dropped: BTreeMap<Loss, (u64, String)>,
+    /// The name of the first auxiliary field of a snapshot whose meaning is not known.
+    pub(super) unknown_fact: Option<String>,
     /// Whether a snapshot says that append-only files belong to it, and no command has followed.
     pub(super) is_only_base: bool,
 }
@@ -50,6 +52,9 @@ impl fmt::Display for Summary {
         for (loss, (count, first)) in &self.dropped {
             let more = if *count > 1 { format!(", and {} more", count - 1) } else { String::new() };
             writeln!(f, "dropped ({loss}): {first}{more}")?;
+        }
+        if let Some(name) = &self.unknown_fact {
+            writeln!(f, "skipped unknown auxiliary fields, such as {name}")?;
         }
         if self.is_only_base {
             writeln!(f, "this was the base of append-only files: later writes are in the others")?;

@@ -9,6 +9,7 @@ use store::scope::DATABASES;
 
 use super::losses::Loss;
 use super::reading::{Item, Reading, shown_key};
+use crate::quoting::shown;
 
 // The marks.
 /// Valkey has this number for slots that are being moved to the server.
@@ -30,6 +31,13 @@ const END: u8 = 255;
 const OF_EARLY_MODULE: u8 = 6;
 const OF_MODULE: u8 = 7;
 const ARRAY: u8 = 28;
+
+/// The types of hashes that KeyDB writes.
+const HASHES: [u8; 2] = [4, 13];
+
+/// The facts that only describe the server that wrote the file.
+const DESCRIPTIVE: &str = "redis-ver valkey-ver redis-bits ctime used-mem repl-id repl-offset \
+    repl-masters aof-preamble slot-info mvcc-tstamp";
 
 /// The first version with a checksum.
 const WITH_CHECKSUM: u16 = 5;
@@ -65,6 +73,10 @@ struct Snapshot<'a, 'b, 'c> {
     /// The key that is being read, or else the one before, with its database.
     key: Option<(Vec<u8>, u64)>,
     is_within_key: bool,
+    /// The type of that key, if it was handed on.
+    kept: Option<u8>,
+    /// Its member whose deadline the next fact states.
+    member: Vec<u8>,
     // What marks have said of the next key.
     until: Option<i64>,
     has_data_of_modules: bool,
@@ -78,6 +90,8 @@ pub fn read(input: &mut dyn BufRead, reading: &mut Reading) -> anyhow::Result<()
         database: 0,
         key: None,
         is_within_key: false,
+        kept: None,
+        member: Vec::new(),
         until: None,
         has_data_of_modules: false,
     };
@@ -177,7 +191,7 @@ impl Snapshot<'_, '_, '_> {
             FACT => self.fact()?,
             LIBRARY => {
                 let source = self.decoder.string()?;
-                self.request(&[b"FUNCTION", b"LOAD", b"REPLACE", &source])?;
+                self.request(0, &[b"FUNCTION", b"LOAD", b"REPLACE", &source])?;
             }
             EARLY_LIBRARY => self.refuse(
                 "it has functions of a release candidate of Redis 7.0, which Redis itself no \
@@ -212,21 +226,36 @@ impl Snapshot<'_, '_, '_> {
                 summary.stream_database = number.unwrap_or(0);
             }
             // Up to Redis 6.2, commands that follow may name a script by its hash.
-            b"lua" => self.request(&[b"SCRIPT", b"LOAD", &value])?,
-            _ => {}
+            b"lua" => self.request(0, &[b"SCRIPT", b"LOAD", &value])?,
+            b"keydb-subexpire-key" => self.member = value,
+            b"keydb-subexpire-when" => self.expire_member(&value)?,
+            _ if DESCRIPTIVE.split(' ').any(|known| known.as_bytes() == name) => {}
+            _ => _ = summary.unknown_fact.get_or_insert_with(|| shown(&name)),
         }
         Ok(())
     }
 
-    fn request(&mut self, words: &[&[u8]]) -> anyhow::Result<()> {
+    fn expire_member(&mut self, until: &[u8]) -> anyhow::Result<()> {
+        let Some(((key, database), form)) = self.key.clone().zip(self.kept) else { return Ok(()) };
+        let member = std::mem::take(&mut self.member);
+        if HASHES.contains(&form) {
+            let words: [&[u8]; 6] = [b"HPEXPIREAT", &key, until, b"FIELDS", b"1", &member];
+            return self.request(database as u8, &words);
+        }
+        self.reading.lose(Loss::MemberTtls, || {
+            format!("KeyDB's EXPIREMEMBER of {} in {}", shown(&member), shown_key(&key, database))
+        })
+    }
+
+    fn request(&mut self, database: u8, words: &[&[u8]]) -> anyhow::Result<()> {
         let request = arguments::encode(words.iter().copied());
-        self.reading.put(0, Item::Request(Arguments::again(&request)))
+        self.reading.put(database, Item::Request(Arguments::again(&request)))
     }
 
     fn key(&mut self, form: u8) -> Result<(), Stop> {
         let (database, until) = (self.database, self.until.take());
         let key = self.decoder.string()?;
-        self.is_within_key = true;
+        (self.is_within_key, self.kept) = (true, None);
         let (key, _) = self.key.insert((key, database));
         let value = match Loaded::read(&mut self.decoder, form, key, until) {
             Ok(value) => Ok(value),
@@ -254,6 +283,7 @@ impl Snapshot<'_, '_, '_> {
                 }
                 self.reading.put(database as u8, Item::Key(value))?;
                 self.reading.summary.keys += 1;
+                self.kept = Some(form);
             }
         }
         Ok(())

@@ -103,13 +103,18 @@ impl Master<'_> {
     }
 
     /// Adds the stream to the spool until something fails.
-    pub fn stream(&mut self, spool: &Spool) -> Result<std::convert::Infallible, Failure> {
+    pub fn stream(
+        &mut self,
+        spool: &Spool,
+        report: &Report,
+    ) -> Result<std::convert::Infallible, Failure> {
         spool.is_before_7.store(self.is_before_7, Ordering::Relaxed);
         let lost = |error| self.server.lost(&error);
         self.client.set_timeout(TICK).map_err(lost)?;
         let (mut chunk, mut heard, mut told) = (vec![0; CHUNK], Instant::now(), None);
         loop {
             let committed = spool.reach().committed.unwrap_or(0);
+            let committed = committed.saturating_sub(report.must_yield().into());
             let is_told =
                 |(offset, at): (u64, Instant)| offset == committed && at.elapsed() < ACKNOWLEDGE;
             if !told.is_some_and(is_told) {

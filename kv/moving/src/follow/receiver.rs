@@ -60,7 +60,7 @@ impl Receiver {
             (Answer::Stream(id), Some(spool)) => {
                 id.into_iter().for_each(|id| spool.rename(id));
                 self.report.say(format!("{server} resumes at offset {}", spool.reach().received));
-                master.stream(spool)
+                master.stream(spool, &self.report)
             }
             (Answer::Stream(_), None) => unreachable!("`ask` takes that only with a position"),
             (Answer::Copy { id, offset }, _) => {
@@ -76,7 +76,7 @@ impl Receiver {
                 let reach = Reach { id, received: offset, committed: None };
                 let spool = Arc::new(Spool::new(&self.folder, reach)?);
                 self.deliver(Ok(Copy { file, offset, spool: Arc::clone(&spool) }));
-                master.stream(self.spool.insert(spool))
+                master.stream(self.spool.insert(spool), &self.report)
             }
         }
     }

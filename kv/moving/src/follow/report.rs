@@ -12,6 +12,7 @@ use console::logging;
 use console::progress::Progress;
 use console::units::rounded_size;
 
+use super::failover;
 use super::lag::{Lag, span};
 use super::spool::Spool;
 use crate::server::Server;
@@ -38,6 +39,7 @@ struct State {
     dropped: u64,
     /// The master's id and offset, as it has told them.
     master: Option<(String, u64)>,
+    must_yield: bool,
     /// Since when the master does not send, and why.
     trouble: Option<(Instant, String)>,
 }
@@ -116,11 +118,20 @@ impl Report {
         (state.writes, state.dropped) = (writes, dropped);
     }
 
+    /// Returns what [`failover::must_yield`] has last found.
+    pub fn must_yield(&self) -> bool {
+        self.state().must_yield
+    }
+
     /// What has not arrived counts for the lag, too.
     fn watch(&self, server: &Server) -> Result<(), Failure> {
         let mut client = server.connect()?;
         loop {
-            let info = server.info(&mut client, "replication")?;
+            let info = server.info(&mut client, "default")?;
+            self.state().must_yield = failover::must_yield(&info);
+            if let Some(warning) = failover::abort_if_chosen(server, &mut client, &info)? {
+                self.say(warning);
+            }
             let id = info.text("master_replid").map(str::to_owned);
             self.state().master = id.zip(info.number("master_repl_offset"));
             thread::sleep(ASK);

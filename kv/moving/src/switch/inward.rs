@@ -37,6 +37,15 @@ pub fn follows(status: &Status, replication: &Info) -> bool {
     status.position.split(' ').next() == replication.text("master_replid")
 }
 
+/// Returns whether the cluster has switched from this server.
+pub fn is_done(server: &Server, ours: &Ours) -> anyhow::Result<bool> {
+    let status = Link::new(ours.cluster()?).status()?;
+    let replication = server.info(&mut server.connect()?, "replication")?;
+    // An hour after its last replica has left, a master draws a new id.
+    let is_source = status.source == server.address() || follows(&status, &replication);
+    Ok(status.phase == Phase::Ended && is_source)
+}
+
 fn check(status: &Status, server: &Server, replication: &Info) -> anyhow::Result<()> {
     let source = text::plain(&status.source);
     match status.phase {
@@ -128,8 +137,8 @@ const BEFORE: usize = 1;
 const FENCED: usize = 2;
 
 impl Way for Inward {
-    fn clients(&self) -> anyhow::Result<[Client; 2]> {
-        Ok([self.server.connect()?, self.ours.connect()?])
+    fn replica(&self) -> anyhow::Result<Client> {
+        self.ours.connect()
     }
 
     fn sides(&self) -> anyhow::Result<Sides> {

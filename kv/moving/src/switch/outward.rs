@@ -19,7 +19,8 @@ use console::{text, units};
 use super::inward::{LOOK, STOPPED};
 use super::user::User;
 use super::worker::Sides;
-use super::{NotOpened, Options, Way};
+use super::{NotOpened, Options, Way, readiness};
+use crate::access::Guard;
 use crate::link::{Link, Phase};
 use crate::server::{Info, Server};
 use crate::survey::{self, FENCE, Ours, count_keys};
@@ -69,6 +70,7 @@ impl Outward {
     pub fn begin(
         server: &Server,
         ours: &Ours,
+        guard: &Guard,
         options: &Options,
         user: &User,
     ) -> anyhow::Result<Outward> {
@@ -85,6 +87,10 @@ impl Outward {
                  raft backup --format rdb"
             );
         };
+        if fence == FENCE.1 {
+            // Changes nothing, and shows that the old fence can be lifted.
+            talk::ask(&mut old, request!["CONFIG", "SET", FENCE.0, fence])?;
+        }
         let is_its_master = |address: &String| {
             let node =
                 survey::connect(address).and_then(|mut node| talk::info(&mut node, "replication"));
@@ -96,7 +102,12 @@ impl Outward {
                 "the cluster is fenced, so another server may have newer data, which {server} would \
                  drop. If none has, send the cluster RAFT.LINK END first"
             ),
-            None => attach(server, &mut ours.connect()?, options, user).context("not switched")?,
+            None => {
+                let mut node = ours.connect()?;
+                readiness::check(server, &mut node, guard)
+                    .and_then(|()| attach(server, &mut node, &replication, options, user))
+                    .context("not switched")?
+            }
         };
         say(&format!("{server} is a replica of {node}; REPLICAOF NO ONE would end that."));
         let (was_fenced, has_old_fence) = (phase == Phase::Fenced, fence == FENCE.1);
@@ -108,6 +119,7 @@ impl Outward {
 fn attach(
     server: &Server,
     node: &mut Client,
+    replication: &Info,
     options: &Options,
     user: &User,
 ) -> anyhow::Result<String> {
@@ -125,7 +137,12 @@ fn attach(
         bail!(usage(format!("{server} cannot reach the node at {address}; give --node-address")));
     }
     let keys = count_keys(&mut server.connect()?)?;
+    // An earlier attempt has left it a replica, which has accepted no write since.
+    let is_saved = replication.text("master_host") == Some(host)
+        && replication.number("master_port") == Some(port.into())
+        && options.save.as_ref().is_some_and(|path| path.is_file());
     let kept = match &options.save {
+        Some(path) if is_saved => format!(" {} is kept from the last attempt.", path.display()),
         Some(path) => format!(" They are first saved in {}.", path.display()),
         None if keys == 0 => String::new(),
         None => bail!(usage(format!(
@@ -137,7 +154,7 @@ fn attach(
         count_keys(node)?
     ));
     user.confirm("Make it a replica?")?;
-    if let Some(path) = &options.save {
+    if let Some(path) = options.save.as_ref().filter(|_| !is_saved) {
         save(server, path, user)?;
     }
     let mut old = server.connect()?;
@@ -253,12 +270,13 @@ fn catch_up([node, old]: &mut [&mut Client; 2]) -> anyhow::Result<()> {
 }
 
 impl Way for Outward {
-    fn clients(&self) -> anyhow::Result<[Client; 2]> {
-        Ok([survey::connect(&self.node)?, self.server.connect()?])
+    fn replica(&self) -> anyhow::Result<Client> {
+        Ok(self.server.connect()?)
     }
 
     fn sides(&self) -> anyhow::Result<Sides> {
-        Ok(Sides { clients: self.clients()?, catch_up: Box::new(catch_up) })
+        let clients = [survey::connect(&self.node)?, self.replica()?];
+        Ok(Sides { clients, catch_up: Box::new(catch_up) })
     }
 
     fn announce(&self) -> String {

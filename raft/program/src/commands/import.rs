@@ -6,8 +6,10 @@ use client::{Reply, login};
 use console::exit::{self, Failure};
 use console::progress::Progress;
 use console::{print, text};
+use messages::Level;
 use moving::files::{self, Drops, Files, Put, Summary, Users};
 use moving::link::{Error, Link, Status};
+use moving::rehearsal::Rehearsal;
 use store::arguments::Arguments;
 
 use super::backup::content::unchanged;
@@ -43,6 +45,7 @@ pub fn import(options: options::Import) -> anyhow::Result<()> {
         let text = format!("the data are there, but perhaps not the users of {}", users.name);
         Failure::new(exit::FAILED, format!("{text}: {cause}"))
     })?;
+    users.notes.iter().try_for_each(print::line)?;
     Ok(print::line(format_args!("users of {}: {}", users.name, users.requests.len()))?)
 }
 
@@ -67,7 +70,8 @@ fn open(options: &options::Import) -> anyhow::Result<(Files, Option<Users>)> {
     let users = files.users(options.users.as_deref(), &options.drops)?;
     let is_lasting = options.file.is_file() || options.file.is_dir();
     if !files.is_of_redis() || (options.replace && is_lasting && !files::is_piped(&options.file)) {
-        read(files, "checking", &options.drops, &mut |_, _| Ok(()))?;
+        let mut rehearsal = Rehearsal::at(Level::NEWEST);
+        read(files, "checking", &options.drops, &mut |_, words| rehearsal.code(words))?;
         files = Files::open(&options.file)?;
     }
     Ok((files, users))

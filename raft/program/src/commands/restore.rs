@@ -83,10 +83,11 @@ fn of_redis(files: Files, options: &options::Restore) -> anyhow::Result<(Content
     if expired > 0 {
         described += &format!("; {expired} more had expired");
     }
-    described += &match users {
+    described += &match &users {
         Some(users) => format!("\n{} of {}", counted(users.requests.len(), "user"), users.name),
         None => "\nno users: Redis keeps them and its password elsewhere; see --users".to_owned(),
     };
+    described.extend(users.iter().flat_map(|users| &users.notes).map(|note| format!("\n{note}")));
     let (time, level, membership) = (LogTime(now), Level::NEWEST, Default::default());
     let meta = SnapshotMeta { position, time, membership, level, wall: now, fences: Vec::new() };
     let content = Content::new(ClusterId(0), meta, (store, Sessions::default()));

@@ -1,0 +1,25 @@
+//! The dry run of a full copy, for the plan. Must never touch our cluster.
+
+use std::io::BufReader;
+
+use console::exit::Failure;
+use messages::Level;
+
+use super::master::Master;
+use super::report::Report;
+use super::spool::Folder;
+use super::{BUFFER, Order};
+use crate::files::{self, Summary};
+use crate::rehearsal::Rehearsal;
+
+/// Fails unless a copy can be kept where the order says.
+pub fn spool(order: Order) -> Result<(), Failure> {
+    Folder::new(order.spool).map(drop)
+}
+
+/// Receives a full copy, and checks it for a cluster at this level.
+pub fn copy(Order { server, spool, drops, .. }: Order, level: Level) -> anyhow::Result<Summary> {
+    let file = Master::ask(server, None)?.0.copy(&Folder::new(spool)?, &Report::default())?;
+    let (mut input, mut rehearsal) = (BufReader::with_capacity(BUFFER, file), Rehearsal::at(level));
+    files::rdb(&mut input, "its copy", drops, &mut |_, words| rehearsal.code(words))
+}
