@@ -33,8 +33,8 @@ fn moves_with_users_and_functions(name: &str, rules: &str, lua: Option<&str>) {
     run(&mut redis.client(), &[&app, &library.unwrap_or_default()]);
     run(&mut redis.client(), &["acl setuser keys on >pw +@keyspace"]);
     let observe = |mut client| {
-        let lines = "get a; auth app pw; get a; get b; keys *; publish news 1; auth keys pw; \
-                     select 1; auth default s3cret; select 0; fcall one 0";
+        let lines = "get a; auth app pw; get a; get b; keys *; publish news 1; \
+                     auth default s3cret; fcall one 0; auth keys pw; select 1";
         Vec::from_iter(lines.split("; ").map(|line| {
             match ask(&mut client, &Vec::from_iter(line.split(' '))) {
                 Reply::Error(error) => Reply::Error(error.split(' ').take(1).collect()),

@@ -7,7 +7,7 @@ use machine::{Applied, StateMachine};
 use messages::{Level, LogIndex, LogTime};
 use store::Store;
 use store::arguments::{self, Arguments};
-use store::users::Users;
+use store::users::{DEFAULT_NAME, Users};
 
 use crate::quoting::shown;
 use crate::talk::{self, Request, bytes, field, items, request};
@@ -65,7 +65,11 @@ impl Rehearsal {
         let request = arguments::encode(request.iter().map(Vec::as_slice));
         let request = redis_server::users_for_the_log(&request).map_err(|reply| error(&reply))?;
         let (at, mut reply) = (self.next_entry(), Vec::new());
-        self.store.apply(at, &request, &mut reply);
+        let mut words = Vec::from_iter(Arguments::again(&request));
+        if words[2] == DEFAULT_NAME {
+            words[2] = b"(default)"; // the real one would lock later requests out
+        }
+        self.store.apply(at, &arguments::encode(words), &mut reply);
         if reply.starts_with(b"-") { Err(error(&reply)) } else { Ok(request) }
     }
 

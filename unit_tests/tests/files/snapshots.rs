@@ -130,6 +130,7 @@ fn what_other_servers_keep_in_auxiliary_fields_is_kept_or_told() {
     assert_eq!(ask(&store, "hpexpiretime h fields 2 m n"), "*2 :3000000000000 :-1");
     let set = rdb(&[b"\x02\x01s\x01\x01m", expiry]);
     refused(requests(&set, ""), &["\"m\" in key \"s\"", "--drop member-ttls"]);
-    assert!(requests(&set, "member-ttls").unwrap().starts_with("0 SADD s m; dropped"));
+    let all = requests(&set, "member-ttls").unwrap();
+    assert!(all.contains("SADD s m; dropped (member-ttls)"), "{all}");
     assert!(requests(&rdb(&[b"\xfa\x05index\x01i"]), "").unwrap().contains("such as \"index\""));
 }
