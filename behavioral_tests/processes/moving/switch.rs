@@ -329,7 +329,7 @@ fn where_config_is_forbidden_the_user_fences() {
     let it = Move::begin(Redis::start(&["--rename-command", "CONFIG", ""]), 1);
     it.ends_with(&["--yes"], 1, &["forbids CONFIG", "--fence-by-hand"]);
     let writes = writer(it.redis.client());
-    let flags = ["--yes", LONG, "--fence-by-hand"];
+    let flags = ["--yes", LONG, "--fence-by-hand", "--allow-less-protection"];
     it.ends_with(&flags, 1, &["still accepts writes", "The cluster is not opened"]);
     it.is_as_before();
     run(&mut it.redis.client(), &["acl setuser default -eval"]);

@@ -45,8 +45,8 @@ pub fn import(options: options::Import) -> anyhow::Result<()> {
         let text = format!("the data are there, but perhaps not the users of {}", users.name);
         Failure::new(exit::FAILED, format!("{text}: {cause}"))
     })?;
-    users.notes.iter().try_for_each(print::line)?;
-    Ok(print::line(format_args!("users of {}: {}", users.name, users.requests.len()))?)
+    print::line(format_args!("users of {}: {}", users.name, users.requests.len()))?;
+    Ok(users.notes.iter().try_for_each(print::line)?)
 }
 
 fn failure(error: anyhow::Error) -> Failure {
