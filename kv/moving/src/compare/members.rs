@@ -7,6 +7,7 @@
 use std::slice::ChunksExact;
 
 use client::Reply;
+use store::link::LATEST_FIELD_DEADLINE;
 
 use super::check::{Replies, Rules, Step, Verdict};
 use crate::quoting::shown;
@@ -99,7 +100,9 @@ impl Members {
             let deadline = |side: usize| {
                 number(items(replies[side].get(usize::from(side == other))?).get(at)?)
             };
-            let deadlines = [0, 1].map(|side| deadline(side).unwrap_or(-1));
+            // A full copy shortens the later ones of Valkey.
+            let deadlines =
+                [0, 1].map(|side| deadline(side).unwrap_or(-1).min(LATEST_FIELD_DEADLINE));
             let is_over = |side: usize| deadlines[side] == ABSENT || rules.is_due(deadlines[side]);
             if is_over(self.lister) && (is_over(other) || found == Some(&Reply::Nil)) {
                 continue;

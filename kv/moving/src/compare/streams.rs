@@ -10,7 +10,7 @@ use crate::quoting::shown;
 use crate::talk::{Request, bytes, field, items, number, request};
 
 /// What `XINFO STREAM` tells alike of equal streams. Redis 6 has only the first.
-const COUNTERS: [&str; 3] = ["last-generated-id", "max-deleted-entry-id", "entries-added"];
+const COUNTERS: [&str; 3] = ["last-generated-id", "entries-added", "max-deleted-entry-id"];
 
 /// What is compared next.
 pub enum Stream {
@@ -91,7 +91,9 @@ impl Stream {
 
 /// Returns the names of the groups.
 fn same_outline(rules: &Rules, replies: Replies) -> Verdict<Vec<Vec<u8>>> {
-    same_fields(rules, replies.map(|replies| &replies[0]), &COUNTERS, "the stream")?;
+    // A full copy lowers a deleted id that is above the last one, as Redis 7.0 allows it to be.
+    let counters = &COUNTERS[..2 + usize::from(rules.kinship == Kinship::Copy)];
+    same_fields(rules, replies.map(|replies| &replies[0]), counters, "the stream")?;
     let [one, other] = replies.map(|replies| &replies[1]);
     let groups = names(one);
     if groups != names(other) {

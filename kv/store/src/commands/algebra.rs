@@ -29,6 +29,8 @@ pub struct Operands<'a> {
     pub weighted: Vec<(&'a Collection, f64)>,
     /// Makes one score of two.
     pub aggregate: fn(f64, f64) -> f64,
+    /// Whether every score counts as 1.
+    pub ignores_scores: bool,
     /// The number of members after which an intersection stops.
     limit: usize,
 }
@@ -54,7 +56,7 @@ impl<'a> Operands<'a> {
     ) -> Result<Operands<'a>> {
         let weighted =
             keys.map(|key| Ok((view.any_of(key, kinds)?, 1.0))).collect::<Result<_>>()?;
-        Ok(Operands { view, weighted, aggregate: sum, limit: usize::MAX })
+        Ok(Operands { view, weighted, aggregate: sum, ignores_scores: false, limit: usize::MAX })
     }
 
     /// Counts the intersection, up to `limit` unless that is 0.
@@ -103,9 +105,10 @@ impl<'a> Operands<'a> {
                 self.unite()?
             }
             Operator::Intersection => {
-                let in_all = |(member, mut score)| {
+                let in_all = |(member, score)| {
+                    let mut score = if self.ignores_scores { first.1 } else { score };
                     for (other, weight) in others {
-                        score = (self.aggregate)(score, other.score(member)? * weight);
+                        score = (self.aggregate)(score, self.weigh(other.score(member)?, *weight));
                     }
                     Some((member, score))
                 };
@@ -126,6 +129,10 @@ impl<'a> Operands<'a> {
         })
     }
 
+    fn weigh(&self, score: f64, weight: f64) -> f64 {
+        if self.ignores_scores { weight } else { score * weight }
+    }
+
     /// Returns the union in the order of cursors. Large operands have that order, so sorting only
     /// merges them, and a collection is built fastest in it.
     fn unite(&self) -> Result<Vec<Scored<'a>>> {
@@ -139,7 +146,10 @@ impl<'a> Operands<'a> {
         let (mut all, mut most) = (Vec::new(), UNSORTED);
         for (collection, weight) in &self.weighted {
             for (_, each) in collection.scan(0) {
-                all.push(((cursor(each.member), each.member), or_zero(each.score() * weight)));
+                all.push((
+                    (cursor(each.member), each.member),
+                    or_zero(self.weigh(each.score(), *weight)),
+                ));
                 if all.len() > most {
                     most = settle(&mut all)?;
                 }

@@ -3,7 +3,7 @@
 use std::ops::Range;
 
 use crate::commands::row::Price::{By, Free, Growth};
-use crate::commands::row::{Bill, Call, NINTH, Row, price_of_strings, row};
+use crate::commands::row::{Bill, Call, NINTH, Row, TENTH, price_of_strings, row};
 use crate::commands::{ranges, strings};
 use crate::keyspace::store::{Lifetime, Store};
 use crate::keyspace::view::View;
@@ -188,6 +188,11 @@ fn bitop(store: &mut Store, call: &mut Call) -> Result {
         b"XOR" => combine(vec![0; longest], &strings, |one, other| one ^ other),
         b"NOT" if strings.len() == 1 => strings[0].iter().map(|byte| !byte).collect(),
         b"NOT" => return Err("ERR BITOP NOT must be called with a single source key.".into()),
+        _ if store.state.level <= TENTH => return Err(SYNTAX_ERROR.into()),
+        b"DIFF" => against_first("DIFF", longest, &strings, |others, first| first & !others)?,
+        b"DIFF1" => against_first("DIFF1", longest, &strings, |others, first| !first & others)?,
+        b"ANDOR" => against_first("ANDOR", longest, &strings, |others, first| first & others)?,
+        b"ONE" => store.check_room(2 * longest).map(|()| in_only_one(longest, &strings))?,
         _ => return Err(SYNTAX_ERROR.into()),
     };
     call.arguments.by_ref().try_for_each(|key| store.string(key).map(drop))?;
@@ -198,6 +203,32 @@ fn bitop(store: &mut Store, call: &mut Call) -> Result {
     }
     reply::count(call.reply, longest);
     Ok(())
+}
+
+/// Combines the union of all other strings with the first.
+fn against_first(
+    name: &str,
+    length: usize,
+    strings: &[&[u8]],
+    operation: impl Fn(u8, u8) -> u8,
+) -> Result<Vec<u8>> {
+    if strings.len() < 2 {
+        return Err(
+            format!("ERR BITOP {name} must be called with at least two source keys.").into()
+        );
+    }
+    let others = combine(vec![0; length], &strings[1..], |one, other| one | other);
+    Ok(combine(others, &strings[..1], operation))
+}
+
+fn in_only_one(length: usize, strings: &[&[u8]]) -> Vec<u8> {
+    let (mut once, mut ever) = (vec![0; length], vec![0_u8; length]);
+    for string in strings {
+        for ((once, ever), byte) in once.iter_mut().zip(&mut ever).zip(*string) {
+            (*once, *ever) = ((*once & !byte) | (byte & !*ever), *ever | byte);
+        }
+    }
+    once
 }
 
 /// Combines `result` with each string, filled with zeros to the same length.

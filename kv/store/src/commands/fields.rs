@@ -14,7 +14,7 @@ use crate::keyspace::view::View;
 use crate::memory::deadline::{Clock, Deadline, Moment};
 use crate::memory::element::Element;
 use crate::memory::element::Kind::Hash;
-use crate::memory::fields::LATEST;
+use crate::memory::fields::{LATEST, LATEST_STORED};
 use crate::protocol::arguments::Arguments;
 use crate::protocol::categories::{FAST, HASH};
 use crate::protocol::error::{Error, Result};
@@ -90,13 +90,15 @@ impl Fate {
 /// The value and the deadline of a field, if it is there.
 type Field<'a> = Option<(&'a [u8], Option<Deadline>)>;
 
-fn moment(form: Form, number: &[u8], now: Clock, name: &str) -> Result<Moment> {
-    match integer(number)? {
-        ..0 => Err("ERR invalid expire time, must be >= 0".into()),
-        number => {
-            let moment = form.moment(number, now).filter(|moment| moment.on_wall(now) <= LATEST);
-            moment.ok_or_else(|| invalid_time(name))
+fn moment(form: Form, number: &[u8], store: &Store, name: &str) -> Result<Moment> {
+    let (number, now) = (integer(number)?, store.state.now);
+    match form.moment(number, now) {
+        _ if number < 0 => Err("ERR invalid expire time, must be >= 0".into()),
+        Some(moment) if moment.on_wall(now) <= LATEST => Ok(moment),
+        Some(Moment { millis, scale }) if store.is_lenient() => {
+            Ok(Moment { millis: millis.min(LATEST_STORED), scale })
         }
+        _ => Err(invalid_time(name)),
     }
 }
 
@@ -105,8 +107,9 @@ fn rounded_up(millis: i64) -> i64 {
 }
 
 /// Parses `FIELDS`, their number and the fields, for a command without options.
-fn only_fields(mut rest: Arguments<'_>) -> Result<Arguments<'_>> {
-    if !rest.shift().eq_ignore_ascii_case(b"FIELDS") {
+fn only_fields<'a>(store: &Store, call: &Call<'a>) -> Result<Arguments<'a>> {
+    let mut rest = call.arguments.clone();
+    if !rest.shift().eq_ignore_ascii_case(b"FIELDS") && !store.is_lenient() {
         return Err("ERR Mandatory argument FIELDS is missing or not at the right position".into());
     }
     if at_least(1, rest.shift(), "ERR Number of fields must be a positive integer")? != rest.len() {
@@ -173,25 +176,24 @@ struct TimeOption {
     command: &'static str,
     /// The name of the option that takes no number.
     plain: &'static str,
-    now: Clock,
     /// `Some(None)` after the plain option.
     given: Option<Option<Fate>>,
 }
 
 impl TimeOption {
     /// Takes an option, and returns whether `name` begins one.
-    fn take(&mut self, name: &[u8], rest: &mut Arguments) -> Result<bool> {
+    fn take(&mut self, store: &Store, name: &[u8], rest: &mut Arguments) -> Result<bool> {
         let (form, plain) = (Form::named(name), self.plain);
         if form.is_none() && name != plain.as_bytes() {
             return Ok(false);
         }
-        if self.given.is_some() {
+        if self.given.is_some() && !store.is_lenient() {
             let names = format!("EX, PX, EXAT, PXAT or {plain}");
             return Err(format!("ERR Only one of {names} arguments can be specified").into());
         }
         let at = |form| {
             let number = rest.next().ok_or("ERR missing expire time")?;
-            moment(form, number, self.now, self.command).map(|it| Fate::at(it, self.now))
+            moment(form, number, store, self.command).map(|it| Fate::at(it, store.state.now))
         };
         self.given = Some(form.map(at).transpose()?);
         Ok(true)
@@ -255,10 +257,10 @@ fn key_of_hash<'a>(view: View, call: &mut Call<'a>) -> Result<&'a [u8]> {
 /// `HEXPIRE` and its relatives.
 fn expire(store: &mut Store, call: &mut Call, form: Form) -> Result {
     let (key, now) = (key_of_hash(store.view(), call)?, store.state.now);
-    let moment = moment(form, call.shift(), now, call.row.name)?;
+    let moment = moment(form, call.shift(), store, call.row.name)?;
     let mut conditions = Conditions::default();
     let fields = OF_HEXPIRE.parse(call, |name, _| Ok(conditions.take(name)))?;
-    if conditions.count() > 1 {
+    if conditions.count() > 1 && !store.is_lenient() {
         return Err("ERR Multiple condition flags specified".into());
     }
     let fate = Fate::at(moment, now);
@@ -275,7 +277,7 @@ fn expire(store: &mut Store, call: &mut Call, form: Form) -> Result {
 }
 
 fn hpersist(store: &mut Store, call: &mut Call) -> Result {
-    let named = (key_of_hash(store.view(), call)?, only_fields(call.arguments.clone())?);
+    let named = (key_of_hash(store.view(), call)?, only_fields(store, call)?);
     change_each(store, named, Fate::Endless, call.reply, |reply, field| {
         let outcome = field.map_or(NO_FIELD, |(_, old)| old.map_or(NO_DEADLINE, |_| CHANGED));
         reply::integer(reply, outcome);
@@ -284,7 +286,7 @@ fn hpersist(store: &mut Store, call: &mut Call) -> Result {
 }
 
 fn hgetdel(store: &mut Store, call: &mut Call) -> Result {
-    let named = (key_of_hash(store.view(), call)?, only_fields(call.arguments.clone())?);
+    let named = (key_of_hash(store.view(), call)?, only_fields(store, call)?);
     change_each(store, named, Fate::Removed, call.reply, |reply, field| {
         reply::optional_bulk(reply, field.map(|(value, _)| value));
         field.is_some()
@@ -293,9 +295,8 @@ fn hgetdel(store: &mut Store, call: &mut Call) -> Result {
 
 fn hgetex(store: &mut Store, call: &mut Call) -> Result {
     let key = key_of_hash(store.view(), call)?;
-    let mut time =
-        TimeOption { command: "hgetex", plain: "PERSIST", now: store.state.now, given: None };
-    let fields = OF_HGETEX.parse(call, |name, rest| time.take(name, rest))?;
+    let mut time = TimeOption { command: "hgetex", plain: "PERSIST", given: None };
+    let fields = OF_HGETEX.parse(call, |name, rest| time.take(store, name, rest))?;
     let fate = time.given.flatten().unwrap_or(Fate::Endless);
     change_each(store, (key, fields), fate, call.reply, |reply, field| {
         reply::optional_bulk(reply, field.map(|(value, _)| value));
@@ -306,14 +307,13 @@ fn hgetex(store: &mut Store, call: &mut Call) -> Result {
 
 fn hsetex(store: &mut Store, call: &mut Call) -> Result {
     let (key, mut must_exist) = (call.shift(), None);
-    let mut time =
-        TimeOption { command: "hsetex", plain: "KEEPTTL", now: store.state.now, given: None };
+    let mut time = TimeOption { command: "hsetex", plain: "KEEPTTL", given: None };
     let mut pairs = OF_HSETEX.parse(call, |name, rest| match name {
         b"FNX" | b"FXX" if must_exist.replace(name == b"FXX").is_some() => {
             Err("ERR Only one of FXX or FNX arguments can be specified".into())
         }
         b"FNX" | b"FXX" => Ok(true),
-        _ => time.take(name, rest),
+        _ => time.take(store, name, rest),
     })?;
     let (hash, names) = (store.view().present(key, Hash)?, pairs.clone().step_by(2));
     let sets =
@@ -345,7 +345,7 @@ fn hsetex(store: &mut Store, call: &mut Call) -> Result {
 
 /// Replies with the number that `show` returns for each field's deadline.
 fn show(view: View, call: &mut Call, show: impl Fn(Moment) -> i64) -> Result {
-    let (hash, fields) = (view.present(call.shift(), Hash)?, only_fields(call.arguments.clone())?);
+    let (hash, fields) = (view.present(call.shift(), Hash)?, only_fields(view.store, call)?);
     reply::array(call.reply, fields.len());
     let number = |(_, it): (_, Option<Deadline>)| it.map_or(NO_DEADLINE, |it| show(it.moment()));
     let numbers = fields.map(|field| hash.field(field).map_or(NO_FIELD, number));

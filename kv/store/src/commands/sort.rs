@@ -107,7 +107,7 @@ impl<'a> Sorting<'a> {
                     Ok(if is_text {
                         (0.0, weight, member)
                     } else {
-                        (number(weight)?, Some(member), member)
+                        (number(view, weight)?, Some(member), member)
                     })
                 };
                 let mut weighed: Vec<_> = all.iter().map(weigh).collect::<Result<_>>()?;
@@ -141,9 +141,10 @@ impl<'a> Sorting<'a> {
     }
 }
 
-fn number(weight: Option<&[u8]>) -> Result<f64> {
+fn number(view: View, weight: Option<&[u8]>) -> Result<f64> {
     let text = weight.unwrap_or_default();
     let number = scores::parse_bound(text).filter(|number| !scores::is_out_of_range(*number, text));
+    let number = number.or_else(|| scores::hexadecimal(view.store.state.level, text));
     Ok(number.ok_or("ERR One or more scores can't be converted into double")?)
 }
 

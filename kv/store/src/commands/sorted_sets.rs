@@ -169,7 +169,7 @@ fn zadd(store: &mut Store, call: &mut Call, increments: bool) -> Result {
     }
     let mut members = Vec::with_capacity(call.arguments.len() / 2);
     while let Some(score) = call.arguments.next() {
-        members.push((call.shift(), scores::parse(score)?));
+        members.push((call.shift(), scores::parse_at(store.state.level, score)?));
     }
     adding.apply(store, key, &members, call.reply)
 }

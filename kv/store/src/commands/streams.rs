@@ -213,7 +213,7 @@ fn xsetid(store: &mut Store, call: &mut Call) -> Result {
         }
     }
     let stream = store.view().stream(key)?.ok_or("ERR no such key")?;
-    if last < stream.last_deleted {
+    if last < stream.last_deleted && !store.is_lenient() {
         return Err(
             "ERR The ID specified in XSETID is smaller than current max_deleted_entry_id".into()
         );

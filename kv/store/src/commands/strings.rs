@@ -109,7 +109,7 @@ impl Condition {
 /// Options of `SET`.
 struct SetOptions<'a> {
     condition: Condition,
-    /// Excludes any condition but `Always`.
+    /// Takes the place of the condition.
     comparison: Option<(Comparison, &'a [u8])>,
     wants_old: bool,
     lasting: RequestedTtl<'a>,
@@ -117,7 +117,7 @@ struct SetOptions<'a> {
 
 impl SetOptions<'_> {
     /// Parses the options; `None` is a syntax error, such as an unknown option.
-    fn read<'a>(mut options: Arguments<'a>, level: Level) -> Option<SetOptions<'a>> {
+    fn read<'a>(mut options: Arguments<'a>, store: &Store) -> Option<SetOptions<'a>> {
         let mut read = SetOptions {
             condition: Condition::Always,
             comparison: None,
@@ -134,7 +134,9 @@ impl SetOptions<'_> {
                 read.wants_old = true;
             } else if is(b"KEEPTTL") {
                 read.lasting = read.lasting.and(RequestedTtl::AsBefore)?;
-            } else if let Some(new) = Comparison::named(option).filter(|_| level >= TENTH) {
+            } else if let Some(new) =
+                Comparison::named(option).filter(|_| store.state.level >= TENTH)
+            {
                 let old = read.comparison.replace((new, options.next()?));
                 old.is_none_or(|(old, _)| old == new).then_some(())?;
             } else {
@@ -142,7 +144,8 @@ impl SetOptions<'_> {
                 read.lasting = read.lasting.and(number)?;
             }
         }
-        (read.comparison.is_none() || read.condition == Condition::Always).then_some(read)
+        (read.comparison.is_none() || read.condition == Condition::Always || store.is_lenient())
+            .then_some(read)
     }
 }
 
@@ -173,8 +176,7 @@ fn use_in(request: Arguments) -> Use {
 
 fn set(store: &mut Store, call: &mut Call) -> Result {
     let (key, value) = (call.shift(), call.shift());
-    let options =
-        SetOptions::read(call.arguments.clone(), store.state.level).ok_or(SYNTAX_ERROR)?;
+    let options = SetOptions::read(call.arguments.clone(), store).ok_or(SYNTAX_ERROR)?;
     check_length(store, value.len())?;
     let lifetime = options.lasting.lifetime(store.state.now, "set")?;
     if options.wants_old {
@@ -275,7 +277,7 @@ fn msetex(store: &mut Store, call: &mut Call) -> Result {
     i32::try_from(count).or(Err(NO_NUMBER))?;
     let mut pairs = call.arguments.first(2 * count);
     call.arguments.nth(2 * count - 1).ok_or("ERR wrong number of key-value pairs")?;
-    let options = SetOptions::read(call.arguments.clone(), store.state.level)
+    let options = SetOptions::read(call.arguments.clone(), store)
         .filter(|options| !options.wants_old && options.comparison.is_none())
         .ok_or(SYNTAX_ERROR)?;
     check_values(store, pairs.clone())?;

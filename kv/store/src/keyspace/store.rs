@@ -63,6 +63,11 @@ impl Store {
         self.state.now.is_resting
     }
 
+    /// Returns whether the present command may have arguments that only some servers accept.
+    pub(crate) fn is_lenient(&self) -> bool {
+        self.is_fed() && self.state.level >= Level::ELEVENTH
+    }
+
     /// Number of keys in all databases, including expired ones that no entry has removed yet.
     pub fn len(&self) -> usize {
         self.state.databases.iter().map(|database| database.pairs.len()).sum()

@@ -13,6 +13,8 @@ use crate::memory::sorted::{Sorted, numbers};
 
 /// The latest deadline that Redis takes for a field, in milliseconds since the UNIX epoch.
 pub const LATEST: i64 = (1 << 46) - 1;
+/// The latest one that is kept of Valkey's. No place in their order is behind the largest number.
+pub const LATEST_STORED: i64 = i64::MAX - 1;
 
 /// Begins a key that goes on with a field. Its value is the deadline.
 const BY_FIELD: u8 = 0;

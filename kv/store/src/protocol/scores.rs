@@ -2,6 +2,8 @@
 
 use std::cmp::Ordering;
 
+use messages::Level;
+
 use crate::protocol::error::Result;
 use crate::protocol::reply;
 
@@ -20,6 +22,26 @@ pub fn parse_bound(text: &[u8]) -> Option<f64> {
 pub fn parse(text: &[u8]) -> Result<f64> {
     let number = parse_bound(text).filter(|_| text.first().is_some_and(u8::is_ascii_graphic));
     Ok(number.filter(|number| !is_out_of_range(*number, text)).ok_or(NOT_A_FLOAT)?)
+}
+
+/// Like [`parse`], and also takes a [`hexadecimal`] number.
+pub fn parse_at(level: Level, text: &[u8]) -> Result<f64> {
+    parse(text).or_else(|error| hexadecimal(level, text).ok_or(error))
+}
+
+/// Parses a number such as `0x10` or `-0x1.8p3`, of up to 32 digits, from level 11 on.
+#[cold]
+pub fn hexadecimal(level: Level, text: &[u8]) -> Option<f64> {
+    let text = str::from_utf8(text).ok().filter(|it| it.len() < 64 && level >= Level::ELEVENTH)?;
+    let unsigned = text.strip_prefix(['+', '-']).unwrap_or(text);
+    let rest = unsigned.strip_prefix('0')?.strip_prefix(['x', 'X'])?;
+    let (digits, exponent) = rest.split_once(['p', 'P']).unwrap_or((rest, "0"));
+    let (whole, fraction) = digits.split_once('.').unwrap_or((digits, ""));
+    let mantissa = u128::from_str_radix(&[whole, fraction].concat(), 16).ok()?;
+    let exponent = i32::from(exponent.parse::<i16>().ok()?) - 4 * fraction.len() as i32;
+    let number = libm::scalbn(mantissa as f64, exponent);
+    let is_valid = !digits.contains('+') && number.is_finite() && (number > 0.0 || mantissa == 0);
+    is_valid.then_some(if text.starts_with('-') { -number } else { number })
 }
 
 /// Returns whether a number is zero or infinite only because a double cannot hold what the text

@@ -3,7 +3,7 @@
 use crate::commands::geo::sphere::{Area, Point};
 use crate::commands::geo::{metres_in, point_of, put_distance, put_point, take_point};
 use crate::commands::row::Price::PerArgument;
-use crate::commands::row::{Call, NINTH, Row, row};
+use crate::commands::row::{Call, NINTH, Row, TENTH, row};
 use crate::commands::{elements, sorted_sets};
 use crate::keyspace::store::Store;
 use crate::keyspace::view::View;
@@ -38,6 +38,9 @@ pub const ROWS: &[Row] = &[
         .tells("georadiusstore").grows(|store, call| list_or_store(store, call, Syntax::Member)),
 ];
 
+/// Number of edges of a polygon whose test against a point is one unit of work.
+const EDGES_A_UNIT: usize = 16;
+
 /// How a command gives the centre and the area.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Syntax {
@@ -50,12 +53,11 @@ enum Syntax {
 
 #[derive(Default)]
 struct Search<'a> {
-    /// The centre, if it was given as a point.
+    /// The centre, if it was given as a point, or by a polygon.
     point: Option<Point>,
     /// The centre, if it was given as a member.
     member: Option<Point>,
-    circle: Option<Area>,
-    rectangle: Option<Area>,
+    area: Option<Area>,
     /// Metres in the unit of distances.
     unit: f64,
     order: Option<End>,
@@ -105,16 +107,22 @@ impl<'a> Search<'a> {
                         (arguments.next(), option != b"STORE");
                 }
                 (b"STOREDIST", _, true) if writes => search.stores_distance = true,
+                (b"BYPOLYGON", 3.., true) if view.store.state.level > TENTH => {
+                    search.take_polygon(arguments)?
+                }
+                _ if search.vertices() > 0 => return Err(SYNTAX_ERROR.into()),
                 (b"FROMMEMBER", 1.., true) if search.point.is_none() => {
                     search.take_member(arguments, set)?
                 }
                 (b"FROMLONLAT", 2.., true) if search.member.is_none() => {
                     search.point = Some(take_point(arguments)?)
                 }
-                (b"BYRADIUS", 2.., true) if search.rectangle.is_none() => {
+                (b"BYRADIUS", 2.., true) if !matches!(search.area, Some(Area::Box { .. })) => {
                     search.take_circle(arguments)?
                 }
-                (b"BYBOX", 3.., true) if search.circle.is_none() => search.take_box(arguments)?,
+                (b"BYBOX", 3.., true) if !matches!(search.area, Some(Area::Circle { .. })) => {
+                    search.take_box(arguments)?
+                }
                 _ => return Err(SYNTAX_ERROR.into()),
             }
         }
@@ -132,7 +140,7 @@ impl<'a> Search<'a> {
             return Err("ERR radius cannot be negative".into());
         }
         self.unit = metres_in(arguments.shift())?;
-        self.circle = Some(Area::Circle { radius: radius * self.unit });
+        self.area = Some(Area::Circle { radius: radius * self.unit });
         Ok(())
     }
 
@@ -143,8 +151,26 @@ impl<'a> Search<'a> {
             return Err("ERR height or width cannot be negative".into());
         }
         self.unit = metres_in(arguments.shift())?;
-        self.rectangle = Some(Area::Box { width: width * self.unit, height: height * self.unit });
+        self.area = Some(Area::Box { width: width * self.unit, height: height * self.unit });
         Ok(())
+    }
+
+    fn take_polygon(&mut self, arguments: &mut Arguments) -> Result {
+        if self.vertices() == 0 && (self.point.or(self.member).is_some() || self.area.is_some()) {
+            return Err(SYNTAX_ERROR.into());
+        }
+        let count = integer(arguments.shift()).or(Err("ERR invalid number of vertices"))?;
+        if !(3..=arguments.len() as i64 / 2).contains(&count) {
+            return Err("ERR GEOSEARCH BYPOLYGON must have at least 3 vertices".into());
+        }
+        let vertices: Vec<_> = (0..count).map(|_| take_point(arguments)).collect::<Result<_>>()?;
+        (self.point, self.unit) = (Some(Point::centre(&vertices)), 1.0);
+        self.area = Some(Area::Polygon(vertices));
+        Ok(())
+    }
+
+    fn vertices(&self) -> usize {
+        if let Some(Area::Polygon(vertices)) = &self.area { vertices.len() } else { 0 }
     }
 
     fn check(&self, has_options: bool) -> Result {
@@ -154,7 +180,7 @@ impl<'a> Search<'a> {
             format!("{storing} is not compatible with WITHDIST, WITHHASH and WITHCOORD options")
         } else if has_options && self.point.or(self.member).is_none() {
             format!("exactly one of FROMMEMBER or FROMLONLAT can be specified for {name}")
-        } else if has_options && self.circle.or(self.rectangle).is_none() {
+        } else if has_options && self.area.is_none() {
             format!("exactly one of BYRADIUS and BYBOX can be specified for {name}")
         } else if self.takes_any && self.count.is_none() {
             "the ANY argument requires COUNT argument".into()
@@ -170,14 +196,16 @@ impl<'a> Search<'a> {
 
     /// Returns the places, each with its distance in metres.
     fn run<'v>(&self, view: View, set: &'v Collection) -> Result<Vec<(Element<'v>, f64)>> {
-        let Some((centre, area)) = self.point.or(self.member).zip(self.circle.or(self.rectangle))
-        else {
+        let Some((centre, area)) = self.point.or(self.member).zip(self.area.as_ref()) else {
             return Ok(Vec::new());
         };
         let place = |score: u64| set.count_below(score as f64, false);
-        let near = area
-            .cover(centre)
-            .flat_map(|scores| set.elements(place(scores.start)..place(scores.end), End::Front));
+        let places = || area.cover(centre).map(|scores| place(scores.start)..place(scores.end));
+        if self.vertices() > 0 {
+            let count: usize = places().map(|places| places.len()).sum();
+            view.afford(count.saturating_mul(self.vertices()) / EDGES_A_UNIT)?;
+        }
+        let near = places().flat_map(|places| set.elements(places, End::Front));
         let within = near.filter_map(|element| {
             view.spend(1 + element.size() / work::BYTES);
             let point = Point::of_score(element.score());

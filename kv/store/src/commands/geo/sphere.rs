@@ -68,6 +68,25 @@ impl Point {
         })
     }
 
+    /// Returns the point on the surface above the mean of some points.
+    pub fn centre(points: &[Point]) -> Point {
+        let sums = points.iter().fold([0.0; 3], |[x, y, z], point| {
+            let (east, north) = (point.longitude.to_radians(), point.latitude.to_radians());
+            let ring = libm::cos(north);
+            [x + ring * libm::cos(east), y + ring * libm::sin(east), z + libm::sin(north)]
+        });
+        let [x, y, z] = sums.map(|sum| sum / points.len() as f64);
+        let (east, north) = (libm::atan2(y, x), libm::atan2(z, (x * x + y * y).sqrt()));
+        Point { longitude: east.to_degrees(), latitude: north.to_degrees() }
+    }
+
+    /// Returns whether a ray to the east crosses the edge between two points.
+    fn is_west_of(self, from: Point, to: Point) -> bool {
+        let (width, height) = (to.longitude - from.longitude, to.latitude - from.latitude);
+        (from.latitude > self.latitude) != (to.latitude > self.latitude)
+            && self.longitude < width * (self.latitude - from.latitude) / height + from.longitude
+    }
+
     /// Returns the distance in metres, by the haversine formula.
     pub fn distance(self, other: Point) -> f64 {
         let (from, to) = (self.latitude.to_radians(), other.latitude.to_radians());
@@ -81,16 +100,21 @@ impl Point {
     }
 }
 
-/// An area around a centre, in metres.
-#[derive(Clone, Copy, Debug)]
+/// An area around a centre, in metres, or within edges that are straight in degrees.
+#[derive(Clone, Debug)]
 pub enum Area {
     Circle { radius: f64 },
     Box { width: f64, height: f64 },
+    Polygon(Vec<Point>),
 }
 
 impl Area {
-    pub fn contains(self, centre: Point, point: Point) -> bool {
-        match self {
+    pub fn contains(&self, centre: Point, point: Point) -> bool {
+        match *self {
+            Area::Polygon(ref vertices) => {
+                let edges = vertices.iter().cycle().skip(1).zip(vertices);
+                edges.filter(|(from, to)| point.is_west_of(**from, **to)).count() % 2 == 1
+            }
             Area::Circle { radius } => centre.distance(point) <= radius,
             Area::Box { width, height } => {
                 let corner = Point { latitude: point.latitude, ..centre };
@@ -100,8 +124,15 @@ impl Area {
     }
 
     /// Returns a few rising ranges of scores, which hold all points of the area and some around it.
-    pub fn cover(self, centre: Point) -> impl Iterator<Item = Range<u64>> {
-        let (east, north) = match self {
+    pub fn cover(&self, centre: Point) -> impl Iterator<Item = Range<u64>> {
+        let (east, north) = match *self {
+            Area::Polygon(ref vertices) => {
+                let bounds = |of: fn(&Point) -> f64| {
+                    let all = || vertices.iter().map(of);
+                    [all().fold(f64::MAX, f64::min), all().fold(f64::MIN, f64::max)]
+                };
+                return cover(bounds(|it| it.longitude), bounds(|it| it.latitude));
+            }
             Area::Circle { radius } => (radius, radius),
             Area::Box { width, height } => (width / 2.0, height / 2.0),
         };
@@ -110,21 +141,23 @@ impl Area {
         let narrowest = libm::cos((centre.latitude.abs() + north).min(LATITUDES.0).to_radians());
         let chord = libm::sin((east / RADIUS / 2.0).min(FRAC_PI_2)) / narrowest;
         let east = 2.0 * libm::asin(chord.min(1.0)).to_degrees();
-        let cells = |axis: Axis, middle: f64, reach: f64| {
-            (axis.cell(middle - reach) - 1, axis.cell(middle + reach) + 1)
-        };
-        let (left, right) = cells(LONGITUDES, centre.longitude, east);
-        let (bottom, top) = cells(LATITUDES, centre.latitude, north);
-        let coarse = (right - left).max(top - bottom).ilog2().clamp(1, BITS) - 1;
-        let last = (1 << (BITS - coarse)) - 1;
-        let rows = (bottom >> coarse).max(0)..=(top >> coarse).min(last);
-        let squares = (left >> coarse..=right >> coarse)
-            .flat_map(|column| rows.clone().map(move |row| interleave(column & last, row)));
-        let squares = BTreeSet::from_iter(squares).into_iter();
-        // The highest longitude and latitude themselves lie one cell beyond the grid.
-        let edges = 1 << (2 * BITS)..4 << (2 * BITS);
-        squares
-            .map(move |square| square << (2 * coarse)..(square + 1) << (2 * coarse))
-            .chain([edges])
+        let around = |middle: f64, reach: f64| [middle - reach, middle + reach];
+        cover(around(centre.longitude, east), around(centre.latitude, north))
     }
+}
+
+/// Like [`Area::cover`], for the points between two longitudes and two latitudes.
+fn cover(longitudes: [f64; 2], latitudes: [f64; 2]) -> impl Iterator<Item = Range<u64>> {
+    let cells = |axis: Axis, [from, to]: [f64; 2]| (axis.cell(from) - 1, axis.cell(to) + 1);
+    let ((left, right), (bottom, top)) =
+        (cells(LONGITUDES, longitudes), cells(LATITUDES, latitudes));
+    let coarse = (right - left).max(top - bottom).ilog2().clamp(1, BITS) - 1;
+    let last = (1 << (BITS - coarse)) - 1;
+    let rows = (bottom >> coarse).max(0)..=(top >> coarse).min(last);
+    let squares = (left >> coarse..=right >> coarse)
+        .flat_map(|column| rows.clone().map(move |row| interleave(column & last, row)));
+    let squares = BTreeSet::from_iter(squares).into_iter();
+    // The highest longitude and latitude themselves lie one cell beyond the grid.
+    let edges = 1 << (2 * BITS)..4 << (2 * BITS);
+    squares.map(move |square| square << (2 * coarse)..(square + 1) << (2 * coarse)).chain([edges])
 }

@@ -60,6 +60,10 @@ impl Runner {
             Ok((row, arguments)) => {
                 Call { row, arguments, reply: &mut self.reply, find: self.find }.apply(store);
             }
+            // It changes only the encoding.
+            Err(_)
+                if store.is_lenient()
+                    && request.clone().shift().eq_ignore_ascii_case(b"pfdebug") => {}
             Err(Invalid::Unknown) => return Err("ERR this server has no such command".into()),
             Err(invalid) => invalid.put(request, &mut self.reply),
         }

@@ -4,7 +4,7 @@ use crate::commands::algebra::Operator::{self, Difference, Intersection, Union};
 use crate::commands::algebra::{self, Operands};
 use crate::commands::elements::{self, Shape};
 use crate::commands::row::Price::PerArgument;
-use crate::commands::row::{Call, NINTH, Row, row};
+use crate::commands::row::{Call, NINTH, Row, TENTH, row};
 use crate::keyspace::store::Store;
 use crate::keyspace::view::View;
 use crate::memory::element::{Element, Kind};
@@ -71,13 +71,16 @@ fn parse<'a>(
         match &option.to_ascii_uppercase()[..] {
             b"WEIGHTS" if computes && arguments.len() >= count => {
                 for (_, weight) in &mut operands.weighted {
-                    *weight = scores::parse(arguments.shift())
+                    *weight = scores::parse_at(view.store.state.level, arguments.shift())
                         .or(Err("ERR weight value is not a float"))?;
                 }
             }
             // Not `f64::min` and `max`, which may return either of two zeros.
             b"AGGREGATE" if computes => {
-                operands.aggregate = match &arguments.shift().to_ascii_uppercase()[..] {
+                let name = arguments.shift().to_ascii_uppercase();
+                operands.ignores_scores = name == b"COUNT";
+                operands.aggregate = match &name[..] {
+                    b"COUNT" if view.store.state.level > TENTH => algebra::sum,
                     b"SUM" => algebra::sum,
                     b"MIN" => |old, new| if new < old { new } else { old },
                     b"MAX" => |old, new| if new > old { new } else { old },

@@ -66,8 +66,12 @@ enum Cut<'a> {
 }
 
 impl Cut<'_> {
-    fn parse(by: By, bound: &[u8], is_upper: bool) -> Result<Cut<'_>> {
-        let score = |text| scores::parse_bound(text).ok_or("ERR min or max is not a float");
+    fn parse<'a>(view: View, by: By, bound: &'a [u8], is_upper: bool) -> Result<Cut<'a>> {
+        let score = |text| {
+            scores::parse_bound(text)
+                .or_else(|| scores::hexadecimal(view.store.state.level, text))
+                .ok_or("ERR min or max is not a float")
+        };
         Ok(match (by, bound) {
             (By::Score, [b'(', text @ ..]) => Cut::Score(score(text)?, !is_upper),
             (By::Score, text) => Cut::Score(score(text)?, is_upper),
@@ -113,7 +117,7 @@ fn between<'a>(
         return Ok((set, from.part(0..set.len(), ranks.start, ranks.len())));
     }
     let (lower, upper) = if from == Front { (first, last) } else { (last, first) };
-    let cuts = [Cut::parse(by, lower, false)?, Cut::parse(by, upper, true)?];
+    let cuts = [Cut::parse(view, by, lower, false)?, Cut::parse(view, by, upper, true)?];
     let set = view.collection(key, SortedSet)?;
     let [start, end] = cuts.map(|cut| cut.place(set));
     Ok((set, start.min(end)..end))

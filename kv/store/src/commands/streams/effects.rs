@@ -42,6 +42,7 @@ pub fn entries(store: &mut Store, key: &[u8], words: Arguments, removed: u64) {
 
 pub fn last_id(store: &mut Store, key: &[u8]) {
     state(store, key, |tap, Stream { last, added, last_deleted, .. }| {
+        let last_deleted = last_deleted.min(last);
         let options = counters(tap, format!("ENTRIESADDED {added} MAXDELETEDID {last_deleted}"));
         put(tap, "XSETID", &[key], &format!("{last} {options}"));
     });

@@ -191,9 +191,7 @@ fn xclaim(store: &mut Store, call: &mut Call) -> Result {
         match &name[..] {
             b"FORCE" => forces = true,
             b"JUSTID" => claim.wants_only_ids = true,
-            b"KEEPDELETED" if store.is_fed() && store.state.level > TENTH => {
-                claim.keeps_deleted = true
-            }
+            b"KEEPDELETED" if store.is_lenient() => claim.keeps_deleted = true,
             b"IDLE" if has_value => {
                 claim.time = Some(view.now.millis(Scale::Log).saturating_sub(number()?))
                     .filter(|time| *time >= 0);

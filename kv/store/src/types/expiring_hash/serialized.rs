@@ -5,7 +5,7 @@ use super::{memory, on_wall};
 use crate::memory::collection::Collection;
 use crate::memory::deadline::{Clock, Deadline, Moment};
 use crate::memory::element::{Element, Kind};
-use crate::memory::fields::ExpiringHash;
+use crate::memory::fields::{ExpiringHash, LATEST_STORED};
 use crate::types::decoder::{Decoded, Decoder, Flaw};
 use crate::types::packed::{self, Packing};
 use crate::types::rdb::{EXPIRING_HASH, put_length, put_number, put_string};
@@ -74,8 +74,7 @@ fn add(
 ) -> Decoded<()> {
     decoder.check(hash.fields.put(field).then_some(()), "it has a field twice")?;
     if let Some(millis) = time {
-        // No place in the order of deadlines is behind the largest number.
-        let (millis, scale) = (millis.min(i64::MAX - 1), decoder.now.scale_of_moments());
+        let (millis, scale) = (millis.min(LATEST_STORED), decoder.now.scale_of_moments());
         let deadline = Deadline::at(Moment { millis, scale });
         decoder.check(deadline.map(drop), "the time of a field is invalid")?;
         hash.set_deadline(field.member, deadline);
