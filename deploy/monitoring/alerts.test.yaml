@@ -127,3 +127,20 @@ tests:
         exp_alerts:
           - exp_labels: { severity: "critical" }
             exp_annotations: { summary: "No node is responding." }
+  - interval: 1m
+    input_series:
+      - { series: 'raft_link_silence_seconds{instance="a"}', values: 5x9 65+60x20 }
+      - { series: 'raft_troubles{instance="a",kind="link"}', values: 1x30 }
+      - { series: 'raft_troubles{instance="fenced",kind="link"}', values: 1x30 }
+    alert_rule_test:
+      - { alertname: RaftLinkStalled, eval_time: 9m }
+      - alertname: RaftWarning
+        eval_time: 9m
+        exp_alerts:
+          - exp_labels: { instance: "fenced", kind: "link", severity: "warning" }
+            exp_annotations: { summary: "fenced warns of link. Run raft status." }
+      - alertname: RaftLinkStalled
+        eval_time: 12m
+        exp_alerts:
+          - exp_labels: { instance: "a", severity: "critical" }
+            exp_annotations: { summary: "a receives nothing from the migration's source. Run raft status, and check raft follow." }

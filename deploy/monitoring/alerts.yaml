@@ -44,8 +44,16 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} has seen frequent leader changes. Run raft why-leader, and check the network and the disks."
+      - alert: RaftLinkStalled
+        expr: raft_link_silence_seconds > 60
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.instance }} receives nothing from the migration's source. Run raft status, and check raft follow."
       - alert: RaftWarning
-        expr: raft_troubles{kind!~"other-cluster|diverged|suspect-data|wrong-data"} > 0
+        expr: >-
+          raft_troubles{kind!~"other-cluster|diverged|suspect-data|wrong-data"} > 0
+          unless (raft_troubles{kind="link"} and ignoring(kind) raft_link_silence_seconds)
         for: 5m
         labels: { severity: warning }
         annotations:

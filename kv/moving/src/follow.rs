@@ -51,6 +51,8 @@ use crate::survey::{EXPOSED, FENCE, Ours};
 const FIRST_PATIENCE: Duration = Duration::from_secs(10);
 /// Time between two looks at the link while nothing is fed, which would show that it has ended.
 const LOOK: Duration = Duration::from_millis(500);
+/// Time between two empty items, which tell the nodes that an idle master is still followed.
+const HEARTBEAT: Duration = Duration::from_secs(5);
 /// A master's smaller backlog hardly outlasts a restart of this process, in bytes.
 pub(crate) const SMALL_BACKLOG: u64 = 16 << 20;
 /// Size of the buffer for a copy, in bytes.
@@ -272,7 +274,7 @@ impl Follower<'_> {
     /// Feeds a stream until it ends. The next items gather while the last ones are committed.
     fn feed(&mut self, mut feeder: Feeder, from: Position, spool: &Spool) -> anyhow::Result<()> {
         let (mut stream, mut piece) = (Stream::new(from, self.order.drops), Vec::new());
-        let mut looked = Instant::now();
+        let [mut looked, mut fed] = [Instant::now(); 2];
         loop {
             let is_all = spool.take(&mut piece)?;
             stream.rename(spool.reach().id);
@@ -287,7 +289,14 @@ impl Follower<'_> {
             }
             self.report.count(stream.writes, stream.dropped);
             if !piece.is_empty() {
-                looked = Instant::now();
+                [looked, fed] = [Instant::now(); 2];
+            } else if fed.elapsed() >= HEARTBEAT
+                && let Some(position) = stream.settled(&feeder)
+                && self.report.is_current(position)
+            {
+                feeder.mark(position)?;
+                feeder.flush()?;
+                fed = Instant::now();
             } else if looked.elapsed() >= LOOK {
                 self.check_link()?;
                 looked = Instant::now();

@@ -64,6 +64,11 @@ impl Phase {
         !matches!(self, Phase::None | Phase::Ended)
     }
 
+    /// Returns whether the data come from another server.
+    pub fn has_source(self) -> bool {
+        self.is_fed() || self == Phase::Broken
+    }
+
     /// Returns whether items are taken.
     pub fn is_fed(self) -> bool {
         matches!(self, Phase::Loading | Phase::Following)
@@ -157,6 +162,8 @@ pub(crate) struct Link {
     pub status: Status,
     /// The beginning of the command in which the last item has ended.
     pub begun: Vec<u8>,
+    /// When the last copy or item came, in milliseconds since the UNIX epoch; from level 11 on.
+    pub fed_at: Option<u64>,
 }
 
 impl Link {
@@ -165,10 +172,15 @@ impl Link {
         self.status.phase.is_open()
     }
 
+    /// The words of the status, and then the time of the last feeding, if that is known.
+    pub fn words(&self) -> Vec<Vec<u8>> {
+        self.status.words().into_iter().chain(self.fed_at.map(word)).collect()
+    }
+
     /// The chunk of a snapshot; none if there never was a link.
     pub fn chunk(&self) -> Option<Vec<u8>> {
         (self.status.phase != Phase::None).then(|| {
-            let words = self.status.words();
+            let words = self.words();
             let words = words.iter().map(Vec::as_slice);
             arguments::encode(Vec::from_iter([MARK, &self.begun].into_iter().chain(words)))
         })
@@ -176,7 +188,8 @@ impl Link {
 
     /// Decodes what follows the mark; `None` if it is invalid.
     pub fn read(mut parts: Arguments) -> Option<Link> {
-        Some(Link { begun: parts.next()?.to_vec(), status: Status::take(&mut parts)? })
+        let (begun, status) = (parts.next()?.to_vec(), Status::take(&mut parts)?);
+        Some(Link { status, begun, fed_at: parts.next().and_then(number) })
     }
 }
 

@@ -14,6 +14,7 @@ use console::units::rounded_size;
 
 use super::failover;
 use super::lag::{Lag, span};
+use super::position::Position;
 use super::spool::Spool;
 use crate::server::Server;
 
@@ -40,6 +41,8 @@ struct State {
     /// The master's id and offset, as it has told them.
     master: Option<(String, u64)>,
     must_yield: bool,
+    /// When it has told them, unless it is a replica that has lost its own master.
+    confirmed: Option<Instant>,
     /// Since when the master does not send, and why.
     trouble: Option<(Instant, String)>,
 }
@@ -123,6 +126,13 @@ impl Report {
         self.state().must_yield
     }
 
+    /// Returns whether the master has just said that its stream ends here.
+    pub fn is_current(&self, Position { id, offset, .. }: &Position) -> bool {
+        let state = self.state();
+        state.confirmed.is_some_and(|at| at.elapsed() < 2 * ASK)
+            && state.master.as_ref().is_some_and(|told| (&told.0, told.1) == (id, *offset))
+    }
+
     /// What has not arrived counts for the lag, too.
     fn watch(&self, server: &Server) -> Result<(), Failure> {
         let mut client = server.connect()?;
@@ -133,7 +143,10 @@ impl Report {
                 self.say(warning);
             }
             let id = info.text("master_replid").map(str::to_owned);
-            self.state().master = id.zip(info.number("master_repl_offset"));
+            let mut state = self.state();
+            state.master = id.zip(info.number("master_repl_offset"));
+            state.confirmed = (info.text("master_link_status") != Some("down")).then(Instant::now);
+            drop(state);
             thread::sleep(ASK);
         }
     }

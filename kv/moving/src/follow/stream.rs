@@ -54,6 +54,12 @@ impl Stream<'_> {
         self.position.id = id;
     }
 
+    /// Returns the position, if all that was read up to it is committed.
+    pub fn settled(&self, feeder: &Feeder) -> Option<&Position> {
+        (Position::read(feeder.committed())?.offset == self.position.offset)
+            .then_some(&self.position)
+    }
+
     /// Reads the next bytes, which may begin and end anywhere.
     pub fn read(&mut self, mut bytes: &[u8], feeder: &mut Feeder) -> anyhow::Result<()> {
         while !bytes.is_empty() {

@@ -48,7 +48,7 @@ pub async fn ask(
 pub async fn look(server: &RedisServer, backend: &impl Backend) {
     let reply = ask(upkeep::GAUGE, Some(ANY_AGE), server, backend).await;
     if let Some(gauge) = reply.and_then(|reply| Gauge::decode(&reply)) {
-        server.link.note(&gauge.link, (server.settings.clock)());
+        server.link.note(&gauge, (server.settings.clock)(), (server.settings.wall)());
         server.memory.note(gauge, (server.settings.clock)());
     }
 }

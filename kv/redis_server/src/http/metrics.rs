@@ -37,6 +37,9 @@ fn data(page: &mut Page, server: &RedisServer, fetched: &Fetched) {
     let phase = server.memory.gauge().link.phase;
     page.gauge("raft_link", "1 for the phase of the link to another server.")
         .by("phase", Phase::NAMES.map(|(name, each)| (name, u8::from(each == phase))));
+    if let Some(silence) = server.link.silence() {
+        page.gauge("raft_link_silence_seconds", "Time since the link was last fed.").is(silence);
+    }
 }
 
 fn limits(page: &mut Page, server: &RedisServer, status: &Status) {

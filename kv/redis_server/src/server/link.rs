@@ -4,33 +4,65 @@ use std::cell::Cell;
 
 use log::{info, warn};
 use servers::group::api::Trouble;
-use states::Time;
+use states::{Time, WallTime};
 use store::link::{Phase, Status};
+use store::upkeep::Gauge;
 
-/// The phase of the link at the last look, and since when it is so.
+/// Seconds without an item after which a link counts as stalled. `raft follow` also feeds it while
+/// the source is idle.
+const STALLED: u64 = 20;
+
+/// The link at the last look.
 #[derive(Default)]
-pub struct Seen(Cell<Option<(Phase, Time)>>);
+pub struct Seen {
+    /// Its phase, and since when it is so.
+    phase: Cell<Option<(Phase, Time)>>,
+    silence: Cell<Option<u64>>,
+}
 
 impl Seen {
     /// Logs what has changed.
-    pub fn note(&self, link: &Status, now: Time) {
-        let before = self.0.get().map_or(Phase::None, |(phase, _)| phase);
-        if before == link.phase {
+    pub fn note(&self, Gauge { link, fed_at, .. }: &Gauge, now: Time, wall: WallTime) {
+        let silence = fed_at
+            .filter(|_| link.phase.has_source())
+            .map(|millis| (wall.0 / 1000).saturating_sub(millis) / 1000);
+        let [was_stalled, is_stalled] =
+            [self.silence.replace(silence), silence].map(|seconds| seconds >= Some(STALLED));
+        let before = self.phase.get().map_or(Phase::None, |(phase, _)| phase);
+        if before != link.phase {
+            self.phase.set(Some((link.phase, now)));
+        } else if was_stalled == is_stalled {
             return;
         }
-        self.0.set(Some((link.phase, now)));
-        match describe(link) {
-            Some(text) if link.phase == Phase::Broken => warn!("{text}"),
+        match self.text(link) {
+            Some(text) if is_stalled || link.phase == Phase::Broken => warn!("{text}"),
             Some(text) => info!("{text}"),
             None if before.is_open() => info!("the link has ended: clients can write"),
             None => {}
         }
     }
 
+    /// Seconds since a link with a source was last fed.
+    pub fn silence(&self) -> Option<u64> {
+        self.silence.get()
+    }
+
     pub fn trouble(&self, link: impl FnOnce() -> Status, now: Time) -> Option<Trouble> {
-        let (_, since) = self.0.get().filter(|(phase, _)| phase.is_open())?;
-        let text = describe(&link())?;
+        let (_, since) = self.phase.get().filter(|(phase, _)| phase.is_open())?;
+        let text = self.text(&link())?;
         Some(Trouble { kind: "link", about: None, lasts: (now - since).0, text })
+    }
+
+    fn text(&self, link: &Status) -> Option<String> {
+        let state = describe(link)?;
+        Some(match self.silence() {
+            None => state,
+            Some(..STALLED) => format!("{state}. It was last fed less than {STALLED} s ago"),
+            Some(seconds) => format!(
+                "the link was last fed {seconds} s ago, so the data may be stale (check `raft \
+                 follow` and its source): {state}"
+            ),
+        })
     }
 }
 

@@ -9,6 +9,7 @@ use crate::commands::row::{Call, Find, Row, TENTH, container, help, row};
 use crate::keyspace::store::Store;
 use crate::keyspace::view::View;
 use crate::link::{self, BESIDES_VALUE, Item, Link, MOVED_ON, Phase, Status};
+use crate::memory::deadline::Scale;
 use crate::protocol::arguments::{Arguments, take_argument};
 use crate::protocol::categories::ADMIN;
 use crate::protocol::error::{Error, Result};
@@ -95,11 +96,17 @@ fn next_run(store: &mut Store, call: &mut Call) {
     reply::count(call.reply, store.state.link.status.run as usize);
 }
 
+fn note_feeding(store: &mut Store) {
+    let now = store.state.now.millis(Scale::Wall).max(0) as u64;
+    store.state.link.fed_at = (store.state.level > TENTH).then_some(now);
+}
+
 fn begin_copy(store: &mut Store, call: &mut Call, source: String) {
     flush(store);
     let (phase, run) = (Phase::Loading, store.state.link.status.run);
     let status = Status { phase, source, run, is_partial: true, ..Status::default() };
-    store.state.link = Link { status, begun: Vec::new() };
+    store.state.link = Link { status, ..Link::default() };
+    note_feeding(store);
     next_run(store, call);
 }
 
@@ -121,9 +128,8 @@ fn begin(store: &mut Store, call: &mut Call) -> Result {
 
 /// Takes the number of a run, and refuses unless that is the present one of a link with a source.
 fn check_run(Link { status, .. }: &Link, call: &mut Call) -> Result {
-    let has_source = status.phase.is_fed() || status.phase == Phase::Broken;
     let is_present = number(call.shift()).ok_or(reply::NOT_AN_INTEGER)? == status.run;
-    if has_source && is_present { Ok(()) } else { Err(MOVED_ON.into()) }
+    if status.phase.has_source() && is_present { Ok(()) } else { Err(MOVED_ON.into()) }
 }
 
 fn again(store: &mut Store, call: &mut Call) -> Result {
@@ -194,6 +200,7 @@ fn feed(store: &mut Store, call: &mut Call) -> Result {
     status.phase = if is_whole { Phase::Following } else { Phase::Loading };
     (status.serial, status.is_partial) = (item.next_serial(), !is_whole);
     status.position = position;
+    note_feeding(store);
     reply::ok(call.reply);
     Ok(())
 }

@@ -232,7 +232,7 @@ pub fn read(store: &mut Store, chunk: &[u8]) -> Option<()> {
         }
         (subscriptions::MARK, 1) => store.state.subscriptions.read(parts.shift()),
         (telling::MARK, 1) => telling::read(store, parts.shift()),
-        (link::MARK, 8) => Link::read(parts).map(|link| store.state.link = link),
+        (link::MARK, 8 | 9) => Link::read(parts).map(|link| store.state.link = link),
         (feed::MARK, 2) => store.state.feed.read(parts.shift(), parts.shift()),
         (staged::MARK, 2) => store.state.staged.read(parts.shift(), parts.shift()),
         (TOUCHES, 2) => read_touches(store, parts.shift(), parts.shift()),

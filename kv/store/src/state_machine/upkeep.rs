@@ -99,6 +99,8 @@ pub struct Gauge {
     pub telling: Telling,
     /// Where the link stands.
     pub link: Status,
+    /// When it was last fed, in milliseconds since the UNIX epoch.
+    pub fed_at: Option<u64>,
 }
 
 impl Gauge {
@@ -111,7 +113,13 @@ impl Gauge {
         let mut rest = Arguments::decode(rest)?;
         let mut capacity = Arguments::decode(rest.next()?)?.behind_name(capacity::MARK)?;
         let (capacity, link) = (Capacity::take(&mut capacity)?, Status::take(&mut rest)?);
-        Some(Gauge { used, capacity, telling, link })
+        Some(Gauge {
+            used,
+            capacity,
+            telling,
+            link,
+            fed_at: rest.next().and_then(capacity::number),
+        })
     }
 }
 
@@ -121,7 +129,7 @@ pub(super) fn put_gauge(store: &Store, reply: &mut Vec<u8>) {
         store.state.notified.0.into(),
         store.state.feed.most,
     ]));
-    reply.extend(encode(&store.state.capacity.encode(), store.state.link.status.words()));
+    reply.extend(encode(&store.state.capacity.encode(), store.state.link.words()));
 }
 
 pub(super) fn put_reads(store: &Store, reply: &mut Vec<u8>) {
