@@ -290,6 +290,9 @@ fn raft(node: &Node, status: &Status, text: &mut String) -> std::fmt::Result {
     write!(text, "link_phase:{}\r\n", link.phase)?;
     write!(text, "link_source:{}\r\n", link.source)?;
     write!(text, "link_position:{}\r\n", link.position)?;
+    if let Some(seconds) = node.server.link.silence() {
+        write!(text, "link_silence_seconds:{seconds}\r\n")?;
+    }
     write!(text, "raft_disk_full:{}\r\n", u8::from(full))?;
     let usage = status.usage;
     write!(text, "raft_log_entries:{}\r\n", usage.log_entries)?;
