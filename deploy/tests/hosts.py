@@ -13,7 +13,7 @@ from common import PACKAGES, ROOT, VERSION, Site, attempt, blocks, call, get, ru
 NAMES = "abc"
 CGROUPS = Path("/sys/fs/cgroup")
 SHELL = ("env", "-i", "PATH=/usr/local/bin:/usr/bin:/usr/sbin:/bin", "bash", "-eo", "pipefail", "-c")
-PRELUDE = "cd /root; trap 'journalctl --no-pager --lines 12 --unit raft --unit raft-backup >&2' ERR"
+PRELUDE = "cd /root; trap 'journalctl --no-pager --lines 12 --unit raft\\* >&2' ERR"
 
 
 class Hosts(Site):
@@ -91,6 +91,8 @@ class Hosts(Site):
         until("the others have joined", lambda: "survives 1 more failure" in self.on("c", login + "raft status"))
         self.assertEqual(call(self.names["c"], password, "EXISTS", "greeting", "numbers"), ":1")
 
+        self.check_following(login)
+
         self.on("b", "apt-get purge -y raft; test -f /var/lib/raft/superblock")
         self.assertNotEqual(attempt("nsenter", "-a", "-t", self.inits["b"], "pidof", "raft").returncode, 0)
 
@@ -100,11 +102,26 @@ class Hosts(Site):
         notices = self.on("a", "zcat /usr/share/doc/raft/third-party-notices.gz")
         self.assertRegex(notices, r"==== libmimalloc-sys [^=]*Microsoft Corporation")
         self.assertIn("Lua.org, PUC-Rio", notices)
-        units = "raft.service raft-backup.service raft-backup.timer"
+        units = "raft.service raft-backup.service raft-backup.timer raft-follow.service"
         self.assertEqual(self.on("a", f"systemd-analyze verify --man=no {units} 2>&1"), "")
         self.on("a", "systemd-analyze security --threshold=20 raft.service")
         complete = ". /usr/share/bash-completion/completions/raft; COMP_WORDS=(raft check-config --h); COMP_CWORD=2"
         self.assertEqual(self.on("a", complete + "; _raft raft; echo $COMPREPLY"), "--help\n")
+
+    def check_following(self, login: str) -> None:
+        address, network = self.plug_in()
+        self.name({"old.example": address})
+        options = ("--requirepass", "s3cret", "--save", "", "--repl-diskless-sync-delay", "0")
+        self.start("nsenter", f"--net={network}", "redis-server", *options, cwd=self.folder)
+        old = "REDIS_PASSWORD=s3cret raft switch redis://old.example:6379"
+        (service,) = blocks("link.md")
+        self.on("a", login + "raft cli flushall\n" + service)
+        until("it follows", lambda: "following" in self.on("a", login + "raft cli raft.link status"))
+        self.on("a", "systemctl kill --signal KILL raft-follow")
+        run("redis-cli", "-h", address, "-a", "s3cret", "set", "moved", "yes")
+        until("it resumes", lambda: "yes" in self.on("a", login + "raft cli get moved"))
+        self.on("a", f"{login}{old} --yes --pause 20s")
+        until("it exits", lambda: self.on("a", "systemctl show -P ActiveState raft-follow") == "inactive\n")
 
     def check_monitoring(self):
         (scraping,) = blocks("production.md", "yaml")

@@ -69,6 +69,8 @@ pub struct Order<'a> {
     pub drops: &'a Drops,
     /// The folder in which the copy and the stream wait.
     pub spool: &'a Path,
+    /// Maximum size of the stream there, in bytes.
+    pub spool_limit: u64,
     /// Whether the first copy may replace data that did not come from this master.
     pub replace: bool,
 }
@@ -76,7 +78,7 @@ pub struct Order<'a> {
 /// Follows until the link is ended. Leaves threads behind, so the process must end after this.
 pub fn follow(order: Order) -> anyhow::Result<()> {
     let Order { server, at, replace, .. } = order;
-    let folder = Folder::new(order.spool)?;
+    let folder = Folder::new(order.spool, order.spool_limit)?;
     let mut link = Link::new(Cluster::new(at)?).with_patience(FIRST_PATIENCE);
     let status = link.status().map_err(Failure::from)?;
     if admission::is_over(&status, server.address(), replace) {
@@ -158,6 +160,11 @@ fn explain(error: anyhow::Error) -> anyhow::Result<()> {
             let advice = "make room, or raise maxmemory, and start raft follow again";
             (exit::FAILED, format!("our cluster is full: {text}; {advice}"))
         }
+        link::Error::Refused(text) if text.contains(" in database ") => {
+            let advice = "to begin again with a full copy, run raft cli raft.link end discard, \
+                          and then raft follow --replace";
+            (exit::FAILED, format!("a command exceeds a limit of our cluster: {text}; {advice}"))
+        }
         other => bail!(Failure::from(other)),
     };
     bail!(Failure::new(code, text))
@@ -192,7 +199,7 @@ impl Follower<'_> {
                 }
             }
         }
-        let (sender, copies) = mpsc::channel();
+        let (sender, copies) = mpsc::sync_channel(1);
         let receiver = Receiver {
             server: self.order.server.clone(),
             folder: self.folder.clone(),
@@ -280,8 +287,10 @@ impl Follower<'_> {
             stream.rename(spool.reach().id);
             stream.keeps_deleted =
                 self.level >= Level::ELEVENTH && spool.is_before_7.load(Ordering::Relaxed);
+            let dropped = stream.dropped;
             stream.read(&piece, &mut feeder)?;
-            if is_all {
+            // Dropped commands fill no item, so their positions would pile up.
+            if is_all || stream.dropped > dropped {
                 feeder.flush()?;
             }
             if let Some(committed) = Position::read(feeder.committed()) {

@@ -28,7 +28,9 @@ struct Sample {
 impl Lag {
     /// Notes the master's offset, the committed one, and the number of writes so far.
     pub fn note(&mut self, at: Instant, sent: u64, committed: Option<u64>, writes: u64) {
-        if self.waiting.back().is_none_or(|(_, last)| *last < sent) {
+        // The steps grow with the lag, so that an outage of days takes little memory.
+        let step = self.waiting.front().map_or(Duration::ZERO, |(since, _)| (at - *since) / 1000);
+        if self.waiting.back().is_none_or(|(noted, last)| *last < sent && at - *noted >= step) {
             self.waiting.push_back((at, sent));
         }
         let Some(committed) = committed else { return };

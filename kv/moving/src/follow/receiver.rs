@@ -1,10 +1,10 @@
 //! The thread that takes from the master as fast as that sends, and connects again when it must.
-//! It never waits for our cluster.
+//! It waits for our cluster only when the spool is full, or an earlier copy is still unused.
 
 use std::convert::Infallible;
 use std::fs::File;
 use std::sync::Arc;
-use std::sync::mpsc::Sender;
+use std::sync::mpsc::SyncSender;
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -34,7 +34,7 @@ pub struct Receiver {
     /// Where the stream goes now.
     pub spool: Option<Arc<Spool>>,
     /// Gets each copy, and at last the failure that no other try would mend.
-    pub copies: Sender<Result<Copy, Failure>>,
+    pub copies: SyncSender<Result<Copy, Failure>>,
 }
 
 impl Receiver {

@@ -22,6 +22,8 @@ use crate::server::Server;
 const LOOK: Duration = Duration::from_millis(200);
 /// Time between two lines of a log, and the same when there is nothing to wait for.
 const LOG: [Duration; 2] = [Duration::from_secs(5), Duration::from_secs(60)];
+/// After this time, a log gets the state only at the longer of these intervals.
+const ATTENDED: Duration = Duration::from_secs(600);
 /// Time between two questions for the master's offset.
 const ASK: Duration = Duration::from_secs(1);
 
@@ -152,16 +154,19 @@ impl Report {
     }
 
     fn show(&self) {
-        let is_terminal = io::stderr().is_terminal();
+        let (is_terminal, began) = (io::stderr().is_terminal(), Instant::now());
         let (mut logged, mut was_level) = (Instant::now(), false);
         loop {
             thread::sleep(LOOK);
             let mut state = self.state();
-            let Some((text, is_level)) = state.look() else { continue };
-            let is_due = is_level && !was_level || logged.elapsed() > LOG[usize::from(is_level)];
+            let Some((mut text, is_level)) = state.look() else { continue };
+            if state.stream.upgrade().is_some_and(|spool| spool.is_full()) {
+                text += "; --spool-limit is reached";
+            }
+            let is_news = is_level != was_level || !is_level && logged.elapsed() > LOG[0];
             if is_terminal {
                 state.line.begin(&text);
-            } else if is_due || was_level && !is_level {
+            } else if logged.elapsed() > LOG[1] || is_news && began.elapsed() < ATTENDED {
                 state.say(&text);
                 logged = Instant::now();
             }

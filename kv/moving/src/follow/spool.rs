@@ -17,7 +17,11 @@ const PIECE: u64 = 1 << 20;
 
 /// The folder for the files.
 #[derive(Clone)]
-pub struct Folder(PathBuf);
+pub struct Folder {
+    path: PathBuf,
+    /// Maximum size of a spool, in bytes.
+    limit: u64,
+}
 
 /// The stream behind one full copy or one stored position. One thread adds, and another takes.
 pub struct Spool {
@@ -30,7 +34,7 @@ pub struct Spool {
 
 struct State {
     file: File,
-    /// The part of the file that has not been taken.
+    /// The bytes that have not been taken. The file is a ring, which wraps at the folder's limit.
     start: u64,
     end: u64,
     reach: Reach,
@@ -49,13 +53,13 @@ pub struct Reach {
 
 impl Folder {
     /// Fails if no file can be created there.
-    pub fn new(path: &Path) -> Result<Folder, Failure> {
-        let folder = Folder(path.to_owned());
+    pub fn new(path: &Path, limit: u64) -> Result<Folder, Failure> {
+        let folder = Folder { path: path.to_owned(), limit: limit.max(PIECE) };
         folder.file().map(|_| folder)
     }
 
     pub fn file(&self) -> Result<File, Failure> {
-        tempfile::tempfile_in(&self.0).map_err(|error| self.failure(exit::CANNOT_CREATE, &error))
+        tempfile::tempfile_in(&self.path).map_err(|error| self.failure(exit::CANNOT_CREATE, &error))
     }
 
     /// Returns the failure for an error of one of its files.
@@ -64,7 +68,7 @@ impl Folder {
     }
 
     fn failure(&self, code: u8, error: &io::Error) -> Failure {
-        let (folder, why) = (self.0.display(), io::Error::from(error.kind()));
+        let (folder, why) = (self.path.display(), io::Error::from(error.kind()));
         let advice = "give a directory with room for the old server's data with --spool";
         Failure::new(code, format!("cannot keep the stream in {folder}: {why}; {advice}"))
     }
@@ -97,12 +101,25 @@ impl Spool {
         self.state().reach.committed = Some(offset);
     }
 
-    pub fn add(&self, bytes: &[u8]) -> Result<(), Failure> {
-        let mut state = self.state();
-        state.file.write_all_at(bytes, state.end).map_err(|error| self.folder.broken(&error))?;
-        state.end += bytes.len() as u64;
-        state.reach.received += bytes.len() as u64;
-        self.changed.notify_one();
+    pub fn is_full(&self) -> bool {
+        self.state().len() == self.folder.limit
+    }
+
+    /// Waits while the spool is full.
+    pub fn add(&self, mut bytes: &[u8]) -> Result<(), Failure> {
+        let limit = self.folder.limit;
+        while !bytes.is_empty() {
+            let waited = self.changed.wait_while(self.state(), |state| state.len() == limit);
+            let mut state = waited.expect("a panic ends the process");
+            let at = state.end % limit;
+            let length = (limit - at.max(state.len())).min(bytes.len() as u64);
+            let (part, rest) = bytes.split_at(length as usize);
+            state.file.write_all_at(part, at).map_err(|error| self.folder.broken(&error))?;
+            state.end += length;
+            state.reach.received += length;
+            bytes = rest;
+            self.changed.notify_one();
+        }
         Ok(())
     }
 
@@ -126,14 +143,21 @@ impl Spool {
 
     /// Replaces `bytes` by the next piece, which may be empty. Returns whether that is all for now.
     pub fn take(&self, bytes: &mut Vec<u8>) -> Result<bool, Failure> {
-        self.state().take(bytes).map_err(|error| self.folder.broken(&error))
+        let taken = self.state().take(bytes, self.folder.limit);
+        self.changed.notify_one();
+        taken.map_err(|error| self.folder.broken(&error))
     }
 }
 
 impl State {
-    fn take(&mut self, bytes: &mut Vec<u8>) -> io::Result<bool> {
-        bytes.resize((self.end - self.start).min(PIECE) as usize, 0);
-        self.file.read_exact_at(bytes, self.start)?;
+    fn len(&self) -> u64 {
+        self.end - self.start
+    }
+
+    fn take(&mut self, bytes: &mut Vec<u8>, limit: u64) -> io::Result<bool> {
+        let at = self.start % limit;
+        bytes.resize(self.len().min(PIECE).min(limit - at) as usize, 0);
+        self.file.read_exact_at(bytes, at)?;
         self.start += bytes.len() as u64;
         if self.start == self.end {
             if self.end > PIECE {
@@ -150,22 +174,25 @@ mod tests {
     use super::*;
 
     #[test]
-    fn bytes_come_out_in_order_and_leave_the_disk() {
+    fn bytes_come_out_in_order_within_the_limit_and_leave_the_disk() {
         let folder = tempfile::tempdir().expect("a folder");
         let reach = Reach { id: "a".into(), received: 7, committed: None };
-        let spool = Spool::new(&Folder::new(folder.path()).expect("usable"), reach).expect("made");
-        let sent = Vec::from_iter((0..3 * PIECE + 5).map(|number| (number % 251) as u8));
-        let (mut taken, mut piece) = (Vec::<u8>::new(), Vec::new());
-        for part in sent.chunks(PIECE as usize + 2) {
-            spool.add(part).expect("room");
-            spool.take(&mut piece).expect("read");
-            taken.extend(&piece);
-        }
-        spool.close();
-        assert!(spool.wait(Duration::MAX), "five bytes are left");
-        assert!(spool.take(&mut piece).expect("read"));
-        taken.extend(&piece);
-        assert!(!spool.wait(Duration::MAX));
+        let limit = 2 * PIECE + 3;
+        let spool =
+            Spool::new(&Folder::new(folder.path(), limit).expect("usable"), reach).expect("made");
+        let sent = Vec::from_iter((0..7 * PIECE).map(|number| (number % 251) as u8));
+        let (mut taken, mut piece, mut largest) = (Vec::<u8>::new(), Vec::new(), 0);
+        std::thread::scope(|scope| {
+            let adder = scope.spawn(|| spool.add(&sent).map(|()| spool.close()));
+            while spool.wait(Duration::ZERO) {
+                if spool.is_full() || adder.is_finished() {
+                    largest = spool.state().file.metadata().expect("open").len().max(largest);
+                    spool.take(&mut piece).expect("read");
+                    taken.extend(&piece);
+                }
+            }
+        });
+        assert_eq!(largest, limit);
         assert!(taken == sent);
         assert_eq!(spool.reach().received, 7 + sent.len() as u64);
         assert_eq!(spool.state().file.metadata().expect("open").len(), 0);

@@ -15,7 +15,14 @@ pub fn follow(options: Follow) -> anyhow::Result<()> {
     let named = || std::env::var_os("TMPDIR").filter(|path| !path.is_empty()).map(PathBuf::from);
     let spool = options.spool.or_else(named).unwrap_or_else(|| ON_DISK.into());
     let (at, drops, replace) = (options.at.as_deref(), &options.drops, options.replace);
-    let order = Order { server: &server, at, drops, spool: &spool, replace };
+    let order = Order {
+        server: &server,
+        at,
+        drops,
+        spool: &spool,
+        spool_limit: options.spool_limit,
+        replace,
+    };
     if options.plan {
         return moving::plan::plan(order);
     }

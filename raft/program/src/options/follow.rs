@@ -2,6 +2,7 @@
 
 use std::path::PathBuf;
 
+use console::units;
 use moving::files::Drops;
 use moving::server;
 use structopt::StructOpt;
@@ -31,6 +32,9 @@ pub struct Follow {
     /// /var/tmp]
     #[structopt(long, value_name = "DIR", parse(from_os_str))]
     pub spool: Option<PathBuf>,
+    /// Stops reading from the old server while this much of its stream is buffered (at least 1MiB)
+    #[structopt(long, value_name = "SIZE", default_value = "4GiB", parse(try_from_str = units::size))]
+    pub spool_limit: u64,
     #[structopt(flatten)]
     pub drops: Drops,
 }
