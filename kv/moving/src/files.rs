@@ -16,6 +16,7 @@ mod zeros;
 use std::io::BufRead;
 use std::path::{Path, PathBuf};
 
+pub(crate) use commands::producer;
 use console::exit::{self, Failure};
 pub use losses::{Drops, Loss};
 pub use reading::Summary;

@@ -118,7 +118,7 @@ fn put(command: &Command, reading: &mut Reading) -> anyhow::Result<()> {
 }
 
 /// Returns the places in an `XADD` of the words that name a producer, given those behind its key.
-fn producer(mut options: Arguments) -> Option<Range<usize>> {
+pub fn producer(mut options: Arguments) -> Option<Range<usize>> {
     let all = 2 + options.len();
     loop {
         let at = all - options.len();

@@ -46,7 +46,8 @@ impl Loss {
             |names: &str| names.split(' ').any(|known| name.eq_ignore_ascii_case(known.as_bytes()));
         match name.first().map(u8::to_ascii_uppercase) {
             Some(b'F') if is_among("flushall function") => None,
-            Some(b'S') if is_among("script") => None,
+            Some(b'S') if is_among("script spublish swapdb") => None,
+            Some(b'P') if is_among("publish") => None,
             _ if database >= DATABASES.into() => Some(Loss::Databases),
             _ if name.contains(&b'.') => Some(Loss::Modules),
             Some(b'V') if is_among("vadd vrem vsetattr") => Some(Loss::Modules),

@@ -8,7 +8,7 @@ use store::arguments::Arguments;
 use store::scope::DATABASES;
 
 use super::position::Position;
-use crate::files::{Drops, Loss};
+use crate::files::{self, Drops, Loss};
 use crate::link::Feeder;
 use crate::quoting::shown;
 
@@ -89,7 +89,15 @@ impl Stream<'_> {
             self.is_in_transaction = is("multi");
         } else if !is("ping") && !is("replconf") {
             let database = self.position.database;
-            match Loss::of_request(database, name) {
+            let mut loss = Loss::of_request(database, name);
+            let mut options = Arguments::again(&self.request);
+            if is("xadd")
+                && let Some(places) = options.nth(1).and_then(|_| files::producer(options))
+            {
+                words.drain(places);
+                loss = loss.or(Some(Loss::Producers).filter(|it| !self.drops.allow(*it)));
+            }
+            match loss {
                 None => {
                     // Of a database that we lack, only such commands come here as concern all.
                     feeder.push(database.min(u64::from(DATABASES - 1)) as u8, &words)?;
