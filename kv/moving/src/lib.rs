@@ -4,6 +4,7 @@
 mod access;
 mod accounts;
 pub mod compare;
+mod exceptions;
 pub mod files;
 pub mod follow;
 pub mod link;

@@ -278,6 +278,7 @@ impl Plan<'_> {
                 rounded_size(size)
             ));
         }
+        self.warnings.extend(crate::exceptions::warnings(server, old, &self.info)?);
         self.warnings.extend(survey::sentinels(server, old)?);
         self.warnings.extend(survey::why_no_fence(server, old)?.map(|why| why + "."));
         Ok(())
