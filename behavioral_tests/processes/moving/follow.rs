@@ -9,6 +9,7 @@ use tls::testing::Authority;
 use super::link::addresses;
 use super::redis::Redis;
 use crate::common::cluster::{Cluster, ask, await_some, bulk, ok};
+use crate::common::http::{metric, monitored};
 use crate::common::terminal::Terminal;
 use crate::common::{Ports, Process, raft};
 use crate::program::encryption::outcome;
@@ -103,6 +104,30 @@ fn it_goes_on_in_its_database_and_copies_again_only_if_it_must() {
     let mut client = cluster.client(1);
     ask(&mut client, &["SELECT", "5"]);
     assert_eq!(ask(&mut client, &["GET", "gone"]), Reply::Nil);
+}
+
+#[test]
+#[ignore = "needs redis-server; .ci/run installs it and runs this"]
+fn every_node_tells_when_the_link_was_last_fed() {
+    let mut redis = Redis::start(&["--repl-ping-replica-period", "3600"]);
+    let (mut cluster, http) = monitored(3);
+    let _follower = caught_up(&mut follow(&redis.url(), &cluster));
+    let silence = |node| metric(http(node), "raft_link_silence_seconds");
+    cluster.caught_up();
+    await_some("a pause", || (silence(1) >= 3.0).then_some(()));
+    await_some("a heartbeat", || (1..=3).all(|node| silence(node) < 3.0).then_some(()));
+    redis.kill();
+    await_some("a silence", || (silence(1) >= 10.0).then_some(()));
+    cluster.ask(2, &["RAFT.SNAPSHOT"]);
+    cluster.kill(2);
+    cluster.start(2);
+    cluster.caught_up();
+    assert!(cluster.info(2).number("link_silence_seconds") >= 10);
+    for node in cluster.all() {
+        cluster.log_where(node, |line| line.contains("may be stale"));
+    }
+    let (_, status) = outcome(raft().args(["status", "--at", &cluster.address(1)]));
+    assert_eq!(status.matches("the link was last fed ").count(), 1, "{status}");
 }
 
 #[test]

@@ -11,3 +11,4 @@ mod plan;
 mod reader;
 pub mod redis;
 mod switch;
+mod versions;

@@ -1,13 +1,14 @@
 //! The link: what it takes from a feeder, and what clients get meanwhile.
 
-use messages::LogTime;
+use messages::{Level, LogTime};
 use servers::machine::StateMachine;
+use store::Store;
 use store::arguments::{self, Arguments};
 use store::events::Event;
 use store::link::{self, Item, Phase};
 use store::telling::Telling;
 
-use crate::keyspace::at;
+use crate::keyspace::{at, upgraded_to};
 use crate::limits::{MIB, Node, request};
 
 /// Encodes lines such as `set|a|1`, or `3:set|a|1` for database 3.
@@ -247,4 +248,38 @@ fn a_file_is_replayed_by_the_rules_of_a_link() {
     }
     begins(replay("sadd|k|1").unwrap_err(), "SADD \"k\" in database 0: WRONGTYPE");
     assert_eq!((node.ask("get|k"), node.store.link().phase), ("$1 6".into(), Phase::None));
+}
+
+#[test]
+fn the_arguments_of_other_servers_are_taken_from_level_11_on() {
+    let data = [
+        "mset|a|1|b|c",
+        "hset|h|f|1",
+        "hexpire|h|99|fields|1|f",
+        "xadd|x|5|f|1",
+        "xdel|x|5",
+        "geoadd|g|1|1|in|4|4|out",
+    ];
+    let deadline = "hexpiretime|h|fields|1|f";
+    for (is_for_clients, write, read, expected) in [
+        (true, "bitop|one|c|a|b", "get|c", "$1 R"),
+        (true, "zinterstore|z|2|g|g|weights|2|3|aggregate|count", "zscore|z|in", ",5"),
+        (true, "zadd|z|-0x1.8p1|m", "zscore|z|m", ",-3"),
+        (true, "geosearchstore|z|g|bypolygon|3|0|0|5|0|0|5", "zrange|z|0|-1", "*1 $2 in"),
+        (false, "set|a|2|ifeq|1|xx", "get|a", "$1 2"),
+        (false, "hexpireat|h|4000000000|xx|gt|fields|1|f", deadline, "*1 :4000000000"),
+        (false, "hexpireat|h|253402300799|fields|1|f", deadline, "*1 :253402300799"),
+        (false, "hpersist|h|field|1|f", deadline, "*1 :-1"),
+        (false, "xsetid|x|3", "xlen|x", ":0"),
+        (false, "pfdebug|todense|a", "get|a", "$1 1"),
+    ] {
+        let older = Node { store: upgraded_to(Level::TENTH, Store::new()), index: 1 };
+        let [mut older, mut node] = [older, Node::new()].map(|node| following(node, &data));
+        begins(feed(&mut older, &[write]), "-ERR the link is broken");
+        assert_eq!(older.gauge().fed_at, None);
+        assert_eq!(feed(&mut node, &[write]), "+OK");
+        assert_eq!(node.restarted().ask(read), expected);
+        node.run("raft.link|end");
+        assert_eq!(node.run(write).starts_with('-'), !is_for_clients, "{write}");
+    }
 }
