@@ -9,22 +9,28 @@ use crate::server::{Info, Server};
 use crate::survey;
 
 /// Each warning, with the server and the first version that it is about.
-const OF_VERSIONS: [(&str, [u32; 2], &str); 3] = [
+const OF_VERSIONS: [(&str, (u32, u32), &str); 4] = [
     (
         "Redis",
-        [8, 2],
+        (8, 2),
+        "A trim by MINID ~ with DELREF or ACKED may not reach any replica, so that raft switch \
+         finds a difference. Trim without ~.",
+    ),
+    (
+        "Redis",
+        (8, 2),
         "XDELEX, XACKDEL, XNACK, INCREX and the stream options KEEPREF, DELREF, ACKED and CLAIM \
          are replicated, but clients cannot use them after the switch.",
     ),
     (
         "Redis",
-        [8, 6],
+        (8, 6),
         "XADD with IDMP or IDMPAUTO, XCFGSET and XIDMPRECORD stop raft follow, unless it has \
          --drop producers. The cluster does not deduplicate entries.",
     ),
     (
         "Valkey",
-        [9, 0],
+        (9, 0),
         "HSETEX with NX or XX, HEXPIRE with two conditions, and field TTLs beyond the year 4199 \
          are replicated, but clients cannot use them after the switch.",
     ),
@@ -59,10 +65,8 @@ const OF_COMMANDS: [(&[&str], &str); 3] = [
 
 /// Returns the warnings for the server with this `INFO all`.
 pub fn warnings(server: &Server, old: &mut Client, info: &Info) -> Result<Vec<String>, Failure> {
-    let (kind, version) = survey::version(info);
-    let version = Vec::from_iter(version.split('.').map_while(|part| part.parse::<u32>().ok()));
-    let offered =
-        OF_VERSIONS.iter().filter(|(of, first, _)| *of == kind && version[..] >= first[..]);
+    let (kind, release) = (survey::version(info).0, survey::release(info));
+    let offered = OF_VERSIONS.iter().filter(|(of, first, _)| *of == kind && release >= *first);
     let is_used = |name: &&str| info.text(&format!("cmdstat_{name}")).is_some();
     let used = OF_COMMANDS.iter().filter(|(names, _)| names.iter().any(is_used));
     let mut all = Vec::from_iter(offered.map(|it| it.2).chain(used.map(|it| it.1)));

@@ -33,8 +33,8 @@ const TYPES: [&str; 8] = [
     "geoadd K N N N N N a; georadius K N N 300 km store K; georadiusbymember K a 300 km store K; \
      geosearchstore K K frommember,a|fromlonlat,N,N byradius,300,km|bybox,500,300,km; \
      geosearchstore K K bypolygon 4 0 0 N 0.3 6.1 5.7 0.2 N",
-    "xadd K 1 f N; xadd K |nomkstream REF ||maxlen,N|minid,~,N N|N|N|5-* f N; xadd K N f N; xdel K N; \
-     xtrim K maxlen|minid |~ N REF; xsetid K N |entriesadded,9,maxdeletedid,N; \
+    "xadd K 1 f N; xadd K |nomkstream |REF|REF,maxlen,N|minid,~,N N|N|N|5-* f N; xadd K N f N; xdel K N; \
+     xtrim K maxlen|maxlen,~|minid N REF; xsetid K N |entriesadded,9,maxdeletedid,N; \
      xgroup create K g 0|$ |mkstream |entriesread,N; xgroup create K g 0; xgroup destroy K g|h|i; \
      xgroup setid K g N|0; xgroup createconsumer|delconsumer K g N; xack K g N; \
      xreadgroup group g N |count,N ||claim,0 ||noack streams K >|>|0; \
