@@ -16,7 +16,7 @@ const TYPES: [&str; 8] = [
      getex K TTL|persist; delex K |ifeq,N|ifne,N; increx K |byint,N|byfloat,F |saturate,ubound,5 TTL|persist|",
     "setrange K N F; setbit K N|70 0|1; bitop and|or|xor|diff|diff1|andor|one K K K |K; bitop not K K; \
      bitfield K |overflow,sat|overflow,wrap set|incrby u2|i5|i64 N|#2 N",
-    "hset K N N N N; hmset|hsetnx|hincrby K N N; hincrbyfloat K N F; hdel K N; \
+    "hset K N N N N; hmset|hsetnx|hincrby K N N; hincrbyfloat K N 0.1|0x1f; hdel K N; \
      hexpire|hpexpire K 900000|800000|0 IF FIELDS; hexpireat K 1|4000000000|253402300799 IF FIELDS; \
      hpexpireat K 4000000000001|9223372036854775807 IF FIELDS; hpersist|hgetdel K FIELDS; \
      hgetex K TTL|persist FIELDS; hsetex K ||nx|xx |fnx|fxx TTL|keepttl|keepttl,keepttl| fields 2 N N N N",
