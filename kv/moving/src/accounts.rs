@@ -50,7 +50,7 @@ pub fn list(client: &mut Client) -> anyhow::Result<Vec<Account>> {
 /// Lets a server check rules, and changes nothing: it names the first invalid one, and the last is.
 pub fn dry_run(client: &mut Client, rules: &[Vec<u8>]) -> anyhow::Result<()> {
     const LAST: &str = "end-of-dry-run";
-    let request = [&request!["ACL", "SETUSER", "dry-run"], rules, &request![LAST]].concat();
+    let request = [request!["ACL", "SETUSER", "dry-run"], rules.to_vec(), request![LAST]].concat();
     talk::send(client, std::slice::from_ref(&request))?;
     match talk::receive(client, 1)?.remove(0) {
         Reply::Error(error) if error.contains(&format!("modifier '{LAST}'")) => Ok(()),
