@@ -84,6 +84,7 @@ fn there_and_back(name: &str) {
         );
     }
     load.send(&mut new, 5);
+    run(&mut new, &["acl setuser default +@all"]);
     says(&mut tool("switch --back --yes --pause=20s --save=old.rdb"), "Switched");
     says(&mut tool("switch --compare"), "No difference");
     run(&mut redis.client(), &["auth shop pw", sell]);
