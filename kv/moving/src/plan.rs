@@ -102,6 +102,10 @@ impl Plan<'_> {
             return Ok(());
         }
         self.level = Level(level);
+        if self.level < Level::NEWEST {
+            let text = "some writes of the source would break the link; run raft upgrade first";
+            self.warnings.push(format!("The cluster has level {level}, at which {text}."));
+        }
         let (status, keys) =
             (Link::new(ours.cluster()?).status()?, survey::count_keys(&mut self.node)?);
         let Order { server, replace, .. } = self.order;
