@@ -400,7 +400,7 @@ impl<B: Backend> Connection<B> {
         }
         let answer = match refusal {
             Some(refusal) => refusal,
-            None if let Some(large) = large::find(&batch) => {
+            None if let Some(large) = large::find(&batch, &server) => {
                 Box::pin(self.submit_large(batch, large)).await?
             }
             None => {

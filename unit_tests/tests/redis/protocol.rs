@@ -321,6 +321,14 @@ fn requests_over_the_limit_are_refused_after_the_replies_before_them() {
 }
 
 #[test]
+fn an_applications_own_backend_gets_requests_up_to_its_setting() {
+    let server = open(|settings| settings.max_request = 18 << 20);
+    let mut client = server.connect();
+    client.send(&request(&["set", "k", &"x".repeat(17 << 20)]));
+    assert_eq!(client.reply(), b"+OK\r\n");
+}
+
+#[test]
 fn garbage_of_any_kind_is_survived() {
     let server = open(|_| {});
     let mut random = crate::resp_server::Random(5);

@@ -32,9 +32,11 @@ const INTRODUCTION: Duration = Duration::from_secs(2);
 const RETRY: Duration = Duration::from_millis(100);
 
 /// Returns the place and the bytes of a batch's large request. No other request shares its batch.
+/// A server that tells no memory is an application's own, whose backend gets all requests whole.
 #[inline]
-pub fn find(batch: &Batch) -> Option<(usize, Bytes)> {
+pub fn find(batch: &Batch, server: &RedisServer) -> Option<(usize, Bytes)> {
     let place = batch.operations.iter().position(|it| it.size() > MAX_UNSTAGED + ENVELOPE)?;
+    server.memory.host.get()?;
     match &batch.operations[place] {
         Operation::Command(bytes)
         | Operation::Query(bytes)
