@@ -31,7 +31,9 @@ fn a_large_transaction_is_applied_once_although_the_leader_dies_between_its_part
     cluster.kill(leader);
     let last = (0..2_002).fold(Reply::Nil, |_, _| client.receive().unwrap());
     assert!(last == Reply::Array((1..=2_000).map(Reply::Integer).collect()));
+    cluster.links.throttle(follower, leader, None);
     cluster.start(leader);
+    cluster.caught_up();
     assert_eq!(cluster.ask(leader, &["llen", "jobs"]), Reply::Integer(2_000));
     assert!(
         raft().args(["verify", "--at", &cluster.address(1)]).output().unwrap().status.success()
