@@ -39,6 +39,9 @@ use crate::transport::Lane;
 /// Maximum number of times that a turn applies committed entries, each time up to
 /// `Settings::apply_budget`.
 const APPLIED_A_TURN: usize = 8;
+/// Maximum number of times that a turn is put off so that the runtime looks at the sockets. By then
+/// the stand-in has spoken, and the sockets of all peers that answer are known to be readable.
+const REFRESHES: usize = 3;
 /// Time after which a transport that could not send everything is tried again.
 const RETRY_SENDING: Duration = Duration::from_millis(1);
 
@@ -67,6 +70,8 @@ pub struct Parts<M> {
 pub struct Driver<M> {
     parts: Parts<M>,
     alarm: Alarm,
+    /// A time after which the runtime has certainly looked at the sockets.
+    refreshed: Time,
     waiting: Waiting,
     events: Vec<Event>,
     leadership: Leadership,
@@ -91,6 +96,7 @@ impl<M: StateMachine + 'static> Driver<M> {
         Driver {
             parts,
             alarm: Alarm::default(),
+            refreshed: Time(0),
             waiting: Waiting::default(),
             events: Vec::new(),
             leadership,
@@ -134,6 +140,7 @@ impl<M: StateMachine + 'static> Driver<M> {
         let mut ending: Option<Ending> = None;
         loop {
             self.wait(ending.as_ref().map(Ending::deadline)).await;
+            self.refresh_sockets().await;
             self.turn()?;
             if !self.parts.mailbox.is_stopping() {
                 continue;
@@ -179,6 +186,19 @@ impl<M: StateMachine + 'static> Driver<M> {
         let waiting = self.parts.server.waiting();
         let until = self.polling.until(now(), self.leadership.role, waiting);
         if polling::wait(news, until).await {
+            tokio::task::yield_now().await;
+        }
+    }
+
+    /// A turn reads only the sockets that the runtime has seen readable. If other tasks have held
+    /// the thread since it last looked, the turn would take the peers for silent.
+    async fn refresh_sockets(&mut self) {
+        for _ in 0..REFRESHES {
+            let now = now();
+            if now < self.refreshed + self.parts.server.replica().config.heartbeat {
+                return;
+            }
+            self.refreshed = now;
             tokio::task::yield_now().await;
         }
     }

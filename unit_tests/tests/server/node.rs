@@ -361,6 +361,41 @@ fn three_nodes_over(network: fn(String, BTreeMap<String, String>) -> Network) {
     }
 }
 
+/// Each node's clients take its thread for several election timeouts, as many large requests do.
+#[test]
+#[ignore = "slow"]
+fn clients_that_hold_up_the_thread_cause_no_election() {
+    let (cluster, ports) = (Cluster::found(3), Ports::claim());
+    let address = |number: usize| format!("127.0.0.1:{}", ports.port(number as u16 - 1));
+    let peers = BTreeMap::from_iter((1..=3).map(|number| (number.to_string(), address(number))));
+    let ((begin, begun), (end, ended)) = (tokio::sync::watch::channel(()), mpsc::channel());
+    let nodes = [1, 2, 3].map(|number| {
+        let mut settings = cluster.settings(number, tcp::network(address(number), peers.clone()));
+        settings.config.election = Micros(1_000_000);
+        let (mut begun, end) = (begun.clone(), end.clone());
+        let serve = async move |mailbox: Mailbox| {
+            begun.changed().await.unwrap();
+            mailbox.wake();
+            for _ in 0..2 {
+                std::thread::sleep(Duration::from_millis(1_600));
+                tokio::task::yield_now().await;
+            }
+            end.send(()).unwrap();
+        };
+        Node::start(settings, Counter::default(), serve).unwrap()
+    });
+    let terms = || {
+        nodes.each_ref().map(|node| {
+            submit(node.mailbox(), vec![add()]);
+            node.status().term
+        })
+    };
+    let before = terms();
+    begin.send(()).unwrap();
+    nodes.iter().for_each(|_| ended.recv_timeout(PATIENCE).unwrap());
+    assert_eq!(terms(), before);
+}
+
 /// A requested snapshot is in its folder when the request is answered, and the next start uses it.
 #[test]
 fn a_snapshot_that_is_wanted_is_in_place_and_started_from() {
