@@ -12,7 +12,7 @@ use std::process::Command;
 use client::{Client, Reply};
 
 use crate::common::cluster::{Cluster, ask, await_some, ok};
-use crate::common::{Process, namespace, raft};
+use crate::common::{Process, namespace, raft, raft_at};
 
 /// Size of each node's file system, in bytes.
 const SIZE: u64 = 64 << 20;
@@ -115,6 +115,7 @@ fn full_with_spare_segments(verify: &str) -> Cluster {
     let mut cluster = found(1, in_memory);
     cluster.set(1, "RAFT_STORAGE_SEGMENT", "2MiB");
     cluster.set(1, "RAFT_STORAGE_SNAPSHOT", "1GiB");
+    cluster.set(1, "RAFT_STORAGE_RETENTION", "0");
     cluster.set(1, "RAFT_STORAGE_VERIFY", verify);
     cluster.start_all();
     let mut client = cluster.client(1);
@@ -124,9 +125,7 @@ fn full_with_spare_segments(verify: &str) -> Cluster {
     }
     await_some("spare segments", || (spare_segments(&cluster) >= 5).then_some(()));
     assert_eq!(set(&mut client, 0), ok());
-    let system = rustix::fs::statvfs(cluster.data(1)).expect("a file system");
-    let ballast = vec![1; (system.f_bavail * system.f_frsize) as usize];
-    drop(fs::write(cluster.data(1).join("ballast"), ballast)); // the node may have taken some
+    leave(&cluster, 1, 0);
     cluster
 }
 
@@ -151,6 +150,106 @@ fn spare_segments_make_way_for_other_users_of_the_disk() {
         let cluster = full_with_spare_segments("600s");
         await_some("free space", || (spare_segments(&cluster) <= 1).then_some(()));
     }
+}
+
+/// Takes all free space but `left` bytes at once. Returns the ballast file.
+fn leave(cluster: &Cluster, node: usize, left: u64) -> PathBuf {
+    let system = rustix::fs::statvfs(cluster.data(node)).expect("a file system");
+    let ballast = cluster.data(node).join("ballast");
+    let bytes = vec![1; (system.f_bavail * system.f_frsize - left) as usize];
+    drop(fs::write(&ballast, bytes)); // the node may have taken some
+    ballast
+}
+
+fn await_warnings(cluster: &Cluster, kinds: &[&str]) {
+    await_some(&format!("the warnings {kinds:?}"), || {
+        let status = cluster.status(1);
+        status["troubles"]
+            .as_array()?
+            .iter()
+            .map(|it| &it["kind"])
+            .eq(kinds.iter().copied())
+            .then_some(())
+    });
+}
+
+#[test]
+#[ignore = "needs the right to mount"]
+fn history_takes_a_tenth_of_the_volume_and_yields_to_writes_and_snapshots() {
+    if !namespace::is_inside(&[]) {
+        return;
+    }
+    let mut cluster = found(1, in_memory);
+    cluster.set(1, "RAFT_STORAGE_SEGMENT", "1MiB");
+    cluster.start_all();
+    let mut client = cluster.client(1);
+    let mut write = |count| {
+        (0..count).for_each(|number| assert_eq!(set(&mut client, number % 10), ok()));
+        let reply = ask(&mut client, &["RAFT.SNAPSHOT"]);
+        assert!(!matches!(reply, Reply::Error(_)), "{reply:?}");
+    };
+    let retained = || {
+        let files = fs::read_dir(cluster.data(1)).expect("a folder").flatten();
+        let files = files.filter(|it| it.path().extension() == Some("retained".as_ref()));
+        files.flat_map(|it| it.metadata()).map(|it| it.len()).sum::<u64>()
+    };
+    (0..20).for_each(|_| write(10));
+    await_some("a full budget", || (5 << 20..=SIZE / 10).contains(&retained()).then_some(()));
+    leave(&cluster, 1, 0);
+    write(1);
+    write(50);
+    await_some("no history", || (retained() == 0).then_some(()));
+}
+
+#[test]
+#[ignore = "needs the right to mount"]
+fn a_disk_that_fills_up_is_reported_before_a_snapshot_fails() {
+    if !namespace::is_inside(&[]) {
+        return;
+    }
+    let mut cluster = found(1, in_memory);
+    cluster.start_all();
+    let ballast = leave(&cluster, 1, 10 << 20);
+    cluster.ask(1, &["SETRANGE", "short-in-the-log", "12000000", "x"]);
+    await_warnings(&cluster, &["disk-low"]);
+    assert!(is_oom(&cluster.ask(1, &["RAFT.SNAPSHOT"])));
+    await_warnings(&cluster, &["disk-low", "snapshot-failed"]);
+    let Reply::Bulk(info) = cluster.ask(1, &["INFO", "persistence"]) else { panic!("a text") };
+    assert!(String::from_utf8_lossy(&info).contains("rdb_last_bgsave_status:err"));
+    fs::remove_file(ballast).expect("it is there");
+    await_warnings(&cluster, &[]);
+}
+
+#[test]
+#[ignore = "needs the right to mount, and redis-cli"]
+fn backups_work_while_all_disks_are_full() {
+    if !namespace::is_inside(&[]) {
+        return;
+    }
+    let mut cluster = found(3, in_memory);
+    cluster.start_all();
+    let mut client = cluster.client(cluster.leader());
+    (0..20).for_each(|number| assert_eq!(set(&mut client, number), ok()));
+    let behind = cluster.others(cluster.leader())[0];
+    leave(&cluster, behind, 0);
+    (0..150).for_each(|_| assert_eq!(set(&mut client, 0), ok()));
+    cluster.others(behind).into_iter().for_each(|node| drop(leave(&cluster, node, 0)));
+    (20..1_000).find(|number| is_oom(&set(&mut client, *number))).expect("a refusal");
+    let run = |command: &mut Command| {
+        let output = command.current_dir(cluster.folder()).output().expect("it runs");
+        String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned()
+    };
+    await_some("a true status", || {
+        let status = run(raft().args(["status", "--at", &cluster.address(1)]));
+        status.contains("; full disks: writes are refused").then_some(())
+    });
+    let Reply::Integer(keys) = ask(&mut client, &["DBSIZE"]) else { panic!("a number") };
+    let told = run(raft().args(["backup", "all.raft", "--at", &cluster.address(behind)]));
+    assert!(told.contains(&format!(" {keys} keys")), "{told}");
+    let url = format!("redis://{}", cluster.address(cluster.leader()));
+    let told = run(raft_at("redis-cli").args(["-u", &url, "--rdb", "all.rdb"]));
+    let file = fs::read(cluster.folder().join("all.rdb")).expect(&told);
+    assert!(String::from_utf8_lossy(&file).contains(&key(keys as usize - 1)), "{told}");
 }
 
 /// A leader without space gives up its leadership, and the two other nodes go on. When there is

@@ -4,7 +4,7 @@ use std::process::Output;
 
 use testbed::ports::Ports;
 
-use crate::common::cluster::Cluster;
+use crate::common::cluster::{Cluster, await_some};
 use crate::common::raft;
 
 fn text(output: &Output) -> String {
@@ -58,5 +58,44 @@ fn a_cluster_is_made_of_the_log_before_a_flush_that_a_snapshot_covers() {
         assert!(text(&output).contains(cause), "{until}: {}", text(&output));
         assert_eq!(output.status.code(), Some(code), "{until}");
         assert!(!folder.path().join("none").exists());
+    }
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_flush_is_undone_after_backups_and_restarts_as_far_as_status_says() {
+    for (budget, has_everything) in [("2 gb", true), ("5MiB", false)] {
+        let settings = [("RAFT_STORAGE_SEGMENT", "1MiB"), ("RAFT_STORAGE_RETENTION_SIZE", budget)];
+        let mut cluster = Cluster::start_new(1, &settings);
+        let write_and_back_up = |cluster: &Cluster| {
+            cluster.ask(1, &["set", "a", &"x".repeat(600_000)]);
+            cluster.ask(1, &["set", "a", "1"]);
+            cluster.ask(1, &["raft.backup", "begin"]);
+        };
+        (0..6).for_each(|_| write_and_back_up(&cluster));
+        cluster.ask(1, &["set", "b", "2"]);
+        let last = cluster.info(1).number("raft_last_index");
+        cluster.ask(1, &["flushall"]);
+        for _ in 0..4 {
+            write_and_back_up(&cluster);
+            cluster.kill(1);
+            cluster.start(1);
+        }
+        let first =
+            await_some("a reach", || cluster.status(1)["disk"]["recoverable_from_index"].as_u64());
+        assert_eq!(first == 1, has_everything);
+        let status = text(&raft().args(["status", "--at", &cluster.address(1)]).output().unwrap());
+        assert!(status.contains("recovery reaches back "), "{status}");
+        cluster.kill(1);
+        let recover = |until: u64| {
+            let mut command = raft();
+            command.current_dir(cluster.folder()).args(["recover", &format!("new-{until}")]);
+            command.args(["--until", &until.to_string(), "--members", &cluster.address(1)]);
+            text(&command.arg("--from").arg(cluster.data(1)).output().unwrap())
+        };
+        for (until, told) in [(last, ": 2 keys up to"), (first, "to any point from")] {
+            let output = recover(until);
+            assert!(output.contains(&format!("{told} {until}@")), "{output}");
+        }
     }
 }

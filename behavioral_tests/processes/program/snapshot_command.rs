@@ -28,7 +28,10 @@ fn told(output: &Output) -> (u64, String) {
 fn files(cluster: &Cluster, node: usize) -> Vec<PathBuf> {
     let files = fs::read_dir(cluster.data(node)).expect("a folder");
     let paths = files.map(|file| file.expect("a file").path());
-    paths.filter(|path| path.to_string_lossy().contains(".snap")).collect()
+    paths
+        .filter(|path| path.to_string_lossy().contains(".snap"))
+        .filter(|path| path.extension() != Some("retained".as_ref()))
+        .collect()
 }
 
 #[test]

@@ -61,10 +61,11 @@ impl Admin {
             let text = "TRYAGAIN no backup: no leader for this node to catch up with; ask another";
             return (None, Reply::Error(text.into()));
         }
-        let taken = self.mailbox.try_snapshot().await;
-        let backup = taken.as_ref().ok().map(|it| Backup { held: HeldSnapshot::new(*it), next: 0 });
-        let labelled =
-            taken.map(|it| Snapshot { bytes: it.bytes + self.label().len() as u64, ..it });
+        let taken = self.mailbox.backup(self.settings.names.cluster).await;
+        let backup = taken.as_ref().ok().map(|it| Backup { held: it.clone(), next: 0 });
+        let labelled = taken
+            .map(|held| held.snapshot)
+            .map(|it| Snapshot { bytes: it.bytes + self.label().len() as u64, ..it });
         (backup, self.view().tried_snapshot(labelled))
     }
 

@@ -12,6 +12,7 @@
 pub mod backup;
 pub mod commands;
 pub mod dialer;
+pub mod disk;
 mod embedded;
 pub mod history;
 #[cfg(feature = "http")]

@@ -141,6 +141,7 @@ impl Admin {
             needed_capacity,
             locks,
             self.embedded(),
+            self.mailbox.disk_usage().into(),
         )
     }
 
@@ -226,7 +227,7 @@ impl Admin {
         metrics::limits(&mut page, &view.status, &[]);
         metrics::failures(&mut page, failed_proposals, failed_reads);
         metrics::resources(&mut page, self.started_at, (self.settings.certificates)().ends);
-        page.text
+        page.text + &crate::disk::metrics(self.mailbox.disk_usage())
     }
 
     pub(crate) fn counters(&self) -> MutexGuard<'_, Counters> {

@@ -11,6 +11,7 @@ use servers::lifecycle::{PeerReport, Report};
 use servers::node::troubles::health::{DAMAGED_LOG, WRONG_DATA};
 use states::Micros;
 
+use crate::disk::DiskStatus;
 use crate::locks::Locks;
 use crate::status::{ClusterStatus, MemberStatus};
 
@@ -19,6 +20,7 @@ struct Reply {
     #[serde(flatten)]
     status: ClusterStatus,
     lifecycle: Option<Extension>,
+    disk: Option<DiskStatus>,
     #[serde(default)]
     protection: Locks,
     #[serde(flatten)]
@@ -78,6 +80,7 @@ pub(crate) fn write(
     needed_capacity: u64,
     protection: Locks,
     embedded: Option<Embedded>,
+    disk: DiskStatus,
 ) -> String {
     let hex = |number: u64| format!("{number:016x}");
     let in_ms = |(node, ago): (&NodeId, &Micros)| (hex(node.0), ago.0 / 1_000);
@@ -89,8 +92,14 @@ pub(crate) fn write(
         counted_boots: check.counted_boots.iter().map(in_hex).collect(),
         needed_capacity,
     });
-    serde_json::to_string(&Reply { status: named, lifecycle, protection, embedded })
-        .expect("strings and numbers only")
+    serde_json::to_string(&Reply {
+        status: named,
+        lifecycle,
+        disk: Some(disk),
+        protection,
+        embedded,
+    })
+    .expect("strings and numbers only")
 }
 
 /// Reads the reply of any version to `RAFT.STATUS`.

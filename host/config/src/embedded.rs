@@ -14,7 +14,7 @@ use crate::{Address, ConfigError, KEYS, Member, Origin, Transport};
 use crate::{environment, password, values};
 
 /// The beginnings of the keys that only `raft serve` uses. Files and variables may have them.
-const OF_THE_PROGRAM: [&str; 9] = [
+const OF_THE_PROGRAM: [&str; 10] = [
     "client.max_clients",
     "client.max_request",
     "client.mode",
@@ -24,6 +24,7 @@ const OF_THE_PROGRAM: [&str; 9] = [
     "client.unavailable",
     "log.",
     "storage.maxmemory",
+    "storage.retention",
 ];
 
 /// With less memory, the buffers would be smaller than their keys allow.

@@ -74,6 +74,10 @@ pub struct Extended {
     pub password_file: Option<PathBuf>,
     /// Interval at which all data is compared and all files are read again; zero for never.
     pub verify: Duration,
+    /// How far back the log is retained for point-in-time recovery.
+    pub retention: Duration,
+    /// The disk space for that, in bytes.
+    pub retention_size: u64,
     /// What the node tells Redis clients that it is.
     pub mode: ClientMode,
     /// The members were given in one line: the node fills an empty folder by itself, and needs no
@@ -101,6 +105,8 @@ impl From<Config> for Extended {
             public_key: None,
             password_file: None,
             verify: VERIFY_EVERY,
+            retention: Duration::from_secs(3_600),
+            retention_size: 2 << 30,
             mode: ClientMode::default(),
             forms_itself: false,
             is_standalone: false,

@@ -398,6 +398,24 @@ pub static KEYS: &[Key] = &[
         show: |config| quoted(config.maxmemory_policy),
     },
     Key {
+        name: "storage.retention",
+        short: "storage-retention",
+        required: false,
+        comment: "how long the log, including deleted data, stays on disk for point-in-time recovery; 0: off",
+        read: |config, value| {
+            set(&mut config.retention, duration(value, Duration::ZERO..=Duration::from_hours(8760)))
+        },
+        show: |config| show_duration(config.retention),
+    },
+    Key {
+        name: "storage.retention_size",
+        short: "storage-retention-size",
+        required: false,
+        comment: "the disk space for that history; it never takes more than a tenth of the volume",
+        read: |config, value| set(&mut config.retention_size, size(value, 0..=1 << 50)),
+        show: |config| quoted(&units::size_text(config.retention_size)),
+    },
+    Key {
         name: "storage.segment",
         short: "storage-segment",
         required: false,

@@ -7,6 +7,7 @@ use servers::group::health::{NotVerified, Verified};
 use servers::group::levels::NotRaised;
 use servers::group::orders::{Done, NotDone, Order};
 use servers::node::held::HeldSnapshot;
+use servers::storage::retention::DiskUsage;
 
 use crate::server::RedisServer;
 
@@ -75,6 +76,24 @@ pub trait Backend: 'static {
     /// Takes a snapshot, for `RAFT.SNAPSHOT`. Returns when a snapshot is in place that covers at
     /// least everything that the node has applied now.
     fn snapshot(&self) -> impl Future<Output = Result<Snapshot, NoSnapshot>>;
+
+    /// Like [`snapshot`](Backend::snapshot), for `RAFT.BACKUP`, which needs no file.
+    #[doc(hidden)]
+    fn backup(&self) -> impl Future<Output = Result<HeldSnapshot, NoSnapshot>> {
+        async { self.snapshot().await.map(HeldSnapshot::new) }
+    }
+
+    /// Passes a request to this node's store alone. Returns whether that was done.
+    #[doc(hidden)]
+    fn act_locally(&self, _request: Vec<u8>) -> impl Future<Output = bool> {
+        std::future::ready(false)
+    }
+
+    /// Returns the state of the volume and the retained history.
+    #[doc(hidden)]
+    fn disk_usage(&self) -> DiskUsage {
+        DiskUsage::default()
+    }
 
     /// Reads the next part of a snapshot's file from `offset` on, for `RAFT.BACKUP`. Returns `None`
     /// if the snapshot no longer exists. It exists at least until `held` and its clones are

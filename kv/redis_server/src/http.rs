@@ -44,6 +44,7 @@ impl<B: Backend> Monitored for Http<B> {
         let fetched = Fetched::new(&needs, &*self.backend, &self.server, None).await;
         let (seen, ends) = (self.leaders_seen.get(), self.backend.certificate_ends());
         metrics::page(&self.server, self.backend.status(), &fetched, seen, ends)
+            + &admin::disk::metrics(self.backend.disk_usage())
     }
 
     /// The question for the users is the one linearizable read that needs no rights.

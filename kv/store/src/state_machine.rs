@@ -159,6 +159,12 @@ impl StateMachine for Store {
         digests::deep(self)
     }
 
+    fn act_locally(&mut self, request: &[u8]) {
+        let mut request = Arguments::again(request);
+        Scope::take(&mut request);
+        export::apply(self, &request);
+    }
+
     fn defragment(&mut self, pass: &mut Pass) {
         self.state.databases.defragment(pass);
     }

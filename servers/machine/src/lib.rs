@@ -198,6 +198,10 @@ pub trait StateMachine: Send {
     /// Takes one step of a defragmentation.
     #[doc(hidden)]
     fn defragment(&mut self, _: &mut defrag::Pass) {}
+
+    /// Takes a request of this node alone, between two entries. It must not change replicated state.
+    #[doc(hidden)]
+    fn act_locally(&mut self, _request: &[u8]) {}
 }
 
 /// The numbers whose wrapping sum is a digest. Each should take about a millisecond to compute.

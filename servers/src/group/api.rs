@@ -130,6 +130,16 @@ pub enum SnapshotError {
     Machine(String),
 }
 
+impl SnapshotError {
+    /// Returns the nearest error of the released API.
+    pub fn released(self) -> NoSnapshot {
+        match self {
+            SnapshotError::NotTaken(why) => why,
+            SnapshotError::Machine(_) => NoSnapshot::NoSpace,
+        }
+    }
+}
+
 impl fmt::Display for SnapshotError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {

@@ -90,7 +90,9 @@ pub enum Task {
     Discard(Whole),
     /// Remove what was received of a snapshot that ends at this index or before.
     Abandon(LogIndex),
-    /// Remove files that are no longer needed, in this order.
+    /// Retain or remove files that newer snapshots have made obsolete, in this order.
+    Retire(Vec<String>),
+    /// Remove files that are worthless.
     Remove(Vec<String>),
     /// Compute a deep digest. `SnapshotEvent::Digested` follows.
     Digest {
@@ -182,6 +184,8 @@ pub(crate) struct Snapshots {
     error: Option<SnapshotError>,
     /// The state machine's last error and the pause after it, until a snapshot is in place.
     failure: Option<(String, Micros)>,
+    /// The system's error if the disk was too full, until a snapshot is in place.
+    no_space: Option<String>,
     /// Index that a requested snapshot must cover, whatever the growth of the log.
     wanted: LogIndex,
     /// Configured growth of the log after which a snapshot is taken, in bytes.
@@ -226,6 +230,11 @@ impl Snapshots {
     /// replays it, and the disk must hold it.
     fn room(&self) -> u64 {
         self.log_bytes.max(self.pinned_bytes as u64).max(2 * self.size())
+    }
+
+    /// Estimates the size of the next snapshot, as if each entry had added data.
+    pub fn next_size(&self, logged: u64) -> u64 {
+        self.size() + self.uncovered + logged
     }
 
     fn size(&self) -> u64 {
@@ -334,7 +343,12 @@ impl Snapshots {
     }
 
     pub fn failure(&self) -> Option<&str> {
-        self.failure.as_ref().map(|(why, _)| why.as_str())
+        self.failure.as_ref().map(|(why, _)| why.as_str()).or(self.no_space.as_deref())
+    }
+
+    /// Returns when the last snapshot has failed for lack of space, unless another has begun.
+    pub fn lacked_space_at(&self) -> Option<Time> {
+        self.failed_at.filter(|_| self.no_space.is_some() && self.taking.is_none())
     }
 
     /// Takes a snapshot if the log has grown enough since the last one, in bytes or in work, or if
@@ -387,6 +401,7 @@ impl Snapshots {
         self.error = Some(match taken {
             Taken::NoSpace { why } => {
                 warn!("no space left for a snapshot: {why}");
+                self.no_space = Some(why);
                 SnapshotError::NotTaken(NoSnapshot::NoSpace)
             }
             Taken::Failed { why } => {
@@ -413,7 +428,7 @@ impl Snapshots {
         if self.newest_position().index > whole.meta.position.index {
             return None;
         }
-        (self.uncovered, self.failure) = (0, None);
+        (self.uncovered, self.failure, self.no_space) = (0, None, None);
         let (before, _) = self.newest.replace((whole.meta.clone(), whole.size)).unzip();
         let was_damaged = std::mem::take(&mut self.file) == File::Damaged;
         before.filter(|_| was_damaged).map(|meta| meta.position)

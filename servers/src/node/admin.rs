@@ -1,7 +1,9 @@
 //! What others ask of a node besides batches: snapshots, the end of the log, checks, and orders to
 //! the leader. The driver passes them to the server, and returns the results.
 
-use messages::{LogIndex, LogPosition};
+use std::sync::Arc;
+
+use messages::{ClusterId, LogIndex, LogPosition};
 use states::{Log, Time};
 use tokio::sync::oneshot::Sender;
 
@@ -11,7 +13,8 @@ use crate::group::orders::{Done, NotDone, Order};
 use crate::group::server::Server;
 use crate::machine::StateMachine;
 use crate::machine::defrag::Pass;
-use crate::node::held::PartRequest;
+use crate::node::diskless;
+use crate::node::held::{HeldSnapshot, PartRequest};
 use crate::node::snapshot_thread::SnapshotThread;
 
 /// A request, with the channel for its answer.
@@ -25,6 +28,10 @@ pub enum AdminRequest {
     Snapshot(Sender<Result<Snapshot, SnapshotError>>),
     /// Likewise, but for a state machine on disk an export instead of a checkpoint.
     Export(Sender<Result<Snapshot, SnapshotError>>),
+    /// A snapshot of this cluster that is read from memory.
+    Diskless(ClusterId, Sender<HeldSnapshot>),
+    /// A request for [`StateMachine::act_locally`].
+    Local(Vec<u8>, Sender<()>),
     /// A part of a snapshot's file.
     Part(PartRequest),
     /// An order to the leader.
@@ -47,6 +54,10 @@ pub struct OpenAdminRequests {
     orders: Vec<(u64, Sender<Result<Done, NotDone>>)>,
     /// Each with the time at which it was asked for.
     checks: Vec<(Time, Sender<Result<Verified, NotVerified>>)>,
+    diskless: Vec<(ClusterId, Sender<HeldSnapshot>)>,
+    /// Each backup from memory holds a weak reference.
+    backups: Arc<()>,
+    local: Vec<(Vec<u8>, Sender<()>)>,
 }
 
 impl OpenAdminRequests {
@@ -68,7 +79,12 @@ impl OpenAdminRequests {
                 Some(index) => self.exports.push((index, to)),
                 None => send(to, Err(SnapshotError::NotTaken(NoSnapshot::NothingApplied))),
             },
-            AdminRequest::Part(part) => {
+            AdminRequest::Diskless(cluster, to) => self.diskless.push((cluster, to)),
+            AdminRequest::Local(request, to) => self.local.push((request, to)),
+            AdminRequest::Part(mut part) => {
+                if let Some(source) = part.held.source.take() {
+                    return drop(source.send(part)); // a thread that has ended has logged why
+                }
                 server.hold_export(part.held.snapshot.position, part.held.holder());
                 snapshot_thread.read(part);
             }
@@ -82,6 +98,23 @@ impl OpenAdminRequests {
                 Ok(asked) => self.checks.push((asked, to)),
                 Err(why) => send(to, Err(why)),
             },
+        }
+    }
+
+    /// Serves the requests that copy the state, unless an entry is half applied.
+    pub fn lend_state<M: StateMachine>(&mut self, server: &mut Server<M>) {
+        if !server.is_between_entries() {
+            return;
+        }
+        for (request, to) in self.local.drain(..) {
+            server.machine_mut().act_locally(&request);
+            send(to, ());
+        }
+        while Arc::weak_count(&self.backups) < diskless::MAX_BACKUPS
+            && let Some((cluster, to)) = self.diskless.pop()
+            && let Some(copies) = server.copies()
+        {
+            diskless::start(cluster, copies, Arc::downgrade(&self.backups), to);
         }
     }
 

@@ -33,6 +33,7 @@ use crate::node::throttle::Throttle;
 use crate::node::troubles::{Facts, Notice, Troubles};
 use crate::node::turn;
 use crate::panics::{catch, catch_async};
+use crate::storage::retention::Outlook;
 use crate::storage::{WalError, Writer};
 use crate::transport::Lane;
 
@@ -252,6 +253,7 @@ impl<M: StateMachine + 'static> Driver<M> {
         self.publish(); // before the replies: a client with a reply can see its effects
         self.deliver();
         self.admin_requests.answer(&mut self.parts.server);
+        self.admin_requests.lend_state(&mut self.parts.server);
         Ok(())
     }
 
@@ -369,11 +371,18 @@ impl<M: StateMachine + 'static> Driver<M> {
 
     /// Adds present troubles to the status, and logs those that begin or end.
     fn look(&mut self, status: &mut Status) {
-        let Parts { server, stand_in, gate, writer, mailbox, .. } = &mut self.parts;
+        let Parts { server, stand_in, gate, writer, snapshot_thread, mailbox, .. } =
+            &mut self.parts;
         if server.now() < self.troubles.deadline() {
             return self.troubles.complete(status);
         }
         let mut facts = Facts::gather(server, stand_in.lock().transport.as_ref(), gate, writer);
+        let snapshot = server.next_snapshot_size().max(mailbox.data_size());
+        facts.disk_usage = snapshot_thread.survey(Outlook { now: server.now(), snapshot });
+        mailbox.publish_disk_usage(facts.disk_usage);
+        if !facts.disk_usage.is_low() {
+            server.on_enough_space();
+        }
         mailbox.observer().exchange_facts(&mut facts);
         for (peer, _) in facts.peers.iter().filter(|(_, peer)| peer.unreachable.is_some()) {
             if let Some(other) = gate.directory.addresses.note_failure(*peer) {

@@ -1,6 +1,6 @@
 //! Snapshots that stay in place while they are read, as for a backup.
 
-use std::sync::Arc;
+use std::sync::{Arc, mpsc};
 
 use tokio::sync::oneshot;
 
@@ -12,12 +12,18 @@ pub struct HeldSnapshot {
     /// The snapshot.
     pub snapshot: Snapshot,
     holder: Arc<()>,
+    /// The thread that serves it from memory, if it has no file.
+    pub(super) source: Option<mpsc::Sender<PartRequest>>,
 }
 
 impl HeldSnapshot {
     /// Holds a snapshot from the first time on that `Mailbox::read_snapshot` finds it.
     pub fn new(snapshot: Snapshot) -> HeldSnapshot {
-        HeldSnapshot { snapshot, holder: Arc::default() }
+        HeldSnapshot { snapshot, holder: Arc::default(), source: None }
+    }
+
+    pub(super) fn diskless(snapshot: Snapshot, source: mpsc::Sender<PartRequest>) -> HeldSnapshot {
+        HeldSnapshot { source: Some(source), ..HeldSnapshot::new(snapshot) }
     }
 
     pub(crate) fn holder(&self) -> &Arc<()> {

@@ -6,7 +6,7 @@ use std::mem;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use messages::{Level, LogIndex, LogPosition, Operation};
+use messages::{ClusterId, Level, LogIndex, LogPosition, Operation};
 use states::Time;
 use tokio::sync::{Notify, oneshot, watch};
 
@@ -28,6 +28,7 @@ use crate::node::observer::Observer;
 use crate::node::presence::Presence;
 use crate::node::sharing::{Recipient, Share};
 use crate::storage::WalError;
+use crate::storage::retention::DiskUsage;
 
 /// A handle to a running server. Clones share one queue.
 #[derive(Clone, Debug)]
@@ -48,6 +49,8 @@ struct Shared {
     turns: Notify,
     history: Mutex<History>,
     machine_directory: Mutex<Option<PathBuf>>,
+    disk_usage: Mutex<DiskUsage>,
+    data_size: Mutex<u64>,
     feed: Feed,
     observer: Mutex<Observer>,
     leadership: watch::Sender<Leadership>,
@@ -75,6 +78,8 @@ impl Mailbox {
             turns: Notify::new(),
             history: Mutex::default(),
             machine_directory: Mutex::default(),
+            disk_usage: Mutex::default(),
+            data_size: Mutex::default(),
             feed: Feed::default(),
             observer: Mutex::default(),
             leadership: watch::Sender::new(leadership),
@@ -211,10 +216,40 @@ impl Mailbox {
 
     /// Like [`try_snapshot`](Mailbox::try_snapshot), with the error of the released API.
     pub async fn snapshot(&self) -> Result<Snapshot, NoSnapshot> {
-        self.try_snapshot().await.map_err(|error| match error {
-            SnapshotError::NotTaken(why) => why,
-            SnapshotError::Machine(_) => NoSnapshot::NoSpace,
-        })
+        self.try_snapshot().await.map_err(SnapshotError::released)
+    }
+
+    /// Returns a snapshot for a backup of this cluster. If the disk is full, it is read from memory.
+    pub async fn backup(&self, cluster: ClusterId) -> Result<HeldSnapshot, SnapshotError> {
+        match self.try_snapshot().await {
+            Err(full @ SnapshotError::NotTaken(NoSnapshot::NoSpace)) => {
+                self.ask(|to| AdminRequest::Diskless(cluster, to)).await.ok_or(full)
+            }
+            taken => taken.map(HeldSnapshot::new),
+        }
+    }
+
+    /// Passes a request to this node's state machine alone. Returns false if the node has ended.
+    pub async fn act_locally(&self, request: Vec<u8>) -> bool {
+        self.ask(|to| AdminRequest::Local(request, to)).await.is_some()
+    }
+
+    /// Returns the state of the volume and the retained history, as of about a second ago.
+    pub fn disk_usage(&self) -> DiskUsage {
+        *lock(&self.shared.disk_usage)
+    }
+
+    pub(super) fn publish_disk_usage(&self, usage: DiskUsage) {
+        *lock(&self.shared.disk_usage) = usage;
+    }
+
+    /// Tells the size of the data in bytes, which short commands can make far larger than the log.
+    pub fn note_data_size(&self, bytes: u64) {
+        *lock(&self.shared.data_size) = bytes;
+    }
+
+    pub(super) fn data_size(&self) -> u64 {
+        *lock(&self.shared.data_size)
     }
 
     /// Reads at most `length` bytes at `offset` of a snapshot's file, on the snapshot thread.

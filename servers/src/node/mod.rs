@@ -21,6 +21,7 @@ pub mod checks;
 pub mod clock;
 pub mod creation;
 pub mod directory;
+mod diskless;
 pub mod driver;
 mod edges;
 mod ending;

@@ -24,6 +24,7 @@ use crate::node::held::PartRequest;
 use crate::node::pace::{Demand, FAR_BEHIND, LONGEST_GAP, Pace};
 use crate::panics::catch;
 use crate::storage::reread::Found;
+use crate::storage::retention::{DiskUsage, Outlook};
 use crate::storage::snapshot_files::{SnapshotFiles, Whole};
 use crate::storage::{Disk, OpenError, WalError};
 
@@ -50,6 +51,7 @@ enum Order<M> {
     Free(M),
     Restore(Whole, Replicated<M>),
     Read(PartRequest),
+    Survey(Outlook),
 }
 
 /// A handle to the thread, for the node's thread.
@@ -65,6 +67,7 @@ pub struct SnapshotThread<M> {
 struct Shared<M> {
     reports: VecDeque<Report<M>>,
     failed: Option<WalError>,
+    usage: DiskUsage,
 }
 
 fn lock<M>(shared: &Mutex<Shared<M>>) -> MutexGuard<'_, Shared<M>> {
@@ -82,7 +85,8 @@ impl<M: StateMachine + 'static> SnapshotThread<M> {
         W: Fn() + Send + Sync + 'static,
     {
         let (orders, incoming) = mpsc::channel();
-        let shared = Arc::new(Mutex::new(Shared { reports: VecDeque::new(), failed: None }));
+        let (reports, failed, usage) = Default::default();
+        let shared = Arc::new(Mutex::new(Shared { reports, failed, usage }));
         let (demand, copies) = Default::default();
         let side = Side {
             snapshot_files,
@@ -130,6 +134,12 @@ impl<M: StateMachine + 'static> SnapshotThread<M> {
     /// Queues a request for a part of a snapshot.
     pub fn read(&self, request: PartRequest) {
         self.order(Order::Read(request));
+    }
+
+    /// Has the disk examined and the history trimmed. Returns the result of the last time.
+    pub fn survey(&self, outlook: Outlook) -> DiskUsage {
+        self.order(Order::Survey(outlook));
+        lock(&self.shared).usage
     }
 
     fn order(&self, order: Order<M>) {
@@ -221,10 +231,11 @@ where
             let rest = until.map(|until| Duration::from_micros(until.0.saturating_sub(now().0)));
             match self.incoming.recv_timeout(rest.unwrap_or(Duration::MAX)) {
                 Ok(
-                    order @ Order::Task(
+                    order @ (Order::Survey(_)
+                    | Order::Task(
                         Task::Fetch(_) | Task::Load(_) | Task::Probe | Task::MarkAsWrong,
                         _,
-                    ),
+                    )),
                 ) => {
                     self.carry_out(order)?;
                 }
@@ -244,6 +255,11 @@ where
             Order::Task(task, copy) => self.perform(task, copy)?,
             Order::Restore(whole, fresh) => self.restore(&whole, fresh)?,
             Order::Read(request) => self.read(request),
+            Order::Survey(outlook) => {
+                if let Some(usage) = self.snapshot_files.survey(outlook) {
+                    lock(&self.shared).usage = usage;
+                }
+            }
             Order::Free(machine) => {
                 self.checks.fetch_add(1, Ordering::Relaxed);
                 while self.snapshot_files.is_taking() {
@@ -396,6 +412,7 @@ pub fn perform<D: Disk>(
         Task::Load(piece) => Ok(Some(SnapshotEvent::Loaded(piece, snapshot_files.fetch(piece)))),
         Task::Discard(whole) => snapshot_files.discard(&whole).map(|()| None),
         Task::Abandon(index) => snapshot_files.abandon(index).map(|()| None),
+        Task::Retire(names) => snapshot_files.retire(&names).map(|()| None),
         Task::Remove(names) => snapshot_files.remove_obsolete(&names).map(|()| None),
         Task::Digest { check, steps } => Ok(digest(check, steps, || true)),
         Task::Reread(only) => {

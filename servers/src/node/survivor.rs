@@ -11,6 +11,7 @@ use crate::group::server::Settings;
 use crate::group::sessions::Sessions;
 use crate::group::snapshots::{Replicated, meta_at, restore};
 use crate::machine::StateMachine;
+use crate::storage::retention::WithRetained;
 use crate::storage::{self, Disk, Inspection, OpenError, Reach, Verdict};
 
 /// What a stopped node holds.
@@ -36,7 +37,7 @@ pub fn read<M: StateMachine>(
     if let Some(until) = until {
         let is_damaged = matches!(found.verdict, Verdict::Damaged(_));
         if is_damaged || found.snapshot.as_ref().is_some_and(|meta| meta.position.index > until) {
-            found = storage::inspect_from(disk, Reach::Oldest)?;
+            found = storage::inspect_from(disk, Reach::Index(until))?;
         }
         found.drop_detached_entries();
         found.shelf.forget_after(until);
@@ -57,7 +58,8 @@ pub fn read<M: StateMachine>(
             restore(&mut storage::snapshot(disk, cluster, meta.position)?, &mut state)?;
         }
     }
-    let mut read = |piece| fetcher.read(disk, piece);
+    let files = WithRetained::new(disk);
+    let mut read = |piece| fetcher.read(&files, piece);
     let mut applier = Applier::new(state, snapshot.as_ref());
     applier.replay(&log, &mut read)?;
     // In the usual steps, since each is a transaction of a machine on disk.

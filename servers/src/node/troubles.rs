@@ -11,6 +11,7 @@ mod distance;
 mod episodes;
 pub mod health;
 mod pace;
+pub mod space;
 #[cfg(test)]
 mod tests;
 
@@ -36,6 +37,7 @@ use crate::node::directory::Directory;
 use crate::node::gate::{Gate, Refusal};
 use crate::node::observer::RoundTrips;
 use crate::storage::Writer;
+use crate::storage::retention::DiskUsage;
 use crate::transport::{self, Transport};
 
 /// Interval at which a node looks for problems.
@@ -80,6 +82,8 @@ pub struct Facts {
     pub refused: BTreeSet<Refusal>,
     /// Number of the writer thread's present round, or `None` while it waits for work.
     pub disk_round: Option<u64>,
+    /// The state of the volume.
+    pub disk_usage: DiskUsage,
     /// What this node and those that it hears have found out about themselves.
     pub conditions: BTreeMap<NodeId, Condition>,
     /// The finer verdict of this node on itself.
@@ -164,6 +168,7 @@ impl Facts {
             peers: replica.membership().followers(replica.id).map(|id| (id, peer(id))).collect(),
             refused: gate.take_refusals(),
             disk_round: writer.round(),
+            disk_usage: DiskUsage::default(),
             conditions: server.conditions(),
             integrity: server.integrity(),
             differing: server.differing().clone(),

@@ -6,6 +6,7 @@ use states::{HardState, Shelf, WallTime};
 use crate::storage::format::segment::{HEAD, Head, SegmentId};
 use crate::storage::format::snapshot;
 use crate::storage::recovery::{self, Examined, Reach};
+use crate::storage::retention::{self, WithRetained};
 use crate::storage::{
     Cut, Damage, Disk, Fetcher, OpenError, Options, Superblock, WalError, is_wrong,
 };
@@ -29,6 +30,8 @@ pub struct Inspection {
     pub verdict: Verdict,
     /// A majority was confirmed to hold other data.
     pub is_wrong: bool,
+    /// Why a part of the retained log cannot be used. The node does not need it.
+    pub lost_history: Option<String>,
 }
 
 impl Inspection {
@@ -81,7 +84,7 @@ impl Inspection {
         mut show: impl FnMut(&Entry, WallTime) -> Result<(), E>,
     ) -> Result<(), E> {
         let mut ahead = self.snapshot.as_ref().map_or(0, SnapshotMeta::wall_ahead);
-        self.fetcher().visit(disk, &self.shelf, &self.entries, |entry| {
+        self.fetcher().visit(&WithRetained::new(disk), &self.shelf, &self.entries, |entry| {
             if let Payload::Clock(wall) = entry.payload {
                 ahead = entry.time.to_wall(wall);
             }
@@ -122,7 +125,8 @@ pub fn inspect(disk: &impl Disk) -> Result<Inspection, OpenError> {
     inspect_from(disk, Reach::Newest)
 }
 
-/// Like [`inspect`]; the snapshot and the entries after it reach back as far as stated.
+/// Like [`inspect`]; the snapshot and the entries after it reach back as far as stated, into
+/// the retained log if need be.
 pub fn inspect_from(disk: &impl Disk, reach: Reach) -> Result<Inspection, OpenError> {
     let superblock = Superblock::read(disk);
     let recorded = superblock.as_ref().map_or(0, |superblock| superblock.synced);
@@ -134,10 +138,46 @@ pub fn inspect_from(disk: &impl Disk, reach: Reach) -> Result<Inspection, OpenEr
         (None, Some(cut)) => Verdict::Cut(cut),
         (None, None) => Verdict::Whole,
     };
-    let segments = segment_reports(disk, &examined);
+    let mut lost_history = None;
+    let examined = with_history(disk, &examined, reach, &mut lost_history).unwrap_or(examined);
+    let segments = segment_reports(&WithRetained::new(disk), &examined);
     let Examined { hard_state, snapshot, entries, .. } = examined;
     let (shelf, entries) = entries.into_parts();
-    Ok(Inspection { superblock, hard_state, snapshot, shelf, entries, segments, verdict, is_wrong })
+    Ok(Inspection {
+        superblock,
+        hard_state,
+        snapshot,
+        shelf,
+        entries,
+        segments,
+        verdict,
+        is_wrong,
+        lost_history,
+    })
+}
+
+/// Reads the log again, with the retained segments that lead up to it without damage.
+fn with_history(
+    disk: &impl Disk,
+    live: &Examined,
+    reach: Reach,
+    lost: &mut Option<String>,
+) -> Option<Examined> {
+    if reach == Reach::Newest || !disk.list().ok()?.iter().any(|it| retention::is_history(it)) {
+        return None;
+    }
+    let (mut view, first_live) = (WithRetained::new(disk), live.segments.first()?.id.sequence);
+    while view.first <= first_live {
+        let first = view.list().ok()?.iter().filter_map(|name| SegmentId::parse(name)).min()?;
+        let read = recovery::examine(&view, cluster_of(disk), reach, 0, Options::DEFAULT.resident);
+        let (last, why) = match read {
+            Ok(log) if log.segments.last() == live.segments.last() => return Some(log),
+            Ok(log) => (log.segments.last().map(|it| it.id), log.damage.map(|it| it.to_string())),
+            Err(error) => (None, Some(error.to_string())),
+        };
+        (view.first, *lost) = (last.unwrap_or(first).sequence + 1, why);
+    }
+    None
 }
 
 /// Returns the cluster that a data directory belongs to. If the superblock is damaged or missing,
@@ -165,7 +205,7 @@ pub fn snapshot<D: Disk>(
     cluster: ClusterId,
     position: LogPosition,
 ) -> Result<snapshot::Reader<'_, D>, OpenError> {
-    snapshot::Reader::open(disk, &snapshot::name(position), cluster)
+    snapshot::Reader::open(disk, &retention::present_name(disk, &snapshot::name(position)), cluster)
 }
 
 fn segment_reports(disk: &impl Disk, examined: &Examined) -> Vec<SegmentReport> {

@@ -4,7 +4,7 @@
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use messages::{LogPosition, NodeId};
+use messages::{LogIndex, LogPosition, NodeId};
 
 use crate::storage::Superblock;
 use crate::storage::format::segment::SegmentId;
@@ -16,6 +16,12 @@ pub(super) struct Manifest {
     pub superblock: Option<Superblock>,
     /// The newest snapshot.
     pub snapshot: Option<LogPosition>,
+    /// The older snapshot that the log was last kept for.
+    pub fallback: Option<LogPosition>,
+    /// A snapshot that should remain the fallback, for point-in-time recovery.
+    pub pinned: Option<LogPosition>,
+    /// The index up to which a leader's snapshot has last replaced the log.
+    pub gap: LogIndex,
     /// The directory of a state machine on disk, and the node that its notes name.
     pub database: Option<(String, NodeId)>,
     /// The segments, oldest first.
@@ -24,6 +30,18 @@ pub(super) struct Manifest {
     pub synced: u64,
     /// Offset in that segment's file of the last durable batch, if this process wrote it.
     pub last_batch: Option<u64>,
+}
+
+impl Manifest {
+    /// Takes the snapshots, oldest first, and moves the fallback to the second last place.
+    pub fn choose_fallback(&mut self, snapshots: &mut [LogPosition]) {
+        let [older @ .., _] = snapshots else { return };
+        let pinned = self.pinned.filter(|it| Some(*it) >= self.fallback);
+        if let Some(place) = older.iter().position(|it| Some(*it) == pinned) {
+            older[place..].rotate_left(1);
+        }
+        self.fallback = older.last().copied();
+    }
 }
 
 /// A manifest for several threads.

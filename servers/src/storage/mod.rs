@@ -14,6 +14,7 @@
 //! - `inspect`: reads the folder of a stopped node; [`reread`]: that of a running one, which
 //!   must hold what the `manifest` lists;
 //! - `fetcher`: finds shelved entries; `batches`: reads a segment for it and for `reread`;
+//! - [`retention`]: obsolete files that stay for point-in-time recovery;
 //! - [`backup`]: snapshots outside of any data folder.
 
 pub mod application;
@@ -29,6 +30,7 @@ mod lineage;
 mod manifest;
 mod recovery;
 pub mod reread;
+pub mod retention;
 pub mod snapshot_files;
 mod staged;
 pub mod superblock;

@@ -44,6 +44,8 @@ pub(crate) struct Examined {
     pub(crate) entries: Entries,
     /// Position before the first of these entries, as far as the log says.
     pub(crate) before: LogPosition,
+    /// The index up to which a leader's snapshot has last replaced the log.
+    pub(crate) gap: LogIndex,
     /// Last position of the log on disk.
     pub(crate) last: LogPosition,
     /// The log does not have the entry at which the snapshot ends, so the snapshot replaces it.
@@ -174,6 +176,7 @@ impl Reader {
                 before: LogPosition::ZERO,
                 last: LogPosition::ZERO,
                 contradicted: false,
+                gap: LogIndex(0),
                 row: VecDeque::new(),
                 chain: 0,
                 end: 0,
@@ -328,6 +331,7 @@ impl Reader {
         }
         if let Some(position) = reset {
             self.log.entries.clear();
+            self.log.gap = position.index;
             (self.log.before, self.log.last) = (position, position);
         }
         splice(&mut self.log, entries)?;

@@ -19,7 +19,8 @@ use crate::storage::files::disk::UNFINISHED;
 use crate::storage::format::snapshot::{self, Encoder, Reader};
 use crate::storage::manifest::SharedManifest;
 use crate::storage::reread::Rereader;
-use crate::storage::{Disk, OpenError, WRONG_DATA, WalError};
+use crate::storage::retention::{DiskUsage, Outlook, Retention};
+use crate::storage::{Disk, OpenError, Options, WRONG_DATA, WalError};
 
 /// Maximum number of bytes that are written before a sync, so that the log's own syncs never wait
 /// for more.
@@ -105,6 +106,7 @@ pub struct SnapshotFiles<D> {
     begun: u64,
     manifest: SharedManifest,
     fetcher: Fetcher,
+    retention: Retention,
 }
 
 struct Taking {
@@ -170,11 +172,13 @@ impl<D: Disk> SnapshotFiles<D> {
             begun: 0,
             manifest,
             fetcher,
+            retention: Retention::new(Options::DEFAULT, cluster, SharedManifest::default()),
         }
     }
 
-    pub(super) fn beside(self, manifest: SharedManifest) -> SnapshotFiles<D> {
-        SnapshotFiles { manifest, ..self }
+    pub(super) fn beside(self, manifest: SharedManifest, options: Options) -> SnapshotFiles<D> {
+        let retention = Retention::new(options, self.cluster, manifest.clone());
+        SnapshotFiles { manifest, retention, ..self }
     }
 
     /// Returns a reader of the whole folder, for any thread. It calls `pause` between two reads,
@@ -210,6 +214,7 @@ impl<D: Disk> SnapshotFiles<D> {
         meta: &SnapshotMeta,
         chunks: Box<dyn Chunks>,
     ) -> Result<Option<Taken>, WalError> {
+        self.trim_history();
         let begun = self.begin("taken", meta).and_then(|draft| {
             let encoder = Encoder::default();
             let head = encoder.head(self.cluster, meta);
@@ -377,8 +382,34 @@ impl<D: Disk> SnapshotFiles<D> {
         self.held.iter().any(|(held, holder)| held == name && holder.strong_count() > 0)
     }
 
-    /// Removes files that [`InPlace`] names, except snapshots that are held. Freeing the space of
-    /// large files takes a while.
+    /// Erases the history that is too old or too large by now. To be called regularly.
+    pub fn survey(&mut self, outlook: Outlook) -> Option<DiskUsage> {
+        self.retention.outlook = Some(outlook);
+        self.trim_history()
+    }
+
+    fn trim_history(&mut self) -> Option<DiskUsage> {
+        let drafted = self.taken_so_far().unwrap_or(0);
+        self.retention.trim(&mut self.disk, drafted)
+    }
+
+    /// Retains or removes files that [`InPlace`] names, except snapshots that are held.
+    pub fn retire(&mut self, names: &[String]) -> Result<(), WalError> {
+        for name in names {
+            match !self.is_held(name) && self.retention.adopt(&mut self.disk, name) {
+                true => self.sync_dir()?,
+                false => self.remove_obsolete(std::slice::from_ref(name))?,
+            }
+        }
+        self.trim_history();
+        Ok(())
+    }
+
+    fn sync_dir(&mut self) -> Result<(), WalError> {
+        self.disk.sync_dir().map_err(|error| WalError::new(self.disk.describe(""), "sync", error))
+    }
+
+    /// Removes files, except snapshots that are held. Freeing the space of large files takes a while.
     pub fn remove_obsolete(&mut self, names: &[String]) -> Result<(), WalError> {
         for name in names {
             if self.is_held(name) {
@@ -391,9 +422,7 @@ impl<D: Disk> SnapshotFiles<D> {
                     return Err(WalError::new(self.disk.describe(name), "remove", error));
                 }
             }
-            self.disk
-                .sync_dir()
-                .map_err(|error| WalError::new(self.disk.describe(""), "sync", error))?;
+            self.sync_dir()?;
         }
         Ok(())
     }

@@ -8,6 +8,7 @@
 //! `proven ≤ synced ≤ end`: offsets in the whole log, which include the heads of segments. Later
 //! batches prove that a sync has returned up to `proven`.
 
+mod options;
 mod settling;
 
 use std::collections::VecDeque;
@@ -15,6 +16,7 @@ use std::collections::VecDeque;
 use messages::{Entry, LogIndex, LogPosition, SnapshotMeta};
 use states::{HardState, Shelf, Space, Write, WriteId};
 
+pub use self::options::Options;
 use crate::storage::files::disk::{Blank, is_no_space};
 use crate::storage::format::record::{self, HEADER, Header, mix};
 use crate::storage::format::segment::{HEAD, Head, SegmentId, segment_length};
@@ -24,30 +26,6 @@ use crate::storage::recovery::{self, Examined, Reach, Segment};
 use crate::storage::snapshot_files::{InPlace, SnapshotFiles, Whole};
 use crate::storage::staged::{PAGE, Staged};
 use crate::storage::{Cut, Disk, OpenError, Owner, Superblock, WalError};
-
-/// Sizes of the log's files, and of its part in memory.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Options {
-    /// Size of the first segment in bytes. It is small, so that a new node starts at once.
-    pub first_segment: u64,
-    /// Maximum size of a segment in bytes. Each segment is twice as large as the one before, up to
-    /// this. A batch that does not fit gets a segment of its own size.
-    pub segment: u64,
-    /// Memory for the entries that opening the log returns, in bytes. Older ones stay on disk.
-    pub resident: usize,
-}
-
-impl Options {
-    /// The usual sizes.
-    pub const DEFAULT: Options =
-        Options { first_segment: 1 << 20, segment: 64 << 20, resident: 32 << 20 };
-}
-
-impl Default for Options {
-    fn default() -> Options {
-        Options::DEFAULT
-    }
-}
 
 /// The content of a log when it was opened. All of it is durable.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -198,6 +176,7 @@ impl<D: Disk> Wal<D> {
             staged: Staged::default(),
             failed: None,
         };
+        wal.manifest.lock().gap = examined.gap;
         let cut = wal.settle(&examined)?;
         let Examined { hard_state, snapshot, entries, contradicted, lost, .. } = examined;
         if let Some(meta) = snapshot.as_ref().filter(|_| contradicted) {
@@ -244,7 +223,8 @@ impl<D: Disk> Wal<D> {
 
     /// Returns a [`SnapshotFiles`] for this folder's snapshots.
     pub fn snapshot_files(&self) -> SnapshotFiles<D> {
-        SnapshotFiles::new(self.disk.another(), self.owner.cluster).beside(self.manifest.clone())
+        SnapshotFiles::new(self.disk.another(), self.owner.cluster)
+            .beside(self.manifest.clone(), self.options)
     }
 
     /// Stages one batch. It is durable when a later `sync` has returned. Until then a crash leaves
@@ -265,11 +245,14 @@ impl<D: Disk> Wal<D> {
         if let Some((_, highest)) = self.row.back_mut() {
             *highest = self.last.index.max(*highest);
         }
+        if let Some(position) = write.reset {
+            self.manifest.lock().gap = position.index;
+        }
         Ok(())
     }
 
     /// Puts a snapshot in place, and syncs the log first. Both are durable when this returns. Only
-    /// the two newest snapshots and the log after the older one are still needed. Returns the names
+    /// the newest snapshot, a fallback and the log after that are still needed. Returns the names
     /// of all other files, because removing large files takes too long for the writer thread.
     pub fn keep(&mut self, whole: Whole) -> Result<InPlace, WalError> {
         self.sync()?;
@@ -279,6 +262,7 @@ impl<D: Disk> Wal<D> {
             .map_err(|error| self.fail(&whole.name, "rename", error))?;
         self.disk.sync_dir().map_err(|error| self.fail("", "sync", error))?;
         let mut kept = snapshot::all(&self.disk)?;
+        self.manifest.lock().choose_fallback(&mut kept);
         let newest = kept.split_off(kept.len().saturating_sub(KEPT_SNAPSHOTS));
         let mut obsolete: Vec<String> = kept.into_iter().map(snapshot::name).collect();
         if let [older, _] = newest[..] {

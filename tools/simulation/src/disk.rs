@@ -475,7 +475,7 @@ impl Disk for SimulatedDisk {
         }
         let id = platter.id(name)?;
         platter.change(NameChange::Removed(name.to_owned(), id));
-        if name.ends_with(SEGMENT) {
+        if name.contains(SEGMENT) {
             platter.removed.0 = Some(id);
         }
         Ok(())

@@ -8,6 +8,7 @@ mod database;
 mod directory;
 mod edges;
 mod health;
+mod history;
 mod media;
 
 use std::collections::{BTreeMap, VecDeque};
@@ -85,6 +86,7 @@ struct Up<M> {
     gate: Gate,
     rounds: storage::GroupCommit<SimulatedDisk>,
     snapshot_files: SnapshotFiles<SimulatedDisk>,
+    history: history::History,
     /// The files that were there at its start. A real folder loses the unfinished ones then.
     found: Vec<String>,
     /// Tasks for the snapshot thread.

@@ -3,6 +3,8 @@
 
 use messages::Level;
 use rand::RngExt;
+use servers::storage::retention::Policy;
+use states::Micros;
 use states::random::SplitMix64;
 
 use crate::settings::{FAULTS, Trouble};
@@ -59,6 +61,8 @@ named! {
         Rollbacks = "rollbacks",
         /// Entries, snapshots and forwarded writes take many heartbeats to pass the links.
         SlowLinks = "slow-links",
+        /// Nodes retain history while they crash and install snapshots.
+        Retention = "retention",
     }
 }
 
@@ -173,6 +177,8 @@ pub struct Scenario {
     pub replacement_interval: u64,
     /// Bytes of data that each lane of a link carries in a second, if that is limited.
     pub bandwidth: Option<u64>,
+    /// The history that nodes retain.
+    pub retention: Option<Policy>,
 }
 
 impl Scenario {
@@ -217,6 +223,7 @@ impl Profile {
             Profile::Outages => &[Blackout, FailDisk, FailDisk, FailDisk, Restart],
             Profile::SoleNode => &[Corrupt],
             Profile::SlowLinks => &[Crash, Transfer],
+            Profile::Retention => &[Crash, Restart, Restart, Isolate, FailDisk, Empty],
             Profile::Mixed => &[],
         }
     }
@@ -229,6 +236,7 @@ impl Profile {
             Profile::Damage | Profile::Copies | Profile::Divergence => &[Elected, Installed],
             Profile::Refills => &[Distrusted, Lagging],
             Profile::Restarts => &[Forwarded],
+            Profile::Retention => &[Installed],
             Profile::Priorities => &[Forwarded, Elected],
             Profile::Membership => &[Changing, Distrusted, Readmitted],
             Profile::Upgrade | Profile::HashedIds => &[Raising, Distrusted, Elected],
@@ -343,6 +351,15 @@ impl Profile {
                 (trouble.reorder, trouble.clock_drift) = (false, 0);
                 trouble.delay = random.random_range(1_000..40_000);
                 trouble.snapshot_part = bandwidth * 2 / 3;
+                (trouble.snapshot_bytes, trouble.kept_bytes) = (1_000, 0);
+            }
+            Profile::Retention => {
+                let period = Micros(random.random_range(300_000..4_000_000));
+                let bytes =
+                    [random.random_range(2_000..40_000), u64::MAX][random.random_range(0..2)];
+                (scenario.retention, scenario.is_reckless) =
+                    (Some(Policy { period, bytes }), false);
+                (trouble.nodes, trouble.think) = (3, 100_000);
                 (trouble.snapshot_bytes, trouble.kept_bytes) = (1_000, 0);
             }
             Profile::Twins => trouble.fault_length = 3_000_000,

@@ -156,6 +156,9 @@ impl<W: Workload> World<W> {
     pub(crate) fn on_keep(&mut self, node: usize, run: u32) -> Result<(), Violation> {
         match self.nodes[node].go_on_keeping(run) {
             Ok(told) => {
+                if let Some(policy) = self.trouble.scenario.retention {
+                    self.nodes[node].trim_history(policy, self.now)?;
+                }
                 if told {
                     self.wake(node);
                 }

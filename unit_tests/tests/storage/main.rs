@@ -14,6 +14,7 @@ mod log_format;
 mod log_on_disk;
 mod lost_files;
 mod recovery;
+mod retention;
 mod snapshot_crashes;
 mod snapshots;
 mod superblock;

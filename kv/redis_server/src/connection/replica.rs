@@ -8,7 +8,7 @@ use std::rc::Rc;
 use std::time::Duration;
 use std::{io, iter, thread};
 
-use messages::Operation;
+use messages::{Level, Operation};
 use servers::group::api::{Batch, Outcome};
 use servers::machine::headroom::Ceiling;
 use store::arguments::Arguments;
@@ -21,6 +21,7 @@ use tokio::time::{sleep, timeout};
 
 use super::Connection;
 use crate::backend::Backend;
+use crate::fetch::backup::catch_up;
 use crate::parser::{Parser, Progress};
 use crate::server::RedisServer;
 use crate::server::adjustable::{REPLICA_DROPS, REPLICA_TARGET};
@@ -128,6 +129,7 @@ impl<B: Backend> Connection<B> {
         match self.backend.submit(Batch { arrived: now, operations, stale: None }).await {
             Outcome::Done { replies, .. } if replies[0].starts_with(b"+") => {}
             Outcome::Done { .. } => return Err("replicas need level 10: run `raft upgrade`".into()),
+            Outcome::Full | Outcome::Busy if self.copy_without_entry(terms.ticket).await => {}
             _ => return Err("the cluster accepts no writes at the moment".into()),
         }
         let copies = timeout(PATIENCE, poll_fn(|cx| replica.outlet.poll_copies(cx))).await;
@@ -140,6 +142,13 @@ impl<B: Backend> Connection<B> {
         let copy =
             write_aside(copies).map_err(|error| format!("no thread can write it: {error}"))?;
         Ok((replica, copy))
+    }
+
+    /// Has the copy made while the log cannot grow. Returns whether that was done.
+    async fn copy_without_entry(&self, ticket: u64) -> bool {
+        catch_up(&*self.backend, &self.place.server).await.is_ok()
+            && self.backend.status().level >= Level::TENTH
+            && self.backend.act_locally(export::copy(ticket)).await
     }
 }
 

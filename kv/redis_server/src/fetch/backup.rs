@@ -38,6 +38,12 @@ pub enum NoBackup {
 
 /// Takes a snapshot of at least everything that was acknowledged before this call.
 pub async fn begin<B: Backend>(backend: &B, server: &RedisServer) -> Begun {
+    catch_up(backend, server).await?;
+    backend.backup().await.map_err(NoBackup::NoSnapshot)
+}
+
+/// Waits until this node has applied everything that was acknowledged before this call.
+pub async fn catch_up<B: Backend>(backend: &B, server: &RedisServer) -> Result<(), NoBackup> {
     let clock = server.settings.clock;
     let begin = clock();
     let index = acknowledged(backend, server, begin).await.map_err(NoBackup::Unread)?;
@@ -47,7 +53,7 @@ pub async fn begin<B: Backend>(backend: &B, server: &RedisServer) -> Begun {
         }
         tokio::time::sleep(LOOK).await;
     }
-    backend.snapshot().await.map(HeldSnapshot::new).map_err(NoBackup::NoSnapshot)
+    Ok(())
 }
 
 /// Returns the index of the last command that the leader had applied at some moment after `now`.

@@ -90,6 +90,10 @@ pub fn start<M: StateMachine + 'static>(
         assembly::node_settings(config, start, assembly::network(config, start, security));
     settings.on_leadership = Box::new(|now| logging::stands(now.term, now.role));
     settings.sentinel = Some(told);
+    settings.log.retention = storage::retention::Policy {
+        period: config.retention.into(),
+        bytes: config.retention_size,
+    };
     Ok(Node::start(settings, machine, serve)?)
 }
 
@@ -181,6 +185,7 @@ async fn serve_clients(
     tokio::task::spawn_local(crate::defrag::keep_heap_dense(mailbox.clone(), Rc::clone(&server)));
     tokio::task::spawn_local(crate::allowance::watch(allowance, Rc::clone(&server)));
     tokio::task::spawn_local(Rc::clone(&clients).record_frames());
+    tokio::task::spawn_local(Rc::clone(&clients).report_data_size());
     tokio::task::spawn_local(redis_server::keep_memory_limit(
         Rc::clone(&server),
         Rc::clone(&clients),

@@ -147,12 +147,18 @@ pub fn doubt(inspection: &Inspection) -> Option<&'static str> {
     }
 }
 
+/// Describes damage that only shortens point-in-time recovery.
+pub fn lost_history(inspection: &Inspection) -> Option<String> {
+    inspection.lost_history.as_ref().map(|why| format!("older history cannot be used: {why}"))
+}
+
 fn heading(inspection: &Inspection) -> String {
     let mut text = String::new();
     if let Ok(superblock) = &inspection.superblock {
         text.push_str(&format!("{}, {}\n", superblock.identity, started(superblock)));
     }
     text.extend(doubt(inspection).map(|doubt| format!("{doubt}\n")));
+    text.extend(lost_history(inspection).map(|loss| loss + "\n"));
     let name = |id| {
         let superblock = inspection.superblock.as_ref().ok();
         superblock.and_then(|superblock| superblock.identity.members.get(&id)).cloned()

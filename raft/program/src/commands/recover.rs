@@ -6,6 +6,7 @@ use std::path::Path;
 
 use console::exit::{self, Failure};
 use console::print;
+use console::progress::Progress;
 use messages::{ClusterId, LogPosition};
 use servers::node::survivor;
 use servers::storage::application::Application;
@@ -33,6 +34,7 @@ struct Left<'a> {
     is_wrong: bool,
     is_suspect: bool,
     doubt: Option<&'static str>,
+    lost_history: Option<String>,
 }
 
 /// Runs the subcommand.
@@ -75,8 +77,11 @@ pub fn recover(options: options::Recover) -> anyhow::Result<()> {
     let former = protection::found_in(files, cluster);
     let protection = protection::of_new_cluster(&options.protection, former)?;
     let disk = FolderDisk::open_read_only(chosen.folder)?;
+    let mut progress = Progress::default();
+    progress.begin("replaying the log");
     let found =
         survivor::read(&disk, cluster, Store::new(), chosen.until.map(|until| until.index))?;
+    drop(progress);
     let content = Content::new(cluster, found.meta, found.state);
     let done = format!("recovered {}: {}", chosen.folder.display(), content.describe());
     restore::begin(content, &done, &folder, &members, transport, &protection)
@@ -84,6 +89,8 @@ pub fn recover(options: options::Recover) -> anyhow::Result<()> {
 
 fn look(folder: &Path, until: Option<Until>) -> Result<Left<'_>, OpenError> {
     let disk = FolderDisk::open_read_only(folder)?;
+    let mut progress = Progress::default();
+    progress.begin(&format!("checking {}", folder.display()));
     let mut found = storage::inspect_from(&disk, Reach::Oldest)?;
     let owner = ownership::of(&disk, &found);
     found.drop_detached_entries();
@@ -96,12 +103,14 @@ fn look(folder: &Path, until: Option<Until>) -> Result<Left<'_>, OpenError> {
     found.moment_of_snapshot().into_iter().for_each(&mut note);
     found.visit::<OpenError>(&disk, |entry, at| {
         note((entry.position, at));
+        progress.show(|| format!("reading {}: {}", folder.display(), inspect::time(at)));
         Ok(())
     })?;
     let until = until.and_then(|until| kept.filter(|kept| until.is_met_by(*kept)));
     let last = reach.map_or(LogPosition::ZERO, |[_, (last, _)]| last);
     let (is_wrong, is_suspect, doubt) =
         (found.is_wrong, found.is_suspect(), inspect::doubt(&found));
+    let lost_history = inspect::lost_history(&found);
     let name = found.superblock.as_ref().map_or("?", |it| it.identity.name()).to_owned();
     // Without the superblock, nothing shows whether the log has lost its end.
     let (cluster, lost_superblock) = match (found.superblock, storage::cluster_of(&disk)) {
@@ -127,6 +136,7 @@ fn look(folder: &Path, until: Option<Until>) -> Result<Left<'_>, OpenError> {
         is_wrong,
         is_suspect,
         doubt,
+        lost_history,
     })
 }
 
@@ -149,7 +159,8 @@ fn describe(node: &Left) -> String {
     let damage =
         node.damage.as_ref().map(|damage| format!("    it may have held more: {damage}\n"));
     let doubt = node.doubt.map(|doubt| format!("    {doubt}\n"));
-    let notes: String = damage.into_iter().chain(doubt).collect();
+    let loss = node.lost_history.as_ref().map(|loss| format!("    {loss}\n"));
+    let notes: String = damage.into_iter().chain(doubt).chain(loss).collect();
     format!("{folder}: node {name}, all entries up to {}\n{reach}{notes}", node.last)
 }
 

@@ -63,6 +63,7 @@ pub fn run(options: options::Run) -> anyhow::Result<()> {
     let machine = |store| Watched::new(store, counter::question(), sender);
     let mut extended = Extended::from(config.clone());
     extended.rises = true;
+    extended.retention_size = 0;
     let standing = watch::channel(Standing::default()).1;
     let node = hosting::start(extended, &start, standing, &Security::plain(), machine)
         .map_err(Failure::from)?;

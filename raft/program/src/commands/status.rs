@@ -6,6 +6,7 @@ use std::io::IsTerminal;
 use std::thread;
 use std::time::Duration;
 
+use admin::disk::DiskStatus;
 use admin::report::Embedded;
 use client::Client;
 use client::cluster::Cluster;
@@ -14,9 +15,10 @@ use comfy_table::{CellAlignment, Table, presets};
 use config::limits::Limit;
 use console::exit::{self, Failure};
 use console::print;
-use console::text;
-use jiff::Timestamp;
+use console::{text, units};
+use jiff::{SignedDuration, Timestamp};
 use messages::Level;
+use servers::node::troubles::space::DISK_FULL;
 use testbed::view::Info;
 
 use super::survey::{self, Survey};
@@ -27,8 +29,8 @@ use crate::options;
 type Versions = BTreeMap<String, Program>;
 
 enum Program {
-    /// The store, in this version.
-    Store(String),
+    /// The store, in this version, and its disk.
+    Store(String, Option<DiskStatus>),
     Embedded(Embedded),
 }
 
@@ -161,15 +163,39 @@ fn fill(
 /// Released versions name themselves only in `INFO`, for which a user may lack the permission.
 fn version(client: &mut Client) -> Option<Program> {
     match Info::ask(client, "server").ok()? {
-        Some(info) => Some(Program::Store(info.text("raft_version")?.to_owned())),
+        Some(info) => Some(Program::Store(info.text("raft_version")?.to_owned(), disk(client))),
         None => survey::json(client, "RAFT.STATUS").ok().map(Program::Embedded),
     }
+}
+
+fn disk(client: &mut Client) -> Option<DiskStatus> {
+    let mut status: serde_json::Value = survey::json(client, "RAFT.STATUS").ok()?;
+    serde_json::from_value(status.get_mut("disk")?.take()).ok()
+}
+
+/// Returns a line about the member whose history reaches back furthest.
+fn reach(versions: &Versions) -> Option<String> {
+    let reaches = versions.iter().filter_map(|(name, program)| {
+        let Program::Store(_, Some(disk)) = program else { return None };
+        Some((disk.recoverable_from_index?, name, disk))
+    });
+    let (_, name, disk) = reaches.min_by_key(|(index, ..)| *index)?;
+    // Rounded up, so that `--until` takes it.
+    let since =
+        Timestamp::from_second(disk.recoverable_from_us?.div_ceil(1_000_000) as i64).ok()?;
+    let ago = SignedDuration::from_secs(Timestamp::now().duration_since(since).as_secs().max(0));
+    let [used, budget] =
+        [disk.retained_bytes, disk.retention_budget_bytes].map(units::rounded_size);
+    let name = text::plain(name);
+    Some(format!(
+        "recovery reaches back {ago:#}, to {since} (node {name} retains {used} of {budget})\n"
+    ))
 }
 
 /// Returns what the most advanced member says of its application.
 fn application(versions: &Versions) -> Option<&Embedded> {
     let embedded = versions.values().filter_map(|program| match program {
-        Program::Store(_) => None,
+        Program::Store(..) => None,
         Program::Embedded(embedded) => Some(embedded),
     });
     embedded.max_by_key(|it| it.cluster_version)
@@ -182,7 +208,10 @@ fn json(status: &ClusterStatus, versions: &Versions) -> serde_json::Result<serde
         let row = &mut json["members"][place];
         row["version"] = match versions.get(&member.name) {
             None => serde_json::Value::Null,
-            Some(Program::Store(version)) => version.as_str().into(),
+            Some(Program::Store(version, disk)) => {
+                row["disk"] = serde_json::to_value(disk)?;
+                version.as_str().into()
+            }
             Some(Program::Embedded(embedded)) => {
                 row["application_version"] = embedded.application_version.into();
                 embedded.raft_version.as_str().into()
@@ -215,7 +244,7 @@ fn table(status: &ClusterStatus, versions: &Versions) -> String {
             member.lag_ms.map_or("-".into(), |lag| format!("{lag} ms ago")),
             match versions.get(&member.name) {
                 None => "-".into(),
-                Some(Program::Store(version)) => text::plain(version),
+                Some(Program::Store(version, _)) => text::plain(version),
                 Some(Program::Embedded(it)) => {
                     text::plain(&format!("{} (raft {})", it.application_version, it.raft_version))
                 }
@@ -229,7 +258,8 @@ fn table(status: &ClusterStatus, versions: &Versions) -> String {
     let application = application(versions).map_or_else(String::new, |it| {
         format!("application {:?}, version {}\n", it.application, it.cluster_version)
     });
-    format!("{}\n{troubles}{application}{}", lines(&mut table).join("\n"), summary(status))
+    let reach = reach(versions).unwrap_or_default();
+    format!("{}\n{troubles}{application}{reach}{}", lines(&mut table).join("\n"), summary(status))
 }
 
 /// Returns the lines of a table, with columns as narrow as is readable.
@@ -286,7 +316,12 @@ fn summary(status: &ClusterStatus) -> String {
     let Some(leader) = &status.leader else {
         return format!("term {}, no leader; writes wait for one", status.term);
     };
+    let is_full = |name| status.troubles.iter().any(|it| it.kind == DISK_FULL && it.node == name);
+    let voters = status.members.iter().filter(|member| member.voter);
+    let full = voters.clone().filter(|member| is_full(member.name.as_str())).count();
+    let refuses = is_full(leader.as_str()) || 2 * full >= voters.count().max(1);
     let survives = match status.survives {
+        _ if refuses => "; full disks: writes are refused".into(),
         None => "; only the leader knows how many failures it survives".into(),
         Some(1) => "; survives 1 more failure".into(),
         Some(number) if number >= 0 => format!("; survives {number} more failures"),

@@ -49,7 +49,11 @@ impl<M: StateMachine> Applier<M> {
         Some(Checkpoint { meta, directory, sync, chunks })
     }
 
-    /// Returns the database and the sessions as they are after `applied`.
+    pub(crate) fn is_between_entries(&self) -> bool {
+        self.progress.is_none() && !self.is_vacant
+    }
+
+    /// Returns the machine's data and the sessions as they are after `applied`.
     pub(crate) fn export(&mut self) -> Box<dyn Chunks> {
         Box::new(Marked::of(&mut self.machine, &self.sessions))
     }

@@ -1,15 +1,18 @@
 //! Connects the tables of snapshots with the rules and the outbox.
 
 use messages::{Content, LogIndex, LogPosition, NodeId, SnapshotMeta, SnapshotPartReply, Term};
-use states::{Input, Space};
+use states::{Input, Micros, Space};
 
 use super::Server;
 use crate::disk_machine::OnDisk;
 use crate::group::api::{Snapshot, SnapshotError};
-use crate::group::snapshots::{Replicated, SnapshotEvent, Task};
-use crate::machine::StateMachine;
+use crate::group::snapshots::{Replicated, SnapshotEvent, Task, meta_at};
+use crate::machine::{Chunks, StateMachine};
 use crate::storage::format::snapshot;
 use crate::storage::snapshot_files::{InPlace, Whole};
+
+/// Pause before a snapshot that lacked space is repeated, although none is due.
+const RETRY_WITH_SPACE: Micros = Micros(5_000_000);
 
 impl<M: StateMachine> Server<M> {
     /// Returns an empty state machine and sessions, into which a snapshot can be restored.
@@ -31,6 +34,28 @@ impl<M: StateMachine> Server<M> {
     /// will cover at least, or `None` if nothing was applied yet.
     pub fn want_snapshot(&mut self) -> Option<LogIndex> {
         self.snapshots.want(self.applier.applied())
+    }
+
+    /// Repeats a snapshot that lacked space, which ends the warning about it.
+    pub(crate) fn on_enough_space(&mut self) {
+        if self.snapshots.lacked_space_at().is_some_and(|at| self.now >= at + RETRY_WITH_SPACE) {
+            self.want_snapshot();
+        }
+    }
+
+    pub(crate) fn next_snapshot_size(&self) -> u64 {
+        self.snapshots.next_size(self.applier.logged())
+    }
+
+    /// Returns whether the state machine holds exactly the entries that count as applied.
+    pub(crate) fn is_between_entries(&self) -> bool {
+        self.applier.is_between_entries()
+    }
+
+    /// Returns two equal copies of the state, which must be between entries.
+    pub(crate) fn copies(&mut self) -> Option<(SnapshotMeta, [Box<dyn Chunks>; 2])> {
+        let meta = meta_at(self.raft.replica.log(), &self.applier)?;
+        Some((meta, [self.applier.export(), self.applier.export()]))
     }
 
     /// Returns the newest snapshot in place, unless its file is in doubt.

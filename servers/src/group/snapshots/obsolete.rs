@@ -17,7 +17,7 @@ impl Obsolete {
         self.0.extend(names);
     }
 
-    /// Has the files removed. If the log `is_pinned`, it stays, and so does a snapshot that is sent.
+    /// Has the files retired. If the log `is_pinned`, it stays, and so does a snapshot that is sent.
     pub fn release(&mut self, is_pinned: bool, sent: Option<LogPosition>) -> Option<Task> {
         let stays = |name: &str| {
             is_pinned
@@ -25,6 +25,6 @@ impl Obsolete {
                 && snapshot::parse(name).is_none_or(|it| Some(it) == sent)
         };
         let names = Vec::from_iter(self.0.extract_if(.., |name| !stays(name)));
-        (!names.is_empty()).then_some(Task::Remove(names))
+        (!names.is_empty()).then_some(Task::Retire(names))
     }
 }

@@ -10,7 +10,7 @@ use states::{Decision, Micros, Role, Time};
 
 use super::episodes::Finding;
 use super::pace::Pace;
-use super::{Facts, Signs, distance, health};
+use super::{Facts, Signs, distance, health, space};
 use crate::group::api::{PeerStatus, Status, WrongClock};
 use crate::node::directory::Directory;
 use crate::node::gate::Refusal;
@@ -52,13 +52,14 @@ pub(super) struct View<'a> {
 
 type Check = fn(&View<'_>) -> Vec<Finding>;
 
-const CHECKS: [Check; 16] = [
+const CHECKS: [Check; 17] = [
     outsider,
     moved,
     no_leader,
     restless,
     distance::distant,
     own_disk,
+    space::own,
     silent,
     unreached,
     behind,
@@ -118,6 +119,7 @@ impl View<'_> {
     fn survives(&self) -> String {
         match self.status.survives {
             None => String::new(),
+            Some(_) if space::refuses_writes(self) => "; writes are refused".to_owned(),
             Some(1) => "; the cluster survives 1 more failure".to_owned(),
             Some(number @ 0..) => format!("; the cluster survives {number} more failures"),
             Some(_) => "; without a majority writes wait".to_owned(),

@@ -5,6 +5,7 @@
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
+use crate::storage::files::disk::RETAINED;
 use crate::storage::files::folder;
 use crate::storage::{OpenError, WRONG_DATA, WalError, application, is_identity, is_ours};
 
@@ -30,6 +31,7 @@ pub fn set_aside(data: &Path) -> Result<PathBuf, OpenError> {
     // Without its identity, no version of the program takes the folder for that of a node.
     move_files(data, &under_way, is_identity).map_err(failed)?;
     move_files(data, &under_way, |name| is_ours(name) || name == WRONG_DATA).map_err(failed)?;
+    move_files(data, &under_way, |name| name.ends_with(RETAINED)).map_err(failed)?;
     let mut names = (1..u32::MAX).map(|number| data.join(format!("aside-{number}")));
     let aside = names.find(|name| !name.exists()).expect("fewer folders than numbers");
     fs::rename(&under_way, &aside).and_then(|()| folder::sync(data)).map_err(failed)?;

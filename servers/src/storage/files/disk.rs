@@ -13,6 +13,15 @@ pub enum Blank {
     Leftovers,
 }
 
+/// The file system that holds a folder.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Volume {
+    /// Its size in bytes.
+    pub size: u64,
+    /// The bytes that are free, or that the node frees when it needs them.
+    pub available: u64,
+}
+
 /// A flat folder of files, whose names have no slashes. Only `sync` and `sync_dir` make anything
 /// durable: a crash may keep, lose or tear each sector that was written since, and may undo the
 /// creations, renames and removals since the last `sync_dir`.
@@ -31,6 +40,16 @@ pub trait Disk: Send {
         Ok(bytes[start..end].to_vec())
     }
 
+    /// Returns the size of a file in bytes.
+    fn size(&self, name: &str) -> io::Result<u64> {
+        Ok(self.read(name)?.len() as u64)
+    }
+
+    /// Describes the file system, if it tells its size.
+    fn volume(&self) -> Option<Volume> {
+        None
+    }
+
     /// Returns another handle to the same folder. Two handles must not write to the same file.
     fn another(&self) -> Self
     where
@@ -45,8 +64,8 @@ pub trait Disk: Send {
     /// it. Should be called again from time to time.
     fn prepare(&mut self, length: u64) -> bool;
 
-    /// Returns whether the file system has this much free space, after spare files have yielded. If
-    /// it does not tell, returns true, so that writing is tried.
+    /// Returns whether the file system has this much free space, after spare and retained files
+    /// have yielded. If it does not tell, returns true, so that writing is tried.
     fn has_room(&self, _length: u64) -> bool {
         true
     }
@@ -119,6 +138,9 @@ impl<D: Disk> Source for D {
 /// Ending of the names of files that are being filled, taken, received or removed. Such files are
 /// worthless after a crash.
 pub(in crate::storage) const UNFINISHED: &str = ".unfinished";
+
+/// Ending of the names of files that only point-in-time recovery needs.
+pub(in crate::storage) const RETAINED: &str = ".retained";
 
 /// Returns whether an error says that the disk is full, or that the user's quota is used up.
 pub(in crate::storage) fn is_no_space(error: &io::Error) -> bool {

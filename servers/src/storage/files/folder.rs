@@ -11,7 +11,7 @@ use rustix::fs::{FlockOperation, flock};
 use rustix::io::Errno;
 
 use crate::storage::files::disk::is_refusal;
-use crate::storage::{OpenError, is_ours};
+use crate::storage::{OpenError, is_ours, retention};
 
 /// Name of the file whose lock says that a process has the folder open.
 const LOCK: &str = "lock";
@@ -32,7 +32,8 @@ pub fn private_folder(folder: &Path) -> io::Result<()> {
 /// file system can do that, and a node runs there all the same.
 pub(in crate::storage) fn close_files(folder: &Path) {
     let files = folder.read_dir().into_iter().flatten().flatten();
-    for file in files.filter(|file| is_ours(&file.file_name().to_string_lossy())) {
+    let has_data = |name: &str| is_ours(name) || retention::is_history(name);
+    for file in files.filter(|file| has_data(&file.file_name().to_string_lossy())) {
         let mode = fs::metadata(file.path()).map_or(0, |found| found.permissions().mode());
         if mode & 0o077 != 0 {
             let _ = fs::set_permissions(file.path(), Permissions::from_mode(mode & 0o700));

@@ -9,10 +9,10 @@ use std::sync::Arc;
 use rustix::fs::statvfs;
 
 use crate::storage::files::direct_io::Output;
-use crate::storage::files::disk::{Blank, Disk, UNFINISHED, is_no_space};
+use crate::storage::files::disk::{Blank, Disk, UNFINISHED, Volume, is_no_space};
 use crate::storage::files::spare_files::{self, Freeing, HASTY_CHUNK, Preparation};
 use crate::storage::files::{folder, in_place, machine};
-use crate::storage::{OpenError, WalError};
+use crate::storage::{OpenError, WalError, retention};
 
 /// Space that is left to others on a file system that is nearly full, in bytes.
 const SPARED: u64 = 64 << 10;
@@ -137,10 +137,33 @@ impl FolderDisk {
         })
     }
 
-    /// Frees the spare files if an error says that space is short, which a quota does not announce.
-    /// Returns whether there were any.
+    /// Frees some space if an error says that it is short, which a quota does not announce. Returns
+    /// whether there was any to free.
     fn makes_way(&self, error: &io::Error) -> bool {
-        is_no_space(error) && self.freeing.release_spares()
+        is_no_space(error) && self.reclaim()
+    }
+
+    /// Frees the files that are worthless, or else one that is retained: the oldest segment first.
+    fn reclaim(&self) -> bool {
+        self.freeing.release_spares()
+            || self.freeing.finish()
+            || self.freeing.remove_first(|| {
+                let mut names = self.list().unwrap_or_default();
+                names.retain(|name| retention::is_history(name));
+                names.sort_unstable();
+                names.iter().map(|name| self.folder.join(name)).collect()
+            })
+    }
+
+    /// Repeats an operation that lacks space as long as some can be freed.
+    fn with_room(&mut self, act: impl Fn(&mut Self) -> io::Result<()>) -> io::Result<()> {
+        loop {
+            match act(self) {
+                Err(error) if self.makes_way(&error) => {}
+                Err(error) if is_no_space(&error) => return act(self), // others may have freed some
+                done => return done,
+            }
+        }
     }
 
     /// Removes a file that could not be filled, since others need its space.
@@ -166,6 +189,17 @@ impl Disk for FolderDisk {
         read_part(&File::open(self.folder.join(name))?, offset, length)
     }
 
+    fn size(&self, name: &str) -> io::Result<u64> {
+        Ok(fs::metadata(self.folder.join(name))?.len())
+    }
+
+    fn volume(&self) -> Option<Volume> {
+        let worthless = self.freeing.spare_bytes() + self.freeing.queued_bytes();
+        let system = statvfs(&self.folder).ok().filter(|system| system.f_blocks > 0)?;
+        let bytes = |blocks: u64| blocks.saturating_mul(system.f_frsize).min(u64::MAX / 2);
+        Some(Volume { size: bytes(system.f_blocks), available: bytes(system.f_bavail) + worthless })
+    }
+
     fn another(&self) -> FolderDisk {
         FolderDisk::unlocked(&self.folder, Arc::clone(&self.freeing), None)
     }
@@ -184,9 +218,8 @@ impl Disk for FolderDisk {
         } else if self.has_room(length) {
             let unfinished = format!("{name}{UNFINISHED}");
             let source = self.folder.join(&unfinished);
-            spare_files::fill(&source, length).inspect_err(|error| {
-                self.remove_unused(&unfinished);
-                self.makes_way(error);
+            self.with_room(|disk| {
+                spare_files::fill(&source, length).inspect_err(|_| disk.remove_unused(&unfinished))
             })?;
             source
         } else {
@@ -217,7 +250,7 @@ impl Disk for FolderDisk {
                     self.preparation = None;
                     self.remove_unused(&name);
                     // Any other error appears again when the file is needed.
-                    return !is_no_space(&error);
+                    return !is_no_space(&error) || self.reclaim();
                 }
             }
         }
@@ -232,6 +265,7 @@ impl Disk for FolderDisk {
 
     fn has_room(&self, length: u64) -> bool {
         self.yield_spares(length);
+        while !self.is_free(length) && self.reclaim() {}
         self.is_free(length)
     }
 
@@ -248,10 +282,7 @@ impl Disk for FolderDisk {
 
     fn write_at(&mut self, name: &str, offset: u64, bytes: &[u8]) -> io::Result<()> {
         self.freeing.make_room(bytes.len() as u64);
-        match self.handle(name)?.write_at(offset, bytes) {
-            Err(error) if self.makes_way(&error) => self.handle(name)?.write_at(offset, bytes),
-            done => done,
-        }
+        self.with_room(|disk| disk.handle(name)?.write_at(offset, bytes))
     }
 
     fn sync(&mut self, name: &str) -> io::Result<()> {
@@ -271,7 +302,7 @@ impl Disk for FolderDisk {
     fn rename(&mut self, from: &str, to: &str) -> io::Result<()> {
         self.forget_handle(from);
         self.forget_handle(to);
-        fs::rename(self.folder.join(from), self.folder.join(to))
+        self.with_room(|disk| fs::rename(disk.folder.join(from), disk.folder.join(to)))
     }
 
     fn remove(&mut self, name: &str) -> io::Result<()> {
@@ -289,7 +320,8 @@ impl Disk for FolderDisk {
         self.sync_dir()?; // otherwise a crash could restore the name, but not the content
         // Keeps no file if space is short, or if the file system does not overwrite the file in
         // place.
-        match self.has_room(length) && in_place::written_elsewhere(&gone).is_none() {
+        self.yield_spares(length);
+        match self.is_free(length) && in_place::written_elsewhere(&gone).is_none() {
             true => self.freeing.spare_or_free(gone, length),
             false => self.freeing.free(gone, length),
         }

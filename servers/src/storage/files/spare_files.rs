@@ -231,6 +231,26 @@ impl Freeing {
         were_any
     }
 
+    /// Returns the space that `finish` would free, in bytes.
+    pub fn queued_bytes(&self) -> u64 {
+        self.backlog.lock().queued
+    }
+
+    /// Waits until the queued files are freed, now in haste. Returns whether there were any.
+    pub fn finish(&self) -> bool {
+        let mut bytes = self.backlog.lock();
+        bytes.overdue = bytes.queued;
+        let were_any = bytes.queued > 0;
+        drop(self.backlog.shrunk.wait_while(bytes, |bytes| bytes.overdue > 0));
+        were_any
+    }
+
+    /// Removes the first of some files that can be removed, at once. Returns whether there was one.
+    pub fn remove_first(&self, list: impl FnOnce() -> Vec<PathBuf>) -> bool {
+        let _held = self.lock(); // as in `release_spares`
+        list().iter().any(|path| fs::remove_file(path).is_ok())
+    }
+
     /// Keeps a file if one of its length will be needed; frees it otherwise. Nothing may use the
     /// file any more, nor need it after a crash.
     ///

@@ -273,6 +273,13 @@ impl<'a, D: Source> Reader<'a, D> {
         }
     }
 
+    /// Fails if a file of this size is truncated. Reads only a few bytes.
+    pub(crate) fn probe(&self, size: u64) -> Result<(), OpenError> {
+        let mark = self.disk.read_part(&self.name, size.saturating_sub(END as u64), 4);
+        let is_end = mark.map_err(|error| self.error(error))? == END_MARK.to_le_bytes();
+        if is_end { Ok(()) } else { Err(self.damage("the snapshot is truncated")) }
+    }
+
     fn pass_head(&mut self, head: &[u8; CHUNK_HEAD]) {
         self.encoder.checksum = crc32c_append(self.encoder.checksum, head);
         self.encoder.chunks += 1;

@@ -14,6 +14,8 @@ pub enum Reach {
     /// To the oldest snapshot from which the log goes on, or to the first entry if that is there.
     /// A damaged log gets its snapshot, too, so that what lies before the damage can be recovered.
     Oldest,
+    /// Likewise, but only to the newest snapshot that ends at this index or before.
+    Index(LogIndex),
 }
 
 /// Reads the whole log and changes nothing. Damage is part of the result; an error only means that
@@ -38,13 +40,17 @@ pub(crate) fn examine(
         });
     }
     let cluster = cluster.or(log.owner.map(|owner| owner.cluster));
-    if let Some(cluster) = cluster.filter(|_| log.damage.is_none() || reach == Reach::Oldest) {
+    if let Some(cluster) = cluster.filter(|_| log.damage.is_none() || reach != Reach::Newest) {
         let all = snapshot::all(disk)?;
         log.snapshot = first_intact(disk, cluster, all.iter().rev(), &mut log.lost)?;
         let is_joined = log.snapshot.as_ref().is_some_and(|meta| log.holds(meta.position));
-        if reach == Reach::Oldest && is_joined {
+        if reach != Reach::Newest && is_joined {
             let held = all.iter().filter(|position| log.holds(**position));
+            let is_early = |it: &&LogPosition| matches!(reach, Reach::Index(at) if it.index <= at);
+            let early = held.clone().rev().filter(is_early);
+            let nearest = first_intact(disk, cluster, early, &mut Vec::new())?;
             log.snapshot = match log.before.index {
+                _ if nearest.is_some() => nearest,
                 LogIndex(0) => None,
                 _ => first_intact(disk, cluster, held, &mut Vec::new())?,
             };

@@ -95,9 +95,10 @@ pub fn check_keys(hosted: &mut Hosted, number: usize, keys: u64) -> anyhow::Resu
     Ok(())
 }
 
-/// Returns how many bytes of the disk a node's data folder takes. A file that is removed meanwhile
-/// is not counted.
+/// Returns how many bytes of the disk a node's data folder takes, apart from retained history,
+/// which has its own budget. A file that is removed meanwhile is not counted.
 pub fn on_disk(folder: &Path) -> io::Result<u64> {
     let files = fs::read_dir(folder)?.flatten();
+    let files = files.filter(|file| file.path().extension() != Some("retained".as_ref()));
     Ok(files.filter_map(|file| file.metadata().ok()).map(|file| file.blocks() * 512).sum())
 }

@@ -191,7 +191,10 @@ impl<M: StateMachine> Node<M> {
         self.run += 1;
         let expected = start.identity.expected();
         self.spare_last_writes(&expected);
-        let options = Options { resident: trouble.resident_bytes, ..OPTIONS };
+        let mut options = Options { resident: trouble.resident_bytes, ..OPTIONS };
+        if let Some(retention) = trouble.scenario.retention {
+            options = Options { segment: 2 << 10, retention, ..options };
+        }
         let opened = storage::open_at(start.above, self.disk.clone(), &expected, &options, seed);
         let opened = match opened {
             Ok(opened) => Opened { is_older: start.is_rolled_back, ..opened },
@@ -244,6 +247,7 @@ impl<M: StateMachine> Node<M> {
             found: self.disk.list().unwrap_or_default(),
             tasks: VecDeque::new(),
             keeping: false,
+            history: Default::default(),
             rounds: storage::GroupCommit::new(wal),
             heard: BTreeMap::new(),
             mailbox: Vec::new(),

@@ -136,6 +136,9 @@ impl<M: StateMachine> Node<M> {
         if self.paused.is_some() {
             return Ok(false);
         }
+        if let Some(Task::Take { meta, .. }) = up.tasks.front() {
+            up.history.snapshots.insert(meta.position.index, up.history.now);
+        }
         let told = match up.tasks.pop_front() {
             None => up.snapshot_files.go_on().map(|whole| whole.map(SnapshotEvent::Taken)),
             Some(Task::Restore(whole)) => {

@@ -9,8 +9,8 @@ use std::thread;
 use std::time::Duration;
 
 use admin::backup::Target;
-use client::Reply;
 use client::cluster::{Cluster, ClusterError};
+use client::{Reply, status};
 use console::exit::{self, Failure};
 use console::progress::Progress;
 use console::{logging, text, units};
@@ -119,7 +119,18 @@ fn keep_synced(target: &Target, growth: &Growth) -> Result<(), Failure> {
 /// Waits until the node has a snapshot. Returns its size in bytes.
 fn begin(cluster: &mut Cluster) -> Result<u64, Stopped> {
     cluster.set_timeout(SNAPSHOT_TIMEOUT);
-    let begun = call(cluster, "BEGIN")?;
+    let mut begun = call(cluster, "BEGIN")?;
+    // A follower with a full disk never catches up.
+    if matches!(&begun, Reply::Error(text) if text.contains("is behind the leader"))
+        && let Some(leader) = status::ask_leader(cluster).ok().and_then(|it| it.leader_address)
+    {
+        let (node, shown) = (cluster.address(), text::plain(&leader));
+        logging::say(&format!("raft: {node} is behind; asking the leader at {shown}"));
+        let others = cluster.addresses().iter().filter(|address| **address != leader);
+        let addresses = others.fold(leader.clone(), |list, address| list + "," + address);
+        *cluster = Cluster::new(Some(&addresses))?.with_timeout(SNAPSHOT_TIMEOUT);
+        begun = call(cluster, "BEGIN")?;
+    }
     let address = cluster.address();
     let failure = match &begun {
         Reply::Array(parts) => match &parts[..] {

@@ -2,17 +2,19 @@
 
 use std::rc::Rc;
 use std::sync::Arc;
+use std::time::Duration;
 
 use admin::Admin;
 use config::limits::{self, Files, Limit};
 use messages::{Level, LogIndex, LogPosition};
 use redis_server::{Backend, RedisServer};
-use servers::group::api::{Batch, Filled, NoSnapshot, Outcome, Snapshot, Status};
+use servers::group::api::{Batch, Filled, NoSnapshot, Outcome, Snapshot, SnapshotError, Status};
 use servers::group::health::{NotVerified, Verified};
 use servers::group::levels::NotRaised;
 use servers::group::orders::{Done, NotDone, Order};
 use servers::group::requests::Placement;
 use servers::node::held::HeldSnapshot;
+use servers::storage::retention::DiskUsage;
 
 /// The server's access to its node.
 pub struct Clients {
@@ -35,6 +37,14 @@ impl Clients {
         let mut limits = limits::limits(&status, files, self.admin.settings.segment, clients);
         limits.extend(server.memory_limits());
         (status, limits)
+    }
+
+    /// Keeps the node's estimate of its next snapshot up to date.
+    pub async fn report_data_size(self: Rc<Self>) {
+        loop {
+            self.admin.mailbox.note_data_size(self.server.used_memory());
+            tokio::time::sleep(Duration::from_secs(1)).await;
+        }
     }
 
     pub async fn record_frames(self: Rc<Self>) {
@@ -86,6 +96,22 @@ impl Backend for Clients {
 
     async fn snapshot(&self) -> Result<Snapshot, NoSnapshot> {
         self.admin.mailbox.snapshot().await
+    }
+
+    async fn backup(&self) -> Result<HeldSnapshot, NoSnapshot> {
+        self.admin
+            .mailbox
+            .backup(self.admin.settings.names.cluster)
+            .await
+            .map_err(SnapshotError::released)
+    }
+
+    async fn act_locally(&self, request: Vec<u8>) -> bool {
+        self.admin.mailbox.act_locally(request).await
+    }
+
+    fn disk_usage(&self) -> DiskUsage {
+        self.admin.mailbox.disk_usage()
     }
 
     async fn read_snapshot(&self, held: &HeldSnapshot, offset: u64) -> Option<Vec<u8>> {

@@ -106,6 +106,10 @@ impl<M: StateMachine> StateMachine for Watched<M> {
         self.machine.deep_digest()
     }
 
+    fn act_locally(&mut self, request: &[u8]) {
+        self.machine.act_locally(request);
+    }
+
     fn defragment(&mut self, pass: &mut Pass) {
         self.machine.defragment(pass);
     }

@@ -1,0 +1,38 @@
+//! The problems of a disk that is full, or about to be.
+
+use states::{Micros, Space};
+
+use super::checks::View;
+use super::episodes::Finding;
+
+/// Kind of the problem of a node whose log cannot grow.
+pub const DISK_FULL: &str = "disk-full";
+
+pub(super) fn own(view: &View<'_>) -> Vec<Finding> {
+    let usage = view.facts.disk_usage;
+    let full = (view.status.space != Space::Enough).then(|| Finding {
+        what: "this node's disk has been full".to_owned(),
+        why: "it accepts no writes. Free some space or enlarge the volume".to_owned(),
+        over: "this node's disk is no longer full".to_owned(),
+        ..Finding::new(DISK_FULL, None, Micros(0))
+    });
+    let low = usage.volume.filter(|_| usage.is_low()).map(|volume| Finding {
+        what: "this node has been low on disk space".to_owned(),
+        why: format!(
+            "{} MiB are available, but its next snapshot and its log should have {} MiB. Free some \
+             space or enlarge the volume",
+            volume.available >> 20,
+            usage.needed.div_ceil(1 << 20)
+        ),
+        over: "this node has enough disk space again".to_owned(),
+        ..Finding::new("disk-low", None, Micros(0))
+    });
+    full.into_iter().chain(low).collect()
+}
+
+/// Returns whether full disks make this leader refuse writes.
+pub(super) fn refuses_writes(view: &View<'_>) -> bool {
+    let voters = &view.status.membership.voters;
+    let full = view.facts.peers.iter().filter(|(id, peer)| peer.is_full && voters.contains(id));
+    view.status.space != Space::Enough || 2 * full.count() >= voters.len().max(1)
+}

@@ -1,0 +1,33 @@
+//! The settings of a log.
+
+use crate::storage::retention::Policy;
+
+/// Sizes of the log's files, and of its part in memory.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Options {
+    /// Size of the first segment in bytes. It is small, so that a new node starts at once.
+    pub first_segment: u64,
+    /// Maximum size of a segment in bytes. Each segment is twice as large as the one before, up to
+    /// this. A batch that does not fit gets a segment of its own size.
+    pub segment: u64,
+    /// Memory for the entries that opening the log returns, in bytes. Older ones stay on disk.
+    pub resident: usize,
+    /// What is retained of obsolete files.
+    pub retention: Policy,
+}
+
+impl Options {
+    /// The usual sizes.
+    pub const DEFAULT: Options = Options {
+        first_segment: 1 << 20,
+        segment: 64 << 20,
+        resident: 32 << 20,
+        retention: Policy::NONE,
+    };
+}
+
+impl Default for Options {
+    fn default() -> Options {
+        Options::DEFAULT
+    }
+}
