@@ -177,15 +177,16 @@ def amplification(lab: Lab) -> Iterator[str]:
     yield "| 100 MiB are overwritten continuously, slow disks | bytes written to the leader's disk per byte |\n|---|---:|"
     size, (ours, theirs) = 100 * MIB, lab.clusters(slow_disks=True)
     ours.variables["RAFT_MEMORY"] = "512 MiB"
-    # Our log takes four passes to reach its full size. etcd has no such cycle.
-    for cluster, warm_up, passes in (ours, 4, 5), (theirs, 1, 2):
+    # Our log takes four passes to reach its full size, and the history five more. etcd has no such cycle.
+    for cluster, warm_up, passes, phases in (ours, 4, 5, (", while its history grows", "")), (theirs, 1, 2, ("",)):
         with cluster:
-            before, after = write_all(cluster, size, warm_up), write_all(cluster, size, passes)
+            totals = [write_all(cluster, size, count) for count in (warm_up, *[passes] * len(phases))]
             name = cluster.name
             if cluster is ours:
                 used, limit = (int(Connection(PORT, cluster.leader).info(field)) for field in ("used_memory", "maxmemory"))
                 name += f" at {used / limit:.0%} of its memory limit"
-        yield f"| {name} | {(after - before) / (passes * size):.2f} |"
+        for place, phase in enumerate(phases):
+            yield f"| {name}{phase} | {(totals[place + 1] - totals[place]) / (passes * size):.2f} |"
 
 
 TABLES = {each.__name__: each for each in (throughput, latency, large_values, catch_up, amplification, calibration)}

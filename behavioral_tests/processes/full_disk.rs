@@ -10,6 +10,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use client::{Client, Reply};
+use servers::storage::{Disk, FolderDisk};
 
 use crate::common::cluster::{Cluster, ask, await_some, ok};
 use crate::common::{Process, namespace, raft, raft_at};
@@ -199,6 +200,27 @@ fn history_takes_a_tenth_of_the_volume_and_yields_to_writes_and_snapshots() {
     write(1);
     write(50);
     await_some("no history", || (retained() == 0).then_some(()));
+}
+
+/// No node runs here, since its regular survey might free the space first.
+#[test]
+#[ignore = "needs the right to mount"]
+fn a_write_to_a_suddenly_full_disk_erases_only_the_history_that_it_must() {
+    if !namespace::is_inside(&[]) {
+        return;
+    }
+    let (cluster, bytes) = (found(1, in_memory), vec![1; 1 << 20]);
+    let path = |number| cluster.data(1).join(format!("{number:010}-{:016}.log.retained", 0));
+    (1..=5).for_each(|number| fs::write(path(number), &bytes).expect("room"));
+    let mut disk = FolderDisk::open(&cluster.data(1)).expect("it is not in use");
+    leave(&cluster, 1, 0);
+    let oldest = || (1..=5).find(|number| path(*number).exists());
+    disk.create("draft", 0).expect("room");
+    assert_eq!(oldest(), Some(2));
+    disk.write_at("draft", 0, &bytes.repeat(2)).expect("room");
+    assert_eq!(oldest(), Some(3));
+    assert!(disk.prepare(1 << 20));
+    assert_eq!(oldest(), Some(5));
 }
 
 #[test]

@@ -397,6 +397,8 @@ fn check_config_says_where_each_value_comes_from() {
         ("raft.max_in_flight = \"4MiB\"", "default".into()),
         ("storage.maxmemory = \"0B\"", "default".into()),
         ("storage.maxmemory_policy = \"noeviction\"", "default".into()),
+        ("storage.retention = \"3600s\"", "default".into()),
+        ("storage.retention_size = \"2GiB\"", "default".into()),
         ("storage.segment = \"64MiB\"", "default".into()),
         ("storage.snapshot = \"16MiB\"", "default".into()),
         ("storage.snapshot_rate = \"0B\"", "default".into()),
