@@ -304,6 +304,7 @@ impl<M: StateMachine + 'static> Driver<M> {
             }
         }
         if members.version > 0 {
+            transport.learn_members(&Vec::from_iter(members.all()));
             info!("{}", self.parts.gate.directory.members(members));
         }
     }

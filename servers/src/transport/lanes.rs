@@ -264,6 +264,11 @@ impl<P: Protocol> Transport for Lanes<P> {
         }
     }
 
+    fn learn_members(&mut self, members: &[NodeId]) {
+        self.links.iter_mut().for_each(|((_, peer), link)| link.is_member = members.contains(peer));
+        self.bell.ring();
+    }
+
     fn learn_name(&mut self, peer: NodeId, name: &str) {
         self.security.learn_name(peer, name);
     }

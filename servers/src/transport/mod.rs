@@ -105,6 +105,12 @@ pub trait Transport: Send {
         let _ = (peer, address);
     }
 
+    /// Learns who the members are. Other peers are probably gone, so they need only be called again
+    /// after a frame for them was dropped.
+    fn learn_members(&mut self, members: &[NodeId]) {
+        let _ = members;
+    }
+
     /// Learns a member's name, which its certificate must have if the transport asks for one.
     fn learn_name(&mut self, peer: NodeId, name: &str) {
         let _ = (peer, name);

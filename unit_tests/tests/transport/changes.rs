@@ -59,6 +59,32 @@ pub async fn who_goes_is_lost_and_who_comes_is_found(place: Place) {
 // `the_loss_and_the_return_of_a_peer_are_told`.
 ask!(who_goes_is_lost_and_who_comes_is_found of memory);
 
+pub async fn a_removed_peer_is_called_only_for_a_frame_or_as_a_member_again(place: Place) {
+    let reasons: [fn(&mut dyn Transport); 2] = [
+        |a| assert_eq!(a.send(B, Lane::Control, numbered(0)), Sent::Dropped),
+        |a| a.learn_members(&[A, B]),
+    ];
+    let (mut a, mut b) = place.open_both().await;
+    assert_eq!(next_change(&mut *a).await.1, Change::Found(B));
+    a.learn_members(&[A]);
+    for give_reason in reasons {
+        drop(b);
+        assert_eq!(next_change(&mut *a).await.1, Change::Lost(B));
+        b = place.open(B);
+        let calling = async {
+            nothing_changes(&mut *a).await;
+            give_reason(&mut *a);
+            next_change(&mut *a).await.1
+        };
+        tokio::select! {
+            change = calling => assert_eq!(change, Change::Found(B)),
+            frame = next(&mut *b) => panic!("{frame:?} was never sent"),
+        }
+    }
+}
+
+ask!(a_removed_peer_is_called_only_for_a_frame_or_as_a_member_again of zeromq, tcp);
+
 /// All frames that a peer sent before its connection was lost arrive first, on all lanes.
 pub async fn what_was_said_comes_before_the_loss(place: Place) {
     let (mut a, mut b) = place.open_both().await;

@@ -64,6 +64,10 @@ pub struct Link<P> {
     rest: Duration,
     /// Reason why there is no connection.
     trouble: Option<Trouble>,
+    /// Whether the peer is called even if there is nothing to send.
+    pub is_member: bool,
+    /// Whether a frame was dropped since the last attempt began or succeeded.
+    is_wanted: bool,
 }
 
 type Attempt = Pin<Box<dyn Future<Output = Result<(Socket, String), Trouble>> + Send>>;
@@ -107,7 +111,8 @@ impl<P: Protocol> Link<P> {
             security.clone(),
             preamble,
         )));
-        Link { place, security, preamble, state, rest: REST, trouble: None }
+        let (is_member, is_wanted) = (true, false);
+        Link { place, security, preamble, state, rest: REST, trouble: None, is_member, is_wanted }
     }
 
     /// Returns the number of the next connection of this lane.
@@ -124,6 +129,7 @@ impl<P: Protocol> Link<P> {
     pub fn send(&mut self, frame: Vec<u8>, record: &mut Record) -> Sent {
         let State::Standing(connection) = &mut self.state else {
             record.counts.unconnected += 1;
+            self.is_wanted = true;
             return Sent::Dropped;
         };
         match connection.send(frame) {
@@ -143,9 +149,11 @@ impl<P: Protocol> Link<P> {
     pub fn poll(&mut self, context: &mut Context<'_>, record: &mut Record) {
         loop {
             match &mut self.state {
+                State::Resting(_) if !self.is_member && !self.is_wanted => return,
                 State::Resting(rest) => match rest.as_mut().poll(context) {
                     Poll::Ready(()) => {
                         self.preamble.number += 1;
+                        self.is_wanted = false;
                         let attempt = attempt::<P>(
                             Arc::clone(&self.place),
                             self.security.clone(),
@@ -159,7 +167,7 @@ impl<P: Protocol> Link<P> {
                     Poll::Ready(Ok((stream, address))) => {
                         self.state = State::Standing(Connection::new(stream, address));
                         self.rest = REST;
-                        self.trouble = None;
+                        (self.trouble, self.is_wanted) = (None, false);
                         self.tell(Change::Found(self.preamble.to), record);
                     }
                     Poll::Ready(Err(trouble)) => self.rest(trouble),
