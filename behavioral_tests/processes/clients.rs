@@ -58,6 +58,20 @@ fn redis_cli(port: &str, words: &[&str]) -> String {
 
 #[test]
 #[ignore = "needs redis-cli, redis-py and node-redis; .ci/run installs them"]
+fn redis_cli_finds_the_hot_key_at_any_node() {
+    let (cluster, ports) = cluster();
+    redis_cli(&ports[0], &["mset", "a", "1", "hot", "1", "z", "1"]);
+    redis_cli(&ports[0], &["-r", "20", "incr", "hot"]);
+    cluster.caught_up();
+    for port in &ports {
+        let said = redis_cli(port, &["--hotkeys"]);
+        let first = said.lines().find(|line| line.starts_with("hot key found"));
+        assert!(first.is_some_and(|line| line.ends_with("\"hot\"")), "{said}");
+    }
+}
+
+#[test]
+#[ignore = "needs redis-cli, redis-py and node-redis; .ci/run installs them"]
 fn redis_cli_reads_through_any_node_what_it_just_wrote_through_another() {
     let (_cluster, ports) = cluster();
     for writer in &ports {

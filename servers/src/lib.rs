@@ -14,6 +14,8 @@
 
 pub mod disk_machine;
 pub mod group;
+#[doc(hidden)]
+pub mod histogram;
 pub mod lifecycle;
 pub mod net;
 pub mod node;

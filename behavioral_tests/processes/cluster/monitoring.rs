@@ -21,6 +21,15 @@ fn metrics_follow_requests_and_leaders() {
         assert_eq!(metric(http(node), "raft_members_listed"), 3.0);
     }
     assert_eq!(metric(http(follower), r#"raft_commands_total{command="set"}"#), 1.0);
+    for (node, stage) in
+        [(follower, "queue"), (follower, "sync"), (leader, "replication"), (leader, "apply")]
+    {
+        let sum = format!("raft_stage_duration_seconds_sum{{stage=\"{stage}\"}}");
+        await_some(stage, || (metric(http(node), &sum) > 0.0).then_some(()));
+    }
+    cluster.ask(leader, &["MGET", "a", "a", "none"]);
+    assert_eq!(metric(http(leader), "raft_keyspace_hits_total"), 2.0);
+    assert_eq!(metric(http(leader), "raft_keyspace_misses_total"), 1.0);
     let changes = || metric(http(follower), "etcd_server_leader_changes_seen_total");
     let before = changes();
     cluster.kill(leader);

@@ -2,8 +2,8 @@
 //! answers them at its port for clients, an embedded node at its administrative port. Must never
 //! interpret a machine's data, and never hold credentials for the whole process.
 //!
-//! - what is sent: [`resp`], and within it [`status`], [`report`], [`locks`], [`history`] and
-//!   [`record`];
+//! - what is sent: [`resp`], and within it [`status`], [`report`], [`locks`], [`history`],
+//!   [`record`] and [`traffic`];
 //! - the side that asks: [`Dialer`], which also finds the [`leader`], and changes the [`members`];
 //!   `unattended` does that for an application;
 //! - the side that answers: [`Admin`], with [`commands`], [`backup`], [`metrics`] and `http`;
@@ -28,6 +28,7 @@ pub mod record;
 pub mod report;
 pub mod resp;
 pub mod status;
+pub mod traffic;
 mod unattended;
 
 pub use dialer::{Dialer, Unanswered};

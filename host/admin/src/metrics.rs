@@ -8,6 +8,8 @@ use std::collections::BTreeMap;
 use config::limits::Files;
 use servers::group::api::{Filled, PeerStatus, Status};
 use servers::group::status::Leadership;
+use servers::histogram::Histogram;
+use servers::node::observer::Stages;
 use states::{Role, Space, WallTime};
 use tokio::sync::watch;
 
@@ -109,6 +111,27 @@ pub fn limits(page: &mut Page, Status { usage, .. }: &Status, more: &[(&str, Fil
     page.gauge("raft_limit_bytes", "The limit of raft_used_bytes.")
         .by("of", more.iter().chain(&limited).map(|(name, filled)| (name, filled.limit)));
     page.gauge("raft_sessions", "Open sessions.").is(usage.sessions.used);
+}
+
+/// Adds the histograms of where the time of requests goes.
+pub fn stages(page: &mut Page, stages: &Stages) {
+    page.begin("histogram", "raft_stage_duration_seconds", "Time in one stage of requests.");
+    for (name, times) in stages.named() {
+        histogram(page, &[("stage", name)], times);
+    }
+    page.counter("raft_busy_seconds_total", "Time spent on consensus and commands.")
+        .is(seconds(stages.busy));
+}
+
+/// Adds the samples of a histogram.
+pub fn histogram(page: &mut Page, labels: &[(&str, &str)], times: &Histogram) {
+    let shown = times.cumulative().filter(|(bound, _)| (64..10_000_000).contains(bound));
+    let bounded = shown.map(|(bound, count)| (seconds(bound).to_string(), count));
+    for (bound, count) in bounded.chain([("+Inf".to_owned(), times.count())]) {
+        page.sample("_bucket", &[labels, &[("le", &bound)]].concat(), count);
+    }
+    page.sample("_sum", labels, seconds(times.sum));
+    page.sample("_count", labels, times.count());
 }
 
 /// Adds the numbers of batches that have failed.

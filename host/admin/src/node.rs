@@ -13,6 +13,7 @@ use servers::lifecycle::{Service, Standing, Warning};
 use servers::node::clock;
 use servers::node::held::HeldSnapshot;
 use servers::node::mailbox::Mailbox;
+use servers::node::observer::Stages;
 use states::{Time, WallTime};
 use tokio::sync::watch;
 
@@ -211,6 +212,11 @@ impl Admin {
         counters.failed_reads += u64::from(!is_done && !writes);
     }
 
+    /// Returns where the time of requests has gone.
+    pub fn stages(&self) -> Stages {
+        self.mailbox.observer().stages.clone()
+    }
+
     /// Returns the metrics of an embedded node.
     pub async fn metrics(&self) -> String {
         let (files, view) = (self.files().await, self.view());
@@ -225,6 +231,7 @@ impl Admin {
                 .by("application", [(&application, cluster_version)]);
         }
         metrics::limits(&mut page, &view.status, &[]);
+        metrics::stages(&mut page, &self.stages());
         metrics::failures(&mut page, failed_proposals, failed_reads);
         metrics::resources(&mut page, self.started_at, (self.settings.certificates)().ends);
         page.text + &crate::disk::metrics(self.mailbox.disk_usage())

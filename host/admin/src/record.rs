@@ -8,11 +8,12 @@ use messages::NodeId;
 use serde_json::{Map, Value, json};
 use servers::group::api::Status;
 use servers::node::clock;
-use servers::node::observer::{Observer, Stand, Step};
+use servers::node::observer::{Observer, Stages, Stand, Step};
 use states::{Space, Time};
 
 pub use self::felt::Felt;
 pub use self::ring::Ring;
+use crate::metrics::process::processor_wait;
 use crate::report::Embedded;
 use crate::status::ClusterStatus;
 
@@ -41,18 +42,26 @@ pub(crate) struct Recorder {
     /// Tells readers that the numbers of the items have begun anew.
     run: u32,
     ring: Ring,
-    /// The time of the last frame.
+    /// The time of the last frame, and the totals until then.
     framed: Time,
+    stages: Stages,
+    starved: Option<u64>,
 }
 
 impl Default for Recorder {
     fn default() -> Recorder {
-        Recorder { run: rand::random(), ring: Ring::new(MOST_BYTES), framed: clock::now() }
+        Recorder {
+            run: rand::random(),
+            ring: Ring::new(MOST_BYTES),
+            framed: clock::now(),
+            stages: Stages::default(),
+            starved: None,
+        }
     }
 }
 
 impl Recorder {
-    /// Adds a frame, with what clients have felt since the one before.
+    /// Adds a frame, with the times that were measured since the one before.
     pub fn add_frame(&mut self, sight: &mut Sight, felt: &Felt) {
         self.add_steps(sight);
         let (now, mut frame) = (clock::now(), sight.frame());
@@ -62,6 +71,16 @@ impl Recorder {
             "failed": felt.failed,
             "longest": felt.longest.0,
         });
+        let before = std::mem::replace(&mut self.stages, sight.observer.stages.clone());
+        for ((name, all), (_, earlier)) in self.stages.named().into_iter().zip(before.named()) {
+            let times = all.since(earlier);
+            frame["stages"][name] = json!({ "sum": times.sum, "counts": times.counts() });
+        }
+        frame["busy"] = (self.stages.busy - before.busy).into();
+        let earlier = std::mem::replace(&mut self.starved, processor_wait());
+        frame["starved"] =
+            self.starved.zip(earlier).map_or(0, |(all, it)| all.saturating_sub(it)).into();
+        sight.observer.links.values_mut().for_each(|link| link.least_round_trip = None);
         self.ring.push(&frame);
     }
 
@@ -162,6 +181,7 @@ impl Sight<'_> {
                 ("name", json!(self.name(peer.id))),
                 ("heard", json!(peer.heard_ago.map(|ago| ago + since_turn))),
                 ("trip", json!(link.round_trip.map(|trip| trip.0))),
+                ("least", json!(link.least_round_trip.map(|trip| trip.0))),
                 ("failure", json!(link.failure.map(|why| why.to_string()))),
                 ("matched", json!(peer.matched.map(|index| index.0))),
                 ("snapshot", json!(peer.snapshot.map(|sent| [sent.used, sent.limit]))),

@@ -7,6 +7,7 @@ use servers::group::health::{NotVerified, Verified};
 use servers::group::levels::NotRaised;
 use servers::group::orders::{Done, NotDone, Order};
 use servers::node::held::HeldSnapshot;
+use servers::node::observer::Stages;
 use servers::storage::retention::DiskUsage;
 
 use crate::server::RedisServer;
@@ -44,6 +45,12 @@ pub trait Backend: 'static {
     fn record(&self, from: u64) -> Option<String> {
         let _ = from;
         None
+    }
+
+    /// Returns where the time of requests has gone.
+    #[doc(hidden)]
+    fn stages(&self) -> Stages {
+        Stages::default()
     }
 
     /// Returns the key of each file with certificates, and when they end, in seconds since 1970.

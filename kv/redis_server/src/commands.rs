@@ -13,7 +13,7 @@ use store::users::Claim;
 use crate::fetch::Fetch;
 use crate::handlers::{
     acl, backup, clients, cluster, durability, info, latency, memory, own, parameters, replication,
-    role, slowlog, tracking,
+    role, slowlog, tracking, traffic,
 };
 use crate::state::{Call, ConnectionState};
 
@@ -148,6 +148,7 @@ pub static COMMANDS: &[Command] = &[
     command("raft.status", 1, ADMIN, Kind::Fetch(Fetch::Files), own::status),
     command("raft.history", 1, ADMIN, Plain, own::history),
     command("raft.record", 2, ADMIN, Plain, own::record),
+    command("raft.traffic", 2, ADMIN, Others, traffic::traffic),
     command("raft.staleness", 2, CONNECTION.and(FAST), Mode, ConnectionState::staleness),
     command("raft.position", 1, CONNECTION.and(FAST), Plain, own::position),
     command("raft.log", 2, ADMIN, Kind::Fetch(Fetch::Log), own::log),
@@ -250,7 +251,7 @@ const LATENCY: &[Command] = &[
     command("latency|latest", 2, ADMIN, Plain, latency::latest),
     command("latency|history", 3, ADMIN, Report, latency::history),
     command("latency|graph", 3, ADMIN, Report, latency::graph),
-    command("latency|doctor", 2, ADMIN, Plain, latency::doctor),
+    command("latency|doctor", 2, ADMIN, Kind::Fetch(Fetch::Stages), latency::doctor),
     command("latency|reset", -2, ADMIN, Plain, latency::reset),
     command("latency|histogram", -2, ADMIN, Report, latency::histogram),
     command("latency|help", 2, NONE, Plain, |_, call| reply::lines(call.out, latency::HELP)),

@@ -368,6 +368,7 @@ impl<B: Backend> Connection<B> {
         let mut bytes = buffer.filled();
         self.ended = bytes.is_empty();
         server.statistics.borrow_mut().received_bytes += bytes.len() as u64;
+        self.state.client.traffic.borrow_mut().received += bytes.len() as u64;
         let now = (server.settings.clock)();
         self.state.client.idle_since.set(now);
         if !in_flight {

@@ -1,16 +1,21 @@
 //! Executes the requests that the server answers itself, and counts all requests.
 
+use states::Micros;
 use store::arguments::Arguments;
+use store::categories::FAST;
+use store::events::stopwatch::Timed;
 use store::{MAX_REPLY, reply};
 
 use crate::catalog::{self, rights};
 use crate::commands::{Command, Handler, Lookup};
+use crate::server::RedisServer;
+use crate::server::roster::Client;
 use crate::slot::Slot;
 use crate::state::{Call, ConnectionState, Node};
 
 /// Executes a request that was accepted, and appends the reply.
 pub fn run(
-    command: &Command,
+    command: &'static Command,
     state: &mut ConnectionState,
     node: &Node,
     request: &[u8],
@@ -25,11 +30,31 @@ pub fn run(
         return reply::error(out, &error);
     }
     let call = Call { node, arguments: command.arguments(Arguments::again(request)), out };
+    let clock = node.server.settings.clock;
+    let begun = (!command.marks.meets(FAST)).then(clock);
     match command.handler {
         Handler::Function(function) => function(state, call),
         Handler::Catalog(lookup) => look_up(lookup, state, call),
     }
     node.replied.update(|bytes| bytes + out.len() - begin);
+    if let Some(took) = begun.map(|begun| clock() - begun)
+        && took.0 >= node.server.slow_threshold()
+    {
+        log_slow(node.server, &state.client, (Slot::Own(command), request), took);
+    }
+}
+
+/// Adds a request to the slow log, unless it was not executed: it might be a mistyped `AUTH`.
+pub fn log_slow(
+    server: &RedisServer,
+    client: &Client,
+    (slot, request): (Slot, &[u8]),
+    took: Micros,
+) {
+    if let Some(name) = slot.name() {
+        let command = Timed::new(name, Arguments::again(request), slot.harmless_words(), took.0);
+        server.log_slow(command, client.sender());
+    }
 }
 
 fn look_up(lookup: Lookup, state: &ConnectionState, call: Call) {

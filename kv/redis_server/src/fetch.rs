@@ -16,6 +16,7 @@ use messages::{Level, LogPosition};
 use servers::group::api::{ANY_AGE, NoSnapshot, Outcome, Snapshot};
 use servers::group::health::{NotVerified, Verified};
 use servers::group::levels::NotRaised;
+use servers::node::observer::Stages;
 use store::arguments::Arguments;
 use store::upkeep::Gauge;
 
@@ -33,6 +34,8 @@ pub enum Fetch {
     Snapshot,
     /// The size of the node's files.
     Files,
+    /// Where the time of requests has gone.
+    Stages,
     /// The number of keys in each database and their size, as far as this node has applied the log.
     Keyspace,
     /// The memory limit, as the cluster has it now.
@@ -61,6 +64,7 @@ pub struct Fetched {
     pub log: Vec<LogPosition>,
     pub snapshot: Option<Result<Snapshot, NoSnapshot>>,
     pub files: Option<Files>,
+    pub stages: Option<Box<Stages>>,
     pub keyspace: Option<String>,
     pub level: Option<Result<Level, NotRaised>>,
     pub verified: Option<Result<Verified, NotVerified>>,
@@ -96,6 +100,9 @@ impl Fetched {
         }
         if needs.contains(&Fetch::Files) {
             fetched.files = backend.files().await;
+        }
+        if needs.contains(&Fetch::Stages) {
+            fetched.stages = Some(Box::new(backend.stages()));
         }
         if needs.contains(&Fetch::Keyspace) {
             fetched.keyspace = keyspace(backend, server).await;

@@ -15,3 +15,4 @@ pub mod replication;
 pub mod role;
 pub mod slowlog;
 pub mod tracking;
+pub mod traffic;

@@ -40,7 +40,7 @@ impl<B: Backend> Http<B> {
 #[doc(hidden)]
 impl<B: Backend> Monitored for Http<B> {
     async fn metrics(&self) -> String {
-        let needs = [Fetch::Keyspace, Fetch::Files];
+        let needs = [Fetch::Keyspace, Fetch::Files, Fetch::Stages];
         let fetched = Fetched::new(&needs, &*self.backend, &self.server, None).await;
         let (seen, ends) = (self.leaders_seen.get(), self.backend.certificate_ends());
         metrics::page(&self.server, self.backend.status(), &fetched, seen, ends)

@@ -14,12 +14,13 @@ pub mod reserve;
 pub mod roster;
 mod saves;
 pub mod settings;
-mod slowlog;
+pub mod slowlog;
 mod spikes;
 pub mod statistics;
 mod strangers;
 pub mod topology;
 pub mod tracking;
+pub mod traffic;
 
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
@@ -90,7 +91,8 @@ pub struct RedisServer {
     pub(crate) replicas: Replicas,
     pub(crate) adjustable: Adjustable,
     pub(crate) statistics: RefCell<Statistics>,
-    pub(crate) slowlog: RefCell<SlowLog>,
+    slowlog: RefCell<SlowLog>,
+    pub(crate) traffic: RefCell<traffic::Samples>,
     pub(crate) spikes: RefCell<Spikes>,
     pub(crate) felt: RefCell<Felt>,
     pub(crate) saves: Saves,
@@ -152,6 +154,7 @@ impl RedisServer {
             adjustable: Adjustable::default(),
             statistics: RefCell::default(),
             slowlog: RefCell::default(),
+            traffic: RefCell::default(),
             spikes: RefCell::default(),
             felt: RefCell::default(),
             saves: Saves {

@@ -10,6 +10,9 @@ use crate::commands::{Command, Kind, find};
 use crate::counterparts;
 use crate::once::Once;
 
+/// Commands whose arguments may be passwords, or requests with passwords.
+const SECRET: [&str; 5] = ["auth", "hello", "acl|", "config|set", "command|getkeys"];
+
 /// Part that answers a request of a batch.
 #[derive(Clone, Copy, Debug)]
 pub enum Slot {
@@ -74,6 +77,14 @@ impl Slot {
         let stored = stored.and_then(|request| stored::resolve(request, Level::NEWEST).ok());
         let stored = stored.map(|(command, arguments)| command.claim(arguments, Level::NEWEST));
         own.and_then(|command| command.claim(all)).into_iter().chain(stored)
+    }
+
+    /// Returns how many of the request's first words are sure to be no password.
+    pub fn harmless_words(self) -> usize {
+        let name = self.name().unwrap_or_default();
+        let is_secret =
+            self.changes_users() || SECRET.iter().any(|secret| name.starts_with(secret));
+        if is_secret { name.split('|').count() } else { usize::MAX }
     }
 
     /// Returns whether the request subscribes or unsubscribes.

@@ -2,9 +2,11 @@
 //! on this, and while nobody listens, a command pays for no more than a flag.
 
 pub mod counts;
+pub mod hot_keys;
 pub mod keys;
 pub(crate) mod outlet;
 mod readers;
+pub mod stopwatch;
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::atomic::Ordering::Relaxed;
@@ -15,11 +17,13 @@ use std::task::{Context, Poll, Waker};
 use messages::NodeId;
 
 use crate::events::counts::Counts;
+use crate::events::hot_keys::HotKeys;
 pub use crate::events::keys::Key;
 use crate::events::keys::{Classes, Note, Notes};
 use crate::events::outlet::{Closed, Outlet, Terms};
 pub use crate::events::readers::Reader;
 use crate::events::readers::Readers;
+use crate::events::stopwatch::Stopwatch;
 use crate::memory::stream::Id;
 use crate::protocol::scope::DATABASES;
 use crate::subscriptions::{Audience, Epoch};
@@ -142,6 +146,8 @@ struct Shared {
     /// The revision of the store that was last seen to serve.
     revision: AtomicU64,
     counts: Counts,
+    stopwatch: Stopwatch,
+    hot_keys: HotKeys,
     queue: Mutex<Queue>,
 }
 
@@ -283,6 +289,18 @@ impl Events {
     #[inline]
     pub fn counts(&self) -> &Counts {
         &self.0.counts
+    }
+
+    /// Returns what times this node's commands.
+    #[inline]
+    pub fn stopwatch(&self) -> &Stopwatch {
+        &self.0.stopwatch
+    }
+
+    /// Returns what counts the uses of keys at this node.
+    #[inline]
+    pub fn hot_keys(&self) -> &HotKeys {
+        &self.0.hot_keys
     }
 
     /// Returns the revision of the last command that this node has applied.

@@ -7,6 +7,7 @@ pub mod listening;
 pub mod loading;
 pub mod passing;
 mod prefetch;
+mod profiling;
 mod requests;
 mod snapshot;
 pub mod staging;
@@ -51,7 +52,9 @@ impl StateMachine for Store {
         self.metered(reply, |store, reply| match Transaction::of(&request) {
             Some(transaction) => {
                 store.request.allowance.is_in_transaction = true;
+                let begun = store.stopwatch().restart();
                 transaction.apply(store, reply);
+                store.stopwatch().after_transaction(begun, store.meter().steps());
                 store.request.allowance.is_in_transaction = false;
             }
             None => store.execute(request, reply),
@@ -102,6 +105,11 @@ impl StateMachine for Store {
         self.end_notes();
         self.follow_wall();
         self.end_effects();
+        self.stopwatch().restart();
+    }
+
+    fn on_resumed(&self) {
+        self.stopwatch().restart();
     }
 
     fn on_wall_time(&mut self, at: Applied, wall: u64) {
@@ -260,6 +268,7 @@ impl View<'_> {
         let (begin, meter) = (reply.len(), self.store.meter());
         if begin == 0 {
             meter.begin_batch();
+            self.store.stopwatch().restart();
         }
         match self.check_batch() {
             Ok(()) => self.answer(query, false, reply),
@@ -273,7 +282,9 @@ impl View<'_> {
         let Some((scope, request)) = self.store.decode(query, reply) else { return };
         let view = View { scope, ..self };
         if let Some(transaction) = Transaction::of(&request) {
+            let begun = self.store.stopwatch().restart();
             transaction.query_in(view, reply);
+            self.store.stopwatch().after_transaction(begun, self.store.meter().steps());
         } else if let Some(keys) = request.behind_name(transactions::WATCH) {
             transactions::put_versions_in(view, keys, reply);
         } else if let Some(version) = mirror::known_version(&request) {

@@ -175,6 +175,10 @@ pub trait StateMachine: Send {
     #[doc(hidden)]
     fn on_installed(&self) {}
 
+    /// Is called when an entry continues that was interrupted for other work.
+    #[doc(hidden)]
+    fn on_resumed(&self) {}
+
     /// Returns at once a digest of a part of the state, which nodes compare each second.
     /// What it returns for a state must never change at a level.
     #[doc(hidden)]

@@ -397,6 +397,8 @@ impl<M: StateMachine> Applier<M> {
             let origin = origin_of(entry);
             let is_repeated = origin.is_some_and(|origin| !self.sessions.admit(origin));
             self.progress = Some(Progress { is_repeated, ..Progress::default() });
+        } else {
+            self.machine.on_resumed();
         }
         let appended = self.proposals.get(&(entry.position.index, entry.position.term)).copied();
         let waiting = appended.or_else(|| self.own_request(entry, requests));

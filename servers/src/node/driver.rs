@@ -248,9 +248,9 @@ impl<M: StateMachine + 'static> Driver<M> {
         for request in self.parts.mailbox.take_admin_requests() {
             self.admin_requests.add(request, &mut self.parts.server, &self.parts.snapshot_thread);
         }
-        self.apply()?;
+        let applied_at = self.apply()?;
         self.parts.server.check_machine()?;
-        self.publish(); // before the replies: a client with a reply can see its effects
+        self.publish(applied_at); // before the replies: a client with a reply can see its effects
         self.deliver();
         self.admin_requests.answer(&mut self.parts.server);
         self.admin_requests.lend_state(&mut self.parts.server);
@@ -258,10 +258,11 @@ impl<M: StateMachine + 'static> Driver<M> {
     }
 
     /// Applies committed entries. Between two steps, promises leave that the disk has released
-    /// meanwhile: a leader waits for them.
-    fn apply(&mut self) -> Result<(), WalError> {
+    /// meanwhile: a leader waits for them. Returns when it has ended.
+    fn apply(&mut self) -> Result<Time, WalError> {
         let Parts { server, stand_in, gate, writer, mailbox, .. } = &mut self.parts;
-        let begun = server.has_entries_to_apply().then(now);
+        let has_entries = server.has_entries_to_apply();
+        let begun = (has_entries || server.has_more_to_apply()).then(now);
         server.apply();
         for _ in 1..APPLIED_A_TURN {
             if !server.has_more_to_apply() || server.has_done_enough() {
@@ -271,10 +272,14 @@ impl<M: StateMachine + 'static> Driver<M> {
             release(writer, stand_in.lock().transport.as_mut(), sender, &mut self.events)?;
             server.apply();
         }
+        let ended = now();
         if let Some(begun) = begun {
-            server.note_work(now() - begun);
+            mailbox.observer().stages.apply.note(ended - begun);
+            if has_entries {
+                server.note_work(ended - begun);
+            }
         }
-        Ok(())
+        Ok(ended)
     }
 
     /// Gives the stand-in the sign of life, if that has changed.
@@ -348,7 +353,7 @@ impl<M: StateMachine + 'static> Driver<M> {
     }
 
     /// Publishes the server's status and leadership.
-    fn publish(&mut self) {
+    fn publish(&mut self, applied_at: Time) {
         let mut status = self.parts.server.status();
         let counts = self.parts.stand_in.lock().transport.counts();
         let shapeless = counts.malformed + counts.unnamed; // dropped before the gate saw them
@@ -360,7 +365,7 @@ impl<M: StateMachine + 'static> Driver<M> {
         if let Some(presence) = self.lookout.look(&self.parts.server, &status) {
             self.parts.mailbox.publish_presence(presence);
         }
-        self.parts.mailbox.observer().after_turn(&self.parts.server);
+        self.parts.mailbox.observer().after_turn(&self.parts.server, applied_at);
         self.parts.mailbox.publish(status, self.parts.server.self_check(), leadership);
         self.parts.mailbox.feed().publish(&self.parts.server.changes().take().unwrap_or_default());
         if leadership != self.leadership {

@@ -45,7 +45,12 @@ impl Edges for RealEdges<'_> {
         let transport = &mut self.stand_in.lock().transport;
         // Promises that the disk has released go first: others wait for them.
         release(self.writer, transport.as_mut(), (self.gate, self.boot, self.mailbox), events)?;
-        for (batch, placement, sender) in self.mailbox.take() {
+        let letters = self.mailbox.take();
+        if !letters.is_empty() {
+            let (now, mut observer) = (now(), self.mailbox.observer());
+            letters.iter().for_each(|(batch, ..)| observer.stages.queue.note(now - batch.arrived));
+        }
+        for (batch, placement, sender) in letters {
             let token = self.waiting.add(sender);
             events.push(Event::Batch { token, batch, placement });
         }

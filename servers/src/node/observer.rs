@@ -1,8 +1,9 @@
 //! What a node sees of the protocol, for people who watch it: the steps of elections, the round
-//! trips of heartbeats, and one write each second. Must never grow with the time or the load, nor
-//! hold a key or a value.
+//! trips of heartbeats, one write each second, and the stages of all requests. Must never grow with
+//! the time or the load, nor hold a key or a value.
 
 mod round_trips;
+mod stages;
 mod steps;
 mod trail;
 
@@ -13,6 +14,8 @@ use states::{Decision, Log, Micros, Role, Time};
 
 pub use self::round_trips::RoundTrips;
 use self::round_trips::Stopwatch;
+pub use self::stages::Stages;
+use self::stages::Uncommitted;
 pub use self::steps::Step;
 pub use self::trail::Trail;
 use crate::group::server::Server;
@@ -49,6 +52,8 @@ pub struct Stand {
 pub struct Link {
     /// The time from a heartbeat to its reply. Only a leader has one.
     pub round_trip: Option<Micros>,
+    /// The shortest of these times since this was last taken.
+    pub least_round_trip: Option<Micros>,
     /// The reason why the other one is not reached.
     pub failure: Option<Trouble>,
     stopwatch: Stopwatch,
@@ -67,6 +72,9 @@ pub struct Observer {
     pub links: BTreeMap<NodeId, Link>,
     /// The last write that was followed to its end.
     pub trail: Option<Trail>,
+    /// Where the time of requests has gone.
+    pub stages: Stages,
+    uncommitted: Uncommitted,
     following: Option<Trail>,
     steps: VecDeque<Step>,
     /// Number of the newest steps whose turn has not ended.
@@ -106,6 +114,7 @@ impl Observer {
             link.stopwatch.on_sent(term, message, self.turn);
         } else if let Some(time) = link.stopwatch.on_received(term, message.unstamped()) {
             link.round_trip = (self.stand.role == Role::Leader.name()).then_some(time);
+            link.least_round_trip = link.least_round_trip.into_iter().chain(link.round_trip).min();
         }
     }
 
@@ -119,8 +128,9 @@ impl Observer {
         }
     }
 
-    /// Learns which peers are reached, and adds the round trips since the last call.
+    /// Learns which peers are reached and how long syncs took, and adds the new round trips.
     pub(super) fn exchange_facts(&mut self, facts: &mut Facts) {
+        self.stages.sync.add(&facts.syncs);
         self.links.retain(|id, _| facts.peers.contains_key(id));
         for (id, peer) in &mut facts.peers {
             let link = self.links.entry(*id).or_default();
@@ -139,13 +149,14 @@ impl Observer {
     }
 
     /// Ends a turn. Allocates only if it had steps.
-    pub(super) fn after_turn<M: StateMachine>(&mut self, server: &Server<M>) {
+    pub(super) fn after_turn<M: StateMachine>(&mut self, server: &Server<M>, ended: Time) {
         let (replica, state) = (server.replica(), server.state());
         let (log, hard, leader) = (replica.log(), replica.hard_state(), state.leader(replica));
         let is_new = (hard.term, state.role().name()) != (self.stand.term, self.stand.role);
         if is_new {
             self.links.values_mut().for_each(|it| it.round_trip = None);
             (self.trail, self.following) = (None, None);
+            self.uncommitted = Uncommitted::default();
         }
         if hard.term != self.stand.term {
             self.appends.clear();
@@ -179,6 +190,15 @@ impl Observer {
         self.turn = server.now();
         let leads = state.role() == Role::Leader;
         self.timer = state.deadline().filter(|_| !leads).map(|at| (at, replica.config.election));
+        if leads && last > before {
+            self.uncommitted.on_appended(last, self.turn);
+        }
+        self.uncommitted.on_committed(
+            replica.commit_index(),
+            self.turn,
+            &mut self.stages.replication,
+        );
+        self.stages.busy += (ended - self.turn).0;
         if leads && last > before && self.following.is_none() {
             self.following = Trail::begin(last, self.turn, self.trail.as_ref());
         }

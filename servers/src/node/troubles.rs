@@ -12,6 +12,7 @@ mod episodes;
 pub mod health;
 mod pace;
 pub mod space;
+mod syncs;
 #[cfg(test)]
 mod tests;
 
@@ -27,10 +28,12 @@ use self::distance::Distances;
 use self::episodes::Episodes;
 pub(super) use self::episodes::plain;
 use self::pace::Pace;
+use self::syncs::SlowSyncs;
 use crate::group::api::Status;
 use crate::group::health::MachineWarnings;
 use crate::group::server::Server;
 use crate::group::status::survives;
+use crate::histogram::Histogram;
 use crate::lifecycle::vitals::Integrity;
 use crate::machine::StateMachine;
 use crate::node::directory::Directory;
@@ -84,6 +87,8 @@ pub struct Facts {
     pub disk_round: Option<u64>,
     /// The state of the volume.
     pub disk_usage: DiskUsage,
+    /// The syncs since the last look.
+    pub syncs: Histogram,
     /// What this node and those that it hears have found out about themselves.
     pub conditions: BTreeMap<NodeId, Condition>,
     /// The finer verdict of this node on itself.
@@ -116,6 +121,7 @@ pub struct Troubles {
     pace: Pace,
     distances: Distances,
     disk: Disk,
+    slow_syncs: SlowSyncs,
     /// Peers that were heard at the last look.
     heard: BTreeSet<NodeId>,
     /// Peers that are not reached, with the number of their frames when that began.
@@ -169,6 +175,7 @@ impl Facts {
             refused: gate.take_refusals(),
             disk_round: writer.round(),
             disk_usage: DiskUsage::default(),
+            syncs: writer.take_syncs(),
             conditions: server.conditions(),
             integrity: server.integrity(),
             differing: server.differing().clone(),
@@ -186,6 +193,7 @@ impl Troubles {
             pace: Pace::default(),
             distances: Distances::default(),
             disk: Disk::default(),
+            slow_syncs: SlowSyncs::default(),
             heard: BTreeSet::new(),
             unreached: BTreeMap::new(),
             end: LogPosition::ZERO,
@@ -242,6 +250,7 @@ impl Troubles {
         };
         self.pace.look(now, status, cannot);
         self.distances.look(now, facts);
+        self.slow_syncs.look(now, &facts.syncs);
         self.complete(status);
         if facts.disk_round != self.disk.round {
             self.disk = Disk { round: facts.disk_round, since: now };
@@ -255,6 +264,7 @@ impl Troubles {
             directory,
             pace: &self.pace,
             signs: &self.signs,
+            slow_syncs: &self.slow_syncs,
             log_rests: std::mem::replace(&mut self.end, status.last) == status.last,
             disk_waits: self.disk.round.map_or(Micros(0), |_| now - self.disk.since),
             role_changes: self.is_restless().then(|| self.changes.iter().sum()),

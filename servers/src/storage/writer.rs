@@ -10,8 +10,10 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 
 use messages::{Envelope, NodeId};
-use states::{Space, Write, WriteId};
+use states::{Micros, Space, Write, WriteId};
 
+use crate::histogram::Histogram;
+use crate::node::clock::now;
 use crate::panics::catch;
 use crate::storage::snapshot_files::{InPlace, Whole};
 use crate::storage::{Disk, Lineage, Wal, WalError};
@@ -188,6 +190,7 @@ struct Queues {
     /// No more jobs will come.
     closing: bool,
     done: Done,
+    syncs: Histogram,
     /// The node was woken for `done`, and has not taken it yet.
     told: bool,
     failed: Option<WalError>,
@@ -240,6 +243,11 @@ impl Writer {
     pub fn round(&self) -> Option<u64> {
         let queues = self.shared.lock();
         (!queues.asleep && !queues.ended).then_some(queues.round)
+    }
+
+    /// Returns how long the writes since the last call took to become durable.
+    pub(crate) fn take_syncs(&self) -> Histogram {
+        mem::take(&mut self.shared.lock().syncs)
     }
 
     /// Returns the results since the last call. An error is final: the log must not be used again.
@@ -318,6 +326,7 @@ impl<W: Fn()> Side<W> {
             let waits = Waits { marked: marked || !queued.is_empty(), room: rounds.awaits_room() };
             match self.next(&mut jobs, waits) {
                 Next::Work | Next::Look => {
+                    let begun = now();
                     queued.extend(jobs.drain(..));
                     while let Some(job) = queued.pop_front() {
                         marked &= job.write.is_none();
@@ -327,7 +336,8 @@ impl<W: Fn()> Side<W> {
                         }
                     }
                     rounds.write()?;
-                    self.tell(rounds.sync()?);
+                    let done = rounds.sync()?;
+                    self.tell(done, now() - begun);
                 }
                 Next::Mark => {
                     rounds.mark()?;
@@ -383,11 +393,14 @@ impl<W: Fn()> Side<W> {
 
     /// Passes on results. Wakes the node unless it was woken before and has not taken the results
     /// yet.
-    fn tell(&self, done: Done) {
+    fn tell(&self, done: Done, took: Micros) {
         if done.is_empty() {
             return;
         }
         let mut queues = self.shared.lock();
+        if done.written.is_some() {
+            queues.syncs.note(took);
+        }
         queues.done.add(done);
         if !mem::replace(&mut queues.told, true) {
             drop(queues);

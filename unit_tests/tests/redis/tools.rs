@@ -42,7 +42,7 @@ fn the_list_shows_what_each_client_does() {
     for request in ["discard", "client setinfo lib-name mine", "client no-touch on", "watch a b"] {
         ann.call(request);
     }
-    tells(&mut admin, "client list id 2", &["flags=eT ", "watch=2 ", "lib-name=mine lib-ver=\n"]);
+    tells(&mut admin, "client list id 2", &["flags=eT ", "watch=2 ", "lib-name=mine lib-ver= "]);
     ann.call("reset");
     tells(&mut ann, "client info", &["name= ", "flags=N db=0 ", "user=default ", "resp=2 "]);
     drop(ann);
@@ -224,14 +224,63 @@ fn requests_and_errors_are_counted_until_a_reset() {
 }
 
 #[test]
-fn a_slow_pipeline_is_logged_by_its_likely_cause() {
+fn the_slow_log_has_the_command_that_worked_wherever_it_stands() {
     let server = open(|_| {});
     let mut client = server.connect();
-    talk(&mut client, "config set slowlog-log-slower-than 300000 => +OK");
-    talk(&mut client, "client setname worker => +OK");
-    slowly(&server, &mut client, "ping \n get hold \n keys * \n get b");
-    tells(&mut client, "slowlog get", &["*1 *6 :0 ", "*2 $4 keys $1 * ", "$6 worker "]);
-    talk(&mut client, "slowlog reset => +OK \n slowlog len => :0 \n latency latest => *0");
+    client.call("setrange long 30000000 x");
+    talk(
+        &mut client,
+        "client setname worker => +OK \n config set slowlog-log-slower-than 500 => +OK",
+    );
+    let many = format!("multi \n {} exec", "incr n \n".repeat(10_000));
+    for (lines, culprit) in [
+        ("set a 1 \n keys none \n bitcount long \n get a", "$8 bitcount $4 long"),
+        ("get a \n get long \n get a", "$3 get $4 long"),
+        ("multi \n set a 1 \n bitop not other long \n get a \n exec", "$5 other $4 long"),
+        ("multi \n get a \n eval_ro redis.call('bitcount','long') 0 \n exec", "'long') $1 0"),
+        (&many, "*1 $4 EXEC"),
+    ] {
+        client.call("slowlog reset");
+        client.send(&pipeline(lines));
+        lines.lines().for_each(|_| drop(client.reply()));
+        let address = client.stream.local_addr().expect("connected").to_string();
+        let log = client.text("slowlog get -1").replace("\r\n", " ");
+        assert!(
+            log.contains(&format!("{culprit} ${} {address} $6 worker", address.len())),
+            "{log}"
+        );
+        assert!(!log.contains("$1 a ") && !log.contains("incr"), "{log}");
+        assert_eq!(log.contains("EXEC"), lines == many, "{log}");
+    }
+    tells(&mut client, "latency doctor", &["The slowest command in SLOWLOG is "]);
+}
+
+#[test]
+fn a_request_that_only_waited_is_not_in_the_slow_log() {
+    let server = open(|_| {});
+    let mut client = server.connect();
+    slowly(&server, &mut client, "get hold");
+    talk(&mut client, "slowlog len => :0");
+}
+
+#[test]
+fn each_client_has_its_traffic() {
+    let server = open(|_| {});
+    let [mut client, mut admin] = [server.connect(), server.connect()];
+    talk(&mut client, "set a 1 => +OK \n ping => +PONG");
+    tells(&mut admin, "client list id 1", &[" tot-net-in=41 tot-net-out=12 tot-cmds=2\n"]);
+}
+
+#[test]
+fn the_frequency_of_a_key_is_told_but_never_to_a_log_entry() {
+    let server = open(|_| {});
+    let mut client = server.connect();
+    for request in ["mset a 1 b 1", "get a", "incr a", "select 1", "get a", "select 0"] {
+        client.call(request);
+    }
+    talk(&mut client, "object freq a => :3 \n object freq a => :3 \n object freq b => :1");
+    talk(&mut client, "object freq none => $-1");
+    tells(&mut client, "eval return(redis.call('object','freq','a')) 0", &["is not tracked"]);
 }
 
 #[test]
@@ -253,6 +302,8 @@ fn no_password_reaches_the_slow_log() {
         config set requirepass secret; raft.do 1 1 acl setuser ann >secret; raft.do 1 1 auth secret; \
         acl dryrun ann auth secret; command getkeys auth secret; multi; auth secret; exec";
     requests.split("; ").for_each(|request| drop(client.call(request)));
+    client.call("config set slowlog-log-slower-than 1");
+    requests.split("; ").skip(1).for_each(|request| drop(client.call(request)));
     let log = client.text("slowlog get -1");
     assert!(log.contains("(redacted)") && !log.contains("secret") && !log.contains('#'), "{log}");
 }

@@ -46,3 +46,9 @@ pub fn processor_time() -> Option<(f64, f64)> {
     let mut seconds = || Some(fields.next()?.parse::<f64>().ok()? / ticks);
     seconds().zip(seconds())
 }
+
+/// Returns how long the calling thread has waited for a processor, in microseconds. Only Linux tells.
+pub fn processor_wait() -> Option<u64> {
+    let numbers = servers::os::kernel_file("/proc/thread-self/schedstat")?;
+    Some(numbers.split(' ').nth(1)?.parse::<u64>().ok()? / 1_000)
+}

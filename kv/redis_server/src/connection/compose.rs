@@ -99,10 +99,10 @@ impl<B: Backend> Connection<B> {
         drop(executed);
         slow::note(server, &self.state.client, &self.requests, took);
         server.note_latency(took);
+        let count = self.requests.slots().count();
+        self.state.client.traffic.borrow_mut().note_batch(count, took);
         if let Some(outcome) = outcome {
-            let (count, is_done) =
-                (self.requests.slots().count(), matches!(outcome, Outcome::Done { .. }));
-            server.felt.borrow_mut().note(count, took, is_done);
+            server.felt.borrow_mut().note(count, took, matches!(outcome, Outcome::Done { .. }));
         }
         if let Some(scope) = unselected {
             self.requests.transactions.scope = scope;

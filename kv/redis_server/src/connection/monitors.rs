@@ -9,7 +9,6 @@ use store::categories::ADMIN;
 use store::telling::Trace;
 
 use super::requests::Pipeline;
-use super::slow;
 use crate::server::RedisServer;
 use crate::server::roster::Client;
 use crate::slot::Slot;
@@ -44,7 +43,7 @@ fn lines(micros: u64, client: &Client, requests: &Pipeline, traces: &Traces) -> 
         Vec::from(line + "\r\n")
     };
     let of_client = |((slot, request), database): ((Slot, &[u8]), u8)| {
-        let harmless = is_shown(slot).then(|| slow::harmless_words(slot))?;
+        let harmless = is_shown(slot).then(|| slot.harmless_words())?;
         Some(line(database, &client.address, Arguments::again(request), harmless))
     };
     let (mut lines, mut executed) = (Vec::new(), requests.executed());

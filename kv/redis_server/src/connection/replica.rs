@@ -66,13 +66,13 @@ impl<B: Backend> Connection<B> {
         }
         if handshake.wants_only_copy {
             replica.outlet.close(Closed::Left);
-            send_copy(&mut self.stream, copy, &server, &client.address).await?;
+            send_copy(&mut self.stream, copy, &server, &client).await?;
             drop(replica);
             return self.linger().await;
         }
         let (reading, mut writing) = tokio::io::split(&mut self.stream);
         let sending = async {
-            send_copy(&mut writing, copy, &server, &client.address).await?;
+            send_copy(&mut writing, copy, &server, &client).await?;
             replica.stage.set(Stage::Loading);
             // A replica reads nothing while it loads, so here the outlet's size is the only limit.
             loop {
@@ -80,7 +80,7 @@ impl<B: Backend> Connection<B> {
                 if !is_permitted(&server, &client) {
                     return Ok(());
                 }
-                send(&mut writing, &effects, Duration::MAX, &server).await?;
+                send(&mut writing, &effects, Duration::MAX, &server, &client).await?;
             }
         };
         let why = tokio::select! {
@@ -192,18 +192,20 @@ async fn send_copy(
     stream: &mut (impl AsyncWrite + Unpin),
     parts: mpsc::Receiver<Vec<u8>>,
     server: &RedisServer,
-    address: &str,
+    client: &Client,
 ) -> io::Result<()> {
     let ceiling = Ceiling::now();
     let watching = async {
         while !ceiling.is_reached() {
             sleep(LOOK).await;
         }
-        server.replicas.note_trouble(address, "this node has too little memory for the copy");
+        server
+            .replicas
+            .note_trouble(&client.address, "this node has too little memory for the copy");
         Err(io::ErrorKind::OutOfMemory.into())
     };
     tokio::select! {
-        sent = send_parts(stream, parts, server) => sent,
+        sent = send_parts(stream, parts, server, client) => sent,
         failed = watching => failed,
     }
 }
@@ -212,16 +214,17 @@ async fn send_parts(
     stream: &mut (impl AsyncWrite + Unpin),
     mut parts: mpsc::Receiver<Vec<u8>>,
     server: &RedisServer,
+    client: &Client,
 ) -> io::Result<()> {
     let stall = server.settings.write_stall;
     let mut next = loop {
         match timeout(BEAT, parts.recv()).await {
             Ok(first) => break first,
-            Err(_) => send(stream, b"\n", stall, server).await?,
+            Err(_) => send(stream, b"\n", stall, server, client).await?,
         }
     };
     while let Some(part) = next.filter(|_| !server.stopping.get()) {
-        send(stream, &part, stall, server).await?;
+        send(stream, &part, stall, server, client).await?;
         next = parts.recv().await;
     }
     Ok(())
@@ -233,8 +236,10 @@ async fn send(
     mut bytes: &[u8],
     stall: Duration,
     server: &RedisServer,
+    client: &Client,
 ) -> io::Result<()> {
     server.statistics.borrow_mut().sent_bytes += bytes.len() as u64;
+    client.traffic.borrow_mut().sent += bytes.len() as u64;
     while !bytes.is_empty() {
         if timeout(stall, stream.write_buf(&mut bytes)).await?? == 0 {
             return Err(io::ErrorKind::WriteZero.into());

@@ -47,6 +47,7 @@ impl<B: Backend> Connection<B> {
             }
             written += wrote;
             server.statistics.borrow_mut().sent_bytes += wrote as u64;
+            self.state.client.traffic.borrow_mut().sent += wrote as u64;
         }
         self.out.clear();
         self.out.shrink_to(KEPT);

@@ -38,7 +38,9 @@ pub async fn close_idle(server: &RedisServer) {
 /// Samples the rates of commands and traffic. Never returns.
 pub async fn sample_rates(server: &RedisServer) {
     loop {
-        server.statistics.borrow_mut().sample((server.settings.clock)());
+        let now = (server.settings.clock)();
+        server.statistics.borrow_mut().sample(now);
+        server.sample_traffic(now);
         tokio::time::sleep(LOOK).await;
     }
 }

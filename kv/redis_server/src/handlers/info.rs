@@ -233,7 +233,8 @@ fn cpu(_: &Node, _: &Status, text: &mut String) -> std::fmt::Result {
 
 fn commandstats(node: &Node, _: &Status, text: &mut String) -> std::fmt::Result {
     for (name, calls) in node.server.statistics.borrow().commands() {
-        let Calls { count, micros, rejected, failed, .. } = calls;
+        let Calls { count, times, rejected, failed } = calls;
+        let micros = times.sum;
         let each = micros as f64 / count.max(1) as f64;
         write!(text, "cmdstat_{name}:calls={count},usec={micros},usec_per_call={each:.2},")?;
         write!(text, "rejected_calls={rejected},failed_calls={failed}\r\n")?;

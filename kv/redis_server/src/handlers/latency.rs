@@ -11,7 +11,7 @@ pub const HELP: &[&str] = &[
     "LATENCY <subcommand> [<argument> ...]",
     "LATEST: the last and the highest spike at this node. The only event is 'command'.",
     "HISTORY <event>, GRAPH <event>: the latest spikes, as numbers or as bars.",
-    "DOCTOR: a summary of them.",
+    "DOCTOR: a summary of them, of where the time goes, and of warnings.",
     "RESET [<event> ...]: forgets them.",
     "HISTOGRAM [<command> ...]: how many calls took how long.",
 ];
@@ -58,15 +58,27 @@ pub fn graph(state: &mut ConnectionState, mut call: Call) {
 
 pub fn doctor(state: &mut ConnectionState, call: Call) {
     let spikes = call.node.server.spikes.borrow();
-    let text = match (spikes.latest.len(), call.node.server.adjustable.get(LATENCY_THRESHOLD)) {
+    let mut text = match (spikes.latest.len(), call.node.server.adjustable.get(LATENCY_THRESHOLD)) {
         (0, 0) => "To record spikes: CONFIG SET latency-monitor-threshold <milliseconds>\n".into(),
         (0, threshold) => format!("No request took {threshold} ms or more.\n"),
-        (count, _) => format!(
-            "Spikes: {count}, the highest of {} ms. SLOWLOG GET shows slow requests, and \
-             `raft status` slow disks and silent nodes.\n",
-            spikes.highest
-        ),
+        (count, _) => format!("Spikes: {count}, the highest of {} ms.\n", spikes.highest),
     };
+    let millis = |micros: u64| format!("{:.2} ms", micros as f64 / 1e3);
+    for (name, times) in call.node.fetched.stages.iter().flat_map(|stages| stages.named()) {
+        if let Some(mean) = times.mean() {
+            let [mean, bound] = [mean, 1 << (times.counts().len() - 1)].map(millis);
+            text += &format!("Stage {name} since the start: {mean} on average, at most {bound}.\n");
+        }
+    }
+    if let Some(entry) = call.node.server.slowlog().entries.iter().max_by_key(|it| it.command.took)
+    {
+        let (name, took) = (entry.command.name.to_uppercase(), millis(entry.command.took));
+        text += &format!("The slowest command in SLOWLOG is {name}, with {took}.\n");
+    }
+    for warning in (call.node.status)().troubles.iter() {
+        text += &format!("Warning: {}\n", warning.text);
+    }
+    text += "This covers one node. `raft doctor` examines the cluster, and names the cause.\n";
     state.protocol.put_text(&text, call.out);
 }
 
@@ -84,7 +96,7 @@ pub fn histogram(state: &mut ConnectionState, call: Call) {
     });
     state.protocol.put_map(commands.len(), call.out);
     for (name, calls) in commands {
-        let mut steps: Vec<_> = calls.histogram().filter(|(_, count)| *count > 0).collect();
+        let mut steps: Vec<_> = calls.times.cumulative().filter(|(_, count)| *count > 0).collect();
         steps.dedup_by_key(|(_, count)| *count);
         reply::bulk(call.out, name.as_bytes());
         state.protocol.put_map(2, call.out);

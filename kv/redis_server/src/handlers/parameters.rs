@@ -162,7 +162,9 @@ pub(crate) fn config_set(_: &mut ConnectionState, call: Call) {
         };
         return reply::error(call.out, &format!("ERR CONFIG SET failed - {what} {why}"));
     }
+    drop(server.slowlog()); // earlier commands are judged by the old threshold
     of_node.into_iter().for_each(|(each, value)| server.adjustable.set(each, value));
+    drop(server.slowlog()); // the store learns the new one
     reply::ok(call.out);
 }
 

@@ -1,4 +1,4 @@
-//! `SLOWLOG`: the latest requests that took long at this node.
+//! `SLOWLOG`: the latest commands that took long to execute at this node.
 
 use store::reply;
 
@@ -22,16 +22,25 @@ pub fn get(_: &mut ConnectionState, mut call: Call) {
         Some(count @ 0..) => count as usize,
         _ => return reply::error(call.out, "ERR count should be greater than or equal to -1"),
     };
-    let entries = &call.node.server.slowlog.borrow().entries;
+    let entries = &call.node.server.slowlog().entries;
     reply::array(call.out, count.min(entries.len()));
-    entries.iter().take(count).for_each(|entry| call.out.extend_from_slice(entry));
+    for entry in entries.iter().take(count) {
+        let sender = entry.sender.get().cloned().unwrap_or_default();
+        reply::array(call.out, 6);
+        for number in [entry.id, entry.unix_seconds, entry.command.took as i64] {
+            reply::integer(call.out, number);
+        }
+        call.out.extend_from_slice(&entry.command.words);
+        reply::bulk(call.out, sender.address.as_bytes());
+        reply::bulk(call.out, sender.name.as_bytes());
+    }
 }
 
 pub fn len(_: &mut ConnectionState, call: Call) {
-    reply::count(call.out, call.node.server.slowlog.borrow().entries.len());
+    reply::count(call.out, call.node.server.slowlog().entries.len());
 }
 
 pub fn reset(_: &mut ConnectionState, call: Call) {
-    call.node.server.slowlog.borrow_mut().entries.clear();
+    call.node.server.slowlog().entries.clear();
     reply::ok(call.out);
 }

@@ -22,6 +22,7 @@ pub fn page(
     limits(&mut page, server, &view.status);
     clients(&mut page, server);
     requests(&mut page, &server.statistics.borrow());
+    fetched.stages.iter().for_each(|stages| metrics::stages(&mut page, stages));
     metrics::resources(&mut page, server.started_at, certificate_ends);
     page.text
 }
@@ -33,6 +34,11 @@ fn data(page: &mut Page, server: &RedisServer, fetched: &Fetched) {
             Some((database, fields.split(',').next()?))
         });
         page.gauge("raft_keys", "Keys in a database.").by("db", counts);
+    }
+    if let Some(counts) = server.listeners.as_ref().map(|it| it.events.counts()) {
+        page.counter("raft_keyspace_hits_total", "Keys that reads found.").is(counts.hits.get());
+        page.counter("raft_keyspace_misses_total", "Keys that reads did not find.")
+            .is(counts.misses.get());
     }
     let phase = server.memory.gauge().link.phase;
     page.gauge("raft_link", "1 for the phase of the link to another server.")
@@ -68,14 +74,9 @@ fn requests(page: &mut Page, statistics: &Statistics) {
     page.counter("raft_commands_total", "Requests that were answered.")
         .by("command", commands.iter().map(|(name, calls)| (name, calls.count)));
     page.counter("raft_command_seconds_total", "Their times from arrival to reply.")
-        .by("command", commands.iter().map(|(name, calls)| (name, seconds(calls.micros))));
+        .by("command", commands.iter().map(|(name, calls)| (name, seconds(calls.times.sum))));
     page.counter("raft_errors_total", "Replies that are errors.")
         .by("code", &statistics.errors_by_code);
     page.begin("histogram", "raft_request_duration_seconds", "Time from arrival to reply.");
-    for (bound, count) in total.histogram().filter(|(bound, _)| (64..10_000_000).contains(bound)) {
-        page.sample("_bucket", &[("le", &seconds(bound).to_string())], count);
-    }
-    page.sample("_bucket", &[("le", "+Inf")], total.count);
-    page.sample("_sum", &[], seconds(total.micros));
-    page.sample("_count", &[], total.count);
+    metrics::histogram(page, &[], &total.times);
 }

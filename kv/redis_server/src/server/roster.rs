@@ -6,8 +6,9 @@ use std::net::SocketAddr;
 use std::os::fd::{AsRawFd, RawFd};
 use std::rc::{Rc, Weak};
 
+use admin::traffic::BusyClient;
 use hub::Inbox;
-use states::Time;
+use states::{Micros, Time};
 use store::users::DEFAULT_NAME;
 use tokio::net::TcpStream;
 use tokio::task::AbortHandle;
@@ -15,7 +16,11 @@ use tokio::task::AbortHandle;
 use super::access::Guard;
 use super::login::Login;
 use super::replicas::Replica;
+use super::slowlog::Sender;
 use super::tracking::Tracking;
+
+/// Maximum number of bytes of a client's name that are kept after it has gone.
+const MAX_KEPT_NAME: usize = 256;
 
 /// The connections by their ids, each with its task.
 #[derive(Default)]
@@ -88,6 +93,37 @@ pub struct Client {
     /// The last command that was executed or begun.
     pub command: Cell<&'static str>,
     pub holding: Cell<Holding>,
+    pub traffic: RefCell<Traffic>,
+}
+
+/// What a connection has exchanged.
+#[derive(Default)]
+pub struct Traffic {
+    pub received: u64,
+    pub sent: u64,
+    commands: u64,
+    /// These three at the last sample.
+    sampled: [u64; 3],
+    /// The batches since then, and their time in microseconds.
+    batches: u64,
+    waited: u64,
+}
+
+impl Traffic {
+    pub fn note_batch(&mut self, commands: usize, took: Micros) {
+        self.commands += commands as u64;
+        self.batches += 1;
+        self.waited += took.0;
+    }
+
+    /// Returns the traffic since the last call.
+    pub fn take_new(&mut self) -> BusyClient {
+        let totals = [self.received, self.sent, self.commands];
+        let before = std::mem::replace(&mut self.sampled, totals);
+        let [received, sent, commands] = std::array::from_fn(|at| totals[at] - before[at]);
+        let [batches, waited] = [&mut self.batches, &mut self.waited].map(std::mem::take);
+        BusyClient { received, sent, commands, batches, waited, ..BusyClient::default() }
+    }
 }
 
 /// A copy of what a connection's task owns.
@@ -140,7 +176,18 @@ impl Client {
             active: Cell::new(now),
             command: Cell::new("NULL"),
             holding: Cell::default(),
+            traffic: RefCell::default(),
         }
+    }
+
+    pub fn sender(&self) -> Sender {
+        let name = self.name.borrow().chars().take(MAX_KEPT_NAME).collect();
+        Sender { address: self.address.clone(), name }
+    }
+
+    /// Returns whether it is a replica or one of this program's tools, such as a backup.
+    pub fn copies_data(&self) -> bool {
+        self.is_replica() || self.command.get().strip_prefix("raft.").is_some_and(|it| it != "do")
     }
 
     pub fn is_held_up(&self) -> bool {
@@ -188,13 +235,15 @@ impl Client {
         let (queued, queued_bytes) = queued.map_or((-1, 0), |(count, size)| (count as i64, size));
         let ([channels, patterns, shards], reply_bytes) =
             (self.inbox.subscriptions(), reply_bytes + self.inbox.bytes() + self.unsent_changes());
+        let Traffic { received, sent, commands, .. } = *self.traffic.borrow();
         format!(
             "id={id} addr={address} laddr={local_address} fd={descriptor} name={name} age={age} \
              idle={idle} flags={flags} db={database} sub={channels} psub={patterns} ssub={shards} \
              multi={queued} watch={watched} qbuf={unparsed_bytes} qbuf-free=0 argv-mem={request_bytes} \
              multi-mem={queued_bytes} rbs=0 rbp=0 \
              obl=0 oll={blocks} omem={reply_bytes} tot-mem={total} events={events} cmd={command} \
-             user={user} redir={redirect} resp={version} lib-name={library} lib-ver={release}\n",
+             user={user} redir={redirect} resp={version} lib-name={library} lib-ver={release} \
+             tot-net-in={received} tot-net-out={sent} tot-cmds={commands}\n",
             watched = holding.watched_keys,
             library = self.library[0].borrow(),
             release = self.library[1].borrow(),

@@ -1,27 +1,105 @@
-//! The latest requests that took long at this node.
+//! The latest commands that took long to execute at this node. The store times them, but knows no
+//! clients, so each connection looks for its own.
 
+use std::cell::OnceCell;
 use std::collections::VecDeque;
+use std::rc::Rc;
+use std::time::{Duration, Instant};
 
-use store::reply;
+use console::text::quoted;
+use store::events::stopwatch::Timed;
+
+/// Maximum number of commands that this node is expected to apply, and for how long.
+const MAX_EXPECTED: usize = 1024;
+const EXPECTED_FOR: Duration = Duration::from_secs(5);
+/// A command with fewer steps has more likely waited for a processor than worked, unless it took
+/// this many microseconds.
+const HEAVY_STEPS: usize = 100_000;
+const SURELY_HEAVY: u64 = 500_000;
+
+#[derive(Clone, Default)]
+pub struct Sender {
+    pub address: String,
+    pub name: String,
+}
+
+impl Sender {
+    pub fn label(&self) -> String {
+        match &*self.name {
+            "" => self.address.clone(),
+            name => format!("{} at {}", quoted(name.as_bytes()), self.address),
+        }
+    }
+}
+
+pub struct Entry {
+    pub id: i64,
+    pub unix_seconds: i64,
+    pub command: Timed,
+    /// Stays empty for the clients of other nodes.
+    pub sender: OnceCell<Sender>,
+}
+
+/// The commands that have held the node up by their work, whether they were logged or not.
+#[derive(Clone, Default)]
+pub struct Heavy {
+    pub slowest: Option<Rc<Entry>>,
+    pub micros: u64,
+}
 
 #[derive(Default)]
 pub struct SlowLog {
-    /// Encoded as replies, newest first.
-    pub entries: VecDeque<Vec<u8>>,
+    /// Newest first.
+    pub entries: VecDeque<Rc<Entry>>,
+    /// Those of the present second.
+    pub heavy: Heavy,
+    /// The fingerprints of commands that the leader has answered, newest first.
+    expected: VecDeque<(u64, Instant, Sender)>,
     next_id: i64,
 }
 
 impl SlowLog {
-    /// Adds an entry, and keeps `most` at most. `put_fields` appends the five fields after its id.
-    pub fn add(&mut self, most: usize, put_fields: impl FnOnce(&mut Vec<u8>)) {
-        let oldest = if self.entries.len() >= most { self.entries.pop_back() } else { None };
-        let mut entry = oldest.unwrap_or_default();
-        entry.clear();
-        reply::array(&mut entry, 6);
-        reply::integer(&mut entry, self.next_id);
-        put_fields(&mut entry);
-        self.next_id += 1;
-        self.entries.push_front(entry);
-        self.entries.truncate(most);
+    /// Notes a command. If there is a `capacity`, it is logged, and that many entries are kept.
+    pub fn add(
+        &mut self,
+        command: Timed,
+        unix_seconds: i64,
+        sender: Option<Sender>,
+        capacity: Option<usize>,
+    ) {
+        let Timed { took, steps, .. } = command;
+        let sender = sender.or_else(|| self.take_expected(&command));
+        let sender = sender.map_or_else(OnceCell::new, OnceCell::from);
+        let entry = Rc::new(Entry { id: self.next_id, unix_seconds, command, sender });
+        if steps >= HEAVY_STEPS || (steps > 0 && took >= SURELY_HEAVY) {
+            self.heavy.micros += took;
+            self.heavy.slowest.take_if(|it| it.command.took < took);
+            self.heavy.slowest.get_or_insert_with(|| Rc::clone(&entry));
+        }
+        if let Some(capacity) = capacity {
+            self.next_id += 1;
+            self.entries.push_front(entry);
+            self.entries.truncate(capacity);
+        }
+    }
+
+    /// Returns the entries without a sender that are at most this old.
+    pub fn unclaimed(&self, age: Duration) -> Vec<Rc<Entry>> {
+        let now = Instant::now();
+        let recent = self.entries.iter().take_while(|it| now - it.command.ended <= age);
+        recent.filter(|it| it.sender.get().is_none()).cloned().collect()
+    }
+
+    /// Remembers who sent a command that this node may not have applied yet.
+    pub fn expect(&mut self, fingerprint: u64, sender: Sender) {
+        self.expected.truncate(MAX_EXPECTED - 1);
+        self.expected.push_front((fingerprint, Instant::now(), sender));
+    }
+
+    fn take_expected(&mut self, command: &Timed) -> Option<Sender> {
+        let age = EXPECTED_FOR + Duration::from_micros(command.took);
+        let mut recent = self.expected.iter().take_while(|(_, at, _)| command.ended - *at <= age);
+        let place = recent.position(|(fingerprint, ..)| *fingerprint == command.fingerprint)?;
+        self.expected.remove(place).map(|(.., sender)| sender)
     }
 }

@@ -3,10 +3,9 @@
 
 use std::collections::BTreeMap;
 
+use servers::histogram::Histogram;
 use states::{Micros, Time};
 
-/// Number of buckets with a bound. The bounds are the powers of two from 1 µs to 18 minutes.
-const BUCKETS: usize = 31;
 /// Maximum number of error codes that are told apart, since scripts can invent them.
 const MOST_CODES: usize = 128;
 /// Maximum size of an error code, in bytes.
@@ -45,9 +44,8 @@ pub struct Calls {
     pub failed: u64,
     /// Further ones that were malformed or forbidden.
     pub rejected: u64,
-    /// Sum of the times from arrival to reply.
-    pub micros: u64,
-    buckets: [u64; BUCKETS],
+    /// The times from arrival to reply.
+    pub times: Histogram,
 }
 
 impl Calls {
@@ -55,16 +53,7 @@ impl Calls {
         self.count += other.count;
         self.failed += other.failed;
         self.rejected += other.rejected;
-        self.micros += other.micros;
-        self.buckets.iter_mut().zip(other.buckets).for_each(|(sum, more)| *sum += more);
-    }
-
-    /// Returns bounds in microseconds, each with the number of calls that took no longer.
-    pub fn histogram(&self) -> impl Iterator<Item = (u64, u64)> {
-        self.buckets.iter().enumerate().scan(0, |sum, (power, count)| {
-            *sum += count;
-            Some((1 << power, *sum))
-        })
+        self.times.add(&other.times);
     }
 }
 
@@ -77,17 +66,14 @@ impl Statistics {
         executed: Option<&'static str>,
         rejected: impl FnOnce() -> Option<&'static str>,
         reply: &[u8],
-        Micros(took): Micros,
+        took: Micros,
     ) {
         let error = reply.strip_prefix(b"-");
         if let Some(name) = executed {
             let calls = self.calls(name);
             calls.count += 1;
             calls.failed += u64::from(error.is_some());
-            calls.micros += took;
-            if let Some(bucket) = calls.buckets.get_mut(took.next_power_of_two().ilog2() as usize) {
-                *bucket += 1;
-            }
+            calls.times.note(took);
         }
         if let Some(error) = error {
             self.count_error(error);

@@ -55,7 +55,7 @@ const OBJECT: &[Row] = &[
     row("object|idletime", 3, NINTH, &[KEYSPACE], key(INSPECTS), Free, "K")
         .reads(untracked),
     row("object|freq", 3, NINTH, &[KEYSPACE], key(INSPECTS), Free, "K")
-        .reads(untracked),
+        .reads(frequency),
     row("object|help", 2, NINTH, &[KEYSPACE], NO_KEYS, Free, "")
         .reads(|_, call| help(call, OBJECT_HELP)),
 ];
@@ -114,6 +114,15 @@ fn refcount(view: View, call: &mut Call) -> Result {
         reply::integer(call.reply, 1)
     } else {
         reply::null(call.reply)
+    }
+    Ok(())
+}
+
+fn frequency(view: View, call: &mut Call) -> Result {
+    let key = call.arguments.clone().shift();
+    match view.store.frequency(view.scope.database, key) {
+        Some(count) if view.contains(key) => reply::integer(call.reply, count as i64),
+        _ => untracked(view, call)?,
     }
     Ok(())
 }

@@ -11,7 +11,7 @@ use crate::keyspace::view::View;
 use crate::keyspace::work::OF_UNIT;
 use crate::protocol::arguments::Arguments;
 use crate::protocol::categories::{
-    ADMIN, BLOCKING, Categories, GEO, NONE, PUBSUB, READ, SCRIPTING, SORTED_SET, WRITE,
+    ADMIN, BLOCKING, Categories, FAST, GEO, NONE, PUBSUB, READ, SCRIPTING, SORTED_SET, WRITE,
 };
 use crate::protocol::error::Result;
 use crate::protocol::key_uses::{KeyUses, NO_KEYS};
@@ -237,6 +237,12 @@ impl Row {
     /// Returns whether a client may wait with the command, for which its server sees.
     pub fn may_wait(&self) -> bool {
         self.stated.meets(BLOCKING)
+    }
+
+    /// Returns whether the command is quick unless it handles much data.
+    #[inline]
+    pub fn is_quick(&self) -> bool {
+        self.stated.meets(FAST) || self.name == "set"
     }
 
     /// Returns whether the command changes users.

@@ -15,8 +15,13 @@ impl Count {
     }
 
     #[inline]
+    pub(crate) fn set(&self, number: u64) {
+        self.0.store(number, Relaxed);
+    }
+
+    #[inline]
     pub(crate) fn add(&self, more: usize) {
-        self.0.store(self.get().wrapping_add(more as u64), Relaxed);
+        self.set(self.get().wrapping_add(more as u64));
     }
 }
 
@@ -34,8 +39,6 @@ pub struct Counts {
 impl Counts {
     /// Sets all to zero.
     pub fn reset(&self) {
-        [&self.hits, &self.misses, &self.expired]
-            .iter()
-            .for_each(|count| count.0.store(0, Relaxed));
+        [&self.hits, &self.misses, &self.expired].iter().for_each(|count| count.set(0));
     }
 }

@@ -1,5 +1,5 @@
-//! How the floors above reach the node-local part of a store. Must never hand a command handler
-//! anything of it: functions here take what is to be told, and return nothing.
+//! How the floors above reach the node-local part of a store. What an entry does must never depend
+//! on anything that is returned here.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -7,7 +7,9 @@ use std::sync::atomic::Ordering::Relaxed;
 use machine::Applied;
 use messages::Level;
 
+use crate::events::hot_keys::HotKeys;
 use crate::events::outlet::Closed;
+use crate::events::stopwatch::Stopwatch;
 use crate::events::{Event, Events};
 use crate::keyspace::state::Local;
 use crate::keyspace::store::Store;
@@ -136,6 +138,22 @@ impl Store {
         self.local.reads.is_untouching.store(true, Relaxed);
         query();
         self.local.reads.is_untouching.store(false, Relaxed);
+    }
+
+    #[inline]
+    pub(crate) fn stopwatch(&self) -> &Stopwatch {
+        self.local.events.stopwatch()
+    }
+
+    #[inline]
+    pub(crate) fn hot_keys(&self) -> &HotKeys {
+        self.local.events.hot_keys()
+    }
+
+    /// For a query, returns how often a key was used lately. Only the meter tells queries from entries.
+    pub(crate) fn frequency(&self, database: u8, key: &[u8]) -> Option<u64> {
+        let is_query = self.is_metered() && !self.request.is_applying;
+        is_query.then(|| self.hot_keys().frequency(database, key))?
     }
 
     /// For a query, returns the report of the keys that were read since the last one.

@@ -9,7 +9,7 @@ use crate::keyspace::view::View;
 use crate::protocol::arguments::Arguments;
 use crate::protocol::reply;
 use crate::protocol::scope::Scope;
-use crate::state_machine::{export, listening, staging, telling, upkeep, waits};
+use crate::state_machine::{export, listening, profiling, staging, telling, upkeep, waits};
 
 impl Store {
     /// Returns the scope and the arguments of a request. Appends an error and returns `None` if the
@@ -34,7 +34,7 @@ impl Store {
     pub(super) fn execute(&mut self, request: Arguments, reply: &mut Vec<u8>) {
         let begin = reply.len();
         match call(request.clone(), self.state.level, reply) {
-            Some(mut call) => call.apply(self),
+            Some(call) => profiling::apply(self, call, &request),
             None if self.is_metered() && !self.request.journal.is_open() => {
                 let unknown = reply.split_off(begin);
                 if self.execute_own(request, reply).is_none() {
@@ -71,8 +71,8 @@ impl View<'_> {
     /// Executes one command that only reads.
     #[inline]
     pub(super) fn execute(self, request: Arguments, reply: &mut Vec<u8>) {
-        if let Some(mut call) = call(request, self.store.state.level, reply) {
-            call.query(self);
+        if let Some(call) = call(request.clone(), self.store.state.level, reply) {
+            profiling::query(self, call, &request);
         }
     }
 }

@@ -21,6 +21,7 @@ use crate::protocol::categories::STREAM;
 use crate::protocol::reply;
 use crate::protocol::scope::Scope;
 use crate::state_machine::listening::encode;
+use crate::state_machine::profiling;
 
 pub(super) const LOOK: &[u8] = b"raft.look";
 pub(super) const TRY: &[u8] = b"raft.try";
@@ -173,7 +174,7 @@ pub(super) fn attempt(
     let ([node, has_slept], begin) = (numbers(request.next()?), reply.len());
     let (row, arguments) = table::resolve(request.clone(), store.state.level).ok()?;
     store.request.has_slept = has_slept > 0;
-    Call { row, arguments, reply, find: table::find }.apply(store);
+    profiling::apply(store, Call { row, arguments, reply, find: table::find }, &request);
     store.request.has_slept = false;
     store.tell_waiters(|| {
         let Wait { lines, .. } = Wait::of(store.request.scope, request.clone())?;

@@ -98,6 +98,7 @@ fn administration_needs_no_tokio() {
         }
     };
     assert_has(&metrics, "\netcd_server_is_leader 1\n");
+    assert_has(&metrics, "\nraft_stage_duration_seconds_count{stage=\"sync\"} ");
     assert_has(&metrics, "\nraft_application_version{application=\"counter\"} 1\n");
     assert!(!metrics.contains("key"), "{metrics}");
 }

@@ -10,7 +10,7 @@ use states::{Decision, Micros, Role, Time};
 
 use super::episodes::Finding;
 use super::pace::Pace;
-use super::{Facts, Signs, distance, health, space};
+use super::{Facts, Signs, distance, health, space, syncs};
 use crate::group::api::{PeerStatus, Status, WrongClock};
 use crate::node::directory::Directory;
 use crate::node::gate::Refusal;
@@ -40,6 +40,7 @@ pub(super) struct View<'a> {
     pub directory: &'a Directory,
     pub pace: &'a Pace,
     pub signs: &'a Signs,
+    pub slow_syncs: &'a syncs::SlowSyncs,
     /// Time that the writer thread has spent in its present round.
     pub disk_waits: Micros,
     /// The log ends where it did at the previous look.
@@ -52,7 +53,7 @@ pub(super) struct View<'a> {
 
 type Check = fn(&View<'_>) -> Vec<Finding>;
 
-const CHECKS: [Check; 17] = [
+const CHECKS: [Check; 18] = [
     outsider,
     moved,
     no_leader,
@@ -60,6 +61,7 @@ const CHECKS: [Check; 17] = [
     distance::distant,
     own_disk,
     space::own,
+    syncs::slow,
     silent,
     unreached,
     behind,

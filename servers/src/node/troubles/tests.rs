@@ -157,6 +157,22 @@ fn refused(port: u16) -> Option<transport::Trouble> {
 }
 
 #[test]
+fn slow_syncs_are_reported_only_if_they_last() {
+    let mut scene = Scene::follower();
+    let mut pass = |seconds, millis: Option<u64>| {
+        scene.facts.syncs = Default::default();
+        millis.inspect(|millis| scene.facts.syncs.note(Micros(millis * 1_000)));
+        scene.pass(seconds).concat()
+    };
+    for (seconds, millis) in [(3, Some(900)), (1, Some(2)), (3, Some(900)), (60, None)] {
+        assert_eq!(pass(seconds, millis), "");
+    }
+    assert_eq!(pass(1, Some(200)) + &pass(10, None), "");
+    assert!(pass(2, Some(200)).contains("disk has been slow for 12 s: a sync takes 200 ms"));
+    assert!(pass(2, Some(2)).starts_with(". this node no longer measures slow syncs"));
+}
+
+#[test]
 fn of_a_healthy_node_nothing_is_told() {
     for mut scene in [Scene::leader(), Scene::follower()] {
         scene.is_quiet(60);

@@ -17,7 +17,7 @@ pub struct Stored<'a> {
     pub place: usize,
     pub row: &'static Row,
     database: u8,
-    request: Arguments<'a>,
+    pub request: Arguments<'a>,
 }
 
 impl<'a> Stored<'a> {

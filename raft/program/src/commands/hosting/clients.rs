@@ -14,6 +14,7 @@ use servers::group::levels::NotRaised;
 use servers::group::orders::{Done, NotDone, Order};
 use servers::group::requests::Placement;
 use servers::node::held::HeldSnapshot;
+use servers::node::observer::Stages;
 use servers::storage::retention::DiskUsage;
 
 /// The server's access to its node.
@@ -72,6 +73,10 @@ impl Backend for Clients {
 
     fn certificate_ends(&self) -> Vec<(&'static str, u64)> {
         (self.admin.settings.certificates)().ends
+    }
+
+    fn stages(&self) -> Stages {
+        self.admin.stages()
     }
 
     fn history(&self) -> Option<String> {

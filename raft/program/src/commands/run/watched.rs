@@ -81,6 +81,10 @@ impl<M: StateMachine> StateMachine for Watched<M> {
         self.machine.is_due(query, now)
     }
 
+    fn on_resumed(&self) {
+        self.machine.on_resumed();
+    }
+
     fn fresh(&self) -> Watched<M> {
         Watched {
             machine: self.machine.fresh(),

@@ -1,0 +1,50 @@
+//! `RAFT.TRAFFIC`. Must name no key and no client that the user could not learn of otherwise.
+
+use admin::traffic::{self, BusyClient, HotKey, Second, SlowCommand};
+use console::text::quoted;
+use store::arguments::Arguments;
+use store::categories::{ADMIN, CONNECTION};
+use store::reply;
+use store::rows::NO_KEYS;
+use store::users::Claim;
+
+use crate::server::slowlog::Sender;
+use crate::server::traffic::Sample;
+use crate::state::{Call, ConnectionState};
+
+pub fn traffic(state: &mut ConnectionState, mut call: Call) {
+    let Some(count @ 1..) = reply::parse_decimal(call.arguments.shift()) else {
+        return reply::error(call.out, "ERR the number of seconds must be a positive integer");
+    };
+    let server = call.node.server;
+    let (now, users) = ((server.settings.clock)(), server.guard.mirror.users());
+    let marks = ADMIN.and(CONNECTION).completed();
+    let listing = Claim::new("client|list", marks, &NO_KEYS, Arguments::none());
+    let sees_clients = state.login.check(|| [listing].into_iter()).is_ok();
+    let sees_key = |key: &&[u8]| users.may_inspect(state.login.stated(), key);
+    let second = |sample: &Sample| Second {
+        ago: (now - sample.ended).0,
+        span: sample.span.0,
+        commands: sample.commands,
+        accesses: sample.accesses,
+        key: sample.key.as_ref().map(|it| HotKey {
+            name: it.name.as_deref().filter(sees_key).map(quoted),
+            database: it.database,
+            accesses: it.accesses,
+        }),
+        client: sample
+            .client
+            .clone()
+            .map(|it| BusyClient { label: it.label.filter(|_| sees_clients), ..it }),
+        slowest: sample.heavy.slowest.as_ref().map(|it| SlowCommand {
+            name: it.command.name.to_owned(),
+            took: it.command.took,
+            client: it.sender.get().filter(|_| sees_clients).map(Sender::label),
+        }),
+        slow_time: sample.heavy.micros,
+    };
+    let present = Sample { ended: now, heavy: server.slowlog().heavy.clone(), ..Sample::default() };
+    let past = server.traffic.borrow();
+    let samples = [&present].into_iter().chain(past.iter().take(count as usize));
+    reply::bulk(call.out, traffic::to_json(&Vec::from_iter(samples.map(second))).as_bytes());
+}

@@ -1,0 +1,115 @@
+//! Remembers for each of the last seconds the slowest command, the hottest key and the busiest client.
+
+use std::cell::RefMut;
+use std::collections::{BTreeMap, VecDeque};
+use std::rc::Rc;
+
+use admin::traffic::{BusyClient, KEPT_SECONDS};
+use states::{Micros, Time};
+use store::events::hot_keys::Usage;
+use store::events::stopwatch::Timed;
+
+use super::RedisServer;
+use super::adjustable::{SLOWLOG_LENGTH, SLOWLOG_THRESHOLD};
+use super::roster::Client;
+use super::slowlog::{Heavy, Sender, SlowLog};
+
+/// Commands of this many microseconds are noted even if the slow log does not want them.
+const ALWAYS_NOTED: u64 = 10_000;
+/// Number of bytes that weigh as much as a command.
+const BYTES_PER_COMMAND: u64 = 256;
+
+/// One second.
+#[derive(Default)]
+pub struct Sample {
+    pub ended: Time,
+    pub span: Micros,
+    pub commands: u64,
+    pub accesses: u64,
+    pub key: Option<Usage>,
+    pub client: Option<BusyClient>,
+    pub heavy: Heavy,
+}
+
+/// Newest first.
+pub type Samples = VecDeque<Sample>;
+
+impl RedisServer {
+    /// Returns the execution time from which a command is logged. At 0, connections log all
+    /// requests instead.
+    pub(crate) fn slow_threshold(&self) -> u64 {
+        match self.adjustable.get(SLOWLOG_THRESHOLD) {
+            threshold @ 1.. => threshold.unsigned_abs(),
+            _ => u64::MAX,
+        }
+    }
+
+    /// Returns the slow log, with all that the store has timed so far.
+    pub(crate) fn slowlog(&self) -> RefMut<'_, SlowLog> {
+        let (mut log, threshold) = (self.slowlog.borrow_mut(), self.slow_threshold());
+        if let Some(stopwatch) = self.listeners.as_ref().map(|it| it.events.stopwatch()) {
+            stopwatch.set_threshold(threshold.min(ALWAYS_NOTED));
+            for command in stopwatch.take() {
+                let capacity = (command.took >= threshold).then(|| self.slowlog_capacity());
+                let at = self.unix_seconds() - command.ended.elapsed().as_secs() as i64;
+                log.add(command, at, None, capacity);
+            }
+        }
+        log
+    }
+
+    /// Logs a command that a connection has timed.
+    pub(crate) fn log_slow(&self, command: Timed, sender: Sender) {
+        self.slowlog().add(
+            command,
+            self.unix_seconds(),
+            Some(sender),
+            Some(self.slowlog_capacity()),
+        );
+    }
+
+    fn slowlog_capacity(&self) -> usize {
+        self.adjustable.get(SLOWLOG_LENGTH) as usize
+    }
+
+    /// Ends a second. The first call makes the store begin to measure.
+    pub(crate) fn sample_traffic(&self, ended: Time) {
+        let mut samples = self.traffic.borrow_mut();
+        let span = ended - samples.front().map_or(self.started, |last| last.ended);
+        let (commands, client) = busiest(&self.roster.all());
+        let keys = self.listeners.as_ref().map(|it| it.events.hot_keys().end_second());
+        let (accesses, key) = keys.unwrap_or_default();
+        let heavy = std::mem::take(&mut self.slowlog().heavy);
+        samples.truncate(KEPT_SECONDS - 1);
+        samples.push_front(Sample { ended, span, commands, accesses, key, client, heavy });
+    }
+}
+
+/// Takes the new traffic of all connections. Returns their commands, and the busiest client.
+fn busiest(clients: &[Rc<Client>]) -> (u64, Option<BusyClient>) {
+    let weight = |it: &BusyClient| it.commands * BYTES_PER_COMMAND + it.received + it.sent;
+    let names = Vec::from_iter(clients.iter().map(|client| client.name.borrow()));
+    let (mut commands, mut groups) = (0, BTreeMap::new());
+    for (client, name) in clients.iter().zip(&names) {
+        let new = client.traffic.borrow_mut().take_new();
+        commands += new.commands;
+        if new.commands == 0 || client.copies_data() {
+            continue;
+        }
+        let group = (client.login.client.map(|it| it.ip()), name.as_str(), new.pipelines());
+        let (sum, first, most) = groups.entry(group).or_insert((BusyClient::default(), client, 0));
+        sum.add(&new);
+        if weight(&new) > *most {
+            (*first, *most) = (client, weight(&new));
+        }
+    }
+    let busiest = groups.into_values().max_by_key(|(sum, ..)| weight(sum));
+    (
+        commands,
+        busiest.map(|(sum, it, _)| BusyClient {
+            id: it.id,
+            label: Some(it.sender().label()),
+            ..sum
+        }),
+    )
+}

@@ -1,0 +1,146 @@
+//! Estimates how often keys are used at this node. The first commands of each second are all
+//! counted, and later ones ever more sparsely, so the cost hardly grows with the load.
+
+use std::collections::HashMap;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use crate::events::counts::Count;
+use crate::memory::hasher::{fold, hash_key};
+
+/// Number of keys at which the colder half is forgotten.
+const MAX_KEYS: usize = 1024;
+/// Longer names are not kept, in bytes.
+const MAX_NAME: usize = 256;
+/// Number of keys that are counted of one command.
+const KEYS_PER_COMMAND: usize = 16;
+/// Number of samples after which the distance between samples doubles.
+const SAMPLES_PER_STEP: u64 = 128;
+/// Number of seconds after which all frequencies are halved.
+const HALF_LIFE: u64 = 60;
+
+/// The use of one key.
+#[derive(Clone, Debug)]
+pub struct Usage {
+    /// The key's database.
+    pub database: u8,
+    /// Its name, unless that is very long.
+    pub name: Option<Box<[u8]>>,
+    /// Its accesses in the present second.
+    pub accesses: u64,
+    frequency: u64,
+}
+
+/// Counts nothing before the first call of [`end_second`](HotKeys::end_second).
+#[derive(Debug, Default)]
+pub struct HotKeys {
+    /// Number of commands that are skipped before the next sample.
+    skipped: Count,
+    table: Mutex<Table>,
+}
+
+#[derive(Debug, Default)]
+struct Table {
+    keys: HashMap<(u8, u64), Usage>,
+    seconds: u64,
+    /// The samples of the present second, and the accesses that they stand for.
+    samples: u64,
+    accesses: u64,
+}
+
+fn id(database: u8, key: &[u8]) -> (u8, u64) {
+    (database, hash_key(key))
+}
+
+impl Table {
+    /// The number of commands that the next sample stands for.
+    fn weight(&self) -> u64 {
+        1 << (self.samples / SAMPLES_PER_STEP).min(16)
+    }
+
+    fn count(&mut self, database: u8, key: &[u8], weight: u64) {
+        if self.keys.len() == MAX_KEYS {
+            // A key that has just become hot must outlast those that have been warm for long.
+            let heat = |it: &Usage| it.frequency + HALF_LIFE * it.accesses;
+            let mut all = Vec::from_iter(self.keys.values().map(heat));
+            let median = *all.select_nth_unstable(MAX_KEYS / 2).1;
+            self.keys.retain(|_, it| heat(it) > median);
+        }
+        let usage = self.keys.entry(id(database, key)).or_insert_with(|| {
+            let name = (key.len() <= MAX_NAME).then(|| key.into());
+            Usage { database, name, accesses: 0, frequency: 0 }
+        });
+        // A key's first sample may be luck, so it stands only for itself.
+        let own = if usage.frequency == 0 { 1 } else { weight };
+        usage.accesses += own;
+        usage.frequency += own;
+        self.accesses += weight;
+    }
+}
+
+impl HotKeys {
+    fn table(&self) -> MutexGuard<'_, Table> {
+        self.table.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Counts a command, and returns whether it is to be sampled.
+    #[inline]
+    pub(crate) fn is_due(&self) -> bool {
+        self.skipped.get().checked_sub(1).map(|left| self.skipped.set(left)).is_none()
+    }
+
+    pub(crate) fn sample<'a>(&self, database: u8, keys: impl Iterator<Item = &'a [u8]>) {
+        let mut table = self.table();
+        if table.seconds == 0 {
+            return self.skipped.set(u64::MAX);
+        }
+        let weight = table.weight();
+        keys.take(KEYS_PER_COMMAND).for_each(|key| table.count(database, key, weight));
+        table.samples += 1;
+        // At a fixed distance, a client's cycle of commands would always show the same one.
+        let random = fold(fold(0, table.seconds), table.samples);
+        self.skipped.set(random % (2 * table.weight() - 1));
+    }
+
+    pub(crate) fn frequency(&self, database: u8, key: &[u8]) -> Option<u64> {
+        let table = self.table();
+        let usage = table.keys.get(&id(database, key));
+        (table.seconds > 0).then(|| usage.map_or(0, |it| it.frequency))
+    }
+
+    /// Returns the number of accesses since the last call, and the key with the most.
+    pub fn end_second(&self) -> (u64, Option<Usage>) {
+        let mut table = self.table();
+        let used = table.keys.values().filter(|it| it.accesses > 0);
+        let hottest = used.max_by_key(|it| it.accesses).cloned();
+        (table.seconds, table.samples) = (table.seconds + 1, 0);
+        let halvings = u32::from(table.seconds.is_multiple_of(HALF_LIFE));
+        table.keys.retain(|_, it| {
+            (it.accesses, it.frequency) = (0, it.frequency >> halvings);
+            it.frequency > 0
+        });
+        self.skipped.set(0);
+        (std::mem::take(&mut table.accesses), hottest)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_hot_key_is_found_among_a_million_with_few_samples_and_then_cools() {
+        let keys = HotKeys::default();
+        keys.end_second();
+        for number in (0..1_000_000u32).filter(|_| keys.is_due()) {
+            let key = if number % 4 == 1 { *b"heat" } else { number.to_le_bytes() };
+            keys.sample(3, [&key[..]].into_iter());
+        }
+        assert!(keys.table().samples < 2_000);
+        let (all, Some(hottest)) = keys.end_second() else { panic!("no key") };
+        assert!((850_000..1_150_000).contains(&all), "{all}");
+        assert!((180_000..320_000).contains(&hottest.accesses), "{hottest:?}");
+        (0..HALF_LIFE).for_each(|_| assert!(keys.end_second().1.is_none()));
+        assert_eq!(keys.frequency(3, b"heat"), Some(hottest.accesses / 2));
+        assert_eq!(keys.frequency(0, b"heat"), Some(0));
+    }
+}

@@ -1,0 +1,58 @@
+//! Counts durations in buckets that double in width.
+
+use states::Micros;
+
+/// The bounds are the powers of two from 1 µs to 18 minutes. Longer times count as that.
+const BUCKETS: usize = 31;
+
+/// A distribution of durations.
+#[derive(Clone, Debug, Default)]
+pub struct Histogram {
+    buckets: [u64; BUCKETS],
+    /// The sum of all durations, in microseconds.
+    pub sum: u64,
+}
+
+impl Histogram {
+    /// Counts a duration.
+    #[inline]
+    pub fn note(&mut self, Micros(took): Micros) {
+        self.sum += took;
+        self.buckets[(took.next_power_of_two().ilog2() as usize).min(BUCKETS - 1)] += 1;
+    }
+
+    /// Adds all durations of another histogram.
+    pub fn add(&mut self, other: &Histogram) {
+        self.sum += other.sum;
+        self.buckets.iter_mut().zip(other.buckets).for_each(|(sum, more)| *sum += more);
+    }
+
+    /// Returns what was added since an earlier copy.
+    pub fn since(&self, earlier: &Histogram) -> Histogram {
+        let buckets = std::array::from_fn(|at| self.buckets[at] - earlier.buckets[at]);
+        Histogram { buckets, sum: self.sum - earlier.sum }
+    }
+
+    /// Returns the number of durations.
+    pub fn count(&self) -> u64 {
+        self.buckets.iter().sum()
+    }
+
+    /// Returns their mean in microseconds, if there are any.
+    pub fn mean(&self) -> Option<u64> {
+        self.sum.checked_div(self.count())
+    }
+
+    /// Returns the count of each bucket, up to the last that is not empty.
+    pub fn counts(&self) -> &[u64] {
+        &self.buckets[..self.buckets.iter().rposition(|count| *count > 0).map_or(0, |at| at + 1)]
+    }
+
+    /// Returns bounds in microseconds, each with the number of durations that are no longer.
+    pub fn cumulative(&self) -> impl Iterator<Item = (u64, u64)> {
+        self.buckets.iter().enumerate().scan(0, |sum, (power, count)| {
+            *sum += count;
+            Some((1 << power, *sum))
+        })
+    }
+}
