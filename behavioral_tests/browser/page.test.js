@@ -48,6 +48,11 @@ function alter(page, change) {
   });
 }
 
+onStage("under load the leader has a histogram for each stage", async (stage) => {
+  await stage.press("Load on");
+  await stage.shows("#stages tr", /(s ≤ .*){4}/);
+});
+
 onStage("after a kill the page names the leader that raft status names, and the old one is unknown", async (stage) => {
   const [old] = await stage.inRole("leader");
   await stage.press("Kill the leader");

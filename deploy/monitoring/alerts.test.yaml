@@ -98,6 +98,40 @@ tests:
             exp_annotations: { summary: "a warns of memory. Run raft status." }
   - interval: 1m
     input_series:
+      - { series: 'raft_stage_duration_seconds_bucket{job="raft",instance="a",stage="sync",le="0.004096"}', values: 0+100x14 1500+90x20 }
+      - { series: 'raft_stage_duration_seconds_bucket{job="raft",instance="a",stage="sync",le="1.048576"}', values: 0+100x35 }
+      - { series: 'raft_stage_duration_seconds_bucket{job="raft",instance="a",stage="sync",le="+Inf"}', values: 0+100x35 }
+    alert_rule_test:
+      - { alertname: RaftSlowDisk, eval_time: 14m }
+      - alertname: RaftSlowDisk
+        eval_time: 32m
+        exp_alerts:
+          - exp_labels: { job: "raft", instance: "a", stage: "sync", severity: "warning" }
+            exp_annotations: { summary: "Disk syncs are slow on a. Run raft doctor." }
+  - interval: 1m
+    input_series:
+      - { series: 'raft_stage_duration_seconds_bucket{job="raft",instance="a",stage="replication",le="0.004096"}', values: 0+100x14 1500+90x20 }
+      - { series: 'raft_stage_duration_seconds_bucket{job="raft",instance="a",stage="replication",le="1.048576"}', values: 0+100x35 }
+      - { series: 'raft_stage_duration_seconds_bucket{job="raft",instance="a",stage="replication",le="+Inf"}', values: 0+100x35 }
+    alert_rule_test:
+      - { alertname: RaftSlowRequests, eval_time: 14m }
+      - alertname: RaftSlowRequests
+        eval_time: 32m
+        exp_alerts:
+          - exp_labels: { job: "raft", instance: "a", stage: "replication", severity: "warning" }
+            exp_annotations: { summary: "Requests are slow in the stage replication on a. Run raft doctor." }
+  - interval: 1m
+    input_series:
+      - { series: 'raft_troubles{instance="a",kind="disk-low"}', values: 1x20 }
+    alert_rule_test:
+      - { alertname: RaftWarning, eval_time: 9m }
+      - alertname: RaftDiskFillingUp
+        eval_time: 9m
+        exp_alerts:
+          - exp_labels: { instance: "a", kind: "disk-low", severity: "warning" }
+            exp_annotations: { summary: "The disk of a may have no room for the next snapshot. Free space, or enlarge the volume." }
+  - interval: 1m
+    input_series:
       - { series: 'node_systemd_unit_state{instance="a",name="raft-backup.service",state="failed"}', values: 0x9 1x20 }
     alert_rule_test:
       - { alertname: RaftBackupFailed, eval_time: 9m }

@@ -38,12 +38,30 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "The disk of {{ $labels.instance }} is full. Writes are refused when a majority of the disks is full."
+      - alert: RaftDiskFillingUp
+        expr: raft_troubles{kind="disk-low"} > 0
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: "The disk of {{ $labels.instance }} may have no room for the next snapshot. Free space, or enlarge the volume."
       - alert: RaftFrequentElections
         expr: increase(etcd_server_leader_changes_seen_total{job="raft"}[15m]) > 8
         for: 1m
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} has seen frequent leader changes. Run raft why-leader, and check the network and the disks."
+      - alert: RaftSlowDisk
+        expr: histogram_quantile(0.99, rate(raft_stage_duration_seconds_bucket{job="raft",stage="sync"}[5m])) > 0.1
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "Disk syncs are slow on {{ $labels.instance }}. Run raft doctor."
+      - alert: RaftSlowRequests
+        expr: histogram_quantile(0.99, rate(raft_stage_duration_seconds_bucket{job="raft",stage!="sync"}[5m])) > 0.5
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "Requests are slow in the stage {{ $labels.stage }} on {{ $labels.instance }}. Run raft doctor."
       - alert: RaftLinkStalled
         expr: raft_link_silence_seconds > 60
         for: 1m
@@ -52,7 +70,7 @@ groups:
           summary: "{{ $labels.instance }} receives nothing from the migration's source. Run raft status, and check raft follow."
       - alert: RaftWarning
         expr: >-
-          raft_troubles{kind!~"other-cluster|diverged|suspect-data|wrong-data"} > 0
+          raft_troubles{kind!~"other-cluster|diverged|suspect-data|wrong-data|disk-low|disk-full"} > 0
           unless (raft_troubles{kind="link"} and ignoring(kind) raft_link_silence_seconds)
         for: 5m
         labels: { severity: warning }

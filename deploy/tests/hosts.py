@@ -136,7 +136,8 @@ class Hosts(Site):
                 until(query, lambda query=query: self.prometheus("query", query=query)["result"])
 
         def alerts():
-            return {alert["labels"]["alertname"] for alert in self.prometheus("alerts")["alerts"]}
+            names = {alert["labels"]["alertname"] for alert in self.prometheus("alerts")["alerts"]}
+            return names - {"RaftSlowDisk", "RaftSlowRequests"}  # one stall of a busy machine makes them pending
 
         until("no alerts", lambda: not alerts())
         self.on("c", "systemctl stop raft")

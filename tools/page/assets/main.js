@@ -12,6 +12,7 @@ import { ring } from "nodes";
 import { Player } from "player";
 import { Record } from "record";
 import { words } from "rules";
+import { stages } from "stages";
 import { SECOND, clock, counted } from "units";
 import { work } from "work";
 
@@ -42,6 +43,7 @@ function drawViews(view) {
   fill("logs", (width) => logs(view, width));
   fill("clients", (width) => clients(record, player.elections, view.at, width));
   show(byId("links"), links(view));
+  show(byId("stages"), stages(record, view));
   show(byId("work"), work(view));
   show(byId("limits"), limits(view));
 }
