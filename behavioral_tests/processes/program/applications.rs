@@ -102,6 +102,7 @@ fn administer(tool: impl Fn(&str) -> Command) {
         ("status --limits", "application \"objects\", version 1\n"),
         ("status --output json", "\"application_version\":1"),
         ("transfer n1", "node n1 leads"),
+        ("doctor --last 5s", "No problem found"),
         ("why-leader", "n1"),
         ("why-no-leader", "n1"),
         ("snapshot", "node n0 has a snapshot"),

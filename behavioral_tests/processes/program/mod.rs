@@ -7,6 +7,7 @@ mod bad_input;
 mod bench;
 mod command_line;
 mod demo;
+mod doctor;
 pub mod encryption;
 mod forming;
 mod full_ports;

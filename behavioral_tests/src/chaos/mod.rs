@@ -13,7 +13,7 @@ pub mod needs;
 mod record;
 mod report;
 mod small_disk;
-mod strace;
+pub mod strace;
 
 use std::collections::BTreeSet;
 use std::fs::File;

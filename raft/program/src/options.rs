@@ -2,6 +2,7 @@
 //! and does no work.
 
 mod backup;
+mod doctor;
 mod follow;
 mod import;
 mod member;
@@ -25,6 +26,7 @@ use structopt::StructOpt;
 use structopt::clap::{AppSettings, Shell};
 
 pub use self::backup::{Backup, Format};
+pub use self::doctor::Doctor;
 pub use self::follow::Follow;
 pub use self::import::Import;
 pub use self::member::{Change, Member, MemberList, MemberMove};
@@ -62,6 +64,9 @@ pub enum Options {
     Upgrade(Upgrade),
     Transfer(Transfer),
     Set(Set),
+    /// Finds out why the cluster is slow or unwell, and what to do
+    #[structopt(after_help = "EXAMPLE:\n    raft doctor --at 127.0.0.1:7001 --last 5m")]
+    Doctor(Doctor),
     /// Explains why the current leader was elected
     #[structopt(after_help = "EXAMPLE:\n    raft why-leader --at 127.0.0.1:7001")]
     WhyLeader(Why),

@@ -7,6 +7,7 @@ pub mod completions;
 #[cfg(feature = "grpc")]
 pub mod conformance;
 pub mod demo;
+pub mod doctor;
 pub mod follow;
 mod hosting;
 pub mod import;

@@ -112,7 +112,7 @@ fn whole_view(mut status: ClusterStatus, address: &str) -> (ClusterStatus, Versi
 
 /// Returns the problems that any node reports, each once. The leader's reports come first, so other
 /// nodes' reports on the same problem are left out.
-fn troubles(
+pub(super) fn troubles(
     leader: Option<&ClusterStatus>,
     answers: &[&ClusterStatus],
     asked: &ClusterStatus,

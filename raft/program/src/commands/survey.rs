@@ -1,5 +1,5 @@
-//! Asks all members at once, for `raft status` and `raft why-leader`. Must never drop an error with
-//! which a node has answered.
+//! Asks all members at once, for `raft status`, `raft doctor` and `raft why-leader`. Must never drop
+//! an error with which a node has answered.
 
 use std::io::{self, ErrorKind};
 use std::thread;
@@ -31,6 +31,17 @@ pub fn ask<T: Send>(
     address: &str,
     more: fn(&mut Client) -> Result<T, NoAnswer>,
 ) -> Survey<T> {
+    ask_within(TIMEOUT, first, address, more)
+}
+
+/// Like [`ask`], with another timeout for each reply.
+pub fn ask_within<T: Send>(
+    timeout: Duration,
+    first: &ClusterStatus,
+    address: &str,
+    more: impl Fn(&mut Client) -> Result<T, NoAnswer> + Sync,
+) -> Survey<T> {
+    let status_at = |address: &str| status_at(address, timeout);
     let ask = |member: &MemberStatus| {
         // Through a tunnel or in protected mode, a node may answer only where it was found.
         let found = (member.name == first.node).then(|| status_at(address).ok()).flatten();
@@ -82,7 +93,7 @@ pub fn line(warning: &TroubleStatus) -> String {
 /// The kind and the text of a failure, if there is more to say than that the node is silent.
 pub type NoAnswer = Option<(&'static str, String)>;
 
-fn status_at(address: &str) -> Result<(ClusterStatus, Client), NoAnswer> {
+fn status_at(address: &str, timeout: Duration) -> Result<(ClusterStatus, Client), NoAnswer> {
     let explain = |error: io::Error| match error.kind() {
         ErrorKind::PermissionDenied | ErrorKind::ResourceBusy if error.raw_os_error().is_none() => {
             Some((ERROR, error.to_string()))
@@ -92,14 +103,14 @@ fn status_at(address: &str) -> Result<(ClusterStatus, Client), NoAnswer> {
             Some((UNRESOLVED, format!("this host cannot resolve {address}: {error}")))
         }
     };
-    let mut client = Client::connect(address, TIMEOUT).map_err(explain)?;
+    let mut client = Client::connect(address, timeout).map_err(explain)?;
     Ok((json(&mut client, "RAFT.STATUS")?, client))
 }
 
-/// Sends a command whose reply is JSON.
+/// Sends a command whose reply is JSON. Spaces separate its words.
 pub fn json<T: DeserializeOwned>(client: &mut Client, command: &str) -> Result<T, NoAnswer> {
     // A node that refuses a connection has replied, and closed it, before it is asked.
-    let _ = client.send(&[command]);
+    let _ = client.send(&Vec::from_iter(command.split(' ')));
     match client.receive() {
         Ok(Reply::Bulk(json)) => serde_json::from_slice(&json).or(Err(None)),
         Ok(Reply::Error(error)) => Err(Some((ERROR, login::explained(&error)))),

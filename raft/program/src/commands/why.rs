@@ -45,6 +45,12 @@ pub fn explain(address: &str) -> anyhow::Result<String> {
     Ok(lines.join("\n"))
 }
 
+/// Tells why the cluster of the node at this address has no leader, unless it has one.
+pub fn explain_no_leader(address: &str) -> anyhow::Result<Option<String>> {
+    let Answers { status, accounts, recovering } = ask(Some(address))?;
+    Ok(status.leader.is_none().then(|| why_no_leader(&accounts, &status, &recovering).join("\n")))
+}
+
 /// What the members answer.
 struct Answers {
     /// The status of one that knows the leader, if any does, with the warnings of all.

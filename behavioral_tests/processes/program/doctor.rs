@@ -1,0 +1,229 @@
+//! `raft doctor` on real nodes, with one cause of slowness at a time. A busy machine may add a true
+//! finding for some seconds, so each test keeps its cause up until that is the only one.
+
+use std::process::Command;
+use std::sync::mpsc::{self, TryRecvError};
+use std::thread;
+use std::time::Duration;
+
+use behavioral_tests::chaos::strace::{Strace, Syncs};
+use client::Reply;
+use testbed::Builder;
+use tls::testing::Authority;
+
+use super::encryption::{self, fails, outcome, succeeds, tool};
+use super::output::{failed, run};
+use crate::common::cluster::{Cluster, await_some, builder, ok};
+use crate::common::raft;
+
+/// Returns a cluster, its leader and a follower. Its files are in memory, where no other test can
+/// slow their syncs.
+fn start() -> (Cluster, usize, usize) {
+    start_with(|builder| builder)
+}
+
+fn start_with(more: fn(Builder) -> Builder) -> (Cluster, usize, usize) {
+    let builder = builder(3, &[("RAFT_CLIENT_TIMEOUT", "30s")]).within("/dev/shm".as_ref());
+    let mut cluster = Cluster::create(&more(builder));
+    cluster.start_all();
+    cluster.caught_up();
+    let leader = cluster.leader();
+    let follower = cluster.others(leader)[0];
+    (cluster, leader, follower)
+}
+
+fn doctor(cluster: &Cluster) -> Command {
+    let mut command = raft();
+    command.args(["doctor", "--last", "5 s", "--at", &cluster.addresses().join(",")]);
+    command
+}
+
+/// Waits for a diagnosis with exactly these findings, and these words. Returns it.
+fn names(doctor: &mut Command, kinds: &[&str], words: &str) -> String {
+    await_some(words, || {
+        let (code, said) = outcome(doctor);
+        println!("{said}");
+        let findings = said.lines().filter(|line| line.starts_with(char::is_lowercase));
+        if Vec::from_iter(findings.filter_map(|it| it.split(':').next())) == kinds
+            && said.contains(words)
+        {
+            assert_eq!(code, Some(if kinds == ["no-leader"] { 69 } else { kinds.len() as i32 }));
+            return Some(said);
+        }
+        thread::sleep(Duration::from_millis(500));
+        None
+    })
+}
+
+/// Runs `check` while clients send pipelines of a request, in which `#` stands for a new number.
+fn under_load(
+    cluster: &Cluster,
+    node: usize,
+    (clients, pipeline): (usize, usize),
+    request: &[&str],
+    check: impl FnOnce() -> String,
+) -> String {
+    thread::scope(|scope| {
+        let _running = Vec::from_iter((0..clients).map(|_| {
+            let (mut client, (running, stop)) = (cluster.client(node), mpsc::channel::<()>());
+            assert_eq!(client.call(&["client", "setname", "<b>\"job"]).expect("a reply"), ok());
+            let mut requests = (0..1_000).cycle().map(|number: u32| {
+                Vec::from_iter(request.iter().map(|word| word.replace('#', &number.to_string())))
+            });
+            scope.spawn(move || {
+                while stop.try_recv() == Err(TryRecvError::Empty) {
+                    client
+                        .send_all(&Vec::from_iter(requests.by_ref().take(pipeline)))
+                        .expect("sent");
+                    (0..pipeline).for_each(|_| drop(client.receive().expect("a reply")));
+                    thread::sleep(Duration::from_millis(if (2..MANY).contains(&clients) {
+                        20
+                    } else {
+                        0
+                    }));
+                }
+            });
+            running
+        }));
+        check()
+    })
+}
+
+/// Fewer clients than this pause between their pipelines, unless there is only one.
+const MANY: usize = 50;
+const ORDINARY: (usize, usize) = (8, 4);
+const SET: &[&str] = &["set", "key#", "value"];
+
+#[test]
+#[ignore = "slow"]
+fn nothing_is_found_on_a_healthy_cluster_until_nodes_die() {
+    let (mut cluster, leader, follower) = start();
+    let mut doctor = doctor(&cluster);
+    names(&mut doctor, &[], "No problem found");
+    under_load(&cluster, follower, ORDINARY, SET, || {
+        thread::sleep(Duration::from_secs(5)); // so that it sees nothing but the load
+        names(&mut doctor, &[], "replication ")
+    });
+    cluster.kill(follower);
+    cluster.log_where(leader, |line| line.contains(&format!("node {follower} has been silent")));
+    names(&mut doctor, &["silent"], &format!("node {follower} does not answer"));
+    cluster.kill(leader);
+    names(&mut doctor, &["no-leader"], "1 of 3 voters answer");
+}
+
+#[test]
+#[ignore = "needs strace"]
+fn a_slow_disk_is_named() {
+    let (mut cluster, leader, follower) = start();
+    let (pid, syncs) =
+        (cluster.node(follower).pid().expect("it runs"), Syncs::Slow(Duration::from_millis(200)));
+    let _strace = Strace::attach(pid, syncs, &cluster.folder().join("strace")).expect("strace");
+    under_load(&cluster, leader, ORDINARY, SET, || {
+        await_some("a warning", || cluster.log(follower).concat().find("disk has been slow"));
+        names(&mut doctor(&cluster), &["slow-disk"], &format!(" ms on node {follower}. Each"))
+    });
+    let Reply::Bulk(said) = cluster.ask(follower, &["latency", "doctor"]) else {
+        panic!("no text")
+    };
+    let said = String::from_utf8_lossy(&said);
+    assert!(said.contains("Stage sync ") && said.contains("disk has been slow"), "{said}");
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_slow_link_is_named() {
+    let (cluster, leader, follower) = start_with(Builder::links);
+    cluster.links.delay(follower, leader, Duration::from_millis(60));
+    names(&mut doctor(&cluster), &["slow-link"], &format!(" ms to node {follower}."));
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_long_script_is_named_with_its_client() {
+    let (cluster, _, follower) = start();
+    under_load(&cluster, follower, (1, 1), &["eval", "for i = 1, 1e7 do end", "0"], || {
+        names(&mut doctor(&cluster), &["slow-command"], r#"(EVAL) from client "<b>\"job" at "#)
+    });
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_hot_key_is_named_to_those_who_may_know_it() {
+    let (cluster, _, follower) = start();
+    allow_ann(&cluster);
+    let key = "private\n\x1b[2J";
+    under_load(&cluster, follower, (12, 16), &["mget", key, key, key, key], || {
+        names(&mut doctor(&cluster), &["hot-key"], r#"key "private\n\x1b[2J" in database 0"#);
+        names(doctor(&cluster).envs(ANN), &["hot-key"], "(name not shown)")
+    });
+    let Reply::Bulk(record) = cluster.ask(follower, &["raft.record", "0"]) else {
+        panic!("no text")
+    };
+    assert!(!String::from_utf8_lossy(&record).contains("private"));
+}
+
+const ANN: [(&str, &str); 2] = [("RAFT_USER", "ann"), ("RAFT_PASSWORD", "secret")];
+
+fn allow_ann(cluster: &Cluster) {
+    let line = "acl setuser ann on >secret ~public* +raft.status +raft.record +raft.traffic";
+    assert_eq!(cluster.ask(1, &Vec::from_iter(line.split(' '))), ok());
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_flooding_client_is_named_to_those_who_may_know_it() {
+    let (cluster, _, follower) = start();
+    allow_ann(&cluster);
+    let (kinds, words) = (["flooding-client"], format!("floods node {follower} "));
+    let to_ann = under_load(&cluster, follower, (1, 2_000), SET, || {
+        assert!(names(&mut doctor(&cluster), &kinds, &words).contains(r#""<b>\"job" at "#));
+        names(doctor(&cluster).envs(ANN), &kinds, &words)
+    });
+    assert!(!to_ann.contains("job"), "{to_ann}");
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_flood_through_many_connections_is_one_client() {
+    let (cluster, leader, _) = start();
+    under_load(&cluster, leader, (MANY, 32), SET, || {
+        names(&mut doctor(&cluster), &["flooding-client"], "(50 connections from that host)")
+    });
+}
+
+#[test]
+#[ignore = "slow"]
+fn memory_pressure_is_named() {
+    let (mut cluster, leader, follower) = start();
+    assert_eq!(cluster.ask(leader, &["config", "set", "maxmemory", "1gb"]), ok());
+    cluster.kill(follower);
+    cluster.set(follower, "RAFT_MEMORY", "96MiB");
+    cluster.start(follower);
+    for key in 0..100 {
+        let script = "#!lua flags=allow-oom\nredis.call('setrange', ARGV[1], 2^20, 'x')";
+        cluster.ask(leader, &["eval", script, "0", &key.to_string()]);
+    }
+    names(&mut doctor(&cluster), &["memory-pressure"], &format!("node {follower} says"));
+}
+
+#[test]
+#[ignore = "slow"]
+fn it_logs_in_over_tls_and_says_what_it_may_not_see() {
+    let authority = Authority::default();
+    let mut cluster = encryption::found(1, &authority);
+    cluster.set(1, "RAFT_CLIENT_PASSWORD", "master");
+    cluster.start_all();
+    let tool = |line| tool(&cluster, 1, &authority.file(), line);
+    let master = [("RAFT_PASSWORD", "master")];
+    succeeds(tool("cli acl setuser ann on >secret +raft.status").envs(master));
+    fails(&mut tool("doctor"), "$RAFT_PASSWORD");
+    names(tool("doctor --last 5s").envs(master), &[], "Mean times: ");
+    names(tool("doctor").envs(ANN), &[], "Node 1 was not fully examined: NOPERM");
+}
+
+#[test]
+fn a_period_that_nodes_do_not_remember_is_refused() {
+    for (period, why) in [("1H", "last 10m"), ("1s", "at least 5s"), ("60", "a duration")] {
+        failed(&run(&["doctor", "--last", period]), 2, why);
+    }
+}
