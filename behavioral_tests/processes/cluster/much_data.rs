@@ -198,7 +198,9 @@ fn a_log_that_is_larger_than_the_memory_is_replayed_inspected_and_recovered() {
 #[cfg_attr(not(target_os = "linux"), ignore = "needs /proc")]
 #[cfg_attr(target_os = "linux", ignore = "slow")]
 fn a_full_node_writes_each_byte_about_twice() {
-    let settings = [("RAFT_MEMORY", "256MiB"), ("RAFT_STORAGE_SEGMENT", "4MiB")];
+    // Segments are reused only once the history has filled its budget, which the warm-up does.
+    let history = ("RAFT_STORAGE_RETENTION_SIZE", "64MiB");
+    let settings = [("RAFT_MEMORY", "256MiB"), ("RAFT_STORAGE_SEGMENT", "4MiB"), history];
     let mut cluster = Cluster::start_new(1, &settings);
     let io = format!("/proc/{}/io", cluster.node(1).pid().unwrap());
     let written_after = |mebibytes| {
@@ -207,7 +209,7 @@ fn a_full_node_writes_each_byte_about_twice() {
         io.lines().find_map(|line| line.strip_prefix("wchar: ")?.parse::<u64>().ok()).unwrap()
     };
     fill(&cluster, 1, 44); // the limit is 48 MiB
-    let (warm, end) = (written_after(4 * 44), written_after(5 * 44));
+    let (warm, end) = (written_after(6 * 44), written_after(5 * 44));
     let factor = (end - warm) as f64 / (5 * 44 * MIB) as f64;
     assert!((1.5..2.5).contains(&factor), "{factor}");
 }
