@@ -1,6 +1,7 @@
 //! `RAFT.BACKUP`: a snapshot of a node, part by part, after a label that names an embedded node's
 //! application. It must have everything that any node had acknowledged before the command came.
 
+mod log;
 mod target;
 
 use std::io::Write;
@@ -12,6 +13,7 @@ use servers::node::held::HeldSnapshot;
 use servers::storage::backup::{self, LooseFile};
 use tokio::runtime;
 
+pub use self::log::TRIMMED;
 pub use self::target::Target;
 use crate::node::Admin;
 use crate::resp::Reply;

@@ -14,6 +14,7 @@ use servers::node::clock;
 use servers::node::held::HeldSnapshot;
 use servers::node::mailbox::Mailbox;
 use servers::node::observer::Stages;
+use servers::storage::committed::CommittedLog;
 use states::{Time, WallTime};
 use tokio::sync::watch;
 
@@ -72,6 +73,7 @@ pub struct Admin {
     pub mailbox: Mailbox,
     /// What its lifecycle has found.
     pub standing: watch::Receiver<Standing>,
+    pub(crate) committed: Arc<Mutex<CommittedLog>>,
     started_at: WallTime,
     recorder: Mutex<Recorder>,
     counters: Mutex<Counters>,
@@ -93,8 +95,8 @@ impl Admin {
         mailbox: Mailbox,
         standing: watch::Receiver<Standing>,
     ) -> Arc<Admin> {
-        let (started_at, (recorder, counters)) = (clock::wall(), Default::default());
-        Arc::new(Admin { settings, mailbox, standing, started_at, recorder, counters })
+        let (started_at, (committed, recorder, counters)) = (clock::wall(), Default::default());
+        Arc::new(Admin { settings, mailbox, standing, committed, started_at, recorder, counters })
     }
 
     /// Returns the node's status, with these warnings and those of its lifecycle and certificates.

@@ -31,7 +31,8 @@ const LAST_LINES: Duration = Duration::from_millis(400);
 
 const ROLES: [Role; 4] = [Role::Follower, Role::PreCandidate, Role::Candidate, Role::Leader];
 
-/// Starts to log for the node of this name. Only the first call in a process has an effect.
+/// Starts to log for the node of this name, which is empty in a process that is no node. Only the
+/// first call has an effect.
 pub fn start(node: &str, level: LevelFilter, format: LogFormat) {
     if NODE.set(node.to_owned()).is_err() {
         return;
@@ -120,6 +121,9 @@ pub fn stands(term: Term, role: Role) {
 fn text_line(out: &mut Formatter, record: &Record<'_>) -> io::Result<()> {
     let line = Line::of(record);
     let time = out.timestamp_millis();
+    if line.node.is_empty() {
+        return writeln!(out, "{time} {:<5} {}", line.level, text::plain(&line.message));
+    }
     writeln!(
         out,
         "{time} {:<5} node={} term={} role={} {}",

@@ -1,5 +1,6 @@
 //! What the server needs of its node.
 
+use admin::Reply;
 use config::limits::Files;
 use messages::{Level, LogIndex, LogPosition};
 use servers::group::api::{Batch, NoSnapshot, Outcome, Snapshot, Status};
@@ -9,6 +10,7 @@ use servers::group::orders::{Done, NotDone, Order};
 use servers::node::held::HeldSnapshot;
 use servers::node::observer::Stages;
 use servers::storage::retention::DiskUsage;
+use states::Time;
 
 use crate::server::RedisServer;
 
@@ -112,6 +114,13 @@ pub trait Backend: 'static {
     ) -> impl Future<Output = Option<Vec<u8>>> {
         let _ = (held, offset);
         std::future::ready(None)
+    }
+
+    /// Returns the reply to `RAFT.BACKUP LOG`, which arrived at `asked`.
+    #[doc(hidden)]
+    fn read_log(&self, after: Option<LogIndex>, asked: Time) -> impl Future<Output = Reply> {
+        let _ = (after, asked);
+        std::future::ready(Reply::Error("ERR this server does not hand out its log".into()))
     }
 
     /// Has all nodes compare their data and read their files, for `RAFT.VERIFY`.

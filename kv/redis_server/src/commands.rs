@@ -260,6 +260,7 @@ const LATENCY: &[Command] = &[
 const BACKUP: &[Command] = &[
     command("raft.backup|begin", 2, ADMIN, Kind::Fetch(Fetch::Backup), backup::on_begin),
     command("raft.backup|read", 2, ADMIN, Kind::Fetch(Fetch::Part), backup::on_read),
+    command("raft.backup|log", -2, ADMIN, Kind::Fetch(Fetch::Excerpt), own::carried_out),
 ];
 
 const SESSION: &[Command] = &[
@@ -408,7 +409,8 @@ impl Command {
                 | Kind::Flow
                 | Kind::Reset
                 | Kind::Quit
-                | Kind::Fetch(Fetch::Backup | Fetch::Part | Fetch::NewLimit | Fetch::Holders)
+                | Kind::Fetch(Fetch::Backup | Fetch::Part | Fetch::Excerpt)
+                | Kind::Fetch(Fetch::NewLimit | Fetch::Holders)
         );
         is_last || self.may_be_long() || self.is_order()
     }

@@ -249,7 +249,7 @@ impl<M: StateMachine> Server<M> {
     pub fn apply(&mut self) {
         let commit = self.digests.stop_before(self.applicable());
         let budget = self.settings.apply_budget;
-        let now = self.log_time.or_else(|| self.raft.replica.heard_log_time(self.now));
+        let now = self.present_log_time();
         let log = self.raft.replica.log();
         for finished in self.applier.apply(log, &self.requests, commit, budget, now) {
             self.on_finished(finished);

@@ -13,6 +13,7 @@ use crate::group::orders::{Done, NotDone, Order};
 use crate::group::server::Server;
 use crate::machine::StateMachine;
 use crate::machine::defrag::Pass;
+use crate::node::committed::Committed;
 use crate::node::diskless;
 use crate::node::held::{HeldSnapshot, PartRequest};
 use crate::node::snapshot_thread::SnapshotThread;
@@ -22,6 +23,8 @@ use crate::node::snapshot_thread::SnapshotThread;
 pub enum AdminRequest {
     /// The positions of this number of the log's last entries.
     Tail(usize, Sender<Vec<LogPosition>>),
+    /// The committed entries after an index.
+    Committed(Option<LogIndex>, Sender<Option<Committed>>),
     /// The number of nodes that hold a committed entry.
     Holders(LogIndex, Sender<usize>),
     /// A snapshot of what is applied now.
@@ -70,6 +73,7 @@ impl OpenAdminRequests {
     ) {
         match request {
             AdminRequest::Tail(count, to) => send(to, tail(server.replica().log(), count)),
+            AdminRequest::Committed(after, to) => send(to, Committed::of(server, after)),
             AdminRequest::Holders(index, to) => send(to, server.count_holders(index)),
             AdminRequest::Snapshot(to) => match server.want_snapshot() {
                 Some(index) => self.snapshots.push((index, to)),

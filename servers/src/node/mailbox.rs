@@ -20,6 +20,7 @@ use crate::lifecycle::vitals::{SelfCheck, Versions};
 use crate::machine::defrag::Pass;
 use crate::node::admin::AdminRequest;
 use crate::node::clock::now;
+use crate::node::committed::Committed;
 use crate::node::ending;
 use crate::node::feed::Feed;
 use crate::node::held::{HeldSnapshot, PartRequest};
@@ -173,6 +174,12 @@ impl Mailbox {
     /// nothing if the server has ended.
     pub async fn log_tail(&self, count: usize) -> Vec<LogPosition> {
         self.ask(|answer| AdminRequest::Tail(count, answer)).await.unwrap_or_default()
+    }
+
+    /// Returns the committed entries after an index, or `None` if the server has ended.
+    #[doc(hidden)]
+    pub async fn committed(&self, after: Option<LogIndex>) -> Option<Committed> {
+        self.ask(|answer| AdminRequest::Committed(after, answer)).await?
     }
 
     /// Returns the number of nodes that are known to hold a committed entry on their disks. A

@@ -5,7 +5,7 @@
 //! - [`creation`]: creates a cluster's data folders; `founding`: lets empty nodes agree on that;
 //!   [`start`]: opens a folder and starts the threads;
 //! - [`mailbox`]: takes clients' requests, and those of `admin`; [`held`]: snapshots that they
-//!   read; [`feed`]: applied commands for subscribers;
+//!   read; [`committed`]: entries for archives; [`feed`]: applied commands for subscribers;
 //! - [`directory`]: the other nodes; [`gate`]: checks their frames; [`presence`]: which are down;
 //! - [`turn`]: the order in which every driver runs a server; [`driver`]: the driver of real nodes,
 //!   `edges`: its sockets and disk, [`clock`]: its clocks, `alarm`: its timer, `polling`: when it
@@ -19,6 +19,7 @@ mod admin;
 mod alarm;
 pub mod checks;
 pub mod clock;
+pub mod committed;
 pub mod creation;
 pub mod directory;
 mod diskless;

@@ -2,8 +2,8 @@
 //! of a cluster whose majority is lost, or that has applied what it should not have. Must never
 //! change the folder.
 
-use messages::{ClusterId, LogIndex, SnapshotMeta};
-use states::Log;
+use messages::{ClusterId, Entry, LogIndex, SnapshotMeta};
+use states::{Log, Piece};
 
 use crate::disk_machine::{self, OnDisk};
 use crate::group::applier::Applier;
@@ -62,9 +62,29 @@ pub fn read<M: StateMachine>(
     let mut read = |piece| fetcher.read(&files, piece);
     let mut applier = Applier::new(state, snapshot.as_ref());
     applier.replay(&log, &mut read)?;
+    apply_all(applier, &log, read)
+}
+
+impl<M: StateMachine> Survivor<M> {
+    /// Applies further entries, such as those of an archive. They must continue the log.
+    ///
+    /// # Errors
+    /// If the state machine fails.
+    pub fn advance(self, entries: Vec<Entry>) -> Result<Survivor<M>, OpenError> {
+        let log = Log::recovered_after(&self.meta, entries);
+        let applier = Applier::new(self.state, Some(&self.meta));
+        apply_all(applier, &log, |_| unreachable!("all entries are in memory"))
+    }
+}
+
+fn apply_all<M: StateMachine>(
+    mut applier: Applier<M>,
+    log: &Log,
+    read: impl FnMut(Piece) -> Result<Vec<Entry>, storage::WalError>,
+) -> Result<Survivor<M>, OpenError> {
     // In the usual steps, since each is a transaction of a machine on disk.
-    applier.apply_all(&log, log.last().index, Settings::default().apply_budget, read)?;
+    applier.apply_all(log, log.last().index, Settings::default().apply_budget, read)?;
     storage::WalError::check(applier.machine())?;
-    let meta = meta_at(&log, &applier).expect("the log holds what was applied");
+    let meta = meta_at(log, &applier).expect("the log holds what was applied");
     Ok(Survivor { meta, state: applier.into_state() })
 }

@@ -2,7 +2,7 @@
 
 use std::io;
 
-use messages::Entry;
+use messages::{Entry, LogPosition};
 
 use crate::storage::format::record::{HEADER, Header, decode_records};
 use crate::storage::format::segment::{HEAD, Head, SegmentId};
@@ -58,15 +58,21 @@ impl<'a, D: Disk, P: FnMut() -> bool> Batches<'a, D, P> {
 
     /// Returns the entries of the next batch. Fails, too, if there is none.
     pub fn read(&mut self) -> Result<Vec<Entry>, OpenError> {
+        self.read_with_reset().map(|(_, entries)| entries)
+    }
+
+    /// Like [`read`](Self::read), with the position of a snapshot that has replaced the log before.
+    pub fn read_with_reset(&mut self) -> Result<(Option<LogPosition>, Vec<Entry>), OpenError> {
         let (disk, id, (at, chain)) = (self.disk, self.id, self.next);
         let (header, chain) = Header::decode(self.peek(at, HEADER)?, id.salt)
             .filter(|(header, _)| (header.offset, header.chain) == (self.offset(), chain))
             .ok_or_else(|| damage(disk, id, at, "a batch is missing"))?;
         let (records, length) = (at + HEADER as u64, header.records.length);
-        let (_, entries, _) = decode_records(self.peek(records, length as usize)?, header.records)
-            .map_err(|_| damage(disk, id, at, "a batch is corrupt"))?;
+        let (reset, entries, _) =
+            decode_records(self.peek(records, length as usize)?, header.records)
+                .map_err(|_| damage(disk, id, at, "a batch is corrupt"))?;
         self.next = (records + u64::from(length), chain);
-        Ok(entries)
+        Ok((reset, entries))
     }
 
     /// Returns the bytes from `at` on: at least `length`, if the file has them.

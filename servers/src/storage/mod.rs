@@ -14,12 +14,14 @@
 //! - `inspect`: reads the folder of a stopped node; [`reread`]: that of a running one, which
 //!   must hold what the `manifest` lists;
 //! - `fetcher`: finds shelved entries; `batches`: reads a segment for it and for `reread`;
+//! - [`committed`]: finds committed entries, for archives;
 //! - [`retention`]: obsolete files that stay for point-in-time recovery;
 //! - [`backup`]: snapshots outside of any data folder.
 
 pub mod application;
 pub mod backup;
 mod batches;
+pub mod committed;
 pub mod error;
 mod fetcher;
 pub mod files;
@@ -43,7 +45,7 @@ pub use files::aside::{is_half_aside, set_aside};
 pub use files::disk::Disk;
 pub use files::folder::sync as sync_folder;
 #[doc(hidden)]
-pub use files::folder::{private_file, private_folder};
+pub use files::folder::{make as create_folder, private_file, private_folder};
 pub use files::folder_disk::FolderDisk;
 pub use files::in_place::needs_room_to_overwrite;
 pub use identity::{Expected, Identity, Owner};

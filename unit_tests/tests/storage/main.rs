@@ -8,6 +8,7 @@ mod snapshot_files;
 
 mod backups;
 mod child_processes;
+mod committed;
 mod damage;
 mod full_disk;
 mod log_format;

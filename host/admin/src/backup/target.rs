@@ -116,6 +116,12 @@ impl Target {
         synced.map(|file| file.len()).map_err(|error| self.failed(&error))
     }
 
+    /// Like [`finish`](Self::finish), with another name in the same folder.
+    pub fn finish_as(mut self, path: PathBuf) -> Result<u64, Failure> {
+        self.path = path;
+        self.finish()
+    }
+
     fn copy_out(&mut self) -> io::Result<u64> {
         let mut out = File::from(io::stdout().as_fd().try_clone_to_owned()?);
         self.file.rewind()?;

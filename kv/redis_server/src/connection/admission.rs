@@ -158,7 +158,9 @@ impl Admission {
             Slot::Own(command) if !matches!(command.kind, Kind::Watch) => match command.kind {
                 Kind::Login => self.may_name_user(command, request).then_some(Ask::IfLed),
                 Kind::Users => Some(Ask::Always),
-                Kind::Fetch(Fetch::Backup) => guard.is_mirrored.then_some(Ask::Always),
+                Kind::Fetch(Fetch::Backup | Fetch::Excerpt) => {
+                    guard.is_mirrored.then_some(Ask::Always)
+                }
                 Kind::Fetch(Fetch::Order | Fetch::Level) if login.is_unconfirmed() => {
                     Some(Ask::Always)
                 }

@@ -8,7 +8,7 @@ use store::arguments::Arguments;
 use super::Connection;
 use crate::backend::Backend;
 use crate::commands::Kind;
-use crate::fetch::{Fetch, Fetched, memory, users};
+use crate::fetch::{Fetch, Fetched, backup, memory, users};
 use crate::handlers::parameters;
 
 impl<B: Backend> Connection<B> {
@@ -31,6 +31,8 @@ impl<B: Backend> Connection<B> {
         let arguments = command.arguments(Arguments::again(request));
         if command.is_order() {
             fetched.carry_out(command.name, arguments, server, backend).await;
+        } else if let Kind::Fetch(Fetch::Excerpt) = command.kind {
+            fetched.order = Some(backup::read_log(arguments, backend, server).await);
         } else if let Kind::Fetch(Fetch::NewLimit) = command.kind
             && let Some(commands) = parameters::for_the_log(server, arguments)
         {

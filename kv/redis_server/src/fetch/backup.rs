@@ -3,12 +3,14 @@
 
 use std::time::Duration;
 
+use admin::Reply;
 use admin::backup::{Backup, Part};
 use messages::{LogIndex, Operation};
 use servers::group::api::{Batch, NoSnapshot, Outcome};
 use servers::machine::Applied;
 use servers::node::held::HeldSnapshot;
 use states::{Micros, Time};
+use store::arguments::Arguments;
 use store::scope::Scope;
 use store::transactions::{ask_versions, revision_of_absent};
 use store::users::UserId;
@@ -40,6 +42,24 @@ pub enum NoBackup {
 pub async fn begin<B: Backend>(backend: &B, server: &RedisServer) -> Begun {
     catch_up(backend, server).await?;
     backend.backup().await.map_err(NoBackup::NoSnapshot)
+}
+
+/// Returns the reply to `RAFT.BACKUP LOG [index]`. A node that is cut off refuses, so that it does
+/// not pass for one of an idle cluster.
+pub async fn read_log<B: Backend>(
+    mut arguments: Arguments<'_>,
+    backend: &B,
+    server: &RedisServer,
+) -> Reply {
+    let index = arguments.next().map(|word| str::from_utf8(word).ok()?.parse().ok().map(LogIndex));
+    if index == Some(None) || arguments.next().is_some() {
+        return Reply::Error("ERR expected at most one argument, a log index".into());
+    }
+    let asked = (server.settings.clock)();
+    match catch_up(backend, server).await {
+        Ok(()) => backend.read_log(index.flatten(), asked).await,
+        Err(_) => Reply::Error("TRYAGAIN this node has no leader, or is behind it".into()),
+    }
 }
 
 /// Waits until this node has applied everything that was acknowledged before this call.

@@ -58,7 +58,7 @@ pub fn verify(_: &mut ConnectionState, call: Call) {
     view(&call).verified(verified).encode(call.out);
 }
 
-/// Executes `RAFT.TRANSFER`, `RAFT.MEMBER` and `RAFT.SET`.
+/// Executes `RAFT.TRANSFER`, `RAFT.MEMBER`, `RAFT.SET` and `RAFT.BACKUP LOG`.
 pub fn carried_out(_: &mut ConnectionState, call: Call) {
     match &call.node.fetched.order {
         Some(result) => result.encode(call.out),

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use messages::{LogIndex, NodeId, Term};
+use messages::{LogIndex, LogTime, NodeId, Term};
 pub use states::quorum::more_failures;
 use states::{Replica, Role, State, Time, quorum};
 
@@ -55,6 +55,11 @@ impl<M: StateMachine> Server<M> {
     /// Returns the time of the last turn.
     pub(crate) fn now(&self) -> Time {
         self.now
+    }
+
+    /// Returns the leader's log time, as far as this node knows it.
+    pub(crate) fn present_log_time(&self) -> Option<LogTime> {
+        self.log_time.or_else(|| self.raft.replica.heard_log_time(self.now))
     }
 
     /// Returns what all states share: term, vote and log.

@@ -42,7 +42,7 @@ pub(in crate::storage) fn close_files(folder: &Path) {
 }
 
 /// Creates a folder and its missing parents, and makes their names durable.
-pub(in crate::storage) fn make(folder: &Path) -> Result<(), OpenError> {
+pub fn make(folder: &Path) -> Result<(), OpenError> {
     make_durable(folder).map_err(|error| cannot_create(folder, error))
 }
 

@@ -70,6 +70,12 @@ impl FolderDisk {
         Ok(disk)
     }
 
+    /// Returns a handle for reading a folder that this process has open.
+    #[doc(hidden)]
+    pub fn of_running_node(folder: &Path) -> FolderDisk {
+        FolderDisk::unlocked(folder, Arc::default(), None)
+    }
+
     /// Returns the reason why it is unknown whether another process has the folder open. What is
     /// read may then be incomplete.
     pub fn unlockable(&self) -> Option<&io::Error> {

@@ -4,7 +4,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use admin::Admin;
+use admin::{Admin, Reply};
 use config::limits::{self, Files, Limit};
 use messages::{Level, LogIndex, LogPosition};
 use redis_server::{Backend, RedisServer};
@@ -16,6 +16,7 @@ use servers::group::requests::Placement;
 use servers::node::held::HeldSnapshot;
 use servers::node::observer::Stages;
 use servers::storage::retention::DiskUsage;
+use states::Time;
 
 /// The server's access to its node.
 pub struct Clients {
@@ -121,6 +122,10 @@ impl Backend for Clients {
 
     async fn read_snapshot(&self, held: &HeldSnapshot, offset: u64) -> Option<Vec<u8>> {
         self.admin.read_snapshot(held, offset).await
+    }
+
+    async fn read_log(&self, after: Option<LogIndex>, asked: Time) -> Reply {
+        self.admin.read_log(after, asked).await
     }
 
     async fn verify(&self) -> Result<Verified, NotVerified> {

@@ -1,0 +1,48 @@
+//! What a node's memory holds of the committed log, for a continuous backup.
+
+use messages::{Entry, LogIndex, LogPosition};
+use states::WallTime;
+
+use crate::group::server::Server;
+use crate::machine::StateMachine;
+
+/// The committed entries after an index.
+#[derive(Debug)]
+pub enum Committed {
+    /// They are in memory.
+    Resident {
+        /// The position at that index.
+        after: LogPosition,
+        /// The first of them.
+        entries: Vec<Entry>,
+        /// The cluster's time of day, if no further entry is committed.
+        now: Option<WallTime>,
+    },
+    /// Only the files can have them. This position is committed and durable.
+    OnDisk(LogPosition),
+    /// The node's commit index is lower.
+    Ahead,
+}
+
+impl Committed {
+    /// Approximate maximum size of the entries of one read. The node's thread copies them at once.
+    pub const BYTES: usize = 2 << 20;
+
+    /// `after` defaults to the commit index.
+    pub(super) fn of(server: &Server<impl StateMachine>, after: Option<LogIndex>) -> Option<Self> {
+        let (log, commit) = (server.replica().log(), server.replica().commit_index());
+        let position = |index| Some(LogPosition { term: log.term_at(index)?, index });
+        let after = after.unwrap_or(commit);
+        if after > commit {
+            return Some(Committed::Ahead);
+        }
+        if after < log.shelved().index.min(commit) {
+            return position(commit.min(log.durable())).map(Committed::OnDisk);
+        }
+        let count = (commit.0 - after.0) as usize;
+        let entries = Vec::from_iter(log.slice(after.next(), Self::BYTES).take(count).cloned());
+        let now = server.present_log_time().filter(|_| entries.len() == count);
+        let now = now.map(|time| WallTime(time.0.saturating_add_signed(log.wall_ahead())));
+        Some(Committed::Resident { after: position(after)?, entries, now })
+    }
+}
