@@ -81,6 +81,7 @@ SECTIONS: dict[str, tuple[Callable[[Options], Iterator[str]], list[str]]] = {
     "small": (small, ["Raft", "Redis", "Valkey", "etcd"]),
     "expensive": (lambda options: costs.table(options.raft), ["Raft", "Redis"]),
     "jobs": (lambda options: costs.jobs(options.raft), ["Raft", "Redis"]),
+    "archive": (lambda options: iter([script("archiving.py", options.raft)]), ["Raft"]),
     "large": (large, ["Raft", "Redis"]),
     "migration": (migration, ["Raft", "Redis"]),
     "distance": (distance, ["Raft", "etcd"]),  # last, since it alone fails without root or etcd

@@ -2,6 +2,7 @@
 
 mod addresses;
 mod applications;
+mod archive;
 mod backup;
 mod bad_input;
 mod bench;

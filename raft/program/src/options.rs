@@ -1,6 +1,7 @@
 //! The command line: its options and their help texts. Contains no defaults that depend on a file,
 //! and does no work.
 
+mod archive;
 mod backup;
 mod doctor;
 mod follow;
@@ -25,6 +26,7 @@ use console::words;
 use structopt::StructOpt;
 use structopt::clap::{AppSettings, Shell};
 
+pub use self::archive::{Archive, Plan};
 pub use self::backup::{Backup, Format};
 pub use self::doctor::Doctor;
 pub use self::follow::Follow;
@@ -54,6 +56,7 @@ pub enum Options {
     Status(Status),
     Web(Web),
     Backup(Backup),
+    Archive(Archive),
     Restore(Restore),
     Follow(Follow),
     Recover(Recover),
@@ -426,16 +429,21 @@ pub struct Guard {
     pub within: Option<PathBuf>,
 }
 
-/// Prints the log of a stopped node, or checks a backup
+/// Prints a stopped node's log, or checks a backup or archive
 #[derive(Debug, StructOpt)]
-#[structopt(after_help = "EXAMPLES:\n    raft inspect ./cluster/n1\n    raft inspect monday.raft")]
+#[structopt(
+    after_help = "EXAMPLES:\n    raft inspect ./cluster/n1\n    raft inspect monday.raft\n    raft inspect --times s3:my-bucket/raft | grep -i -B1 flushall"
+)]
 pub struct Inspect {
-    /// Data directory of the node; or a backup, - for standard input
+    /// Data directory of the node; an archive; or a backup, - for standard input
     #[structopt(value_name = "DIR|FILE", parse(from_os_str))]
     pub folder: PathBuf,
-    /// Shows the time of each entry
+    /// Lists each entry with its time
     #[structopt(long)]
     pub times: bool,
+    /// Leaves out the entries up to this time or index
+    #[structopt(long, value_name = "TIME|INDEX")]
+    pub since: Option<Until>,
 }
 
 /// Prints completions for a shell

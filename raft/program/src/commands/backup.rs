@@ -3,8 +3,9 @@
 
 pub mod content;
 mod copying;
-mod fetching;
+pub mod fetching;
 mod rdb;
+pub mod source;
 
 use std::io::{BufWriter, Write};
 use std::os::unix::ffi::OsStrExt;

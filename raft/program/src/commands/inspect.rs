@@ -1,5 +1,5 @@
 //! `raft inspect`: prints a stopped node's vote and its log, entry by entry, and what is damaged
-//! and where; or checks a backup. Must never change either.
+//! and where; or checks a backup or an archive. Must never change any of them.
 
 use std::path::{Path, PathBuf};
 
@@ -16,6 +16,7 @@ use store::arguments::Arguments;
 use store::scope::Scope;
 use store::transactions::Transaction;
 
+use super::archive::Archive;
 use super::backup::content::{Checked, Keys};
 use super::ownership;
 use crate::options;
@@ -30,6 +31,24 @@ const WHOLE: &str = "intact: nothing is damaged";
 
 /// Runs the subcommand.
 pub fn inspect(options: options::Inspect) -> anyhow::Result<()> {
+    let mut term = Term(0);
+    let mut list = |entry: &Entry, at, owner: &Application| {
+        let begins = std::mem::replace(&mut term, entry.position.term) != entry.position.term;
+        if options.since.is_some_and(|since| !since.is_before((entry.position, at))) {
+            return String::new();
+        }
+        let time = if options.times { time(at) + "  " } else { String::new() };
+        format!("{time}{}\n", line(entry, begins, owner))
+    };
+    if let Some(archive) = Archive::find(&options.folder)? {
+        let mut show = |entries: Vec<Entry>, times: &[WallTime]| {
+            let lines =
+                entries.iter().zip(times).map(|(it, at)| list(it, *at, &Application::Store));
+            print::text(String::from_iter(lines))
+        };
+        archive.verify(options.since, if options.times { Some(&mut show) } else { None })?;
+        return Ok(print::line(WHOLE)?);
+    }
     if let Some(meant) = meant(&options.folder) {
         return Err(Failure::new(exit::DATA, meant).into());
     }
@@ -58,10 +77,9 @@ pub fn inspect(options: options::Inspect) -> anyhow::Result<()> {
         print::line(format_args!("the data of {owner}"))?;
     }
     print::text(heading(&inspection))?;
-    let (mut term, mut lines) = (Term(0), String::new());
+    let mut lines = String::new();
     inspection.visit(&disk, |entry, at| {
-        let time = if options.times { time(at) + "  " } else { String::new() };
-        lines.extend([&time, &line(entry, &mut term, &owner), "\n"]);
+        lines += &list(entry, at, &owner);
         if lines.len() >= PRINTED {
             print::text(std::mem::take(&mut lines))?;
         }
@@ -114,7 +132,7 @@ fn meant(path: &Path) -> Option<String> {
     (!nodes.is_empty()).then_some(several)
 }
 
-/// Formats a time as `raft recover --until` takes it.
+/// Formats a time as `--until` takes it.
 pub fn time(at: WallTime) -> String {
     Timestamp::from_microsecond(at.0.cast_signed()).map_or("?".into(), |at| format!("{at:.6}"))
 }
@@ -179,10 +197,8 @@ fn heading(inspection: &Inspection) -> String {
     text
 }
 
-/// Formats an entry, such as `5@3  SET a 1` for index 5 of term 3. `term` is the term of the entry
-/// before it, and is updated.
-fn line(entry: &Entry, term: &mut Term, owner: &Application) -> String {
-    let begins = std::mem::replace(term, entry.position.term) != entry.position.term;
+/// Formats an entry, such as `5@3  SET a 1` for index 5 of term 3. It may be one that `begins` a term.
+fn line(entry: &Entry, begins: bool, owner: &Application) -> String {
     let what = match &entry.payload {
         Payload::NoOp if begins => "(start of the term)".into(),
         Payload::NoOp => "(the time)".into(),

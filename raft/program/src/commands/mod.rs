@@ -1,5 +1,6 @@
 //! The subcommands, one file each. None of them ends the process: each returns its result.
 
+pub mod archive;
 pub mod backup;
 pub mod check_config;
 pub mod cli;

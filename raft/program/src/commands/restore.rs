@@ -16,7 +16,8 @@ use moving::files::Files;
 use servers::group::sessions::Sessions;
 use servers::node::creation::{self, Origin};
 
-use super::backup::content::{Checked, Content, Keys, spool, unchanged};
+use super::backup::content::{Content, Keys, unchanged};
+use super::backup::source::{self, Source};
 use super::{init, listen, protection};
 use crate::options;
 
@@ -27,12 +28,15 @@ pub fn restore(options: options::Restore) -> anyhow::Result<()> {
     let ([file, folder], members) =
         init::paths_and_members("restore", given, options.members.clone())?;
     let protection = protection::of_new_cluster(&options.protection, None)?;
-    let files = Files::open(&file).map_err(unchanged)?;
-    let name = files.name().to_owned();
-    let (content, described) = match files.is_of_redis() {
-        true => of_redis(files, &options)
-            .map_err(|error| error.downcast().map_or_else(|it| it, |it| unchanged(it).into()))?,
-        false => of_backup(files, &file, &options)?,
+    let keys = if options.keys.is_some() { Keys::InStore } else { Keys::InFile };
+    let (name, (content, described)) = match source::open(&file, options.until, keys)? {
+        Source::Redis(files) => (
+            files.name().to_owned(),
+            of_redis(files, &options).map_err(|error| {
+                error.downcast().map_or_else(|it| it, |it| unchanged(it).into())
+            })?,
+        ),
+        Source::Raft(content, name) => (name.clone(), of_backup(*content, &name, &options)?),
     };
     let done = format!("restored {name}: {described}");
     begin(content, &done, &folder, &members, transport, &protection)
@@ -40,16 +44,10 @@ pub fn restore(options: options::Restore) -> anyhow::Result<()> {
 
 /// Returns the content, and its description.
 fn of_backup(
-    files: Files,
-    path: &Path,
+    mut content: Content,
+    name: &str,
     options: &options::Restore,
 ) -> anyhow::Result<(Content, String)> {
-    let name = files.name().to_owned();
-    let keys = if options.keys.is_some() { Keys::InStore } else { Keys::InFile };
-    let mut content = match files.into_stream() {
-        Some(stream) => Checked::read(spool(stream, &name)?, &name, keys)?.of_store(&name)?,
-        None => Checked::open(path, keys)?.0.of_store(&name)?,
-    };
     if options.users.is_some() || !options.drops.kinds.is_empty() {
         let text = format!("--users and --drop are for the files of Redis; {name} is a backup");
         return Err(unchanged(Failure::new(exit::USAGE, text)).into());

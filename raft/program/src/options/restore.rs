@@ -7,7 +7,7 @@ use config::Transport;
 use moving::files::Drops;
 use structopt::StructOpt;
 
-use super::Protection;
+use super::{Protection, Until};
 
 /// Creates a cluster from a backup, or from RDB or AOF files
 #[derive(Debug, StructOpt)]
@@ -25,6 +25,9 @@ pub struct Restore {
     /// Client address of each node, optionally prefixed with NAME=; peers use each port + 10000
     #[structopt(long, value_name = "HOST:PORT,...", required = true)]
     pub members: Vec<String>,
+    /// Replays an archive only up to this time (2027-01-31T14:05:00Z) or entry
+    #[structopt(long, value_name = "TIME|INDEX")]
+    pub until: Option<Until>,
     /// Includes only the keys that match this pattern, as in KEYS
     #[structopt(long, value_name = "PATTERN", parse(from_os_str))]
     pub keys: Option<OsString>,

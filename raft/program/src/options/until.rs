@@ -1,4 +1,4 @@
-//! The moment up to which `raft recover` keeps the log.
+//! The moment up to which a log is replayed.
 
 use std::str::FromStr;
 

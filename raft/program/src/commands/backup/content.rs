@@ -39,7 +39,9 @@ pub struct Content {
     pub replicated: Replicated<Store>,
     /// The keys that the store lacks, and the file that has them.
     passed: Passed,
-    file: Option<&'static LooseFile>,
+    file: Option<LooseFile>,
+    /// That file, once chunks are made of it. It then stays open until the process exits.
+    copied: Option<&'static LooseFile>,
 }
 
 /// A backup of which every byte was checked.
@@ -118,7 +120,7 @@ impl Checked {
 impl Content {
     /// Takes a state that has all its keys.
     pub fn new(cluster: ClusterId, meta: SnapshotMeta, replicated: Replicated<Store>) -> Content {
-        Content { cluster, meta, replicated, passed: Passed::default(), file: None }
+        Content { cluster, meta, replicated, passed: Passed::default(), file: None, copied: None }
     }
 
     fn check(
@@ -127,10 +129,9 @@ impl Content {
         keys: Keys,
         mut show: impl FnMut(u64),
     ) -> Result<Content, Failure> {
-        let file: &LooseFile = Box::leak(Box::new(file));
         let (mut passed, mut size) = (Passed::default(), 0);
         let mut replicated = (Store::new(), Sessions::default());
-        let read = backup::read(file).and_then(|mut reader| {
+        let read = backup::read(&file).and_then(|mut reader| {
             restore_by(&mut reader, &mut replicated, |store, chunk| {
                 size += chunk.len() as u64;
                 show(size);
@@ -153,10 +154,10 @@ impl Content {
                 if file.is_some() {
                     passed.finish(&mut replicated.0);
                 }
-                Ok(Content { cluster, meta, replicated, passed, file })
+                Ok(Content { cluster, meta, replicated, passed, file, copied: None })
             }
             Err(OpenError::Damaged(damage)) => {
-                let text = match &backup::beginning(file, 512).unwrap_or_default()[..] {
+                let text = match &backup::beginning(&file, 512).unwrap_or_default()[..] {
                     [b'R', b'S', b'N', b'P', ..] => damage.to_string(),
                     head => format!("{name} is not a backup: {}", files::other_kind(head)),
                 };
@@ -169,7 +170,10 @@ impl Content {
     /// Returns the chunks of a snapshot of all of it.
     pub fn chunks(&mut self) -> Box<dyn Chunks> {
         let held = all_chunks(&mut self.replicated);
-        match self.file {
+        if let Some(file) = self.file.take() {
+            self.copied = Some(Box::leak(Box::new(file)));
+        }
+        match self.copied {
             Some(file) => Box::new(Copying::new(held, file, &self.meta)),
             None => held,
         }
@@ -195,7 +199,8 @@ impl Content {
 
 /// Adds to a failure that it had no effect.
 pub fn unchanged(failure: Failure) -> Failure {
-    Failure::new(failure.code(), format!("{failure}. Nothing was changed"))
+    let (text, ending) = (failure.to_string(), ". Nothing was changed");
+    Failure::new(failure.code(), format!("{}{ending}", text.trim_end_matches(ending)))
 }
 
 /// Copies a pipe to a temporary file, which can be read at any offset.
