@@ -178,3 +178,27 @@ tests:
         exp_alerts:
           - exp_labels: { instance: "a", severity: "critical" }
             exp_annotations: { summary: "a receives nothing from the migration's source. Run raft status, and check raft follow." }
+  - interval: 1m
+    input_series:
+      - { series: 'raft_archive_reach_timestamp_seconds{instance="a"}', values: 0+60x20 stale }
+      - { series: 'raft_archive_reach_timestamp_seconds{instance="standby"}', values: 0x90 }
+      - { series: 'raft_archive_gaps_total{instance="a"}', values: 1x90 }
+      - { series: 'raft_archive_failed_backups_total{instance="a"}', values: 0+1x9 }
+    alert_rule_test:
+      - { alertname: RaftArchiveBehind, eval_time: 20m }
+      - { alertname: RaftArchiveGap, eval_time: 70m }
+      - alertname: RaftArchiveBehind
+        eval_time: 40m
+        exp_alerts:
+          - exp_labels: { severity: "critical" }
+            exp_annotations: { summary: "Recent writes are not archived. Check that raft archive is running, and read its log." }
+      - alertname: RaftArchiveGap
+        eval_time: 5m
+        exp_alerts:
+          - exp_labels: { instance: "a", severity: "warning" }
+            exp_annotations: { summary: "a has missed a part of the log. Run raft inspect on the archive." }
+      - alertname: RaftArchiveBackupFailed
+        eval_time: 5m
+        exp_alerts:
+          - exp_labels: { instance: "a", severity: "warning" }
+            exp_annotations: { summary: "The full backups of a keep failing. Read its log." }

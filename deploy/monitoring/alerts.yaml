@@ -88,3 +88,20 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "The backup {{ $labels.job_name }} has failed. Read its log, and then delete the job."
+      # The last value of a dead archiver counts for a week, unless another has taken over.
+      - alert: RaftArchiveBehind
+        expr: time() - max by (job) (last_over_time(raft_archive_reach_timestamp_seconds[1w])) > 300
+        for: 5m
+        labels: { severity: critical }
+        annotations:
+          summary: "Recent writes are not archived. Check that raft archive is running, and read its log."
+      - alert: RaftArchiveGap
+        expr: raft_archive_gaps_total > 0 unless raft_archive_gaps_total == raft_archive_gaps_total offset 1h
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} has missed a part of the log. Run raft inspect on the archive."
+      - alert: RaftArchiveBackupFailed
+        expr: increase(raft_archive_failed_backups_total[1h]) > 2
+        labels: { severity: warning }
+        annotations:
+          summary: "The full backups of {{ $labels.instance }} keep failing. Read its log."
