@@ -90,3 +90,29 @@ lint_python() {
     env -C "$1" "$PWD/target/linters/bin/ruff" check --no-cache .
     env -C "$1" "$PWD/target/linters/bin/ruff" format --no-cache --check .
 }
+
+build_version() {
+    local source=target/released/source
+    step "build of the released version $1"
+    git cat-file -e "$1^{commit}" 2>/dev/null ||
+        fail "commit $1 is not in this clone. If the clone is shallow, run: git fetch --unshallow"
+    debian g++ # the oldest version compiles libzmq
+    rm -rf "$source"
+    mkdir -p "$source" "target/released/$1"
+    # With the commit's own timestamps, Cargo would reuse what it has built of another version.
+    git archive "$1" | tar -x --touch -C "$source"
+    (cd "$source" && cargo build --locked --bin raft --target-dir ../build)
+    mv target/released/build/debug/raft "target/released/$1/raft"
+}
+
+# Sets $released to the directory with the programs of these versions. The maintainers keep them next
+# to the clone, with further checks.
+find_released() {
+    local version
+    released=$PWD/../shared/released
+    [ ! -x "$released/check" ] || return 0
+    released=$PWD/target/released
+    for version in "$@"; do
+        [ -x "$released/$version/raft" ] || build_version "$version"
+    done
+}

@@ -1,28 +1,8 @@
 # Each released version has a directory in behavioral_tests/released, named after its commit.
 mapfile -t versions < <(basename -a behavioral_tests/released/*/)
 
-build_version() {
-    local source=target/released/source
-    step "build of the released version $1"
-    git cat-file -e "$1^{commit}" 2>/dev/null ||
-        fail "commit $1 is not in this clone. If the clone is shallow, run: git fetch --unshallow"
-    debian g++ # the oldest version compiles libzmq
-    rm -rf "$source"
-    mkdir -p "$source" "target/released/$1"
-    # With the commit's own timestamps, Cargo would reuse what it has built of another version.
-    git archive "$1" | tar -x --touch -C "$source"
-    (cd "$source" && cargo build --locked --bin raft --target-dir ../build)
-    mv target/released/build/debug/raft "target/released/$1/raft"
-}
-
-# The maintainers keep the released binaries next to the clone, with further checks.
-released=$PWD/../shared/released
-if [ ! -x "$released/check" ]; then
-    released=$PWD/target/released
-    for version in "${versions[@]}"; do
-        [ -x "$released/$version/raft" ] || build_version "$version"
-    done
-fi
+released=
+find_released "${versions[@]}"
 
 build
 

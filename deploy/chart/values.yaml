@@ -8,8 +8,10 @@ replicas: 3
 # The memory of each node. Data may take up to half of it.
 memory: 4Gi
 cpu: "1"
+# Further requests and limits of all containers, such as { limits: { cpu: 2 } } for a quota.
+resources: {}
 storage:
-  size: 20Gi
+  size: 20Gi  # to raise it later, see docs/kubernetes.md
   class: ""
 
 # "required" puts each node on a host of its own. With "preferred", nodes may share one.
@@ -17,6 +19,9 @@ spread: required
 nodeSelector: {}
 tolerations: []
 clusterDomain: cluster.local
+# The uid of all pods, or "assigned" where the platform chooses user and group, as OpenShift does.
+user: 65532
+group: ""  # the same number
 
 # A Secret of yours with the keys "secret" and "password". Without one, the chart generates both once.
 existingSecret: ""
@@ -39,6 +44,13 @@ backup:
   # A Secret whose keys become variables, such as RCLONE_CONFIG_S3_TYPE.
   envSecret: ""
   rcloneImage: docker.io/rclone/rclone:1.73
+  # Overrides the resources of backups and the archiver: small requests, and the limits of a node.
+  resources: {}
+
+# The continuous backup of docs/archive.md. It goes to backup.to, or to its own volume of backup.size.
+archive:
+  enabled: false
+  options: []  # of `raft archive`, such as [--keep, 14d]
 
 # Creates a PodMonitor and a PrometheusRule with these labels, for the Prometheus Operator.
 prometheus:

@@ -1,11 +1,10 @@
 """The script raft-backup, with a folder and with a real S3 server."""
 
-import json
 import os
 import time
 from pathlib import Path
 
-from common import RAFT, ROOT, Site, attempt, blocks, run, until
+from common import RAFT, ROOT, Site, attempt, run, until
 
 
 class Backups(Site):
@@ -45,16 +44,7 @@ class Backups(Site):
         self.keeps_the_newest(lambda: sorted(os.listdir(self.env["BACKUP_TO"])))
 
     def test_s3(self):
-        (settings,) = blocks("backups.md", "ini")
-        settings = settings.replace("https://s3.example", "http://127.0.0.1:8333")
-        self.env |= dict(line.split("=", 1) for line in settings.split())
-        self.env.pop("AWS_CA_BUNDLE", None)
-        user = {"name": "me", "credentials": [{"accessKey": "my-key", "secretKey": "my-secret"}], "actions": ["Admin"]}
-        (self.folder / "s3.json").write_text(json.dumps({"identities": [user]}))
-        flags = ["-ip=127.0.0.1", "-dir=.", "-master.volumeSizeLimitMB=64", "-volume.max=16", "-s3.config=s3.json"]
-        self.start("weed", "server", "-s3", *flags, cwd=self.folder)
-        quick = ["--retries=1", "--low-level-retries=1"]
-        until("S3", lambda: attempt("rclone", "touch", "s3:my-bucket/other", *quick, env=self.env).returncode == 0)
+        self.env |= self.start_s3()
         self.keeps_the_newest(lambda: sorted(run("rclone", "lsf", self.env["BACKUP_TO"], env=self.env).split()))
 
     def test_wrong_settings_are_named(self):

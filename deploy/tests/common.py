@@ -1,6 +1,7 @@
 """What the tests of deploy/test share: hosts on a network of their own, processes, and the manual's commands."""
 
 import itertools
+import json
 import os
 import re
 import socket
@@ -11,6 +12,7 @@ import threading
 import time
 import tomllib
 import unittest
+from datetime import UTC, datetime
 from pathlib import Path
 from urllib.error import HTTPError
 from urllib.request import ProxyHandler, build_opener
@@ -20,11 +22,13 @@ PACKAGES = Path(os.environ["PACKAGES"])
 RAFT = os.environ["RAFT"]
 VERSION = tomllib.loads((ROOT / "Cargo.toml").read_text())["workspace"]["package"]["version"]
 PATIENCE = 120  # seconds
-ADDRESSES = (f"198.51.100.{number}" for number in itertools.count(1))
+HOST_NUMBERS = itertools.count(1)
 GATEWAY = "198.51.100.254"
+GATEWAY_6 = "2001:db8::254"
 
 for proxy in [name for name in os.environ if name.lower().endswith("_proxy")]:
     del os.environ[proxy]
+os.environ.pop("AWS_CA_BUNDLE", None)
 
 
 def attempt(*words, **more):
@@ -69,6 +73,11 @@ def blocks(page, kind="console deploy"):
     return ["\n".join(re.findall(r"(?m)^\$ (.*)", it)) for it in found] if kind.startswith("console") else found
 
 
+def until_now(script: str) -> str:
+    """Puts the present moment in the place of the manual's."""
+    return script.replace("2027-01-31T14:05:00Z", datetime.now(UTC).isoformat())
+
+
 def call(address, password, *words):
     """Returns the first line of a node's reply."""
     with socket.create_connection((address, 7001), timeout=5) as connection:
@@ -79,6 +88,8 @@ def call(address, password, *words):
 
 class Site(unittest.TestCase):
     """A folder, a network, and names for its addresses."""
+
+    has_only_ipv6 = False
 
     def setUp(self):
         self.assertEqual(run("ip", "route"), "", "run it by deploy/test, which gives it a network of its own")
@@ -91,6 +102,7 @@ class Site(unittest.TestCase):
         run("ip", "link", "add", "site", "up", "type", "bridge")
         self.addCleanup(run, "ip", "link", "delete", "site")
         run("ip", "address", "add", f"{GATEWAY}/24", "dev", "site")
+        run("ip", "address", "add", f"{GATEWAY_6}/64", "dev", "site", "nodad")
 
     def mount(self, *words):
         run("mount", *words)
@@ -104,11 +116,12 @@ class Site(unittest.TestCase):
 
     def plug_in(self):
         """Returns a new address, and the path of the network namespace that has it."""
-        address = next(ADDRESSES)
-        host = "host" + address.rpartition(".")[2]
+        number = next(HOST_NUMBERS)
+        prefix, length = ("2001:db8::", "64 nodad") if self.has_only_ipv6 else ("198.51.100.", "24")
+        address, host = f"{prefix}{number}", f"host{number}"
         run("ip", "netns", "add", host)
         run("ip", "link", "add", host, "up", "master", "site", "type", "veth", "peer", "name", "net", "netns", host)
-        for words in (f"address add {address}/24 dev net", "link set net up", "link set lo up"):
+        for words in (f"address add {address}/{length} dev net", "link set net up", "link set lo up"):
             run("ip", "-n", host, *words.split())
         return address, f"/run/netns/{host}"
 
@@ -119,6 +132,25 @@ class Site(unittest.TestCase):
         self.addCleanup(process.wait)
         self.addCleanup(process.kill)
         return process
+
+    def start_s3(self) -> dict[str, str]:
+        """Starts an S3 server, and returns the manual's variables for it."""
+        (settings,) = blocks("backups.md", "ini")
+        settings = settings.replace("https://s3.example", "http://127.0.0.1:8333")
+        variables = dict(line.split("=", 1) for line in settings.split())
+        user = {"name": "me", "credentials": [{"accessKey": "my-key", "secretKey": "my-secret"}], "actions": ["Admin"]}
+        (self.folder / "s3.json").write_text(json.dumps({"identities": [user]}))
+        flags = ["-ip=127.0.0.1", "-dir=.", "-master.volumeSizeLimitMB=64", "-volume.max=16", "-s3.config=s3.json"]
+        self.start("weed", "server", "-s3", *flags, cwd=self.folder)
+        self.start("socat", f"UNIX-LISTEN:{self.folder}/s3.socket,fork", "TCP:127.0.0.1:8333")
+        touch = ("rclone", "touch", "s3:my-bucket/other", "--retries=1", "--low-level-retries=1")
+        until("S3", lambda: attempt(*touch, env=os.environ | variables).returncode == 0)
+        return variables
+
+    def forward_s3(self, network: str) -> None:
+        """Lets another network namespace reach that server at its own loopback address."""
+        ends = ("TCP-LISTEN:8333,bind=127.0.0.1,fork", f"UNIX-CONNECT:{self.folder}/s3.socket")
+        self.start("nsenter", f"--net={network}", "socat", *ends)
 
     def repeat(self, step, pause):
         """Calls `step` on a thread until the test ends, or the returned function is called."""
@@ -185,6 +217,8 @@ class Containers(Site):
     def container(self, name, variables, *words):
         """Runs a container at a new address, which it returns. `words` are further flags, image and command."""
         address, network = self.plug_in()
+        if "RCLONE_CONFIG_S3_ENDPOINT" in variables:
+            self.forward_s3(network)
         flags = ["--name", name, "--hostname", name, "--network", f"ns:{network}", "--no-hosts", "--read-only"]
         flags += ["--volume", f"{self.hosts_file}:/etc/hosts:ro", "--cap-drop", "ALL", "--pull", "never"]
         flags += ["--ulimit", "nofile=1024", "--ulimit", "nproc=1024"]

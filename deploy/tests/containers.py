@@ -49,6 +49,19 @@ class Compose(Containers):
         foreign = attempt(*self.podman, "exec", "--env=RAFT_DATA=/usr/data", "a", "raft", "serve")
         self.assertEqual((foreign.returncode, "Read-only file system" in foreign.stderr), (73, True), foreign.stderr)
 
+    def test_any_user_runs_a_node_that_follows_a_redis(self) -> None:
+        address, network = self.plug_in()
+        options = ("--requirepass", "old", "--save", "", "--repl-diskless-sync-delay", "0")
+        self.start("nsenter", f"--net={network}", "redis-server", *options, cwd=self.folder)
+        until("Redis", lambda: run("redis-cli", "-h", address, "-a", "old", "set", "moved", "yes"))
+        flags = ("--detach", "--user=54321:0", "--read-only-tmpfs=false", "--tmpfs=/tmp", self.image)
+        self.container("one", {"RAFT_STANDALONE": "true", "REDIS_PASSWORD": "old"}, *flags)
+        inside = (*self.podman, "exec", "one")
+        until("a node", lambda: run(*inside, "raft", "cli", "dbsize"))
+        self.assertIn("refused", attempt(*inside, "raft", "follow", "--plan", f"rediss://{address}:1").stderr)
+        self.start(*inside, "raft", "follow", f"redis://{address}")
+        until("it follows", lambda: run(*inside, "raft", "cli", "get", "moved") == "yes\n")
+
     def test_one_variable_runs_a_standalone_node_that_refuses_other_hosts(self):
         compose = ("docker-compose", "-f", ROOT / "deploy/compose.yaml", "config", "--images")
         image = run(*compose, env=os.environ | SETTINGS).split()[0]

@@ -8,7 +8,7 @@ from functools import partial
 from pathlib import Path
 from urllib.parse import urlencode
 
-from common import PACKAGES, ROOT, VERSION, Site, attempt, blocks, call, get, run, until
+from common import PACKAGES, ROOT, VERSION, Site, attempt, blocks, get, run, until, until_now
 
 NAMES = "abc"
 CGROUPS = Path("/sys/fs/cgroup")
@@ -21,9 +21,15 @@ class Hosts(Site):
         root = self.folder / name
         run("cp", "-a", os.environ["DEBIAN_ROOT"], root)
         address, network = self.plug_in()
+        self.forward_s3(network)
         self.name({f"{name}.example": address, name: address})
         (root / "etc/hostname").write_text(name)
         binds = [f"--bind={self.folder}/home:/root", f"--bind-ro={self.hosts_file}:/etc/hosts"]
+        binds.append(f"--bind-ro={shutil.which('rclone')}:/usr/bin/rclone")
+        if name == "a":  # it has a data volume
+            (self.folder / "volume/lost+found").mkdir(parents=True, mode=0o700)
+            (self.folder / "volume").chmod(0o700)
+            binds.append(f"--bind={self.folder}/volume:/var/lib/raft")
         flags = ["--boot", "--register=no", "--keep-unit", "--resolv-conf=off", f"--network-namespace-path={network}"]
         # Each systemd needs a cgroup of its own, in version 2 or in both of a hybrid.
         tops = [top for top in (CGROUPS, CGROUPS / "systemd", CGROUPS / "unified") if (top / "cgroup.procs").exists()]
@@ -83,18 +89,35 @@ class Hosts(Site):
             until("it has caught up", lambda name=name: get(f"http://{name}:9001/readyz"))
         check()
 
-        aside, restore, start_again = blocks("backups.md")
-        self.on("a", "cp /var/lib/raft-backups/*.raft monday.raft")
-        self.on_all(aside)
-        self.on("a", restore)
-        self.on_all(start_again)
-        until("the others have joined", lambda: "survives 1 more failure" in self.on("c", login + "raft status"))
-        self.assertEqual(call(self.names["c"], password, "EXISTS", "greeting", "numbers"), ":1")
-
+        self.check_restoring(login, pin)
         self.check_following(login)
 
         self.on("b", "apt-get purge -y raft; test -f /var/lib/raft/superblock")
         self.assertNotEqual(attempt("nsenter", "-a", "-t", self.inits["b"], "pidof", "raft").returncode, 0)
+
+    def check_restoring(self, login: str, pin: str) -> None:
+        restore, from_s3, some_keys = blocks("backups.md")
+        self.on("a", "cp /var/lib/raft-backups/*.raft monday.raft")
+        self.on_all(restore)
+        until("a new cluster", lambda: "survives 1 more failure" in self.on("c", login + "raft status"))
+        self.assertEqual(self.on("c", login + "raft cli exists greeting numbers"), "1\n")
+        self.on_all(f"{login}{pin}\ntest -f /var/lib/raft/aside-1/superblock; systemctl stop raft-archive")
+
+        variables = " ".join(f"{name}={value}" for name, value in self.start_s3().items())
+        self.on_all(f"printf '%s\\n' {variables} | install -m 600 /dev/stdin /etc/raft/backup.env")
+        self.on("a", login + "raft cli set user:1 ada; systemctl start raft-backup raft-archive")
+        self.on("a", f"{variables} rclone cat s3:my-bucket/raft --include '/raft-*' >monday.raft")
+        self.assertIn("1 key", self.on("b", f"{login}raft cli del user:1\n{some_keys}"))
+        entries = f"{variables} raft inspect --times s3:my-bucket/raft"
+        until("an archive", lambda: "late" in self.on("a", f"{login}raft cli set late 1; {entries}"))
+        restore = restore.replace("sudo raft restore monday.raft", until_now(from_s3))
+        self.on("a", login + "raft cli flushall")
+        until("the mistake is archived", lambda: "flushall" in self.on("a", entries).lower())
+        self.on_all("systemctl stop raft; rm -r /var/lib/raft/*")
+        self.on("b", "rmdir /var/lib/raft")
+        self.on_all(restore)
+        until("the keys are back", lambda: self.on("c", login + "raft cli exists greeting user:1 late") == "3\n")
+        self.on("a", "systemctl stop raft-archive")
 
     def check_installation(self):
         self.assertIn("2", self.on("a", "raft demo -e 'incr hits' -e 'kill leader' -e 'incr hits'").split())
@@ -102,7 +125,7 @@ class Hosts(Site):
         notices = self.on("a", "zcat /usr/share/doc/raft/third-party-notices.gz")
         self.assertRegex(notices, r"==== libmimalloc-sys [^=]*Microsoft Corporation")
         self.assertIn("Lua.org, PUC-Rio", notices)
-        units = "raft.service raft-backup.service raft-backup.timer raft-follow.service"
+        units = "raft.service raft-backup.service raft-backup.timer raft-follow.service raft-archive.service"
         self.assertEqual(self.on("a", f"systemd-analyze verify --man=no {units} 2>&1"), "")
         self.on("a", "systemd-analyze security --threshold=20 raft.service")
         complete = ". /usr/share/bash-completion/completions/raft; COMP_WORDS=(raft check-config --h); COMP_CWORD=2"

@@ -4,14 +4,32 @@ kubelet runs the pods in Podman."""
 import base64
 import json
 import os
+import re
 import shlex
 import shutil
+import textwrap
 import time
+from pathlib import Path
+from typing import Any
 
-from common import GATEWAY, PACKAGES, VERSION, Containers, blocks, call, get, run, until
+from common import GATEWAY, PACKAGES, VERSION, Containers, blocks, call, get, run, until, until_now
 
 CONTROLLERS = "statefulset-controller,garbage-collector-controller,serviceaccount-controller"
-CONTROLLERS += ",persistentvolumeclaim-protection-controller"
+CONTROLLERS += ",persistentvolumeclaim-protection-controller,resourcequota-controller,disruption-controller"
+CONTROLLERS += ",job-controller,deployment-controller,replicaset-controller"
+CHART = PACKAGES / f"raft-{VERSION}.tgz"
+RELEASED = Path(os.environ["RELEASED_PACKAGES"])
+ASSIGNED_UID = 54321
+STORAGE_CLASS = """
+apiVersion: storage.k8s.io/v1
+kind: StorageClass
+metadata: { name: disks, annotations: { storageclass.kubernetes.io/is-default-class: "true" } }
+provisioner: disks.example
+volumeBindingMode: WaitForFirstConsumer
+allowVolumeExpansion: true
+"""
+INSTALL, PIN, UPGRADE, GROW, SHRINK, ENLARGE, STOP_AND_START, BACKUPS, RESTORE = blocks("kubernetes.md")
+Json = dict[str, Any]
 
 
 class Chart(Containers):
@@ -33,6 +51,11 @@ class Chart(Containers):
         flags = [f"--kubeconfig={self.folder}/kubeconfig", "--leader-elect=false", "--secure-port=0"]
         self.start("kube-controller-manager", *flags, f"--controllers={CONTROLLERS}")
         until("the controllers", lambda: run("kubectl", "get", "serviceaccount", "default"))
+        run("kubectl", "apply", "-f", "-", input=STORAGE_CLASS)
+        shutil.copy(CHART, self.folder)
+        run(*self.podman, "tag", self.image, f"registry.example/raft:{VERSION}")
+        self.running = {}
+        self.repeat(self.be_the_kubelet, 0.3)
 
     def fetch(self, *what):
         return json.loads(run("kubectl", "get", *what, "-o", "json"))
@@ -40,13 +63,19 @@ class Chart(Containers):
     def secret(self, name, key):
         return base64.b64decode(self.fetch("secret", name)["data"][key]).decode()
 
-    def run_pod(self, name, pod, *flags):
-        """Runs the container of a pod, and returns its address."""
-        (container,), variables = pod["containers"], {}
+    def variables(self, name: str, container: Json) -> dict[str, str]:
+        variables = {}
         for source in container.get("envFrom", []):
-            variables |= self.fetch("configmap", source["configMapRef"]["name"])["data"]
-        for variable in container["env"]:
+            if "secretRef" in source:
+                data = self.fetch("secret", source["secretRef"]["name"])["data"]
+                variables |= {key: base64.b64decode(value).decode() for key, value in data.items()}
+            else:
+                variables |= self.fetch("configmap", source["configMapRef"]["name"])["data"]
+        for variable in container.get("env", []):
             match variable:
+                case {"name": "RAFT_AT", "value": value}:
+                    self.assertEqual(value, f"raft:{self.fetch('service', 'raft')['spec']['ports'][0]['port']}")
+                    value = self.fetch("configmap", "raft")["data"]["RAFT_CLUSTER_MEMBERS"]  # the Service's pods
                 case {"value": value}:
                     pass
                 case {"valueFrom": {"secretKeyRef": source}}:
@@ -55,42 +84,63 @@ class Chart(Containers):
                     self.assertEqual(variable["valueFrom"]["fieldRef"]["fieldPath"], "metadata.name")
                     value = name
             variables[variable["name"]] = value
-        flags = [*flags, f"--user={pod['securityContext']['runAsUser']}", "--read-only-tmpfs=false"]
-        flags += [f"--memory={size[:-1]}" for size in container["resources"].get("limits", {}).values()]
-        for mount in container["volumeMounts"]:
-            (volume,) = (volume for volume in pod["volumes"] if volume["name"] == mount["name"])
-            claim = volume.get("persistentVolumeClaim")
-            folder = self.fetch("pvc", claim["claimName"])["metadata"]["uid"] if claim else f"{time.time_ns()}"
-            (self.folder / folder).mkdir(exist_ok=True)
-            os.chown(self.folder / folder, 0, pod["securityContext"]["fsGroup"])
-            (self.folder / folder).chmod(0o2770)
-            flags.append(f"--volume={self.folder / folder}:{mount['mountPath']}")
-        entry = f"--entrypoint={json.dumps(container['command'])}"
-        return self.container(name, variables, *flags, entry, container["image"])
+        return variables
+
+    def provide(self, volume: Json, group: int) -> Path:
+        """Returns the folder of a volume. A claim is bound only now."""
+        folder = self.folder / str(time.time_ns())
+        if claim := volume.get("persistentVolumeClaim"):
+            bind = ("--subresource=status", '--patch={"status":{"phase":"Bound"}}', "-o=jsonpath={.metadata.uid}")
+            folder = self.folder / run("kubectl", "patch", "pvc", claim["claimName"], *bind)
+        folder.mkdir(exist_ok=True)
+        os.chown(folder, 0, group)
+        folder.chmod(0o2770)
+        return folder
+
+    def run_pod(self, name: str, pod: Json) -> str:
+        """Runs the containers of a pod, and returns its address."""
+        ids = {"runAsUser": ASSIGNED_UID, "runAsGroup": 0, "fsGroup": ASSIGNED_UID} | pod["securityContext"]
+        folders = {volume["name"]: self.provide(volume, ids["fsGroup"]) for volume in pod["volumes"]}
+        for container in pod.get("initContainers", []) + pod["containers"]:
+            flags = ["--detach" if container in pod["containers"] else "--rm", "--read-only-tmpfs=false"]
+            flags += [f"--user={ids['runAsUser']}:{ids['runAsGroup']}", f"--group-add={ids['fsGroup']}"]
+            flags += ["--passwd=false", f"--memory={container['resources']['limits']['memory'][:-1]}"]
+            flags += [f"--volume={folders[it['name']]}:{it['mountPath']}" for it in container["volumeMounts"]]
+            flags += [f"--entrypoint={json.dumps(container['command'])}"]
+            image = container["image"]
+            if container["name"] == "rclone":
+                image = self.image
+                flags.append(f"--volume={shutil.which('rclone')}:/usr/local/bin/rclone:ro")
+            address = self.container(name, self.variables(name, container), *flags, image)
+        return address
 
     def is_ready(self, container, address):
-        ports = {port["name"]: port["containerPort"] for port in container["ports"]}
+        ports = {port["name"]: port["containerPort"] for port in container.get("ports", [])}
+        host = f"[{address}]" if self.has_only_ipv6 else address
         try:
             for probe in (value for key, value in container.items() if key.endswith("Probe")):
-                get(f"http://{address}:{ports[probe['httpGet']['port']]}{probe['httpGet']['path']}", 2)
+                get(f"http://{host}:{ports[probe['httpGet']['port']]}{probe['httpGet']['path']}", 2)
         except OSError:
             return False
         return True
 
     def be_the_kubelet(self):
-        pods = {pod["metadata"]["uid"]: pod for pod in self.fetch("pods")["items"]}
+        pods = {it["metadata"]["uid"]: it for it in self.fetch("pods")["items"] if it["status"]["phase"] != "Succeeded"}
         for uid in self.running.keys() - pods.keys():
             self.end_container(self.running.pop(uid)[0])
         for uid, pod in pods.items():
             name, spec = pod["metadata"]["name"], pod["spec"]
             if uid not in self.running:
-                self.running[uid] = name, self.run_pod(name, spec, "--detach")
-                self.name({f"{name}.{spec['subdomain']}.default.svc.cluster.local": self.running[uid][1]})
-            ready = str(self.is_ready(spec["containers"][0], self.running[uid][1]))
+                self.running[uid] = name, self.run_pod(name, spec)
+                if "subdomain" in spec:
+                    self.name({f"{name}.{spec['subdomain']}.default.svc.cluster.local": self.running[uid][1]})
+            state = (*self.podman, "inspect", "--format={{.State.Running}}", name)
+            has_ended = spec["restartPolicy"] == "Never" and run(*state) == "false\n"
+            ready = str(not has_ended and self.is_ready(spec["containers"][0], self.running[uid][1]))
             if ready != next((it["status"] for it in pod["status"].get("conditions", [])), None):
                 now = time.strftime("%FT%TZ", time.gmtime())
                 status = {
-                    "phase": "Running",
+                    "phase": "Succeeded" if has_ended else "Running",  # end_container checks that
                     "conditions": [{"type": "Ready", "status": ready, "lastTransitionTime": now}],
                 }
                 patch = json.dumps({"metadata": {"uid": uid}, "status": status})
@@ -103,60 +153,112 @@ class Chart(Containers):
             local words=(); for word in "$@"; do [ "$word" = -- ] || words+=("$word"); done
             {shlex.join(self.podman)} "${{words[@]}}"
         }}\n"""
+        for name, _ in list(self.running.values()):
+            if name.startswith("raft-archive"):
+                script = script.replace("exec deploy/raft-archive", f"exec {name}")
         return run("bash", "-eo", "pipefail", "-c", kubectl + script, cwd=self.folder)
 
     def await_voters(self, count):
         def parts():
             return [line.split()[3] for line in self.shell("kubectl exec raft-0 -- raft member list").splitlines()[1:]]
 
-        until(f"{count} voters", lambda: parts() == ["votes"] * count and len(self.running) == count)
+        until(f"{count} voters", lambda: parts() == ["votes"] * count and len(self.nodes()) == count)
 
-    def addresses(self):
-        return [address for _, address in list(self.running.values())]
+    def nodes(self) -> set[str]:
+        """Returns the addresses of the nodes. A pod that is replaced gets a new one."""
+        return {address for name, address in list(self.running.values()) if re.fullmatch(r"raft-\d", name)}
 
-    def test_the_life_of_a_release(self):
+    def back_up(self, job: str) -> None:
+        run("kubectl", "create", "job", job, "--from=cronjob/raft-backup")
+        until("the job is done", lambda: self.fetch("job", job)["status"].get("succeeded"))
+
+    def test_the_life_of_a_release_since_0_2_0(self) -> None:
         self.start_control_plane()
-        chart = shutil.copy(PACKAGES / f"raft-{VERSION}.tgz", self.folder)
-        run("helm", "lint", "--strict", chart)
+        run("helm", "lint", "--strict", CHART)
         others = "spread=preferred,filesSecret=f,existingSecret=e,storage.class=c,settings.RAFT_PRIORITY=3"
-        others += ",backup.schedule=@daily,backup.to=s3:b,backup.envSecret=s"
-        rendered = run("helm", "template", "other", chart, "--set", others)
+        others += ",backup.schedule=@daily,archive.enabled=true,archive.options={--keep,2d},user=1000660000"
+        rendered = run("helm", "template", "other", CHART, "--set", others)
         run("kubectl", "apply", "--dry-run=server", "--warnings-as-errors", "-f", "-", input=rendered)
-        self.assertIn("alert: RaftNoLeader", run("helm", "template", "r", chart, "--set", "prometheus.enabled=true"))
 
-        for tag in VERSION, "0.3.1":
-            run(*self.podman, "tag", self.image, f"registry.example/raft:{tag}")
-        self.running = {}
-        self.repeat(self.be_the_kubelet, 0.3)
-        install, pin, upgrade, grow, shrink, stop_and_start, backup, restore = blocks("kubernetes.md")
-        self.assertIn("survives 1 more failure", self.shell(install))
-        password, first = self.secret("raft", "password"), set(self.running)
-        check = self.write(self.addresses, password)
-        self.shell(pin)
-        self.assertEqual((set(self.running), self.secret("raft", "password")), (first, password))
-        self.shell(upgrade)
-        upgraded = set(self.running)
-        self.assertEqual(upgraded & first, set())
-        self.shell(grow)
-        self.await_voters(5)
-        self.assertLess(upgraded, set(self.running))
-        until("all are healthy", lambda: "survives 2 more" in self.shell("kubectl exec raft-0 -- raft status"))
-        self.shell(shrink)
+        run(*self.podman, "load", "--input", RELEASED / "raft-0.2.0-image.tar")
+        run(*self.podman, "tag", "localhost/raft:0.2.0", "registry.example/raft:0.2.0")
+        self.shell(INSTALL.splitlines()[0].replace(f"{CHART.name} --wait", f"{RELEASED}/raft-0.2.0.tgz"))
         self.await_voters(3)
-        self.shell(stop_and_start)
+        self.assertIn("0.2.0", self.shell("kubectl exec raft-0 -- raft --version"))
+        password = self.secret("raft", "password")
+        check = self.write(lambda: sorted(self.nodes()), password)
+        self.shell(UPGRADE)
+        self.assertEqual(self.shell("kubectl exec raft-0 -- raft status").count(VERSION), 3)
+        upgraded = self.nodes()
+        self.shell(PIN)
+        self.shell(ENLARGE)
+        self.shell(GROW)
+        self.await_voters(5)
+        self.assertLess(upgraded, self.nodes())
+        self.assertEqual(self.secret("raft", "password"), password)
+        for claim in self.fetch("pvc", "data-raft-0", "data-raft-4")["items"]:
+            self.assertEqual(claim["spec"]["resources"]["requests"]["storage"], "40Gi")
+        until("all are healthy", lambda: "survives 2 more" in self.shell("kubectl exec raft-0 -- raft status"))
+        self.shell(SHRINK)
+        self.await_voters(3)
+        self.shell(STOP_AND_START)
         check()
 
-        self.name({"raft": self.addresses()[0]})
-        job = self.fetch("cronjob", "raft-backup")["spec"]["jobTemplate"]["spec"]["template"]["spec"]
-        (target,) = (variable for variable in job["containers"][0]["env"] if variable["name"] == "RAFT_AT")
-        self.assertEqual(target["value"], f"raft:{self.fetch('service', 'raft')['spec']['ports'][0]['port']}")
-        target["value"] = "raft:7001"  # where the Service would lead
-        self.run_pod("backup", job, "--rm")
-        self.assertEqual(len(list(self.folder.glob("*/raft-*Z.raft"))), 1)
-
-        self.shell(backup)
-        numbers = call(self.addresses()[0], password, "SCARD", "numbers")
-        self.assertEqual(call(self.addresses()[0], password, "DEL", "numbers"), ":1")
-        self.shell(restore)
+        self.shell(BACKUPS.splitlines()[0])
+        numbers = call(min(self.nodes()), password, "SCARD", "numbers")
+        self.assertEqual(call(min(self.nodes()), password, "DEL", "numbers"), ":1")
+        self.shell(RESTORE)
         self.await_voters(3)
-        self.assertEqual([call(address, password, "SCARD", "numbers") for address in self.addresses()], [numbers] * 3)
+        self.assertEqual([call(address, password, "SCARD", "numbers") for address in self.nodes()], [numbers] * 3)
+
+    def test_backups_with_only_ipv6_a_quota_and_an_assigned_uid(self) -> None:
+        self.has_only_ipv6 = True
+        self.start_control_plane()
+        hard = "--hard=requests.cpu=4,requests.memory=13Gi,limits.cpu=16,limits.memory=32Gi"
+        run("kubectl", "create", "quota", "all", hard)
+        until("the quota counts", lambda: self.fetch("quota", "all")["status"].get("used"))
+        values = "--wait --set user=assigned,resources.limits.cpu=2,archive.enabled=true"
+        self.assertIn("survives 1 more failure", self.shell(INSTALL.replace("--wait", values)))
+        self.back_up("to-volume")
+        self.assertEqual([it.stat().st_uid for it in self.folder.glob("*/raft-*Z.raft")], [ASSIGNED_UID])
+        self.check_archive()
+
+        variables = self.start_s3()
+        run("kubectl", "create", "secret", "generic", "s3", *(f"--from-literal={k}={v}" for k, v in variables.items()))
+        values = f"--set=backup.to={variables['BACKUP_TO']},backup.envSecret=s3"
+        run("helm", "upgrade", "raft", CHART, "--reuse-values", "--wait", values)
+        self.back_up("to-bucket")
+        self.check_archive()
+        stored = run("rclone", "lsf", variables["BACKUP_TO"], env=os.environ | variables)
+        self.assertEqual(sorted(name.split("-")[0] for name in stored.split()), ["archive", "raft"])
+
+    def check_archive(self) -> None:
+        cli = "kubectl exec raft-0 -- raft cli"
+        entries = "kubectl exec deploy/raft-archive -- sh -c 'raft inspect --times $BACKUP_TO'"
+        until("an archive", lambda: "late" in self.shell(f"{cli} set late 1; {entries}"))
+        save = until_now(BACKUPS.splitlines()[1])
+        self.shell(f"{cli} flushall")
+        until("the mistake is archived", lambda: "flushall" in self.shell(entries).lower())
+        self.assertIn("1 key", self.shell(f"{save}\nkubectl exec -i raft-1 -- raft import - --keys '*' <monday.raft"))
+
+    def test_each_release_has_its_own_alerts(self) -> None:
+        releases = {("live", "a"): "1x5 stale", ("live", "b"): "1x40", ("test", "a"): "1x40"}
+        files, series = [], []
+        for (space, name), values in releases.items():
+            only = ("--set=prometheus.enabled=true", "--show-only=templates/prometheus.yaml")
+            _, monitor, rules = run("helm", "template", name, CHART, "-n", space, *only).split("\nspec:")
+            files.append(f"{space}-{name}.yaml")
+            (self.folder / files[-1]).write_text(textwrap.dedent(rules))
+            pairs = re.findall(r'targetLabel: (\w+), replacement: "?([\w-]+)', monitor.split("port: http")[1])
+            labels = ",".join(f'{label}="{value}"' for label, value in pairs)
+            series.append({"series": f"up{{{labels}}}", "values": values})
+        series.append({"series": f"raft_disk_full{{{labels}}}", "values": "1x40"})
+        failed = 'kube_job_failed{namespace="live",job_name="b-backup-1",condition="true"}'
+        series.append({"series": failed, "values": "1x40"})
+        alerts = ("ClusterDown", "live", "a"), ("BackupJobFailed", "live", "b"), ("DiskFull", "test", "a")
+        form = '{{alertname="Raft{}",namespace="{}",release="{}"}}'
+        samples = [{"labels": form.format(*alert), "value": 1} for alert in alerts]
+        query = {"expr": "count by (alertname, namespace, release) (ALERTS)", "eval_time": "30m"}
+        test = {"interval": "1m", "input_series": series, "promql_expr_test": [query | {"exp_samples": samples}]}
+        (self.folder / "test.json").write_text(json.dumps({"rule_files": files, "tests": [test]}))
+        run("promtool", "test", "rules", "test.json", cwd=self.folder)

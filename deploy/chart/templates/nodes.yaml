@@ -12,6 +12,10 @@ metadata:
 data:
   RAFT_CLUSTER_MEMBERS: {{ join "," $members | quote }}
   RAFT_CLUSTER_ID: {{ quote .Values.clusterId }}
+  # These accept IPv4 and IPv6.
+  RAFT_CLIENT_LISTEN: "[::]:7001"
+  RAFT_PEER_LISTEN: "[::]:17001"
+  RAFT_HTTP_LISTEN: "[::]:9001"
 ---
 apiVersion: apps/v1
 kind: StatefulSet
@@ -60,11 +64,9 @@ spec:
             - { name: http, containerPort: 9001 }
             - { name: peer, containerPort: 17001 }
             - { name: sentinel, containerPort: 27001 }
-          resources:
-            requests: { cpu: {{ quote .Values.cpu }}, memory: {{ quote .Values.memory }} }
-            limits: { memory: {{ quote .Values.memory }} }
+          resources: {{ include "raft.resources" . }}
           {{- if .Values.maintenance }}
-          command: [sh, -c, "trap 'exit 0' TERM; sleep 2147483647 & wait"]
+          command: {{ include "raft.idle" . }}
           {{- else }}
           command: [raft, serve]
           # A node answers when it has a cluster and has loaded its data: an hour is allowed for that.

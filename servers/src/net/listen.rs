@@ -4,12 +4,13 @@
 
 use std::future::{Future, poll_fn};
 use std::io;
-use std::net::{self, SocketAddr};
+use std::net::{self, Ipv4Addr, SocketAddr};
 use std::pin::Pin;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
 use log::{info, warn};
+use rustix::io::Errno;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::sleep;
 
@@ -169,13 +170,23 @@ fn bind_patiently(addresses: &[SocketAddr], prepare: Prepare) -> io::Result<Vec<
     bind(addresses, prepare)
 }
 
+/// `[::]` stands for all addresses, also on a kernel without IPv6.
+fn bind_one(address: SocketAddr) -> io::Result<net::TcpListener> {
+    net::TcpListener::bind(address).or_else(|error| match Errno::from_io_error(&error) {
+        Some(Errno::AFNOSUPPORT) if address.ip().is_unspecified() => {
+            net::TcpListener::bind((Ipv4Addr::UNSPECIFIED, address.port()))
+        }
+        _ => Err(error),
+    })
+}
+
 /// Listens at all addresses except those that this machine does not have. Fails if another program
 /// uses the port at one of them, or if no address is left.
 fn bind(addresses: &[SocketAddr], prepare: Prepare) -> io::Result<Vec<net::TcpListener>> {
     let mut sockets = Vec::new();
     let mut failure = io::Error::from(io::ErrorKind::NotFound);
     for address in addresses {
-        match net::TcpListener::bind(address) {
+        match bind_one(*address) {
             Ok(socket) => {
                 socket.set_nonblocking(true)?;
                 prepare(&socket)?;

@@ -154,7 +154,8 @@ impl Holding {
 
 impl Client {
     pub fn new(id: u64, stream: &TcpStream, guard: &Rc<Guard>, now: Time) -> Client {
-        let text = |address: Option<SocketAddr>| address.map_or("?:0".into(), |at| at.to_string());
+        let unmapped = |at: SocketAddr| SocketAddr::new(at.ip().to_canonical(), at.port());
+        let text = |at: Option<SocketAddr>| at.map_or("?:0".into(), |at| unmapped(at).to_string());
         let peer = stream.peer_addr().ok();
         Client {
             id,
