@@ -43,11 +43,7 @@ fn files_come_in_whole_or_not_at_all() {
     let good = commands("SET k 5 PXAT 1; INCR k; PERSIST k; SELECT 2; RPUSH l a b");
     let (cut, good) = (file("cut.aof", &good[..good.len() - 3]), file("good.aof", &good));
     let unknown = file("unknown.aof", &commands("SET a 1; NONSENSE key"));
-    refused(
-        &mut import(&cluster, file("text", b"hello")),
-        65,
-        &["not a Redis or Valkey file", "Nothing was"],
-    );
+    refused(&mut import(&cluster, file("text", b"hello")), 65, &["is not a backup", "Nothing was"]);
     refused(&mut import(&cluster, &cut), 65, &["cut.aof, at byte", "The cluster is empty now"]);
     refused(&mut import(&cluster, &unknown), 65, &["NONSENSE \"key\"", "is empty now"]);
     assert_eq!(cluster.ask(1, &["dbsize"]), Reply::Integer(0));

@@ -1,5 +1,7 @@
 //! Nodes with the same settings and empty folders form one cluster, as `docs/forming.md` promises.
 
+mod restoring;
+
 use std::fs;
 use std::os::unix::net::UnixDatagram;
 use std::path::PathBuf;

@@ -19,8 +19,8 @@ fn exported(line: &str) -> Option<&str> {
     line.strip_prefix("export").filter(|rest| rest.starts_with(char::is_whitespace)).map(str::trim)
 }
 
-/// Parses the text. The last assignment of a variable counts.
-pub fn parse(file: &str, text: &str) -> Result<Document, ConfigError> {
+/// Returns each variable's value and line. The last assignment counts.
+pub fn variables(file: &str, text: &str) -> Result<BTreeMap<String, (String, usize)>, ConfigError> {
     let mut variables = BTreeMap::new();
     for (number, line) in file::lines(text).filter(|(_, line)| !line.starts_with(';')) {
         let wrong = |why| ConfigError::new(format!("{file}:{number}"), why);
@@ -29,6 +29,12 @@ pub fn parse(file: &str, text: &str) -> Result<Document, ConfigError> {
             variables.insert(name.to_owned(), (value.to_owned(), number));
         }
     }
+    Ok(variables)
+}
+
+/// Parses the text.
+pub fn parse(file: &str, text: &str) -> Result<Document, ConfigError> {
+    let variables = variables(file, text)?;
     let value_of = |name: &str| {
         let (value, line) = variables.get(name)?;
         Some((unquoted(value)?, *line))

@@ -15,7 +15,7 @@ use crate::{Transport, tls};
 use crate::{address, environment, members, password, secret, standalone};
 
 /// The data directory that the package's service sets, so its env file need not.
-const PACKAGE_DATA: &str = "/var/lib/raft";
+pub(crate) const PACKAGE_DATA: &str = "/var/lib/raft";
 /// The port of an `http.listen` that names none.
 const HTTP_PORT: u16 = 9001;
 

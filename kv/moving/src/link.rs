@@ -73,7 +73,7 @@ pub struct Link {
 }
 
 /// Returns whether an error of a node says nothing of the request itself.
-fn is_passing(reply: &Reply) -> bool {
+pub fn is_passing(reply: &Reply) -> bool {
     let is_one = |text: &str| matches!(text.split(' ').next(), Some("TRYAGAIN" | "UNCERTAIN"));
     reply.is_unavailable() || matches!(reply, Reply::Error(text) if is_one(text))
 }

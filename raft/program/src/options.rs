@@ -380,8 +380,11 @@ pub struct Recover {
     )]
     pub from: Vec<PathBuf>,
     /// Client address of each node, optionally prefixed with NAME=; peers use each port + 10000
-    #[structopt(long, value_name = "HOST:PORT,...", required_unless = "plan")]
+    #[structopt(long, value_name = "HOST:PORT,...", required_unless_one = &["plan", "save"])]
     pub members: Vec<String>,
+    /// Writes a backup file for `raft restore`, in place of DIR and --members
+    #[structopt(long, value_name = "FILE", conflicts_with_all = &["folder", "members"], parse(from_os_str))]
+    pub save: Option<PathBuf>,
     /// Point-in-time recovery: keeps the log only up to this entry (41@3, 41) or time
     /// (2027-01-31T14:05:00Z)
     #[structopt(long, value_name = "POSITION|TIME")]

@@ -70,6 +70,8 @@ pub struct Founder {
     offer: Offer,
     pinned: Option<ClusterId>,
     id_for_joining: NodeId,
+    /// If it joins no cluster, the advice for its operator while it waits.
+    only_restores: Option<String>,
 }
 
 /// Returns whether a folder holds nothing of a node, or only the beginnings of a founding.
@@ -162,13 +164,20 @@ impl Founder {
             objection,
             restores: None,
         };
-        Ok(Founder { offer, pinned, id_for_joining: NodeId(!random) })
+        Ok(Founder { offer, pinned, id_for_joining: NodeId(!random), only_restores: None })
     }
 
     /// Founds only a cluster that begins with the state of another after this entry. Must be called
     /// before the first offer is made.
     pub fn restore(&mut self, cluster: ClusterId, position: LogPosition) {
         self.offer.restores = Some(format!("cluster {:016x} up to {position}", cluster.0));
+    }
+
+    /// Like [`restore`](Founder::restore), at an operator's command: other files in the folder are no
+    /// objection, and the node joins no other cluster. `state` must differ for different states.
+    pub fn restore_only(&mut self, state: String, advice: String) {
+        (self.offer.restores, self.offer.objection) = (Some(state), None);
+        self.only_restores = Some(advice);
     }
 
     /// Returns what this node answers until the next round has ended.
@@ -185,9 +194,17 @@ impl Founder {
     /// Ends a round. The answers are by the names of the other members, each of which must have been
     /// asked after the previous round had ended.
     pub fn decide(&mut self, answers: &BTreeMap<String, Answer>) -> Step {
-        if let Some(step) = self.meet_cluster(answers) {
-            return step;
+        match (self.meet_cluster(answers), self.only_restores.clone()) {
+            (Some(step @ Step::Found(_)), _) | (Some(step), None) => step,
+            (_, advice) => match (self.agree(answers), advice) {
+                (Step::Wait(why), Some(advice)) => Step::Wait(format!("{why}. {advice}")),
+                (step, _) => step,
+            },
         }
+    }
+
+    /// Founds the cluster if all members are empty, and have seen it.
+    fn agree(&mut self, answers: &BTreeMap<String, Answer>) -> Step {
         let (mut offers, mut reasons) = (Vec::new(), Vec::new());
         for name in &self.offer.members {
             match self.offer_of(name, answers) {

@@ -155,7 +155,8 @@ impl WalError {
         is_no_space(&self.error)
     }
 
-    pub(crate) fn new(file: String, operation: &'static str, error: io::Error) -> WalError {
+    #[doc(hidden)]
+    pub fn new(file: String, operation: &'static str, error: io::Error) -> WalError {
         WalError { file, operation, error: Arc::new(error) }
     }
 }

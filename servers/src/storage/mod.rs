@@ -41,11 +41,13 @@ pub mod writer;
 
 pub use error::{Cut, Damage, OpenError, WalError};
 pub use fetcher::Fetcher;
+#[doc(hidden)]
+pub use files::aside::set_aside_locked;
 pub use files::aside::{is_half_aside, set_aside};
 pub use files::disk::Disk;
 pub use files::folder::sync as sync_folder;
 #[doc(hidden)]
-pub use files::folder::{make as create_folder, private_file, private_folder};
+pub use files::folder::{LOCK, make as create_folder, private_file, private_folder};
 pub use files::folder_disk::FolderDisk;
 pub use files::in_place::needs_room_to_overwrite;
 pub use identity::{Expected, Identity, Owner};

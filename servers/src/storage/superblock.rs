@@ -34,7 +34,8 @@ pub struct Superblock {
     generation: u64,
 }
 
-pub(crate) const FILE: &str = "superblock";
+#[doc(hidden)]
+pub const FILE: &str = "superblock";
 pub(in crate::storage) const NEW_FILE: &str = "superblock.new";
 const SLOT: usize = 8192;
 const MAGIC: [u8; 4] = *b"RSUP";

@@ -9,6 +9,8 @@ use crate::keyspace::store::Store;
 use crate::memory::deadline::{Clock, Deadline};
 use crate::protocol::reply;
 use crate::protocol::scope::DATABASES;
+use crate::types::rdb;
+use crate::types::value::Value;
 
 /// Maximum size of a string in one request, in bytes. The rest of a longer one is appended.
 const CHUNK: usize = 512 << 10;
@@ -19,27 +21,90 @@ const CHUNK: usize = 512 << 10;
 /// # Errors
 /// If `out` fails.
 pub fn write(store: &Store, out: &mut impl Write) -> io::Result<usize> {
-    let (mut requests, mut count) = (Vec::new(), 0);
-    for number in 0..DATABASES {
-        let view = store.view().of_database(number);
-        let keys = view.sorted_keys(|_| true);
-        if number > 0 && !keys.is_empty() {
-            reply::request(&mut requests, &[b"SELECT", number.to_string().as_bytes()]);
+    let (mut request, mut selected) = (Vec::new(), 0);
+    all_requests(store, &mut |database, words| {
+        request.clear();
+        if std::mem::replace(&mut selected, database) != database {
+            reply::request(&mut request, &[b"SELECT", database.to_string().as_bytes()]);
         }
-        for pair in keys.iter().filter_map(|key| view.pair(key)) {
-            self::requests(pair, store.state.now, &mut |words| {
-                reply::request(&mut requests, words)
-            });
-            out.write_all(&requests)?;
-            requests.clear();
-        }
-        count += keys.len();
+        reply::request(&mut request, words);
+        out.write_all(&request)
+    })
+}
+
+/// Like [`write()`], but passes each request to `put`, with the number of its database.
+#[doc(hidden)]
+pub fn all_requests<E>(
+    store: &Store,
+    put: &mut impl FnMut(u8, &[&[u8]]) -> Result<(), E>,
+) -> Result<usize, E> {
+    let (mut count, mut database) = (0, 0);
+    for key in keys(store) {
+        (count, database) = (count + 1, key.database);
+        let mut result = Ok(());
+        requests(key.pair, key.now, &mut |words| {
+            if result.is_ok() {
+                result = put(database, words);
+            }
+        });
+        result?;
     }
     for source in store.state.scripts.libraries.sources() {
-        reply::request(&mut requests, &[b"FUNCTION", b"LOAD", b"REPLACE", source]);
+        put(database, &[b"FUNCTION", b"LOAD", b"REPLACE", source])?;
     }
-    out.write_all(&requests)?;
     Ok(count)
+}
+
+/// Iterates in order over the keys that have not expired.
+#[doc(hidden)]
+pub fn keys(store: &Store) -> impl Iterator<Item = Key<'_>> {
+    (0..DATABASES).flat_map(move |database| {
+        let (view, now) = (store.view().of_database(database), store.state.now);
+        let pairs = view.sorted_keys(|_| true).into_iter().filter_map(move |key| view.pair(key));
+        pairs.map(move |pair| Key { database, pair, now })
+    })
+}
+
+/// A key with its value.
+#[doc(hidden)]
+pub struct Key<'a> {
+    pub database: u8,
+    pair: &'a Pair,
+    now: Clock,
+}
+
+impl Key<'_> {
+    pub fn name(&self) -> &[u8] {
+        self.pair.key()
+    }
+
+    /// Returns when it expires, in milliseconds since the UNIX epoch.
+    pub fn deadline(&self) -> Option<i64> {
+        self.pair.deadline().map(|deadline| deadline.moment().on_wall(self.now))
+    }
+
+    /// Returns whether it, or each of its fields, has expired at such a time.
+    pub fn has_expired(&self, time: i64) -> bool {
+        let is_over = |deadline: Deadline| deadline.moment().on_wall(self.now) <= time;
+        self.pair.deadline().is_some_and(is_over)
+            || matches!(self.pair.held(), Some(Value::ExpiringHash(hash))
+                if hash.deadlines(0).filter(|(_, it)| is_over(*it)).count() == hash.fields.len())
+    }
+
+    /// Returns the value as `RESTORE` takes it, unless it is too large for one request.
+    pub fn payload(&self) -> Option<Vec<u8>> {
+        let mut payload = Vec::new();
+        self.pair.value().dump(self.now, &mut payload);
+        (payload.len() <= CHUNK).then(|| rdb::sealed(payload))
+    }
+
+    /// States the requests that make the value under another name, without the deadline.
+    pub fn requests_as(&self, name: &[u8], put: &mut dyn FnMut(&[&[u8]])) {
+        self.pair.value().requests(CHUNK, self.now, &mut None, &mut |words| {
+            let place = if words[0] == b"XGROUP" { 2 } else { 1 };
+            put(&[&words[..place], &[name], &words[place + 1..]].concat());
+        });
+    }
 }
 
 /// States the requests that make a key.

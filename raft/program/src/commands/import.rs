@@ -1,5 +1,10 @@
-//! `raft import`: loads the files of a Redis into a running cluster, through its link. Must never
-//! end the link before all was read, and always say in which state a failure leaves the cluster.
+//! `raft import`: loads a backup, an archive or the files of a Redis into a running cluster: all
+//! through its link, or some keys beside its clients. Must never end the link before all was read,
+//! and always say in which state a failure leaves the cluster.
+
+mod merging;
+
+use std::ffi::OsStr;
 
 use client::cluster::Cluster;
 use client::{Reply, login};
@@ -11,8 +16,11 @@ use moving::files::{self, Drops, Files, Put, Summary, Users};
 use moving::link::{Error, Link, Status};
 use moving::rehearsal::Rehearsal;
 use store::arguments::Arguments;
+use store::dump;
 
-use super::backup::content::unchanged;
+use super::backup::content::{Keys, unchanged};
+use super::backup::source::{self, Source};
+use super::{ownership, restore};
 use crate::options;
 
 /// Number of requests after which the progress is looked at.
@@ -21,12 +29,21 @@ const BETWEEN_LOOKS: usize = 64;
 /// Runs the subcommand.
 pub fn import(options: options::Import) -> anyhow::Result<()> {
     let mut cluster = Cluster::new(options.at.as_deref())?;
+    if let Some(pattern) = &options.keys {
+        return import_keys(&options, pattern, cluster);
+    }
     let mut link = Link::new(Cluster::new(options.at.as_deref())?);
     let before = link.status().map_err(Failure::from)?;
-    let (files, users) = open(&options).map_err(|error| unchanged(failure(error)))?;
-    let name = text::plain(files.name());
+    let (source, users) = open(&options)?;
+    let (name, no_users) = match &source {
+        Source::Redis(files) => {
+            (files.name(), "no users and no password: Redis keeps them in other files; see --users")
+        }
+        Source::Raft(_, name) => (&**name, "no users and no settings: raft restore brings those"),
+    };
+    let name = text::plain(name);
     let begun = begin(&mut link, &before, &name, options.replace)?;
-    let summary = load(&mut link, &begun, files, &options.drops)
+    let summary = load(&mut link, &begun, source, &options.drops)
         .map_err(|error| give_up(&mut link, &begun, error))?;
     let keys = count_keys(&mut cluster).map_or_else(String::new, |count| match count {
         1 => ": 1 key".to_owned(),
@@ -37,9 +54,7 @@ pub fn import(options: options::Import) -> anyhow::Result<()> {
     })?;
     print::text(format_args!("imported {name}{keys}\n{summary}"))?;
     let Some(users) = users else {
-        return Ok(print::line(
-            "no users and no password: Redis keeps them in other files; see --users",
-        )?);
+        return Ok(print::line(no_users)?);
     };
     add(&mut cluster, &users).map_err(|cause| {
         let text = format!("the data are there, but perhaps not the users of {}", users.name);
@@ -64,17 +79,46 @@ fn with(failure: Failure, sentence: &str) -> Failure {
     Failure::new(failure.code(), format!("{}. {sentence}", text.trim_end_matches('.')))
 }
 
-/// Opens the files, and finds what can be found before the cluster loses anything.
-fn open(options: &options::Import) -> anyhow::Result<(Files, Option<Users>)> {
-    let mut files = Files::open(&options.file)?;
-    let users = files.users(options.users.as_deref(), &options.drops)?;
-    let is_lasting = options.file.is_file() || options.file.is_dir();
-    if !files.is_of_redis() || (options.replace && is_lasting && !files::is_piped(&options.file)) {
-        let mut rehearsal = Rehearsal::at(Level::NEWEST);
-        read(files, "checking", &options.drops, &mut |_, words| rehearsal.code(words))?;
-        files = Files::open(&options.file)?;
+/// Adds the keys that match a pattern to a serving cluster.
+fn import_keys(
+    options: &options::Import,
+    pattern: &OsStr,
+    mut cluster: Cluster,
+) -> anyhow::Result<()> {
+    if options.replace {
+        let text = "--replace would remove all keys of the cluster; with --keys, use --overwrite";
+        return Err(unchanged(Failure::new(exit::USAGE, text)).into());
     }
-    Ok((files, users))
+    ownership::require_cluster(&cluster, "raft import")?;
+    cluster.call(&["PING"]).map_err(|error| error.failure())?;
+    let source = source::open(&options.file, options.until, Keys::InStore)?;
+    let (content, name, _) = restore::select(source, None, &options.drops, Some(pattern))?;
+    let (store, name) = (&content.replicated.0, text::plain(&name));
+    if store.is_empty() {
+        let text = format!("no key in {name} matches {}", text::quoted(pattern.as_encoded_bytes()));
+        return Err(unchanged(Failure::new(exit::FAILED, text)).into());
+    }
+    let summary = merging::merge(store, cluster, options.overwrite)?;
+    Ok(print::line(format_args!("imported {name}: {summary}"))?)
+}
+
+/// Opens the source, and finds what can be found before the cluster loses anything.
+fn open(options: &options::Import) -> Result<(Source, Option<Users>), Failure> {
+    let open = || source::open(&options.file, options.until, Keys::InStore);
+    let source = open()?;
+    let users = restore::users_of(&source, options.users.as_deref(), &options.drops)?;
+    let is_lasting = options.file.is_file() || options.file.is_dir();
+    match source {
+        Source::Redis(files)
+            if options.replace && is_lasting && !files::is_piped(&options.file) =>
+        {
+            let mut rehearsal = Rehearsal::at(Level::NEWEST);
+            read(files, "checking", &options.drops, &mut |_, words| rehearsal.code(words))
+                .map_err(|error| unchanged(failure(error)))?;
+            Ok((open()?, users))
+        }
+        source => Ok((source, users)),
+    }
 }
 
 fn read(files: Files, doing: &str, drops: &Drops, put: Put) -> anyhow::Result<Summary> {
@@ -98,17 +142,27 @@ fn begin(link: &mut Link, before: &Status, name: &str, replaces: bool) -> Result
         false => link.begin(source, replaces),
     };
     begun.map_err(|error| match error {
-        Error::Refused(ref text) if text.starts_with("the cluster") => {
-            with(error.into(), "Nothing was changed; --replace removes all that it holds")
-        }
+        Error::Refused(ref text) if text.starts_with("the cluster") => with(
+            error.into(),
+            "Nothing was changed; --replace removes all that it holds, and --keys adds to it",
+        ),
         error => error.into(),
     })
 }
 
-fn load(link: &mut Link, begun: &Status, files: Files, drops: &Drops) -> anyhow::Result<Summary> {
+/// Returns the summary.
+fn load(link: &mut Link, begun: &Status, source: Source, drops: &Drops) -> anyhow::Result<String> {
     let mut feeder = link.feeder(begun)?;
-    let summary =
-        read(files, "importing", drops, &mut |database, words| Ok(feeder.push(database, words)?))?;
+    let mut put = |database, words: &[&[u8]]| Ok(feeder.push(database, words)?);
+    let summary = match source {
+        Source::Redis(files) => read(files, "importing", drops, &mut put)?.to_string(),
+        Source::Raft(content, _) => {
+            let mut progress = Progress::default();
+            progress.begin("importing the keys");
+            dump::all_requests(&content.replicated.0, &mut put)?;
+            String::new()
+        }
+    };
     feeder.mark("")?;
     feeder.flush()?;
     Ok(summary)

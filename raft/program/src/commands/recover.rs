@@ -69,6 +69,23 @@ pub fn recover(options: options::Recover) -> anyhow::Result<()> {
     if options.plan {
         return Ok(print::line("nothing was changed")?);
     }
+    let read = || {
+        let disk = FolderDisk::open_read_only(chosen.folder)?;
+        let mut progress = Progress::default();
+        progress.begin("replaying the log");
+        let found =
+            survivor::read(&disk, cluster, Store::new(), chosen.until.map(|until| until.index))?;
+        let content = Content::new(cluster, found.meta, found.state);
+        let done = format!("recovered {}: {}", chosen.folder.display(), content.describe());
+        Ok((content, done))
+    };
+    match &options.save {
+        Some(path) if path == "-" => {
+            return Err(Failure::new(exit::USAGE, "--save needs the name of a file").into());
+        }
+        Some(path) => return restore::save(path, read),
+        None => {}
+    }
     let transport = options.transport.unwrap_or_default();
     let ([folder], members) =
         init::paths_and_members("recover", [options.folder], options.members)?;
@@ -76,14 +93,7 @@ pub fn recover(options: options::Recover) -> anyhow::Result<()> {
     let files = beside.flat_map(|folder| protection::files_in(folder.parent().unwrap_or(&folder)));
     let former = protection::found_in(files, cluster);
     let protection = protection::of_new_cluster(&options.protection, former)?;
-    let disk = FolderDisk::open_read_only(chosen.folder)?;
-    let mut progress = Progress::default();
-    progress.begin("replaying the log");
-    let found =
-        survivor::read(&disk, cluster, Store::new(), chosen.until.map(|until| until.index))?;
-    drop(progress);
-    let content = Content::new(cluster, found.meta, found.state);
-    let done = format!("recovered {}: {}", chosen.folder.display(), content.describe());
+    let (content, done) = read()?;
     restore::begin(content, &done, &folder, &members, transport, &protection)
 }
 

@@ -1,82 +1,130 @@
-//! `raft restore`: creates a cluster that begins with a backup, or with the files of a Redis. Must
-//! never write anything before all was read, and never make a node that could join the cluster it
-//! was made of.
+//! `raft restore`: lets a new cluster begin with a backup, an archive or the files of a Redis, in a
+//! node's own directory or in new ones. Must never write anything before all was read, and never
+//! make a node that could join the cluster it was made of.
 
+pub mod pending;
+mod staging;
+
+use std::ffi::OsStr;
+use std::fs::File;
+use std::io::{self, BufWriter, Write};
 use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
 use std::time::{Duration, UNIX_EPOCH};
 
+use admin::backup::Target;
 use config::create::{Protection, create_protected};
 use config::{Address, Transport};
 use console::exit::{self, Failure};
 use console::progress::Progress;
 use console::{logging, print};
 use messages::{ClusterId, Level, LogIndex, LogPosition, LogTime, SnapshotMeta, Term};
-use moving::files::Files;
+use moving::files::{Drops, Files, Users};
 use servers::group::sessions::Sessions;
 use servers::node::creation::{self, Origin};
+use servers::storage::backup;
 
-use super::backup::content::{Content, Keys, unchanged};
+use super::backup::content::{self, Content, Keys, unchanged};
 use super::backup::source::{self, Source};
 use super::{init, listen, protection};
 use crate::options;
 
 /// Runs the subcommand.
 pub fn restore(options: options::Restore) -> anyhow::Result<()> {
-    let transport = options.transport.unwrap_or_default();
-    let given = [options.file.clone(), options.folder.clone()];
-    let ([file, folder], members) =
-        init::paths_and_members("restore", given, options.members.clone())?;
-    let protection = protection::of_new_cluster(&options.protection, None)?;
     let keys = if options.keys.is_some() { Keys::InStore } else { Keys::InFile };
-    let (name, (content, described)) = match source::open(&file, options.until, keys)? {
-        Source::Redis(files) => (
-            files.name().to_owned(),
-            of_redis(files, &options).map_err(|error| {
-                error.downcast().map_or_else(|it| it, |it| unchanged(it).into())
-            })?,
-        ),
-        Source::Raft(content, name) => (name.clone(), of_backup(*content, &name, &options)?),
+    let open = |file: &Path| source::open(file, options.until, keys);
+    let Some(file) = options.file.as_deref().filter(|_| options.members.is_empty()) else {
+        let given = [options.file.clone(), options.folder.clone()];
+        let ([file, folder], members) =
+            init::paths_and_members("restore", given, options.members.clone())?;
+        let protection = protection::of_new_cluster(&options.protection, None)?;
+        let (content, done) = read(open(&file)?, &options)?;
+        let transport = options.transport.unwrap_or_default();
+        return begin(content, &done, &folder, &members, transport, &protection);
     };
-    let done = format!("restored {name}: {described}");
-    begin(content, &done, &folder, &members, transport, &protection)
-}
-
-/// Returns the content, and its description.
-fn of_backup(
-    mut content: Content,
-    name: &str,
-    options: &options::Restore,
-) -> anyhow::Result<(Content, String)> {
-    if options.users.is_some() || !options.drops.kinds.is_empty() {
-        let text = format!("--users and --drop are for the files of Redis; {name} is a backup");
+    if options.protection.secure || options.protection.like.is_some() {
+        let text = "--secure and --like need DIR and --members; see raft restore --help";
+        return Err(Failure::new(exit::USAGE, text).into());
+    }
+    if let Some(path) = &options.save {
+        return save(path, || read(open(file)?, &options));
+    }
+    let node = staging::Node::stopped(&options)?;
+    let source = open(file)?;
+    if matches!(source, Source::Redis(_)) && node.members.len() > 1 {
+        let text = "each member would read a Redis file at another time, and get other data: convert \
+                    it once with --save FILE and restore that, or use raft import";
         return Err(unchanged(Failure::new(exit::USAGE, text)).into());
     }
-    if let Some(pattern) = &options.keys {
-        content.keep_only(pattern.as_bytes());
-    }
-    let described = content.describe();
-    Ok((content, described))
+    let (mut content, done) = read(source, &options)?;
+    let next = node.stage(&mut content)?;
+    std::mem::forget(content);
+    Ok(print::line(format_args!("{done}\n{next}"))?)
 }
 
-/// Returns the content, and its description.
-fn of_redis(files: Files, options: &options::Restore) -> anyhow::Result<(Content, String)> {
-    let users = files.users(options.users.as_deref(), &options.drops)?;
+/// Returns the content, and the report about it.
+fn read(source: Source, options: &options::Restore) -> anyhow::Result<(Content, String)> {
+    let (users, drops) = (options.users.as_deref(), &options.drops);
+    let users = users_of(&source, users, drops)?;
+    let (content, name, described) = select(source, users, drops, options.keys.as_deref())?;
+    Ok((content, format!("restored {name}: {described}")))
+}
+
+/// Reads the users that go with the files of a Redis. Fails if a backup has the options for those.
+pub fn users_of(
+    source: &Source,
+    file: Option<&Path>,
+    drops: &Drops,
+) -> Result<Option<Users>, Failure> {
+    match source {
+        Source::Redis(files) => files.users(file, drops).map_err(unchanged),
+        Source::Raft(..) if file.is_none() && drops.kinds.is_empty() => Ok(None),
+        Source::Raft(_, name) => {
+            let text = format!("--users and --drop are for the files of Redis; {name} is a backup");
+            Err(unchanged(Failure::new(exit::USAGE, text)))
+        }
+    }
+}
+
+/// Returns the content with the keys that match a pattern, its name, and its description.
+pub fn select(
+    source: Source,
+    users: Option<Users>,
+    drops: &Drops,
+    keys: Option<&OsStr>,
+) -> anyhow::Result<(Content, String, String)> {
+    match source {
+        Source::Redis(files) => of_redis(files, users, drops, keys)
+            .map_err(|error| error.downcast().map_or_else(|it| it, |it| unchanged(it).into())),
+        Source::Raft(mut content, name) => {
+            if let Some(pattern) = keys {
+                content.keep_only(pattern.as_bytes());
+            }
+            let described = content.describe();
+            Ok((*content, name, described))
+        }
+    }
+}
+
+fn of_redis(
+    files: Files,
+    users: Option<Users>,
+    drops: &Drops,
+    keys: Option<&OsStr>,
+) -> anyhow::Result<(Content, String, String)> {
     let (position, now) =
         (LogPosition { term: Term(1), index: LogIndex(1) }, now().as_micros() as u64);
     let (name, gauge, mut progress) = (files.name().to_owned(), files.gauge(), Progress::default());
     progress.begin(&format!("reading {name}"));
     let mut show = || progress.show(|| format!("reading {name}: {gauge}"));
     let (mut store, summary) =
-        files.fill(&options.drops, users.as_ref(), (position.index, now), &mut show)?;
+        files.fill(drops, users.as_ref(), (position.index, now), &mut show)?;
     let all = store.len();
     store.remove_expired();
     let expired = all - store.len();
-    if let Some(pattern) = &options.keys {
+    if let Some(pattern) = keys {
         store.keep_only(pattern.as_bytes());
     }
-    let counted =
-        |count: usize, what: &str| format!("{count} {what}{}", if count == 1 { "" } else { "s" });
     let mut described = counted(store.len(), "key");
     if expired > 0 {
         described += &format!("; {expired} more had expired");
@@ -89,11 +137,51 @@ fn of_redis(files: Files, options: &options::Restore) -> anyhow::Result<(Content
     let (time, level, membership) = (LogTime(now), Level::NEWEST, Default::default());
     let meta = SnapshotMeta { position, time, membership, level, wall: now, fences: Vec::new() };
     let content = Content::new(ClusterId(0), meta, (store, Sessions::default()));
-    Ok((content, format!("{described}\n{summary}").trim_end().to_owned()))
+    Ok((content, name, format!("{described}\n{summary}").trim_end().to_owned()))
 }
 
-fn now() -> Duration {
+/// Returns a number with its noun.
+pub fn counted(count: usize, what: &str) -> String {
+    format!("{count} {what}{}", if count == 1 { "" } else { "s" })
+}
+
+/// Returns the time since the UNIX epoch.
+pub fn now() -> Duration {
     UNIX_EPOCH.elapsed().unwrap_or_default()
+}
+
+/// Writes the content that `read` returns as a backup, and prints its report.
+pub fn save(
+    path: &Path,
+    read: impl FnOnce() -> anyhow::Result<(Content, String)>,
+) -> anyhow::Result<()> {
+    let is_piped = path == "-";
+    let target =
+        if is_piped { Target::piped(content::temporary()?) } else { Target::create(path) }?;
+    let (mut content, done) = read()?;
+    write(&mut content, target.file()).map_err(|error| target.failed(&error))?;
+    std::mem::forget(content);
+    target.finish()?;
+    match is_piped {
+        true => done.lines().for_each(logging::say),
+        false => print::line(format_args!("{done}\nsaved as the backup {}", path.display()))?,
+    }
+    Ok(())
+}
+
+/// Writes a backup, and returns its size.
+fn write(content: &mut Content, file: &File) -> io::Result<u64> {
+    let (mut out, mut progress) = (BufWriter::new(file), Progress::default());
+    progress.begin("writing the data");
+    let chunks = content.chunks();
+    let size = backup::write(&mut out, content.cluster, &content.meta, chunks)?;
+    out.flush().map(|()| size)
+}
+
+/// Ends the old cluster's link and cursors, at a time in milliseconds.
+fn detach(content: &mut Content, moment: u64) {
+    content.replicated.0.restart_feed(moment);
+    content.replicated.0.end_whole_link();
 }
 
 /// Creates a cluster that begins with this content, and reports it. `done` says what was done.
@@ -105,8 +193,7 @@ pub fn begin(
     transport: Transport,
     protection: &Protection,
 ) -> anyhow::Result<()> {
-    content.replicated.0.restart_feed(now().as_millis() as u64);
-    content.replicated.0.end_whole_link();
+    detach(&mut content, now().as_millis() as u64);
     if content.replicated.0.link().is_partial {
         logging::say("raft: the data are half loaded, so the new cluster will not serve them");
     }

@@ -1,5 +1,6 @@
 //! `raft serve`: runs a node in the foreground, as a service does. Logs to stderr, and prints
-//! nothing on stdout. Must never touch the data directory, except as the node's lifecycle says.
+//! nothing on stdout. Must never touch the data directory, except as the node's lifecycle or a
+//! staged restore says.
 
 mod listed;
 mod service;
@@ -10,13 +11,14 @@ use config::{Address, Config, Loaded, PASSWORD_VARIABLE};
 use console::exit::{self, Failure};
 use console::logging;
 use console::signals::{self, Hangup};
-use runtime::{Driver, NotStarted, Security, Service, Settings, Stage};
-use servers::lifecycle::{Standing, Start};
+use runtime::{Driver, NotStarted, Restore, Security, Service, Settings, Stage};
+use servers::lifecycle::{Directory, Standing, Start};
 use servers::node::start::Node;
 use servers::storage::application::Application;
 use testbed::guard;
 use tokio::sync::watch;
 
+use super::restore::pending::Pending;
 use super::{check_config, hosting, listen, ownership};
 use crate::options;
 
@@ -39,6 +41,7 @@ pub fn serve(options: options::Serve) -> anyhow::Result<()> {
     let readable = listen::readable_secrets(&config, &loaded);
     readable.iter().for_each(|line| log::warn!("{line}"));
     let mut stop = signals::take_over(Hangup::GoOn).context("cannot install signal handlers")?;
+    let pending = Pending::resume(&mut config)?;
     if let Some(cluster) = &options.join {
         let more = listed::lacking(&config, cluster);
         config.members.extend(more);
@@ -55,6 +58,7 @@ pub fn serve(options: options::Serve) -> anyhow::Result<()> {
         join: options.join.as_deref().map(listed::addresses),
     };
     let store = Store {
+        pending,
         #[cfg(feature = "grpc")]
         grpc: options.grpc,
     };
@@ -68,6 +72,7 @@ pub fn serve(options: options::Serve) -> anyhow::Result<()> {
 
 /// The key-value store, with its servers.
 struct Store {
+    pending: Option<Pending>,
     #[cfg(feature = "grpc")]
     grpc: Option<String>,
 }
@@ -88,6 +93,15 @@ impl Service for Store {
         }
         announce(config);
         Ok(node)
+    }
+
+    fn restore(
+        &mut self,
+        settings: &Settings,
+        found: &mut Directory,
+    ) -> Result<Option<Restore>, Failure> {
+        let Directory::Empty(Some(founder)) = found else { return Ok(None) };
+        Ok(self.pending.take().map(|pending| pending.offer(founder, &settings.config.data)))
     }
 
     fn on_stage(&mut self, stage: Stage) {

@@ -9,22 +9,38 @@ use structopt::StructOpt;
 
 use super::{Protection, Until};
 
-/// Creates a cluster from a backup, or from RDB or AOF files
+/// Restores a backup, an archive or Redis files
 #[derive(Debug, StructOpt)]
-#[structopt(
-    after_help = "The cluster is a new one, as `raft init` creates it: the old one's nodes refuse\nits nodes. All of FILE is checked before anything is written.\n\nEXAMPLE:\n    raft restore monday.raft ./new --secure --members a.example:7001,b.example:7001\n    raft restore dump.rdb ./new --members 127.0.0.1:7001"
-)]
+#[structopt(after_help = "\
+Stop all nodes, run the same restore on each host, and start them. They keep their
+old data aside, and form a new cluster once all have the same state. With DIR and
+--members, it creates the files of all nodes instead, as `raft init` does.
+All of FILE is checked before anything is written.
+
+EXAMPLES:
+    raft restore monday.raft
+    raft restore s3:my-bucket/raft --until 2027-01-31T14:05:00Z
+    raft restore dump.rdb ./new --secure --members a.example:7001,b.example:7001")]
 pub struct Restore {
-    /// Backup that `raft backup` has written; an RDB file, an append-only file or a directory of
-    /// these, of Redis or Valkey; or - for standard input. It may be compressed
+    /// Backup or archive; an RDB file, an append-only file or a directory of these, of Redis or
+    /// Valkey; or - for standard input. A file may be compressed
     #[structopt(value_name = "FILE", parse(from_os_str))]
     pub file: Option<PathBuf>,
     /// Empty or new directory in which the files are created
-    #[structopt(value_name = "DIR", parse(from_os_str))]
+    #[structopt(value_name = "DIR", requires = "members", parse(from_os_str))]
     pub folder: Option<PathBuf>,
     /// Client address of each node, optionally prefixed with NAME=; peers use each port + 10000
-    #[structopt(long, value_name = "HOST:PORT,...", required = true)]
+    #[structopt(long, value_name = "HOST:PORT,...", conflicts_with_all = &["config", "data", "save"])]
     pub members: Vec<String>,
+    /// The node's settings [default: $RAFT_CONFIG, the environment, or /etc/raft/raft.env]
+    #[structopt(long, value_name = "FILE", parse(from_os_str))]
+    pub config: Option<PathBuf>,
+    /// The node's data directory [default: from its settings]
+    #[structopt(long, value_name = "DIR")]
+    pub data: Option<String>,
+    /// Writes the result to a backup file, or to standard output for -, and changes no node
+    #[structopt(long, value_name = "FILE", conflicts_with_all = &["config", "data"], parse(from_os_str))]
+    pub save: Option<PathBuf>,
     /// Replays an archive only up to this time (2027-01-31T14:05:00Z) or entry
     #[structopt(long, value_name = "TIME|INDEX")]
     pub until: Option<Until>,
@@ -37,7 +53,7 @@ pub struct Restore {
     #[structopt(flatten)]
     pub drops: Drops,
     /// Transport between the nodes: zeromq or tcp [default: zeromq]
-    #[structopt(long, value_name = "TRANSPORT")]
+    #[structopt(long, value_name = "TRANSPORT", requires = "members")]
     pub transport: Option<Transport>,
     #[structopt(flatten)]
     pub protection: Protection,

@@ -23,6 +23,11 @@ pub fn is_half_aside(data: &Path) -> bool {
 /// If a process has the data folder open, or the disk fails.
 pub fn set_aside(data: &Path) -> Result<PathBuf, OpenError> {
     let _lock = folder::lock(data)?;
+    set_aside_locked(data)
+}
+
+/// Like [`set_aside`], for a caller that holds the lock.
+pub fn set_aside_locked(data: &Path) -> Result<PathBuf, OpenError> {
     let failed =
         |error| WalError::new(data.display().to_string(), "quarantine the files of", error);
     let under_way = data.join(UNDER_WAY);

@@ -14,7 +14,7 @@ use crate::storage::files::disk::is_refusal;
 use crate::storage::{OpenError, is_ours, retention};
 
 /// Name of the file whose lock says that a process has the folder open.
-const LOCK: &str = "lock";
+pub const LOCK: &str = "lock";
 
 /// Returns options that write, and create a file that only its owner can read.
 pub fn private_file() -> OpenOptions {

@@ -1,0 +1,150 @@
+//! What a starting node does with a [staged](super::staging) restore. After a crash, the names of the
+//! files tell how far it got. Must never move the old data before the new is checked, and never run
+//! while the staged state is still there: after a quarantine, the node would begin with it again.
+//!
+//! | files | step |
+//! |---|---|
+//! | [`PENDING`] | set the old data aside, and rename the file |
+//! | [`UNDER_WAY`] | bootstrap with all listed members, which must have the same state |
+//! | that, and a superblock | remove the file |
+
+use std::fs::{self, File};
+use std::io;
+use std::os::unix::fs::MetadataExt;
+use std::path::Path;
+
+use anyhow::Context;
+use config::extended::Extended;
+use messages::ClusterId;
+use runtime::Restore;
+use servers::node::creation;
+use servers::node::founding::{self, Founder};
+use servers::storage::{self, Disk, FolderDisk, Options, WalError};
+
+use crate::commands::backup::content::{Checked, Content, Keys};
+
+/// The staged backup, while the directory may hold data of the old cluster.
+pub const PENDING: &str = "restore-pending";
+/// The same file after that.
+const UNDER_WAY: &str = "restore-under-way";
+/// Begins the name of an empty file, `restored-OLD-as-NEW`: a pinned id OLD stands for NEW.
+const SUCCESSOR: &str = "restored-";
+
+/// A restore that waits for the other members.
+pub struct Pending {
+    content: Content,
+    file: File,
+    path: String,
+    pinned: Option<ClusterId>,
+}
+
+impl Pending {
+    /// Goes on with the restore in a node's directory, if there is one, and makes the settings fit.
+    pub fn resume(config: &mut Extended) -> anyhow::Result<Option<Pending>> {
+        let data = &config.data;
+        let found = match [PENDING, UNDER_WAY].into_iter().find(|name| data.join(name).exists()) {
+            Some(name) => Pending::open(data, name, config.pinned())?,
+            None => None,
+        };
+        if found.is_some() {
+            (config.cluster, config.forms_itself) = (ClusterId(0), true);
+        } else if let Some(new) = successor(data, config.cluster) {
+            warn_of_pin(new);
+            config.cluster = new;
+        }
+        Ok(found)
+    }
+
+    fn open(data: &Path, name: &str, pinned: Option<ClusterId>) -> anyhow::Result<Option<Pending>> {
+        let (mut disk, path) = (FolderDisk::open(data)?, data.join(name));
+        let shown = path.display().to_string();
+        let failed = || format!("cannot restore {shown}");
+        let names = disk.list().with_context(failed)?;
+        if name == UNDER_WAY && names.iter().any(|name| name == storage::superblock::FILE) {
+            founding::void_ticket(&mut disk)?;
+            remove_staged(data).with_context(failed)?;
+            return Ok(None);
+        }
+        let file = File::options().read(true).write(true).open(&path).with_context(failed)?;
+        log::info!("checking {shown}");
+        let content = Checked::read(file.try_clone()?, &shown, Keys::InFile)?.of_store(&shown)?;
+        let under_way = data.join(UNDER_WAY);
+        if name == PENDING {
+            if storage::is_half_aside(data) || names.iter().any(|name| storage::is_ours(name)) {
+                founding::void_ticket(&mut disk)?;
+                let aside = storage::set_aside_locked(data)?;
+                log::warn!(
+                    "the data from before the restore is in {}; delete it when you no longer need it",
+                    aside.display()
+                );
+            }
+            let renamed = fs::rename(&path, &under_way);
+            renamed.and_then(|()| storage::sync_folder(data)).with_context(failed)?;
+        }
+        Ok(Some(Pending { content, file, path: under_way.display().to_string(), pinned }))
+    }
+
+    /// Puts the state into the node's offer. Returns what fills the directory once all agree.
+    pub fn offer(self, founder: &mut Founder, data: &Path) -> Restore {
+        let (Pending { mut content, file, path, pinned }, data) = (self, data.to_owned());
+        let rest = content.replicated.1.digest() ^ content.meta.time.0;
+        let state =
+            format!("{}-{rest:x} of cluster {:016x}", content.describe(), content.cluster.0);
+        let advice = format!(
+            "Every member needs the same `raft restore`. To join a running cluster instead, delete \
+             {path} and restart this node"
+        );
+        founder.restore_only(state.clone(), advice);
+        Box::new(move |disk, identity| {
+            let failed = |error| WalError::new(path.clone(), "restore", error);
+            note_successor(disk, pinned, identity.cluster).map_err(failed)?;
+            // In place of the clock: equal on all members, and different for each restore.
+            let moment = content.meta.wall / 1000 + identity.cluster.0 % (1 << 24);
+            super::detach(&mut content, moment);
+            let (mut chunks, options) = (content.chunks(), Options::default());
+            creation::create_restored(disk, identity, &content.meta, &mut *chunks, &options)?;
+            remove_staged(&data).map_err(failed)?;
+            // A `Content` never closes its file, which would keep its space.
+            if file.metadata().is_ok_and(|it| it.nlink() == 0) {
+                file.set_len(0).map_err(failed)?;
+            }
+            log::info!("restored {state}");
+            if pinned.is_some() {
+                warn_of_pin(identity.cluster);
+            }
+            Ok(())
+        })
+    }
+}
+
+fn remove_staged(data: &Path) -> io::Result<()> {
+    fs::remove_file(data.join(UNDER_WAY)).and_then(|()| storage::sync_folder(data))
+}
+
+fn successor_prefix(old: ClusterId) -> String {
+    format!("{SUCCESSOR}{:016x}-as-", old.0)
+}
+
+fn successor(data: &Path, old: ClusterId) -> Option<ClusterId> {
+    let prefix = successor_prefix(old);
+    data.read_dir().ok()?.flatten().find_map(|file| {
+        admin::report::id(file.file_name().to_str()?.strip_prefix(&prefix)?).map(ClusterId)
+    })
+}
+
+fn note_successor(disk: &mut FolderDisk, old: Option<ClusterId>, new: ClusterId) -> io::Result<()> {
+    let Some(prefix) = old.map(successor_prefix) else { return Ok(()) };
+    for name in disk.list()?.iter().filter(|name| name.starts_with(&prefix)) {
+        disk.remove(name)?;
+    }
+    disk.create(&format!("{prefix}{:016x}", new.0), 0)?;
+    disk.sync_dir()
+}
+
+fn warn_of_pin(new: ClusterId) {
+    log::warn!(
+        "cluster.id names the cluster from before the restore. Set it to {:016x}, or this node \
+         cannot rejoin after losing its disk",
+        new.0
+    );
+}

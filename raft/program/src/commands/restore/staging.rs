@@ -1,0 +1,118 @@
+//! Puts the state for a restore into the data directory of a stopped node. One rename commits it;
+//! the node does [the rest](super::pending). Must never change a file of the node.
+
+use std::fs::{self, File};
+use std::io;
+use std::os::unix::fs::{MetadataExt, fchown, lchown};
+use std::path::{Path, PathBuf};
+
+use config::local::LocalNode;
+use console::exit::{self, Failure};
+use console::units::rounded_size;
+use rustix::fs::fstatvfs;
+use rustix::process::geteuid;
+use servers::storage::{self, FolderDisk, OpenError};
+
+use super::pending::PENDING;
+use crate::commands::backup::content::{Content, unchanged};
+use crate::commands::ownership;
+use crate::options;
+
+/// The file while it is written. Opening a directory removes files with this ending.
+const UNFINISHED: &str = "restore.unfinished";
+
+/// The node on this host.
+pub struct Node {
+    data: PathBuf,
+    /// The names in its list of members, if the settings have one.
+    pub members: Vec<String>,
+}
+
+impl Node {
+    /// Reads the node's settings. Fails if it runs, so that nobody waits for that answer.
+    pub fn stopped(options: &options::Restore) -> Result<Node, Failure> {
+        let found = LocalNode::directory(options.config.as_deref(), options.data.as_deref());
+        let (data, members) = found
+            .map_err(|error| unchanged(Failure::new(exit::CONFIGURATION, error.to_string())))?;
+        if data.as_os_str().is_empty() {
+            let text = "no settings of a node were found: give --config FILE or --data DIR, or \
+                        create a cluster with DIR and --members; see raft restore --help";
+            return Err(Failure::new(exit::USAGE, text));
+        }
+        if data.is_dir() {
+            FolderDisk::open_read_only(&data).map_err(refusal)?;
+        }
+        ownership::require_directory(&data)?;
+        Ok(Node { data, members })
+    }
+
+    /// Stages the content, in the place of an earlier one. Returns what the operator does next.
+    pub fn stage(&self, content: &mut Content) -> Result<String, Failure> {
+        let (data, owner) = (&self.data, self.owner());
+        let lock = data.join(storage::LOCK);
+        let is_missing = |path: &&Path| **path != *"" && !path.exists();
+        let created = Vec::from_iter(lock.ancestors().take_while(is_missing));
+        let _locked = FolderDisk::create(data).map_err(refusal)?;
+        let (unfinished, pending) = (data.join(UNFINISHED), data.join(PENDING));
+        let write = || {
+            let file = storage::private_file().create_new(true).open(&unfinished)?;
+            if let Some((user, group)) = owner {
+                for path in created.into_iter().chain([&*lock]) {
+                    lchown(path, Some(user), Some(group))?;
+                }
+                fchown(&file, Some(user), Some(group))?;
+            }
+            let size = super::write(content, &file)?;
+            file.sync_all()?;
+            require_room(&file, size)?;
+            fs::rename(&unfinished, &pending)
+        };
+        let failed = |error| {
+            Failure::new(exit::STORAGE, format!("cannot write {}: {error}", pending.display()))
+        };
+        if let Err(error) = write() {
+            let _ = fs::remove_file(&unfinished); // otherwise the next start removes it
+            return Err(unchanged(failed(error)));
+        }
+        storage::sync_folder(data).map_err(failed)?;
+        let next = match &self.members[..] {
+            [_] => "start the node".to_owned(),
+            [] => "restore the same on every other member, and start the nodes".to_owned(),
+            all => format!("restore the same on each of {}, and start the nodes", all.join(", ")),
+        };
+        Ok(format!(
+            "next, {next}\nat its start, this node moves any old data to {}\nto cancel before that, \
+             delete {}",
+            data.join("aside-N").display(),
+            pending.display()
+        ))
+    }
+
+    /// Returns the user and group to whom root gives new files: those of the node's files, or else
+    /// of the directory or its volume.
+    fn owner(&self) -> Option<(u32, u32)> {
+        let identity = std::path::absolute(self.data.join(storage::superblock::FILE)).ok()?;
+        let nearest = identity.ancestors().find_map(|path| path.metadata().ok())?;
+        geteuid().is_root().then(|| (nearest.uid(), nearest.gid()))
+    }
+}
+
+/// Fails if the node could not turn the staged file into a snapshot.
+fn require_room(file: &File, size: u64) -> io::Result<()> {
+    let free = fstatvfs(file).map_or(u64::MAX, |it| it.f_bavail.saturating_mul(it.f_frsize));
+    if free >= size {
+        return Ok(());
+    }
+    let needed = rounded_size(2 * size);
+    Err(io::Error::other(format!("the volume needs {needed} of free space besides the old data")))
+}
+
+fn refusal(error: OpenError) -> Failure {
+    unchanged(match error {
+        OpenError::Locked { folder } => Failure::new(
+            exit::CANNOT_CREATE,
+            format!("{folder} is in use by a running node or another command; stop that first"),
+        ),
+        other => other.into(),
+    })
+}
