@@ -64,7 +64,8 @@ pub trait Victims {
         Vec::new()
     }
 
-    /// Returns whether a kind of fault can begin now. `node` is the target of a further fault.
+    /// Returns whether a kind of fault can begin now. `node` is the target of a further fault, or
+    /// one of those to kill or restart, which is left out if this is refused.
     #[doc(hidden)]
     fn allows(&self, name: &'static str, node: Option<usize>) -> bool {
         let _ = (name, node);
@@ -202,11 +203,18 @@ impl Faults {
     fn draw(&mut self, sort: Sort, victims: &mut impl Victims) -> Option<Fault> {
         let (nodes, leader, further) = (victims.nodes(), victims.leader(), victims.further());
         let facts = Facts { nodes, leader, further };
-        let mut draws = (0..DRAWS).filter_map(|_| draw::draw(&mut self.random, sort, &facts));
-        draws.find(|fault| match fault.deed {
-            _ if self.without.contains(fault.kind) => false,
-            Deed::Further(name, node) => victims.allows(name, Some(node)),
-            _ => victims.allows(fault.kind, None),
+        (0..DRAWS).find_map(|_| {
+            let mut fault = draw::draw(&mut self.random, sort, &facts)?;
+            let allowed = match &mut fault.deed {
+                _ if self.without.contains(fault.kind) => false,
+                Deed::Further(name, node) => victims.allows(name, Some(*node)),
+                Deed::Kill(nodes) | Deed::RestartGently(nodes) => {
+                    nodes.retain(|node| victims.allows(fault.kind, Some(*node)));
+                    !nodes.is_empty()
+                }
+                _ => victims.allows(fault.kind, None),
+            };
+            allowed.then_some(fault)
         })
     }
 

@@ -154,7 +154,13 @@ impl Links {
     /// if it calls the proxies of another node.
     #[doc(hidden)]
     pub fn identify(&self, node: usize, id: NodeId) {
-        self.callers.known().insert(id, node);
+        self.callers.known().ids.insert(id, node);
+    }
+
+    /// Tells the process of a node, which does the same for encrypted connections, on Linux.
+    #[doc(hidden)]
+    pub fn identify_process(&self, node: usize, pid: u32) {
+        self.callers.known().processes.insert(node, pid);
     }
 
     /// Returns all links, as (from, to).

@@ -1,10 +1,11 @@
 //! Watches processes: with the calls of Linux, or with fallbacks for macOS.
 
+use std::net::SocketAddr;
 #[cfg(target_os = "linux")]
 use std::os::fd::OwnedFd;
 use std::process::Command;
 use std::time::{Duration, Instant};
-use std::{io, thread};
+use std::{fs, io, thread};
 
 use rustix::io::Errno;
 use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, getpid, getppid, kill_process, waitid};
@@ -122,6 +123,49 @@ pub(crate) fn kill_when_orphaned() -> io::Result<()> {
         kill_process(getpid(), Signal::KILL)
     };
     thread::Builder::new().name("parent-watch".into()).spawn(watch).map(drop)
+}
+
+/// Returns the inode of the socket at the other end of a TCP connection within 127.0.0.1. It uses
+/// sock_diag(7), since reading `/proc/net/tcp` takes long enough to delay elections.
+#[cfg(target_os = "linux")]
+pub(crate) fn other_end(own: SocketAddr, other: SocketAddr) -> Option<u32> {
+    use rustix::net::{AddressFamily, SocketFlags, SocketType, netlink, socket_with};
+
+    const SOCK_DIAG_BY_FAMILY: [u8; 2] = 20_u16.to_ne_bytes();
+    const NLM_F_REQUEST: [u8; 2] = 1_u16.to_ne_bytes();
+    const LOOPBACK: [u8; 16] = (0x7f00_0001_u128 << 96).to_be_bytes();
+    let request = [
+        &72_u32.to_ne_bytes()[..], // length
+        &SOCK_DIAG_BY_FAMILY,
+        &NLM_F_REQUEST,
+        &[0; 8],       // sequence number and sender
+        &[2, 6, 0, 0], // IPv4, TCP
+        &[0xff; 4],    // any state
+        &other.port().to_be_bytes(),
+        &own.port().to_be_bytes(),
+        &LOOPBACK,
+        &LOOPBACK,
+        &[0; 4],    // any interface
+        &[0xff; 8], // no cookie
+    ];
+    let (family, protocol) = (AddressFamily::NETLINK, Some(netlink::SOCK_DIAG));
+    let kernel = socket_with(family, SocketType::DGRAM, SocketFlags::CLOEXEC, protocol).ok()?;
+    rustix::io::write(&kernel, &request.concat()).ok()?;
+    let mut reply = [0; 88]; // the header and `inet_diag_msg`, which ends with the inode
+    rustix::io::read(&kernel, &mut reply).ok()?;
+    (reply[4..6] == SOCK_DIAG_BY_FAMILY).then_some(u32::from_ne_bytes(*reply.last_chunk()?))
+}
+
+#[cfg(not(target_os = "linux"))]
+pub(crate) fn other_end(_: SocketAddr, _: SocketAddr) -> Option<u32> {
+    None
+}
+
+/// Returns whether a process has the socket with this inode open.
+pub(crate) fn holds_socket(pid: u32, inode: u32) -> bool {
+    let socket = format!("socket:[{inode}]");
+    let mut files = fs::read_dir(format!("/proc/{pid}/fd")).into_iter().flatten().flatten();
+    files.any(|file| fs::read_link(file.path()).is_ok_and(|target| target == socket))
 }
 
 #[cfg(test)]

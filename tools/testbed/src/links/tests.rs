@@ -245,14 +245,25 @@ fn faults_are_of_one_direction_alone() {
 
 #[test]
 fn an_identified_node_has_its_own_link_at_the_proxy_of_another_node() {
+    is_taken_for_node_3(33_u64.to_le_bytes());
+}
+
+#[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs /proc")]
+fn an_encrypted_caller_is_known_by_its_process() {
+    is_taken_for_node_3([22, 3, 1, 0, 0, 0, 0, 0]);
+}
+
+fn is_taken_for_node_3(hello: [u8; 8]) {
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).expect("a port");
     let links =
         Links::between_all(&[listener.local_addr().expect("an address"); 3]).expect("ports");
     links.identify(3, NodeId(33));
+    links.identify_process(3, std::process::id());
     links.cut(1, 2, Cut::Refused);
     let pair = Pair { links, listener };
     let mut near = pair.open();
-    near.write_all(&33_u64.to_le_bytes()).expect("it is open");
+    near.write_all(&hello).expect("it is open");
     let mut far = accept(&pair.listener);
     far.read_exact(&mut [0; 8]).expect("it passes");
     pair.links.cut(3, 2, Cut::Refused);
