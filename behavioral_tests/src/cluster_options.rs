@@ -2,9 +2,11 @@
 //! from the current sources, so that no older one is run by mistake.
 
 use std::path::PathBuf;
+use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::Result;
+use console::exit;
 use structopt::StructOpt;
 use testbed::Builder;
 
@@ -51,4 +53,12 @@ impl ClusterOptions {
         let builder = Builder::new(nodes).program(&program).patience(PATIENCE);
         Ok((builder.folder(&std::path::absolute(folder.path())?), folder))
     }
+}
+
+/// Prints the error of a tool, if any, and returns its exit code.
+pub fn conclude(tool: &str, result: Result<()>) -> ExitCode {
+    let Err(error) = result else { return ExitCode::SUCCESS };
+    let (code, line) = exit::verdict(&error);
+    eprintln!("{tool}: {}", line.unwrap_or_default());
+    ExitCode::from(code)
 }

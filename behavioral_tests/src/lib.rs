@@ -2,12 +2,14 @@
 //! their clients and the operating system see them, never from within.
 //!
 //! - [`chaos`]: a cluster under faults of all kinds, with a check that it is linearizable;
+//! - [`soak`]: applications under those faults for any duration, with a check for leaks;
 //! - [`counts`]: a counter that must not lose an increment while nodes are killed;
 //! - [`changes`]: members that come, go and are replaced while clients write;
 //! - [`every_command`], [`same_data`]: load and check for upgrades of a running cluster;
 //! - [`keys`]: the key-value store in the simulator; [`subject`]: that or a machine on disk;
 //! - [`defects`]: known defects, seeded to check that tests find them;
-//! - [`cluster_options`], [`command_line`], [`folder`], [`program`]: what the tools have in common.
+//! - [`cluster_options`], [`command_line`], [`folder`], [`operator`], [`program`]: what the tools
+//!   have in common.
 
 #[cfg(feature = "processes")]
 pub mod borders;
@@ -28,7 +30,11 @@ pub mod every_command;
 pub mod folder;
 pub mod keys;
 #[cfg(feature = "processes")]
+pub mod operator;
+#[cfg(feature = "processes")]
 pub mod program;
 #[cfg(feature = "processes")]
 pub mod same_data;
+#[cfg(feature = "processes")]
+pub mod soak;
 pub mod subject;

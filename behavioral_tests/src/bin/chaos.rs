@@ -5,22 +5,17 @@
 //! kept. `--seed` repeats which faults are drawn, not their effects. Builds `raft` first, or takes
 //! `--raft PATH`.
 
-use std::collections::BTreeSet;
-use std::env;
-use std::ffi::OsString;
 use std::process::ExitCode;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use behavioral_tests::chaos::{self, Plan, kinds, needs};
-use behavioral_tests::cluster_options::ClusterOptions;
+use behavioral_tests::chaos::options::FaultOptions;
+use behavioral_tests::chaos::{self, Plan, kinds};
+use behavioral_tests::cluster_options::{ClusterOptions, conclude};
 use behavioral_tests::command_line;
-use console::{exit, words};
+use console::words;
 use structopt::StructOpt;
 use structopt::clap::AppSettings;
-
-/// Names of kinds of faults.
-type Kinds = BTreeSet<&'static str>;
 
 /// Injects faults into a cluster of real processes, and checks that what clients see is
 /// linearizable
@@ -37,28 +32,17 @@ struct Options {
     /// Number of nodes, 3 to 9
     #[structopt(long, value_name = "N", default_value = "5", parse(try_from_str = nodes))]
     nodes: u16,
-    /// Seed for the choice of faults and commands [default: random]
-    #[structopt(long, value_name = "N")]
-    seed: Option<u64>,
     /// Leaders' lease for reads; older versions know only 0
     #[structopt(long, value_name = "DURATION", default_value = "25ms", parse(try_from_str = words::duration))]
     lease: Duration,
-    /// Kinds of faults to leave out
-    #[structopt(long, value_name = "KIND,...", parse(try_from_str = kinds_of))]
-    without: Option<Kinds>,
+    #[structopt(flatten)]
+    faults: FaultOptions,
     #[structopt(flatten)]
     cluster: ClusterOptions,
 }
 
 fn main() -> ExitCode {
-    match run(command_line::read()) {
-        Ok(()) => ExitCode::SUCCESS,
-        Err(error) => {
-            let (code, line) = exit::verdict(&error);
-            eprintln!("chaos: {}", line.unwrap_or_default());
-            ExitCode::from(code)
-        }
-    }
+    conclude("chaos", run(command_line::read()))
 }
 
 fn minutes(text: &str) -> Result<f64, String> {
@@ -71,32 +55,14 @@ fn nodes(text: &str) -> Result<u16, String> {
     number.ok_or_else(|| format!("'{text}': expected 3 to 9"))
 }
 
-fn kinds_of(words: &str) -> Result<Kinds, String> {
-    let kind = |word| {
-        let all = || kinds::all().into_iter().map(kinds::word).collect::<Vec<_>>().join(", ");
-        kinds::of_word(word).ok_or_else(|| format!("no kind '{word}'; there are {}", all()))
-    };
-    words.split(',').map(kind).collect()
-}
-
 fn run(options: Options) -> Result<()> {
-    let without = options.without.clone().unwrap_or_default();
-    let kinds = kinds::all().into_iter().filter(|kind| !without.contains(*kind)).collect();
-    needs::check_programs(&kinds)?;
-    let program = options.cluster.program()?;
-    if needs::lacks_own_mounts(&kinds) {
-        let mut arguments: Vec<OsString> = env::args_os().skip(1).collect();
-        if options.cluster.raft.is_none() {
-            arguments.splice(..0, ["--raft".into(), program.clone().into_os_string()]);
-        }
-        needs::enter_own_mounts(&arguments)?;
-    }
+    let (program, seed, without) = options.faults.prepare(&options.cluster)?;
     let given = ClusterOptions { raft: Some(program), data: options.cluster.data.clone() };
     let (cluster, folder) = given.cluster(options.nodes, "chaos-")?;
     let plan = Plan {
         cluster,
         folder: std::path::absolute(folder.path())?,
-        seed: options.seed.unwrap_or_else(fresh_seed),
+        seed,
         time: Duration::from_secs_f64(options.minutes * 60.0),
         lease: options.lease,
         without,
@@ -124,7 +90,7 @@ fn command(options: &Options, seed: u64) -> String {
         options.nodes,
         options.lease.as_micros()
     );
-    if let Some(without) = &options.without {
+    if let Some(without) = &options.faults.without {
         let without: Vec<String> = without.iter().map(|kind| kinds::word(kind)).collect();
         command.push_str(&format!(" --without {}", without.join(",")));
     }
@@ -132,11 +98,6 @@ fn command(options: &Options, seed: u64) -> String {
         command.push_str(&format!(" --raft {}", raft.display()));
     }
     command
-}
-
-fn fresh_seed() -> u64 {
-    let time = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    time.as_micros() as u64 % 1_000_000
 }
 
 #[cfg(test)]
@@ -150,9 +111,9 @@ mod tests {
     #[test]
     fn three_minutes_on_five_nodes_unless_told_otherwise() {
         let options = read("").expect("options");
-        assert_eq!((options.minutes, options.nodes, options.seed), (3.0, 5, None));
+        assert_eq!((options.minutes, options.nodes, options.faults.seed), (3.0, 5, None));
         assert_eq!(
-            (options.without, options.cluster.raft, options.cluster.data),
+            (options.faults.without, options.cluster.raft, options.cluster.data),
             (None, None, None)
         );
     }

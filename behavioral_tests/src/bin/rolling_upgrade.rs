@@ -5,12 +5,13 @@
 //! data if a check fails. Builds `raft` first, or takes `--raft PATH`.
 
 use std::path::{Path, PathBuf};
-use std::process::{Command, ExitCode, Output};
+use std::process::{Command, ExitCode};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use behavioral_tests::cluster_options::{ClusterOptions, PATIENCE};
 use behavioral_tests::command_line;
+use behavioral_tests::operator::{Operator, run_to_end};
 use behavioral_tests::{every_command, same_data};
 use client::cluster::Cluster as Addresses;
 use client::status;
@@ -56,7 +57,8 @@ fn run(options: &Options) -> Result<()> {
     let (cluster, folder) = given.cluster(3, "rolling_upgrade-")?;
     println!("data          {}", folder.path().display());
     let moved = cluster.start().and_then(|cluster| {
-        Move { program, addresses: cluster.addresses(), cluster, load: 0 }.run()
+        let operator = Operator { program, addresses: cluster.addresses(), password: None };
+        Move { operator, cluster, load: 0 }.run()
     });
     if moved.is_err() {
         folder.keep();
@@ -66,8 +68,8 @@ fn run(options: &Options) -> Result<()> {
 
 /// A cluster that is being moved from one program to another.
 struct Move {
-    program: PathBuf,
-    addresses: Vec<String>,
+    /// Has the new program.
+    operator: Operator,
     cluster: Cluster,
     /// Number of loads so far. It is the seed of each, so that each draws other commands.
     load: u64,
@@ -82,8 +84,8 @@ impl Move {
                 let said = self.upgrade()?;
                 ensure!(said.contains("nothing to do"), "the level is the newest, and: {said}");
             } else {
-                let refused = self.raft(&["upgrade"])?;
-                ensure!(!refused.status.success(), "node {node} is old, and the level raised");
+                let refused = run_to_end(&mut self.operator.raft("upgrade"));
+                ensure!(refused.is_err(), "node {node} is old, and the level raised");
             }
             self.under_load(&format!("node {node} moved"), |moving| moving.replace(node))?;
         }
@@ -95,35 +97,19 @@ impl Move {
     }
 
     fn level(&self) -> Result<Level> {
-        let status = status::ask(&mut Addresses::new(Some(&self.addresses.join(",")))?)?;
+        let status = status::ask(&mut Addresses::new(Some(&self.operator.addresses.join(",")))?)?;
         Ok(status.level.map_or(Level::FIRST, Level))
     }
 
     /// Stops a node as a service manager would, and starts it with the new program.
     fn replace(&mut self, node: usize) -> Result<()> {
         self.cluster.node(node).stop()?;
-        self.cluster.node(node).program = self.program.clone();
+        self.cluster.node(node).program = self.operator.program.clone();
         self.cluster.start_node(node)
     }
 
-    /// Runs a subcommand of the new program on the cluster.
-    fn raft(&self, arguments: &[&str]) -> Result<Output> {
-        let mut command = Command::new(&self.program);
-        command.args(arguments).args(["--at", &self.addresses.join(",")]);
-        command.output().with_context(|| format!("cannot run {}", self.program.display()))
-    }
-
-    /// Runs `raft upgrade` until it succeeds, and returns what it said.
     fn upgrade(&self) -> Result<String> {
-        let start = Instant::now();
-        loop {
-            let taken = self.raft(&["upgrade"])?;
-            if taken.status.success() {
-                return Ok(String::from_utf8(taken.stdout)?);
-            }
-            let why = String::from_utf8_lossy(&taken.stderr);
-            ensure!(start.elapsed() < PATIENCE, "all nodes know the newest level, and: {why}");
-        }
+        self.operator.insist("upgrade")
     }
 
     /// Checks that `raft status` names the version of each node's program, and returns these.
@@ -133,7 +119,7 @@ impl Move {
         let start = Instant::now();
         // A busy node may answer too late to be shown.
         loop {
-            let json = self.raft(&["status", "-o", "json"])?.stdout;
+            let json = self.operator.raft("status").args(["-o", "json"]).output()?.stdout;
             let status: serde_json::Value = serde_json::from_slice(&json)?;
             let shown = |place: usize| &status["members"][place]["version"];
             if running.iter().enumerate().all(|(place, version)| shown(place) == version) {
@@ -151,14 +137,14 @@ impl Move {
         change: impl FnOnce(&mut Self) -> Result<()>,
     ) -> Result<()> {
         self.load += 1;
-        let plan = every_command::plan(self.addresses.len(), self.load);
-        let load = Load::start(&History::new(), self.addresses.clone(), plan);
+        let plan = every_command::plan(self.operator.addresses.len(), self.load);
+        let load = Load::start(&History::new(), self.operator.addresses.clone(), plan);
         let changed = change(self);
         std::thread::sleep(UNDER_LOAD);
         let commands = load.stop().outcomes.into_values().sum::<u64>();
         changed?;
         self.cluster.wait_for_leader(Instant::now())?;
-        let keys = same_data::check(&self.addresses)?;
+        let keys = same_data::check(&self.operator.addresses)?;
         let versions = self.versions()?.join(" ");
         println!("{what:27} {versions}, {commands:6} commands, {keys} keys, the same everywhere");
         Ok(())

@@ -3,11 +3,12 @@
 
 mod losses;
 
+use std::collections::BTreeMap;
 use std::fs;
 use std::os::unix::process::ExitStatusExt;
-use std::path::PathBuf;
-use std::process::ExitStatus;
-use std::sync::Arc;
+use std::path::{Path, PathBuf};
+use std::process::{Child, ExitStatus};
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, bail, ensure};
@@ -20,6 +21,7 @@ use testbed::history::History;
 use testbed::links::Links;
 use testbed::load::{Load, Mix, Plan};
 use testbed::{Builder, Cluster};
+use toml::Table;
 
 use super::clock::Clock;
 use super::kinds::{CLOCKS, DISK_FAILS, DISK_FULL, DISK_SLOW, LOSSES};
@@ -42,9 +44,15 @@ const SLOW: [u64; 3] = [5, 30, 150];
 /// Environment variable that sets the data folder of a node.
 const DATA: &str = "RAFT_DATA";
 
+/// The id and the data directory of each node's latest process.
+pub type Processes = Arc<Mutex<BTreeMap<usize, (u32, PathBuf)>>>;
+
 /// A cluster and the faults that its nodes have.
 #[derive(Debug)]
 pub struct FaultyCluster {
+    /// A node whose process no fault ends.
+    pub spared: Option<usize>,
+    pub processes: Processes,
     cluster: Cluster,
     folder: PathBuf,
     further: Vec<&'static str>,
@@ -103,11 +111,19 @@ impl FaultyCluster {
             let other = node.number % config.members.len() + 1;
             config.members[node.number - 1].peer =
                 cluster.links.address(other, node.number).to_string();
-            fs::write(&node.config, config::template(&config))?;
+            // An older program refuses the template's newer keys, so its own file is the base.
+            let changed: Table = config::template(&config).parse()?;
+            let mut own: Table = fs::read_to_string(config.data.with_extension("toml"))?.parse()?;
+            for (section, key) in [("cluster", "members"), ("node", "data")] {
+                own[section][key] = changed[section][key].clone();
+            }
+            fs::write(&node.config, own.to_string())?;
         }
         let conditions = cluster.nodes.iter().map(|_| Condition::default()).collect();
         let (ends, history) = (Ends::default(), Arc::clone(history));
         let mut faulty = FaultyCluster {
+            spared: None,
+            processes: Processes::default(),
             cluster,
             folder,
             further,
@@ -132,6 +148,31 @@ impl FaultyCluster {
         self.ends
     }
 
+    /// Returns the log file of each node.
+    pub fn logs(&self) -> Vec<PathBuf> {
+        self.cluster.nodes.iter().map(|node| node.log.clone()).collect()
+    }
+
+    /// Lets another process end with the cluster.
+    pub fn watch(&mut self, process: &Child) -> Result<()> {
+        self.cluster.watch(process)
+    }
+
+    /// Restarts a node with another program.
+    pub fn install(&mut self, node: usize, program: &Path) -> Result<()> {
+        self.cluster.node(node).program = program.to_owned();
+        self.restart_gently(node)
+    }
+
+    /// Restarts a node with the real wall clock, if it has another.
+    pub fn reset_clock(&mut self, node: usize) -> Result<()> {
+        let Some(clock) = self.condition(node).clock.take() else { return Ok(()) };
+        for (name, _) in clock.variables() {
+            self.cluster.node(node).settings.remove(name);
+        }
+        self.restart_gently(node)
+    }
+
     fn condition(&mut self, node: usize) -> &mut Condition {
         &mut self.conditions[node - 1]
     }
@@ -143,7 +184,13 @@ impl FaultyCluster {
     fn start_node(&mut self, node: usize) -> Result<()> {
         let condition = self.condition(node);
         (condition.may_fail, condition.started) = (false, Some(Instant::now()));
-        self.cluster.start_node(node)
+        self.cluster.start_node(node)?;
+        let moved = self.cluster.node(node).settings.get(DATA).map(PathBuf::from);
+        let data = moved.unwrap_or_else(|| self.cluster.data(node));
+        let pid = self.cluster.node(node).pid().expect("it was just started");
+        self.links().identify_process(node, pid);
+        self.processes.lock().expect("no holder panics").insert(node, (pid, data));
+        Ok(())
     }
 
     /// Starts a node for the first time, and returns its id.
@@ -352,6 +399,7 @@ impl Victims for FaultyCluster {
     fn allows(&self, name: &'static str, node: Option<usize>) -> bool {
         match node {
             _ if self.losses.needs_calm() => false,
+            Some(_) if node == self.spared => name == DISK_SLOW,
             Some(node) if name == DISK_FULL => !self.losses.affects(node), // it moves the directory
             Some(node) if LOSSES.contains(&name) => self.can_lose(name, node),
             _ => true,
@@ -389,13 +437,7 @@ impl Victims for FaultyCluster {
             DISK_FULL => self.move_back(node),
             // Only some of the clocks are set right, so that others stay wrong for longer than one
             // fault.
-            CLOCKS if self.drawn.is_multiple_of(2) => {
-                if let Some(clock) = self.condition(node).clock.take() {
-                    let names = clock.variables().into_iter().map(|(name, _)| name);
-                    names.for_each(|name| drop(self.cluster.node(node).settings.remove(name)));
-                }
-                self.restart_gently(node)
-            }
+            CLOCKS if self.drawn.is_multiple_of(2) => self.reset_clock(node),
             CLOCKS => Ok(()),
             _ if LOSSES.contains(&name) => self.restart(node),
             _ => bail!("no fault has the name {name}"),

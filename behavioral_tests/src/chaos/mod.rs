@@ -3,6 +3,7 @@
 //! - `cluster`: the nodes, their faults, and how each may end;
 //! - `strace`, `small_disk`, `damage`, [`clock`]: faults of disks and clocks;
 //! - [`kinds`], [`needs`]: the names of faults, and what they need of the machine;
+//! - [`options`]: the choice of faults on a command line;
 //! - `report`: the result of a run; `record`: its history as a text file.
 
 pub mod clock;
@@ -10,6 +11,7 @@ mod cluster;
 mod damage;
 pub mod kinds;
 pub mod needs;
+pub mod options;
 mod record;
 mod report;
 mod small_disk;
@@ -30,7 +32,8 @@ use testbed::faults::{Faults, Pace, Victims};
 use testbed::history::{Connection, History, Outcome};
 use testbed::load::{self, Keys, Load, Mix};
 
-use cluster::FaultyCluster;
+pub(crate) use cluster::{FaultyCluster, Processes};
+pub(crate) use small_disk::is_retained;
 
 pub use cluster::Ends;
 pub use report::Report;
@@ -141,7 +144,7 @@ fn harm(plan: &Plan, cluster: &mut FaultyCluster, faults: &mut Faults) -> Result
 
 /// Waits until every loss is repaired, and then until each node has accepted a write. Returns how
 /// long the latter took.
-fn await_return(
+pub(crate) fn await_return(
     addresses: &[String],
     cluster: &mut FaultyCluster,
     history: &Arc<History>,

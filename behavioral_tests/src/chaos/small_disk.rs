@@ -30,7 +30,12 @@ impl SmallDisk {
         fs::create_dir_all(mount).with_context(|| format!("cannot make {}", mount.display()))?;
         let mut size = ROOM;
         for file in fs::read_dir(home)? {
-            size += file?.metadata()?.len().next_multiple_of(PAGE);
+            let path = file?.path();
+            if is_retained(&path) {
+                fs::remove_file(path)?; // or the node would gain its room
+            } else {
+                size += path.metadata()?.len().next_multiple_of(PAGE);
+            }
         }
         let mut command = Command::new("mount");
         command.args(["-t", "tmpfs", "-o", &format!("size={size}"), "tmpfs"]).arg(mount);
@@ -58,6 +63,11 @@ impl SmallDisk {
         fs::rename(&copied, &self.home)?;
         succeed(Command::new("umount").arg(&self.mount))
     }
+}
+
+/// Returns whether a node keeps a file only for point-in-time recovery.
+pub fn is_retained(file: &Path) -> bool {
+    file.extension().is_some_and(|ending| ending == "retained")
 }
 
 /// Copies the files of a data directory, except those in quarantine.

@@ -5,13 +5,14 @@ use std::process::{Command, Output};
 
 use console::exit::USAGE;
 
-const TOOLS: [&str; 6] = [
+const TOOLS: [&str; 7] = [
     env!("CARGO_BIN_EXE_changing_members"),
     env!("CARGO_BIN_EXE_chaos"),
     env!("CARGO_BIN_EXE_mutations"),
     env!("CARGO_BIN_EXE_no_lost_counts"),
     env!("CARGO_BIN_EXE_rolling_upgrade"),
     env!("CARGO_BIN_EXE_simulate"),
+    env!("CARGO_BIN_EXE_soak"),
 ];
 
 fn run(tool: &str, word: &str) -> Output {

@@ -158,7 +158,7 @@ impl FaultyCluster {
         let (own, leader) = (&self.cluster.nodes[node - 1], &self.cluster.nodes[leader - 1]);
         let mut init = Command::new(&own.program);
         init.arg("init").arg(folder.path()).args(["--join", &leader.address]);
-        let output = init.args(["--member", &own.address]).output()?;
+        let output = init.envs(&own.settings).args(["--member", &own.address]).output()?;
         let created = folder.path().join(format!("n{node}"));
         if !output.status.success() || !created.exists() {
             return Ok(Stage::Leaving); // the leader has failed meanwhile, or the removal was undone

@@ -1,0 +1,50 @@
+//! Backups, also during faults. Each is restored into a node of its own, which must hold the counts
+//! that were acknowledged before the backup began.
+
+use std::fs;
+use std::path::Path;
+use std::time::Duration;
+
+use anyhow::{Context, Result};
+use console::exit;
+use testbed::Builder;
+
+use super::Workloads;
+use super::counters::{Counters, Values};
+use crate::operator::{Operator, run_to_end};
+
+const PAUSE: Duration = Duration::from_secs(15);
+
+pub fn start(workloads: &mut Workloads, operator: &Operator, folder: &Path) {
+    let (mut operator, file) = (operator.clone(), folder.join("backup.raft"));
+    workloads.start("backups", move |worker| {
+        let counters = &worker.shared.counters;
+        loop {
+            let before = counters.acknowledged();
+            match run_to_end(operator.raft("backup").arg(&file)) {
+                Ok(_) => {
+                    check(&operator, &file, counters, before)?;
+                    fs::remove_file(&file)?;
+                    worker.count();
+                }
+                Err(error) if exit::verdict(&error).0 == exit::UNAVAILABLE => worker.note(error),
+                Err(error) => return Err(error),
+            }
+            operator.addresses.rotate_left(1);
+            if !worker.pace(PAUSE) {
+                return Ok(());
+            }
+        }
+    });
+}
+
+/// Restores a backup or an archive, and checks that the counters have at least these values.
+pub fn check(operator: &Operator, source: &Path, counters: &Counters, least: Values) -> Result<()> {
+    let mut cluster = Builder::new(1).program(&operator.program).create()?;
+    let (folder, address) = (cluster.folder().join("restored"), cluster.node(1).address.clone());
+    run_to_end(operator.raft("restore").args([source, &folder]).args(["--members", &address]))?;
+    cluster.node(1).config = folder.join("n1.toml");
+    cluster.start_node(1)?;
+    let checked = counters.check(&address, least);
+    cluster.check().and(checked).with_context(|| format!("restored from {}", source.display()))
+}

@@ -1,0 +1,122 @@
+//! Counters with one writer each. A session tells the outcome of every increment, so each reply is
+//! known in advance, and a lost increment cannot hide behind an uncertain one.
+
+use std::sync::Mutex;
+use std::time::{Duration, Instant};
+
+use anyhow::{Result, bail, ensure};
+use client::{Client, Reply};
+use linearizability::kv::Command;
+use testbed::history::{History, Outcome, Session};
+
+use super::{TIMEOUT, Worker, Workloads, is_transient, locked};
+use crate::counts::out_of_bounds;
+use crate::operator::retry;
+
+const KEYS: [&str; 2] = ["counter-a", "counter-b"];
+const PAUSE: Duration = Duration::from_millis(250);
+/// Number of increments after which a session and its history are dropped.
+const PER_SESSION: usize = 1_000;
+
+/// A value for each counter.
+pub type Values = [i64; KEYS.len()];
+
+/// What the writers know.
+#[derive(Default)]
+pub struct Counters([Mutex<Count>; KEYS.len()]);
+
+#[derive(Default)]
+struct Count {
+    acknowledged: i64,
+    /// Number of later increments that are under way, or whose session has ended.
+    uncertain: u64,
+}
+
+impl Count {
+    fn check(&self, least: i64, value: i64, place: &str) -> Result<()> {
+        let since = self.uncertain.saturating_add_signed(self.acknowledged - least);
+        let violations = out_of_bounds(least, since, &[value]);
+        ensure!(violations.is_empty(), "{place}: {}", violations.join("; "));
+        Ok(())
+    }
+}
+
+impl Counters {
+    pub fn acknowledged(&self) -> Values {
+        self.0.each_ref().map(|count| locked(count).acknowledged)
+    }
+
+    /// Checks that a node has at least these values, and no increment that was never sent.
+    pub fn check(&self, address: &str, least: Values) -> Result<()> {
+        for ((key, count), least) in KEYS.into_iter().zip(&self.0).zip(least) {
+            let value =
+                retry(|| match Client::connect(address, TIMEOUT)?.call(&["GET", key])? {
+                    Reply::Bulk(value) => Ok(String::from_utf8(value)?.parse()?),
+                    Reply::Nil => Ok(0),
+                    other => bail!("{address} answers GET {key} with {other:?}"),
+                })?;
+            locked(count).check(least, value, &format!("{key} at {address}"))?;
+        }
+        Ok(())
+    }
+}
+
+pub fn start(workloads: &mut Workloads, addresses: &[String]) {
+    for (place, key) in KEYS.into_iter().enumerate() {
+        let addresses = addresses.to_vec();
+        workloads.start(key, move |worker| {
+            while worker.pace(PAUSE) {
+                run_session(worker, &addresses, &worker.shared.counters.0[place])?;
+            }
+            Ok(())
+        });
+    }
+}
+
+fn run_session(worker: &Worker, addresses: &[String], count: &Mutex<Count>) -> Result<()> {
+    let history = History::new();
+    let mut session = Session::new(&history, addresses, TIMEOUT, &worker.shared.stopping);
+    for _ in (0..PER_SESSION).take_while(|_| worker.pace(PAUSE)) {
+        locked(count).uncertain += 1;
+        let start = Instant::now();
+        let outcome = session.send(&Command::Incr(worker.name.into()));
+        locked(&worker.shared.latencies).push(start.elapsed());
+        let mut count = locked(count);
+        match outcome {
+            Outcome::Answered(Reply::Integer(value)) => {
+                count.check(count.acknowledged + 1, value, "INCR")?;
+                *count = Count { acknowledged: value, uncertain: 0 };
+                worker.count();
+            }
+            Outcome::Answered(other) => bail!("INCR was answered with {other:?}"),
+            Outcome::Refused(_) => count.uncertain -= 1,
+            // The run ends, or the session has expired: wrong clocks make an outage seem long.
+            Outcome::Unknown(_) => return Ok(()),
+        }
+    }
+    let events = session.end();
+    let mut wrong = events.keys().filter_map(|event| event.strip_prefix("wrong: "));
+    wrong.find(|what| !is_transient(what)).map_or(Ok(()), |what| bail!("in a session: {what}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use testbed::fake::Fake;
+
+    use super::*;
+
+    #[test]
+    fn one_lost_or_doubled_increment_fails() {
+        for (error, expected) in [(-1, "1 counts are lost"), (1, "1 counts are too many")] {
+            let server = Fake::start(move |words| {
+                let number = words.get(2).map_or(1, |number| number.parse().unwrap());
+                Some(format!(":{}\r\n", if number < 3 { number } else { number + error }))
+            });
+            let worker = Worker { name: KEYS[0], shared: Arc::default() };
+            let found = run_session(&worker, &[server.address], &Mutex::default()).unwrap_err();
+            assert!(found.to_string().contains(expected), "{found}");
+        }
+    }
+}
