@@ -153,7 +153,8 @@ pub(crate) fn other_end(own: SocketAddr, other: SocketAddr) -> Option<u32> {
     rustix::io::write(&kernel, &request.concat()).ok()?;
     let mut reply = [0; 88]; // the header and `inet_diag_msg`, which ends with the inode
     rustix::io::read(&kernel, &mut reply).ok()?;
-    (reply[4..6] == SOCK_DIAG_BY_FAMILY).then_some(u32::from_ne_bytes(*reply.last_chunk()?))
+    let inode = u32::from_ne_bytes(*reply.last_chunk()?); // 0 once it is closed
+    (reply[4..6] == SOCK_DIAG_BY_FAMILY && inode != 0).then_some(inode)
 }
 
 #[cfg(not(target_os = "linux"))]
@@ -161,11 +162,12 @@ pub(crate) fn other_end(_: SocketAddr, _: SocketAddr) -> Option<u32> {
     None
 }
 
-/// Returns whether a process has the socket with this inode open.
-pub(crate) fn holds_socket(pid: u32, inode: u32) -> bool {
-    let socket = format!("socket:[{inode}]");
-    let mut files = fs::read_dir(format!("/proc/{pid}/fd")).into_iter().flatten().flatten();
-    files.any(|file| fs::read_link(file.path()).is_ok_and(|target| target == socket))
+/// Returns the inodes of a process's sockets, on Linux.
+pub(crate) fn sockets(pid: u32) -> impl Iterator<Item = u32> {
+    fs::read_dir(format!("/proc/{pid}/fd")).into_iter().flatten().filter_map(|file| {
+        let target = fs::read_link(file.ok()?.path()).ok()?;
+        target.to_str()?.strip_prefix("socket:[")?.strip_suffix(']')?.parse().ok()
+    })
 }
 
 #[cfg(test)]

@@ -15,11 +15,23 @@ const TLS: [u8; 2] = [22, 3];
 #[derive(Clone, Debug, Default)]
 pub struct Callers(Arc<Mutex<Known>>);
 
-/// What was told about the nodes, with their numbers.
+/// What is known about the nodes, with their numbers.
 #[derive(Debug, Default)]
 pub struct Known {
     pub ids: BTreeMap<NodeId, usize>,
     pub processes: BTreeMap<usize, u32>,
+    /// By inode. One scan serves all connections that wait, or a busy machine would never catch up.
+    sockets: BTreeMap<u32, usize>,
+}
+
+impl Known {
+    fn owner(&mut self, socket: u32) -> Option<usize> {
+        if !self.sockets.contains_key(&socket) {
+            let of_node = |(&node, &pid)| os::sockets(pid).map(move |socket| (socket, node));
+            self.sockets = self.processes.iter().flat_map(of_node).collect();
+        }
+        self.sockets.get(&socket).copied()
+    }
 }
 
 impl Callers {
@@ -37,8 +49,7 @@ impl Callers {
         let length = accepted.peek(&mut hello).await.ok()?;
         if hello.starts_with(&TLS) {
             let socket = os::other_end(accepted.local_addr().ok()?, accepted.peer_addr().ok()?)?;
-            let mut processes = self.known().processes.clone().into_iter();
-            return processes.find_map(|(node, pid)| os::holds_socket(pid, socket).then_some(node));
+            return self.known().owner(socket);
         }
         let ids = &self.known().ids;
         let node = |bytes: &[u8]| ids.get(&NodeId(u64::from_le_bytes(bytes.try_into().ok()?)));
