@@ -29,8 +29,9 @@ pub struct Resource {
 }
 
 pub const RESOURCES: [Resource; 4] = [
-    Resource { name: "memory (MiB)", noise: Some(1.0), outlives_process: false },
-    Resource { name: "descriptors", noise: Some(1.0), outlives_process: false },
+    // Three such rises exceed the 6 MiB of fragmentation that a node tolerates.
+    Resource { name: "memory (MiB)", noise: Some(2.5), outlives_process: false },
+    Resource { name: "descriptors", noise: Some(2.0), outlives_process: false },
     Resource { name: "disk (MiB)", noise: Some(1.5), outlives_process: true },
     Resource { name: "retained log (MiB)", noise: None, outlives_process: true },
 ];
