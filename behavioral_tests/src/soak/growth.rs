@@ -37,14 +37,18 @@ pub fn judge(points: &[Point], noise: f64) -> Verdict {
         let warm = &life[life.partition_point(|it| it.seconds < life[0].seconds + WARM_UP)..];
         [warm, &warm[warm.len() / 2..]]
     });
-    let verdicts = spans.filter_map(levels).map(|levels| {
-        let grows = levels.windows(2).all(|pair| pair[1] > pair[0] + noise);
-        if grows { Verdict::Grows(levels) } else { Verdict::Bounded }
+    let rises = |levels: [f64; WINDOWS]| levels.windows(2).all(|pair| pair[1] > pair[0] + noise);
+    let verdicts = spans.filter_map(|span| {
+        // A step within a window can push one quantile up the sawtooth, and so count twice.
+        let (quartiles, lower) = (levels(span, 4)?, levels(span, 16)?);
+        let grows = rises(quartiles) && rises(lower);
+        Some(if grows { Verdict::Grows(quartiles) } else { Verdict::Bounded })
     });
     verdicts.fold(Verdict::TooShort, |worst, next| if next > worst { next } else { worst })
 }
 
-fn levels(points: &[Point]) -> Option<[f64; WINDOWS]> {
+/// Returns for each window the value below which one of so many `parts` of it lies.
+fn levels(points: &[Point], parts: usize) -> Option<[f64; WINDOWS]> {
     let seconds = points.last()?.seconds - points[0].seconds;
     let size = points.len() / WINDOWS;
     // In a run of days, points lie minutes apart, and a few of them say nothing.
@@ -52,7 +56,7 @@ fn levels(points: &[Point]) -> Option<[f64; WINDOWS]> {
         std::array::from_fn(|window| {
             let mut values =
                 Vec::from_iter(points[window * size..][..size].iter().map(|it| it.value));
-            *values.select_nth_unstable_by(size / 4, f64::total_cmp).1
+            *values.select_nth_unstable_by(size / parts, f64::total_cmp).1
         })
     })
 }
@@ -89,12 +93,16 @@ mod tests {
     }
 
     #[test]
-    fn a_sawtooth_a_warm_up_and_a_single_step_are_no_growth() {
-        let shapes: [fn(f64) -> f64; 3] =
-            [|_| 0.0, |age| 10.0 * age.min(5.0), |age| if age < 10.0 { 0.0 } else { 50.0 }];
+    fn a_sawtooth_a_warm_up_and_single_steps_are_no_growth() {
+        let shapes: [fn(f64) -> f64; 4] = [
+            |_| 0.0,
+            |age| 10.0 * age.min(5.0),
+            |age| if age < 10.0 { 0.0 } else { 50.0 },
+            |age| 50.0 * (age / 25.0).floor().min(2.0),
+        ];
         for minutes in 13..120 {
             let verdicts = shapes.map(|shape| verdict(minutes, minutes, shape));
-            assert_eq!(verdicts, [Verdict::Bounded; 3], "{minutes} minutes");
+            assert_eq!(verdicts, [Verdict::Bounded; 4], "{minutes} minutes");
         }
     }
 
