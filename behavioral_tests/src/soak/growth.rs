@@ -40,7 +40,7 @@ pub fn judge(points: &[Point], noise: f64) -> Verdict {
     let rises = |levels: [f64; WINDOWS]| levels.windows(2).all(|pair| pair[1] > pair[0] + noise);
     let verdicts = spans.filter_map(|span| {
         // A step within a window can push one quantile up the sawtooth, and so count twice.
-        let (quartiles, lower) = (levels(span, 4)?, levels(span, 16)?);
+        let (quartiles, lower) = (levels(span, 4)?, levels(span, 32)?);
         let grows = rises(quartiles) && rises(lower);
         Some(if grows { Verdict::Grows(quartiles) } else { Verdict::Bounded })
     });
