@@ -145,7 +145,7 @@ fn with_snapshots() -> Cluster {
             assert_eq!(ask(&mut client, &["SET", &format!("large-{key}"), &value]), ok());
         }
         let names = names(&cluster.data(1));
-        let first = names.iter().any(|name| name.starts_with("0000000001-"));
+        let first = names.iter().any(|name| name.starts_with("0000000001-") && is_live(name));
         (!first && snapshots(&cluster.data(1)).len() == 2).then_some(())
     });
     assert_eq!(ask(&mut client, &["SET", "last", "acknowledged"]), ok());
@@ -165,9 +165,13 @@ fn names(data: &Path) -> Vec<String> {
     names
 }
 
+fn is_live(name: &str) -> bool {
+    !name.ends_with(".retained")
+}
+
 /// Returns the file names of the complete snapshots, the oldest first.
 fn snapshots(data: &Path) -> Vec<String> {
-    let is_snapshot = |name: &String| name.starts_with("snapshot-");
+    let is_snapshot = |name: &String| name.starts_with("snapshot-") && is_live(name);
     names(data).into_iter().filter(is_snapshot).collect()
 }
 
