@@ -62,7 +62,10 @@ fn one_voters_pressure_stops_growth_until_data_is_deleted() {
     assert_eq!(cluster.ask(3, &["dbsize"]), Reply::Integer(102));
 
     let mut large = cluster.client(3);
-    drop(large.call(&["watch", &"k".repeat(6 << 20)]));
+    await_some("a watched key", || {
+        let reply = large.call(&["watch", &"k".repeat(6 << 20)]);
+        (!matches!(reply, Ok(Reply::Error(_)))).then_some(())
+    });
     await_some("a closed connection", || {
         (cluster.info(3).number("connected_clients") == 1).then_some(())
     });
