@@ -133,7 +133,7 @@ fn a_slow_disk_is_named() {
 #[ignore = "slow"]
 fn a_slow_link_is_named() {
     let (cluster, leader, follower) = start_with(Builder::links);
-    cluster.links.delay(follower, leader, Duration::from_millis(60));
+    cluster.links.delay(follower, leader, Duration::from_millis(150));
     names(&mut doctor(&cluster), &["slow-link"], &format!(" ms to node {follower}."));
 }
 

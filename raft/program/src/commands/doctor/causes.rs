@@ -211,12 +211,15 @@ fn slow_links(nodes: &[Node]) -> Option<Finding> {
         let peers = BTreeSet::from_iter(links.map(|link| &*link.name));
         let slow = Vec::from_iter(peers.iter().filter_map(|&peer| {
             let ends = nodes.iter().filter(|node| [peer, leader.name()].contains(&node.name()));
-            let busy = ends
-                .flat_map(|node| &node.measured.frames)
-                .filter(|it| it.busy + it.starved >= BUSY);
+            let frames = ends.flat_map(|node| &node.measured.frames);
             let (period, trip) = exceeds(leader, SLOW_ROUND_TRIP, &[], |frame| {
                 let trip = frame.links.iter().find(|link| link.name == peer)?.least?;
-                let is_late = busy.clone().any(|it| it.ago.abs_diff(frame.ago) <= SLACK + trip);
+                // A lack of CPU is no explanation while another follower answers much faster.
+                let stands_out =
+                    frame.links.iter().filter_map(|it| it.least).any(|it| it < trip / 4);
+                let delay = |it: &Frame| it.busy + if stands_out { 0 } else { it.starved };
+                let mut busy = frames.clone().filter(|it| delay(it) >= BUSY);
+                let is_late = busy.any(|it| it.ago.abs_diff(frame.ago) <= SLACK + trip);
                 Some(if is_late { 0 } else { trip })
             })?;
             Some((peer, period, format!("{} to node {peer}", time(trip))))
@@ -229,7 +232,9 @@ fn slow_links(nodes: &[Node]) -> Option<Finding> {
                  of them lead with `raft transfer`."
             ),
             false => {
-                "Check the network between them. Until then, connect clients to the leader.".into()
+                "Check the network between them, and the load of the follower's host. Until then, \
+                 connect clients to the leader."
+                    .into()
             }
         };
         Some(Finding::new("slow-link", cause, &advice).during(period, slow.iter().map(|it| it.0)))

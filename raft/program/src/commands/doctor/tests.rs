@@ -115,6 +115,10 @@ fn late_heartbeats_are_blamed_on_the_link_only_if_nobody_is_busy() {
         frame.starved = SECOND / 2;
     });
     check(&starved, &["overload"], "waits for a CPU 50%");
+    let one_link = cluster(|_, frame, _| {
+        (frame.links, frame.starved) = (vec![link("b", 400), link("c", 10)], SECOND / 2);
+    });
+    check(&one_link, &["slow-link"], "400 ms to node b.");
     let script = cluster(|node, frame, second| {
         late(frame);
         let client = (node == "b").then(|| "h:9".to_owned());
