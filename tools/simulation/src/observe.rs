@@ -26,7 +26,7 @@ use crate::message_checks::{Lines, Said, check_turn};
 use crate::node::{Node, TurnEnd};
 use crate::node_checks::{Seat, View, check_in_flight, check_load};
 use crate::stated::Voters;
-use crate::stickiness::Hearing;
+use crate::stickiness::{Hearing, shows_leader};
 use crate::witness::number_of;
 use crate::workload::Workload;
 use crate::world::World;
@@ -142,6 +142,7 @@ impl<W: Workload> World<W> {
             seen.hearing.begin(replica.term(), clock, replica.config.election.0);
         }
         let listens = |from| self.nodes[node].server().is_some_and(|it| it.listens_to(from));
+        let is_flooded = self.nodes[node].server().is_some_and(Server::is_flooded);
         let mut questions = Vec::new();
         let mut recognized = BTreeSet::new();
         for event in self.nodes[node].coming() {
@@ -167,10 +168,7 @@ impl<W: Workload> World<W> {
                             }
                             Content::Raft { term, message } => {
                                 seen.lines.on_taken(place, *term, message);
-                                if matches!(
-                                    message,
-                                    Message::AppendEntries(_) | Message::Heartbeat(_)
-                                ) {
+                                if shows_leader(message, is_flooded) {
                                     seen.hearing.on_leader(*from, *boot, *term, clock);
                                 }
                             }

@@ -1,9 +1,18 @@
 //! Checks, from the messages alone, that a node that hears a leader grants no pre-vote to another
 //! (thesis, section 4.2.3).
 
-use messages::{Boot, NodeId, Term};
+use messages::{Boot, Message, NodeId, Term};
 
 use crate::checks::Violation;
+
+/// Returns whether a node hears a leader by this message. A node with too many entries to apply
+/// drops appends unread, as if they were lost.
+pub fn shows_leader(message: &Message, is_flooded: bool) -> bool {
+    match message {
+        Message::AppendEntries(_) => !is_flooded,
+        other => matches!(other, Message::Heartbeat(_)),
+    }
+}
 
 /// Messages from leaders to one node in its present run. Times are of its own clock.
 #[derive(Debug, Default)]

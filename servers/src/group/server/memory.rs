@@ -52,7 +52,7 @@ impl<M: StateMachine> Server<M> {
 
     /// Returns whether so many entries wait to be applied that no more are taken. The leader sends
     /// them again.
-    pub(super) fn is_flooded(&self) -> bool {
+    pub fn is_flooded(&self) -> bool {
         let (replica, resident) = (self.replica(), self.settings.resident_bytes);
         let most = resident.saturating_add(replica.config.uncommitted_bytes);
         replica.log().bytes() > most && self.has_entries_to_apply()

@@ -1,9 +1,9 @@
 //! Tests of the check that a node that hears a leader grants no pre-vote.
 
-use messages::Boot;
+use messages::{AppendEntries, Boot, Heartbeat, Message, Round};
 
 use super::*;
-use crate::stickiness::Hearing;
+use crate::stickiness::{Hearing, shows_leader};
 
 /// Election timeout, microseconds.
 const ELECTION: u64 = 300;
@@ -53,4 +53,14 @@ fn what_was_heard_in_another_term_says_nothing() {
     hearing.on_leader(B, Boot(1), Term(1), 1_100);
     hearing.begin(Term(2), 1_150, ELECTION);
     refuses(hearing.on_pre_vote_granted(B, Term(2)), "disturbed"); // an older leader's message
+}
+
+#[test]
+fn a_node_that_drops_appends_hears_only_heartbeats() {
+    let (previous, commit) = (LogPosition::ZERO, LogIndex(0));
+    let append = Message::AppendEntries(AppendEntries { previous, entries: Vec::new(), commit });
+    let heartbeat = Message::Heartbeat(Heartbeat::new(Round(1), commit));
+    let heard = |message| [false, true].map(|is_flooded| shows_leader(message, is_flooded));
+    assert_eq!(heard(&append), [true, false]);
+    assert_eq!(heard(&heartbeat), [true, true]);
 }
