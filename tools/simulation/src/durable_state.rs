@@ -30,6 +30,8 @@ pub struct Promises {
     forgets: bool,
     /// The end of the log of a twin that is gone, which a leader may still take for this one's.
     pub twin_held: LogIndex,
+    /// A peer knows a later incarnation, so the node cannot tell its disk from an older copy.
+    pub looks_stale: bool,
     /// For each sync that may not be recorded yet: when the server learnt of it, and the term and
     /// the end of the log before it.
     recent: VecDeque<(Option<u64>, (Term, LogPosition))>,
@@ -140,7 +142,8 @@ impl Promises {
     fn take(&mut self, batch: Batch, change: &mut Change) {
         self.forgets &= batch.hard_state.forgetful || !self.durable.hard_state.forgetful;
         // It may find out only later that its twin has displaced it.
-        self.forgets |= batch.hard_state.forgetful && self.twin_held > LogIndex(0);
+        let has_reason = self.twin_held > LogIndex(0) || self.looks_stale;
+        self.forgets |= batch.hard_state.forgetful && has_reason;
         self.durable.take(batch, change);
     }
 

@@ -59,6 +59,16 @@ impl<W: Workload> World<W> {
         self.nodes[from].deceives(to) || self.nodes[to].deceives(from)
     }
 
+    /// Liveness: whether a node must be restarted, since a peer drops its frames. Below the ninth
+    /// level, no message tells it which incarnation to exceed.
+    pub(crate) fn is_rejected(&self, node: usize) -> bool {
+        let first = self.trouble.first_level;
+        let is_mute = |peer: &Node<_>| {
+            peer.replica().is_some_and(|its| its.log().level().max(first) < Level::NINTH)
+        };
+        self.nodes.iter().any(|peer| is_mute(peer) && peer.rejects(&self.nodes[node]))
+    }
+
     /// Liveness: whether the other intact members are a majority by the logs of all running nodes.
     /// Most seeds lose only such disks, or they would soon have nothing left to test.
     pub(crate) fn is_dispensable(&self, node: usize) -> bool {

@@ -205,6 +205,17 @@ impl<M: StateMachine> Node<M> {
         Ok(true)
     }
 
+    /// Whether the gate has admitted a later boot of a running node, and so drops its frames.
+    pub fn rejects(&self, other: &Self) -> bool {
+        let newest = self.up.as_ref().and_then(|up| up.heard.get(&other.id));
+        other.is_up() && newest.is_some_and(|newest| other.boot() < *newest)
+    }
+
+    /// Lets the node recover although its disk is whole, since a peer rejects it.
+    pub fn on_rejected(&mut self) {
+        self.promises.looks_stale = true;
+    }
+
     pub fn take_batch(&mut self, client: usize, batch: Batch) {
         let Some(up) = &mut self.up else { return };
         up.newest = batch.arrived.0;
