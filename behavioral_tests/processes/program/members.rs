@@ -14,7 +14,7 @@ use crate::common::application::{
     adopt_directory, also_embedded, data_address, is_embedded, serve,
 };
 use crate::common::cluster::{CALM, ask, await_some, ok};
-use crate::common::{PATIENCE, Ports, Process, init};
+use crate::common::{PATIENCE, Ports, Process, init, raft};
 use crate::program::output::{done, failed, run};
 
 /// A cluster, and room for more nodes beside it.
@@ -248,6 +248,46 @@ fn bad_input_changes_no_member() {
     assert_eq!(list(&members()), before);
     let joined = fs::read_dir(club.folder.path()).expect("a folder").count();
     assert_eq!(joined, 6, "three files and three folders");
+}
+
+/// Stops a follower, and begins to remove the other. Returns the command once it was refused, and
+/// the stopped node.
+fn refused_removal(club: &mut Club) -> (Process, usize) {
+    let stopped = club.leader() % 3 + 1;
+    club.nodes[stopped - 1] = None;
+    let (removed, all) = ((stopped % 3 + 1).to_string(), club.all());
+    let remove = |flag| ["member", "remove", &removed, flag, "--at", &all];
+    await_some("the leader misses the node", || {
+        let plan = String::from_utf8(run(&remove("--plan")).stdout).expect("text");
+        plan.contains(&format!("node {stopped} is silent")).then_some(())
+    });
+    let mut command = Process::start(raft().args(remove("--yes")));
+    command.line_where(|line| line.starts_with("retrying for up to 10 s: TRYAGAIN"));
+    (command, stopped)
+}
+
+#[test]
+fn a_change_waits_for_a_voter_that_returns_and_follows_a_new_leader() {
+    let mut club = Club::start();
+    let (mut removal, stopped) = refused_removal(&mut club);
+    done(&run(&["transfer", "--at", &club.all()]));
+    club.serve(stopped);
+    let mut voters = [stopped, (stopped + 1) % 3 + 1];
+    voters.sort();
+    let said = removal.line_where(|line| line.starts_with("done after"));
+    assert!(said.ends_with(&format!(": {}, {} vote", voters[0], voters[1])), "{said}");
+    assert_eq!(removal.exit_code(), Some(0));
+}
+
+#[test]
+fn a_waiting_change_ends_when_another_changes_the_members() {
+    let mut club = Club::start();
+    let (mut removal, stopped) = refused_removal(&mut club);
+    club.change(&["remove", &stopped.to_string()]);
+    removal.log_where(|line| line.contains("the members have changed meanwhile"));
+    assert_eq!(removal.exit_code(), Some(69));
+    let list = done(&run(&["member", "list", "--at", &club.all()]));
+    assert_eq!(list.matches("votes").count(), 2, "{list}");
 }
 
 #[test]

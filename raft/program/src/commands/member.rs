@@ -5,6 +5,8 @@ mod moving;
 mod watch;
 
 use std::io::{self, IsTerminal, Write};
+use std::time::{Duration, Instant};
+use std::{mem, thread};
 
 use admin::members::{Newcomer, Plan, named};
 use client::cluster::Cluster;
@@ -17,6 +19,10 @@ use console::{print, text};
 use self::moving::Move;
 use super::protection;
 use crate::options::{Change, Member, MemberList};
+
+/// Long enough for an election, or for a busy voter to count as healthy again.
+const RETRY_TIMEOUT: Duration = Duration::from_secs(10);
+const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Runs the subcommand.
 pub fn member(options: Member) -> anyhow::Result<()> {
@@ -97,8 +103,26 @@ fn carry_out(change: &Change, status: &ClusterStatus, plan: &Plan) -> anyhow::Re
     if change.plan || !(change.yes || confirm()?) {
         return Ok(print::line("nothing was changed")?);
     }
-    login::dialer().order(status, plan.order())?;
+    order(change, status, plan)?;
     watch::until_it_ends(status, plan)
+}
+
+/// Gives the order, and repeats it while it is refused for a transient reason. It names the version
+/// of the members that was shown, so no leader applies it to any other.
+fn order(change: &Change, shown: &ClusterStatus, plan: &Plan) -> anyhow::Result<()> {
+    let (begun, mut leader, mut is_waiting) = (Instant::now(), shown.clone(), false);
+    while let Err(refusal) = login::dialer().order(&leader, plan.order()) {
+        let is_outdated = leader.members_version > shown.members_version;
+        if refusal.code() != exit::UNAVAILABLE || is_outdated || begun.elapsed() >= RETRY_TIMEOUT {
+            return Err(refusal.into());
+        }
+        if !mem::replace(&mut is_waiting, true) {
+            print::line(format!("retrying for up to {} s: {refusal}", RETRY_TIMEOUT.as_secs()))?;
+        }
+        thread::sleep(RETRY_INTERVAL);
+        leader = begin(change).ok().filter(|now| now.cluster == shown.cluster).unwrap_or(leader);
+    }
+    Ok(())
 }
 
 /// Asks whether to go on.
