@@ -6,7 +6,9 @@
 use std::cell::Cell;
 use std::ops::Range;
 use std::process::{Command, ExitCode};
+use std::sync::Mutex;
 use std::time::Instant;
+use std::{iter, thread};
 
 use behavioral_tests::command_line;
 use behavioral_tests::subject::Subject;
@@ -117,8 +119,17 @@ fn main() -> ExitCode {
 
 /// Prints the violation of each seed that fails. Returns whether all passed.
 fn count(seeds: &Seeds, subject: Subject) -> bool {
-    let violations = seeds.range.clone().filter_map(|seed| run_alone(&seeds.plan(seed), subject));
-    let failed = violations.inspect(|violation| println!("{violation}")).count();
+    let remaining = Mutex::new(seeds.range.clone());
+    let work = || {
+        iter::from_fn(|| remaining.lock().expect("no panic under it").next())
+            .filter_map(|seed| run_alone(&seeds.plan(seed), subject))
+            .inspect(|violation| println!("{violation}"))
+            .count()
+    };
+    let failed: usize = thread::scope(|scope| {
+        let workers = Vec::from_iter((0..seeds.threads.max(1)).map(|_| scope.spawn(work)));
+        workers.into_iter().map(|worker| worker.join().expect("a worker does not panic")).sum()
+    });
     println!("{failed} of {} seeds failed", seeds.range.end - seeds.range.start);
     failed == 0
 }
