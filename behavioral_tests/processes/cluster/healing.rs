@@ -94,6 +94,15 @@ fn await_healed(cluster: &mut Cluster, node: usize) {
     await_some("all are well", || run(cluster, node, &["verify"]).status.success().then_some(()));
 }
 
+/// Leaves a directory as a crash does after these files were moved aside.
+fn interrupt_quarantine(data: &Path, is_moved: fn(&str) -> bool) {
+    let (all, under_way) = (files(data, ""), data.join("aside-under-way"));
+    fs::create_dir(&under_way).expect("a new folder");
+    for name in all.iter().filter_map(|path| path.file_name()?.to_str()).filter(|it| is_moved(it)) {
+        fs::rename(data.join(name), under_way.join(name)).expect("moved");
+    }
+}
+
 fn assert_nothing_aside(cluster: &Cluster) {
     for node in cluster.all() {
         assert!(!cluster.data(node).join("aside-1").exists(), "node {node}");
@@ -175,13 +184,17 @@ fn a_node_that_starts_on_a_damaged_log_heals_also_if_a_crash_interrupts_that() {
     flip_on_disk(&cluster, 1, ".log", IN_THE_LOG);
     cluster.start_node(1).expect("it starts");
     cluster.log_where(1, |line| line.contains("this node cannot start"));
-    let under_way = cluster.data(2).join("aside-under-way");
-    fs::create_dir(&under_way).expect("a new folder");
-    fs::rename(cluster.data(2).join("superblock"), under_way.join("superblock")).expect("moved");
+    interrupt_quarantine(&cluster.data(2), |name| name == "superblock");
     cluster.start_node(2).expect("it starts");
     cluster.log_where(2, |line| line.contains("resyncs from the others"));
     cluster.log_where(2, |line| line.contains("this node has everything, and votes"));
     await_healed(&mut cluster, 1);
+
+    // Once the last file has moved, the directory no longer looks damaged, but empty.
+    cluster.kill(3);
+    interrupt_quarantine(&cluster.data(3), servers::storage::is_ours);
+    cluster.start_node(3).expect("it starts");
+    await_healed(&mut cluster, 3);
 }
 
 #[test]
