@@ -107,10 +107,15 @@ fn times_that_were_set_under_wrong_clocks_come_right_with_them() {
 
 /// Gives a new data directory the level that the first version gave it.
 fn lower_to_level_1(data: &Path) {
-    let mut disk = FolderDisk::open(data).unwrap();
+    // Elsewhere, since a child that another test forks would keep the directory's lock.
+    let scratch = tempfile::tempdir().unwrap();
+    let (original, copy) = (data.join("superblock"), scratch.path().join("superblock"));
+    fs::copy(&original, &copy).unwrap();
+    let mut disk = FolderDisk::open(scratch.path()).unwrap();
     let Superblock { identity, began, .. } = Superblock::read(&disk).unwrap();
-    fs::remove_file(data.join("superblock")).unwrap();
+    fs::remove_file(&copy).unwrap();
     Superblock::create(&mut disk, &identity, Level::FIRST, began).unwrap();
+    fs::copy(copy, original).unwrap();
 }
 
 fn elect(cluster: &Cluster, node: usize) {
@@ -133,7 +138,7 @@ fn a_restart_brings_back_an_emptied_node_that_a_peer_rejects_at_level_1() {
     clocks.cluster.kill_at_once(&[2, 3, 4, emptied]);
     clocks.set(0.0);
 
-    // Only the paused node remembers the incarnation of the day after.
+    // Only the paused node remembers the incarnation whose clock was ahead.
     let cluster = &mut clocks.cluster;
     cluster.pause(witness);
     fs::remove_dir_all(cluster.data(emptied)).unwrap();

@@ -254,13 +254,15 @@ fn bad_input_changes_no_member() {
 /// the stopped node.
 fn refused_removal(club: &mut Club) -> (Process, usize) {
     let stopped = club.leader() % 3 + 1;
-    club.nodes[stopped - 1] = None;
     let (removed, all) = ((stopped % 3 + 1).to_string(), club.all());
     let remove = |flag| ["member", "remove", &removed, flag, "--at", &all];
-    await_some("the leader misses the node", || {
-        let plan = String::from_utf8(run(&remove("--plan")).stdout).expect("text");
-        plan.contains(&format!("node {stopped} is silent")).then_some(())
-    });
+    let await_plan = |text: &str| {
+        let plan = || String::from_utf8(run(&remove("--plan")).stdout).expect("text");
+        await_some(text, || plan().contains(text).then_some(()));
+    };
+    await_plan("survives 1 failure");
+    club.nodes[stopped - 1] = None;
+    await_plan(&format!("node {stopped} is silent"));
     let mut command = Process::start(raft().args(remove("--yes")));
     command.line_where(|line| line.starts_with("retrying for up to 10 s: TRYAGAIN"));
     (command, stopped)
