@@ -176,9 +176,15 @@ fn a_gap_is_reported_and_healed_and_old_files_are_pruned() {
     let mut archiver = archive.start(&cluster, &["--keep", "1s", "--full-every", "1s"]);
     archiver.log_where(|line| line.contains("stored a full backup"));
     await_some("pruning", || archive.files(".gap").is_empty().then_some(()));
+    // A full backup is a range of its own until the archived log has reached it.
+    await_some("a single range", || {
+        let report = archive.inspect(&[]);
+        let ranges = String::from_utf8_lossy(&report.stdout).matches("restorable").count();
+        (report.status.success() && ranges == 1).then_some(())
+    });
     archiver.kill();
     failed(&archive.restore(Some(&before.to_string())), 65, "too early");
-    assert_eq!(done(&archive.inspect(&[])).matches("restorable").count(), 1);
+    assert!(!done(&archive.inspect(&[])).contains("gap: "));
 }
 
 #[test]
