@@ -41,6 +41,22 @@ fn with_a_lease_a_leader_asks_nobody() {
     assert_eq!(bench.outcome(late), None, "the lease is over");
 }
 
+/// While the reply is on its way, its sender may elect a leader that waits for only one lease.
+#[test]
+fn a_lease_runs_from_the_heartbeat_and_not_from_its_reply() {
+    for (delay, has_lease) in [(90, true), (110, false)] {
+        let mut bench = leased();
+        bench.pass_time(50);
+        bench.turn(1);
+        bench.turn(2);
+        bench.pass_time(delay);
+        bench.turn(1);
+        let read = bench.submit(1, vec![query("")]);
+        bench.turn(1);
+        assert_eq!(is_done(&bench, read), has_lease, "with a reply after {delay} ms");
+    }
+}
+
 /// Node 2 leads and has committed a write. Nothing tells the old leader.
 #[test]
 fn a_leader_that_hands_over_has_no_lease_left() {
