@@ -336,7 +336,7 @@ pub const CASES: [Case; 13] = [
         ],
         note: "values of 64 bytes. Two of three nodes have all keys in a snapshot, and their log \
                no longer begins with the first entry. The third starts with an empty folder \
-               while 5,000 writes a second are due at the leader: time until it answers a \
+               while writes are due at the leader at a fixed rate: time until it answers a \
                linearizable read through its own port and has applied all that was committed \
                before its start.",
         ..PLAIN

@@ -126,8 +126,9 @@ pub fn catchup(bed: &mut Bed<'_>, keys: u64) -> anyhow::Result<()> {
     })?;
     let View { snapshot_bytes, term, .. } = bed.hosted.view(leader)?;
     let name = bed.hosted.description();
-    let time = Duration::from_secs(if bed.quick { 1 } else { 10 });
-    let load = Load { pipeline: DEPTH, keys, rate: Some(5_000.0), time, ..bed.load()? };
+    let (rate, seconds) = if bed.quick { (500.0, 1) } else { (5_000.0, 10) };
+    let time = Duration::from_secs(seconds);
+    let load = Load { pipeline: DEPTH, keys, rate: Some(rate), time, ..bed.load()? };
     let before = samples::sample(&load, &name)?;
     let committed = bed.hosted.cluster.committed();
     let begin = Instant::now();
@@ -152,7 +153,7 @@ pub fn catchup(bed: &mut Bed<'_>, keys: u64) -> anyhow::Result<()> {
         ("snapshot_bytes", snapshot_bytes as f64),
         ("serves", in_micros(served - begin)),
     ];
-    let load = Some(("SET 5000/s".to_owned(), found.quoted_with(&before)));
+    let load = Some((format!("SET {rate}/s"), found.quoted_with(&before)));
     bed.add(grouped(keys as f64), Some(keys), load, &figures);
     Ok(())
 }
