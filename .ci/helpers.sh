@@ -31,11 +31,15 @@ ignored_tests() {
 }
 
 # run_ignored CARGO_COMMAND...: runs the tests in the lines of `ignored_tests` that it reads.
+# Tests of `raft bench` run after the others, which would time out while they saturate the cores and the disk.
 run_ignored() {
-    local names
-    mapfile -t names < <(cut -d ' ' -f 1)
-    [ ${#names[@]} -gt 0 ] || fail "found no tests to run"
-    "$@" --no-fail-fast -- --ignored --exact "${names[@]}"
+    local name tests=() benchmarks=()
+    while read -r name _; do
+        if [[ $name = program::bench::* ]]; then benchmarks+=("$name"); else tests+=("$name"); fi
+    done
+    [ ${#tests[@]} -gt 0 ] || fail "found no tests to run"
+    "$@" --no-fail-fast -- --ignored --exact "${tests[@]}"
+    [ ${#benchmarks[@]} -eq 0 ] || "$@" --no-fail-fast -- --ignored --exact "${benchmarks[@]}"
 }
 
 as_root() {
