@@ -270,10 +270,10 @@ impl<M: StateMachine> Node<M> {
     }
 
     /// Gathers the events of the next turn, which a pause then interrupts before it reads the
-    /// clock. Returns false if the node is down or paused.
+    /// clock. A turn that is paused again keeps them. Returns false if the node is down or paused.
     pub fn gather_early(&mut self) -> bool {
         let Some(up) = self.up.as_mut().filter(|_| self.paused.is_none()) else { return false };
-        up.gathered = Some(std::mem::take(&mut up.mailbox));
+        up.gathered.get_or_insert_with(|| std::mem::take(&mut up.mailbox));
         true
     }
 

@@ -18,6 +18,7 @@ mod members;
 mod message_checks;
 mod node_checks;
 mod once;
+mod pauses;
 mod stickiness;
 
 const A: NodeId = NodeId(1);
