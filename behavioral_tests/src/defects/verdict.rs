@@ -28,21 +28,27 @@ pub enum Verdict {
 }
 
 /// The folders with the sources of the simulator, its checker and its clients.
-const SIMULATOR: [&str; 2] = ["tools", "behavioral_tests"];
+const SIMULATOR: [&str; 2] = ["tools/", "behavioral_tests/"];
+
+/// The simulated disk, which asserts that the program syncs before it puts a snapshot in place.
+const DISK: &str = "tools/simulation/src/disk.rs";
+
+/// Whether a seed failed on a panic that is the simulator's own error.
+fn is_simulator_crash(violation: &str) -> bool {
+    violation.split_once("panicked at ").is_some_and(|(_, place)| {
+        SIMULATOR.iter().any(|folder| place.starts_with(folder)) && !place.starts_with(DISK)
+    })
+}
 
 /// Interprets a run of the simulator.
 pub fn of_simulation(ended: &Ended) -> Verdict {
+    let mut failures = ended.output.lines().filter_map(failed_seed);
+    if let Some((seed, what)) = failures.clone().find(|(_, what)| is_simulator_crash(what)) {
+        return Verdict::Broken(format!("the simulator itself failed in seed {seed}: {what}"));
+    }
     match ended.code {
         Some(0) => Verdict::Missed,
-        Some(1) => match ended.output.lines().find_map(failed_seed) {
-            // A panic in the simulator's own sources is an error of the detector.
-            Some((_, what))
-                if SIMULATOR
-                    .iter()
-                    .any(|folder| what.starts_with(&format!("panicked at {folder}/"))) =>
-            {
-                Verdict::Broken(format!("the simulator itself {what}"))
-            }
+        Some(1) => match failures.next() {
             Some((seed, what)) => {
                 Verdict::Found { after: format!("{seed} seeds"), by: what.to_owned() }
             }
