@@ -1,5 +1,6 @@
 //! The end of a run: all faults stop, and the cluster must recover without help.
 
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use messages::{Entry, LogIndex};
@@ -19,6 +20,8 @@ use crate::world::{Event, World};
 /// Longest time until all nodes have the same log, or one more has got a snapshot, microseconds.
 /// Snapshots go to one node after the other, and a seed may draw parts of a hundred bytes.
 const SETTLE: u64 = 20_000_000;
+/// Time in which clients must get answers: the longest wait of a request, and some traffic.
+const ANSWERED: u64 = 8_000_000;
 /// Time in which nodes that catch up must come closer to the others.
 const CAUGHT_UP_SOME: u64 = 4_000_000;
 /// Number of entries by which nodes are behind when requests pause for them.
@@ -54,12 +57,7 @@ impl<W: Workload> World<W> {
         let begun = self.now;
         let before = (self.requests_ended(), self.report.frames);
         let behind = self.entries_behind();
-        let wanted = self.clients.outcomes.done + 4 * self.trouble.clients as u64;
-        // Long enough for the longest wait of a request, and some traffic after it.
-        self.happen_until(8_000_000, |world| {
-            world.now > begun + 1_000_000 && world.clients.outcomes.done >= wanted
-        })?;
-        if self.clients.outcomes.done < wanted {
+        if !self.await_answers(4, 1_000_000, |_| {})? {
             return Err("liveness: eight quiet seconds, and clients were not answered".to_string());
         }
         self.check_frames(begun, before, behind)?;
@@ -68,6 +66,52 @@ impl<W: Workload> World<W> {
         self.settle()?;
         self.check_disks()?;
         self.check_databases()
+    }
+
+    /// Runs for at least `shortest` microseconds, and returns whether `per_client` requests for
+    /// each client succeed in time. `route` chooses the nodes that clients ask.
+    ///
+    /// A majority may first have to catch up, at whatever rate the seed drew. So the time counts
+    /// from the last progress on the entries that exist now; later entries buy no time.
+    pub(crate) fn await_answers(
+        &mut self,
+        per_client: u64,
+        shortest: u64,
+        route: impl Fn(&mut World<W>),
+    ) -> Result<bool, Violation> {
+        let wanted = self.clients.outcomes.done + per_client * self.trouble.clients as u64;
+        let (begun, target) = (self.now, self.longest_log());
+        let is_served = |world: &World<W>| {
+            world.now > begun + shortest && world.clients.outcomes.done >= wanted
+        };
+        let (mut least, mut progressed) = (self.backlog(target), begun);
+        while self.now < progressed + ANSWERED {
+            route(self);
+            if self.happen_until(100_000, is_served)? {
+                return Ok(true);
+            }
+            let backlog = self.backlog(target);
+            if backlog < least {
+                (least, progressed) = (backlog, self.now);
+            }
+        }
+        Ok(false)
+    }
+
+    /// How far the nodes are from `target`: the entries left to append and to apply, and then the
+    /// bytes that have arrived of snapshots in their place.
+    fn backlog(&self, target: u64) -> (u64, Reverse<usize>) {
+        let (mut entries, mut received) = (0, 0);
+        for node in &self.nodes {
+            let (last, applied) = node.server().map_or((0, 0), |server| {
+                (server.replica().log().last().index.0, server.applied().0)
+            });
+            entries += target.saturating_sub(last) + target.saturating_sub(applied);
+            if applied < target {
+                received += node.received_bytes();
+            }
+        }
+        (entries, Reverse(received))
     }
 
     /// A node may vote and replicate, and still be unable to get its clients' writes applied.
@@ -204,16 +248,9 @@ impl<W: Workload> World<W> {
         if at_rest {
             self.happen_until(TIMEOUTS_TO_ELECT * self.trouble.election, |_| false)?;
         }
-        let begun = self.now;
-        let wanted = self.clients.outcomes.done + 2 * self.trouble.clients as u64;
-        let mut served = false;
-        while !served && self.now < begun + 8_000_000 {
-            self.asked = self.led().unwrap_or_default();
-            served = self.happen_until(100_000, |world| {
-                world.now > begun + TIMEOUTS_TO_ELECT * world.trouble.election
-                    && world.clients.outcomes.done >= wanted
-            })?;
-        }
+        let shortest = TIMEOUTS_TO_ELECT * self.trouble.election;
+        let served =
+            self.await_answers(2, shortest, |world| world.asked = world.led().unwrap_or_default())?;
         self.asked = (0..self.nodes.len()).collect();
         if !served {
             return Err(format!("liveness: {}: not for eight seconds", mark.name()));
@@ -317,9 +354,13 @@ impl<W: Workload> World<W> {
 
     /// Number of entries of the longest log that nodes have not committed, summed over all nodes.
     fn entries_behind(&self) -> u64 {
-        let replicas = || self.nodes.iter().filter_map(Node::replica);
-        let last = replicas().map(|replica| replica.log().last().index.0).max().unwrap_or(0);
-        replicas().map(|replica| last - replica.commit_index().0).sum()
+        let (replicas, last) = (self.nodes.iter().filter_map(Node::replica), self.longest_log());
+        replicas.map(|replica| last - replica.commit_index().0).sum()
+    }
+
+    fn longest_log(&self) -> u64 {
+        let replicas = self.nodes.iter().filter_map(Node::replica);
+        replicas.map(|replica| replica.log().last().index.0).max().unwrap_or(0)
     }
 
     /// Checks that the cluster sends only a few frames for each request and heartbeat, and for each

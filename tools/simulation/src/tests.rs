@@ -19,6 +19,7 @@ mod message_checks;
 mod node_checks;
 mod once;
 mod pauses;
+mod recovery;
 mod stickiness;
 
 const A: NodeId = NodeId(1);

@@ -104,7 +104,13 @@ impl<M: StateMachine> Node<M> {
     /// place.
     pub fn has_received_file(&self) -> bool {
         let is_new = |name: &String| self.up.as_ref().is_some_and(|up| !up.found.contains(name));
-        self.disk.list().iter().flatten().any(|name| name.starts_with("received-") && is_new(name))
+        self.disk.list().iter().flatten().any(|name| is_received(name) && is_new(name))
+    }
+
+    /// Size of the files of snapshots that it was sent, whole or in part.
+    pub(crate) fn received_bytes(&self) -> usize {
+        let files = self.disk.contents();
+        files.iter().filter(|(name, _)| is_received(name)).map(|(_, bytes)| bytes.len()).sum()
     }
 
     /// Whether its snapshot thread has work.
@@ -272,4 +278,8 @@ impl<M: StateMachine> Node<M> {
         }
         Ok(())
     }
+}
+
+fn is_received(name: &str) -> bool {
+    name.starts_with("received-")
 }

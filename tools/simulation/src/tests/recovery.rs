@@ -1,0 +1,49 @@
+//! Tests of the time in which clients must be answered when the faults have stopped.
+
+use super::Count;
+use crate::{Plan, Simulation, World};
+
+const SECOND: u64 = 1_000_000;
+
+/// Leaves a leader with one follower, which lacks 400 entries and gets one in each round trip if
+/// `is_linked`. Returns whether clients were answered, and the seconds that the check took.
+fn await_answers_with_a_lagging_follower(is_linked: bool) -> (bool, u64) {
+    let plan = Plan { nodes: Some(3), ..Plan::new(1, 0) };
+    let mut world = World::new(Simulation::of(Count::default), &plan, false);
+    world.trouble = world.trouble.calm();
+    (world.trouble.window, world.trouble.append_bytes) = (1, 1);
+    (world.trouble.snapshot_bytes, world.trouble.election) = (u64::MAX, 300_000);
+    world.await_leader().expect("a healthy start");
+    world.happen_until(SECOND, |_| false).expect("no violation");
+    let leader = world.nodes.iter().position(|node| node.leads()).expect("a leader");
+    let isolate = |world: &mut World<_>, follower: usize| {
+        let node = (leader + follower) % 3;
+        let links = world.network.all().filter(|link| link.0 == node || link.1 == node).collect();
+        world.network.cut(links);
+    };
+    let last = |world: &World<_>| world.nodes[leader].replica().unwrap().log().last().index.0;
+
+    world.asked = vec![leader];
+    isolate(&mut world, 1);
+    let far = last(&world) + 400;
+    assert_eq!(world.happen_until(100 * SECOND, |world| last(world) > far), Ok(true));
+    if is_linked {
+        world.mend_links();
+    }
+    isolate(&mut world, 2);
+    (world.trouble.delay, world.trouble.stale) = (15_000, 0);
+    let begun = world.now;
+    let is_served = world.await_answers(4, SECOND, |_| {}).expect("no violation");
+    (is_served, (world.now - begun) / SECOND)
+}
+
+#[test]
+fn a_majority_that_catches_up_gets_the_time_for_it() {
+    let (is_served, seconds) = await_answers_with_a_lagging_follower(true);
+    assert!(is_served && seconds > 8, "served: {is_served}, after {seconds} s");
+}
+
+#[test]
+fn a_backlog_that_does_not_shrink_buys_no_time() {
+    assert_eq!(await_answers_with_a_lagging_follower(false), (false, 8));
+}
