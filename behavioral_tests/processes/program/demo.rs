@@ -193,6 +193,18 @@ fn without_a_majority_nothing_is_counted_and_restarts_heal() {
 }
 
 #[test]
+fn a_line_about_the_leader_waits_for_an_election_that_can_be_won() {
+    // No line before the last one waits for a leader, and the delay makes the election last.
+    let script = "kill 1\nkill 2\nkill 3\nrestart 1\nkill leader\n\
+                  slow 1 20ms\npause 1\nrestart 2\nresume 1\nkill leader\n";
+    let played = play(script, &[]);
+    let [refusal] = &played.errors[..] else { panic!("only one line fails: {played:?}") };
+    assert!(refusal.contains("there is no leader now; no leader is possible: 1 of 3"), "{refusal}");
+    let mut resumed = answers(&played).into_iter().skip_while(|line| line != "node 1 resumed");
+    assert!(resumed.any(|line| line.contains(" (leader, process ")), "{played:?}");
+}
+
+#[test]
 fn what_is_so_already_is_said_and_no_failure() {
     let script = "restart 1\nkill 1\nkill 1\nrestart 1\nresume 1\npause 1\npause 1\nresume 1\n";
     let played = play(script, &["--nodes", "1"]);

@@ -7,7 +7,7 @@ use anyhow::bail;
 use testbed::links::Cut;
 
 use super::line::Target;
-use super::session::{Session, resolve};
+use super::session::Session;
 use super::show;
 
 impl Session {
@@ -33,8 +33,7 @@ impl Session {
     /// Cuts all links of a node, and leaves the other links as they are.
     pub(super) fn isolate(&mut self, target: Target, cut: Cut) -> anyhow::Result<String> {
         self.must_have_links()?;
-        let led = self.cluster.leader().map(|(number, _)| number);
-        let number = resolve(target, led)?;
+        let (number, led) = self.resolve(target)?;
         let start = Instant::now();
         for (from, to) in self.links_of(number) {
             self.cluster.links.cut(from, to, cut);
@@ -53,8 +52,7 @@ impl Session {
     /// Delays all messages to and from a node. A delay of zero ends this.
     pub(super) fn slow(&mut self, target: Target, delay: Duration) -> anyhow::Result<String> {
         self.must_have_links()?;
-        let led = self.cluster.leader().map(|(number, _)| number);
-        let number = resolve(target, led)?;
+        let (number, _) = self.resolve(target)?;
         for (from, to) in self.links_of(number) {
             self.cluster.links.delay(from, to, delay);
         }

@@ -339,23 +339,36 @@ impl Session {
         Ok(text.join("\n"))
     }
 
+    /// Returns the numbers of the target and of the leader. If the target is the leader, waits for
+    /// the end of an election, or fails if nobody can win one.
+    pub(super) fn resolve(&mut self, target: Target) -> anyhow::Result<(usize, Option<usize>)> {
+        let leader = self.cluster.leader().map(|(number, _)| number);
+        if let (Target::Node(number), _) | (Target::Leader, Some(number)) = (target, leader) {
+            return Ok((number, leader));
+        }
+        if let Some(lack) = self.cluster.lacks_majority() {
+            bail!("there is no leader now; {lack}");
+        }
+        let (elected, ..) = self.cluster.wait_for_leader(Instant::now())?;
+        Ok((elected, Some(elected)))
+    }
+
     fn kill(&mut self, target: Target) -> anyhow::Result<String> {
-        let leader = self.cluster.leader();
-        let number = resolve(target, leader.as_ref().map(|(number, _)| *number))?;
+        let (number, leader) = self.resolve(target)?;
         let Some(pid) = self.cluster.node(number).pid() else {
             return Ok(format!("node {number} is not running; 'restart {number}' starts it"));
         };
         self.disconnect(number);
         let start = Instant::now();
         self.cluster.node(number).kill()?;
-        let led = leader.as_ref().is_some_and(|(leader, _)| *leader == number);
+        let led = leader == Some(number);
         let role = if led { "leader, " } else { "" };
         let first = format!("killed node {number} ({role}process {pid})");
         Ok(format!("{first}\n{}", self.succession(start, leader.is_some() && !led)?))
     }
 
     fn wipe(&mut self, target: Target) -> anyhow::Result<String> {
-        let number = resolve(target, self.cluster.leader().map(|(number, _)| number))?;
+        let (number, _) = self.resolve(target)?;
         if self.cluster.nodes.len() < 3 {
             bail!("a cluster of fewer than three nodes does not survive that; see --nodes");
         }
@@ -393,8 +406,7 @@ impl Session {
     }
 
     fn pause(&mut self, target: Target) -> anyhow::Result<String> {
-        let leader = self.cluster.leader();
-        let number = resolve(target, leader.as_ref().map(|(number, _)| *number))?;
+        let (number, leader) = self.resolve(target)?;
         let node = self.cluster.node(number);
         if node.is_paused() {
             return Ok(format!("node {number} is paused already"));
@@ -403,7 +415,7 @@ impl Session {
         self.disconnect(number);
         let start = Instant::now();
         self.cluster.node(number).pause()?;
-        let led = leader.as_ref().is_some_and(|(leader, _)| *leader == number);
+        let led = leader == Some(number);
         let first = format!("paused node {number}{}", if led { " (leader)" } else { "" });
         Ok(format!("{first}\n{}", self.succession(start, leader.is_some() && !led)?))
     }
@@ -448,13 +460,5 @@ impl Session {
         if let Some((_, gone)) = self.connection.take_if(|(connected, _)| to(*connected)) {
             self.lost.note(gone.holds());
         }
-    }
-}
-
-/// Returns the number of the target node. Fails if the target is the leader and there is none.
-pub fn resolve(target: Target, leader: Option<usize>) -> anyhow::Result<usize> {
-    match target {
-        Target::Node(number) => Ok(number),
-        Target::Leader => leader.ok_or_else(|| anyhow!("there is no leader now")),
     }
 }
