@@ -5,14 +5,27 @@ use crate::{Plan, Simulation, World};
 
 const SECOND: u64 = 1_000_000;
 
-/// Leaves a leader with one follower, which lacks 400 entries and gets one in each round trip if
-/// `is_linked`. Returns whether clients were answered, and the seconds that the check took.
-fn await_answers_with_a_lagging_follower(is_linked: bool) -> (bool, u64) {
+#[derive(PartialEq)]
+enum CatchesUp {
+    BySingleEntries,
+    BySlowSnapshot,
+    Never,
+}
+
+/// Leaves a leader with one follower, which lacks 400 entries. Returns whether clients were
+/// answered, and the seconds that the check took.
+fn await_answers_with_a_follower_that(catches_up: CatchesUp) -> (bool, u64) {
     let plan = Plan { nodes: Some(3), ..Plan::new(1, 0) };
     let mut world = World::new(Simulation::of(Count::default), &plan, false);
     world.trouble = world.trouble.calm();
     (world.trouble.window, world.trouble.append_bytes) = (1, 1);
     (world.trouble.snapshot_bytes, world.trouble.election) = (u64::MAX, 300_000);
+    if catches_up == CatchesUp::BySlowSnapshot {
+        let trouble = &mut world.trouble;
+        (trouble.snapshot_bytes, trouble.kept_bytes, trouble.pinned_bytes) = (2_000, 0, 0);
+        // One snapshot of some 130 bytes must take longer than clients would otherwise get.
+        (trouble.snapshot_rate, trouble.snapshot_part) = (10, 2);
+    }
     world.await_leader().expect("a healthy start");
     world.happen_until(SECOND, |_| false).expect("no violation");
     let leader = world.nodes.iter().position(|node| node.leads()).expect("a leader");
@@ -27,7 +40,7 @@ fn await_answers_with_a_lagging_follower(is_linked: bool) -> (bool, u64) {
     isolate(&mut world, 1);
     let far = last(&world) + 400;
     assert_eq!(world.happen_until(100 * SECOND, |world| last(world) > far), Ok(true));
-    if is_linked {
+    if catches_up != CatchesUp::Never {
         world.mend_links();
     }
     isolate(&mut world, 2);
@@ -39,11 +52,17 @@ fn await_answers_with_a_lagging_follower(is_linked: bool) -> (bool, u64) {
 
 #[test]
 fn a_majority_that_catches_up_gets_the_time_for_it() {
-    let (is_served, seconds) = await_answers_with_a_lagging_follower(true);
+    let (is_served, seconds) = await_answers_with_a_follower_that(CatchesUp::BySingleEntries);
+    assert!(is_served && seconds > 8, "served: {is_served}, after {seconds} s");
+}
+
+#[test]
+fn parts_of_a_snapshot_count_as_progress() {
+    let (is_served, seconds) = await_answers_with_a_follower_that(CatchesUp::BySlowSnapshot);
     assert!(is_served && seconds > 8, "served: {is_served}, after {seconds} s");
 }
 
 #[test]
 fn a_backlog_that_does_not_shrink_buys_no_time() {
-    assert_eq!(await_answers_with_a_lagging_follower(false), (false, 8));
+    assert_eq!(await_answers_with_a_follower_that(CatchesUp::Never), (false, 8));
 }
