@@ -15,6 +15,11 @@ SLOW = {script.stem for script in ROOT.glob(".ci/slow/*.sh")}
 RUN_PROGRAM = SLOW - {"api", "examples", "fuzz", "seeds", "worlds"}
 
 
+def awaiting(condition: str) -> str:
+    """Returns a line of a check that waits for a shell condition, and fails if it never holds."""
+    return f"timeout 30 sh -c 'until {condition}; do sleep 0.05; done'\n"
+
+
 class Project(unittest.TestCase):
     """A copy in which all checks are recorded as passed, with the original's fingerprints."""
 
@@ -135,6 +140,29 @@ class Driver(Project):
         self.write(".ci/slow/worlds.sh", "defer test 'a b' = 'a b'\n")
         self.assertEqual(self.ci("full", status=1).splitlines()[-1], "FAILED: tests faults seeds")
         self.assertEqual(self.due(), {"faults", "seeds"})
+
+    def test_deferred_work_runs_while_the_gate_waits(self) -> None:
+        self.write("events", "")
+        self.write(".ci/slow/seeds.sh", "defer sh -c 'echo simulated >>events'\n")
+        self.write(".ci/gate/slow_tests.sh", awaiting("grep -q simulated events"))
+        self.ci("full")
+
+    def test_defects_run_during_deploy_and_end_before_the_next_check(self) -> None:
+        self.write("events", "")
+        deploy = awaiting("grep -q began events") + "echo deployed >>events\n"
+        defects = "echo began >>events\n" + awaiting("grep -q deployed events")
+        self.write(".ci/slow/deploy.sh", deploy)
+        self.write(".ci/slow/defects.sh", defects + "sleep 1\necho ended >>events\n")
+        self.write(".ci/slow/portable.sh", "echo next >>events\n")
+        self.ci("full")
+        events = (self.root / "events").read_text().split()
+        self.assertEqual(events, ["began", "deployed", "ended", "next"])
+
+    def test_deploy_and_defects_are_chosen_and_judged_separately(self) -> None:
+        self.assertEqual(self.ran("deploy"), {"deploy"})
+        self.write(".ci/slow/defects.sh", "false\n")
+        self.assertEqual(self.ci("full", status=1).splitlines()[-1], "FAILED: defects")
+        self.assertEqual(self.due(), {"defects"})
 
     def test_the_gate_stops_at_a_failure(self) -> None:
         self.write(".ci/gate/format.sh", "false\n", "a")
