@@ -54,32 +54,49 @@ impl<W: Workload> World<W> {
     }
 
     /// Without faults, all that has flipped on disks is found and healed. Then one more bit flips:
-    /// if all nodes were right before, they must be so again.
+    /// if all nodes were right before, they must heal that too.
     pub(crate) fn heal_flips(&mut self) -> Result<(), Violation> {
         let think = std::mem::replace(&mut self.trouble.think, SELDOM);
-        let are_right = |world: &World<W>| world.nodes.iter().all(Node::is_right);
         // A node that has healed may show another to be wrong.
         for _ in 0..self.nodes.len() / 2 + 1 {
             self.await_health()?;
             self.happen_until(self.trouble.verify_every + COMPARED, |_| false)?;
             self.replace_suspects()?;
-            if are_right(self) && self.trouble.scenario.profile.is_some() {
+            if self.are_right() && self.trouble.scenario.profile.is_some() {
                 self.trouble.think = think;
                 return Ok(());
             }
         }
         self.await_health()?;
+        let installed = self.snapshots_installed();
         self.happen_until(self.trouble.verify_every + COMPARED, |_| false)?;
         self.replace_suspects()?;
         self.await_health()?;
-        if are_right(self) {
+        if self.are_right() {
             self.flip();
-            if !self.heals(are_right)? {
-                return Err("health: one node's data is wrong, and stays so".to_owned());
-            }
+            self.await_healing(installed)?;
         }
         self.trouble.think = think;
         self.await_health()
+    }
+
+    /// Checks that one flipped bit heals. A node whose snapshot may be a copy of wrong data cannot
+    /// testify, so if more than `installed` snapshots were installed, it suffices that all nodes
+    /// report the difference ("A suspect node" in `docs/healing.md`).
+    pub(crate) fn await_healing(&mut self, installed: u64) -> Result<(), Violation> {
+        if self.heals(World::are_right)? {
+            return Ok(());
+        }
+        let reports = |node: &Node<_>| node.server().is_some_and(|it| !it.differing().is_empty());
+        if self.snapshots_installed() == installed || !self.nodes.iter().all(reports) {
+            return Err("health: one node's data is wrong, and stays so".to_owned());
+        }
+        self.report.coverage.add_extra("single flip left to a person after a snapshot");
+        self.replace_suspects()
+    }
+
+    fn are_right(&self) -> bool {
+        self.nodes.iter().all(Node::is_right)
     }
 
     /// Checks that a majority with the right data stops all others. Those that it cannot prove

@@ -291,11 +291,15 @@ impl<W: Workload> World<W> {
         Mark::ServedBridge
     }
 
+    pub(crate) fn snapshots_installed(&self) -> u64 {
+        self.report.coverage.of(Mark::SnapshotInstalled)
+    }
+
     /// Stops new requests, and checks that all nodes come to the same log, apply all of it, and
     /// have nothing left that waits.
     fn settle(&mut self) -> Result<(), Violation> {
         self.asking = false;
-        let installed = |world: &World<W>| world.report.coverage.of(Mark::SnapshotInstalled);
+        let installed = World::snapshots_installed;
         let (first, mut before) = (installed(self), installed(self));
         while !self.catch_up_until(SETTLE, World::is_settled)? {
             if installed(self) == before || installed(self) > first + self.nodes.len() as u64 {

@@ -11,6 +11,7 @@ use crate::witness::Witness;
 mod answers;
 mod damage;
 mod disks;
+mod flips;
 mod leases;
 mod links;
 mod logs;

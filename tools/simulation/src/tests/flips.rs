@@ -1,0 +1,64 @@
+//! Tests of what must follow a flipped bit that a snapshot has carried to a majority.
+
+use messages::Level;
+
+use super::{Count, refuses};
+use crate::node::Node;
+use crate::settings::Trouble;
+use crate::workload::Workload;
+use crate::{Plan, Simulation, World};
+
+const SECOND: u64 = 1_000_000;
+
+/// Flips a bit of the leader of three nodes, whose snapshot then fills a lagging follower.
+fn after_a_copy_of_wrong_data(verify_every: u64) -> World<impl Workload> {
+    let plan = Plan { nodes: Some(3), ..Plan::new(1, 0) };
+    let mut world = World::new(Simulation::of(Count::default), &plan, false);
+    world.trouble = Trouble {
+        first_level: Level::NEWEST,
+        verify_every,
+        election: 300_000,
+        snapshot_bytes: 2_000,
+        kept_bytes: 0,
+        pinned_bytes: 0,
+        ..world.trouble.calm()
+    };
+    world.flipping = false;
+    for node in &mut world.nodes {
+        *node = Node::found(&world.cluster, &world.trouble, node.id, 0);
+    }
+    world.happen_until(3 * SECOND, |_| false).expect("a healthy start");
+    let leader = world.nodes.iter().position(Node::leads).expect("a leader");
+    let lagging = (leader + 1) % 3;
+    world.asked = vec![leader];
+    let links = world.network.all().filter(|link| link.0 == lagging || link.1 == lagging).collect();
+    world.network.cut(links);
+    // An even number shows only in deep digests.
+    world.nodes[leader].flip(2).expect("the leader runs");
+    world.happen_until(3 * SECOND, |_| false).expect("no violation");
+    world.mend_links();
+    let is_copied = world.happen_until(3 * SECOND, |world| !world.nodes[lagging].has_right_data());
+    assert_eq!(is_copied, Ok(true));
+    world.trouble.think = SECOND;
+    world
+}
+
+#[test]
+fn a_flip_that_a_majority_has_copied_is_left_to_a_person() {
+    let mut world = after_a_copy_of_wrong_data(10 * SECOND);
+    let is_outnumbered = |node: &Node<_>| node.is_suspect() && node.has_right_data();
+    let is_found = world.happen_until(15 * SECOND, |world| world.nodes.iter().any(is_outnumbered));
+    assert_eq!(is_found, Ok(true));
+    assert_eq!(world.await_healing(0), Ok(()));
+}
+
+#[test]
+fn a_copied_flip_must_be_reported() {
+    refuses(after_a_copy_of_wrong_data(0).await_healing(0), "stays so");
+}
+
+#[test]
+fn earlier_snapshots_excuse_no_flip() {
+    let mut world = after_a_copy_of_wrong_data(10 * SECOND);
+    refuses(world.await_healing(world.snapshots_installed()), "stays so");
+}
