@@ -62,6 +62,8 @@ pub struct Node<M> {
     flips: health::Flips,
     /// The boot with which its present directory last started.
     boot: Boot,
+    /// The highest boot of its ended processes, on any of its directories.
+    highest_boot: Boot,
     /// How much faster its clock runs than the world's, in ten-thousandths.
     drift: u32,
     /// Total time for which its clock stood still.
@@ -149,6 +151,7 @@ impl<M: StateMachine> Node<M> {
         self.woken = None;
         self.disk_fails = false;
         self.disk.heal();
+        self.highest_boot = self.highest_boot.max(self.boot());
         let Some(up) = self.up.take() else { return Vec::new() };
         let unanswered = up.undone.into_iter().filter_map(|effect| match effect {
             Effect::Reply(client, _) => Some(client),
@@ -209,11 +212,6 @@ impl<M: StateMachine> Node<M> {
     pub fn rejects(&self, other: &Self) -> bool {
         let newest = self.up.as_ref().and_then(|up| up.heard.get(&other.id));
         other.is_up() && newest.is_some_and(|newest| other.boot() < *newest)
-    }
-
-    /// Lets the node recover although its disk is whole, since a peer rejects it.
-    pub fn on_rejected(&mut self) {
-        self.promises.looks_stale = true;
     }
 
     pub fn take_batch(&mut self, client: usize, batch: Batch) {

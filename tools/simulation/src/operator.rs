@@ -165,12 +165,12 @@ impl<W: Workload> World<W> {
             }
             self.happen_until(4 * self.trouble.election, World::all_vote)?;
             if self.now > end {
-                // A removed node calls no witness, and `lacks_witness` may keep the leader from it.
-                let is_removed = |it: &Node<_>| {
-                    it.replica().is_some_and(|own| !own.membership().is_member(own.id))
+                // Only a voter calls its witnesses, and `lacks_witness` may keep the leader away.
+                let is_silent = |it: &Node<_>| {
+                    it.replica().is_some_and(|own| !own.membership().is_voter(own.id))
                 };
                 let copy =
-                    self.nodes.iter().position(|it| it.witnesses().is_some() && is_removed(it));
+                    self.nodes.iter().position(|it| it.witnesses().is_some() && is_silent(it));
                 self.empty_disk(
                     copy.ok_or("liveness: a minute without trouble, and some do not vote")?,
                     self.now,

@@ -172,7 +172,6 @@ impl<W: Workload> World<W> {
             }
             if self.is_rejected(node) {
                 self.report.coverage.add_extra("rejected node restarted by a person");
-                self.nodes[node].on_rejected();
                 self.kill(node)?;
             }
             self.nodes[node].mend_disk();
@@ -230,10 +229,7 @@ impl<W: Workload> World<W> {
     /// Some links stay cut, but a majority of nodes reach each other: they must elect a leader and
     /// serve, and the nodes that do not hear the leader must not drive the terms up.
     fn serve_past_a_cut(&mut self) -> Result<(), Violation> {
-        // A node whose disk still hangs, or was lost, is no part of a majority yet.
-        self.happen_until(self.under_way_for(), |_| false)?;
-        let count = |world: &World<W>| !world.nodes.iter().any(|node| node.promises().forgets());
-        self.catch_up_until(SETTLE, count)?;
+        self.await_all_counting()?;
         // When all logs are equal, a vote is refused only by nodes that hear a leader.
         let at_rest = self.random.random_bool(0.5);
         if at_rest {
@@ -262,6 +258,19 @@ impl<W: Workload> World<W> {
         self.report.coverage.add(mark);
         self.mend_links();
         Ok(())
+    }
+
+    /// Waits for nodes whose disks still hang, or were lost: they are no part of a majority yet.
+    /// One that looks stale recovers again if it applies a write of its higher incarnation.
+    pub(crate) fn await_all_counting(&mut self) -> Result<(), Violation> {
+        self.happen_until(self.under_way_for(), |_| false)?;
+        let end = LogIndex(self.longest_log());
+        let is_through = |it: &Server<_>| it.applied() >= end && !it.replica().is_forgetful();
+        let counts = |node: &Node<_>| match node.promises() {
+            it if it.forgets() => false,
+            it => !it.looks_stale || node.server().is_some_and(is_through),
+        };
+        self.catch_up_until(SETTLE, |world| world.nodes.iter().all(counts)).map(drop)
     }
 
     /// Cuts all links from one node, or all links to it.

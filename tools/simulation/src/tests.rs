@@ -6,7 +6,11 @@ use servers::machine::{Applied, Chunks, StateMachine, Unreadable, one_chunk};
 use states::Log;
 
 use crate::checks::{Checks, Violation};
+use crate::node::Node;
+use crate::settings::Trouble;
 use crate::witness::Witness;
+use crate::workload::Workload;
+use crate::{Plan, Simulation, World};
 
 mod answers;
 mod damage;
@@ -15,6 +19,7 @@ mod flips;
 mod leases;
 mod links;
 mod logs;
+mod lost_disks;
 mod members;
 mod message_checks;
 mod node_checks;
@@ -23,6 +28,7 @@ mod pauses;
 mod recovery;
 mod stickiness;
 
+const SECOND: u64 = 1_000_000;
 const A: NodeId = NodeId(1);
 const B: NodeId = NodeId(2);
 
@@ -86,6 +92,24 @@ impl StateMachine for Count {
     fn digest(&self) -> u64 {
         self.0
     }
+}
+
+/// Three nodes that are yet to start, without faults. `adjust` sets what the test relies on.
+fn calm_world(adjust: impl FnOnce(&mut Trouble)) -> World<impl Workload> {
+    let plan = Plan { nodes: Some(3), ..Plan::new(1, 0) };
+    let mut world = World::new(Simulation::of(Count::default), &plan, false);
+    world.trouble = Trouble { election: 300_000, ..world.trouble.calm() };
+    adjust(&mut world.trouble);
+    world.flipping = false;
+    for node in &mut world.nodes {
+        *node = Node::found(&world.cluster, &world.trouble, node.id, 0);
+    }
+    world
+}
+
+fn isolate(world: &mut World<impl Workload>, node: usize) {
+    let links = world.network.all().filter(|link| link.0 == node || link.1 == node).collect();
+    world.network.cut(links);
 }
 
 fn nothing_yet() -> Checks<Count> {

@@ -96,6 +96,7 @@ impl<M: StateMachine> Node<M> {
             ledger: None,
             flips: Flips::default(),
             boot: Boot(0),
+            highest_boot: Boot(0),
             drift,
             behind: 0,
             paused: None,
@@ -210,6 +211,7 @@ impl<M: StateMachine> Node<M> {
             return Err(format!("boot: {} starts as {} after {}", self.id, opened.boot, self.boot));
         }
         self.boot = opened.boot;
+        self.promises.looks_stale |= self.boot < self.highest_boot;
         if !recovered.lost.is_empty() && !self.flips.in_files {
             return Err(format!("storage: {} lost {:?}", self.id, recovered.lost));
         }

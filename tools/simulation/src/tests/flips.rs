@@ -2,37 +2,19 @@
 
 use messages::Level;
 
-use super::{Count, refuses};
-use crate::node::Node;
-use crate::settings::Trouble;
-use crate::workload::Workload;
-use crate::{Plan, Simulation, World};
-
-const SECOND: u64 = 1_000_000;
+use super::*;
 
 /// Flips a bit of the leader of three nodes, whose snapshot then fills a lagging follower.
 fn after_a_copy_of_wrong_data(verify_every: u64) -> World<impl Workload> {
-    let plan = Plan { nodes: Some(3), ..Plan::new(1, 0) };
-    let mut world = World::new(Simulation::of(Count::default), &plan, false);
-    world.trouble = Trouble {
-        first_level: Level::NEWEST,
-        verify_every,
-        election: 300_000,
-        snapshot_bytes: 2_000,
-        kept_bytes: 0,
-        pinned_bytes: 0,
-        ..world.trouble.calm()
-    };
-    world.flipping = false;
-    for node in &mut world.nodes {
-        *node = Node::found(&world.cluster, &world.trouble, node.id, 0);
-    }
+    let mut world = calm_world(move |trouble| {
+        (trouble.first_level, trouble.verify_every) = (Level::NEWEST, verify_every);
+        (trouble.snapshot_bytes, trouble.kept_bytes, trouble.pinned_bytes) = (2_000, 0, 0);
+    });
     world.happen_until(3 * SECOND, |_| false).expect("a healthy start");
     let leader = world.nodes.iter().position(Node::leads).expect("a leader");
     let lagging = (leader + 1) % 3;
     world.asked = vec![leader];
-    let links = world.network.all().filter(|link| link.0 == lagging || link.1 == lagging).collect();
-    world.network.cut(links);
+    isolate(&mut world, lagging);
     // An even number shows only in deep digests.
     world.nodes[leader].flip(2).expect("the leader runs");
     world.happen_until(3 * SECOND, |_| false).expect("no violation");

@@ -1,9 +1,6 @@
 //! Tests of the time in which clients must be answered when the faults have stopped.
 
-use super::Count;
-use crate::{Plan, Simulation, World};
-
-const SECOND: u64 = 1_000_000;
+use super::*;
 
 #[derive(PartialEq)]
 enum CatchesUp {
@@ -29,21 +26,16 @@ fn await_answers_with_a_follower_that(catches_up: CatchesUp) -> (bool, u64) {
     world.await_leader().expect("a healthy start");
     world.happen_until(SECOND, |_| false).expect("no violation");
     let leader = world.nodes.iter().position(|node| node.leads()).expect("a leader");
-    let isolate = |world: &mut World<_>, follower: usize| {
-        let node = (leader + follower) % 3;
-        let links = world.network.all().filter(|link| link.0 == node || link.1 == node).collect();
-        world.network.cut(links);
-    };
     let last = |world: &World<_>| world.nodes[leader].replica().unwrap().log().last().index.0;
 
     world.asked = vec![leader];
-    isolate(&mut world, 1);
+    isolate(&mut world, (leader + 1) % 3);
     let far = last(&world) + 400;
     assert_eq!(world.happen_until(100 * SECOND, |world| last(world) > far), Ok(true));
     if catches_up != CatchesUp::Never {
         world.mend_links();
     }
-    isolate(&mut world, 2);
+    isolate(&mut world, (leader + 2) % 3);
     (world.trouble.delay, world.trouble.stale) = (15_000, 0);
     let begun = world.now;
     let is_served = world.await_answers(4, SECOND, |_| {}).expect("no violation");

@@ -1,0 +1,107 @@
+//! Tests of what the end of a run expects of nodes that have lost their disks.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use messages::{Learner, Level, Membership};
+use servers::group::orders::Order;
+use states::random::SplitMix64;
+
+use super::*;
+
+const LONG_APPEND: usize = 1 << 20;
+
+/// Runs a new cluster for two seconds. Returns it with the places of its leader and its followers.
+fn serving(level: Level, append_bytes: usize) -> (World<impl Workload>, [usize; 3]) {
+    let mut world = calm_world(move |trouble| {
+        (trouble.first_level, trouble.snapshot_bytes) = (level, u64::MAX);
+        (trouble.window, trouble.append_bytes, trouble.apply_budget) = (1, append_bytes, 1);
+        (trouble.scenario.asks_peers, trouble.scenario.replacement_interval) = (true, 0);
+    });
+    world.happen_until(2 * SECOND, |_| false).expect("a healthy start");
+    let leader = world.nodes.iter().position(Node::leads).expect("a leader");
+    (world, [0, 1, 2].map(|step| (leader + step) % 3))
+}
+
+fn pass(world: &mut World<impl Workload>, time: u64) {
+    world.happen_until(time, |_| false).expect("no violation");
+}
+
+#[track_caller]
+fn reach<W: Workload>(world: &mut World<W>, state: impl Fn(&World<W>) -> bool) {
+    assert_eq!(world.happen_until(60 * SECOND, state), Ok(true));
+}
+
+fn is_recovering(node: &Node<impl StateMachine>) -> bool {
+    node.replica().is_some_and(|replica| replica.is_forgetful())
+}
+
+#[test]
+fn a_rejected_node_that_crashes_is_no_part_of_an_intact_majority() {
+    let (mut world, [leader, emptied, peer]) = serving(Level::FIRST, LONG_APPEND);
+    // The peer falls behind, and hears the other follower when it asks for a pre-vote.
+    world.asked = vec![leader];
+    world.network.cut(vec![(leader, peer)]);
+    pass(&mut world, SECOND);
+    // With its clock set back, the node is readmitted by a leader that has forgotten it.
+    world.nodes[emptied].set_wall(&mut SplitMix64::new(3));
+    world.empty_disk(emptied, world.now + 4 * SECOND).expect("no violation");
+    pass(&mut world, SECOND);
+    world.kill(leader).expect("no violation");
+    world.mend_links();
+    world.network.cut(vec![(emptied, peer), (peer, emptied)]);
+    reach(&mut world, |world| world.nodes[emptied].is_intact());
+    assert!(world.nodes[peer].rejects(&world.nodes[emptied]));
+
+    world.mend_links();
+    world.kill(emptied).expect("no violation");
+    world.empty_disk(leader, world.now).expect("no violation");
+    reach(&mut world, |world| is_recovering(&world.nodes[emptied]));
+    pass(&mut world, SECOND);
+    assert_eq!(world.recovers(), Ok(false));
+}
+
+#[test]
+fn a_node_counts_once_it_has_applied_the_writes_of_its_higher_incarnation() {
+    let (mut world, [leader, emptied, peer]) = serving(Level::NEWEST, 1);
+    world.asked = vec![leader];
+    pass(&mut world, 20 * SECOND);
+    world.asked.clear();
+    // Two incarnations end before they count, so peers remember them only until they restart.
+    for _ in 0..2 {
+        world.empty_disk(emptied, world.now).expect("no violation");
+        reach(&mut world, |world| world.nodes[emptied].is_up());
+        world.asked = vec![emptied];
+        pass(&mut world, SECOND / 4);
+        world.asked.clear();
+        assert!(is_recovering(&world.nodes[emptied]));
+    }
+    let higher = world.nodes[emptied].boot();
+    world.empty_disk(emptied, world.now + 4 * SECOND).expect("no violation");
+    pass(&mut world, SECOND);
+    world.trouble.append_bytes = LONG_APPEND; // so it is trusted before it has applied all
+    [leader, peer].into_iter().try_for_each(|node| world.kill(node)).expect("no violation");
+    reach(&mut world, |world| world.nodes[emptied].is_intact());
+    assert!(world.nodes[emptied].boot() < higher);
+
+    assert_eq!(world.await_all_counting(), Ok(()));
+    assert!(world.nodes[emptied].boot() > higher && !is_recovering(&world.nodes[emptied]));
+}
+
+#[test]
+fn an_older_copy_of_a_learner_that_meets_no_witness_is_emptied() {
+    let (mut world, [leader, copied, witness]) = serving(Level::NINTH, LONG_APPEND);
+    let node = world.nodes[copied].id;
+    let mut members = Membership::of([leader, witness].map(|voter| world.nodes[voter].id));
+    members.learners.insert(Learner { node, joins: false, replaces: BTreeSet::new() });
+    world.order(Order::Change(Arc::new(members)));
+    world.asked.clear();
+    pass(&mut world, 2 * SECOND);
+    world.nodes[copied].copy_disk();
+    world.kill(copied).expect("no violation");
+    world.nodes[copied].take_older_disk(1 << witness);
+
+    let begun = world.now;
+    assert_eq!(world.call_all_back(), Ok(()));
+    assert!(world.now > begun + 60 * SECOND, "it has come back by itself");
+}
