@@ -128,21 +128,35 @@ impl<W: Workload> World<W> {
         if self.heals(are_well)? {
             return Ok(());
         }
-        // A node calls its log damaged until it restarts, even if the segment is gone by now.
-        for node in 0..self.nodes.len() {
-            let others = self.members_that(Node::has_recovered).count_ones() as usize;
-            if self.nodes[node].is_intact()
-                && self.nodes[node].is_unwell()
-                && 2 * others <= self.nodes.len()
-            {
-                self.report.coverage.add_extra("node with outdated damage restarted by a person");
-                self.kill(node)?;
-            }
-        }
+        self.unblock_healing()?;
         match self.heals(are_well)? {
             true => Ok(()),
             false => Err("liveness: a node stays damaged or unwell".to_owned()),
         }
+    }
+
+    /// No node heals without a healthy majority. If intact nodes that count as unhealthy prevent
+    /// one, a person helps ("When a node cannot heal" in `docs/healing.md`).
+    pub(crate) fn unblock_healing(&mut self) -> Result<(), Violation> {
+        if 2 * self.members_that(Node::has_recovered).count_ones() as usize > self.nodes.len() {
+            return Ok(());
+        }
+        let is_outnumbered = |it: &Node<_>| it.is_suspect() && it.is_intact();
+        let heals_by_hand = self.nodes.iter().any(is_outnumbered) && !self.is_stranded();
+        for node in 0..self.nodes.len() {
+            if !self.nodes[node].is_unwell() {
+                continue;
+            }
+            if self.nodes[node].is_intact() {
+                // A node calls its log damaged until it restarts, even if the segment is gone.
+                self.report.coverage.add_extra("node with outdated damage restarted by a person");
+                self.kill(node)?;
+            } else if heals_by_hand && !self.risks_blank_majority(node) {
+                self.report.coverage.add_extra("node beside a suspect one emptied by a person");
+                self.empty_disk(node, self.now)?;
+            }
+        }
+        Ok(())
     }
 
     fn heals(&mut self, done: impl Fn(&World<W>) -> bool) -> Result<bool, Violation> {

@@ -147,6 +147,7 @@ impl<W: Workload> World<W> {
         // they would need one snapshot after the other.
         self.asking = false;
         let mut end = self.now + LONGEST_RETURN;
+        let mut has_helped = false;
         while !self.all_vote() {
             self.await_leader()?;
             if let Some(members) = self.members().filter(|members| !members.is_joint()) {
@@ -171,10 +172,14 @@ impl<W: Workload> World<W> {
                 };
                 let copy =
                     self.nodes.iter().position(|it| it.witnesses().is_some() && is_silent(it));
-                self.empty_disk(
-                    copy.ok_or("liveness: a minute without trouble, and some do not vote")?,
-                    self.now,
-                )?;
+                if let Some(copy) = copy {
+                    self.empty_disk(copy, self.now)?;
+                } else if !has_helped && self.nodes.iter().any(Node::is_unwell) {
+                    has_helped = true;
+                    self.unblock_healing()?;
+                } else {
+                    return Err("liveness: a minute without trouble, and some do not vote".into());
+                }
                 end = self.now + LONGEST_RETURN;
             }
         }

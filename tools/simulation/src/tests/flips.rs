@@ -25,13 +25,46 @@ fn after_a_copy_of_wrong_data(verify_every: u64) -> World<impl Workload> {
     world
 }
 
-#[test]
-fn a_flip_that_a_majority_has_copied_is_left_to_a_person() {
+/// Runs on until the only node with the right data is suspect.
+fn with_an_outnumbered_node() -> World<impl Workload> {
     let mut world = after_a_copy_of_wrong_data(10 * SECOND);
     let is_outnumbered = |node: &Node<_>| node.is_suspect() && node.has_right_data();
     let is_found = world.happen_until(15 * SECOND, |world| world.nodes.iter().any(is_outnumbered));
     assert_eq!(is_found, Ok(true));
-    assert_eq!(world.await_healing(0), Ok(()));
+    world
+}
+
+#[test]
+fn a_flip_that_a_majority_has_copied_is_left_to_a_person() {
+    assert_eq!(with_an_outnumbered_node().await_healing(0), Ok(()));
+}
+
+/// Damages the log of the follower that is not suspect. It cannot heal: only the leader is healthy.
+fn with_damage_beside_a_suspect() -> (World<impl Workload>, usize) {
+    let mut world = with_an_outnumbered_node();
+    let follower = world.nodes.iter().position(|it| !it.is_suspect() && !it.leads());
+    let follower = follower.expect("a second follower");
+    // A flip may hit a snapshot or a segment that is about to go, which does no harm.
+    let is_damaged = (0..10).any(|_| {
+        world.flip_at(follower, true);
+        let is_found = world.happen_until(15 * SECOND, |it| it.nodes[follower].needs_repair());
+        is_found.expect("no violation")
+    });
+    assert!(is_damaged);
+    (world, follower)
+}
+
+#[test]
+fn a_person_heals_a_damaged_node_beside_a_suspect_one() {
+    let (mut world, _) = with_damage_beside_a_suspect();
+    assert_eq!(world.heal_flips(), Ok(()));
+}
+
+#[test]
+fn a_person_heals_a_node_that_cannot_start_beside_a_suspect_one() {
+    let (mut world, damaged) = with_damage_beside_a_suspect();
+    world.kill(damaged).expect("no violation");
+    assert_eq!(world.call_all_back(), Ok(()));
 }
 
 #[test]
