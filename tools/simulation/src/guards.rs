@@ -59,6 +59,15 @@ impl<W: Workload> World<W> {
         self.nodes[from].deceives(to) || self.nodes[to].deceives(from)
     }
 
+    /// Liveness: whether a node is an unrecognized copy that must be emptied if `lacks_witness`
+    /// keeps the leader from it. Only a voter calls others, and only the voters of its own log.
+    pub(crate) fn calls_no_witness(&self, node: &Node<W::Machine>) -> bool {
+        let (Some(witnesses), Some(own)) = (node.witnesses(), node.replica()) else { return false };
+        let members = own.membership();
+        let voters = self.members_that(|other| members.is_voter(other.id));
+        !members.is_voter(node.id) || witnesses & voters == 0
+    }
+
     /// Liveness: whether a node must be restarted, since a peer drops its frames. Below the ninth
     /// level, no message tells it which incarnation to exceed.
     pub(crate) fn is_rejected(&self, node: usize) -> bool {

@@ -166,13 +166,7 @@ impl<W: Workload> World<W> {
             }
             self.happen_until(4 * self.trouble.election, World::all_vote)?;
             if self.now > end {
-                // Only a voter calls its witnesses, and `lacks_witness` may keep the leader away.
-                let is_silent = |it: &Node<_>| {
-                    it.replica().is_some_and(|own| !own.membership().is_voter(own.id))
-                };
-                let copy =
-                    self.nodes.iter().position(|it| it.witnesses().is_some() && is_silent(it));
-                if let Some(copy) = copy {
+                if let Some(copy) = self.nodes.iter().position(|it| self.calls_no_witness(it)) {
                     self.empty_disk(copy, self.now)?;
                 } else if !has_helped && self.nodes.iter().any(Node::is_unwell) {
                     has_helped = true;

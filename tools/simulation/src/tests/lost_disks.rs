@@ -88,20 +88,39 @@ fn a_node_counts_once_it_has_applied_the_writes_of_its_higher_incarnation() {
     assert!(world.nodes[emptied].boot() > higher && !is_recovering(&world.nodes[emptied]));
 }
 
-#[test]
-fn an_older_copy_of_a_learner_that_meets_no_witness_is_emptied() {
-    let (mut world, [leader, copied, witness]) = serving(Level::NINTH, LONG_APPEND);
-    let node = world.nodes[copied].id;
-    let mut members = Membership::of([leader, witness].map(|voter| world.nodes[voter].id));
+fn change_members(world: &mut World<impl Workload>, voters: &[usize], learner: usize) {
+    let mut members = Membership::of(voters.iter().map(|voter| world.nodes[*voter].id));
+    let node = world.nodes[learner].id;
     members.learners.insert(Learner { node, joins: false, replaces: BTreeSet::new() });
     world.order(Order::Change(Arc::new(members)));
-    world.asked.clear();
-    pass(&mut world, 2 * SECOND);
-    world.nodes[copied].copy_disk();
+    pass(world, 2 * SECOND);
+}
+
+/// Restarts a node on the copy of its disk, which only `witness` can tell to be older.
+#[track_caller]
+fn comes_back_only_emptied(mut world: World<impl Workload>, copied: usize, witness: usize) {
     world.kill(copied).expect("no violation");
     world.nodes[copied].take_older_disk(1 << witness);
-
     let begun = world.now;
     assert_eq!(world.call_all_back(), Ok(()));
     assert!(world.now > begun + 60 * SECOND, "it has come back by itself");
+}
+
+#[test]
+fn an_older_copy_of_a_learner_that_meets_no_witness_is_emptied() {
+    let (mut world, [leader, copied, witness]) = serving(Level::NINTH, LONG_APPEND);
+    world.asked.clear();
+    change_members(&mut world, &[leader, witness], copied);
+    world.nodes[copied].copy_disk();
+    comes_back_only_emptied(world, copied, witness);
+}
+
+#[test]
+fn an_older_copy_of_a_voter_whose_witness_is_a_learner_is_emptied() {
+    let (mut world, [leader, copied, witness]) = serving(Level::NINTH, LONG_APPEND);
+    world.asked.clear();
+    change_members(&mut world, &[leader, copied], witness);
+    world.nodes[copied].copy_disk();
+    world.call_all_back().expect("the learner is promoted");
+    comes_back_only_emptied(world, copied, witness);
 }
