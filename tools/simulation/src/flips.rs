@@ -5,6 +5,7 @@ use rand::RngExt;
 
 use crate::checks::Violation;
 use crate::node::Node;
+use crate::recovery::FAR_BEHIND;
 use crate::settings::Kind;
 use crate::workload::Workload;
 use crate::world::{Event, World};
@@ -69,7 +70,7 @@ impl<W: Workload> World<W> {
         }
         self.await_health()?;
         let installed = self.snapshots_installed();
-        self.happen_until(self.trouble.verify_every + COMPARED, |_| false)?;
+        self.let_all_compare()?;
         self.replace_suspects()?;
         self.await_health()?;
         if self.are_right() {
@@ -78,6 +79,15 @@ impl<W: Workload> World<W> {
         }
         self.trouble.think = think;
         self.await_health()
+    }
+
+    /// Runs until all nodes can have taken part in one check. Until then none is confirmed, and a
+    /// node that differs is only suspect. One that is far behind answers only checks of long ago.
+    pub(crate) fn let_all_compare(&mut self) -> Result<(), Violation> {
+        if self.entries_behind() >= FAR_BEHIND {
+            self.heals(|world| world.entries_behind() == 0)?;
+        }
+        self.happen_until(self.trouble.verify_every + COMPARED, |_| false).map(drop)
     }
 
     /// Checks that one flipped bit heals. A node whose snapshot may be a copy of wrong data cannot

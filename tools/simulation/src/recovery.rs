@@ -25,7 +25,7 @@ const ANSWERED: u64 = 8_000_000;
 /// Time in which nodes that catch up must come closer to the others.
 const CAUGHT_UP_SOME: u64 = 4_000_000;
 /// Number of entries by which nodes are behind when requests pause for them.
-const FAR_BEHIND: u64 = 200;
+pub(crate) const FAR_BEHIND: u64 = 200;
 /// Size of an append that holds about one entry, in bytes.
 const ONE_ENTRY: usize = 200;
 
@@ -366,7 +366,7 @@ impl<W: Workload> World<W> {
     }
 
     /// Number of entries of the longest log that nodes have not committed, summed over all nodes.
-    fn entries_behind(&self) -> u64 {
+    pub(crate) fn entries_behind(&self) -> u64 {
         let (replicas, last) = (self.nodes.iter().filter_map(Node::replica), self.longest_log());
         replicas.map(|replica| last - replica.commit_index().0).sum()
     }

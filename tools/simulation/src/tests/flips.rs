@@ -77,3 +77,28 @@ fn earlier_snapshots_excuse_no_flip() {
     let mut world = after_a_copy_of_wrong_data(10 * SECOND);
     refuses(world.await_healing(world.snapshots_installed()), "stays so");
 }
+
+#[test]
+fn a_node_that_is_far_behind_catches_up_before_the_last_flip() {
+    let mut world = calm_world(|trouble| {
+        (trouble.first_level, trouble.verify_every) = (Level::NEWEST, SECOND);
+        (trouble.window, trouble.append_bytes, trouble.snapshot_bytes) = (1, 1, u64::MAX);
+        (trouble.delay, trouble.think) = (5_000, 1_000);
+    });
+    world.happen_until(3 * SECOND, |_| false).expect("a healthy start");
+    let leader = world.nodes.iter().position(Node::leads).expect("a leader");
+    let lagging = (leader + 1) % 3;
+    world.asked = vec![leader];
+    isolate(&mut world, lagging);
+    let is_behind = world.happen_until(60 * SECOND, |world| world.entries_behind() > 1_000);
+    assert_eq!(is_behind, Ok(true));
+    // After a restart a node must be confirmed again.
+    world.kill((leader + 2) % 3).expect("no violation");
+    world.mend_links();
+    world.happen_until(2 * SECOND, |_| false).expect("no violation");
+    world.trouble.think = SECOND;
+
+    world.let_all_compare().expect("no violation");
+    world.flip_at(lagging, false);
+    assert_eq!(world.await_healing(world.snapshots_installed()), Ok(()));
+}
