@@ -170,10 +170,7 @@ impl<W: Workload> World<W> {
             if self.nodes[node].witnesses() == Some(0) {
                 self.empty_disk(node, self.now)?;
             }
-            if self.is_rejected(node) {
-                self.report.coverage.add_extra("rejected node restarted by a person");
-                self.kill(node)?;
-            }
+            self.restart_if_rejected(node)?;
             self.nodes[node].mend_disk();
             self.resume(node)?;
             self.begin_sync(node)?; // checks for disk space

@@ -36,8 +36,9 @@ fn is_recovering(node: &Node<impl StateMachine>) -> bool {
     node.replica().is_some_and(|replica| replica.is_forgetful())
 }
 
-#[test]
-fn a_rejected_node_that_crashes_is_no_part_of_an_intact_majority() {
+/// Like [`serving`], but the first follower has lost its disk and has just started with an
+/// incarnation that the second one rejects. The links between the two are cut.
+fn with_rejected_follower() -> (World<impl Workload>, [usize; 3]) {
     let (mut world, [leader, emptied, peer]) = serving(Level::FIRST, LONG_APPEND);
     // The peer falls behind, and hears the other follower when it asks for a pre-vote.
     world.asked = vec![leader];
@@ -50,15 +51,35 @@ fn a_rejected_node_that_crashes_is_no_part_of_an_intact_majority() {
     world.kill(leader).expect("no violation");
     world.mend_links();
     world.network.cut(vec![(emptied, peer), (peer, emptied)]);
-    reach(&mut world, |world| world.nodes[emptied].is_intact());
+    reach(&mut world, |world| world.nodes[emptied].is_up());
     assert!(world.nodes[peer].rejects(&world.nodes[emptied]));
+    (world, [leader, emptied, peer])
+}
 
+#[test]
+fn a_rejected_node_that_crashes_is_no_part_of_an_intact_majority() {
+    let (mut world, [leader, emptied, _]) = with_rejected_follower();
+    reach(&mut world, |world| world.nodes[emptied].is_intact());
     world.mend_links();
     world.kill(emptied).expect("no violation");
     world.empty_disk(leader, world.now).expect("no violation");
     reach(&mut world, |world| is_recovering(&world.nodes[emptied]));
     pass(&mut world, SECOND);
     assert_eq!(world.recovers(), Ok(false));
+}
+
+#[test]
+fn a_node_that_the_leader_rejects_after_the_faults_is_restarted() {
+    let (mut world, [leader, emptied, peer]) = with_rejected_follower();
+    isolate(&mut world, emptied);
+    world.asked.clear();
+    pass(&mut world, SECOND);
+    world.kill(leader).expect("no violation");
+    reach(&mut world, |world| world.nodes[peer].leads());
+    world.mend_links();
+    let begun = world.now;
+    assert_eq!(world.call_all_back(), Ok(()));
+    assert!(world.now > begun + 60 * SECOND, "it has come back by itself");
 }
 
 #[test]
