@@ -156,7 +156,16 @@ class Chart(Containers):
         for name, _ in list(self.running.values()):
             if name.startswith("raft-archive"):
                 script = script.replace("exec deploy/raft-archive", f"exec {name}")
-        return run("bash", "-eo", "pipefail", "-c", kubectl + script, cwd=self.folder)
+        try:
+            return run("bash", "-eo", "pipefail", "-c", kubectl + script, cwd=self.folder)
+        except AssertionError as failure:
+            raise AssertionError("\n".join([str(failure), *self.describe_ended()])) from None
+
+    def describe_ended(self) -> list[str]:
+        """Returns the exit status and the log of each container that has ended. None is restarted here."""
+        form = "--format={{.Names}} exited with status {{.ExitCode}}"
+        ended = run(*self.podman, "ps", "--all", "--filter=status=exited", form).splitlines()
+        return [f"{line}:\n{self.log(line.split()[0])}" for line in ended]
 
     def await_voters(self, count):
         def parts():
