@@ -149,6 +149,22 @@ fn a_majority_waits_for_the_last_member_and_says_so() {
 }
 
 #[test]
+fn clients_of_a_waiting_node_do_not_take_its_peers_refusal_for_their_own() {
+    let site = Site::new();
+    let b = site.start(1, &[("RAFT_CLUSTER_SECRET", "a secret that nobody else has")]);
+    let mut a = site.start(0, &[]);
+    logs(&mut a, "does not accept this cluster.secret");
+    failed(&site.run(0, &["status"]), 69, "does not accept this cluster.secret");
+    let words = ["archive", "archive", "--at", &site.address(0)];
+    let mut archiver = Process::start(&mut site.raft(0, &words));
+    logs(&mut archiver, "cannot read the log, retrying");
+
+    drop(b);
+    let _others = [1, 2].map(|node| site.start(node, &[]));
+    logs(&mut archiver, "stored a full backup");
+}
+
+#[test]
 #[ignore = "slow"]
 fn later_and_emptied_nodes_join_and_a_removed_one_stays_out() {
     let mut site = Site { authority: Some(Authority::default()), ..Site::new() };

@@ -7,7 +7,7 @@ use std::sync::OnceLock;
 
 use admin::{Dialer, Unanswered};
 use config::local::{LocalNode, PASSWORD_FILE_VARIABLE, path_in};
-use config::{PASSWORD_VARIABLE, Password, USER_VARIABLE};
+use config::{PASSWORD_VARIABLE, Password, USER_VARIABLE, Unavailable};
 use console::exit::{self, Failure};
 use console::text;
 use tls::{Connector, Stream};
@@ -137,14 +137,21 @@ fn auth(user: Option<&str>, password: &[u8]) -> Vec<Vec<u8>> {
 
 /// Returns whether a text holds an error by which a node keeps a client out.
 pub fn is_denial(text: &str) -> bool {
-    is_about_password(text)
-        || ["NOPERM ", "DENIED ", "TLS: "].iter().any(|word| text.contains(word))
+    is_about_password(text) || holds_any(text, &["NOPERM ", "DENIED ", "TLS: "])
 }
 
 /// Returns whether a text holds the error for a missing or a wrong password.
 #[doc(hidden)]
 pub fn is_about_password(text: &str) -> bool {
-    ["NOAUTH ", "WRONGPASS "].iter().any(|word| text.contains(word))
+    holds_any(text, &["NOAUTH ", "WRONGPASS "])
+}
+
+/// Ignores the reason why a node is unavailable, which may quote how its peers have refused it.
+fn holds_any(text: &str, words: &[&str]) -> bool {
+    let starts =
+        Unavailable::NAMES.iter().filter_map(|(_, it)| text.find(&format!("{} ", it.word())));
+    let own = &text[..starts.min().unwrap_or(text.len())];
+    words.iter().any(|word| own.contains(word))
 }
 
 /// Returns whether this is the error of a node that requires TLS.

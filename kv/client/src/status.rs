@@ -19,11 +19,8 @@ pub fn ask(cluster: &mut Cluster) -> Result<ClusterStatus, Failure> {
         Reply::Bulk(json) => serde_json::from_slice(json).ok(),
         Reply::Error(error) if !error.starts_with("ERR unknown command") => {
             let text = format!("{}: {}", cluster.address(), login::explained(error));
-            let is_temporary = reply.is_unavailable() && !login::is_denial(error);
-            return Err(Failure::new(
-                if is_temporary { exit::UNAVAILABLE } else { exit::FAILED },
-                text,
-            ));
+            let code = if reply.is_unavailable() { exit::UNAVAILABLE } else { exit::FAILED };
+            return Err(Failure::new(code, text));
         }
         _ => None,
     };
