@@ -2,5 +2,5 @@
 # paths: unit_tests/fuzz/*
 
 step "fuzz targets compile"
-debian g++
-cargo check -q --manifest-path unit_tests/fuzz/Cargo.toml --locked --target-dir target
+# Nothing is linked, so libFuzzer itself need not be compiled.
+CUSTOM_LIBFUZZER_PATH=/dev/null cargo check -q --manifest-path unit_tests/fuzz/Cargo.toml --locked --target-dir target
