@@ -5,9 +5,8 @@ debian curl iproute2
 export CARGO_TARGET_DIR=$PWD/target/examples
 manifest=(--manifest-path examples/Cargo.toml)
 
-step "format and lints of the examples"
+step "format of the examples"
 env -C examples cargo fmt --check
-cargo clippy "${manifest[@]}" --locked --all-targets -- -D warnings
 [ "$(wc -l <examples/counter/src/main.rs)" -le 40 ] || fail "the counter has more than 40 lines"
 
 step "tests of the examples"
@@ -22,3 +21,6 @@ done
 
 step "the tutorial"
 CARGO_PROFILE_DEV_DEBUG=false .ci/tutorial.py
+
+defer step "lints of the examples"
+defer cargo clippy "${manifest[@]}" --target-dir "$CARGO_TARGET_DIR" --locked --all-targets -- -D warnings

@@ -1,7 +1,7 @@
 # packages: raft
 # paths: *.rs
 
-step "type check for macOS, which links nothing and compiles no C"
+step "toolchain for macOS"
 target=aarch64-apple-darwin
 version=1.96.0 # conda-forge has no standard library of 1.95 for that target
 folder=$PWD/target/macos
@@ -25,5 +25,6 @@ echo '!<arch>' >"$2"
 END
 chmod +x "$folder/cc" "$folder/ar"
 
-PATH=$folder/rust/bin:$PATH TARGET_CC=$folder/cc TARGET_AR=$folder/ar RUSTFLAGS="-D warnings" \
+defer step "type check for macOS, which links nothing and compiles no C"
+defer env "PATH=$folder/rust/bin:$PATH" "TARGET_CC=$folder/cc" "TARGET_AR=$folder/ar" RUSTFLAGS="-D warnings" \
     cargo check --locked --workspace --all-targets --keep-going --target "$target" --target-dir "$folder"

@@ -1,8 +1,8 @@
 # packages: models
 
-step "optimized build of the models"
+defer step "optimized build of the models"
 # Not in target/mutations: Cargo would reuse what was built there with a defect.
-cargo build --profile mutations --target-dir target/worlds -p models --bin explore
+defer cargo build --profile mutations --target-dir target/worlds -p models --bin explore
 
 defer step "model checking"
 defer target/worlds/mutations/explore
