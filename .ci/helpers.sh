@@ -1,12 +1,17 @@
 # Functions for the checks in .ci/gate and .ci/slow.
 
+# Prints the CPU time in seconds of the commands that this shell has waited for.
+cpu_seconds() { awk -v ticks="$(getconf CLK_TCK)" '{ print int(($16 + $17) / ticks) }' "/proc/$$/stat"; }
+
 # Starts a step with this title. Its time is printed when it ends.
 step() {
     end_step
-    step_title=$1 step_start=$SECONDS
+    step_title=$1 step_start=$SECONDS step_cpu=$(cpu_seconds)
     printf '\n== %s\n' "$1"
 }
-end_step() { [ -z "${step_title:-}" ] || echo "-- $((SECONDS - step_start)) s: $step_title"; }
+end_step() {
+    [ -z "${step_title:-}" ] || echo "-- $((SECONDS - step_start)) s, $(($(cpu_seconds) - step_cpu)) s of CPU: $step_title"
+}
 trap end_step EXIT
 
 fail() {

@@ -125,7 +125,7 @@ class Driver(Project):
             script.write_text(f"step 'ran {script.stem}'\n")
 
     def ran(self, *arguments: str, status: int = 0) -> set[str]:
-        return set(re.findall(r"-- \d+ s: ran (\w+)", self.ci(*arguments, status=status)))
+        return set(re.findall(r"s of CPU: ran (\w+)", self.ci(*arguments, status=status)))
 
     def test_the_gate_runs_what_is_due_and_records_nothing(self) -> None:
         self.assertEqual(self.ran("full"), GATE | SLOW)
