@@ -148,13 +148,12 @@ fn a_majority_waits_for_the_last_member_and_says_so() {
     assert_eq!(c.exit_code(), Some(0));
 }
 
-#[test]
-fn clients_of_a_waiting_node_do_not_take_its_peers_refusal_for_their_own() {
-    let site = Site::new();
-    let b = site.start(1, &[("RAFT_CLUSTER_SECRET", "a secret that nobody else has")]);
+/// Checks that clients of a waiting node retry while a peer with these settings refuses it.
+fn clients_outlast_a_refusing_peer(site: &Site, settings: &[(&str, &str)], refusal: &str) {
+    let b = site.start(1, settings);
     let mut a = site.start(0, &[]);
-    logs(&mut a, "does not accept this cluster.secret");
-    failed(&site.run(0, &["status"]), 69, "does not accept this cluster.secret");
+    logs(&mut a, refusal);
+    failed(&site.run(0, &["status"]), 69, refusal);
     let words = ["archive", "archive", "--at", &site.address(0)];
     let mut archiver = Process::start(&mut site.raft(0, &words));
     logs(&mut archiver, "cannot read the log, retrying");
@@ -162,6 +161,24 @@ fn clients_of_a_waiting_node_do_not_take_its_peers_refusal_for_their_own() {
     drop(b);
     let _others = [1, 2].map(|node| site.start(node, &[]));
     logs(&mut archiver, "stored a full backup");
+}
+
+#[test]
+fn clients_of_a_waiting_node_do_not_take_its_peers_refusal_for_their_own() {
+    let secret = [("RAFT_CLUSTER_SECRET", "a secret that nobody else has")];
+    clients_outlast_a_refusing_peer(&Site::new(), &secret, "does not accept this cluster.secret");
+}
+
+#[test]
+#[ignore = "slow"]
+fn clients_of_a_waiting_node_do_not_take_its_peers_certificate_error_for_their_own() {
+    let site = Site { authority: Some(Authority::default()), ..Site::new() };
+    let stranger = Authority::default();
+    let (own, trusted) = (stranger.member("b"), stranger.file());
+    let [own, trusted] = [&own, &trusted].map(|file| file.to_str().expect("text"));
+    let settings =
+        [("RAFT_TLS_CERTIFICATE", own), ("RAFT_TLS_KEY", own), ("RAFT_TLS_AUTHORITY", trusted)];
+    clients_outlast_a_refusing_peer(&site, &settings, "TLS: ");
 }
 
 #[test]
