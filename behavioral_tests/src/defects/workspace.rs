@@ -12,8 +12,8 @@ use anyhow::{Context, Result, bail, ensure};
 
 use super::Defect;
 
-/// Cargo profile for the simulator. A test is built without optimization, which would take longer
-/// than it runs.
+/// Cargo profile for the simulator. A test keeps the debug profile, since optimizing it would take
+/// longer than it runs.
 const PROFILE: &str = "mutations";
 
 /// The copy of the workspace.
