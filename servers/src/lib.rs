@@ -1,26 +1,31 @@
-//! One node around the rules of Raft (crate `states`).
+//! One node around the rules of Raft (crate `states`) and a user's state [`machine`].
 //!
-//! In reading order:
-//! - [`machine`]: the state machine that a user provides;
-//! - [`group`]: one Raft group: server, requests, sessions and snapshots. Synchronous, so that the
-//!   simulator runs the same code on virtual time;
-//! - [`disk_machine`]: state machines that keep their state in files;
-//! - [`lifecycle`]: when a node bootstraps, joins, starts, and quarantines its files;
-//! - [`node`]: one process: threads, timers, the queue for requests, and warnings;
-//! - [`storage`]: the log, snapshots and the node's identity on disk;
-//! - [`transport`]: frames between nodes;
+//! The modules are layers. Each uses only those that are listed before it:
+//! - [`histogram`]: counts durations;
+//! - [`os`]: clocks, panics, and what differs between Linux and macOS;
 //! - [`net`]: names, addresses and ports, for peers and clients;
-//! - [`os`]: what differs between Linux and macOS.
+//! - [`transport`]: frames between nodes;
+//! - [`storage`]: the log, snapshots and the node's identity on disk;
+//! - [`group`]: the server of one Raft group. Synchronous, so that the simulator runs the same code
+//!   on virtual time;
+//! - [`lifecycle`]: when a node bootstraps, joins, starts, and quarantines its files;
+//! - [`peers`]: who the other nodes are, and which of their frames may pass;
+//! - [`background`]: the worker for slow tasks, such as writing a snapshot;
+//! - [`monitoring`]: warnings, and what else a node shows to people and clients;
+//! - [`node`]: all of this as one process, with its event loop and its queue for requests.
+//!
+//! To follow a request, begin with [`group::server`] and [`node::driver`].
 
-pub mod disk_machine;
+pub mod background;
 pub mod group;
 #[doc(hidden)]
 pub mod histogram;
 pub mod lifecycle;
+pub mod monitoring;
 pub mod net;
 pub mod node;
 pub mod os;
-pub mod panics;
+pub mod peers;
 pub mod storage;
 pub mod transport;
 

@@ -5,10 +5,10 @@ use std::collections::BTreeMap;
 
 use messages::{Level, Message, NodeId, RequestVote, RequestVoteReply};
 
+use crate::extensions::lending;
 use crate::voting::{self, Ballot};
 use crate::{
     Decision, Follower, Leader, PreCandidate, Replica, Role, State, Time, WallTime, WriteId,
-    lending,
 };
 
 /// Facts that only a candidate needs.

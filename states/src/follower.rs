@@ -7,10 +7,9 @@ use messages::{
     SnapshotReply,
 };
 
-use crate::fast_election::Hints;
-use crate::{
-    Candidate, Decision, PreCandidate, Replica, Role, Space, State, Time, lending, voting,
-};
+use crate::extensions::fast_election::Hints;
+use crate::extensions::lending;
+use crate::{Candidate, Decision, PreCandidate, Replica, Role, Space, State, Time, voting};
 
 /// Facts that only a follower needs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]

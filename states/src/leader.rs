@@ -3,40 +3,32 @@
 //! `finish`, which sees the final state of the turn.
 //!
 //! Its parts are `progress` (the replication to one follower), `replicate`, `commit`, `heartbeat`
-//! (rounds, and stepping down without a quorum), `reads` (the index for a read), `clock` (log
-//! time), `wall_clocks`, `space` (full disks), `levels` (members with different programs),
-//! `hand_over` (another node is to lead), `members` (changes of the members), `leases` (reads
-//! without a round), and `trust` and `readmission` (followers that may have forgotten what they
-//! promised).
+//! (rounds, and stepping down without a quorum, which etcd calls CheckQuorum), `reads` (ReadIndex),
+//! `members` (membership changes) and `transfer` (leadership transfer). What neither the paper nor
+//! the thesis has is in `extensions`.
 
-mod clock;
 mod commit;
-mod fetched;
-mod hand_over;
+mod extensions;
 mod heartbeat;
-mod leases;
-mod levels;
 mod members;
 mod progress;
-mod readmission;
 mod reads;
 mod replicate;
-mod space;
-mod trust;
-mod wall_clocks;
+mod transfer;
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use messages::{Level, LogIndex, LogTime, Message, NodeId, Payload, Term};
 
-use self::clock::LogClock;
-use self::hand_over::HandOver;
+use self::extensions::clock::LogClock;
+use self::extensions::leases::Leases;
+use self::extensions::levels;
+use self::extensions::wall_clocks::WallClocks;
 use self::heartbeat::Rounds;
-use self::leases::Leases;
 use self::members::Changes;
 use self::progress::Progress;
 use self::reads::Reads;
-use self::wall_clocks::WallClocks;
+use self::transfer::HandOver;
 use crate::{Answer, Decision, Follower, Replica, RequestId, Role, State, Time, WallTime, voting};
 
 /// Facts that only a leader needs.

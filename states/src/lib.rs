@@ -32,34 +32,29 @@
 //! durable. Replies to heartbeats are not: they only prove that a node was running in that term.
 //!
 //! A node that may have forgotten what it promised, because its disk was lost or is an older copy,
-//! follows without counting, until it has everything that it could have promised ([`forgetful`]).
-//! From level 11 on, its earlier data directories never count again (`fencing`).
+//! follows without counting, until it has everything that it could have promised. From level 11
+//! on, its earlier data directories never count again.
 //!
 //! # In reading order
 //!
 //! [`state`] (the only way into the rules) · [`follower`] · [`pre_candidate`] · [`candidate`] ·
 //! [`leader`] · `voting` (elections, for all roles) · [`replica`] (facts that do not depend on the
-//! role) · [`raft`] (both together) · [`log`] · `quorum` · [`forgetful`] · `fast_election` (after a
-//! hint that the leader is gone) · `lending` (of entries, to who lacks some for an election) ·
-//! `fencing` · `cut_tail` (elections after a torn write) · `contradiction` (of committed entries) ·
-//! [`input`], [`effects`] · [`config`], [`time`], [`random`].
+//! role) · [`raft`] (both together) · [`log`] · [`quorum`] · [`input`], [`effects`] · [`config`],
+//! [`time`], [`random`].
+//!
+//! These follow the paper and Ongaro's thesis. The rules that this project adds are in
+//! [`extensions`].
 
 #![warn(clippy::wildcard_enum_match_arm)] // so that no new variant is handled by accident
 
 pub mod candidate;
 pub mod config;
-mod contradiction;
-mod cut_tail;
 pub mod effects;
-mod fast_election;
-mod fencing;
+pub mod extensions;
 pub mod follower;
-pub mod forgetful;
 pub mod input;
 pub mod leader;
-mod lending;
 pub mod log;
-pub mod pacing;
 pub mod pre_candidate;
 pub mod quorum;
 pub mod raft;

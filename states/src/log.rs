@@ -5,8 +5,8 @@
 //! Invariants: indexes have no gap from the base on; terms and log times never decrease; `base ≤
 //! shelved ≤ durable ≤ handed_out ≤ last`.
 
+mod evicted;
 mod fences;
-mod shelf;
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -15,7 +15,7 @@ use messages::{
     Entry, Fence, Level, LogIndex, LogPosition, LogTime, Membership, Payload, SnapshotMeta, Term,
 };
 
-pub use self::shelf::{Piece, Shelf};
+pub use self::evicted::{Piece, Shelf};
 use crate::WriteId;
 
 /// Memory that an item takes besides its size, in bytes. For short commands, that is most of it.

@@ -3,9 +3,10 @@
 
 use messages::{Message, NodeId, PreVote, PreVoteReply, RequestVote, Round};
 
-use crate::fast_election::Hinted;
+use crate::extensions::fast_election::Hinted;
+use crate::extensions::lending;
 use crate::voting::{self, Ballot};
-use crate::{Candidate, Decision, Follower, Replica, Role, State, Time, lending};
+use crate::{Candidate, Decision, Follower, Replica, Role, State, Time};
 
 /// Facts that only a pre-candidate needs.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]

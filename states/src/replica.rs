@@ -9,7 +9,7 @@ use messages::{
 };
 use rand::RngExt;
 
-use crate::cut_tail::CutTail;
+use crate::extensions::cut_tail::CutTail;
 use crate::random::SplitMix64;
 use crate::{
     Answer, Config, Decision, Effects, HardState, Log, Micros, RequestId, Space, Time, WallTime,

@@ -10,9 +10,10 @@ use messages::{
 };
 
 use self::terms::{answer_older_term, is_unreachable, protects_leader};
+use crate::extensions::{fencing, lending, recovering};
 use crate::{
     Answer, Candidate, Decision, Follower, Input, Leader, PreCandidate, Refusal, Replica,
-    RequestId, Role, Space, Time, WriteId, fencing, forgetful, lending, voting,
+    RequestId, Role, Space, Time, WriteId, voting,
 };
 
 /// A node's role, with the facts that only this role needs.
@@ -42,7 +43,7 @@ impl State {
     /// `replica.effects`.
     pub fn step(self, replica: &mut Replica, input: Input) -> State {
         let shows_commit = matches!(input, Input::Established | Input::SnapshotPart { .. })
-            || matches!(&input, Input::Message { message, .. } if forgetful::shows_commit(message));
+            || matches!(&input, Input::Message { message, .. } if recovering::shows_commit(message));
         let state = self.dispatch(replica, input);
         if shows_commit {
             replica.note_established();

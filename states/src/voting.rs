@@ -9,7 +9,8 @@ use messages::{
     Round, Term,
 };
 
-use crate::{Decision, Refusal, Replica, WallTime, lending, quorum};
+use crate::extensions::lending;
+use crate::{Decision, Refusal, Replica, WallTime, quorum};
 
 /// Answers a pre-vote of the present term on a node that hears no leader. Returns whether it was
 /// granted.

@@ -6,9 +6,10 @@ use messages::Operation;
 use servers::group::api::{Batch, Outcome, Token};
 use servers::group::outbox::Parcel;
 use servers::group::server::{Event, Server, Settings};
-use servers::node::creation;
-use servers::node::gate::Gate;
+use servers::lifecycle::creation;
 use servers::node::turn::{self, Started};
+use servers::peers::gate::Gate;
+use servers::storage::identity::by_names;
 use servers::storage::{self, GroupCommit, Options};
 use states::{Config, Role, Time, WallTime};
 use store::Store;
@@ -118,7 +119,7 @@ impl Servers {
 
 impl Node {
     fn new(name: &str, seed: u64) -> Node {
-        let identity = creation::by_names(&NAMES.map(str::to_owned), name);
+        let identity = by_names(&NAMES.map(str::to_owned), name);
         let mut disk = MemoryDisk::default();
         let options = Options::default();
         creation::create(&mut disk, &identity, &options, seed).expect("memory does not fail");

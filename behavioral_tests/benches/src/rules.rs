@@ -4,7 +4,7 @@
 
 use messages::{Boot, ClusterId, Content, GroupId, Item, LogIndex, Membership, NodeId};
 use servers::group::outbox::Parcels;
-use servers::node::gate::Gate;
+use servers::peers::gate::Gate;
 use states::{
     Config, Effects, HardState, Input, Log, Micros, Raft, Replica, RequestId, Role, Time, WallTime,
 };

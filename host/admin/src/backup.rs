@@ -8,8 +8,8 @@ use std::io::Write;
 use std::path::Path;
 
 use console::exit::{self, Failure};
+use servers::background::held::HeldSnapshot;
 use servers::group::api::Snapshot;
-use servers::node::held::HeldSnapshot;
 use servers::storage::backup::{self, LooseFile};
 use tokio::runtime;
 

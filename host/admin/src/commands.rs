@@ -7,8 +7,8 @@ mod verify;
 
 use config::Unavailable;
 use messages::{Level, LogPosition, NodeId};
+use servers::group::admin::levels::NotRaised;
 use servers::group::api::{NoSnapshot, Snapshot, SnapshotError, Status};
-use servers::group::levels::NotRaised;
 
 pub use self::verify::ALL_WELL;
 use crate::resp::Reply;

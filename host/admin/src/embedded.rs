@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use servers::group::orders::Order;
+use servers::group::admin::requests::Order;
 use servers::net::listen::Listeners;
 use servers::net::socket::Encryption;
 

@@ -3,7 +3,7 @@
 use messages::NodeId;
 use serde::{Deserialize, Serialize};
 use servers::group::api::Status;
-use servers::node::history::{Event, Happened, History};
+use servers::monitoring::election_history::{Event, Happened, History};
 use states::{Decision, Refusal, Role};
 
 use crate::status::Names;

@@ -9,7 +9,7 @@ use config::limits::Files;
 use servers::group::api::{Filled, PeerStatus, Status};
 use servers::group::status::Leadership;
 use servers::histogram::Histogram;
-use servers::node::observer::Stages;
+use servers::monitoring::observer::Stages;
 use states::{Role, Space, WallTime};
 use tokio::sync::watch;
 

@@ -7,8 +7,8 @@ mod ring;
 use messages::NodeId;
 use serde_json::{Map, Value, json};
 use servers::group::api::Status;
-use servers::node::clock;
-use servers::node::observer::{Observer, Stages, Stand, Step};
+use servers::monitoring::observer::{Observer, Stages, Stand, Step};
+use servers::os::clock;
 use states::{Space, Time};
 
 pub use self::felt::Felt;

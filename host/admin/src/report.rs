@@ -6,9 +6,9 @@ use std::collections::BTreeMap;
 use messages::{Boot, ClusterId, Contact, Level, NodeId, Term};
 use serde::{Deserialize, Serialize};
 use servers::group::api::Status;
-use servers::lifecycle::vitals::{Integrity, SelfCheck};
+use servers::group::health::vitals::{Integrity, SelfCheck};
 use servers::lifecycle::{PeerReport, Report};
-use servers::node::troubles::health::{DAMAGED_LOG, WRONG_DATA};
+use servers::monitoring::warnings::health::{DAMAGED_LOG, WRONG_DATA};
 use states::Micros;
 
 use crate::disk::DiskStatus;

@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 
 use console::exit::{self, Failure};
 use messages::{ClusterId, NodeId};
-use servers::node::creation::{self, NewNode, Origin};
+use servers::lifecycle::creation::{self, NewNode, Origin};
 use servers::storage;
 
 #[doc(hidden)]

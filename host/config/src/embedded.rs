@@ -3,15 +3,14 @@
 
 use std::path::{Path, PathBuf};
 
-use servers::node::creation;
+use servers::storage::identity::by_names;
 
 use crate::document::{Document, Value};
 use crate::extended::Extended;
 use crate::members::{self, line};
 use crate::reading::Reading;
 use crate::tls::Mode;
-use crate::{Address, ConfigError, KEYS, Member, Origin, Transport};
-use crate::{environment, password, values};
+use crate::{Address, ConfigError, KEYS, Member, Origin, Transport, environment, password, values};
 
 /// The beginnings of the keys that only `raft serve` uses. Files and variables may have them.
 const OF_THE_PROGRAM: [&str; 10] = [
@@ -153,7 +152,7 @@ impl Sources {
             if first.iter().any(|member| Address::read(member).is_err()) {
                 return Err(wrong("migrate_from", "expected HOST:PORT for each member"));
             }
-            (config.cluster, config.rises) = (creation::by_names(first, &first[0]).cluster, true);
+            (config.cluster, config.rises) = (by_names(first, &first[0]).cluster, true);
             if listed.is_empty() {
                 listed = parsed;
             }

@@ -7,7 +7,7 @@ use std::time::Duration;
 use console::units;
 use log::LevelFilter;
 use messages::ClusterId;
-use servers::node::checks;
+use servers::lifecycle::checks;
 
 use super::document::quoted;
 use super::extended::{ClientMode, POLICIES};

@@ -6,13 +6,14 @@ use crate::address::SENTINEL_PORT_OFFSET;
 use crate::document::{Document, Value};
 use crate::extended::Extended;
 use crate::secret::Secret;
-use crate::{Address, Config, ConfigError, KEYS, Key, MEMBERS_VARIABLE, Member, OFF};
+use crate::{
+    Address, Config, ConfigError, KEYS, Key, MEMBERS_VARIABLE, Member, OFF, Origin, Password,
+    Unavailable, address, environment, members, password, secret, standalone,
+};
 #[cfg(feature = "files")]
 use crate::{Loaded, Setting};
-use crate::{Origin, Password, Unavailable};
 #[cfg(feature = "libzmq")]
 use crate::{Transport, tls};
-use crate::{address, environment, members, password, secret, standalone};
 
 /// The data directory that the package's service sets, so its env file need not.
 pub(crate) const PACKAGE_DATA: &str = "/var/lib/raft";
@@ -291,7 +292,7 @@ impl Reading {
         {
             return Err(self.wrong("client.sentinel", &expected));
         }
-        if servers::node::checks::are_heartbeats_too_rare(config.heartbeat, config.election) {
+        if servers::lifecycle::checks::are_heartbeats_too_rare(config.heartbeat, config.election) {
             return Err(self.heartbeats_too_rare());
         }
         if address::are_same(&config.client_listen, &config.peer_listen) {

@@ -10,13 +10,13 @@ use config::extended::Extended;
 use console::exit::{self, Failure};
 use console::text;
 use messages::Contact;
+use servers::lifecycle::bootstrap::Offer;
 use servers::lifecycle::{
     self, Action, Directory, Exit, Fact, Host, Lifecycle, Origin, REPLACEMENT_INTERVAL, Report,
-    Standing, Start, directory,
+    Standing, Start, creation, directory,
 };
-use servers::node::founding::Offer;
 use servers::node::start::Node;
-use servers::node::{clock, creation};
+use servers::os::clock;
 use servers::storage::application::{self, Application};
 use servers::storage::{self, Disk, FolderDisk, OpenError, Options};
 use tokio::sync::{mpsc, watch};

@@ -4,8 +4,8 @@ use std::io;
 
 use config::extended::Extended;
 use console::exit::{self, Failure};
+use servers::net::ephemeral_ports;
 use servers::net::listen::{Claimed, Prepare};
-use servers::net::outgoing;
 
 /// Returns the port of a `HOST:PORT`, or 0 if there is none.
 pub fn port(address: &str) -> u16 {
@@ -29,7 +29,7 @@ pub fn claim(address: &str, prepare: Prepare, what: &str, key: &str) -> Result<C
             io::ErrorKind::AddrInUse => format!(
                 "port {} is in use{}; stop what listens there, or change {key}",
                 port(address),
-                outgoing::about(address)
+                ephemeral_ports::about(address)
             ),
             _ => format!("{error}; change {key}"),
         };

@@ -9,9 +9,8 @@ use std::path::{Path, PathBuf};
 use console::exit::{self, Failure};
 use messages::{Boot, ClusterId, SnapshotMeta};
 use servers::group::snapshots::all_chunks;
-use servers::lifecycle::Directory;
+use servers::lifecycle::{Directory, bootstrap, creation, survivor};
 use servers::machine::{Chunks, StateMachine};
-use servers::node::{creation, founding, survivor};
 use servers::storage::application::{self, Application};
 use servers::storage::backup::{self, LooseFile};
 use servers::storage::format::snapshot::Reader;
@@ -62,7 +61,7 @@ impl Source {
                 founder.restore(cluster, meta.position);
                 return Ok(Some(restore));
             }
-            Directory::Intact(found) if founding::began_empty(&found.identity) => {
+            Directory::Intact(found) if bootstrap::began_empty(&found.identity) => {
                 return Err(refuse(format!(
                     "{data} belongs to a cluster that was not restored. Stop all its nodes, and \
                      use empty data directories"

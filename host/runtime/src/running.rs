@@ -10,11 +10,12 @@ use admin::Admin;
 use config::extended::Extended;
 use messages::Operation;
 use servers::group::api::{Batch, Outcome};
-use servers::group::requests::Placement;
+use servers::group::requests::pending::Placement;
 use servers::machine::StateMachine;
-use servers::node::clock::now;
 use servers::node::mailbox::Mailbox;
-use servers::panics::catch;
+use servers::os::clock::now;
+use servers::os::panics::catch;
+use servers::storage::WalError;
 use tokio::runtime::{self, Handle};
 use tokio::sync::{Notify, watch};
 use tokio::task::JoinSet;
@@ -205,7 +206,7 @@ impl Shared {
             let life = embedded.run(factory, &published, stop.notified());
             let result = match catch(|| Handle::current().block_on(life)) {
                 Ok(result) => result.map_err(Error::new),
-                Err(panic) => Err(Error::new(panic)),
+                Err(panic) => Err(Error::new(WalError::from(panic))),
             };
             published.admin.send_replace(None);
             if let Err(error) = &result

@@ -5,7 +5,7 @@
 use std::time::{Duration, Instant};
 
 use messages::Level;
-use servers::group::sessions::WINDOW;
+use servers::group::apply::sessions::WINDOW;
 use store::arguments::{self, Arguments};
 use store::rows;
 

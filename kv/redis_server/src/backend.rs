@@ -3,12 +3,12 @@
 use admin::Reply;
 use config::limits::Files;
 use messages::{Level, LogIndex, LogPosition};
+use servers::background::held::HeldSnapshot;
+use servers::group::admin::levels::NotRaised;
+use servers::group::admin::requests::{Done, NotDone, Order};
 use servers::group::api::{Batch, NoSnapshot, Outcome, Snapshot, Status};
-use servers::group::health::{NotVerified, Verified};
-use servers::group::levels::NotRaised;
-use servers::group::orders::{Done, NotDone, Order};
-use servers::node::held::HeldSnapshot;
-use servers::node::observer::Stages;
+use servers::group::health::digests::{NotVerified, Verified};
+use servers::monitoring::observer::Stages;
 use servers::storage::retention::DiskUsage;
 use states::Time;
 

@@ -13,10 +13,10 @@ use admin::backup::{Backup, Part};
 use admin::commands::MOST_ENTRIES;
 use config::limits::Files;
 use messages::{Level, LogPosition};
+use servers::group::admin::levels::NotRaised;
 use servers::group::api::{ANY_AGE, NoSnapshot, Outcome, Snapshot};
-use servers::group::health::{NotVerified, Verified};
-use servers::group::levels::NotRaised;
-use servers::node::observer::Stages;
+use servers::group::health::digests::{NotVerified, Verified};
+use servers::monitoring::observer::Stages;
 use store::arguments::Arguments;
 use store::upkeep::Gauge;
 

@@ -4,7 +4,7 @@
 
 use bytes::Bytes;
 use messages::{CommandNumber, Level, LogPosition, Operation, SessionId};
-use servers::group::sessions::{Answer, WINDOW};
+use servers::group::apply::sessions::{Answer, WINDOW};
 use store::arguments::Arguments;
 use store::reply::{self, NOT_AN_INTEGER};
 use store::rows::Row;

@@ -8,15 +8,17 @@ use bytes::Bytes;
 use messages::Operation;
 use prost::Message;
 use servers::group::api::{Batch, Outcome};
-use servers::node::{clock, mailbox::Mailbox};
+use servers::node::mailbox::Mailbox;
+use servers::os::clock;
 use states::Role;
 use tokio_stream::{Stream, StreamExt};
 use tonic::{Request, Response, Status, Streaming};
 
 use crate::MACHINE;
 use crate::peers::Peers;
-use crate::proto::clients_server;
-use crate::proto::{Command, Commands, Keys, Replies, Reply, StatusReply, StatusRequest};
+use crate::proto::{
+    Command, Commands, Keys, Replies, Reply, StatusReply, StatusRequest, clients_server,
+};
 
 /// Maximum number of commands in a call, and their size in bytes.
 const MOST_COMMANDS: usize = 1_024;

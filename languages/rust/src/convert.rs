@@ -11,7 +11,7 @@ use messages::{
     RequestVoteReply, Round, SnapshotReply, Term,
 };
 use prost::Message as _;
-use servers::node::clock;
+use servers::os::clock;
 
 use crate::proto::peer_message::Kind;
 use crate::proto::{self, Command, PeerMessage};

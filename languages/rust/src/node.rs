@@ -11,11 +11,11 @@ use config::extended::Extended;
 use messages::NodeId;
 use runtime::assembly::node_settings;
 use servers::group::status::Leadership;
-use servers::lifecycle::Start;
-use servers::node::creation;
+use servers::lifecycle::{Start, creation};
 use servers::node::mailbox::Mailbox;
 use servers::node::start::Node;
 use servers::storage::Options;
+use servers::storage::identity::by_names;
 use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
 use tokio::task::JoinSet;
 use tonic::transport::Server;
@@ -64,7 +64,7 @@ pub fn start(
 ) -> anyhow::Result<Running> {
     let Settings { own, peers, data } = settings;
     let names: Vec<String> = [own].into_iter().chain(peers).cloned().collect();
-    let identity = creation::by_names(&names, own);
+    let identity = by_names(&names, own);
     creation::create_if_new(data, &identity, &Options::default(), creation::seed())?;
     let listener = TcpListener::bind(own).map_err(|error| taken(own, error))?;
     listener.set_nonblocking(true)?;

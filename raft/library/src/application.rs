@@ -8,7 +8,7 @@ mod memory;
 use bytes::Bytes;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use servers::disk_machine::on_disk;
+use servers::group::apply::disk_machine::on_disk;
 
 pub use self::disk::DiskMachine;
 pub(crate) use self::disk::Typed;

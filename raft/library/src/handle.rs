@@ -12,9 +12,9 @@ use std::path::{Path, PathBuf};
 use bytes::Bytes;
 use messages::Operation;
 use runtime::Running;
-use servers::group::requests::Placement;
-use servers::node::clock::now;
+use servers::group::requests::pending::Placement;
 use servers::node::mailbox::Mailbox;
+use servers::os::clock::now;
 
 pub use self::admin::Member;
 pub use self::events::{Event, Events};

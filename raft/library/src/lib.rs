@@ -60,10 +60,10 @@ pub use handle::{Barrier, Event, Events, Handle, Leader, Member, TypedSession};
 pub use messages::{Level, LogIndex, LogPosition, LogTime, NodeId, Term};
 pub use node::{Applied, Config, Consistency, Node, ProposeError, StartError};
 pub use runtime::Error;
+pub use servers::group::admin::levels::NotRaised;
 pub use servers::group::api::{
     Filled, NoSnapshot, PeerStatus, Snapshot, Status, Trouble, Usage, WrongClock,
 };
-pub use servers::group::levels::NotRaised;
 pub use servers::group::status::Leadership;
 pub use servers::machine::disk::{Note, SyncJob};
 pub use servers::machine::{

@@ -9,13 +9,14 @@ use std::{fmt, io};
 use bytes::Bytes;
 use config::extended::Extended;
 use messages::{Level, LogPosition, Operation};
+use servers::group::admin::levels::NotRaised;
 use servers::group::api::{NoSnapshot, Snapshot, Status};
-use servers::group::levels::NotRaised;
 use servers::group::status::Leadership;
+use servers::lifecycle::checks;
 use servers::lifecycle::directory::prepare_hashed;
 use servers::machine::StateMachine;
 use servers::node::mailbox::Mailbox;
-use servers::node::{checks, creation};
+use servers::storage::identity::by_names;
 use servers::storage::{Identity, Options, WalError};
 #[cfg(feature = "zeromq")]
 use servers::transport::zeromq;
@@ -198,7 +199,7 @@ impl Node {
         if !config.members.contains(&config.listen) {
             return Err(StartError::NoAddress { member: config.listen });
         }
-        let identity = creation::by_names(&config.members, &config.listen);
+        let identity = by_names(&config.members, &config.listen);
         aside(move || open(config, &identity, machine, network))
             .await
             .map_err(StartError::System)?

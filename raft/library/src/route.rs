@@ -8,9 +8,9 @@ use bytes::Bytes;
 use messages::{LogPosition, Operation};
 use runtime::Running;
 use servers::group::api::{ANY_AGE, BEHIND, Batch, DEPOSED, OTHER_CLUSTER, Outcome, WRONG_DATA};
-use servers::group::requests::Placement;
-use servers::node::clock::now;
+use servers::group::requests::pending::Placement;
 use servers::node::mailbox::Mailbox;
+use servers::os::clock::now;
 
 use crate::node::{MAX_COMMAND, ProposeError};
 

@@ -3,7 +3,7 @@
 
 use bytes::Bytes;
 use messages::{CommandNumber, LogPosition, Operation, SessionId};
-use servers::group::sessions::Answer;
+use servers::group::apply::sessions::Answer;
 
 use crate::node::{Applied, ProposeError};
 use crate::route::Route;

@@ -8,8 +8,8 @@ use std::task::Poll;
 use std::time::{Duration, Instant};
 use std::{fs, io, thread};
 
+use servers::lifecycle::creation;
 use servers::machine::StateMachine;
-use servers::node::creation;
 use servers::node::start::StartError;
 use servers::transport::memory::Hub;
 use states::Role;

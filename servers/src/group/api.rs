@@ -8,7 +8,6 @@ use bytes::Bytes;
 use messages::{Boot, Level, LogIndex, LogPosition, Membership, NodeId, Operation, Term};
 use states::{Micros, Role, Space, Time};
 
-pub use crate::node::troubles::Trouble;
 pub use messages::WrongClock;
 
 /// Identifies a batch that a driver passed to its server. Chosen by the driver; the server never
@@ -270,4 +269,18 @@ pub struct PeerStatus {
     pub clock_ahead: Option<i64>,
     /// What the peer has of a snapshot that this node sends it, in bytes.
     pub snapshot: Option<Filled>,
+}
+
+/// A problem that has lasted for a while.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[doc(alias = "warning")]
+pub struct Trouble {
+    /// Kind of the problem, for programs.
+    pub kind: &'static str,
+    /// The other node that the problem is about, if there is one.
+    pub about: Option<NodeId>,
+    /// Duration so far, in microseconds.
+    pub lasts: u64,
+    /// Description for people: one line without control characters.
+    pub text: String,
 }

@@ -5,9 +5,9 @@
 //! outbox; the same events always lead to the same outbox. Must never take a decision of the
 //! protocol: elections, votes and commitment are up to the state.
 
+mod admin;
 mod busy;
 mod events;
-mod hand_over;
 mod health;
 mod incarnation;
 mod memory;
@@ -22,30 +22,30 @@ use messages::{Content, Level, LogIndex, LogTime, NodeId, Term};
 use states::{Effects, Input, Raft, Replica, Role, Time, WallTime};
 
 pub use self::events::Event;
-use crate::group::answers::Answers;
+use crate::group::admin::levels;
+use crate::group::admin::preference::Preference;
+use crate::group::admin::requests::{Done, NotDone, ORDER, Order, Orders};
+use crate::group::admin::slow_disk::SlowDisk;
 use crate::group::api::Outcome;
-use crate::group::applier::{Applier, Change};
-use crate::group::due::{NO_OP, NoOps};
-use crate::group::forward::Copies;
-use crate::group::health::{Comparison, Digests};
-use crate::group::holders::Holders;
-use crate::group::introductions::Introductions;
-use crate::group::levels;
-use crate::group::orders::{Done, NotDone, ORDER, Order, Orders};
+use crate::group::apply::applier::{Applier, Change};
+use crate::group::apply::replay::Replay;
+use crate::group::health::digests::{Comparison, Digests};
+use crate::group::health::handshake::Introductions;
+use crate::group::health::own::OwnHealth;
+use crate::group::health::scrub::Rereading;
+use crate::group::health::vitals::{Integrity, Watermark};
 use crate::group::outbox::{Job, Outbox, Parcels};
 use crate::group::peers::Peers;
-use crate::group::preference::Preference;
-use crate::group::proposals::refused;
-use crate::group::read_index::Questions;
-use crate::group::replay::Replay;
-use crate::group::requests::{Requests, Stage};
-use crate::group::rereading::Rereading;
+use crate::group::requests::forward::Copies;
+use crate::group::requests::holders::Holders;
+use crate::group::requests::long_replies::Answers;
+use crate::group::requests::no_ops::{NO_OP, NoOps};
+use crate::group::requests::pending::{Requests, Stage};
+use crate::group::requests::proposals::refused;
+use crate::group::requests::read_index::Questions;
 pub use crate::group::settings::Settings;
-use crate::group::slow_disk::SlowDisk;
 use crate::group::snapshots::{Exports, Obsolete, Receiving, Replicated, Sending, Snapshots, Task};
 use crate::group::trace;
-use crate::lifecycle::health::OwnHealth;
-use crate::lifecycle::vitals::{Integrity, Watermark};
 use crate::machine::StateMachine;
 
 /// One group's replica on one node: rules, state machine and waiting requests.

@@ -3,7 +3,7 @@
 use messages::{Boot, GroupId};
 use states::Micros;
 
-use crate::group::sessions::Limits;
+use crate::group::apply::sessions::Limits;
 use crate::storage::Lineage;
 
 /// Configuration of a server.

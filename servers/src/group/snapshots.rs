@@ -17,11 +17,11 @@ use messages::{Entry, LogIndex, LogPosition, NodeId, SnapshotMeta, SnapshotPart,
 use states::{Fetch, Log, Micros, Piece, Time};
 
 use crate::group::api::{NoSnapshot, SnapshotError};
-use crate::group::applier::Applier;
+use crate::group::apply::applier::Applier;
 use crate::group::settings::Settings;
 use crate::machine::{Chunks, DigestSteps, StateMachine};
 use crate::storage::format::snapshot;
-use crate::storage::reread::Found;
+use crate::storage::scrub::Found;
 use crate::storage::snapshot_files::{Checkpoint, InPlace, Stored, Taken, Whole};
 use crate::storage::{Damage, Job};
 

@@ -5,9 +5,9 @@ use std::collections::BTreeSet;
 use messages::{Boot, ClusterId, Contact, Level, NodeId};
 use states::{Micros, Time};
 
-use super::vitals::SelfCheck;
-pub use crate::group::report::{PeerReport, Report};
-use crate::node::founding::{Founder, Offer};
+pub use crate::group::health::report::{PeerReport, Report};
+use crate::group::health::vitals::SelfCheck;
+use crate::lifecycle::bootstrap::{Founder, Offer};
 use crate::storage::{Identity, OpenError};
 
 /// A disk that is lost twice within an hour needs a person.

@@ -11,8 +11,9 @@ use super::{
     Action, Creation, Directory, Exit, Fact, Found, Lifecycle, Origin, REPLACEMENT_INTERVAL,
     Settings, Start,
 };
-use crate::node::founding::{self, Founder};
-use crate::node::{clock, creation};
+use crate::lifecycle::bootstrap::{self, Founder};
+use crate::lifecycle::creation;
+use crate::os::clock;
 use crate::storage::application::{self, Application};
 use crate::storage::{
     self, Disk, Expected, FolderDisk, Identity, OpenError, Options, Superblock, Wal, WalError,
@@ -28,12 +29,12 @@ pub fn inspect(
     random: u64,
 ) -> Result<Directory, OpenError> {
     if let Origin::Bootstrap(pinned) = settings.origin {
-        if founding::is_empty(disk)? {
+        if bootstrap::is_empty(disk)? {
             let names = settings.names().into_iter().map(str::to_owned).collect();
             let founder = Founder::open(disk, (&settings.name, names), pinned, random)?;
             return Ok(Directory::Empty(Some(founder)));
         }
-        founding::void_ticket(disk)?;
+        bootstrap::void_ticket(disk)?;
     }
     let superblock = match (Superblock::read(disk), &settings.origin) {
         (Ok(superblock), _) => superblock,

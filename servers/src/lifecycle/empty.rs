@@ -7,7 +7,7 @@ use states::Micros;
 
 use super::round::Round;
 use super::{Action, Answer, Context, Creation, Exit, Origin, Phase, Report};
-use crate::node::founding::{self, Founder, Step};
+use crate::lifecycle::bootstrap::{self, Founder, Step};
 use crate::storage::{Identity, OpenError};
 
 /// How far a replacement's incarnations begin above all known ones: 1,024 starts. Peers listen to
@@ -72,10 +72,10 @@ pub(super) fn decide(
 
 fn bootstrap(context: &mut Context, founder: &mut Founder, mut round: Round) -> Verdict {
     let answers = context.settings.others.iter().filter_map(|host| {
-        let silence = |why: &str| founding::Answer::Silence(format!("{}: {why}", host.address));
+        let silence = |why: &str| bootstrap::Answer::Silence(format!("{}: {why}", host.address));
         let answer = match round.answer(&host.address)? {
-            Answer::Report(report) => founding::Answer::Member(report.cluster, report.names()),
-            Answer::Empty(offer) => founding::Answer::Empty(offer.clone()),
+            Answer::Report(report) => bootstrap::Answer::Member(report.cluster, report.names()),
+            Answer::Empty(offer) => bootstrap::Answer::Empty(offer.clone()),
             Answer::Busy => silence("it has no free connection"),
             Answer::Down => silence("connection refused"),
             Answer::Denied(why) | Answer::Silent(why) => silence(why),

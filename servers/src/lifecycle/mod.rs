@@ -12,19 +12,25 @@
 //! ```
 //!
 //! In reading order: `api`, the facts and actions; `round`, one round of questions to the other
-//! nodes; `empty`, `intact`, `running` and `quarantine`, the decisions in each phase; `health`, the
-//! states within Running; [`vitals`], what makes a member healthy. [`directory`] has the disk
-//! operations that all drivers share.
+//! nodes; `empty`, `intact`, `running` and `quarantine`, the decisions in each phase; `bootstrap`,
+//! how empty nodes agree on a new cluster.
+//!
+//! All drivers share the operations on a data directory: [`directory`] performs the actions,
+//! [`creation`] fills a new directory, and [`survivor`] reads that of a stopped node. [`checks`]
+//! says which settings a node accepts.
 
 mod api;
+#[doc(hidden)]
+pub mod bootstrap;
+pub mod checks;
+pub mod creation;
 pub mod directory;
 mod empty;
-pub(crate) mod health;
 mod intact;
 mod quarantine;
 mod round;
 mod running;
-pub mod vitals;
+pub mod survivor;
 
 use log::Level::Warn;
 use messages::ClusterId;
@@ -34,7 +40,7 @@ pub use self::api::*;
 use self::intact::Intact;
 use self::round::Round;
 use self::running::Running;
-use crate::node::founding::Founder;
+use crate::lifecycle::bootstrap::Founder;
 use crate::storage::OpenError;
 
 /// Time between two rounds of a node that cannot start yet.

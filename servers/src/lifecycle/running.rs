@@ -12,8 +12,8 @@ use super::round::Round;
 use super::{
     Action, Answer, Context, Host, Origin, Phase, Report, Service, Standing, Warning, quarantine,
 };
-use crate::node::creation::has_hashed_ids;
 use crate::storage::Identity;
+use crate::storage::identity::has_hashed_ids;
 
 /// Interval at which the node looks at its own report.
 const POLL_INTERVAL: Micros = Micros(500_000);

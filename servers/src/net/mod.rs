@@ -1,7 +1,7 @@
 //! Addresses and connections: looking up names, listening at all addresses of a name, the ports
 //! that the system uses for outgoing connections, and connections that may be encrypted.
 
+pub mod ephemeral_ports;
 pub mod listen;
 pub mod names;
-pub mod outgoing;
 pub mod socket;

@@ -7,16 +7,16 @@ use messages::{ClusterId, LogIndex, LogPosition};
 use states::{Log, Time};
 use tokio::sync::oneshot::Sender;
 
+use crate::background::diskless;
+use crate::background::held::{HeldSnapshot, PartRequest};
+use crate::background::worker::SnapshotThread;
+use crate::group::admin::requests::{Done, NotDone, Order};
 use crate::group::api::{NoSnapshot, Snapshot, SnapshotError};
-use crate::group::health::{NotVerified, Verified};
-use crate::group::orders::{Done, NotDone, Order};
+use crate::group::health::digests::{NotVerified, Verified};
 use crate::group::server::Server;
 use crate::machine::StateMachine;
 use crate::machine::defrag::Pass;
 use crate::node::committed::Committed;
-use crate::node::diskless;
-use crate::node::held::{HeldSnapshot, PartRequest};
-use crate::node::snapshot_thread::SnapshotThread;
 
 /// A request, with the channel for its answer.
 #[derive(Debug)]

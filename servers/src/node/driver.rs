@@ -11,28 +11,28 @@ use log::{Level, debug, info, log, warn};
 use messages::{Envelope, Membership, NodeId};
 use states::Time;
 
+use crate::background::throttle::Throttle;
+use crate::background::worker::{Report, SnapshotThread};
 use crate::group::api::Status;
 use crate::group::server::{Event, Server};
 use crate::group::status::Leadership;
 use crate::machine::StateMachine;
 use crate::machine::disposal::dispose;
+use crate::monitoring::election_history::{self, Happened};
+use crate::monitoring::failure_detector::Lookout;
+use crate::monitoring::notices::{self, Notices};
+use crate::monitoring::warnings::{Facts, Notice, Troubles};
 use crate::node::admin::OpenAdminRequests;
 use crate::node::alarm::Alarm;
-use crate::node::clock::{now, wall};
 use crate::node::edges::{RealEdges, Waiting, release, send_all};
 use crate::node::ending::Ending;
-use crate::node::gate::Gate;
-use crate::node::history::{self, Happened};
+use crate::node::keep_alive::StandIn;
 use crate::node::mailbox::Mailbox;
-use crate::node::notices::{self, Notices};
 use crate::node::polling::{self, Polling};
-use crate::node::presence::Lookout;
-use crate::node::snapshot_thread::{Report, SnapshotThread};
-use crate::node::stand_in::StandIn;
-use crate::node::throttle::Throttle;
-use crate::node::troubles::{Facts, Notice, Troubles};
 use crate::node::turn;
-use crate::panics::{catch, catch_async};
+use crate::os::clock::{now, wall};
+use crate::os::panics::{catch, catch_async, try_catch};
+use crate::peers::gate::Gate;
 use crate::storage::retention::Outlook;
 use crate::storage::{WalError, Writer};
 use crate::transport::Lane;
@@ -117,10 +117,10 @@ impl<M: StateMachine + 'static> Driver<M> {
     pub async fn run(mut self) -> Result<(), WalError> {
         let turns = catch_async(self.take_turns()).await;
         let is_consistent = turns.is_ok();
-        let mut result = turns.flatten();
+        let mut result = turns.map_err(WalError::from).flatten();
         self.parts.mailbox.close(&result);
         if is_consistent {
-            result = result.and(catch(|| self.abandon()).flatten());
+            result = result.and(try_catch(|| self.abandon()));
         }
         drop((self.waiting, self.admin_requests)); // writes that are left get `Uncertain`
         let Parts { server, stand_in, gate, writer, snapshot_thread, mailbox, .. } = self.parts;
@@ -132,7 +132,8 @@ impl<M: StateMachine + 'static> Driver<M> {
             });
         }
         drop(stand_in); // no signs of life while the rest is freed
-        result.and(catch(|| drop(server))).and(catch(|| drop(snapshot_thread)))
+        let freed = catch(|| drop(server)).and(catch(|| drop(snapshot_thread)));
+        result.and(freed.map_err(WalError::from))
     }
 
     /// Takes turns until a stop is complete. A leader hands over first, while clients' connections
@@ -415,7 +416,9 @@ impl<M: StateMachine + 'static> Driver<M> {
         }
         if let Some(leader) = follows {
             let (at, term, what) = (wall(), new.term, Happened::Follows(leader));
-            self.parts.mailbox.remember(|history| history.add(history::Event { at, term, what }));
+            self.parts
+                .mailbox
+                .remember(|history| history.add(election_history::Event { at, term, what }));
             log!(level, "follows {} in term {}", self.parts.gate.directory.node(leader), new.term);
         }
     }

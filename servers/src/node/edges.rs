@@ -9,13 +9,13 @@ use crate::group::api::{Outcome, Token};
 use crate::group::outbox::Parcel;
 use crate::group::server::Event;
 use crate::group::snapshots::SnapshotEvent;
-use crate::node::clock::{now, wall};
-use crate::node::gate::Gate;
+use crate::monitoring::failure_detector::Lookout;
+use crate::node::keep_alive::StandIn;
 use crate::node::mailbox::Mailbox;
-use crate::node::presence::Lookout;
 use crate::node::sharing::Recipient;
-use crate::node::stand_in::StandIn;
 use crate::node::turn::{Edges, Moment};
+use crate::os::clock::{now, wall};
+use crate::peers::gate::Gate;
 use crate::storage::{WalError, Writer};
 use crate::transport::{Change, Lane, Sent, Transport};
 

@@ -5,10 +5,10 @@ use std::time::Duration;
 use states::{Role, Time};
 
 use crate::group::api::{Status, Trouble};
+use crate::group::health::vitals::{SelfCheck, Unhealthy};
 use crate::group::status::Leadership;
-use crate::lifecycle::vitals::{SelfCheck, Unhealthy};
+use crate::monitoring::warnings::plain;
 use crate::node::mailbox::Mailbox;
-use crate::node::troubles::plain;
 use crate::storage::WalError;
 
 /// Maximum time that a stop waits for requests under way.

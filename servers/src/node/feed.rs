@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex, Weak};
 
 use tokio::sync::Notify;
 
-use crate::group::applier::Change;
+use crate::group::apply::applier::Change;
 use crate::node::mailbox::lock;
 
 /// Maximum size of the commands that wait for one subscriber, in bytes.

@@ -9,7 +9,7 @@ use std::task::Poll;
 
 use states::{Micros, Role, Time};
 
-use crate::node::clock::now;
+use crate::os::clock::now;
 
 /// Maximum time of polling. A client on the same machine sends its next request sooner.
 const LONGEST: Micros = Micros(60);

@@ -3,7 +3,7 @@
 use tokio::sync::watch;
 
 use crate::group::api::{Batch, NO_MEMBER, OTHER_CLUSTER, Outcome};
-use crate::group::requests::Placement;
+use crate::group::requests::pending::Placement;
 use crate::lifecycle::{Service, Standing};
 use crate::node::mailbox::Mailbox;
 

@@ -6,7 +6,7 @@ use states::Micros;
 use tokio::sync::{oneshot, watch};
 
 use crate::group::api::{Batch, Outcome};
-use crate::group::requests::Placement;
+use crate::group::requests::pending::Placement;
 use crate::node::mailbox::Letter;
 
 /// Maximum number of commands in a shared entry.

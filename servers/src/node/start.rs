@@ -16,18 +16,18 @@ use rand::Rng;
 use states::{Config, Micros};
 use tokio::runtime::{self, LocalOptions, LocalRuntime};
 
+use crate::background::worker::SnapshotThread;
 use crate::group::api::Status;
 use crate::group::server::Settings;
 use crate::machine::StateMachine;
-use crate::node::addresses::{Addresses, Configured};
-use crate::node::clock::{now, wall};
 use crate::node::driver::{Driver, OnLeadership, Parts};
 use crate::node::ending::LAST_REPLIES_LIMIT;
+use crate::node::keep_alive::{Pulse, StandIn};
 use crate::node::mailbox::Mailbox;
-use crate::node::snapshot_thread::SnapshotThread;
-use crate::node::stand_in::{Pulse, StandIn};
 use crate::node::turn;
-use crate::panics::{catch, catch_async};
+use crate::os::clock::{now, wall};
+use crate::os::panics::{catch, catch_async};
+use crate::peers::addresses::{Addresses, Configured};
 use crate::storage::{self, Expected, FolderDisk, Identity, Opened, WalError, Writer};
 use crate::transport::{self, Network};
 
@@ -163,7 +163,7 @@ impl Node {
                 let result = match catch(|| live(settings, machine, serve, on_started)) {
                     Ok(Err(error)) => return drop(started.send(Err(error))),
                     Ok(Ok(result)) => result,
-                    Err(panic) => Err(panic),
+                    Err(panic) => Err(WalError::from(panic)),
                 };
                 if let Some(mailbox) = running {
                     if let Err(error) = &result {
@@ -358,6 +358,6 @@ where
             warn!("stopped before all replies were delivered");
             return ended;
         };
-        ended.and(served)
+        ended.and(served.map_err(WalError::from))
     }))
 }

@@ -9,14 +9,14 @@ use std::collections::BTreeSet;
 use messages::{Boot, Item, LogPosition, NodeId, Payload, SnapshotMeta};
 use states::{Config, HardState, Log, Replica, Time, WallTime};
 
-use crate::disk_machine::{self, OnDisk};
+use crate::group::apply::disk_machine::{self, OnDisk};
+use crate::group::apply::sessions::Sessions;
 use crate::group::server::{Event, Server, Settings};
-use crate::group::sessions::Sessions;
 use crate::group::snapshots::{Replicated, restore};
 use crate::machine::StateMachine;
-use crate::node::creation::has_hashed_ids;
-use crate::node::directory::Directory;
-use crate::node::gate::Gate;
+use crate::peers::gate::Gate;
+use crate::peers::registry::Directory;
+use crate::storage::identity::has_hashed_ids;
 use crate::storage::{Disk, Fetcher, Identity, OpenError, Opened, Wal};
 use crate::transport::Change;
 

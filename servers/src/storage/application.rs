@@ -4,7 +4,7 @@
 use std::fmt;
 use std::path::Path;
 
-use crate::node::creation::has_hashed_ids;
+use crate::storage::identity::has_hashed_ids;
 use crate::storage::{Disk, FolderDisk, Identity, OpenError, Superblock, WalError};
 
 const PREFIX: &str = "raft-application-";

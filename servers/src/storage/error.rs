@@ -8,6 +8,7 @@ use std::sync::Arc;
 use messages::{ClusterId, Level};
 
 use crate::machine::StateMachine;
+use crate::os::panics::Panic;
 use crate::storage::Identity;
 use crate::storage::files::disk::is_no_space;
 
@@ -102,6 +103,12 @@ pub struct WalError {
     pub operation: &'static str,
     /// The system's error.
     pub error: Arc<io::Error>,
+}
+
+impl From<Panic> for WalError {
+    fn from(Panic(message): Panic) -> WalError {
+        WalError::new("the node".to_owned(), "run", io::Error::other(message))
+    }
 }
 
 impl OpenError {

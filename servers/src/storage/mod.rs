@@ -8,12 +8,12 @@
 //! - [`wal`]: the log, synchronous: `stage`, `sync`, `mark`; `staged`: its buffer; [`writer`]: the
 //!   thread that owns it;
 //! - [`snapshot_files`]: snapshots that are being written, received or read;
-//! - [`superblock`]: the folder's owner (`identity`), the starts that it knows ([`Lineage`]), and
+//! - [`superblock`]: the folder's owner ([`identity`]), the starts that it knows ([`Lineage`]), and
 //!   how far the log was synced;
 //! - [`application`]: whose state machine the folder holds;
-//! - `inspect`: reads the folder of a stopped node; [`reread`]: that of a running one, which
+//! - `inspect`: reads the folder of a stopped node; [`scrub`]: that of a running one, which
 //!   must hold what the `manifest` lists;
-//! - `fetcher`: finds shelved entries; `batches`: reads a segment for it and for `reread`;
+//! - `fetcher`: finds shelved entries; `batches`: reads a segment for it and for `scrub`;
 //! - [`committed`]: finds committed entries, for archives;
 //! - [`retention`]: obsolete files that stay for point-in-time recovery;
 //! - [`backup`]: snapshots outside of any data folder.
@@ -26,13 +26,13 @@ pub mod error;
 mod fetcher;
 pub mod files;
 pub mod format;
-mod identity;
+pub mod identity;
 mod inspect;
-mod lineage;
+mod known_incarnations;
 mod manifest;
 mod recovery;
-pub mod reread;
 pub mod retention;
+pub mod scrub;
 pub mod snapshot_files;
 mod staged;
 pub mod superblock;
@@ -54,7 +54,7 @@ pub use identity::{Expected, Identity, Owner};
 pub use inspect::{
     Inspection, SegmentReport, Verdict, cluster_of, inspect, inspect_from, snapshot,
 };
-pub use lineage::{LastStart, Lineage};
+pub use known_incarnations::{LastStart, Lineage};
 pub use recovery::Reach;
 pub use superblock::Superblock;
 pub use wal::{Options, Recovered, Wal};

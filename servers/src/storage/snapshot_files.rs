@@ -18,8 +18,8 @@ use crate::storage::fetcher::Fetcher;
 use crate::storage::files::disk::UNFINISHED;
 use crate::storage::format::snapshot::{self, Encoder, Reader};
 use crate::storage::manifest::SharedManifest;
-use crate::storage::reread::Rereader;
 use crate::storage::retention::{DiskUsage, Outlook, Retention};
+use crate::storage::scrub::Rereader;
 use crate::storage::{Disk, OpenError, Options, WRONG_DATA, WalError};
 
 /// Maximum number of bytes that are written before a sync, so that the log's own syncs never wait

@@ -13,8 +13,8 @@ use messages::{Envelope, NodeId};
 use states::{Micros, Space, Write, WriteId};
 
 use crate::histogram::Histogram;
-use crate::node::clock::now;
-use crate::panics::catch;
+use crate::os::clock::now;
+use crate::os::panics::try_catch;
 use crate::storage::snapshot_files::{InPlace, Whole};
 use crate::storage::{Disk, Lineage, Wal, WalError};
 use crate::transport::Lane;
@@ -313,7 +313,7 @@ struct Waits {
 
 impl<W: Fn()> Side<W> {
     fn run<D: Disk>(self, mut rounds: GroupCommit<D>) {
-        if let Err(error) = catch(|| self.work(&mut rounds)).flatten() {
+        if let Err(error) = try_catch(|| self.work(&mut rounds)) {
             self.shared.lock().failed = Some(error);
         }
     }

@@ -33,7 +33,7 @@ pub use messages::frame::MAX_FRAME;
 use self::changes::Changes;
 pub use self::network::Network;
 pub use self::trouble::Trouble;
-use crate::net::outgoing;
+use crate::net::ephemeral_ports;
 
 /// The connection to a peer that carries a frame. Separate ones keep heartbeats from waiting behind
 /// large frames.
@@ -205,7 +205,7 @@ impl fmt::Display for OpenError {
                     f,
                     "cannot listen for peers at {address}: the port is in use{}; \
                      stop what listens there, or give another port",
-                    outgoing::about(address)
+                    ephemeral_ports::about(address)
                 )
             }
             OpenError::Listen { address, error } => write!(

@@ -9,8 +9,8 @@ use std::collections::VecDeque;
 
 use messages::{AppendEntries, Level, LogIndex, LogPosition, Round};
 
-use super::fetched::Fetched;
-use super::readmission::Readmission;
+use super::extensions::fetched::Fetched;
+use super::extensions::readmission::Readmission;
 use crate::{Replica, Time};
 
 /// Maximum size of the entries in a probe, in bytes. A probe finds out where the logs match, so its

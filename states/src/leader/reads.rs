@@ -7,7 +7,8 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use messages::{LogIndex, NodeId, Round, Term};
 
 use super::Leader;
-use crate::{Answer, Micros, Replica, RequestId, Time, pacing, quorum};
+use crate::extensions::pacing;
+use crate::{Answer, Micros, Replica, RequestId, Time, quorum};
 
 /// Time after a follower's question in which it is told of each commit at once. A node whose clients
 /// wait for an element or a message asks more often than that.

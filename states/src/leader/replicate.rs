@@ -4,7 +4,7 @@
 use messages::{AppendOutcome, Entry, LogIndex, LogPosition, Message, NodeId};
 
 use super::Leader;
-use super::fetched::Fetched;
+use super::extensions::fetched::Fetched;
 use super::progress::Next;
 use crate::{Decision, Fetch, Replica};
 

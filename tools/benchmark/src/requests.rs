@@ -8,7 +8,7 @@ use std::time::Duration;
 use client::{Client, Reply, render};
 use console::exit::{self, Failure};
 use rand::RngExt;
-use servers::group::sessions::WINDOW;
+use servers::group::apply::sessions::WINDOW;
 use states::random::SplitMix64;
 
 use crate::options::Load;

@@ -9,7 +9,7 @@ use std::time::Duration;
 use admin::record::Ring;
 use client::{CallError, Client, Reply, login, reason};
 use serde_json::{Value, json};
-use servers::node::clock;
+use servers::os::clock;
 
 /// Pause between two questions to a node, and after one without an answer.
 const PAUSE: Duration = Duration::from_millis(60);

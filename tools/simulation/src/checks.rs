@@ -9,7 +9,7 @@ use bytes::Bytes;
 use messages::{
     Entry, LogIndex, LogPosition, NodeId, Operation, Payload, SessionId, Term, split_origin,
 };
-use servers::group::sessions::Limits;
+use servers::group::apply::sessions::Limits;
 use servers::machine::{Applied, StateMachine};
 use states::Log;
 

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use messages::{CommandNumber, Operation, SessionId};
 use rand::RngExt;
 use servers::group::api::Outcome;
-use servers::group::sessions::Answer;
+use servers::group::apply::sessions::Answer;
 use servers::machine::StateMachine;
 use states::random::SplitMix64;
 

@@ -1,7 +1,7 @@
 //! Checks how a node starts on a disk that was damaged while the node was down. Only a copy of the
 //! disk is damaged, and the node itself then starts on the original: so logs of real runs meet
 //! every kind of damage, and no quorum is lost. In the profile `damage`, nodes do start on the
-//! damaged disks (`node/directory.rs`).
+//! damaged disks (`peers/registry.rs`).
 //!
 //! Two losses are accepted, since a single disk cannot tell them from a crash. Batches that no
 //! later one proves may be cut off as a torn tail, and with the newest segment all that lies in it.

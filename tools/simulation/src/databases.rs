@@ -1,7 +1,7 @@
 //! The faults and checks that only state machines on disk have.
 
 use rand::RngExt;
-use servers::disk_machine::OnDisk;
+use servers::group::apply::disk_machine::OnDisk;
 use servers::machine::StateMachine;
 
 use crate::checks::Violation;

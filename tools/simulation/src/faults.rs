@@ -2,7 +2,7 @@
 //! that fail.
 
 use rand::RngExt;
-use servers::group::orders::Order;
+use servers::group::admin::requests::Order;
 
 use crate::checks::Violation;
 use crate::network::{LinkId, Room};

@@ -7,11 +7,11 @@ use std::io::ErrorKind;
 
 use messages::{ClusterId, Contact, Level, NodeId, Term};
 use rand::RngExt;
-use servers::lifecycle::vitals::Integrity;
+use servers::group::health::vitals::Integrity;
+use servers::lifecycle::bootstrap::Offer;
 use servers::lifecycle::{
     self, Action, Answer, Fact, Host, Lifecycle, Origin, Settings, directory,
 };
-use servers::node::founding::Offer;
 use servers::storage::{self, Disk, Identity, OpenError, Options, Superblock};
 use states::random::SplitMix64;
 use states::{Config, Micros, Time, WallTime};

@@ -8,7 +8,7 @@ use std::path::Path;
 use std::time::SystemTime;
 
 use bytes::{Buf, Bytes};
-use servers::disk_machine::{OnDisk, on_disk};
+use servers::group::apply::disk_machine::{OnDisk, on_disk};
 use servers::machine::Applied;
 use servers::machine::disk::{DiskStateMachine, Note, SyncJob};
 

@@ -80,7 +80,7 @@ pub use clients::Outcomes;
 pub use closures::Simulation;
 pub use disk::{Fate, Room, SimulatedDisk};
 pub use seeds::Seeds;
-pub use servers::disk_machine::on_disk;
+pub use servers::group::apply::disk_machine::on_disk;
 pub use workload::Workload;
 pub use world::{Report, World};
 

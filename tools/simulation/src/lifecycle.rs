@@ -8,8 +8,8 @@ use std::collections::VecDeque;
 
 use messages::{ClusterId, Term};
 use rand::RngExt;
+use servers::lifecycle::bootstrap::Offer;
 use servers::lifecycle::{Action, Answer, Directory, Fact, Lifecycle, Origin, Report, Service};
-use servers::node::founding::Offer;
 use states::Micros;
 
 use self::evidence::{Evidence, Round, lists};

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::SystemTime;
 use std::{env, fmt};
 
-use servers::disk_machine::engine::{Content, Database, Engine, Source};
+use servers::group::apply::disk_machine::engine::{Content, Database, Engine, Source};
 use servers::machine::Applied;
 use servers::machine::disk::{Note, SyncJob};
 use servers::storage::files::machine::Scratch;

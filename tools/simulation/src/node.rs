@@ -15,14 +15,14 @@ use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
 use messages::{Boot, Envelope, LogIndex, NodeId};
+use servers::group::admin::requests::Order;
 use servers::group::api::{Batch, Outcome, Token};
-use servers::group::orders::Order;
 use servers::group::outbox::{Job, Parcel};
 use servers::group::server::{Event, Server};
 use servers::group::snapshots::Task;
 use servers::machine::StateMachine;
-use servers::node::gate::{Gate, Refused};
 use servers::node::turn;
+use servers::peers::gate::{Gate, Refused};
 use servers::storage::snapshot_files::SnapshotFiles;
 use servers::storage::{self, Disk};
 use servers::transport::{Change, Lane};

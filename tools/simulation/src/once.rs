@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use messages::{Boot, Entry, Item, LogPosition, LogTime, NodeId, Payload, split_origin};
-use servers::group::sessions::Limits;
+use servers::group::apply::sessions::Limits;
 
 use crate::coverage::Mark;
 

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use messages::{LONGEST_LEASE, Learner, Membership, NodeId};
 use rand::RngExt;
-use servers::group::orders::Order;
+use servers::group::admin::requests::Order;
 
 use crate::checks::Violation;
 use crate::node::Node;

@@ -3,7 +3,7 @@
 use std::ops::{Deref, DerefMut};
 
 use messages::{Entry, LogTime};
-use servers::disk_machine::OnDisk;
+use servers::group::apply::disk_machine::OnDisk;
 use servers::machine::StateMachine;
 
 use crate::checks::Violation;

@@ -3,7 +3,7 @@
 
 use messages::{Content, Payload};
 use rand::RngExt;
-use servers::group::orders::Order;
+use servers::group::admin::requests::Order;
 use states::{Decision, Role};
 
 use crate::checks::Violation;

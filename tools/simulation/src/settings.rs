@@ -4,7 +4,7 @@
 
 use messages::Level;
 use rand::RngExt;
-use servers::group::sessions::Limits;
+use servers::group::apply::sessions::Limits;
 use states::Micros;
 use states::random::SplitMix64;
 

@@ -113,7 +113,7 @@ fn isolate(world: &mut World<impl Workload>, node: usize) {
 }
 
 fn nothing_yet() -> Checks<Count> {
-    Checks::new(Count::default(), servers::group::sessions::Limits::default())
+    Checks::new(Count::default(), servers::group::apply::sessions::Limits::default())
 }
 
 /// The replies of a [`Witness`] to these commands.

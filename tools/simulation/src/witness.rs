@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
 use messages::{Level, LogTime};
-use servers::disk_machine::OnDisk;
+use servers::group::apply::disk_machine::OnDisk;
 use servers::machine::{Applied, Chunks, DigestSteps, StateMachine, Unreadable};
 
 use crate::disk::SimulatedDisk;

@@ -8,8 +8,8 @@ use messages::{
     split_origin,
 };
 use servers::group::api::{Outcome, Token};
+use servers::group::apply::sessions::Sessions;
 use servers::group::server::Event;
-use servers::group::sessions::Sessions;
 use servers::machine::Applied;
 use states::{Decision, HardState, Role};
 

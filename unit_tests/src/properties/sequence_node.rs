@@ -9,13 +9,13 @@ use messages::{
     Envelope, ForwardOutcome, ForwardReply, GroupId, HeartbeatReply, Level, LogIndex, LogPosition,
     LogTime, Message, NodeId, NotAppended, Payload, PreVote, PreVoteReply, RequestVoteReply, Term,
 };
+use servers::background::worker;
 use servers::group::api::{ANY_AGE, Batch, Token};
+use servers::group::apply::sessions::Sessions;
 use servers::group::server::{Event, Server, Settings};
-use servers::group::sessions::Sessions;
 use servers::group::snapshots::{SnapshotEvent, Task};
-use servers::node::creation;
-use servers::node::gate::Gate;
-use servers::node::snapshot_thread;
+use servers::lifecycle::creation;
+use servers::peers::gate::Gate;
 use servers::storage::snapshot_files::SnapshotFiles;
 use servers::storage::{self, Expected, GroupCommit, Identity};
 use servers::transport::Lane;
@@ -380,13 +380,12 @@ impl Node {
                 (part.bytes.len() as u64, part.offset.wrapping_add(part.bytes.len() as u64))
             }
             Task::Abandon(_) => {
-                let done = snapshot_thread::perform(&mut self.snapshot_files, task);
+                let done = worker::perform(&mut self.snapshot_files, task);
                 return assert!(done.expect("a healthy disk").is_none());
             }
             _ => panic!("nothing that it was sent is a snapshot, and its log is short"),
         };
-        let told =
-            snapshot_thread::perform(&mut self.snapshot_files, task).expect("a healthy disk");
+        let told = worker::perform(&mut self.snapshot_files, task).expect("a healthy disk");
         let Some(SnapshotEvent::Stored { stored, .. }) = &told else { panic!("a part was stored") };
         assert_eq!(stored.whole, None, "any bytes are no snapshot");
         let mark = match &stored.lost {

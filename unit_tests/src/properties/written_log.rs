@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use messages::{Boot, ClusterId, Entry, Item, LogPosition, LogTime, NodeId, Payload, Term};
-use servers::node::creation;
+use servers::lifecycle::creation;
 use servers::storage::{self, Disk, Expected, Identity, OpenError, Opened, Options, Wal};
 use simulation::{Fate, SimulatedDisk};
 use states::{HardState, Write, WriteId};

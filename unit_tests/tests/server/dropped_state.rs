@@ -2,8 +2,8 @@
 
 use messages::{Boot, Content, Envelope, GroupId, Membership, NodeId, Term};
 use servers::group::api::{ANY_AGE, Batch, Outcome, Token};
+use servers::group::apply::sessions::Sessions;
 use servers::group::server::{Event, Server, Settings};
-use servers::group::sessions::Sessions;
 use servers::group::snapshots::SnapshotEvent;
 use servers::storage::snapshot_files::SnapshotFiles;
 use simulation::SimulatedDisk;

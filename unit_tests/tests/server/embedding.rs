@@ -3,7 +3,7 @@
 
 use messages::Operation;
 use servers::group::api::{BEHIND, Batch, DEPOSED, Outcome, Token};
-use servers::group::requests::Placement;
+use servers::group::requests::pending::Placement;
 use servers::group::server::Event;
 use states::Time;
 

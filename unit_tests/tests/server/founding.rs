@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use messages::ClusterId;
-use servers::node::founding::{Answer, Founder, Step};
+use servers::lifecycle::bootstrap::{Answer, Founder, Step};
 use simulation::SimulatedDisk;
 use simulation::founding::{self, Report};
 

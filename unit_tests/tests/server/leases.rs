@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use messages::{Membership, NodeId};
+use servers::group::admin::requests::Order;
 use servers::group::api::{Outcome, Token};
-use servers::group::orders::Order;
 use servers::group::server::Settings;
 
 use crate::cluster::{Bench, command, query};

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use messages::{Boot, ClusterId, Contact, Level, NodeId, Term};
-use servers::lifecycle::vitals::Integrity;
+use servers::group::health::vitals::Integrity;
 use servers::lifecycle::*;
 use servers::storage::{self, Damage, Disk, Identity, Options};
 use simulation::SimulatedDisk;

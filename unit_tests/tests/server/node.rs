@@ -12,21 +12,20 @@ use messages::{
     Boot, ClusterId, Content, Envelope, GroupId, LogIndex, LogPosition, Message, NodeId, Operation,
     RequestVote, Term, frame,
 };
+use servers::background::worker::SnapshotThread;
 use servers::group::api::{Batch, NoSnapshot, Outcome};
+use servers::group::apply::sessions::Sessions;
 use servers::group::server::{Server, Settings};
-use servers::group::sessions::Sessions;
-use servers::node::clock::{now, wall};
-use servers::node::creation::{NewNode, create, create_cluster};
+use servers::lifecycle::creation::{NewNode, create, create_cluster};
 use servers::node::driver::{Driver, Parts};
-use servers::node::gate::Gate;
+use servers::node::keep_alive::{Pulse, StandIn};
 use servers::node::mailbox::Mailbox;
-use servers::node::snapshot_thread::SnapshotThread;
-use servers::node::stand_in::{Pulse, StandIn};
 use servers::node::start::{Node, NodeSettings, StartError};
+use servers::os::clock::{now, wall};
+use servers::peers::gate::Gate;
 use servers::storage::{self, Expected, Identity, Writer};
 use servers::transport::memory::Hub;
-use servers::transport::{Change, Counts, Lane, Sent, Transport};
-use servers::transport::{Network, tcp, zeromq};
+use servers::transport::{Change, Counts, Lane, Network, Sent, Transport, tcp, zeromq};
 use simulation::SimulatedDisk;
 use states::{Config, Log, Micros, Replica, Role, WallTime};
 use tempfile::TempDir;

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use messages::{Level, LogPosition, Membership, NodeId, SnapshotMeta};
-use servers::group::orders::{Done, NotDone, Order};
+use servers::group::admin::requests::{Done, NotDone, Order};
 use servers::group::server::Event;
 use servers::group::snapshots::SnapshotEvent;
 use servers::storage::snapshot_files::SnapshotFiles;

@@ -1,7 +1,7 @@
 //! The voter with the highest priority leads, unless it has shown that it is no good at it.
 
 use messages::NodeId;
-use servers::group::orders::Order;
+use servers::group::admin::requests::Order;
 
 use crate::cluster::{Bench, command};
 

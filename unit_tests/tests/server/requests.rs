@@ -519,7 +519,7 @@ fn batches_beyond_the_limit_are_refused() {
 #[test]
 fn a_read_that_fills_a_followers_limit_is_answered() {
     let mut bench = Bench::with_waiting_bytes(3, 1_000);
-    bench.server_mut(1).order(servers::group::orders::Order::RaiseLevel);
+    bench.server_mut(1).order(servers::group::admin::requests::Order::RaiseLevel);
     bench.run_for(500);
     let token = bench.submit(2, vec![query(&"a".repeat(1_000))]);
     bench.run_for(1);

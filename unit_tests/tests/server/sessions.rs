@@ -5,7 +5,7 @@
 use bytes::Bytes;
 use messages::{CommandNumber, ForwardOutcome, NotAppended, Operation, SessionId};
 use servers::group::api::{Outcome, Token};
-use servers::group::sessions::Answer;
+use servers::group::apply::sessions::Answer;
 
 use crate::cluster::{Bench, command, query};
 

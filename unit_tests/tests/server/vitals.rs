@@ -1,14 +1,14 @@
 //! Which members count as healthy, and when a node is ready.
 
 use messages::{Learner, Membership, NodeId};
-use servers::group::orders::{NotDone, Order};
+use servers::group::admin::requests::{NotDone, Order};
+use servers::group::health::vitals::Unhealthy;
 use servers::group::server::Event;
 use servers::group::snapshots::SnapshotEvent;
 use servers::group::status::survives;
-use servers::lifecycle::vitals::Unhealthy;
 use servers::lifecycle::{Service, Standing};
 use servers::storage::Damage;
-use servers::storage::reread::Found;
+use servers::storage::scrub::Found;
 
 use crate::cluster::{Bench, command, query};
 

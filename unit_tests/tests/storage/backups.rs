@@ -5,8 +5,8 @@ use std::fs::{self, File};
 use std::sync::Arc;
 
 use messages::{ClusterId, Fence, Level, LogIndex, LogTime, NodeId, SnapshotMeta};
+use servers::lifecycle::creation::{NewNode, Origin, create_cluster_from};
 use servers::machine::{Chunks, one_chunk};
-use servers::node::creation::{NewNode, Origin, create_cluster_from};
 use servers::storage::backup::{self, LooseFile};
 use servers::storage::{self, FolderDisk, OpenError, Options, Recovered};
 use states::HardState;
@@ -106,8 +106,10 @@ fn a_cluster_that_begins_with_a_state_has_ids_and_positions_of_its_own() {
         let fences = vec![Fence { node: NodeId(2), index: LogIndex(3), emptied_at: LogTime(9) }];
         let meta = SnapshotMeta { level: Level::NINTH, fences, ..meta(at(5, 3)) };
         let mut chunks = || one_chunk(b"state".to_vec());
-        let origin =
-            Origin { meta: servers::node::creation::SnapshotMeta::of(&meta), chunks: &mut chunks };
+        let origin = Origin {
+            meta: servers::lifecycle::creation::SnapshotMeta::of(&meta),
+            chunks: &mut chunks,
+        };
         let options = Options::default();
         let identities = create_cluster_from(Some(origin), &founders, &options).expect("room");
         let mut positions = Vec::new();

@@ -15,7 +15,7 @@ use messages::{
 };
 use proptest::collection::vec;
 use proptest::prelude::*;
-use servers::node::creation::{create, demonstration};
+use servers::lifecycle::creation::{create, demonstration};
 use servers::storage::files::disk::Blank;
 use servers::storage::{
     self, Disk, Done, Expected, FolderDisk, GroupCommit, Job, OpenError, Options, Owner, Verdict,

@@ -4,8 +4,8 @@ use std::fs;
 use std::io;
 use std::path::Path;
 
-use servers::node::creation::create;
-use servers::storage::reread::Found;
+use servers::lifecycle::creation::create;
+use servers::storage::scrub::Found;
 use servers::storage::{
     self, Disk, FolderDisk, GroupCommit, Identity, Job, OpenError, Opened, Verdict, Wal, Writer,
 };

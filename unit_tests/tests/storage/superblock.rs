@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::io;
 
 use messages::{Boot, ClusterId, LogIndex, LogPosition, NodeId, Term};
-use servers::node::creation::{NewNode, create, create_cluster, demonstration};
+use servers::lifecycle::creation::{NewNode, create, create_cluster, demonstration};
 use servers::storage::{
     self, Disk, Expected, FolderDisk, GroupCommit, Identity, Job, LastStart, Lineage, OpenError,
     Opened, Options, Owner, Wal,

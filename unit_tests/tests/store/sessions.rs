@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use messages::{Boot, CommandNumber, LogPosition, LogTime, NodeId, Origin, SessionId};
 use proptest::prelude::*;
-use servers::group::sessions::{Answer, LONGEST_ANSWER, Limits, Sessions, WINDOW};
+use servers::group::apply::sessions::{Answer, LONGEST_ANSWER, Limits, Sessions, WINDOW};
 use states::Micros;
 
 /// An answer as text.

@@ -6,13 +6,13 @@ use messages::{
     ClusterId, CommandNumber, Entry, Item, Level, LogPosition, LogTime, Membership, NodeId,
     Operation, Payload, SessionId, SnapshotMeta,
 };
+use servers::background::worker;
 use servers::group::api::Token;
-use servers::group::applier::{Applier, Finished};
-use servers::group::requests::{Request, Requester, Requests};
-use servers::group::sessions::{Answer, Limits, Sessions};
+use servers::group::apply::applier::{Applier, Finished};
+use servers::group::apply::sessions::{Answer, Limits, Sessions};
+use servers::group::requests::pending::{Request, Requester, Requests};
 use servers::group::snapshots::Replicated;
 use servers::machine::StateMachine;
-use servers::node::snapshot_thread;
 use servers::storage::snapshot_files::{SnapshotFiles, Taken, Whole};
 use simulation::SimulatedDisk;
 use states::{Log, Micros, Time};
@@ -105,8 +105,8 @@ impl Replica {
         let chunks = self.applier.snapshot().expect("no entry is half applied");
         snapshot_files.take(&meta, chunks).expect("a healthy disk");
         let whole = written(&mut snapshot_files);
-        let restored = snapshot_thread::restored(&mut snapshot_files, &whole, empty())
-            .expect("a healthy disk");
+        let restored =
+            worker::restored(&mut snapshot_files, &whole, empty()).expect("a healthy disk");
         let mut applier = Applier::new(empty(), None);
         let waited = applier.install(restored.expect("its own snapshot"), &meta);
         assert_eq!(waited, []);

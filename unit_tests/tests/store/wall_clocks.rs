@@ -8,9 +8,9 @@ use messages::{
     Boot, Entry, Level, LogTime, Membership, NodeId, Operation, Payload, SnapshotMeta, WrongClock,
 };
 use servers::group::api::{ANY_AGE, Batch, Outcome, Token};
+use servers::group::apply::sessions::Sessions;
 use servers::group::outbox::Parcel;
 use servers::group::server::{Event, Server, Settings};
-use servers::group::sessions::Sessions;
 use servers::machine::StateMachine;
 use states::{Config, HardState, Log, Replica, Role, Time, WallTime};
 use store::{Store, arguments};

@@ -10,9 +10,9 @@ use messages::{
     Level, LogIndex, LogTime, Membership, Message, NodeId, Operation, Round, Term,
 };
 use servers::group::api::{ANY_AGE, Batch, Outcome, Token};
+use servers::group::apply::sessions::Sessions;
 use servers::group::outbox::{Job, Parcel};
 use servers::group::server::{Event, Server, Settings};
-use servers::group::sessions::Sessions;
 use servers::machine::{Applied, Chunks, StateMachine, Unreadable, one_chunk};
 use servers::transport::Lane;
 use states::{Config, HardState, Log, Micros, Replica, Role, Time, WallTime, WriteId};

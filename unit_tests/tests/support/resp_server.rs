@@ -16,12 +16,12 @@ use messages::{
     Level, LogIndex, LogPosition, LogTime, Membership, NodeId, Operation, SessionId, Term,
 };
 use redis_server::{Access, Backend, Member, RedisServer, Settings, serve};
+use servers::background::held::HeldSnapshot;
 use servers::group::api::{
     Batch, Filled, NoSnapshot, Outcome, PeerStatus, Snapshot, Status, Trouble, Usage,
 };
-use servers::group::sessions::Sessions;
+use servers::group::apply::sessions::Sessions;
 use servers::machine::{Applied, StateMachine};
-use servers::node::held::HeldSnapshot;
 use states::{Role, Space, Time, WallTime};
 use store::Store;
 use store::arguments::Arguments;

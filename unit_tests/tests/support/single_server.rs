@@ -5,8 +5,8 @@
 use bytes::Bytes;
 use messages::{Boot, LogIndex, LogPosition, Membership, NodeId, Operation};
 use servers::group::api::{Batch, Outcome, Token};
+use servers::group::apply::sessions::Sessions;
 use servers::group::server::{Event, Server, Settings};
-use servers::group::sessions::Sessions;
 use servers::group::snapshots::{SnapshotEvent, Task};
 use servers::storage::snapshot_files::{InPlace, SnapshotFiles, Taken, Whole};
 use simulation::SimulatedDisk;

@@ -7,8 +7,8 @@ use messages::{
     Level, LogIndex, LogPosition, Membership, Message, NodeId, PreVoteReply, RequestVoteReply,
     Round, SnapshotPart, SnapshotPartReply, Term,
 };
+use servers::group::apply::sessions::Sessions;
 use servers::group::server::{Event, Server, Settings};
-use servers::group::sessions::Sessions;
 use servers::group::snapshots::{SnapshotEvent, Task};
 use states::{Config, Decision, HardState, Log, Micros, Replica, Role, Time, WallTime};
 use unit_tests::counter::Counter;

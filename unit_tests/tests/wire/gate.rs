@@ -6,7 +6,7 @@ use messages::{
     Boot, ClusterId, Content, Envelope, GroupId, Heartbeat, LogIndex, LogTime, Message, NodeId,
     Round, Term, WrongClock,
 };
-use servers::node::gate::{Gate, Refusal, Refused};
+use servers::peers::gate::{Gate, Refusal, Refused};
 use servers::transport::Lane;
 
 const CLUSTER: ClusterId = ClusterId(0x1122_3344_5566_7788);

@@ -4,8 +4,8 @@
 use std::sync::{Arc, PoisonError};
 
 use messages::LogIndex;
-use servers::node::clock;
 use servers::node::committed::Committed;
+use servers::os::clock;
 use servers::storage::FolderDisk;
 use servers::storage::format::excerpt::Excerpt;
 use servers::storage::retention::WithRetained;

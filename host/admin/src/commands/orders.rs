@@ -5,7 +5,7 @@
 use std::collections::BTreeSet;
 
 use messages::{Contact, LONGEST_LEASE, Learner, Membership, NodeId};
-use servers::group::orders::Order;
+use servers::group::admin::requests::Order;
 
 use super::{View, not_caught_up};
 use crate::resp::Reply;

@@ -1,6 +1,6 @@
 //! The replies to orders to the leader: `RAFT.TRANSFER`, `RAFT.MEMBER` and `RAFT.SET`.
 
-use servers::group::orders::{Done, NotDone};
+use servers::group::admin::requests::{Done, NotDone};
 
 use super::View;
 use crate::resp::Reply;

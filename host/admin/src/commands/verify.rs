@@ -2,7 +2,7 @@
 
 use messages::NodeId;
 use messages::health::Condition;
-use servers::group::health::{NotVerified, Verified};
+use servers::group::health::digests::{NotVerified, Verified};
 
 use super::{View, not_caught_up};
 use crate::resp::Reply;

@@ -6,7 +6,7 @@ use config::create::SENTINEL_PORT_OFFSET;
 use config::extended::ClientMode;
 use messages::{LogIndex, NodeId};
 use servers::group::api::Status;
-use servers::node::presence::Presence;
+use servers::monitoring::failure_detector::Presence;
 use states::quorum;
 
 use super::settings::Member;

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use messages::Operation;
-use servers::group::requests::Placement;
+use servers::group::requests::pending::Placement;
 use servers::node::mailbox::Mailbox;
 use tokio::sync::Semaphore;
 

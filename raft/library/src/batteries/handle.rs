@@ -5,7 +5,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use messages::LogIndex;
 use serde::Serialize;
-use servers::node::clock::now;
+use servers::os::clock::now;
 use states::{Micros, Time};
 
 use super::wire::{self, Place, Read, Refusal, Taken, Write};

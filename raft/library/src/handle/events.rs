@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use servers::group::applier::Change;
+use servers::group::apply::applier::Change;
 use servers::node::feed::Subscription;
 use servers::node::mailbox::Mailbox;
 

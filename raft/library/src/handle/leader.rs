@@ -2,7 +2,7 @@
 
 use std::future::pending;
 
-use servers::group::requests::Placement;
+use servers::group::requests::pending::Placement;
 use servers::node::mailbox::Mailbox;
 
 use crate::{Application, Handle, ProposeError, Role, Term};

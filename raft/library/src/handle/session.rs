@@ -1,6 +1,6 @@
 //! Sessions with typed commands.
 
-use servers::group::requests::Placement;
+use servers::group::requests::pending::Placement;
 
 use crate::{Application, Handle, Outcome, ProposeError, Session};
 

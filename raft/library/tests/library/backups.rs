@@ -8,7 +8,7 @@ use admin::Dialer;
 use library::batteries::{Batteries, Objects};
 use library::{Application, Builder, Config, Node};
 use messages::{ClusterId, LogPosition};
-use servers::node::founding::{Answer, Founder, Step};
+use servers::lifecycle::bootstrap::{Answer, Founder, Step};
 use servers::storage::{FolderDisk, WRONG_DATA};
 
 use crate::cluster::{Counter, Site, assert_has, counter, in_time, read, ready, until, write};

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use library::batteries::Objects;
 use library::{Config, Handle, Node, ProposeError};
-use servers::node::creation::{NewNode, create_cluster};
+use servers::lifecycle::creation::{NewNode, create_cluster};
 
 use crate::cluster::{Counter, Site, assert_has, counter, in_time, read, ready, until, write};
 

@@ -8,7 +8,7 @@ use console::text;
 use console::{logging, print};
 use jiff::Timestamp;
 use messages::{Entry, Item, Membership, NodeId, Payload, Term, split_origin};
-use servers::disk_machine;
+use servers::group::apply::disk_machine;
 use servers::storage::application::Application;
 use servers::storage::{self, FolderDisk, Inspection, OpenError, Reach, Superblock, Verdict};
 use states::WallTime;

@@ -15,7 +15,7 @@ use console::exit::Failure;
 use runtime::ports::{claim, port};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use servers::net::listen::Claimed;
-use servers::net::{names, outgoing};
+use servers::net::{ephemeral_ports, names};
 
 /// Number of file descriptors for everything but clients: log, peers, listeners and libraries.
 const RESERVED: u64 = 128;
@@ -164,7 +164,9 @@ fn is_loopback(address: &str) -> bool {
 pub fn warn_of_outgoing_ports(nodes: &[CreatedNode]) {
     let clients = nodes.iter().map(|node| port(&node.client));
     let ports: Vec<u16> = clients.flat_map(|port| [port, port + PEER_PORT_OFFSET]).collect();
-    let Some(range) = ports.iter().find_map(|port| outgoing::range_with(*port)) else { return };
+    let Some(range) = ports.iter().find_map(|port| ephemeral_ports::range_with(*port)) else {
+        return;
+    };
     let within = ports.iter().filter(|port| range.contains(port));
     let within: Vec<String> = within.map(u16::to_string).collect();
     let warning = format!(

@@ -8,7 +8,7 @@ use console::exit::{self, Failure};
 use console::print;
 use console::progress::Progress;
 use messages::{ClusterId, LogPosition};
-use servers::node::survivor;
+use servers::lifecycle::survivor;
 use servers::storage::application::Application;
 use servers::storage::{self, Damage, FolderDisk, OpenError, Reach, Verdict};
 use states::WallTime;

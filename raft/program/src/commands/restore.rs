@@ -20,8 +20,8 @@ use console::progress::Progress;
 use console::{logging, print};
 use messages::{ClusterId, Level, LogIndex, LogPosition, LogTime, SnapshotMeta, Term};
 use moving::files::{Drops, Files, Users};
-use servers::group::sessions::Sessions;
-use servers::node::creation::{self, Origin};
+use servers::group::apply::sessions::Sessions;
+use servers::lifecycle::creation::{self, Origin};
 use servers::storage::backup;
 
 use super::backup::content::{self, Content, Keys, unchanged};

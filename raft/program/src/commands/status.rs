@@ -18,7 +18,7 @@ use console::print;
 use console::{text, units};
 use jiff::{SignedDuration, Timestamp};
 use messages::Level;
-use servers::node::troubles::space::DISK_FULL;
+use servers::monitoring::warnings::space::DISK_FULL;
 use testbed::view::Info;
 
 use super::survey::{self, Survey};

@@ -5,7 +5,7 @@ use messages::{Content, Envelope, NodeId};
 use states::{Micros, RequestId, Role, Time};
 
 use super::Server;
-use crate::group::overtime::Overtime;
+use crate::group::apply::overtime::Overtime;
 use crate::machine::StateMachine;
 
 impl<M: StateMachine> Server<M> {

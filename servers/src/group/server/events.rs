@@ -5,8 +5,8 @@ use states::{Input, Space, WriteId};
 
 use super::Server;
 use crate::group::api::{Batch, Token};
-use crate::group::holders;
-use crate::group::requests::Placement;
+use crate::group::requests::holders;
+use crate::group::requests::pending::Placement;
 use crate::group::snapshots::SnapshotEvent;
 use crate::machine::StateMachine;
 

@@ -11,13 +11,13 @@ use states::{Input, Micros, Role, Time, WriteId};
 
 use super::Server;
 use super::incarnation::REPORT_GAP;
-use crate::group::health::{Comparison, MachineWarnings, NotVerified, Verified};
-use crate::group::orders::Order;
+use crate::group::admin::requests::Order;
+use crate::group::health::digests::{Comparison, MachineWarnings, NotVerified, Verified};
+use crate::group::health::own::{Finding, Reaction};
+use crate::group::health::vitals::Integrity;
 use crate::group::snapshots::Task;
-use crate::lifecycle::health::{Finding, Reaction};
-use crate::lifecycle::vitals::Integrity;
 use crate::machine::StateMachine;
-use crate::storage::reread::Found;
+use crate::storage::scrub::Found;
 
 /// Time between two attempts of a wrong leader to hand over.
 const RETRY: Micros = Micros(250_000);

@@ -7,7 +7,7 @@ use messages::{Boot, Content, LogIndex, LogPosition, NodeId, Recognition};
 use states::{Input, Micros, Role};
 
 use super::Server;
-use crate::group::introductions;
+use crate::group::health::handshake;
 use crate::machine::StateMachine;
 use crate::storage::format::record::mix;
 
@@ -28,7 +28,7 @@ impl<M: StateMachine> Server<M> {
     /// at once.
     pub(super) fn on_outdated(&mut self, from: NodeId, boot: Boot) {
         let replica = &self.raft.replica;
-        if introductions::are_understood(replica)
+        if handshake::are_understood(replica)
             && let Some(missing) = self.peers.remind(from, self.now, replica.config.heartbeat)
         {
             let counted = self.introductions.last_counted(from);

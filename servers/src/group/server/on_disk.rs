@@ -9,10 +9,10 @@ use messages::{Entry, LogIndex, LogPosition, NodeId};
 use states::{Input, Micros, Piece};
 
 use super::Server;
-use crate::disk_machine::OnDisk;
 use crate::group::api::{Snapshot, SnapshotError};
+use crate::group::apply::disk_machine::OnDisk;
+use crate::group::health::own::Finding;
 use crate::group::snapshots::{Task, meta_at};
-use crate::lifecycle::health::Finding;
 use crate::machine::StateMachine;
 use crate::storage::WalError;
 

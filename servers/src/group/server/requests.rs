@@ -10,11 +10,13 @@ use states::{Answer, RequestId, Role, Time};
 
 use super::Server;
 use crate::group::api::{BEHIND, Batch, DEPOSED, NO_MEMBER, Outcome, Token, WHILE_LED, WRONG_DATA};
-use crate::group::applier::{AsOf, Finished};
-use crate::group::forward::Replied;
-use crate::group::proposals::{ask, refused, timed_out};
-use crate::group::read_index::{NEVER, end_of_patience, may_ask, may_run_here};
-use crate::group::requests::{ForwardedCopy, PeerCopy, Placement, Request, Requester, Stage};
+use crate::group::apply::applier::{AsOf, Finished};
+use crate::group::requests::forward::Replied;
+use crate::group::requests::pending::{
+    ForwardedCopy, PeerCopy, Placement, Request, Requester, Stage,
+};
+use crate::group::requests::proposals::{ask, refused, timed_out};
+use crate::group::requests::read_index::{NEVER, end_of_patience, may_ask, may_run_here};
 use crate::machine::StateMachine;
 
 impl<M: StateMachine> Server<M> {

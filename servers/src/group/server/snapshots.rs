@@ -4,8 +4,8 @@ use messages::{Content, LogIndex, LogPosition, NodeId, SnapshotMeta, SnapshotPar
 use states::{Input, Micros, Space};
 
 use super::Server;
-use crate::disk_machine::OnDisk;
 use crate::group::api::{Snapshot, SnapshotError};
+use crate::group::apply::disk_machine::OnDisk;
 use crate::group::snapshots::{Replicated, SnapshotEvent, Task, meta_at};
 use crate::machine::{Chunks, StateMachine};
 use crate::storage::format::snapshot;

@@ -8,7 +8,7 @@ use states::{Replica, Role, State, Time, quorum};
 
 use super::Server;
 use crate::group::api::{Filled, PeerStatus, Snapshot, Status, Usage};
-use crate::group::sessions::Sessions;
+use crate::group::apply::sessions::Sessions;
 use crate::machine::StateMachine;
 
 /// The leader and the node's own role, as one node sees them. Changes are logged.

@@ -8,8 +8,8 @@ use states::{Input, Role};
 
 use super::Server;
 use super::incarnation::REPORT_GAP;
-use crate::group::due::NO_OP;
-use crate::lifecycle::vitals::Versions;
+use crate::group::health::vitals::Versions;
+use crate::group::requests::no_ops::NO_OP;
 use crate::machine::StateMachine;
 use crate::storage::WalError;
 

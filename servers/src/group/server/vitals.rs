@@ -1,12 +1,12 @@
-//! Gathers the [vitals](crate::lifecycle::vitals) of this node and, at a leader, of all members.
+//! Gathers the [vitals](crate::group::health::vitals) of this node and, at a leader, of all members.
 
 use messages::health::Condition;
 use messages::{Level, Membership, NodeId};
 use states::{Micros, Role, quorum};
 
 use super::Server;
-use crate::lifecycle::health::Finding;
-use crate::lifecycle::vitals::{SelfCheck, Vitals};
+use crate::group::health::own::Finding;
+use crate::group::health::vitals::{SelfCheck, Vitals};
 use crate::machine::StateMachine;
 
 impl<M: StateMachine> Server<M> {

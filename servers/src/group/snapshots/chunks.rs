@@ -6,9 +6,9 @@ use std::io;
 
 use messages::{ClusterId, SnapshotMeta};
 
-use crate::group::sessions::Sessions;
+use crate::group::apply::sessions::Sessions;
 use crate::machine::{Chunks, StateMachine, Unreadable, one_chunk};
-use crate::panics::catch;
+use crate::os::panics::catch;
 use crate::storage::files::disk::Source;
 use crate::storage::format::snapshot::{Encoder, Reader};
 use crate::storage::{OpenError, WalError, format};
@@ -133,7 +133,7 @@ pub fn restore<M: StateMachine, D: Source>(
     reader: &mut Reader<D>,
     replicated: &mut Replicated<M>,
 ) -> Result<(), OpenError> {
-    catch(|| restore_by(reader, replicated, M::restore))?
+    catch(|| restore_by(reader, replicated, M::restore)).map_err(WalError::from)?
 }
 
 /// Returns the content of a snapshot's chunk if it is one of the state machine.

@@ -5,7 +5,7 @@ use messages::{LogIndex, NodeId, SnapshotMeta, SnapshotPart};
 use states::Input;
 
 use super::{Replicated, Task};
-use crate::disk_machine::OnDisk;
+use crate::group::apply::disk_machine::OnDisk;
 use crate::machine::StateMachine;
 use crate::storage::snapshot_files::{Stored, Whole};
 

@@ -1,5 +1,5 @@
 //! The files of a data folder. No other module of this crate touches real files, except
-//! [`outgoing`](crate::net::outgoing), which reads the system's settings.
+//! [`outgoing`](crate::net::ephemeral_ports), which reads the system's settings.
 //!
 //! In reading order: [`disk`], the operations that the log needs, which the simulator provides,
 //! too; `folder_disk`, the real implementation, and its parts `folder`, `in_place`, `direct_io` and

@@ -10,7 +10,7 @@ use anyhow::Context;
 use client::{Client, Reply, render};
 use console::exit::{self, Failure};
 use console::units;
-use servers::group::sessions::WINDOW;
+use servers::group::apply::sessions::WINDOW;
 
 use super::{Bed, DEPTH, serving};
 use crate::hosted::Server;
@@ -18,8 +18,7 @@ use crate::options::Load;
 use crate::report::{bytes, grouped};
 use crate::requests::Operation;
 use crate::rounds::{self, Round};
-use crate::samples;
-use crate::{descriptors, fill, machine};
+use crate::{descriptors, fill, machine, samples};
 
 /// Number of bytes in a megabyte.
 const MEGA: f64 = 1e6;

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use messages::{Learner, NodeId};
-use servers::group::orders::Order;
+use servers::group::admin::requests::Order;
 use servers::lifecycle::{Creation, Fact};
 use states::Micros;
 

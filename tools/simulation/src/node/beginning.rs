@@ -4,9 +4,10 @@ use std::collections::{BTreeMap, VecDeque};
 
 use messages::{Boot, Entry, LogPosition, NodeId};
 use servers::group::server::Settings;
-use servers::lifecycle::{self, Creation, Directory, Host, Origin, Report, Start, directory};
+use servers::lifecycle::{
+    self, Creation, Directory, Host, Origin, Report, Start, creation, directory,
+};
 use servers::machine::StateMachine;
-use servers::node::creation;
 use servers::node::turn::{self, Started};
 use servers::storage::{
     self, Disk, Expected, Fetcher, Identity, OpenError, Opened, Options, Recovered,

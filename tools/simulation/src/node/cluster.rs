@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use messages::{ClusterId, Contact, NodeId};
 use rand::RngExt;
-use servers::node::creation;
+use servers::storage::identity::by_names;
 use states::random::SplitMix64;
 
 /// A cluster's id and members.
@@ -37,7 +37,7 @@ impl Cluster {
     /// The cluster whose ids are hashes of these names.
     pub fn hashed(self) -> Cluster {
         let names = Vec::from_iter(self.founders.into_values());
-        let identity = creation::by_names(&names, &names[0]);
+        let identity = by_names(&names, &names[0]);
         Cluster::new(identity.cluster, identity.members)
     }
 

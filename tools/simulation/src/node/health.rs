@@ -2,8 +2,8 @@
 
 use messages::Term;
 use rand::RngExt;
+use servers::group::health::vitals::Integrity;
 use servers::group::snapshots::Task;
-use servers::lifecycle::vitals::Integrity;
 use servers::machine::StateMachine;
 use servers::storage::{self, Disk, Expected, Superblock};
 use states::Role;

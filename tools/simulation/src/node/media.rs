@@ -4,11 +4,11 @@
 use std::io;
 
 use rand::RngExt;
+use servers::background::worker::{perform, restored};
 use servers::group::outbox::{Job, Parcel};
 use servers::group::server::Event;
 use servers::group::snapshots::{SnapshotEvent, Task};
 use servers::machine::StateMachine;
-use servers::node::snapshot_thread::{perform, restored};
 use servers::storage::Disk;
 use states::random::SplitMix64;
 

@@ -6,7 +6,7 @@ use std::collections::VecDeque;
 use messages::{AppendOutcome, Content, Message};
 use servers::group::api::Outcome;
 use servers::group::snapshots::Task;
-use servers::node::gate::Refused;
+use servers::peers::gate::Refused;
 use servers::storage::snapshot_files::Checkpoint;
 
 use super::{OLD_TWINS, Seen};

@@ -1,7 +1,7 @@
 //! Tests of the checks on starts from damaged disks.
 
 use messages::{Boot, ClusterId};
-use servers::node::creation;
+use servers::lifecycle::creation;
 use servers::storage::{self, Expected, Identity, Opened, Options};
 use states::random::SplitMix64;
 use states::{HardState, Write, WriteId};

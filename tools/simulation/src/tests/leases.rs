@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use messages::{LONGEST_LEASE, Level, Membership};
-use servers::group::orders::Order;
+use servers::group::admin::requests::Order;
 
 use super::{Count, refuses};
 use crate::checks::Violation;

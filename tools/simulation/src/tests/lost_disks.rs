@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use messages::{Learner, Level, Membership};
-use servers::group::orders::Order;
+use servers::group::admin::requests::Order;
 use states::random::SplitMix64;
 
 use super::*;

@@ -9,7 +9,7 @@ use console::exit::{self, Failure};
 use console::print;
 use console::progress::Progress;
 use messages::{Entry, LogIndex, LogPosition, LogTime, Payload, SnapshotMeta};
-use servers::node::survivor::Survivor;
+use servers::lifecycle::survivor::Survivor;
 use servers::storage::format::excerpt::Excerpt;
 use states::WallTime;
 

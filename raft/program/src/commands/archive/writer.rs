@@ -9,7 +9,7 @@ use std::{mem, thread};
 use console::exit::{self, Failure};
 use console::text;
 use messages::ClusterId;
-use servers::node::clock;
+use servers::os::clock;
 use states::WallTime;
 
 use super::catalog::{Catalog, Head, Kind, Piece};

@@ -10,7 +10,7 @@ use console::progress::Progress;
 use console::units::rounded_size;
 use messages::{ClusterId, SnapshotMeta};
 use moving::files;
-use servers::group::sessions::Sessions;
+use servers::group::apply::sessions::Sessions;
 use servers::group::snapshots::{Replicated, all_chunks, restore_by};
 use servers::machine::{Chunks, StateMachine};
 use servers::storage::OpenError;

@@ -17,8 +17,8 @@ use anyhow::Context;
 use config::extended::Extended;
 use messages::ClusterId;
 use runtime::Restore;
-use servers::node::creation;
-use servers::node::founding::{self, Founder};
+use servers::lifecycle::bootstrap::{self, Founder};
+use servers::lifecycle::creation;
 use servers::storage::{self, Disk, FolderDisk, Options, WalError};
 
 use crate::commands::backup::content::{Checked, Content, Keys};
@@ -61,7 +61,7 @@ impl Pending {
         let failed = || format!("cannot restore {shown}");
         let names = disk.list().with_context(failed)?;
         if name == UNDER_WAY && names.iter().any(|name| name == storage::superblock::FILE) {
-            founding::void_ticket(&mut disk)?;
+            bootstrap::void_ticket(&mut disk)?;
             remove_staged(data).with_context(failed)?;
             return Ok(None);
         }
@@ -71,7 +71,7 @@ impl Pending {
         let under_way = data.join(UNDER_WAY);
         if name == PENDING {
             if storage::is_half_aside(data) || names.iter().any(|name| storage::is_ours(name)) {
-                founding::void_ticket(&mut disk)?;
+                bootstrap::void_ticket(&mut disk)?;
                 let aside = storage::set_aside_locked(data)?;
                 log::warn!(
                     "the data from before the restore is in {}; delete it when you no longer need it",

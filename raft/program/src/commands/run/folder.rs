@@ -6,7 +6,7 @@ use std::path::Path;
 
 use anyhow::Context;
 use console::exit::{self, Failure};
-use servers::node::creation;
+use servers::lifecycle::creation;
 use servers::storage::{FolderDisk, Identity, OpenError, Superblock};
 
 use crate::commands::ownership;

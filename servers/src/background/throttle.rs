@@ -1,0 +1,59 @@
+//! Balances a server against the work beside it: that yields to clients, and the server yields to a
+//! copy of its state that takes too much memory, or that the log would outrun.
+
+use log::info;
+use states::{Micros, Time};
+
+use crate::background::worker::SnapshotThread;
+use crate::group::server::Server;
+use crate::machine::StateMachine;
+use crate::machine::headroom::Ceiling;
+
+/// Time between two looks at the memory.
+const LOOK: Micros = Micros(2_000);
+
+#[derive(Default)]
+pub struct Throttle {
+    /// The time of the last turn, if somebody was waiting in it.
+    waits_since: Option<Time>,
+    ceiling: Option<Ceiling>,
+    next_look: Time,
+    is_braked: bool,
+}
+
+impl Throttle {
+    /// Must be called in each turn, before entries are applied.
+    pub fn brake<M: StateMachine + 'static>(
+        &mut self,
+        server: &mut Server<M>,
+        thread: &SnapshotThread<M>,
+    ) {
+        if !thread.holds_copy() {
+            (self.ceiling, self.is_braked) = (None, false);
+        } else if server.now() >= self.next_look && !self.is_braked {
+            self.next_look = server.now() + LOOK;
+            self.is_braked = self.ceiling.get_or_insert_with(Ceiling::now).is_reached();
+            if self.is_braked {
+                info!(
+                    "memory is low: writes are throttled until a snapshot or a check of the data \
+                     ends"
+                );
+            }
+        }
+        server.brake(self.is_braked || thread.demand().is_outrun(server.due_of_leader()));
+    }
+
+    /// Must be called at the end of each turn.
+    pub fn tell<M: StateMachine + 'static>(
+        &mut self,
+        server: &Server<M>,
+        thread: &SnapshotThread<M>,
+    ) {
+        let (now, log) = (server.now(), server.replica().log());
+        let waits = server.waiting() > 0 || log.durable() < log.last().index;
+        if let Some(since) = std::mem::replace(&mut self.waits_since, waits.then_some(now)) {
+            thread.demand().note_wait(now - since);
+        }
+        thread.demand().note_owed(server.owed());
+    }
+}

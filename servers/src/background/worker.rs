@@ -1,0 +1,458 @@
+//! The thread for a folder's snapshots: writes, receives, reads and restores them, so that neither
+//! the writer thread nor the node's thread waits for that many bytes. The disk is there for the
+//! log, so it must keep its [pace](super::pace).
+
+use std::collections::VecDeque;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::mpsc::{self, RecvTimeoutError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::thread::JoinHandle;
+use std::time::Duration;
+use std::{io, mem};
+
+use log::{info, warn};
+use messages::SnapshotMeta;
+use messages::health::{Check, Digest};
+use states::{Micros, Piece, Time};
+
+use crate::background::held::PartRequest;
+use crate::background::pace::{Demand, FAR_BEHIND, LONGEST_GAP, Pace};
+use crate::group::apply::disk_machine::{self, OnDisk};
+use crate::group::snapshots::{Replicated, SnapshotEvent, Task, restore};
+use crate::machine::disposal::{dispose_and_wait, trim};
+use crate::machine::{DigestSteps, StateMachine};
+use crate::os::clock::now;
+use crate::os::panics::{catch, try_catch};
+use crate::storage::retention::{DiskUsage, Outlook};
+use crate::storage::scrub::Found;
+use crate::storage::snapshot_files::{SnapshotFiles, Whole};
+use crate::storage::{Disk, OpenError, WalError};
+
+/// Pause after each step of a digest.
+const REST: Duration = Duration::from_millis(2);
+/// Pause after each 256 KiB that are read to find damage.
+const REST_OF_READS: Duration = Duration::from_millis(8);
+/// Idle time after which the thread trims its heap, in which others have freed the chunks that it read.
+const UNTIL_TRIM: Micros = Micros(1_000_000);
+
+/// Result of the thread's work.
+pub enum Report<M> {
+    /// A result for the server.
+    Event(SnapshotEvent),
+    /// A restored snapshot, which the driver passes to [`Server::restored`].
+    ///
+    /// [`Server::restored`]: crate::group::server::Server::restored
+    Restored(SnapshotMeta, Replicated<M>),
+}
+
+enum Order<M> {
+    /// With a clone of `copies` if it holds one.
+    Task(Task, Option<Arc<()>>),
+    Free(M),
+    Restore(Whole, Replicated<M>),
+    Read(PartRequest),
+    Survey(Outlook),
+}
+
+/// A handle to the thread, for the node's thread.
+pub struct SnapshotThread<M> {
+    orders: Option<mpsc::Sender<Order<M>>>,
+    shared: Arc<Mutex<Shared<M>>>,
+    demand: Arc<Demand>,
+    /// Has a clone for each copy of the state.
+    copies: Arc<()>,
+    thread: Option<JoinHandle<()>>,
+}
+
+struct Shared<M> {
+    reports: VecDeque<Report<M>>,
+    failed: Option<WalError>,
+    usage: DiskUsage,
+}
+
+fn lock<M>(shared: &Mutex<Shared<M>>) -> MutexGuard<'_, Shared<M>> {
+    shared.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+impl<M: StateMachine + 'static> SnapshotThread<M> {
+    /// Starts the thread. It calls `wake` when [`SnapshotThread::take`] has something new.
+    ///
+    /// # Errors
+    /// If the system refuses a thread.
+    pub fn start<D, W>(snapshot_files: SnapshotFiles<D>, wake: W) -> io::Result<SnapshotThread<M>>
+    where
+        D: Disk + 'static,
+        W: Fn() + Send + Sync + 'static,
+    {
+        let (orders, incoming) = mpsc::channel();
+        let (reports, failed, usage) = Default::default();
+        let shared = Arc::new(Mutex::new(Shared { reports, failed, usage }));
+        let (demand, copies) = Default::default();
+        let side = Side {
+            snapshot_files,
+            incoming,
+            shared: Arc::clone(&shared),
+            demand: Arc::clone(&demand),
+            queued: VecDeque::new(),
+            copy: None,
+            wake: Arc::new(wake),
+            checks: Arc::default(),
+        };
+        let thread =
+            std::thread::Builder::new().name("snapshots".to_owned()).spawn(move || side.run())?;
+        Ok(SnapshotThread { orders: Some(orders), shared, demand, copies, thread: Some(thread) })
+    }
+
+    /// Returns what decides the thread's pace.
+    pub fn demand(&self) -> &Demand {
+        &self.demand
+    }
+
+    /// Returns whether a copy of the state is being read, for a snapshot or a digest.
+    pub fn holds_copy(&self) -> bool {
+        Arc::strong_count(&self.copies) > 1
+    }
+
+    /// Has a machine and its copies freed before any later task begins.
+    pub fn free(&self, machine: M) {
+        self.order(Order::Free(machine));
+    }
+
+    /// Queues a task. `fresh` creates the state into which a snapshot is restored, and is only
+    /// called for that.
+    pub fn submit(&self, task: Task, fresh: impl FnOnce() -> Replicated<M>) {
+        let order = match task {
+            Task::Restore(whole) => Order::Restore(whole, fresh()),
+            Task::Take { .. } | Task::Digest { .. } => {
+                Order::Task(task, Some(Arc::clone(&self.copies)))
+            }
+            other => Order::Task(other, None),
+        };
+        self.order(order);
+    }
+
+    /// Queues a request for a part of a snapshot.
+    pub fn read(&self, request: PartRequest) {
+        self.order(Order::Read(request));
+    }
+
+    /// Has the disk examined and the history trimmed. Returns the result of the last time.
+    pub fn survey(&self, outlook: Outlook) -> DiskUsage {
+        self.order(Order::Survey(outlook));
+        lock(&self.shared).usage
+    }
+
+    fn order(&self, order: Order<M>) {
+        if let Some(orders) = &self.orders {
+            let _ = orders.send(order); // a thread that has ended reports why
+        }
+    }
+
+    /// Returns the results since the last call. An error is final.
+    ///
+    /// # Errors
+    /// If the disk has failed, or the thread has panicked.
+    pub fn take(&self) -> Result<VecDeque<Report<M>>, WalError> {
+        let mut shared = lock(&self.shared);
+        match &shared.failed {
+            Some(error) => Err(error.clone()),
+            None => Ok(mem::take(&mut shared.reports)),
+        }
+    }
+}
+
+impl<M> Drop for SnapshotThread<M> {
+    fn drop(&mut self) {
+        self.orders = None;
+        if let Some(thread) = self.thread.take() {
+            drop(thread.join()); // a panic in it was printed
+        }
+    }
+}
+
+/// The state of the thread itself.
+struct Side<M, D, W> {
+    snapshot_files: SnapshotFiles<D>,
+    incoming: mpsc::Receiver<Order<M>>,
+    shared: Arc<Mutex<Shared<M>>>,
+    demand: Arc<Demand>,
+    /// Orders that wait for the end of a rest.
+    queued: VecDeque<Order<M>>,
+    /// Stands for the copy of the snapshot that is being taken.
+    copy: Option<Arc<()>>,
+    wake: Arc<W>,
+    /// Number of digests that were begun. Checks on other threads give up when this is gone.
+    checks: Arc<AtomicU64>,
+}
+
+impl<M, D, W> Side<M, D, W>
+where
+    M: StateMachine + 'static,
+    D: Disk + 'static,
+    W: Fn() + Send + Sync + 'static,
+{
+    fn run(mut self) {
+        if let Err(error) = try_catch(|| self.work()) {
+            lock(&self.shared).failed = Some(error);
+            (self.wake)();
+        }
+    }
+
+    fn work(&mut self) -> Result<(), WalError> {
+        let (mut pace, mut rests_until) = (Pace::default(), Time(0));
+        loop {
+            if !self.gather(rests_until)? {
+                return Ok(());
+            }
+            let begun = now();
+            // Both advance, so that neither a transfer nor the snapshot starves the other.
+            if let Some(order) = self.queued.pop_front() {
+                self.carry_out(order)?;
+            }
+            self.write_chunk()?;
+            let (ended, gap) = (now(), (begun - rests_until.min(begun)).min(LONGEST_GAP));
+            rests_until = pace.after(Micros(gap.0 + (ended - begun).0), ended, &self.demand);
+            let written = self.snapshot_files.taken_so_far();
+            if self.demand.is_urgent(written) {
+                rests_until = ended;
+            }
+            let is_far_behind = self.demand.is_urgent(written.map(|bytes| bytes + FAR_BEHIND));
+            self.snapshot_files.hasten(is_far_behind || pace.is_calm(ended));
+        }
+    }
+
+    /// Takes orders until the rest is over and there is work. Entries of the log are read at once,
+    /// since a follower must get them faster than the log grows. Returns false at the node's end.
+    fn gather(&mut self, rests_until: Time) -> Result<bool, WalError> {
+        let mut trim_at = Some(now() + UNTIL_TRIM);
+        loop {
+            let is_idle = self.queued.is_empty() && !self.snapshot_files.is_taking();
+            let until = if is_idle { trim_at } else { Some(rests_until) };
+            let rest = until.map(|until| Duration::from_micros(until.0.saturating_sub(now().0)));
+            match self.incoming.recv_timeout(rest.unwrap_or(Duration::MAX)) {
+                Ok(
+                    order @ (Order::Survey(_)
+                    | Order::Task(
+                        Task::Fetch(_) | Task::Load(_) | Task::Probe | Task::MarkAsWrong,
+                        _,
+                    )),
+                ) => {
+                    self.carry_out(order)?;
+                }
+                Ok(order) => self.queued.push_back(order),
+                Err(RecvTimeoutError::Timeout) if is_idle => {
+                    trim();
+                    trim_at = None;
+                }
+                Err(RecvTimeoutError::Timeout) => return Ok(true),
+                Err(RecvTimeoutError::Disconnected) => return Ok(!self.queued.is_empty()),
+            }
+        }
+    }
+
+    fn carry_out(&mut self, order: Order<M>) -> Result<(), WalError> {
+        match order {
+            Order::Task(task, copy) => self.perform(task, copy)?,
+            Order::Restore(whole, fresh) => self.restore(&whole, fresh)?,
+            Order::Read(request) => self.read(request),
+            Order::Survey(outlook) => {
+                if let Some(usage) = self.snapshot_files.survey(outlook) {
+                    lock(&self.shared).usage = usage;
+                }
+            }
+            Order::Free(machine) => {
+                self.checks.fetch_add(1, Ordering::Relaxed);
+                while self.snapshot_files.is_taking() {
+                    self.write_chunk()?;
+                }
+                dispose_and_wait(machine);
+            }
+        }
+        Ok(())
+    }
+
+    fn write_chunk(&mut self) -> Result<(), WalError> {
+        let taken = self.snapshot_files.go_on()?;
+        self.demand.note_written(self.snapshot_files.taken_so_far());
+        self.copy.take_if(|_| !self.snapshot_files.is_taking());
+        if let Some(taken) = taken {
+            self.tell(Report::Event(SnapshotEvent::Taken(taken)));
+        }
+        Ok(())
+    }
+
+    fn perform(&mut self, task: Task, copy: Option<Arc<()>>) -> Result<(), WalError> {
+        let checks = Arc::downgrade(&self.checks);
+        match task {
+            Task::Digest { check, steps } => {
+                let number = self.checks.fetch_add(1, Ordering::Relaxed) + 1;
+                let demand = Arc::clone(&self.demand);
+                self.beside(move || {
+                    let _copy = copy;
+                    let is_newest = |begun: Arc<AtomicU64>| begun.load(Ordering::Relaxed) == number;
+                    let goes_on = || {
+                        if !demand.is_urgent(None) {
+                            std::thread::sleep(REST);
+                        }
+                        checks.upgrade().is_some_and(is_newest)
+                    };
+                    catch(|| digest(check, steps, goes_on))
+                        .unwrap_or_else(|panic| Some(SnapshotEvent::NotDigested(check, panic.0)))
+                });
+            }
+            Task::Reread(only) => {
+                // Somebody waits for a single snapshot.
+                let pause = if only.is_some() { Duration::ZERO } else { REST_OF_READS };
+                let reader = self.snapshot_files.rereader(move || {
+                    std::thread::sleep(pause);
+                    checks.strong_count() > 0
+                });
+                self.beside(move || Some(SnapshotEvent::Reread(only, reader.read(only))));
+            }
+            task => {
+                self.copy = copy.or(self.copy.take());
+                if let Some(told) = perform(&mut self.snapshot_files, task)? {
+                    self.tell(Report::Event(told));
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Runs a check on a thread of its own, so that it holds up neither snapshots nor other checks.
+    fn beside(&self, check: impl FnOnce() -> Option<SnapshotEvent> + Send + 'static) {
+        let (shared, wake) = (Arc::clone(&self.shared), Arc::clone(&self.wake));
+        let begun = std::thread::Builder::new().name("check".to_owned()).spawn(move || {
+            match catch(check) {
+                Ok(told) => lock(&shared).reports.extend(told.map(Report::Event)),
+                Err(panic) => lock(&shared).failed = Some(panic.into()),
+            }
+            wake();
+        });
+        if let Err(error) = begun {
+            warn!("cannot check this node's data until it starts again: {error}");
+        }
+    }
+
+    /// Reads a part of a snapshot for a client. If that fails, only the client is told: the node
+    /// may never need this file.
+    fn read(&mut self, request: PartRequest) {
+        let PartRequest { held, offset, length, bytes } = request;
+        let position = held.snapshot.position;
+        self.snapshot_files.hold(position, held.holder());
+        let read = self.snapshot_files.read(position, offset, length).unwrap_or_else(|error| {
+            warn!("a client cannot get a snapshot: {error}");
+            None
+        });
+        let _ = bytes.send(read); // the receiver may be gone
+    }
+
+    fn restore(&mut self, whole: &Whole, fresh: Replicated<M>) -> Result<(), WalError> {
+        // An allocator gives the memory of a thread to others only when that has ended.
+        let files = &mut self.snapshot_files;
+        let done = std::thread::scope(|scope| {
+            let thread = std::thread::Builder::new().name("restore".to_owned());
+            let begun = thread.spawn_scoped(scope, move || restored(files, whole, fresh));
+            let begun = begun.map_err(|why| WalError::new(whole.name.clone(), "restore", why))?;
+            begun.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))
+        });
+        if let Some(restored) = done? {
+            self.tell(Report::Restored(whole.meta.clone(), restored));
+        }
+        self.tell(Report::Event(SnapshotEvent::Restored));
+        Ok(())
+    }
+
+    fn tell(&self, report: Report<M>) {
+        lock(&self.shared).reports.push_back(report);
+        (self.wake)();
+    }
+}
+
+/// Computes a digest, unless `goes_on` returns false between two steps.
+fn digest(check: Check, steps: DigestSteps, goes_on: impl Fn() -> bool) -> Option<SnapshotEvent> {
+    let mut steps = steps.map(|step| goes_on().then_some(step));
+    let value = steps.try_fold(0, |sum: u64, step| Some(sum.wrapping_add(step?)))?;
+    Some(SnapshotEvent::Digested(Digest { check, value }))
+}
+
+/// Does a task, except restoring. Returns its result, if there is one at once.
+///
+/// # Errors
+/// If the disk fails.
+pub fn perform<D: Disk>(
+    snapshot_files: &mut SnapshotFiles<D>,
+    task: Task,
+) -> Result<Option<SnapshotEvent>, WalError> {
+    match task {
+        Task::Take { meta, chunks } => {
+            Ok(snapshot_files.take(&meta, chunks)?.map(SnapshotEvent::Taken))
+        }
+        Task::Checkpoint(checkpoint) => {
+            let size = snapshot_files.disk().size_of_database(&checkpoint.directory);
+            Ok(Some(SnapshotEvent::Checkpointed(snapshot_files.take_checkpoint(checkpoint)?, size)))
+        }
+        Task::Store { from, part } => {
+            let stored = snapshot_files.store(from, &part)?;
+            if let Some(why) = &stored.lost {
+                warn!("threw away a partial snapshot from node {from}: {why}");
+            }
+            let (term, meta) = (part.term, part.meta);
+            Ok(Some(SnapshotEvent::Stored { from, term, meta, stored }))
+        }
+        Task::Read { to, position, offset, length } => {
+            let bytes = snapshot_files.read(position, offset, length)?;
+            Ok(Some(SnapshotEvent::Read { to, position, offset, bytes }))
+        }
+        Task::Fetch(fetch) => {
+            let piece = Piece { first: fetch.first, last: fetch.last, bytes: Piece::BYTES };
+            Ok(Some(SnapshotEvent::Fetched(fetch, snapshot_files.fetch(piece))))
+        }
+        Task::Load(piece) => Ok(Some(SnapshotEvent::Loaded(piece, snapshot_files.fetch(piece)))),
+        Task::Discard(whole) => snapshot_files.discard(&whole).map(|()| None),
+        Task::Abandon(index) => snapshot_files.abandon(index).map(|()| None),
+        Task::Retire(names) => snapshot_files.retire(&names).map(|()| None),
+        Task::Remove(names) => snapshot_files.remove_obsolete(&names).map(|()| None),
+        Task::Digest { check, steps } => Ok(digest(check, steps, || true)),
+        Task::Reread(only) => {
+            Ok(Some(SnapshotEvent::Reread(only, snapshot_files.rereader(|| true).read(only))))
+        }
+        Task::Probe => {
+            snapshot_files.disk().yield_spares(0); // others may have filled the disk
+            let found = snapshot_files.rereader(|| true).probe();
+            Ok((found != Found::default()).then_some(SnapshotEvent::Probed(found)))
+        }
+        Task::MarkAsWrong => snapshot_files.mark_as_wrong().map(|()| None),
+        Task::Restore(_) => Ok(None), // up to the driver, which has the state machine
+    }
+}
+
+/// Restores a received snapshot. Returns `None` and logs a warning if the state machine cannot
+/// restore it.
+///
+/// # Errors
+/// If the disk fails.
+pub fn restored<M: StateMachine, D: Disk>(
+    snapshot_files: &mut SnapshotFiles<D>,
+    whole: &Whole,
+    mut replicated: Replicated<M>,
+) -> Result<Option<Replicated<M>>, WalError> {
+    let done = match OnDisk::of(&mut replicated.0) {
+        Some(disk) => disk_machine::import(disk, &mut replicated.1, snapshot_files, whole)
+            .map(|()| replicated.0.raise_level(whole.meta.level)),
+        None => snapshot_files
+            .reader(whole)
+            .and_then(|mut reader| restore(&mut reader, &mut replicated)),
+    };
+    match done {
+        Ok(()) => {
+            info!("restored a snapshot up to {}, {} bytes", whole.meta.position, whole.size);
+            Ok(Some(replicated))
+        }
+        Err(OpenError::Io(error)) if !error.is_unreadable() => Err(error),
+        Err(error) => {
+            warn!("cannot restore a snapshot that was received: {}", error.of_received());
+            Ok(None)
+        }
+    }
+}

@@ -1,0 +1,93 @@
+//! How a cluster that was founded at the first level leaves it by itself, and why a level was not
+//! raised, as users of the library are told. Must never raise the level of a cluster that an older
+//! program has founded: its owner may want to go back to that.
+
+use std::fmt;
+
+use messages::{Level, LogIndex, NodeId, Payload};
+use states::{Input, Log, Raft, Role};
+
+use crate::group::admin::requests::NotDone;
+use crate::group::requests::no_ops::NO_OP;
+
+/// Where the first leader records that the level is to rise, by a batch without commands. Older
+/// programs read such an entry, and never write one.
+const RECORD: LogIndex = LogIndex(2);
+
+/// Returns the proposal of that record, if this node has just become the cluster's first leader.
+pub(crate) fn founding(raft: &Raft) -> Option<Input> {
+    let (last, term) = (raft.replica.log().last(), raft.replica.term());
+    let founds = last.index.next() == RECORD && last.term == term;
+    (founds && raft.state().role() == Role::Leader).then(|| Input::Propose {
+        id: NO_OP,
+        leader_term: None,
+        items: Vec::new(),
+    })
+}
+
+/// Returns the index of that record, if the log holds it.
+pub(crate) fn record(log: &Log) -> Option<LogIndex> {
+    let payload = &log.entry(RECORD)?.payload;
+    matches!(payload, Payload::Batch(items) if items.is_empty()).then_some(RECORD)
+}
+
+/// Reason why the level was not raised.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum NotRaised {
+    /// This node does not lead.
+    NotLeader,
+    /// This member was not heard lately.
+    Unheard(NodeId),
+    /// The program of this member knows no level above this one.
+    Outdated(NodeId, Level),
+    /// Too many writes wait.
+    Busy,
+    /// The disk is full.
+    Full,
+    /// The entry is in the log, but no majority has it yet, so the level may still be raised.
+    Uncertain,
+    /// The node is stopping.
+    Stopped,
+}
+
+impl fmt::Display for NotRaised {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            NotRaised::NotLeader => f.write_str("this node is not the leader"),
+            NotRaised::Unheard(_) => f.write_str("a member is not responding"),
+            NotRaised::Outdated(_, known) => {
+                write!(f, "a member runs an older program, which knows level {known} at most")
+            }
+            NotRaised::Busy => f.write_str("too many writes wait"),
+            NotRaised::Full => f.write_str("no space left on the disk"),
+            NotRaised::Uncertain => {
+                f.write_str("it is not committed yet, but may still take effect")
+            }
+            NotRaised::Stopped => f.write_str("the node is stopping"),
+        }
+    }
+}
+
+impl std::error::Error for NotRaised {}
+
+impl NotRaised {
+    /// Returns the reason why an order to raise the level was not carried out.
+    pub(crate) fn of(reason: NotDone) -> NotRaised {
+        match reason {
+            NotDone::Unheard(peer) => NotRaised::Unheard(peer),
+            NotDone::Outdated(peer, known) => NotRaised::Outdated(peer, known),
+            NotDone::Busy => NotRaised::Busy,
+            NotDone::Full => NotRaised::Full,
+            NotDone::Uncertain => NotRaised::Uncertain,
+            NotDone::Stopped => NotRaised::Stopped,
+            // All but the first are reasons of other orders.
+            NotDone::NotLeader
+            | NotDone::NoSuccessor
+            | NotDone::LeadsOn(_)
+            | NotDone::Changing
+            | NotDone::OtherVersion(_)
+            | NotDone::Lags(_)
+            | NotDone::InvalidMembers => NotRaised::NotLeader,
+        }
+    }
+}

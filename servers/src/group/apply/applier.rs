@@ -1,0 +1,492 @@
+//! Applies committed entries to the state machine, runs reads at their place, and finds out what
+//! became of the proposals that wait here. State machine and sessions are changed here and nowhere
+//! else. Must never keep a part of an entry, and never reply to a proposal with the result of
+//! another entry at its index.
+//!
+//! Invariant: `applied ≤ commit`. While `progress` is set, entry `applied + 1` is half applied, and
+//! only the queries of that entry's own batch may see the state machine.
+
+mod items;
+mod on_disk;
+mod pieces;
+mod reads;
+mod replies;
+
+use std::collections::{BTreeMap, VecDeque};
+
+use bytes::Bytes;
+use messages::{
+    Boot, Entry, Level, LogIndex, LogPosition, LogTime, NodeId, Operation, Payload, SnapshotMeta,
+    Term,
+};
+use states::{Log, Micros, RequestId};
+
+pub use self::items::Change;
+use self::items::{apply_item, command_of, items_of, origin_of};
+use self::replies::Replies;
+use crate::group::apply::overtime::Overtime;
+use crate::group::apply::sessions::Sessions;
+use crate::group::requests::pending::{Request, Requests};
+use crate::group::snapshots::{Marked, Replicated};
+use crate::machine::{Applied, Chunks, DigestSteps, MAX_PREFETCH, StateMachine};
+
+/// Size of the replies after which a turn ends, in bytes, so that they leave before more are made.
+const REPLIES_A_TURN: usize = 4 << 20;
+
+/// Result of a request that waited here.
+#[derive(Debug, PartialEq, Eq)]
+pub enum Finished {
+    /// The request's entry was applied.
+    Applied {
+        /// The request.
+        id: RequestId,
+        /// The entry's position.
+        position: LogPosition,
+        /// One reply for each operation, in order.
+        replies: Vec<Bytes>,
+    },
+    /// Another entry was applied at the index of the request's entry, which therefore never will
+    /// be.
+    Replaced {
+        /// The request.
+        id: RequestId,
+    },
+    /// The request's entry had no effect, since another copy of the batch had taken effect before.
+    Repeated {
+        /// The request.
+        id: RequestId,
+        /// The entry's position.
+        position: LogPosition,
+    },
+    /// The request's queries have run.
+    Read {
+        /// The request.
+        id: RequestId,
+        /// One reply for each query, in order.
+        replies: Vec<Bytes>,
+    },
+    /// The request's queries have not run: they ask for something that is due by the leader's time,
+    /// but not yet by that of the log.
+    Due {
+        /// The request.
+        id: RequestId,
+    },
+}
+
+/// The time by which a read decides what is due.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum AsOf {
+    /// The leader's log time when the read runs. What is due by then must be applied first.
+    Now,
+    /// The leader's log time when it told the index. What is due by then must be applied first.
+    Then(LogTime),
+    /// The time of the last applied entry.
+    Applied,
+    /// The leader's log time as far as this node knows it. The read waits for nothing.
+    Heard,
+}
+
+/// The state machine and the clients' sessions, how far they are applied, and the requests that
+/// wait for them.
+pub struct Applier<M> {
+    /// The node and its start, by which it knows its clients' batches in the log.
+    own: Option<(NodeId, Boot)>,
+    pub(in crate::group) machine: M,
+    /// The machine that a snapshot has replaced, until the driver takes it.
+    pub(in crate::group) replaced: Option<M>,
+    /// The machine was dropped for a snapshot that is being restored. An empty one stands in its
+    /// place, and must get neither commands nor queries.
+    is_vacant: bool,
+    sessions: Sessions,
+    /// Level of the log up to `applied`, or of the entry after it once that was begun.
+    level: Level,
+    applied: LogIndex,
+    /// Log time at `applied`, which the log does not know of a shelved entry.
+    pub(in crate::group) time: LogTime,
+    /// Committed entries right after `applied` that were read from the disk.
+    loaded: VecDeque<Entry>,
+    /// Size of the entries applied since the last snapshot, in bytes.
+    logged: u64,
+    /// The time that they have taken, as far as the driver has told it.
+    worked: Micros,
+    overtime: Overtime,
+    progress: Option<Progress>,
+    /// Proposals by position, index first, so that those at one index are found together. There can
+    /// be two: one whose entry this node has lost, and one that it appended there in a later term.
+    proposals: BTreeMap<(LogIndex, Term), RequestId>,
+    /// Reads, each of which runs when its index is applied.
+    reads: BTreeMap<(LogIndex, RequestId), AsOf>,
+    replies: Replies,
+    /// Number of the next items that the state machine was already told of.
+    prefetched: usize,
+    /// Likewise of the next batches of a single query.
+    prefetched_reads: usize,
+    /// The version of this program's application.
+    pub(in crate::group) version: u32,
+    /// What subscribers have not been told; `None` if there are none.
+    pub(in crate::group) changes: Option<Vec<Change>>,
+}
+
+/// Progress within the entry after `applied`.
+#[derive(Default)]
+struct Progress {
+    /// Number of items applied.
+    items: usize,
+    /// Number of operations of the waiting batch that were executed: the items, and the queries
+    /// between them.
+    operations: usize,
+    /// The batch has taken effect before.
+    is_repeated: bool,
+}
+
+impl<M: StateMachine> Applier<M> {
+    /// Creates an applier without waiting requests. State machine and sessions are as in this
+    /// snapshot, or nothing was applied to them.
+    pub fn new((machine, sessions): Replicated<M>, snapshot: Option<&SnapshotMeta>) -> Applier<M> {
+        Applier {
+            own: None,
+            machine,
+            replaced: None,
+            is_vacant: false,
+            sessions,
+            level: snapshot.map_or(Level::FIRST, |meta| meta.level),
+            applied: snapshot.map_or(LogIndex(0), |meta| meta.position.index),
+            time: snapshot.map_or(LogTime(0), |meta| meta.time),
+            loaded: VecDeque::new(),
+            logged: 0,
+            worked: Micros(0),
+            overtime: Overtime::default(),
+            progress: None,
+            proposals: BTreeMap::new(),
+            reads: BTreeMap::new(),
+            replies: Replies::default(),
+            prefetched: 0,
+            prefetched_reads: 0,
+            version: u32::MAX,
+            changes: None,
+        }
+    }
+
+    /// Lets the clients of this node know their results from the log, whichever leader appended
+    /// them.
+    pub fn set_node(&mut self, node: NodeId, boot: Boot) {
+        self.own = Some((node, boot));
+    }
+
+    /// Returns state machine and sessions.
+    pub fn into_state(self) -> Replicated<M> {
+        (self.machine, self.sessions)
+    }
+
+    /// Returns the last index that is applied completely.
+    pub fn applied(&self) -> LogIndex {
+        self.applied
+    }
+
+    /// Returns the level by whose rules entries are applied.
+    pub fn level(&self) -> Level {
+        self.level
+    }
+
+    /// Returns whether the entry after `applied` is half applied.
+    pub fn is_within_entry(&self) -> bool {
+        self.progress.is_some()
+    }
+
+    /// Returns whether there is no state until the next `install`.
+    pub fn is_vacant(&self) -> bool {
+        self.is_vacant
+    }
+
+    /// Gives up the state machine, to make room for the one that `install` will bring.
+    pub fn vacate(&mut self) {
+        let empty = self.machine.fresh();
+        (self.replaced, self.is_vacant) = (Some(std::mem::replace(&mut self.machine, empty)), true);
+    }
+
+    /// Returns the state machine, to compare replicas.
+    pub fn machine(&self) -> &M {
+        &self.machine
+    }
+
+    /// Returns the size of the entries applied since a snapshot was taken, in bytes.
+    pub fn logged(&self) -> u64 {
+        self.logged
+    }
+
+    /// Returns the time that these entries have taken.
+    pub fn worked(&self) -> Micros {
+        self.worked
+    }
+
+    /// Adds to that time.
+    pub fn note_work(&mut self, took: Micros) {
+        self.worked.0 += took.0;
+    }
+
+    /// Returns the flag that ends a turn.
+    pub fn overtime(&self) -> &Overtime {
+        &self.overtime
+    }
+
+    /// Begins a turn.
+    pub fn begin_turn(&mut self) {
+        self.overtime.lower();
+        self.replies.taken = 0;
+    }
+
+    /// Returns whether this turn has taken its time, or has made its replies.
+    pub fn has_done_enough(&self) -> bool {
+        self.overtime.is_raised() || self.replies.taken > REPLIES_A_TURN
+    }
+
+    /// Returns a copy of state machine and sessions as they are after `applied`, or `None` in the
+    /// middle of an entry, or while it is vacant.
+    pub fn snapshot(&mut self) -> Option<Box<dyn Chunks>> {
+        if self.progress.is_some() || self.is_vacant {
+            return None;
+        }
+        (self.logged, self.worked) = (0, Micros(0));
+        Some(Box::new(Marked::of(&mut self.machine, &self.sessions)))
+    }
+
+    /// Returns the steps of a digest of state machine and sessions as they are now.
+    pub fn deep_digest(&mut self) -> DigestSteps {
+        let mut sessions = self.sessions.snapshot();
+        let chunks = std::iter::from_fn(move || sessions.next());
+        Box::new(
+            chunks.map(|chunk| crc32c::crc32c(&chunk).into()).chain(self.machine.deep_digest()),
+        )
+    }
+
+    /// Replaces state machine and sessions by a restored snapshot. Returns the requests that wait
+    /// for an entry covered by the snapshot: this node cannot learn their results any more.
+    pub fn install(&mut self, restored: Replicated<M>, meta: &SnapshotMeta) -> Vec<RequestId> {
+        let applied = meta.position.index;
+        assert!(applied > self.applied, "installing never moves applied back");
+        self.sessions = restored.1;
+        self.replaced = Some(std::mem::replace(&mut self.machine, restored.0));
+        (self.applied, self.level) = (applied, meta.level);
+        (self.time, self.loaded) = (meta.time, VecDeque::new());
+        (self.logged, self.worked) = (0, Micros(0));
+        (self.progress, self.is_vacant) = (None, false);
+        self.prefetched = 0;
+        self.changes.iter_mut().for_each(|changes| changes.push(Change::Reset));
+        self.replies.clear();
+        let covered = self.proposals.range(..=(applied, Term(u64::MAX)));
+        covered.map(|(_, id)| *id).collect()
+    }
+
+    /// Returns the sessions.
+    pub fn sessions(&self) -> &Sessions {
+        &self.sessions
+    }
+
+    /// Lets a request wait for its entry, which was appended at `position`. Its result is known
+    /// when an entry is applied at that index.
+    pub fn wait_for(&mut self, position: LogPosition, id: RequestId) {
+        let before = self.proposals.insert((position.index, position.term), id);
+        assert!(before.is_none(), "one proposal at a position");
+    }
+
+    /// Lets a request wait until the log is applied up to `index`; then its queries run.
+    pub fn read_at(&mut self, index: LogIndex, id: RequestId, as_of: AsOf) {
+        self.reads.insert((index, id), as_of);
+    }
+
+    /// Forgets the request that waits for the entry at `position`. The entry is applied all the
+    /// same.
+    pub fn forget_proposal(&mut self, position: LogPosition) {
+        self.proposals.remove(&(position.index, position.term));
+    }
+
+    /// Forgets a read.
+    pub fn forget_read(&mut self, index: LogIndex, id: RequestId) {
+        self.reads.remove(&(index, id));
+    }
+
+    /// Returns the number of proposals and of reads that wait.
+    pub fn waiting(&self) -> (usize, usize) {
+        (self.proposals.len(), self.reads.len())
+    }
+
+    /// Returns whether the log has reached a later version of the application than this program's.
+    pub fn is_outdated(&self) -> bool {
+        self.sessions.version() > self.version
+    }
+
+    /// Returns whether `apply` has something to do.
+    pub fn has_more(&self, commit: LogIndex) -> bool {
+        !self.is_outdated() && (self.applied < commit || self.next_read().is_some())
+    }
+
+    /// Applies entries up to `commit` and runs the reads that are ready. Stops after about `budget`
+    /// operations, or after one if the turn has done enough, even inside an entry.
+    /// `requests` has the operations of all requests that wait here. `now` is the present log time,
+    /// if this node knows it.
+    pub fn apply(
+        &mut self,
+        log: &Log,
+        requests: &Requests,
+        commit: LogIndex,
+        budget: usize,
+        now: Option<LogTime>,
+    ) -> Vec<Finished> {
+        let mut finished = Vec::new();
+        let mut left = budget;
+        let mut loaded = std::mem::take(&mut self.loaded);
+        while left == budget || (left > 0 && !self.has_done_enough()) {
+            if self.run_read(requests, &mut left, now, &mut finished) {
+                continue;
+            }
+            if self.applied >= commit || self.is_outdated() {
+                break;
+            }
+            let next = self.applied.next();
+            let entry_at = |index: u64| {
+                log.entry(LogIndex(index)).or_else(|| loaded.get((index - next.0) as usize))
+            };
+            let entry = entry_at(next.0).expect("a committed entry is in the log, or loaded");
+            let later = (next.0 + 1..=commit.0).map_while(entry_at);
+            if let Some(is_repeated) = self.apply_entry(entry, later, requests, &mut left) {
+                self.logged += entry.size() as u64;
+                let own = self.own_request(entry, requests).filter(|_| !is_repeated);
+                self.settle(entry.position, own, is_repeated, &mut finished);
+                self.time = entry.time;
+                loaded.pop_front();
+            }
+        }
+        self.loaded = loaded;
+        self.commit(log);
+        finished
+    }
+
+    /// Returns the request of this node's client whose batch the entry holds, whatever has become
+    /// of the copy that the request waits for.
+    fn own_request(&self, entry: &Entry, requests: &Requests) -> Option<RequestId> {
+        let origin = origin_of(entry)?;
+        let id = RequestId(origin.number);
+        let is_own = self.own == Some((origin.node, origin.boot));
+        (is_own && requests.get(id).is_some_and(Request::is_clients_write)).then_some(id)
+    }
+
+    /// Continues with the entry after `applied`. When it is finished, returns whether it had no
+    /// effect as a repeated batch. The entry's items change the state machine. The batch that waits
+    /// for the entry only adds its queries, each at its place ("Order within a connection" in
+    /// `docs/internals/design.md`). `later` are the entries after it.
+    fn apply_entry<'a>(
+        &mut self,
+        entry: &'a Entry,
+        later: impl Iterator<Item = &'a Entry> + Clone,
+        requests: &Requests,
+        left: &mut usize,
+    ) -> Option<bool> {
+        let mut at = Applied { index: entry.position.index, place: 0, time: entry.time };
+        if self.progress.is_none() {
+            if let Payload::Level(level) = entry.payload
+                && level > self.level
+            {
+                self.level = level;
+                self.machine.raise_level(level);
+            }
+            self.sessions.advance(entry.position, entry.time);
+            self.machine.advance(at);
+            if let Payload::Clock(wall) = entry.payload {
+                self.machine.on_wall_time(at, wall);
+            }
+            let origin = origin_of(entry);
+            let is_repeated = origin.is_some_and(|origin| !self.sessions.admit(origin));
+            self.progress = Some(Progress { is_repeated, ..Progress::default() });
+        } else {
+            self.machine.on_resumed();
+        }
+        let appended = self.proposals.get(&(entry.position.index, entry.position.term)).copied();
+        let waiting = appended.or_else(|| self.own_request(entry, requests));
+        let progress = self.progress.get_or_insert_default();
+        let waiting = waiting.filter(|_| !progress.is_repeated);
+        let operations = waiting.map_or(&[][..], |id| &requests[id].operations);
+        let items = if progress.is_repeated { &[] } else { items_of(entry) };
+        loop {
+            let operation = operations.get(progress.operations);
+            let item = items.get(progress.items);
+            if operation.is_none() && item.is_none() {
+                *left = left.saturating_sub(1);
+                return self.progress.take().map(|progress| progress.is_repeated);
+            }
+            // A machine on disk commits before the replies leave, and only between entries.
+            if *left == 0 && self.machine.on_disk().is_none() {
+                return None;
+            }
+            *left = left.saturating_sub(1);
+            match (operation, item) {
+                (Some(Operation::Query(query)), _) => {
+                    self.machine.query(query, &mut self.replies.buffer);
+                }
+                (_, Some(item)) => {
+                    at.place = progress.items;
+                    if self.prefetched == 0 {
+                        let rest = items[progress.items..].iter();
+                        let next = rest.chain(later.clone().flat_map(items_of));
+                        self.prefetched = prefetch(&self.machine, next.map(command_of));
+                    }
+                    self.prefetched = self.prefetched.saturating_sub(1);
+                    let reply = &mut self.replies.buffer;
+                    let state = (&mut self.machine, &mut self.sessions);
+                    apply_item(state, at, item, reply, &mut self.changes);
+                    progress.items += 1;
+                }
+                (_, None) => {} // a command without an item: another batch was appended
+            }
+            progress.operations += 1;
+            match (waiting, operation) {
+                (Some(_), Some(_)) => self.replies.cut(),
+                (Some(_), None) => {} // an item without a command: likewise
+                (None, _) => self.replies.clear(),
+            }
+            if self.overtime.is_raised() {
+                *left = 0;
+            }
+        }
+    }
+
+    /// Notes that the entry at `position` is applied, and finishes all proposals that waited at its
+    /// index, and `own`, whose batch it holds.
+    fn settle(
+        &mut self,
+        position: LogPosition,
+        mut own: Option<RequestId>,
+        is_repeated: bool,
+        finished: &mut Vec<Finished>,
+    ) {
+        self.applied = position.index;
+        while let Some(first) = self.proposals.first_entry() {
+            let (index, term) = *first.key();
+            if index > position.index {
+                break;
+            }
+            let id = first.remove();
+            finished.push(match term == position.term {
+                true if is_repeated => Finished::Repeated { id, position },
+                true => {
+                    own.take_if(|own| *own == id);
+                    Finished::Applied { id, position, replies: self.replies.take() }
+                }
+                false => Finished::Replaced { id },
+            });
+        }
+        if let Some(id) = own {
+            finished.push(Finished::Applied { id, position, replies: self.replies.take() });
+        }
+        self.replies.clear();
+    }
+}
+
+/// Tells the state machine the next commands, unless there is only one. Returns their number.
+fn prefetch<'a, M: StateMachine>(machine: &M, next: impl Iterator<Item = &'a [u8]>) -> usize {
+    let mut commands = [&[][..]; MAX_PREFETCH];
+    let count = commands.iter_mut().zip(next).map(|(place, command)| *place = command).count();
+    if count > 1 {
+        machine.prefetch(&commands[..count]);
+    }
+    count
+}

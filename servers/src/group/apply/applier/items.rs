@@ -1,0 +1,75 @@
+//! What one item of a batch does to the state machine and the sessions.
+
+use bytes::Bytes;
+use messages::{Entry, Item, Origin, Payload, SessionId, split_origin};
+
+use crate::group::apply::disk_machine::OnDisk;
+use crate::group::apply::sessions::Sessions;
+use crate::machine::{Applied, StateMachine};
+
+/// A change of the state machine, as subscribers are told.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Change {
+    /// A command took effect.
+    Applied {
+        /// See [`Applied::revision`].
+        revision: u64,
+        /// The command.
+        command: Bytes,
+    },
+    /// The state has changed by commands that are not told.
+    Reset,
+}
+
+/// Executes an item and appends its reply. Records it in `changes` if the machine gets it.
+pub(super) fn apply_item<M: StateMachine>(
+    (machine, sessions): (&mut M, &mut Sessions),
+    at: Applied,
+    item: &Item,
+    reply: &mut Vec<u8>,
+    changes: &mut Option<Vec<Change>>,
+) {
+    let mut apply = |command: &Bytes, reply: &mut Vec<u8>| {
+        let begin = reply.len();
+        machine.apply(at, command, reply);
+        if let (Item::Session { .. }, Some(disk)) = (item, OnDisk::of(machine)) {
+            disk.remember(at, &reply[begin..]);
+        }
+        if let Some(changes) = changes {
+            changes.push(Change::Applied { revision: at.revision(), command: command.clone() });
+        }
+    };
+    match item {
+        Item::Command(command) => apply(command, reply),
+        Item::Session { session, number, command } => {
+            sessions.execute(*session, *number, reply, |reply| apply(command, reply));
+        }
+        Item::OpenSession => sessions.open(SessionId(at.revision()), reply),
+        Item::Outcome { session, number } => sessions.outcome(*session, *number, reply),
+        Item::CloseSession(session) => sessions.close(*session, reply),
+        Item::Origin(_) => {} // only the first item of a batch has a meaning
+        Item::Version(version) => sessions.raise_version(*version),
+    }
+}
+
+pub(super) fn origin_of(entry: &Entry) -> Option<&Origin> {
+    let Payload::Batch(items) = &entry.payload else { return None };
+    split_origin(items).0
+}
+
+/// Returns the items that answer the operations of the entry's batch.
+pub(super) fn items_of(entry: &Entry) -> &[Item] {
+    match &entry.payload {
+        Payload::NoOp
+        | Payload::Level(_)
+        | Payload::Clock(_)
+        | Payload::Members(_)
+        | Payload::Fence { .. } => &[],
+        Payload::Batch(items) => split_origin(items).1,
+    }
+}
+
+/// Returns the command that the state machine will get for an item, or nothing.
+pub(super) fn command_of(item: &Item) -> &[u8] {
+    item.command().map_or(&[], |command| command)
+}

@@ -1,0 +1,91 @@
+//! What the applier does for a state machine on disk: it commits between entries, and after a start
+//! it brings the sessions from the checkpoint to where the database is.
+
+use messages::{Entry, LogPosition, SnapshotMeta};
+use states::{Log, Micros, Piece};
+
+use super::Applier;
+use crate::group::apply::disk_machine::{OnDisk, Replies};
+use crate::group::snapshots::Marked;
+use crate::machine::{Applied, Chunks, StateMachine, Unreadable};
+use crate::storage::WalError;
+use crate::storage::snapshot_files::Checkpoint;
+
+impl<M: StateMachine> Applier<M> {
+    /// Runs the entries that a database has applied already through the sessions alone.
+    pub(crate) fn replay(
+        &mut self,
+        log: &Log,
+        read: impl FnMut(Piece) -> Result<Vec<Entry>, WalError>,
+    ) -> Result<(), WalError> {
+        let Some(disk) = OnDisk::of(&mut self.machine) else { return Ok(()) };
+        let recorded = Recorded(std::mem::take(&mut disk.recovered));
+        let noted: usize = recorded.0.iter().map(|(_, reply)| reply.len()).sum();
+        let mut replay = Applier::new((recorded, std::mem::take(&mut self.sessions)), None);
+        (replay.applied, replay.level, replay.time) = (self.applied, self.level, self.time);
+        replay.apply_all(log, disk.position().index, usize::MAX, read)?;
+        (self.applied, self.level, self.time) = (replay.applied, replay.level, replay.time);
+        (self.sessions, self.logged) = (replay.sessions, replay.logged + noted as u64);
+        self.machine.raise_level(self.level);
+        Ok(())
+    }
+
+    /// Commits what was applied. Notes count as log, since only checkpoints let them go.
+    pub(super) fn commit(&mut self, log: &Log) {
+        if let Some(disk) = OnDisk::of(&mut self.machine)
+            && disk.position().index < self.applied
+        {
+            let term = log.term_at(self.applied).expect("it was just applied");
+            self.logged += disk.commit(LogPosition { term, index: self.applied }, self.time) as u64;
+        }
+    }
+
+    /// Returns a checkpoint at `applied`, unless the machine has failed.
+    pub(crate) fn checkpoint(&mut self, meta: SnapshotMeta) -> Option<Checkpoint> {
+        let disk = OnDisk::of(&mut self.machine)?;
+        let (directory, sync) = (disk.name(), disk.sync()?);
+        (self.logged, self.worked) = (0, Micros(0));
+        let chunks = Box::new(Marked::checkpoint(&self.sessions, &directory));
+        Some(Checkpoint { meta, directory, sync, chunks })
+    }
+
+    pub(crate) fn is_between_entries(&self) -> bool {
+        self.progress.is_none() && !self.is_vacant
+    }
+
+    /// Returns the machine's data and the sessions as they are after `applied`.
+    pub(crate) fn export(&mut self) -> Box<dyn Chunks> {
+        Box::new(Marked::of(&mut self.machine, &self.sessions))
+    }
+}
+
+/// Gives the replies from the notes. A replay only applies commands.
+struct Recorded(Replies);
+
+impl StateMachine for Recorded {
+    fn apply(&mut self, at: Applied, _: &[u8], reply: &mut Vec<u8>) {
+        if let Some((_, noted)) = self.0.pop_front_if(|(revision, _)| *revision == at.revision()) {
+            reply.extend(noted);
+        }
+    }
+
+    fn query(&self, _: &[u8], _: &mut Vec<u8>) {
+        unreachable!()
+    }
+
+    fn fresh(&self) -> Recorded {
+        unreachable!()
+    }
+
+    fn snapshot(&mut self) -> Box<dyn Chunks> {
+        unreachable!()
+    }
+
+    fn restore(&mut self, _: &[u8]) -> Result<(), Unreadable> {
+        unreachable!()
+    }
+
+    fn digest(&self) -> u64 {
+        unreachable!()
+    }
+}

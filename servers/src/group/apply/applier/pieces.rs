@@ -1,0 +1,51 @@
+//! How the applier gets the entries that a start has left on disk. Must never load one that is not
+//! committed: a leader may still replace it.
+
+use messages::{Entry, LogIndex};
+use states::{Log, Piece};
+
+use super::Applier;
+use crate::group::requests::pending::Requests;
+use crate::machine::StateMachine;
+use crate::storage::WalError;
+
+impl<M: StateMachine> Applier<M> {
+    /// Returns the last index that is applied or loaded.
+    pub(crate) fn loaded_up_to(&self) -> LogIndex {
+        LogIndex(self.applied.0 + self.loaded.len() as u64)
+    }
+
+    /// Returns how far towards `commit` entries can be applied without another piece.
+    pub(crate) fn at_hand(&self, log: &Log, commit: LogIndex) -> LogIndex {
+        let loaded = self.loaded_up_to();
+        if loaded < log.shelved().index { commit.min(loaded) } else { commit }
+    }
+
+    /// Returns the next piece to load, if one is needed to get to `commit`.
+    pub(crate) fn next_piece(&self, log: &Log, commit: LogIndex) -> Option<Piece> {
+        let piece = log.shelf().piece_from(self.loaded_up_to().next())?;
+        (piece.first.index <= commit).then(|| Piece { last: piece.last.min(commit), ..piece })
+    }
+
+    /// Takes the entries of that piece.
+    pub(crate) fn load(&mut self, entries: Vec<Entry>) {
+        self.loaded.extend(entries);
+    }
+
+    /// Applies all entries up to `last` in steps of `budget`, for a caller that may wait for a disk.
+    pub(crate) fn apply_all(
+        &mut self,
+        log: &Log,
+        last: LogIndex,
+        budget: usize,
+        mut read: impl FnMut(Piece) -> Result<Vec<Entry>, WalError>,
+    ) -> Result<(), WalError> {
+        while self.has_more(last) {
+            if let Some(piece) = self.next_piece(log, last).filter(|_| self.loaded.is_empty()) {
+                self.load(read(piece)?);
+            }
+            self.apply(log, &Requests::new(0), self.at_hand(log, last), budget, None);
+        }
+        Ok(())
+    }
+}

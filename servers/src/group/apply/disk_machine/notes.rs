@@ -1,0 +1,241 @@
+//! The notes in a database, and the decision whether it belongs to a log.
+//!
+//! ```text
+//! little-endian: CRC32C of the rest u32 · version u8 · cluster u64 · node u64
+//!   index, term and log time of the last entry, u64 each · index of the previous note with replies u64
+//!   for each command of a session: revision u64 · length u16 · reply
+//! ```
+//!
+//! The key of a note with replies is its index. All others share the highest key, so they take the
+//! room of one.
+
+use std::collections::VecDeque;
+use std::io;
+
+use bytes::Buf;
+use crc32c::crc32c;
+use messages::{ClusterId, LogIndex, LogPosition, LogTime, NodeId, Term};
+use states::Log;
+
+use super::engine::Database;
+use crate::group::apply::sessions::LONGEST_ANSWER;
+use crate::machine::Applied;
+use crate::machine::disk::Note;
+
+pub(super) const VERSION: u8 = 1;
+
+/// Replies with the revisions of their commands, in the order of the log.
+pub(crate) type Replies = VecDeque<(u64, Vec<u8>)>;
+
+/// The content of a note.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) struct Record {
+    cluster: u64,
+    node: u64,
+    pub position: LogPosition,
+    pub time: LogTime,
+    /// Links the notes with replies, so that a missing one is noticed.
+    previous: LogIndex,
+    replies: Replies,
+}
+
+/// Why a database cannot be used.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Misfit {
+    Damaged(&'static str),
+    /// A newer program has written a note of this version.
+    Version(u8),
+}
+
+pub(super) const MISSING: Misfit =
+    Misfit::Damaged("the state machine's database is missing or empty");
+const CORRUPT: Misfit = Misfit::Damaged("a note in the database is corrupt");
+const OTHER_CLUSTER: Misfit = Misfit::Damaged("the database belongs to another cluster");
+const OTHER_NODE: Misfit = Misfit::Damaged("the database belongs to another node");
+const BEHIND: Misfit = Misfit::Damaged(
+    "the database is behind the checkpoint: it is an older copy, or has lost synced commits",
+);
+pub(super) const AHEAD: Misfit =
+    Misfit::Damaged("the database has applied an entry that is not in the log");
+const INCOMPLETE: Misfit = Misfit::Damaged("the database has lost a note that the sessions need");
+
+impl Record {
+    /// Returns the first record of a database.
+    pub fn first(cluster: ClusterId, node: NodeId, position: LogPosition, time: LogTime) -> Record {
+        Record { cluster: cluster.0, node: node.0, position, time, ..Record::default() }
+    }
+
+    /// Sessions only remember that a long reply was too long, which its beginning shows as well.
+    pub fn add(&mut self, at: Applied, reply: &[u8]) {
+        self.replies
+            .push_back((at.revision(), reply[..reply.len().min(LONGEST_ANSWER + 1)].into()));
+    }
+
+    pub fn size_of_replies(&self) -> usize {
+        self.replies.iter().map(|(_, reply)| reply.len()).sum()
+    }
+
+    /// Returns the record of a commit up to this entry, and begins the next.
+    pub fn close(&mut self, position: LogPosition, time: LogTime) -> Record {
+        (self.position, self.time) = (position, time);
+        let closed = Record { replies: std::mem::take(&mut self.replies), ..*self };
+        if !closed.replies.is_empty() {
+            self.previous = position.index;
+        }
+        closed
+    }
+
+    /// Commits with this record, and deletes the notes with replies before `keep_from`.
+    pub fn store(&self, database: &mut dyn Database, keep_from: LogIndex) -> io::Result<()> {
+        let key = |index: LogIndex| i64::try_from(index.0).unwrap_or(i64::MAX);
+        let own = if self.replies.is_empty() { i64::MAX } else { key(self.position.index) };
+        database.commit(Note::new(own, &self.encode(), key(keep_from)))
+    }
+
+    fn encode(&self) -> Vec<u8> {
+        let LogPosition { index, term } = self.position;
+        let mut bytes = vec![0, 0, 0, 0, VERSION];
+        for word in [self.cluster, self.node, index.0, term.0, self.time.0, self.previous.0] {
+            bytes.extend_from_slice(&word.to_le_bytes());
+        }
+        for (revision, reply) in &self.replies {
+            bytes.extend_from_slice(&revision.to_le_bytes());
+            bytes.extend_from_slice(&(reply.len() as u16).to_le_bytes());
+            bytes.extend_from_slice(reply);
+        }
+        let checksum = crc32c(&bytes[4..]);
+        bytes[..4].copy_from_slice(&checksum.to_le_bytes());
+        bytes
+    }
+
+    fn decode(note: &[u8]) -> Result<Record, Misfit> {
+        match note.split_first_chunk().filter(|(sum, rest)| **sum == crc32c(rest).to_le_bytes()) {
+            Some((_, [VERSION, fields @ ..])) => Record::decode_fields(fields).ok_or(CORRUPT),
+            Some((_, [version, ..])) => Err(Misfit::Version(*version)),
+            _ => Err(CORRUPT),
+        }
+    }
+
+    fn decode_fields(mut rest: &[u8]) -> Option<Record> {
+        let [cluster, node, index, term, time, previous] =
+            [(); 6].map(|()| rest.try_get_u64_le().ok());
+        let mut replies = Replies::new();
+        while !rest.is_empty() {
+            let (revision, length) = (rest.try_get_u64_le().ok()?, rest.try_get_u16_le().ok()?);
+            replies.push_back((revision, rest.split_off(..usize::from(length))?.into()));
+        }
+        let position = LogPosition { index: LogIndex(index?), term: Term(term?) };
+        let (time, previous) = (LogTime(time?), LogIndex(previous?));
+        Some(Record { cluster: cluster?, node: node?, position, time, previous, replies })
+    }
+}
+
+/// Decides whether a database with these notes belongs to a log, which begins at the checkpoint.
+/// Returns the record to continue with, and the replies since the checkpoint.
+pub(super) fn check(
+    notes: Vec<Vec<u8>>,
+    cluster: ClusterId,
+    node: Option<NodeId>,
+    log: &Log,
+) -> Result<(Record, Replies), Misfit> {
+    let records = notes.into_iter().map(|note| Record::decode(&note));
+    let mut records = records.collect::<Result<Vec<_>, _>>()?;
+    records.sort_unstable_by_key(|record| record.position.index);
+    let mut next = records.last().ok_or(MISSING)?.clone();
+    let (position, time, checkpoint) = (next.position, next.time, log.base().index);
+    if next.cluster != cluster.0 {
+        return Err(OTHER_CLUSTER);
+    }
+    if node.is_some_and(|node| next.node != node.0) {
+        return Err(OTHER_NODE);
+    }
+    if position.index < checkpoint {
+        return Err(BEHIND);
+    }
+    // A cluster that has begun anew under the same ids repeats positions, but not their times.
+    if !log.holds(position) || log.time_at(position.index).is_some_and(|own| own != time) {
+        return Err(AHEAD);
+    }
+    let (mut replies, mut covered) = (Replies::new(), checkpoint);
+    for record in records.into_iter().filter(|record| record.position.index > checkpoint) {
+        if record.previous > covered {
+            return Err(INCOMPLETE);
+        }
+        covered = record.position.index;
+        replies.extend(record.replies); // a checkpoint is taken between two commits
+    }
+    next.close(position, time);
+    Ok((next, replies))
+}
+
+/// Returns whether the notes of an export, if it has any, end at this entry.
+pub(super) fn end_at(notes: &[Vec<u8>], position: LogPosition, time: LogTime) -> bool {
+    let records = notes.iter().filter_map(|note| Record::decode(note).ok());
+    records.map(|it| (it.position, it.time)).max().is_none_or(|last| last == (position, time))
+}
+
+#[cfg(test)]
+mod tests {
+    use messages::{Entry, Payload};
+
+    use super::*;
+
+    fn at(index: u64) -> LogPosition {
+        LogPosition { term: Term(1), index: LogIndex(index) }
+    }
+
+    /// Notes of the entries 1 to 4, each but the last with a reply.
+    fn notes() -> Vec<Vec<u8>> {
+        let mut record = Record::first(ClusterId(5), NodeId(6), LogPosition::ZERO, LogTime(0));
+        let note = |index| {
+            if index < 4 {
+                record.add(Applied { index: LogIndex(index), place: 0, time: LogTime(9) }, b"ok");
+            }
+            record.close(at(index), LogTime(9)).encode()
+        };
+        (1..=4).map(note).collect()
+    }
+
+    fn log(checkpoint: u64, last: u64, time: u64) -> Log {
+        let entry =
+            |index| Entry { position: at(index), time: LogTime(time), payload: Payload::NoOp };
+        let mut log = Log::recovered((1..=last).map(entry).collect::<Vec<_>>());
+        log.compact(LogIndex(checkpoint), usize::MAX);
+        log
+    }
+
+    fn revisions(notes: Vec<Vec<u8>>, log: &Log) -> Result<Vec<u64>, Misfit> {
+        let (_, replies) = check(notes, ClusterId(5), Some(NodeId(6)), log)?;
+        Ok(replies.into_iter().map(|(revision, _)| revision).collect())
+    }
+
+    #[test]
+    fn a_database_must_lie_between_the_checkpoint_and_the_end_of_the_log() {
+        assert_eq!(revisions(notes(), &log(1, 4, 9)), Ok(vec![2048, 3072]));
+        assert_eq!(revisions(notes(), &log(4, 6, 9)), Ok(vec![]));
+        assert_eq!(revisions(notes(), &log(5, 6, 9)), Err(BEHIND));
+        assert_eq!(revisions(notes(), &log(1, 3, 9)), Err(AHEAD));
+        assert_eq!(revisions(notes(), &log(1, 4, 8)), Err(AHEAD));
+    }
+
+    #[test]
+    fn only_notes_before_the_checkpoint_may_be_missing() {
+        let without = |place| {
+            let mut notes = notes();
+            notes.remove(place);
+            revisions(notes, &log(1, 4, 9)).err()
+        };
+        assert_eq!([0, 1, 2].map(without), [None, Some(INCOMPLETE), Some(INCOMPLETE)]);
+    }
+
+    #[test]
+    fn a_changed_or_truncated_note_is_corrupt() {
+        let note = notes().remove(0);
+        for place in 0..note.len() {
+            let mut changed = note.clone();
+            changed[place] ^= 1;
+            assert_eq!(Record::decode(&changed), Err(CORRUPT));
+            assert_eq!(Record::decode(&note[..place]), Err(CORRUPT));
+        }
+    }
+}

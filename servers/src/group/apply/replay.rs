@@ -1,0 +1,57 @@
+//! Decides when the next piece is read of the log that a start has left on disk. Must never hold
+//! more than two: one is applied while the next is read.
+
+use messages::{Entry, LogIndex, LogPosition};
+use states::{Log, Piece};
+
+use crate::group::apply::applier::Applier;
+use crate::group::snapshots::Task;
+use crate::machine::StateMachine;
+
+pub(crate) struct Replay {
+    /// Size of a piece in bytes.
+    bytes: usize,
+    is_reading: bool,
+    /// First entry of the piece that was loaded last.
+    newest: LogIndex,
+    /// An entry that is needed and cannot be read. No snapshot can replace it, as it is not applied.
+    pub unreadable: Option<LogPosition>,
+}
+
+impl Replay {
+    pub fn new(resident_bytes: usize) -> Replay {
+        let bytes = Piece::BYTES.min(resident_bytes / 2);
+        Replay { bytes, is_reading: false, newest: LogIndex(0), unreadable: None }
+    }
+
+    pub fn task(
+        &mut self,
+        log: &Log,
+        commit: LogIndex,
+        applier: &Applier<impl StateMachine>,
+    ) -> Option<Task> {
+        if self.is_reading || applier.applied().next() < self.newest {
+            return None;
+        }
+        let piece = applier.next_piece(log, commit)?;
+        self.is_reading = true;
+        Some(Task::Load(Piece { bytes: self.bytes, ..piece }))
+    }
+
+    pub fn on_loaded(
+        &mut self,
+        Piece { first, .. }: Piece,
+        entries: Vec<Entry>,
+        applier: &mut Applier<impl StateMachine>,
+    ) {
+        self.is_reading = false;
+        if first.index != applier.loaded_up_to().next() {
+            return; // a snapshot was installed meanwhile
+        }
+        if entries.is_empty() {
+            self.unreadable = Some(first);
+        }
+        self.newest = first.index;
+        applier.load(entries);
+    }
+}

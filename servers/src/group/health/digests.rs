@@ -1,0 +1,406 @@
+//! Finds out whether this node holds the same data as the others ("Nodes that differ" in
+//! `docs/internals/design.md`). A leader names an entry; each node takes a digest when it has applied exactly
+//! that far, and tells all others. Each node judges only itself, and only by deep digests: a quick
+//! one that differs makes the leader ask for those. A machine without quick digests gets deep
+//! checks at a rate that their cost allows.
+//!
+//! Must never find a node outvoted, which gives up its files, by nodes whose data may be the copy of
+//! a wrong one.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+
+use messages::health::{Check, Condition, Depth, Digest, Health};
+use messages::{LogIndex, Membership, NodeId, Term};
+use states::{Micros, Time, quorum};
+
+use crate::group::health::own::Finding;
+
+/// Interval of quick checks, and at which reports are repeated.
+const TICK: Micros = Micros(1_000_000);
+/// Number of quick checks by which nodes may be apart and are still compared.
+const REMEMBERED: usize = 64;
+/// Time without a report after which a node is not waited for.
+const PATIENCE: Micros = Micros(3_500_000);
+/// Without quick digests: how many times its duration must pass after a deep check before the next
+/// one that a node wants, and before the next one that only new entries call for.
+const REST_IF_WANTED: u64 = 20;
+const REST_IF_CHANGED: u64 = 1_000;
+/// Minimum interval of the latter.
+const LEAST_REST_IF_CHANGED: Micros = Micros(10_000_000);
+
+/// What the digests of a state machine are good for.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Comparison {
+    /// It has quick digests.
+    pub is_quick: bool,
+    /// A difference shows that a node is wrong. Otherwise it only causes a warning.
+    pub is_stable: bool,
+}
+
+/// What a state machine cannot do although its node goes on.
+#[derive(Clone, Debug, Default)]
+pub struct MachineWarnings {
+    /// Why its last snapshot has failed.
+    pub snapshot: Option<String>,
+    /// Why its last digest has failed.
+    pub digest: Option<String>,
+    /// The node needs its leader's snapshot, and could not restore it.
+    pub cannot_restore: bool,
+    /// Its digests may differ for equal states.
+    pub has_unstable_digest: bool,
+}
+
+/// The outcome of a deep check that a person has asked for.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Verified {
+    /// The entry after which the digests were taken.
+    pub index: LogIndex,
+    /// The digest and the condition of each member that has answered.
+    pub answers: BTreeMap<NodeId, (u64, Condition)>,
+}
+
+/// Reason why the nodes were not compared.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum NotVerified {
+    /// This node does not lead.
+    NotLeader,
+    /// The log's level is too low, or checks are turned off.
+    Unsupported,
+    /// The node is stopping.
+    Stopped,
+}
+
+/// The last report of another node.
+#[derive(Debug)]
+struct Peer {
+    report: Health,
+    heard: Time,
+}
+
+/// The checks and digests of one node, and what the others have reported.
+#[derive(Debug, Default)]
+pub(crate) struct Digests {
+    /// Interval of deep checks.
+    interval: Micros,
+    /// What this node tells the others.
+    own: Health,
+    /// What it told them last.
+    told: Option<Health>,
+    next_tick: Time,
+    peers: BTreeMap<NodeId, Peer>,
+    /// The term in which the checks below were heard.
+    term: Term,
+    /// The newest checks that were heard, so that none is taken twice.
+    heard: VecDeque<Check>,
+    /// Those whose entries are not applied yet.
+    awaited: Vec<Check>,
+    /// The deep check whose digest is being computed.
+    computing: Option<Check>,
+    /// Whether the last deep check was taken, or is awaited.
+    is_up_to_date: bool,
+    /// When a deep check was last taken.
+    last_deep: Time,
+    /// How long it took, once that is known.
+    took: Option<Micros>,
+    /// Why it gave no digest.
+    failure: Option<String>,
+    /// The newest quick digests.
+    quick: VecDeque<Digest>,
+    /// The nodes whose last quick digest differed.
+    suspects: BTreeSet<NodeId>,
+    /// The deep check that this node is to ask for if it leads.
+    wanted: Option<Depth>,
+    /// The nodes whose last deep digest differed, with its index.
+    differing: BTreeMap<NodeId, LogIndex>,
+}
+
+impl Digests {
+    pub fn new(interval: Micros) -> Digests {
+        Digests { interval, ..Digests::default() }
+    }
+
+    /// Has the next report sent even if nothing has changed.
+    pub fn repeat_report(&mut self) {
+        self.told = None;
+    }
+
+    /// Returns what the others have reported of themselves lately.
+    pub fn conditions(&self, now: Time) -> impl Iterator<Item = (NodeId, Condition)> {
+        let heard = self.peers.iter().filter(move |(_, peer)| now < peer.heard + PATIENCE);
+        heard.map(|(node, peer)| (*node, peer.report.condition))
+    }
+
+    pub fn differing(&self) -> &BTreeMap<NodeId, LogIndex> {
+        &self.differing
+    }
+
+    /// Forgets all that was found out about a state which a snapshot has replaced.
+    pub fn on_installed(&mut self) {
+        let peers = std::mem::take(&mut self.peers);
+        *self = Digests { peers, ..Digests::new(self.interval) };
+    }
+
+    /// Handles a report. `term` is this node's.
+    pub fn on_report(&mut self, from: NodeId, report: Health, term: Term, now: Time) {
+        self.follow(term);
+        report.checks.iter().take(2).for_each(|check| self.hear(*check));
+        self.peers.insert(from, Peer { report, heard: now });
+        self.compare();
+    }
+
+    /// Forgets the checks of an earlier leader, whose entries may never come.
+    fn follow(&mut self, term: Term) {
+        if std::mem::replace(&mut self.term, term) != term {
+            self.is_up_to_date &= !self.awaited.iter().any(|check| check.is_deep());
+            self.awaited.clear();
+            self.own.checks.clear();
+        }
+    }
+
+    fn hear(&mut self, check: Check) {
+        let is_taken = self.computing == Some(check) || answer(&self.own, check).is_some();
+        if is_taken || self.heard.contains(&check) {
+            return;
+        }
+        push_bounded(&mut self.heard, check);
+        if check.is_deep() {
+            self.awaited.retain(|other| !other.is_deep());
+            self.is_up_to_date = true;
+        }
+        if check.is_deep() || self.awaited.len() < REMEMBERED {
+            self.awaited.push(check);
+        }
+    }
+
+    /// Lets a person ask for a deep check.
+    pub fn verify(&mut self) {
+        self.wanted = Some(Depth::Files);
+    }
+
+    /// Returns whether a person's check is still to be asked for.
+    pub fn has_more(&self) -> bool {
+        self.wanted == Some(Depth::Files)
+    }
+
+    /// Asks for the checks that are due. `last` is the end of the log if this node leads: no node
+    /// has applied more.
+    pub fn ask(&mut self, now: Time, term: Term, last: Option<LogIndex>, is_quick: bool) {
+        self.follow(term);
+        if self.computing.is_none() && self.deep().is_some() {
+            self.took.get_or_insert(now - self.last_deep);
+        }
+        let Some(index) = last else { return self.wanted = None };
+        let is_tick = now >= self.next_tick;
+        let mut depth = self.wanted.take_if(|depth| is_tick || *depth == Depth::Files);
+        if is_tick && depth.is_none() {
+            let mut heard = self.peers.values().filter(|peer| now < peer.heard + TICK + TICK);
+            let is_wanted = !self.is_up_to_date || heard.any(|peer| peer.report.wants_check);
+            let is_early = if is_quick { is_wanted } else { self.is_worth(is_wanted, index, now) };
+            let is_due = is_early || now >= self.last_deep + self.interval;
+            let is_busy = self.computing.is_some() || self.awaited.iter().any(|it| it.is_deep());
+            let is_new = is_quick && self.own.checks.iter().all(|check| check.index != index);
+            depth = (is_due && !is_busy).then_some(Depth::Deep).or(is_new.then_some(Depth::Quick));
+        }
+        let Some(depth) = depth else { return };
+        let check = Check { number: now.0, index, depth };
+        self.own.checks.retain(|other| other.is_deep() != check.is_deep());
+        self.own.checks.push(check);
+        self.hear(check);
+    }
+
+    /// Returns whether a deep check at `index` is worth its cost before the interval has passed.
+    fn is_worth(&self, is_wanted: bool, index: LogIndex, now: Time) -> bool {
+        let (took, rested) = (self.took.map_or(0, |took| took.0), now - self.last_deep);
+        let has_changed = self.deep().is_some_and(|last| last.check.index != index);
+        let rest = Micros(took * REST_IF_CHANGED).max(LEAST_REST_IF_CHANGED);
+        (is_wanted && rested.0 >= took * REST_IF_WANTED) || (has_changed && rested >= rest)
+    }
+
+    /// Returns how far the log may be applied before a check is taken.
+    pub fn stop_before(&self, commit: LogIndex) -> LogIndex {
+        self.awaited.iter().map(|check| check.index).fold(commit, LogIndex::min)
+    }
+
+    /// Returns a check whose digest is to be taken now, and passes over those that were missed.
+    pub fn take(&mut self, applied: LogIndex, is_within_entry: bool, now: Time) -> Option<Check> {
+        while let Some(place) = self.awaited.iter().position(|check| check.index <= applied) {
+            let check = self.awaited.remove(place);
+            if check.index < applied || is_within_entry {
+                self.is_up_to_date &= !check.is_deep();
+                continue;
+            }
+            if check.is_deep() {
+                (self.computing, self.last_deep, self.took) = (Some(check), now, None);
+            }
+            return Some(check);
+        }
+        None
+    }
+
+    /// Handles a digest of this node.
+    pub fn on_digest(&mut self, digest: Digest) {
+        if !digest.check.is_deep() {
+            push_bounded(&mut self.quick, digest);
+        } else if self.computing.take_if(|check| *check == digest.check).is_none() {
+            return; // a newer check or a snapshot has come meanwhile
+        } else {
+            self.failure = None;
+        }
+        self.own.digests.retain(|other| other.check.is_deep() != digest.check.is_deep());
+        self.own.digests.push(digest);
+        self.compare();
+    }
+
+    /// Handles a deep check for which this node has no digest.
+    pub fn on_failure(&mut self, check: Check, why: String) {
+        if self.computing.take_if(|computing| *computing == check).is_some() {
+            self.own.digests.retain(|older| !older.check.is_deep());
+            self.failure = Some(why);
+        }
+    }
+
+    pub fn failure(&self) -> Option<&str> {
+        self.failure.as_deref()
+    }
+
+    fn deep(&self) -> Option<Digest> {
+        self.own.digests.iter().copied().find(|digest| digest.check.is_deep())
+    }
+
+    fn compare(&mut self) {
+        let deep = self.deep();
+        for (node, Peer { report, .. }) in &self.peers {
+            let is_equal = |own: &Digest| Some(answer(report, own.check)? == own.value);
+            match self.quick.iter().find_map(is_equal) {
+                Some(true) => drop(self.suspects.remove(node)),
+                Some(false) if self.suspects.insert(*node) => {
+                    self.wanted = self.wanted.max(Some(Depth::Deep));
+                }
+                Some(false) | None => {}
+            }
+            match deep.and_then(|own| Some((is_equal(&own)?, own.check.index))) {
+                Some((true, _)) => drop(self.differing.remove(node)),
+                Some((false, index)) => drop(self.differing.insert(*node, index)),
+                None => {}
+            }
+        }
+    }
+
+    /// Returns whether the last deep check shows that this node has not copied wrong data. Two
+    /// confirmed nodes do not go wrong in the same way; one may be where the copy came from.
+    fn is_confirmed(&self, id: NodeId, members: &Membership) -> bool {
+        let Some(own) = self.deep() else { return false };
+        let equal = |node: NodeId| {
+            let report = &self.peers.get(&node)?.report;
+            (answer(report, own.check)? == own.value).then_some(report)
+        };
+        let others = || members.followers(id).map(equal);
+        others().flatten().filter(|report| report.is_confirmed).count() >= 2
+            || others().all(|report| report.is_some())
+    }
+
+    /// Returns what the last deep check says of this node, once a majority has one digest.
+    pub fn finding(&self, id: NodeId, members: &Membership) -> Option<Finding> {
+        if self.contradicted(members, |_| true).is_some() {
+            return Some(self.outvoted(members).map_or(Finding::Contradicted, Finding::Outvoted));
+        }
+        let own = self.deep()?;
+        let value = |node| answer(&self.peers.get(&node)?.report, own.check);
+        quorum::agrees(members, |node| node == id || value(node) == Some(own.value))
+            .then_some(Finding::Agreed)
+    }
+
+    /// Returns the index at which a majority has shown this node to be wrong, if it has. A sole
+    /// voter is no more likely to be right than its learner.
+    fn outvoted(&self, members: &Membership) -> Option<LogIndex> {
+        let index = self.contradicted(members, |report| report.is_confirmed);
+        index.filter(|_| members.voters.len() > 1)
+    }
+
+    /// Returns the index at which a majority of credible nodes has one other digest, if it has.
+    fn contradicted(
+        &self,
+        members: &Membership,
+        is_credible: fn(&Health) -> bool,
+    ) -> Option<LogIndex> {
+        let own = self.deep().filter(|_| !self.differing.is_empty())?;
+        let testimony = |node: NodeId| {
+            let report = &self.peers.get(&node)?.report;
+            let counts = is_credible(report) && report.condition != Condition::WrongData;
+            answer(report, own.check).filter(|value| counts && *value != own.value)
+        };
+        let has_majority = |value| quorum::agrees(members, |node| testimony(node) == Some(value));
+        self.peers
+            .keys()
+            .filter_map(|node| testimony(*node))
+            .any(has_majority)
+            .then_some(own.check.index)
+    }
+
+    /// Returns the report for the others if it has changed, or is to be repeated.
+    pub fn report(
+        &mut self,
+        id: NodeId,
+        members: &Membership,
+        condition: Condition,
+        rereads: bool,
+        now: Time,
+    ) -> Option<Health> {
+        self.own.is_confirmed = self.own.is_confirmed || self.is_confirmed(id, members);
+        self.own.condition = condition;
+        self.own.wants_check = !self.is_up_to_date && self.interval > Micros(0);
+        self.own.is_checking = rereads || self.computing.is_some();
+        if now >= self.next_tick {
+            self.next_tick = now + TICK;
+            self.peers.retain(|node, _| members.is_member(*node));
+            self.differing.retain(|node, _| members.is_member(*node));
+            self.suspects.retain(|node| members.is_member(*node));
+        } else if self.told.as_ref() == Some(&self.own) {
+            return None;
+        }
+        self.told = Some(self.own.clone());
+        Some(self.own.clone())
+    }
+
+    /// Returns the outcome of a check that was asked for at `asked`, once nobody is waited for. It
+    /// has no answers if this node has taken no digest since.
+    pub fn verified(
+        &self,
+        id: NodeId,
+        members: &Membership,
+        asked: Time,
+        now: Time,
+    ) -> Option<Verified> {
+        let own = self.deep().filter(|_| self.last_deep >= asked && self.computing.is_none());
+        let mut verified = Verified { index: LogIndex(0), answers: BTreeMap::new() };
+        for node in members.all() {
+            let (report, heard) = match self.peers.get(&node) {
+                _ if node == id => (Some(&self.own), now),
+                Some(peer) => (Some(&peer.report), peer.heard),
+                None => (None, asked),
+            };
+            let value = own.zip(report).and_then(|(own, report)| answer(report, own.check));
+            let is_checking = report.is_some_and(|it| it.is_checking) && now < heard + PATIENCE;
+            if self.has_more() || is_checking || (value.is_none() && now < asked + PATIENCE) {
+                return None;
+            }
+            if let (Some(own), Some(value), Some(report)) = (own, value, report) {
+                verified.index = own.check.index;
+                verified.answers.insert(node, (value, report.condition));
+            }
+        }
+        Some(verified)
+    }
+}
+
+fn answer(report: &Health, check: Check) -> Option<u64> {
+    report.digests.iter().find(|digest| digest.check == check).map(|digest| digest.value)
+}
+
+fn push_bounded<T>(newest: &mut VecDeque<T>, new: T) {
+    newest.drain(..(newest.len() + 1).saturating_sub(REMEMBERED));
+    newest.push_back(new);
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,171 @@
+//! The states of a running node: corruption, divergence and readiness. The server steps them, since
+//! wrong data must stop being served in the turn that finds it. The node's
+//! [`Report`](super::report::Report) carries the state to the lifecycle's decision about quarantine.
+//!
+//! ```text
+//!            contradicted            outvoted
+//!  Intact ◀────────────────▶ Suspect ────────▶ WrongData ──┐
+//!    │  │       agreed                                     ├──▶ quarantine
+//!    │  └────────────────────────────────────▶ DamagedLog ─┘
+//!    └───────────────────────────────────────▶ Diverged ──────▶ a person decides
+//! ```
+//!
+//! Must never take back wrong data or damage: another node could rely on this one while its
+//! quarantine is under way.
+
+use messages::LogIndex;
+use messages::health::Condition;
+
+use super::vitals::{Integrity, Unhealthy, Vitals};
+use crate::storage::Damage;
+
+/// A fact about a running node.
+#[derive(Debug, PartialEq)]
+pub(crate) enum Finding {
+    /// A majority has its digest.
+    Agreed,
+    /// A majority has another digest.
+    Contradicted,
+    /// A confirmed majority has another digest after this entry.
+    Outvoted(LogIndex),
+    /// Its log on disk is damaged.
+    Damaged(Damage),
+    /// A leader has committed another history.
+    Diverged,
+    /// It is recovering, or has dropped its state for a snapshot.
+    LacksState,
+    /// It has applied a commit index of its leader.
+    CaughtUp,
+    /// Frames have gone both ways with each voter that the leader hears.
+    Connected,
+}
+
+/// Something that the server has to do.
+#[derive(Debug, PartialEq)]
+pub(crate) enum Reaction {
+    /// Store whether the directory is [suspect](crate::lifecycle::Found::is_suspect).
+    MarkSuspect(bool),
+    /// Store that it holds wrong data.
+    MarkWrong,
+    /// Log an error.
+    Log(String),
+}
+
+/// What a running node has found out about itself.
+#[derive(Debug, Default)]
+pub(crate) struct OwnHealth {
+    condition: Condition,
+    is_suspect: bool,
+    is_diverged: bool,
+    has_caught_up: bool,
+    is_connected: bool,
+}
+
+impl OwnHealth {
+    /// Creates the state of a node whose directory has these marks.
+    pub fn new(is_wrong: bool, is_suspect: bool) -> OwnHealth {
+        let condition = if is_wrong { Condition::WrongData } else { Condition::Well };
+        OwnHealth { condition, is_suspect, ..OwnHealth::default() }
+    }
+
+    pub fn step(&mut self, finding: Finding) -> Vec<Reaction> {
+        let (was_suspect, mut reactions) = (self.is_suspect, Vec::new());
+        match finding {
+            Finding::Agreed => self.is_suspect = self.is_diverged,
+            Finding::Contradicted => self.is_suspect = true,
+            Finding::Outvoted(index)
+                if self.condition != Condition::WrongData && !self.is_diverged =>
+            {
+                (self.condition, self.is_suspect) = (Condition::WrongData, true);
+                reactions.push(Reaction::MarkWrong);
+                reactions.push(Reaction::Log(format!(
+                    "a majority holds different data after entry {index}: this node stops \
+                     serving clients"
+                )));
+            }
+            Finding::Damaged(damage) if self.condition == Condition::Well => {
+                self.condition = Condition::DamagedLog;
+                reactions.push(Reaction::Log(format!("{damage}: this node would fail to restart")));
+            }
+            Finding::Outvoted(_) | Finding::Damaged(_) => {}
+            // The mark keeps the files even if the log, which records the halt, is damaged later.
+            Finding::Diverged => (self.is_diverged, self.is_suspect) = (true, true),
+            Finding::LacksState => self.has_caught_up = false,
+            Finding::CaughtUp => self.has_caught_up = true,
+            Finding::Connected => self.is_connected = true,
+        }
+        if self.is_suspect != was_suspect {
+            reactions.push(Reaction::MarkSuspect(self.is_suspect));
+        }
+        reactions
+    }
+
+    pub fn integrity(&self) -> Integrity {
+        match self.condition {
+            _ if self.is_diverged => Integrity::Diverged,
+            Condition::WrongData => Integrity::WrongData,
+            // It may have the only right data, so it keeps even a damaged log.
+            _ if self.is_suspect => Integrity::Suspect,
+            Condition::DamagedLog => Integrity::DamagedLog,
+            Condition::Well => Integrity::Intact,
+        }
+    }
+
+    /// Returns the condition that others are told. Released programs know no finer ones.
+    pub fn condition(&self) -> Condition {
+        if self.is_suspect { Condition::WrongData } else { self.condition }
+    }
+
+    /// Returns whether the node's data must reach no client and no other node.
+    pub fn withholds_data(&self) -> bool {
+        self.condition() == Condition::WrongData
+    }
+
+    /// Returns whether [`Finding::CaughtUp`] or [`Finding::Connected`] is still missing.
+    pub fn is_warming_up(&self) -> bool {
+        !(self.has_caught_up && self.is_connected)
+    }
+
+    /// Returns the node's own view of its vitals, of which the rules know these two.
+    pub fn vitals(&self, counts: bool, is_led: bool) -> Vitals {
+        let is_intact = self.integrity() == Integrity::Intact;
+        Vitals { is_intact, counts, is_led, is_current: self.has_caught_up }
+    }
+
+    /// Returns whether the cluster can rely on the node while another one restarts.
+    pub fn readiness(&self, vitals: Vitals) -> Result<(), Unhealthy> {
+        vitals.health().and(self.is_connected.then_some(()).ok_or(Unhealthy::Unconnected))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::Finding::{Agreed, Contradicted, Diverged, Outvoted};
+    use super::*;
+
+    fn damaged() -> Finding {
+        Finding::Damaged(Damage { file: "log".into(), offset: 0, what: "garbage" })
+    }
+
+    #[test]
+    fn only_suspicion_ends_and_a_possibly_true_copy_is_never_given_up() {
+        let outvoted = || Outvoted(LogIndex(5));
+        for (findings, integrity, withholds) in [
+            (vec![Contradicted, Agreed], Integrity::Intact, false),
+            (vec![Contradicted, damaged()], Integrity::Suspect, true),
+            (vec![Contradicted, damaged(), Agreed], Integrity::DamagedLog, false),
+            (vec![outvoted(), Agreed, damaged()], Integrity::WrongData, true),
+            (vec![Diverged, Agreed], Integrity::Diverged, true),
+            (vec![Diverged, damaged(), outvoted()], Integrity::Diverged, true),
+        ] {
+            let (mut health, name) = (OwnHealth::default(), format!("{findings:?}"));
+            let reactions = Vec::from_iter(findings.into_iter().flat_map(|it| health.step(it)));
+            assert_eq!(reactions.contains(&Reaction::MarkWrong), integrity == Integrity::WrongData);
+            assert_eq!(
+                (health.integrity(), health.withholds_data()),
+                (integrity, withholds),
+                "{name}"
+            );
+        }
+    }
+}

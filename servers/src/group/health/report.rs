@@ -1,0 +1,123 @@
+//! What a running node tells the lifecycles of others, and its own.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use messages::{Boot, ClusterId, Contact, Level, NodeId, Term};
+use states::Micros;
+
+use crate::group::api::{PeerStatus, Status};
+use crate::group::health::vitals::{Integrity, SelfCheck};
+
+/// A node's view of itself and its cluster.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Report {
+    /// The node's cluster.
+    pub cluster: ClusterId,
+    /// The node.
+    pub node: NodeId,
+    /// Its term.
+    pub term: Term,
+    /// The leader of that term, if known.
+    pub leader: Option<NodeId>,
+    /// The level of the log that it has applied.
+    pub level: Level,
+    /// The highest level that its program supports.
+    pub supported: Level,
+    /// What it has found out about its data and files.
+    pub integrity: Integrity,
+    /// It counts for no quorum until it has caught up.
+    pub is_recovering: bool,
+    /// Voters and learners.
+    pub members: Vec<Contact>,
+    /// The voters; none at a new node that has no log yet.
+    pub voters: BTreeSet<NodeId>,
+    /// Number of membership changes so far.
+    pub members_version: u64,
+    /// The voters are being changed.
+    pub is_changing: bool,
+    /// From a leader, the [healthy](crate::group::health::vitals) members.
+    pub healthy: BTreeSet<NodeId>,
+    /// The other members.
+    pub peers: BTreeMap<NodeId, PeerReport>,
+    /// See [`SelfCheck::emptied_ago`].
+    pub emptied_ago: BTreeMap<NodeId, Micros>,
+    /// The amount of data that a new member must be able to hold, in bytes; 0 if unknown.
+    pub needed_capacity: u64,
+}
+
+/// What a node has received from another one.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct PeerReport {
+    /// The newest incarnation.
+    pub boot: Option<Boot>,
+    /// The newest one that may have counted, if that is an earlier one.
+    pub counted_boot: Option<Boot>,
+    /// The time since the last frame.
+    pub heard_ago: Option<Micros>,
+    /// The number of frames.
+    pub frames: u64,
+}
+
+impl Report {
+    /// Creates the report of a node. `configured` names the members of which the log says nothing.
+    pub fn new(
+        cluster: ClusterId,
+        status: &Status,
+        check: SelfCheck,
+        configured: &[Contact],
+    ) -> Report {
+        let membership = &status.membership;
+        let contact = |node| {
+            membership.contact(node).or_else(|| configured.iter().find(|known| known.node == node))
+        };
+        let peer = |&PeerStatus { id, boot, heard_ago, frames, .. }| {
+            let counted_boot = check.counted_boots.get(&id).copied();
+            (id, PeerReport { boot, counted_boot, heard_ago: heard_ago.map(Micros), frames })
+        };
+        Report {
+            cluster,
+            node: status.id,
+            term: status.term,
+            leader: status.leader,
+            level: status.level,
+            supported: Level::NEWEST,
+            integrity: check.integrity,
+            is_recovering: status.forgetful,
+            members: membership.all().filter_map(contact).cloned().collect(),
+            voters: membership.voters.clone(),
+            members_version: membership.version,
+            is_changing: membership.is_joint(),
+            healthy: membership.all().filter(|node| status.is_healthy(*node)).collect(),
+            peers: status.peers.iter().map(peer).collect(),
+            emptied_ago: check.emptied_ago,
+            needed_capacity: 0,
+        }
+    }
+
+    pub(crate) fn leads(&self) -> bool {
+        self.leader == Some(self.node)
+    }
+
+    /// Returns whether the node knows nothing against itself.
+    pub(crate) fn is_sound(&self) -> bool {
+        self.integrity == Integrity::Intact && !self.is_recovering
+    }
+
+    /// Returns whether a process has run as this member within the given time.
+    pub(crate) fn has_heard(&self, node: NodeId, within: Micros) -> bool {
+        let ago = self.peers.get(&node).and_then(|peer| peer.heard_ago);
+        node == self.node || ago.is_some_and(|ago| ago <= within)
+    }
+
+    pub(crate) fn member(&self, node: NodeId) -> Option<&Contact> {
+        self.members.iter().find(|member| member.node == node)
+    }
+
+    pub(crate) fn named(&self, name: &str) -> Option<&Contact> {
+        self.members.iter().find(|member| member.name == name)
+    }
+
+    pub(crate) fn names(&self) -> BTreeMap<NodeId, String> {
+        self.members.iter().map(|member| (member.node, member.name.clone())).collect()
+    }
+}

@@ -1,0 +1,308 @@
+//! The copies of batches that this node has forwarded to the leader ("Forwarding" in
+//! `docs/internals/design.md`). Must never let a batch take effect twice, although frames arrive twice and
+//! late, nodes restart, and leaders change.
+//!
+//! A batch can have several copies: the next leader gets one if the last is gone. In the log they
+//! say where they come from, so that only the first takes effect, and the client's node knows its
+//! result when it applies that entry. Logs of older levels do not say so. There only batches that
+//! may be executed again have several copies, and their client gets the reply to the newest, which
+//! is also the last in the log: each copy is for one leader in one term, terms in the log never
+//! decrease, and a leader accepts no copy after a later one for the same term.
+//!
+//! A copy without a reply may only be slow, so a *poll* follows it: a copy without the operations.
+//! A leader that has the batch sends its result to the poll. One that has not takes the poll for a
+//! question, and its read index tells this node to send the batch again.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use messages::{
+    Boot, Forward, ForwardOutcome, ForwardReply, ForwardReplyAck, ForwardReplyPart, Level,
+    LogIndex, LogTime, NodeId, NotAppended, Term, wire,
+};
+use states::{Micros, RequestId, Time};
+
+use crate::group::api::Outcome;
+use crate::group::requests::pending::{Avoid, ForwardedCopy, Request, Requester, Requests, Stage};
+use crate::group::requests::proposals::refused;
+use crate::storage::format::record::mix;
+
+/// Number of heartbeat intervals without a reply after which a forwarded read is overdue. A
+/// batch that enters the log waits twice as long, and twice as long again after each copy, so that
+/// a busy leader does not get more work for being slow. Each MiB of a batch adds an interval.
+pub const SILENT_HEARTBEATS: u64 = 4;
+
+/// Size of the unanswered copies from which long batches wait here, in bytes. Otherwise they would
+/// overflow the connection, and this node would encode them again and again instead of following
+/// the log.
+const WINDOW: usize = 4 << 20;
+/// Size from which a batch is long, in bytes.
+const LONG: usize = 64 << 10;
+
+/// The copies that this node has sent and that may still be answered.
+#[derive(Debug)]
+pub struct Copies {
+    /// Number of the next copy.
+    next: u64,
+    out: BTreeMap<u64, Out>,
+    /// Size of the batches in `out`.
+    bytes: usize,
+    heartbeat: Micros,
+    client_timeout: Micros,
+}
+
+/// A copy that may still be answered.
+#[derive(Debug)]
+struct Out {
+    request: RequestId,
+    bytes: usize,
+    /// The numbers of the polls behind it.
+    polls: Vec<u64>,
+    /// If this is a poll, the number of the copy that it follows.
+    follows: Option<u64>,
+    /// The parts of a long reply that have arrived.
+    answer: Vec<u8>,
+}
+
+impl Out {
+    fn new(request: RequestId, bytes: usize, follows: Option<u64>) -> Out {
+        Out { request, bytes, polls: Vec::new(), follows, answer: Vec::new() }
+    }
+}
+
+/// What a leader's reply means for a request.
+pub enum Replied {
+    /// The request ends with this outcome.
+    Outcome(Outcome),
+    /// The request is a question, whose reads may run at this index. The time is the leader's.
+    ReadAt(LogIndex, LogTime),
+    /// The leader does not have the batch now. It may have had it.
+    Missing,
+}
+
+impl Copies {
+    /// Creates an empty collection. Replies name only the number of a copy, so the numbers begin at a
+    /// hash of the whole boot: two copies of a data directory count the same starts.
+    pub fn new(boot: Boot, heartbeat: Micros, client_timeout: Micros) -> Copies {
+        Copies {
+            next: (mix(boot.0) >> 2) + 1,
+            out: BTreeMap::new(),
+            bytes: 0,
+            heartbeat,
+            client_timeout,
+        }
+    }
+
+    /// Returns whether a request must wait until earlier copies are answered.
+    pub(crate) fn holds_back(&self, request: &Request) -> bool {
+        request.bytes >= LONG && self.bytes >= WINDOW
+    }
+
+    /// Returns a new copy of a request for a leader, unless the request avoids that one or is held
+    /// back.
+    pub fn hand_out(
+        &mut self,
+        requests: &mut Requests,
+        id: RequestId,
+        (to, term, boot): (NodeId, Term, Option<Boot>),
+        applied: Level,
+        generation: LogIndex,
+        now: Time,
+    ) -> Option<Forward> {
+        if let Stage::Unplaced { avoid: Some(avoid) } = requests[id].stage
+            && (avoid.leader, avoid.term) == (to, term)
+        {
+            return None;
+        }
+        if self.holds_back(&requests[id]) {
+            return None;
+        }
+        // What is applied is committed, so every leader from now on knows that level, too.
+        if applied < Level::NINTH {
+            requests.set_plain(id);
+        }
+        let number = self.add(Out::new(id, requests[id].bytes, None));
+        requests.hand_out(id);
+        let repeat = self.overdue_at(&requests[id], now);
+        Some(Forward {
+            number,
+            leader_term: term,
+            operations: requests[id].operations.clone(),
+            first: requests.set_forwarded(id, ForwardedCopy { number, to, term, boot, repeat }),
+            takes_parts: true,
+            batch: id.0,
+            floor: requests.floor(),
+            generation,
+        })
+    }
+
+    /// Returns a poll for an overdue write or question, and its receiver. The answer to a question's
+    /// poll is as good as its own. The caller must be allowed to ask questions.
+    pub fn poll(
+        &mut self,
+        requests: &mut Requests,
+        id: RequestId,
+        generation: LogIndex,
+        now: Time,
+    ) -> Option<(NodeId, Forward)> {
+        let Request { stage: Stage::Forwarded(copy), writes, requester, .. } = requests[id] else {
+            return None;
+        };
+        if !writes && requester != Requester::Reads {
+            return None;
+        }
+        self.out.get_mut(&copy.number)?.polls.push(self.next);
+        let number = self.add(Out::new(id, 0, Some(copy.number)));
+        let repeat = self.overdue_at(&requests[id], now);
+        let first = requests.set_forwarded(id, ForwardedCopy { repeat, ..copy });
+        let poll = Forward {
+            number,
+            leader_term: copy.term,
+            operations: Vec::new(),
+            first: if writes { first } else { number },
+            takes_parts: true,
+            batch: id.0,
+            floor: requests.floor(),
+            generation,
+        };
+        Some((copy.to, poll))
+    }
+
+    fn add(&mut self, out: Out) -> u64 {
+        self.bytes += out.bytes;
+        self.out.insert(self.next, out);
+        self.next += 1;
+        self.next - 1
+    }
+
+    fn overdue_at(&self, request: &Request, now: Time) -> Time {
+        let heartbeats = (SILENT_HEARTBEATS + (request.bytes >> 20) as u64) << request.copies;
+        now + Micros(heartbeats * self.heartbeat.0)
+    }
+
+    /// Handles a reply to a copy. Returns `None` if its request waits on, or is gone.
+    pub fn on_reply(
+        &mut self,
+        requests: &mut Requests,
+        (from, boot): (NodeId, Boot),
+        reply: ForwardReply,
+        now: Time,
+    ) -> Option<(RequestId, Replied)> {
+        let (id, copy) = self.awaited(requests, reply.number, from)?;
+        let request = &requests[id];
+        let outcome = match reply.outcome {
+            ForwardOutcome::Done(replies) if replies.len() == request.operations.len() => {
+                Outcome::Done { replies, position: None }
+            }
+            ForwardOutcome::ReadAt(index, time) if request.requester == Requester::Reads => {
+                return Some((id, Replied::ReadAt(index, time)));
+            }
+            // A refusal may be that of the poll itself, and so says nothing of the batch.
+            ForwardOutcome::ReadAt(..) | ForwardOutcome::NotAppended(_)
+                if reply.number != copy.number =>
+            {
+                return Some((id, Replied::Missing));
+            }
+            // No correct peer sends that.
+            ForwardOutcome::Done(_) | ForwardOutcome::ReadAt(..) => return None,
+            // Only the boot that the copy was meant for knows whether it was appended.
+            ForwardOutcome::NotAppended(_) if request.writes && copy.boot != Some(boot) => {
+                return None;
+            }
+            ForwardOutcome::NotAppended(NotAppended::Busy) => refused(request, Outcome::Busy),
+            ForwardOutcome::NotAppended(NotAppended::Full) => refused(request, Outcome::Full),
+            ForwardOutcome::NotAppended(NotAppended::NotLeader) => {
+                self.take_back(requests, copy.number, from, now);
+                return None;
+            }
+        };
+        Some((id, Replied::Outcome(outcome)))
+    }
+
+    /// Handles a part of a long reply. Returns its acknowledgement, and the reply once it is
+    /// complete.
+    pub fn on_part(
+        &mut self,
+        requests: &mut Requests,
+        from: NodeId,
+        part: ForwardReplyPart,
+        now: Time,
+    ) -> (ForwardReplyAck, Option<ForwardReply>) {
+        let ForwardReplyPart { number, size, offset, bytes } = part;
+        let Some(out) = self.awaited(requests, number, from).and(self.out.get_mut(&number)) else {
+            return (ForwardReplyAck { number, taken: size }, None);
+        };
+        if offset == out.answer.len() as u64 {
+            out.answer.extend_from_slice(&bytes);
+        }
+        let ack = ForwardReplyAck { number, taken: out.answer.len() as u64 };
+        if ack.taken < size {
+            let silence = Micros(SILENT_HEARTBEATS * self.heartbeat.0);
+            requests.prolong(out.request, now + silence, now + self.client_timeout);
+            return (ack, None);
+        }
+        let outcome = wire::decode_parts(&Bytes::from(std::mem::take(&mut out.answer)), 0);
+        (ack, outcome.ok().map(|outcome| ForwardReply { number, outcome }))
+    }
+
+    /// Returns the request that waits for a reply to this copy or poll from this node.
+    fn awaited(
+        &self,
+        requests: &Requests,
+        number: u64,
+        to: NodeId,
+    ) -> Option<(RequestId, ForwardedCopy)> {
+        let out = self.out.get(&number)?;
+        let (id, number) = (out.request, out.follows.unwrap_or(number));
+        match requests.get(id)?.stage {
+            Stage::Forwarded(copy) if copy.number == number && copy.to == to => Some((id, copy)),
+            _ => None,
+        }
+    }
+
+    /// Takes back a copy that certainly has no effect. Its request can be placed again, but not at
+    /// once with the same leader.
+    pub fn take_back(&mut self, requests: &mut Requests, number: u64, leader: NodeId, now: Time) {
+        let Some((id, copy)) = self.awaited(requests, number, leader) else { return };
+        if copy.number != number {
+            return; // only a poll
+        }
+        self.forget(number);
+        let avoid = Avoid { leader, term: copy.term, until: now + self.heartbeat };
+        requests.set(id, Stage::Unplaced { avoid: Some(avoid) });
+    }
+
+    /// Returns the repeatable requests to take back after the leader has changed: the forwarded
+    /// ones, unless a part of their reply has come. Those in this node's own log are among them
+    /// only if there is a new leader, since they may still be committed there.
+    pub fn to_recall(&self, requests: &Requests, is_led: bool) -> Vec<RequestId> {
+        let is_answered = |out: &Out| {
+            !out.answer.is_empty() || out.polls.iter().any(|poll| !self.out[poll].answer.is_empty())
+        };
+        let unanswered = self.copies().filter(|out| !is_answered(out));
+        let mut ids: Vec<_> = unanswered.map(|out| out.request).collect();
+        ids.retain(|id| requests.get(*id).is_some_and(Request::may_repeat));
+        if is_led {
+            let is_appended = |id: &RequestId| matches!(requests[*id].stage, Stage::Appended(_));
+            let appended = requests.of_clients().into_iter().filter(is_appended);
+            ids.extend(appended.filter(|id| requests[*id].may_repeat()));
+        }
+        ids
+    }
+
+    /// Forgets a copy and its polls. Replies to them are ignored from now on.
+    pub fn forget(&mut self, number: u64) {
+        let Some(out) = self.out.remove(&number) else { return };
+        self.bytes -= out.bytes;
+        out.polls.into_iter().for_each(|poll| self.forget(poll));
+    }
+
+    /// Returns the number of copies that may still be answered.
+    pub fn count(&self) -> usize {
+        self.copies().count()
+    }
+
+    fn copies(&self) -> impl Iterator<Item = &Out> {
+        self.out.values().filter(|out| out.follows.is_none())
+    }
+}

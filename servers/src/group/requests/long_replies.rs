@@ -1,0 +1,237 @@
+//! Replies to other nodes' batches that are too long for one frame, or that the transport could not
+//! take. They are sent in parts, each after the one before was acknowledged. Must never give up a
+//! reply while its parts are acknowledged: what a command has removed from the state machine may
+//! exist nowhere else.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use bytes::Bytes;
+use messages::{ForwardOutcome, ForwardReplyAck, ForwardReplyPart, NodeId, NotAppended, wire};
+use states::{Micros, Time};
+
+use crate::group::api::Outcome;
+use crate::group::requests::forward::SILENT_HEARTBEATS;
+use crate::group::requests::pending::PeerCopy;
+use crate::group::settings::Settings;
+
+/// Maximum size of replies in one frame, in bytes, for a node of an older version, which accepts no
+/// parts.
+const MOST_IN_ONE_FRAME: usize = 7 << 20;
+
+/// Maximum number of replies to one node that have a part under way at the same time. With parts of
+/// the usual size they fill half of the queue that the transport has for a lane.
+const AT_ONCE: usize = 16;
+
+/// Size of all replies under way, in bytes, above which no more batches of other nodes are
+/// accepted, if the node has the memory for so many.
+const MOST_BYTES: u64 = 256 << 20;
+
+/// All long replies under way.
+#[derive(Debug)]
+pub struct Answers {
+    nodes: BTreeMap<NodeId, ToNode>,
+    bytes: usize,
+    most_bytes: usize,
+    /// Maximum size of a part, in bytes.
+    part: usize,
+    /// Time until a part is sent again. It doubles with each repetition.
+    patience: Micros,
+    /// Time without an acknowledgement after which a reply is given up.
+    timeout: Micros,
+}
+
+/// The replies to one node, by the number of the batch's first copy.
+#[derive(Debug, Default)]
+struct ToNode {
+    answers: BTreeMap<u64, Answer>,
+    /// Replies whose next part can leave, in this order. Some may no longer exist.
+    turns: VecDeque<u64>,
+    /// Replies with a part under way, and the time when that part is sent again.
+    under_way: BTreeMap<u64, Time>,
+}
+
+#[derive(Debug)]
+struct Answer {
+    /// The number of the copy that is answered.
+    number: u64,
+    /// The encoded outcome.
+    bytes: Bytes,
+    /// Offset up to which the receiver has acknowledged the bytes.
+    taken: usize,
+    /// Time until the present part is sent again.
+    patience: Micros,
+    /// Time when the reply is given up if no part is acknowledged before.
+    expires: Time,
+}
+
+impl Answers {
+    pub fn new(settings: &Settings, heartbeat: Micros) -> Answers {
+        let (part, timeout) = (settings.reply_part, settings.client_timeout);
+        let most_bytes = settings.log_bytes.min(MOST_BYTES) as usize;
+        let patience = Micros(SILENT_HEARTBEATS * heartbeat.0);
+        Answers { nodes: BTreeMap::new(), bytes: 0, most_bytes, part, patience, timeout }
+    }
+
+    /// Returns the reply to another node's batch that leaves in one frame. There is none if it is
+    /// added to those that leave in parts, or if nothing certain can be told.
+    pub fn reply(
+        &mut self,
+        copy: PeerCopy,
+        outcome: Outcome,
+        writes: bool,
+        takes_parts: bool,
+        now: Time,
+    ) -> Option<ForwardOutcome> {
+        let outcome = match outcome {
+            Outcome::Done { replies, .. } => ForwardOutcome::Done(replies),
+            Outcome::Busy => ForwardOutcome::NotAppended(NotAppended::Busy),
+            Outcome::Full => ForwardOutcome::NotAppended(NotAppended::Full),
+            Outcome::NoLeader { .. } | Outcome::Stopped => {
+                ForwardOutcome::NotAppended(NotAppended::NotLeader)
+            }
+            Outcome::Uncertain { .. } => return None,
+        };
+        let size = outcome.size();
+        if size > self.part.min(MOST_IN_ONE_FRAME) && takes_parts {
+            self.add(copy, &outcome, now);
+            None
+        } else if size <= MOST_IN_ONE_FRAME {
+            Some(outcome)
+        } else {
+            (!writes).then_some(ForwardOutcome::NotAppended(NotAppended::Busy))
+        }
+    }
+
+    /// Adds an outcome for the node that sent `copy`, if there is room. Else that node asks again,
+    /// or has the outcome from its own log.
+    pub fn add(&mut self, copy: PeerCopy, outcome: &ForwardOutcome, now: Time) {
+        if self.is_full() {
+            return;
+        }
+        let mut bytes = Vec::with_capacity(outcome.size() + 64);
+        wire::encode(outcome, &mut bytes);
+        let node = self.nodes.entry(copy.node).or_default();
+        self.bytes -= node.forget(copy.first);
+        self.bytes += bytes.len();
+        let answer = Answer {
+            number: copy.number,
+            bytes: Bytes::from(bytes),
+            taken: 0,
+            patience: self.patience,
+            expires: now + self.timeout,
+        };
+        node.insert(copy.first, answer);
+    }
+
+    /// Redirects the reply to a batch to another copy of it, and begins anew. Returns whether there
+    /// is such a reply.
+    pub fn hand_to(&mut self, copy: PeerCopy, now: Time) -> bool {
+        let Some(node) = self.nodes.get_mut(&copy.node) else { return false };
+        let Some(answer) = node.answers.remove(&copy.first) else { return false };
+        node.under_way.remove(&copy.first);
+        let (patience, expires) = (self.patience, now + self.timeout);
+        node.insert(
+            copy.first,
+            Answer { number: copy.number, taken: 0, patience, expires, ..answer },
+        );
+        true
+    }
+
+    /// Handles a node's acknowledgement of a part.
+    pub fn on_taken(&mut self, from: NodeId, reply: ForwardReplyAck, now: Time) {
+        let Some(node) = self.nodes.get_mut(&from) else { return };
+        let is_it = |first: &&u64| {
+            node.answers.get(first).is_some_and(|answer| answer.number == reply.number)
+        };
+        let Some(first) = node.under_way.keys().find(is_it).copied() else { return };
+        let Some(answer) = node.answers.get_mut(&first) else { return };
+        let taken = usize::try_from(reply.taken).unwrap_or(usize::MAX);
+        if taken <= answer.taken {
+            return;
+        }
+        node.under_way.remove(&first);
+        if taken < answer.bytes.len() {
+            (answer.taken, answer.patience) = (taken, self.patience);
+            answer.expires = now + self.timeout;
+            node.turns.push_back(first);
+        } else {
+            self.bytes -= node.forget(first);
+            self.nodes.retain(|_, node| !node.answers.is_empty());
+        }
+    }
+
+    /// Returns the parts that are to leave now.
+    pub fn next(&mut self, now: Time) -> Vec<(NodeId, ForwardReplyPart)> {
+        let mut parts = Vec::new();
+        for (to, node) in &mut self.nodes {
+            node.look_at_late(now);
+            while node.under_way.len() < AT_ONCE
+                && let Some(first) = node.turns.pop_front()
+            {
+                match node.answers.get(&first) {
+                    Some(answer) if answer.expires <= now => self.bytes -= node.forget(first),
+                    Some(answer) if !node.under_way.contains_key(&first) => {
+                        node.under_way.insert(first, now + answer.patience);
+                        parts.push((*to, answer.part(self.part)));
+                    }
+                    Some(_) | None => {}
+                }
+            }
+        }
+        self.nodes.retain(|_, node| !node.answers.is_empty());
+        parts
+    }
+
+    /// Returns when `next` has something to do again.
+    pub fn deadline(&self) -> Option<Time> {
+        self.nodes.values().filter_map(ToNode::deadline).min()
+    }
+
+    /// Returns the number of replies.
+    pub fn count(&self) -> usize {
+        self.nodes.values().map(|node| node.answers.len()).sum()
+    }
+
+    /// Returns whether no more replies can be accepted.
+    pub fn is_full(&self) -> bool {
+        self.bytes > self.most_bytes
+    }
+}
+
+impl ToNode {
+    fn insert(&mut self, first: u64, answer: Answer) {
+        self.answers.insert(first, answer);
+        self.turns.push_back(first);
+    }
+
+    /// Removes a reply. Returns the number of bytes that this frees.
+    fn forget(&mut self, first: u64) -> usize {
+        self.under_way.remove(&first);
+        self.answers.remove(&first).map_or(0, |answer| answer.bytes.len())
+    }
+
+    /// Lets parts that were not acknowledged in time leave again, before others.
+    fn look_at_late(&mut self, now: Time) {
+        let late = self.under_way.extract_if(.., |_, due| *due <= now);
+        for (first, _) in late {
+            if let Some(answer) = self.answers.get_mut(&first) {
+                answer.patience = Micros(answer.patience.0 * 2);
+                self.turns.push_front(first);
+            }
+        }
+    }
+
+    fn deadline(&self) -> Option<Time> {
+        let has_turn = self.under_way.len() < AT_ONCE && !self.turns.is_empty();
+        if has_turn { Some(Time(0)) } else { self.under_way.values().min().copied() }
+    }
+}
+
+impl Answer {
+    fn part(&self, part: usize) -> ForwardReplyPart {
+        let end = self.bytes.len().min(self.taken + part.max(1));
+        let bytes = self.bytes.slice(self.taken..end);
+        let (size, offset) = (self.bytes.len() as u64, self.taken as u64);
+        ForwardReplyPart { number: self.number, size, offset, bytes }
+    }
+}

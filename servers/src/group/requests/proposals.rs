@@ -1,0 +1,75 @@
+//! What a waiting request asks of the rules, and what its client is told if nothing comes of it.
+//! Must never tell a client more than the stage of its request makes certain.
+
+use messages::{Boot, Item, Level, Operation, Origin};
+use states::{Input, Replica, RequestId, Time};
+
+use crate::group::api::Outcome;
+use crate::group::peers::Peers;
+use crate::group::requests::pending::{Request, Requester, Requests, Stage};
+
+/// Returns the input that passes a request to the rules of this node. They answer in this turn, or
+/// in a later one if it is a read.
+pub fn ask(requests: &mut Requests, id: RequestId, replica: &Replica, boot: Boot) -> Input {
+    requests.set(id, Stage::Asked);
+    let request = &requests[id];
+    let (leader_term, origin) = match request.requester {
+        Requester::Peer { copy, leader_term, generation, .. } if request.operations.is_empty() => {
+            return Input::ReadFor(id, copy.node, leader_term, generation);
+        }
+        _ if !request.writes => return Input::Read(id),
+        Requester::Peer { leader_term, origin, .. } => (Some(leader_term), origin),
+        Requester::Client(_) | Requester::Reads => {
+            (None, Some(Origin { node: replica.id, boot, number: id.0, floor: requests.floor() }))
+        }
+    };
+    // With its origin in the log, the batch takes effect once, however many leaders get it.
+    let origin = origin.filter(|_| replica.log().level() >= Level::NINTH);
+    let commands = request.operations.iter().filter_map(as_item);
+    let items = origin.map(Item::Origin).into_iter().chain(commands).collect();
+    if origin.is_none() {
+        requests.set_plain(id);
+    }
+    Input::Propose { id, leader_term, items }
+}
+
+/// Returns the outcome of a request that was not placed. `refusal` says that the request had no
+/// effect; it is the outcome unless a copy may still take effect.
+pub fn refused(request: &Request, refusal: Outcome) -> Outcome {
+    if request.may_still_apply { Outcome::Uncertain { position: None } } else { refusal }
+}
+
+/// Returns what is certain of a request whose time is over.
+pub fn timed_out(request: &Request, now: Time, replica: &Replica, peers: &Peers) -> Outcome {
+    let heard = replica.membership().others(replica.id).filter_map(|peer| peers.heard(peer));
+    let no_leader = || Outcome::NoLeader {
+        waited: (now - request.arrived).0,
+        heard: 1 + heard.filter(|at| now - *at <= replica.config.election).count(),
+        members: replica.membership().voters.len(),
+    };
+    match request.stage {
+        Stage::Unplaced { .. } if !request.may_still_apply => no_leader(),
+        _ if !request.writes => no_leader(),
+        Stage::Appended(position) => Outcome::Uncertain { position: Some(position) },
+        Stage::Unplaced { .. } | Stage::Asked | Stage::Forwarded(_) | Stage::ReadAt(..) => {
+            Outcome::Uncertain { position: None }
+        }
+    }
+}
+
+/// Returns the item that an operation adds to the log, or `None` if it only reads.
+fn as_item(operation: &Operation) -> Option<Item> {
+    match operation {
+        Operation::Command(command) => Some(Item::Command(command.clone())),
+        Operation::Query(_) => None,
+        Operation::Session { session, number, command } => {
+            let (session, number) = (*session, *number);
+            Some(Item::Session { session, number, command: command.clone() })
+        }
+        Operation::OpenSession => Some(Item::OpenSession),
+        Operation::Outcome { session, number } => {
+            Some(Item::Outcome { session: *session, number: *number })
+        }
+        Operation::CloseSession(session) => Some(Item::CloseSession(*session)),
+    }
+}

@@ -1,0 +1,118 @@
+//! Reads of this node's clients that run here although another node leads: the leader only says up
+//! to which index the log must be applied, once for all that wait. Must never let a read join a
+//! question that was sent before it arrived.
+
+use std::collections::BTreeMap;
+
+use messages::{Level, LogIndex};
+use states::extensions::pacing;
+use states::{Micros, Replica, RequestId, Time};
+
+use crate::group::api::{ANY_AGE, WHILE_LED};
+use crate::group::requests::pending::{Request, Requester, Requests, Stage};
+
+/// Number of heartbeat intervals after which the leader runs a read itself, if this node has not
+/// applied the log that far.
+const PATIENCE: u64 = 4;
+
+/// The questions to the leader.
+#[derive(Debug, Default)]
+pub(crate) struct Questions {
+    /// Those under way, each with the reads that wait for its answer.
+    open: BTreeMap<RequestId, Vec<RequestId>>,
+    /// When reads that wait behind them may get their own question.
+    deadline: Option<Time>,
+    /// When the last answered one was asked, and its index: what is applied up to there is not
+    /// older.
+    answered: Option<(Time, LogIndex)>,
+}
+
+impl Questions {
+    /// Returns a new request that asks the leader at which index these reads may run. If enough
+    /// questions are under way, the reads wait.
+    pub fn ask(
+        &mut self,
+        requests: &mut Requests,
+        reads: Vec<RequestId>,
+        now: Time,
+        expires: Time,
+    ) -> Option<RequestId> {
+        if reads.is_empty() {
+            return None;
+        }
+        let next_at = pacing::next_at(self.open.keys().map(|id| requests[*id].arrived));
+        if next_at.is_none_or(|at| now < at) {
+            self.deadline = next_at;
+            return None;
+        }
+        let question = requests.add(Request::new(Requester::Reads, Vec::new(), now, expires))?;
+        for read in &reads {
+            requests.set(*read, Stage::Asked);
+        }
+        self.open.insert(question, reads);
+        Some(question)
+    }
+
+    /// Returns when to ask again for the reads that had to wait.
+    pub fn deadline(&self) -> Option<Time> {
+        self.deadline
+    }
+
+    /// Forgets that time, since those reads are about to be placed again.
+    pub fn clear_deadline(&mut self) {
+        self.deadline = None;
+    }
+
+    /// Returns the number of questions that are under way.
+    pub fn count(&self) -> usize {
+        self.open.len()
+    }
+
+    /// Notes the answer to a question that was asked at this time.
+    pub fn on_index(&mut self, asked: Time, index: LogIndex) {
+        self.answered = self.answered.max(Some((asked, index)));
+    }
+
+    /// Returns the leader's commit index in its last answer.
+    pub fn last_index(&self) -> Option<LogIndex> {
+        self.answered.map(|(_, index)| index)
+    }
+
+    /// Ends a question. Returns the reads that still wait for it.
+    pub fn close(&mut self, requests: &Requests, question: RequestId) -> Vec<RequestId> {
+        let mut reads = self.open.remove(&question).unwrap_or_default();
+        reads.retain(|id| requests.get(*id).is_some_and(|read| read.stage == Stage::Asked));
+        reads
+    }
+
+    /// Returns whether this node's state is at most so old. Its age counts from when a leader was
+    /// asked, not from when the answer came.
+    pub fn is_fresh(&self, age: Micros, now: Time, applied: LogIndex) -> bool {
+        matches!(age, ANY_AGE | WHILE_LED)
+            || self.answered.is_some_and(|(asked, index)| now - asked <= age && index <= applied)
+    }
+}
+
+/// Returns whether a request may run here once the leader has told the index.
+pub fn may_run_here(request: &Request, replica: &Replica, applied: Level) -> bool {
+    !request.writes
+        && !request.is_for_leader
+        && matches!(request.requester, Requester::Client(_))
+        && may_ask(replica, applied)
+}
+
+/// Returns whether this node may send its leader a batch without operations.
+pub fn may_ask(replica: &Replica, applied: Level) -> bool {
+    // The leader takes a question for an echo, and that of a forgetful node must not count.
+    !replica.is_forgetful()
+        // What is applied is committed, so every leader from now on knows such questions.
+        && applied >= Level::NINTH
+}
+
+/// Returns the time until which a read waits here for its index.
+pub fn end_of_patience(now: Time, replica: &Replica) -> Time {
+    now + Micros(PATIENCE * replica.config.heartbeat.0)
+}
+
+/// The time until which a read waits that no other node could run sooner.
+pub(crate) const NEVER: Time = Time(u64::MAX);

@@ -1,0 +1,297 @@
+//! How nodes with empty folders and the same list of members found a cluster. Must never found one
+//! while a listed member has a folder of another, however late an answer comes.
+//!
+//! An empty folder gets a *ticket*, a random number that lasts until the folder is filled, and then
+//! is the node's id. The id of the cluster follows from the tickets of all members. In each round a
+//! node asks all others for their tickets, and for the cluster that they have *seen*: the one that
+//! follows from the answers of their own last round. It founds the cluster that all have seen.
+//!
+//! Each member has then held its ticket after all were drawn, so there was a moment at which all
+//! folders were empty. And no two clusters come of that: a node that has seen the ticket of a replaced
+//! disk never sees the old one again, and one that has founded sees nothing any more.
+//!
+//! A cluster may begin with the state of another. Its id then also follows from that state, so a
+//! node that lacks it is no founder, and gets it from the leader.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use messages::{ClusterId, Level, LogPosition, NodeId};
+
+use crate::lifecycle::creation;
+use crate::storage::identity::{has_hashed_ids, hash};
+use crate::storage::{self, Disk, Identity, OpenError, WalError};
+
+/// Beginning of the name of the empty file whose name holds the ticket.
+const TICKET: &str = "ticket-";
+
+/// What a node with an empty folder answers the others.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Offer {
+    /// The node's name.
+    pub name: String,
+    /// The names of the members in its list.
+    pub members: BTreeSet<String>,
+    /// The level at which its program would begin.
+    pub level: Level,
+    /// The ticket of its folder.
+    pub ticket: NodeId,
+    /// The cluster that follows from its last round.
+    pub seen: Option<ClusterId>,
+    /// Why it founds no cluster, and only joins one.
+    pub objection: Option<String>,
+    /// Describes the state with which it would begin, unless that is empty.
+    pub restores: Option<String>,
+}
+
+/// What has come of asking a member.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Answer {
+    /// Its folder is empty.
+    Empty(Offer),
+    /// It runs as a node of this cluster, and knows these members.
+    Member(ClusterId, BTreeMap<NodeId, String>),
+    /// It has not answered, for this reason.
+    Silence(String),
+}
+
+/// What a node with an empty folder does after a round.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Step {
+    /// It makes the folder of a founder, which has promised nothing yet.
+    Found(Identity),
+    /// It asks the leader of this cluster to be taken in.
+    Join(ClusterId),
+    /// It asks again, for this reason.
+    Wait(String),
+}
+
+/// A node whose folder is empty.
+#[derive(Debug)]
+pub struct Founder {
+    offer: Offer,
+    pinned: Option<ClusterId>,
+    id_for_joining: NodeId,
+    /// If it joins no cluster, the advice for its operator while it waits.
+    only_restores: Option<String>,
+}
+
+/// Returns whether a folder holds nothing of a node, or only the beginnings of a founding.
+///
+/// # Errors
+/// If the disk fails.
+pub fn is_empty(disk: &impl Disk) -> Result<bool, OpenError> {
+    let names = list(disk)?;
+    let is_begun = names.iter().any(|name| ticket_in(name).is_some())
+        && !names.iter().any(|name| name == storage::superblock::FILE);
+    Ok(is_begun || !names.iter().any(|name| storage::is_ours(name)))
+}
+
+/// Removes the ticket of a folder that is filled. A node must not start before that: with its
+/// ticket it could begin as a founder again, and break what it has promised meanwhile.
+///
+/// # Errors
+/// If the disk fails.
+pub fn void_ticket(disk: &mut impl Disk) -> Result<(), OpenError> {
+    let tickets = list(disk)?.into_iter().filter(|name| ticket_in(name).is_some());
+    let voided = disk.sync_dir().and_then(|()| {
+        tickets.into_iter().try_for_each(|name| disk.remove(&name))?;
+        disk.sync_dir()
+    });
+    Ok(voided.map_err(|error| WalError::new(disk.describe(TICKET), "remove", error))?)
+}
+
+fn list(disk: &impl Disk) -> Result<Vec<String>, OpenError> {
+    Ok(disk.list().map_err(|error| WalError::new(disk.describe(""), "list", error))?)
+}
+
+fn ticket_in(name: &str) -> Option<NodeId> {
+    u64::from_str_radix(name.strip_prefix(TICKET)?, 16).ok().map(NodeId)
+}
+
+/// Returns whether a file may hold data: those that healing has set aside, or those of a Redis.
+fn is_content(name: &str) -> bool {
+    !(ticket_in(name).is_some()
+        || storage::application::name_in(name).is_some()
+        || name.starts_with('.')
+        || ["lock", "lost+found"].contains(&name))
+}
+
+/// Returns the cluster whose first members and state these are.
+fn cluster_of(members: &BTreeMap<NodeId, String>, restores: Option<&str>) -> ClusterId {
+    let words = Vec::from_iter(members.iter().map(|(id, name)| format!("{id} {name}")));
+    ClusterId(hash(words.iter().map(String::as_str).chain(restores)))
+}
+
+/// Returns whether an identity shows that its cluster began with an empty state.
+pub fn began_empty(identity: &Identity) -> bool {
+    cluster_of(&identity.members, None) == identity.cluster || has_hashed_ids(identity)
+}
+
+impl Founder {
+    /// Takes the ticket of an [empty](is_empty) folder, or gives it `random` as one. A node with a
+    /// `pinned` id only joins that cluster.
+    ///
+    /// # Errors
+    /// If the disk fails.
+    pub fn open(
+        disk: &mut impl Disk,
+        (name, members): (&str, BTreeSet<String>),
+        pinned: Option<ClusterId>,
+        random: u64,
+    ) -> Result<Founder, OpenError> {
+        creation::clear_restored(disk)?;
+        creation::clear_interrupted(disk)?;
+        let names = list(disk)?;
+        let kept = names.iter().find_map(|name| ticket_in(name));
+        let made = match kept {
+            Some(_) => Ok(()),
+            None => disk.create(&format!("{TICKET}{random:016x}"), 0).map(drop),
+        };
+        let durable = made.and_then(|()| disk.sync_dir());
+        durable.map_err(|error| WalError::new(disk.describe(TICKET), "create", error))?;
+        let content = names.iter().find(|name| is_content(name));
+        let objection = match (pinned, content) {
+            (Some(id), _) => Some(format!("its cluster.id is {:016x}", id.0)),
+            (None, Some(file)) => Some(format!("its data directory holds {file:?}")),
+            (None, None) => None,
+        };
+        let (name, ticket) = (name.to_owned(), kept.unwrap_or(NodeId(random)));
+        let offer = Offer {
+            name,
+            members,
+            level: Level::NEWEST,
+            ticket,
+            seen: None,
+            objection,
+            restores: None,
+        };
+        Ok(Founder { offer, pinned, id_for_joining: NodeId(!random), only_restores: None })
+    }
+
+    /// Founds only a cluster that begins with the state of another after this entry. Must be called
+    /// before the first offer is made.
+    pub fn restore(&mut self, cluster: ClusterId, position: LogPosition) {
+        self.offer.restores = Some(format!("cluster {:016x} up to {position}", cluster.0));
+    }
+
+    /// Like [`restore`](Founder::restore), at an operator's command: other files in the folder are no
+    /// objection, and the node joins no other cluster. `state` must differ for different states.
+    pub fn restore_only(&mut self, state: String, advice: String) {
+        (self.offer.restores, self.offer.objection) = (Some(state), None);
+        self.only_restores = Some(advice);
+    }
+
+    /// Returns what this node answers until the next round has ended.
+    pub fn offer(&self) -> &Offer {
+        &self.offer
+    }
+
+    /// Returns the id under which this node joins a running cluster. It is not the ticket, which a
+    /// member that was removed may have had.
+    pub fn id_for_joining(&self) -> NodeId {
+        self.id_for_joining
+    }
+
+    /// Ends a round. The answers are by the names of the other members, each of which must have been
+    /// asked after the previous round had ended.
+    pub fn decide(&mut self, answers: &BTreeMap<String, Answer>) -> Step {
+        match (self.meet_cluster(answers), self.only_restores.clone()) {
+            (Some(step @ Step::Found(_)), _) | (Some(step), None) => step,
+            (_, advice) => match (self.agree(answers), advice) {
+                (Step::Wait(why), Some(advice)) => Step::Wait(format!("{why}. {advice}")),
+                (step, _) => step,
+            },
+        }
+    }
+
+    /// Founds the cluster if all members are empty, and have seen it.
+    fn agree(&mut self, answers: &BTreeMap<String, Answer>) -> Step {
+        let (mut offers, mut reasons) = (Vec::new(), Vec::new());
+        for name in &self.offer.members {
+            match self.offer_of(name, answers) {
+                Ok(offer) => offers.push(offer),
+                Err(why) => reasons.push(format!("node {name} {why}")),
+            }
+        }
+        if !reasons.is_empty() {
+            return Step::Wait(reasons.join("; "));
+        }
+        let members = BTreeMap::from_iter(offers.iter().map(|it| (it.ticket, it.name.clone())));
+        if members.len() < offers.len() {
+            return Step::Wait(
+                "two members have copies of one data directory; empty them".to_owned(),
+            );
+        }
+        let cluster = cluster_of(&members, self.offer.restores.as_deref());
+        let is_agreed = offers.iter().all(|offer| offer.seen == Some(cluster));
+        self.offer.seen = Some(cluster);
+        match is_agreed {
+            true => Step::Found(self.identity(cluster, members)),
+            false => Step::Wait("not all members have reached each other yet".to_owned()),
+        }
+    }
+
+    /// Returns what to do if a member runs already.
+    fn meet_cluster(&self, answers: &BTreeMap<String, Answer>) -> Option<Step> {
+        let mut running = answers.iter().filter_map(|(name, answer)| match answer {
+            Answer::Member(cluster, members) => Some((name, *cluster, members)),
+            Answer::Empty(_) | Answer::Silence(_) => None,
+        });
+        let (name, cluster, members) = match self.pinned {
+            Some(pinned) => running.find(|(_, cluster, _)| *cluster == pinned)?,
+            None => running.next()?,
+        };
+        if self.pinned.is_none()
+            && let Some((other, its, _)) = running.find(|(_, its, _)| *its != cluster)
+        {
+            return Some(Step::Wait(format!(
+                "node {name} belongs to cluster {:016x}, but node {other} to {:016x}; set \
+                 cluster.id to the right one",
+                cluster.0, its.0
+            )));
+        }
+        let is_founder = members.contains_key(&self.offer.ticket)
+            && cluster_of(members, self.offer.restores.as_deref()) == cluster;
+        Some(match is_founder {
+            true => Step::Found(self.identity(cluster, members.clone())),
+            false => Step::Join(cluster),
+        })
+    }
+
+    /// Returns the offer of a member that would found a cluster with this node, or why it does not.
+    fn offer_of<'a>(
+        &'a self,
+        name: &str,
+        answers: &'a BTreeMap<String, Answer>,
+    ) -> Result<&'a Offer, String> {
+        let own = &self.offer;
+        let offer = match answers.get(name) {
+            _ if name == own.name => own,
+            Some(Answer::Empty(offer)) => offer,
+            Some(Answer::Member(its, _)) => {
+                return Err(format!("belongs to cluster {:016x}", its.0));
+            }
+            Some(Answer::Silence(why)) => return Err(format!("does not answer ({why})")),
+            None => return Err("does not answer".to_owned()),
+        };
+        let listed = |offer: &Offer| Vec::from_iter(offer.members.iter().cloned()).join(", ");
+        if offer.name != name {
+            Err(format!("is not at its address, where node {} answers", offer.name))
+        } else if offer.members != own.members {
+            Err(format!("lists the members {}, but this node {}", listed(offer), listed(own)))
+        } else if offer.level != own.level {
+            Err("runs another version".to_owned())
+        } else if let Some(why) = &offer.objection {
+            Err(format!("will not bootstrap a new cluster, since {why}"))
+        } else if offer.restores != own.restores {
+            let [its, own] = [offer, own].map(|it| it.restores.as_deref().unwrap_or("nothing"));
+            Err(format!("restores {its}, but this node {own}"))
+        } else {
+            Ok(offer)
+        }
+    }
+
+    fn identity(&self, cluster: ClusterId, members: BTreeMap<NodeId, String>) -> Identity {
+        Identity { cluster, node: self.offer.ticket, members, joined: false }
+    }
+}

@@ -1,0 +1,280 @@
+//! Creating a cluster: one process writes the identities of all nodes, offline, so that they cannot
+//! differ. Must never overwrite anything.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::{io, slice};
+
+use messages::{Boot, ClusterId, Level, LogIndex, LogPosition, LogTime, Membership, NodeId};
+use rand::Rng;
+
+use crate::machine::Chunks;
+use crate::os::clock;
+use crate::storage::format::snapshot;
+use crate::storage::identity::by_names;
+use crate::storage::{
+    self, Disk, FolderDisk, Identity, OpenError, Options, Superblock, Wal, WalError, snapshot_files,
+};
+
+/// A node whose data folder is to be created.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct NewNode {
+    /// The name that people use for the node.
+    pub name: String,
+    /// The node's data folder; created if it does not exist.
+    pub folder: PathBuf,
+}
+
+/// The state with which all nodes of a new cluster begin, taken from another cluster.
+pub struct Origin<'a> {
+    /// What the state covers. The new cluster has members of its own, and a later position.
+    pub meta: SnapshotMeta,
+    /// Returns the chunks of the state.
+    pub chunks: &'a mut dyn FnMut() -> Box<dyn Chunks>,
+}
+
+/// A [`messages::SnapshotMeta`] without the fences, which concern only the old members. Its name and
+/// fields are released API.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[expect(missing_docs, reason = "as in the other type")]
+pub struct SnapshotMeta {
+    pub position: LogPosition,
+    pub time: LogTime,
+    pub membership: Arc<Membership>,
+    pub level: Level,
+    pub wall: u64,
+}
+
+impl SnapshotMeta {
+    /// Drops the fences.
+    #[doc(hidden)]
+    pub fn of(meta: &messages::SnapshotMeta) -> SnapshotMeta {
+        let messages::SnapshotMeta { position, time, level, wall, .. } = *meta;
+        SnapshotMeta { position, time, membership: Arc::clone(&meta.membership), level, wall }
+    }
+
+    /// See [`messages::SnapshotMeta::wall_ahead`].
+    pub fn wall_ahead(&self) -> i64 {
+        self.for_members(Arc::clone(&self.membership)).wall_ahead()
+    }
+
+    fn for_members(&self, membership: Arc<Membership>) -> messages::SnapshotMeta {
+        let SnapshotMeta { position, time, level, wall, .. } = *self;
+        messages::SnapshotMeta { position, time, membership, level, wall, fences: Vec::new() }
+    }
+}
+
+/// Minimum number of positions between a backup and the cluster that begins with it; up to as many
+/// follow at random, since one backup may be restored twice. The ids of sessions come from
+/// positions. So a client that still has a session of the old cluster must not find that of another
+/// client under its id.
+const GAP: u64 = 1 << 32;
+
+/// Creates a cluster at the newest level, with random ids and one folder for each node. Returns the
+/// identities in the order of the nodes.
+///
+/// # Panics
+/// If two nodes have the same name.
+pub fn create_cluster(nodes: &[NewNode], options: &Options) -> Result<Vec<Identity>, OpenError> {
+    create_cluster_from(None, nodes, options)
+}
+
+/// Creates a cluster like [`create_cluster`], but with this state and at its level.
+///
+/// # Panics
+/// If two nodes have the same name.
+pub fn create_cluster_from(
+    mut origin: Option<Origin>,
+    nodes: &[NewNode],
+    options: &Options,
+) -> Result<Vec<Identity>, OpenError> {
+    let mut random = rand::rng();
+    if let Some(Origin { meta, .. }) = &mut origin {
+        let LogPosition { term, index: LogIndex(index) } = meta.position;
+        let index = index.saturating_add(GAP).saturating_add(random.next_u64() % GAP);
+        meta.position = LogPosition { term, index: LogIndex(index) };
+    }
+    let cluster = ClusterId(random.next_u64());
+    let ids: Vec<NodeId> = nodes.iter().map(|_| NodeId(random.next_u64())).collect();
+    let names = nodes.iter().map(|new| new.name.clone());
+    let members: BTreeMap<NodeId, String> = ids.iter().copied().zip(names).collect();
+    let (mut identities, mut disks) = (Vec::new(), Vec::new());
+    for (new, node) in nodes.iter().zip(&ids) {
+        let identity = Identity { cluster, node: *node, members: members.clone(), joined: false };
+        assert_eq!(identity.member(&new.name), Some(*node), "names differ");
+        let mut disk = FolderDisk::create(&new.folder)?;
+        match origin {
+            None => create_at(Level::NEWEST, &mut disk, &identity, options, random.next_u64())?,
+            Some(_) => disks.push(disk),
+        }
+        identities.push(identity);
+    }
+    if let (Some(Origin { meta, chunks }), Some(first)) = (origin, identities.first()) {
+        let meta = meta.for_members(first.membership().into());
+        fill(&mut disks, &identities, &meta, &mut *chunks(), options)?;
+    }
+    Ok(identities)
+}
+
+/// Makes an empty folder that of a founder whose cluster begins with the state of another. All
+/// founders arrive at the same position.
+#[doc(hidden)]
+pub fn create_restored(
+    disk: &mut impl Disk,
+    identity: &Identity,
+    meta: &messages::SnapshotMeta,
+    chunks: &mut dyn Chunks,
+    options: &Options,
+) -> Result<(), OpenError> {
+    let mut meta = SnapshotMeta::of(meta).for_members(identity.membership().into());
+    let beyond = (meta.position.index.0 / GAP + 2).saturating_mul(GAP);
+    meta.position.index = LogIndex(beyond.saturating_add(identity.cluster.0 % GAP));
+    fill(slice::from_mut(disk), slice::from_ref(identity), &meta, chunks, options)
+}
+
+/// Removes the snapshot of an interrupted [`create_restored`], which its position identifies. The
+/// folder must still have its ticket, so that no node has run on it.
+pub(super) fn clear_restored(disk: &mut impl Disk) -> Result<(), OpenError> {
+    let Some(cluster) = storage::cluster_of(disk) else { return Ok(()) };
+    for position in snapshot::all(disk)? {
+        if position.index.0 >= GAP && position.index.0 % GAP == cluster.0 % GAP {
+            let name = snapshot::name(position);
+            disk.remove(&name)
+                .map_err(|error| WalError::new(disk.describe(&name), "remove", error))?;
+        }
+    }
+    Ok(())
+}
+
+fn fill(
+    disks: &mut [impl Disk],
+    identities: &[Identity],
+    meta: &messages::SnapshotMeta,
+    chunks: &mut dyn Chunks,
+    options: &Options,
+) -> Result<(), OpenError> {
+    disks.iter_mut().try_for_each(clear_interrupted)?;
+    snapshot_files::put(disks, identities[0].cluster, meta, chunks)?;
+    for (disk, identity) in disks.iter_mut().zip(identities) {
+        Wal::create_after(meta.position, disk, identity.owner(), options, seed())?;
+        Superblock::create(disk, identity, meta.level, Boot(0))?;
+    }
+    Ok(())
+}
+
+/// Makes a folder for a node that is to join a cluster, under a random id. `members` are those at
+/// present. The node votes only when its log says so.
+///
+/// # Panics
+/// If a member has the same name.
+pub fn create_joining(
+    new: &NewNode,
+    cluster: ClusterId,
+    mut members: BTreeMap<NodeId, String>,
+    options: &Options,
+) -> Result<Identity, OpenError> {
+    let mut random = rand::rng();
+    let node = NodeId(random.next_u64());
+    assert!(members.values().all(|name| *name != new.name), "names differ");
+    members.insert(node, new.name.clone());
+    let identity = Identity { cluster, node, members, joined: true };
+    let mut disk = FolderDisk::create(&new.folder)?;
+    create(&mut disk, &identity, options, random.next_u64())?;
+    Ok(identity)
+}
+
+/// Makes an empty folder this node's, at the first level; see [`create_at`].
+pub fn create(
+    disk: &mut impl Disk,
+    identity: &Identity,
+    options: &Options,
+    seed: u64,
+) -> Result<(), OpenError> {
+    create_at(Level::FIRST, disk, identity, options, seed)
+}
+
+/// Makes an empty folder this node's. Writes an empty log first and the superblock last, so that a
+/// folder with an identity always has a log. `seed` must be random.
+pub fn create_at(
+    level: Level,
+    disk: &mut impl Disk,
+    identity: &Identity,
+    options: &Options,
+    seed: u64,
+) -> Result<(), OpenError> {
+    clear_interrupted(disk)?;
+    Wal::create(disk, identity.owner(), options, seed)?;
+    Superblock::create(disk, identity, level, Boot(0))
+}
+
+/// Returns the boot that stands for the present moment.
+pub fn present() -> Boot {
+    Boot::at(clock::wall().0)
+}
+
+/// Removes a node's identity and log from its folder, and no other files. The identity goes first,
+/// so that after an interruption the rest belongs to no node.
+pub fn clear(disk: &mut impl Disk) -> io::Result<()> {
+    let ours = disk.list()?.into_iter().filter(|name| storage::is_ours(name));
+    let (identity, log): (Vec<String>, Vec<String>) =
+        ours.partition(|name| storage::is_identity(name));
+    for names in [identity, log] {
+        for name in names {
+            disk.remove(&name)?;
+        }
+        disk.sync_dir()?;
+    }
+    Ok(())
+}
+
+/// Removes the files of an interrupted creation. Fails if there are others of a node.
+pub(crate) fn clear_interrupted(disk: &mut impl Disk) -> Result<(), OpenError> {
+    let list = disk.list();
+    let names = list.map_err(|error| WalError::new(disk.describe(""), "list", error))?;
+    for name in names.iter().filter(|name| storage::is_ours(name)) {
+        let unused = storage::is_unused(disk, name);
+        let removed = unused.and_then(|unused| match unused {
+            true => disk.remove(name),
+            false => Err(io::ErrorKind::AlreadyExists.into()),
+        });
+        removed.map_err(|error| OpenError::CannotCreate {
+            file: disk.describe(name),
+            error: Arc::new(error),
+        })?;
+    }
+    Ok(())
+}
+
+/// Returns the identity of a node in a demonstration: [`by_names`] of the nodes' ports for clients.
+///
+/// # Panics
+/// If `own` is not among `ports`.
+pub fn demonstration(ports: &[u16], own: u16) -> Identity {
+    let names: Vec<String> = ports.iter().map(u16::to_string).collect();
+    by_names(&names, &own.to_string())
+}
+
+/// Returns a random seed for creating a folder.
+pub fn seed() -> u64 {
+    rand::rng().next_u64()
+}
+
+/// Makes sure that the folder is this node's, and creates its content if there is none, as for a
+/// node that never was a member. `seed` must be random.
+///
+/// # Errors
+/// `Foreign` if the folder belongs to another node or cluster.
+pub fn create_if_new(
+    folder: &Path,
+    identity: &Identity,
+    options: &Options,
+    seed: u64,
+) -> Result<(), OpenError> {
+    let mut disk = FolderDisk::create(folder)?;
+    match Superblock::read(&disk) {
+        Err(OpenError::Empty { .. }) => create(&mut disk, identity, options, seed),
+        Err(other) => Err(other),
+        Ok(superblock) => superblock.check(&disk, &identity.expected()),
+    }
+}

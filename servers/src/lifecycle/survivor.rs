@@ -1,0 +1,90 @@
+//! The state of a stopped node, read from its folder as if its log was committed. For what is left
+//! of a cluster whose majority is lost, or that has applied what it should not have. Must never
+//! change the folder.
+
+use messages::{ClusterId, Entry, LogIndex, SnapshotMeta};
+use states::{Log, Piece};
+
+use crate::group::apply::applier::Applier;
+use crate::group::apply::disk_machine::{self, OnDisk};
+use crate::group::apply::sessions::Sessions;
+use crate::group::server::Settings;
+use crate::group::snapshots::{Replicated, meta_at, restore};
+use crate::machine::StateMachine;
+use crate::storage::retention::WithRetained;
+use crate::storage::{self, Disk, Inspection, OpenError, Reach, Verdict};
+
+/// What a stopped node holds.
+pub struct Survivor<M> {
+    /// What the state covers.
+    pub meta: SnapshotMeta,
+    /// State machine and sessions after the last entry.
+    pub state: Replicated<M>,
+}
+
+/// Reads the folder of a stopped node. `machine` must be new. Entries after `until` are left out;
+/// the folder must reach back to there. A machine on disk works on a temporary copy of its database.
+///
+/// # Errors
+/// If the folder cannot be read, or its log is damaged and `until` is not given.
+pub fn read<M: StateMachine>(
+    disk: &impl Disk,
+    cluster: ClusterId,
+    machine: M,
+    until: Option<LogIndex>,
+) -> Result<Survivor<M>, OpenError> {
+    let mut found = storage::inspect(disk)?;
+    if let Some(until) = until {
+        let is_damaged = matches!(found.verdict, Verdict::Damaged(_));
+        if is_damaged || found.snapshot.as_ref().is_some_and(|meta| meta.position.index > until) {
+            found = storage::inspect_from(disk, Reach::Index(until))?;
+        }
+        found.drop_detached_entries();
+        found.shelf.forget_after(until);
+        found.entries.retain(|entry| entry.position.index <= until);
+    }
+    let mut fetcher = found.fetcher();
+    let Inspection { snapshot, shelf, entries, verdict, .. } = found;
+    if let (Verdict::Damaged(damage), None) = (verdict, until) {
+        return Err(damage.into());
+    }
+    let mut state = (machine, Sessions::default());
+    let log = Log::recovered_with(snapshot.as_ref(), shelf, entries);
+    if let Some(machine) = OnDisk::of(&mut state.0) {
+        disk_machine::open_copy(machine, &mut state.1, disk, cluster, &log)?;
+    } else {
+        disk_machine::refuse_directory(disk)?;
+        if let Some(meta) = &snapshot {
+            restore(&mut storage::snapshot(disk, cluster, meta.position)?, &mut state)?;
+        }
+    }
+    let files = WithRetained::new(disk);
+    let mut read = |piece| fetcher.read(&files, piece);
+    let mut applier = Applier::new(state, snapshot.as_ref());
+    applier.replay(&log, &mut read)?;
+    apply_all(applier, &log, read)
+}
+
+impl<M: StateMachine> Survivor<M> {
+    /// Applies further entries, such as those of an archive. They must continue the log.
+    ///
+    /// # Errors
+    /// If the state machine fails.
+    pub fn advance(self, entries: Vec<Entry>) -> Result<Survivor<M>, OpenError> {
+        let log = Log::recovered_after(&self.meta, entries);
+        let applier = Applier::new(self.state, Some(&self.meta));
+        apply_all(applier, &log, |_| unreachable!("all entries are in memory"))
+    }
+}
+
+fn apply_all<M: StateMachine>(
+    mut applier: Applier<M>,
+    log: &Log,
+    read: impl FnMut(Piece) -> Result<Vec<Entry>, storage::WalError>,
+) -> Result<Survivor<M>, OpenError> {
+    // In the usual steps, since each is a transaction of a machine on disk.
+    applier.apply_all(log, log.last().index, Settings::default().apply_budget, read)?;
+    storage::WalError::check(applier.machine())?;
+    let meta = meta_at(log, &applier).expect("the log holds what was applied");
+    Ok(Survivor { meta, state: applier.into_state() })
+}

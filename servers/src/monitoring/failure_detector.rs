@@ -1,0 +1,80 @@
+//! Which members are down, as one node sees them, for clients that choose a node. It needs no
+//! leader: a node that has ended closes its connections, and one that hangs stops reporting. Must
+//! never be used for a decision of the cluster.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use messages::NodeId;
+use messages::health::Condition;
+use states::Micros;
+
+use crate::group::api::{PeerStatus, Status};
+use crate::group::server::Server;
+use crate::machine::StateMachine;
+use crate::transport::Change;
+
+/// Silence after which a node is down, unless elections take longer. Nodes report once a second.
+const SILENCE: Micros = Micros(2_500_000);
+
+/// All members, this node included.
+pub type Presence = BTreeMap<NodeId, Seen>;
+
+/// What a node sees of a member.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Seen {
+    /// The member is not reached, is silent, or has wrong data.
+    pub is_down: bool,
+    /// Its [`Health::sentinel`](messages::health::Health::sentinel), if it has reported.
+    pub sentinel: Option<String>,
+}
+
+/// Follows the members of one node.
+#[derive(Default)]
+pub(crate) struct Lookout {
+    connected: BTreeSet<NodeId>,
+    published: Presence,
+}
+
+impl Lookout {
+    pub fn note(&mut self, change: Change) {
+        match change {
+            Change::Found(peer) => self.connected.insert(peer),
+            Change::Lost(peer) => self.connected.remove(&peer),
+        };
+    }
+
+    /// Returns the presence if it has changed. Allocates only then, since each turn asks.
+    pub fn look<M: StateMachine>(
+        &mut self,
+        server: &Server<M>,
+        status: &Status,
+    ) -> Option<Presence> {
+        let silence = SILENCE.0.max(server.replica().config.election.0 * 3 / 2);
+        let is_away = |peer: &PeerStatus, reports: bool| {
+            // Below level 10, followers have nothing to say to each other.
+            let is_due = reports || status.leader == Some(status.id);
+            let is_silent = is_due && peer.heard_ago.is_none_or(|ago| ago > silence);
+            is_silent || !self.connected.contains(&peer.id)
+        };
+        let see = |peer: Option<&PeerStatus>| {
+            let id = peer.map_or(status.id, |peer| peer.id);
+            let (condition, sentinel) = server.report_of(id).unzip();
+            let is_down = condition == Some(Condition::WrongData)
+                || peer.is_some_and(|peer| is_away(peer, condition.is_some()));
+            (id, is_down, sentinel)
+        };
+        let all = || status.peers.iter().map(Some).chain([None]).map(see);
+        let is_published = |(id, is_down, sentinel): (NodeId, bool, Option<&str>)| {
+            let seen = self.published.get(&id);
+            seen.is_some_and(|seen| (seen.is_down, seen.sentinel.as_deref()) == (is_down, sentinel))
+        };
+        if self.published.len() == status.peers.len() + 1 && all().all(is_published) {
+            return None;
+        }
+        let owned = all().map(|(id, is_down, sentinel)| {
+            (id, Seen { is_down, sentinel: sentinel.map(str::to_owned) })
+        });
+        self.published = owned.collect();
+        Some(self.published.clone())
+    }
+}

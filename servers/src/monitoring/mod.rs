@@ -1,0 +1,12 @@
+//! What a node shows to people and clients. Must never influence a decision of the protocol.
+//!
+//! - [`warnings`]: problems that last; `notices`: log lines for single decisions of the rules;
+//! - [`election_history`]: why a node leads, or why none does;
+//! - [`failure_detector`]: which members are down, for clients that choose a node;
+//! - [`observer`]: messages and latencies, for the live page and `raft doctor`.
+
+pub mod election_history;
+pub mod failure_detector;
+pub(crate) mod notices;
+pub mod observer;
+pub mod warnings;

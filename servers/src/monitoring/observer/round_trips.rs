@@ -1,0 +1,67 @@
+//! Times heartbeats and requests for votes. The latter count because nodes that are too far apart
+//! elect no leader. Must never forget a time at a change of role, since they have many.
+
+use messages::{Message, Round, Term};
+use states::{Micros, Time};
+
+use crate::os::clock::now;
+
+/// Time after which a request without a reply counts as lost.
+const LOST: Micros = Micros(5_000_000);
+
+/// Names a request. That for a vote has round 0, before the heartbeats of its term.
+type Request = (Term, Round);
+
+/// Some round trips to one node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct RoundTrips {
+    /// Their number.
+    pub count: u32,
+    /// The shortest.
+    pub least: Micros,
+}
+
+impl RoundTrips {
+    /// Returns these and the others together.
+    pub fn and(self, others: RoundTrips) -> RoundTrips {
+        RoundTrips { count: self.count + others.count, least: self.least.min(others.least) }
+    }
+}
+
+/// Times one request to a node at a time.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Stopwatch {
+    /// A repetition is not timed, since the reply may be that to the original.
+    newest: Request,
+    timed: Option<(Request, Time)>,
+    pub measured: Option<RoundTrips>,
+}
+
+impl Stopwatch {
+    /// `turn` is a recent time, which spares most readings of the clock.
+    pub fn on_sent(&mut self, term: Term, message: &Message, turn: Time) {
+        let request = match message {
+            Message::RequestVote(_) => (term, Round(0)),
+            Message::Heartbeat(beat) => (term, beat.round),
+            _ => return,
+        };
+        if request > self.newest && self.timed.is_none_or(|(_, sent)| turn > sent + LOST) {
+            self.timed = Some((request, now()));
+        }
+        self.newest = request;
+    }
+
+    /// Returns the round trip of a heartbeat that this message ends.
+    pub fn on_received(&mut self, term: Term, message: &Message) -> Option<Micros> {
+        let answered = match message {
+            Message::RequestVoteReply(reply) => (reply.request_term, Round(0)),
+            Message::HeartbeatReply(reply) => (term, reply.round),
+            _ => return None,
+        };
+        let (request, sent) = self.timed.take_if(|(request, _)| *request <= answered)?;
+        let least = (request == answered).then(|| now() - sent)?;
+        let new = RoundTrips { count: 1, least };
+        self.measured = Some(self.measured.map_or(new, |earlier| earlier.and(new)));
+        matches!(message, Message::HeartbeatReply(_)).then_some(least)
+    }
+}

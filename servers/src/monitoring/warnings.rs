@@ -1,0 +1,294 @@
+//! Problems at a node, or at others as it sees them, that last longer than they should. Each is
+//! logged once when it has lasted for a while, and once when it is over. Must never read a clock,
+//! nor log a problem again and again because it comes and goes.
+//!
+//! In reading order: `checks`, a function for each kind of problem; `pace`, which followers
+//! keep up with their leader; `episodes`, when a problem is logged and when it is over.
+//! `docs/warnings.md` explains the log lines to users.
+
+mod checks;
+mod distance;
+mod episodes;
+pub mod health;
+mod pace;
+pub mod space;
+mod syncs;
+#[cfg(test)]
+mod tests;
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::Arc;
+
+use messages::health::Condition;
+use messages::{LogIndex, LogPosition, NodeId};
+use states::{Decision, Micros, Time};
+
+use self::checks::View;
+use self::distance::Distances;
+use self::episodes::Episodes;
+pub(crate) use self::episodes::plain;
+use self::pace::Pace;
+use self::syncs::SlowSyncs;
+use crate::group::api::{Status, Trouble};
+use crate::group::health::digests::MachineWarnings;
+use crate::group::health::vitals::Integrity;
+use crate::group::server::Server;
+use crate::group::status::survives;
+use crate::histogram::Histogram;
+use crate::machine::StateMachine;
+use crate::monitoring::observer::RoundTrips;
+use crate::peers::gate::{Gate, Refusal};
+use crate::peers::registry::Directory;
+use crate::storage::Writer;
+use crate::storage::retention::DiskUsage;
+use crate::transport::{self, Transport};
+
+/// Interval at which a node looks for problems.
+const LOOK: Micros = Micros(500_000);
+/// Minimum time without a message after which a node counts as silent; longer if the election
+/// timeout is long.
+const SILENCE: Micros = Micros(1_000_000);
+/// Number of looks over which changes of role are counted.
+const REMEMBERED_LOOKS: usize = 20;
+/// Number of changes among these looks above which a node is restless.
+const MANY_CHANGES: usize = 12;
+
+/// A line for the log.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Notice {
+    /// A problem has lasted for a while.
+    Wrong(String),
+    /// A problem is over.
+    Over(String),
+}
+
+/// What a node knows at a look in addition to its status.
+#[derive(Clone, Debug, Default)]
+pub struct Facts {
+    /// Facts about each other member.
+    pub peers: BTreeMap<NodeId, Peer>,
+    /// Reasons why frames were refused since the last look.
+    pub refused: BTreeSet<Refusal>,
+    /// Number of the writer thread's present round, or `None` while it waits for work.
+    pub disk_round: Option<u64>,
+    /// The state of the volume.
+    pub disk_usage: DiskUsage,
+    /// The syncs since the last look.
+    pub syncs: Histogram,
+    /// What this node and those that it hears have found out about themselves.
+    pub conditions: BTreeMap<NodeId, Condition>,
+    /// The finer verdict of this node on itself.
+    pub integrity: Integrity,
+    /// The nodes whose data differed from this one's when last compared, and at which index.
+    pub differing: BTreeMap<NodeId, LogIndex>,
+    /// What the state machine cannot do.
+    pub machine: MachineWarnings,
+}
+
+/// What a node knows about another one in addition to its status.
+#[derive(Clone, Debug, Default)]
+pub struct Peer {
+    /// Reason why the node cannot be reached, if that is known.
+    pub unreachable: Option<transport::Trouble>,
+    /// The node is a follower of this one and waits for a snapshot.
+    pub needs_snapshot: bool,
+    /// The node is a follower of this one and its disk is full.
+    pub is_full: bool,
+    /// The round trips to it since the last look.
+    pub round_trips: Option<RoundTrips>,
+}
+
+/// The problems at one node.
+#[derive(Debug)]
+pub struct Troubles {
+    /// The election timeout.
+    election: Micros,
+    next_look: Time,
+    pace: Pace,
+    distances: Distances,
+    disk: Disk,
+    slow_syncs: SlowSyncs,
+    /// Peers that were heard at the last look.
+    heard: BTreeSet<NodeId>,
+    /// Peers that are not reached, with the number of their frames when that began.
+    unreached: BTreeMap<NodeId, u64>,
+    /// Last position of the log at the last look.
+    end: LogPosition,
+    signs: Signs,
+    /// Number of changes of role at each look.
+    changes: VecDeque<usize>,
+    episodes: Episodes,
+    present: Arc<[Trouble]>,
+}
+
+/// Decisions of the rules since the last look that point to a problem.
+#[derive(Debug, Default)]
+struct Signs {
+    /// Followers that no longer hold what they had acknowledged, with the ends of their logs.
+    forgetful: BTreeMap<NodeId, LogPosition>,
+    /// Followers that took nothing of a snapshot that they need.
+    given_up: BTreeSet<NodeId>,
+    /// A leader, and the index up to which it counts on entries that this node does not hold.
+    lacking: Option<(NodeId, LogIndex)>,
+    /// Nodes that sent something that no correct node sends, with a description.
+    impossible: BTreeMap<NodeId, &'static str>,
+}
+
+/// The writer thread's present round, and the time when it was first seen.
+#[derive(Debug, Default)]
+struct Disk {
+    round: Option<u64>,
+    since: Time,
+}
+
+impl Facts {
+    /// Gathers the facts of a running node. Takes the gate's refusals.
+    pub fn gather<M: StateMachine>(
+        server: &Server<M>,
+        transport: &dyn Transport,
+        gate: &mut Gate,
+        writer: &Writer,
+    ) -> Facts {
+        let (replica, state) = (server.replica(), server.state());
+        let peer = |id: NodeId| Peer {
+            unreachable: transport.trouble(id),
+            needs_snapshot: state.needs_snapshot(id),
+            is_full: state.is_full(id),
+            round_trips: None,
+        };
+        Facts {
+            peers: replica.membership().followers(replica.id).map(|id| (id, peer(id))).collect(),
+            refused: gate.take_refusals(),
+            disk_round: writer.round(),
+            disk_usage: DiskUsage::default(),
+            syncs: writer.take_syncs(),
+            conditions: server.conditions(),
+            integrity: server.integrity(),
+            differing: server.differing().clone(),
+            machine: server.machine_warnings(),
+        }
+    }
+}
+
+impl Troubles {
+    /// Creates the state of a node without known problems. `election` is its election timeout.
+    pub fn new(election: Micros) -> Troubles {
+        Troubles {
+            election,
+            next_look: Time(0),
+            pace: Pace::default(),
+            distances: Distances::default(),
+            disk: Disk::default(),
+            slow_syncs: SlowSyncs::default(),
+            heard: BTreeSet::new(),
+            unreached: BTreeMap::new(),
+            end: LogPosition::ZERO,
+            signs: Signs::default(),
+            changes: VecDeque::from([0]),
+            episodes: Episodes::default(),
+            present: Arc::default(),
+        }
+    }
+
+    /// Returns when the next look is due.
+    pub fn deadline(&self) -> Time {
+        self.next_look
+    }
+
+    /// Notes a decision of the rules if it points to a problem.
+    pub fn note(&mut self, decision: &Decision) {
+        match decision {
+            Decision::Forgot(who, end) => drop(self.signs.forgetful.insert(*who, *end)),
+            Decision::SnapshotFailed(to) => drop(self.signs.given_up.insert(*to)),
+            Decision::Mismatched(leader, at) => self.signs.lacking = Some((*leader, at.index)),
+            Decision::Lacks(leader, index) => self.signs.lacking = Some((*leader, *index)),
+            Decision::Impossible(from, why) => drop(self.signs.impossible.insert(*from, why)),
+            _ => {}
+        }
+    }
+
+    /// Counts a change of role or leader. Returns whether it should be logged; a restless node only
+    /// logs that it is restless.
+    pub fn changes_role(&mut self) -> bool {
+        *self.changes.back_mut().expect("there is always a present look") += 1;
+        !self.is_restless()
+    }
+
+    /// Looks for problems and completes the status. Returns the lines to log.
+    pub fn look(
+        &mut self,
+        now: Time,
+        status: &mut Status,
+        facts: &Facts,
+        directory: &Directory,
+    ) -> Vec<Notice> {
+        self.next_look = now + LOOK;
+        self.note_unreached(status, facts);
+        // A node may send and yet get nothing, which an idle log does not show.
+        let is_deaf = |id: &NodeId| {
+            let frames = status.peers.iter().find(|peer| peer.id == *id).map(|peer| peer.frames);
+            self.unreached.get(id).is_some_and(|before| frames > Some(*before))
+        };
+        let cannot = |id: &NodeId| {
+            self.signs.forgetful.contains_key(id)
+                || facts.peers.get(id).is_some_and(|peer| peer.is_full)
+                || is_deaf(id)
+        };
+        self.pace.look(now, status, cannot);
+        self.distances.look(now, facts);
+        self.slow_syncs.look(now, &facts.syncs);
+        self.complete(status);
+        if facts.disk_round != self.disk.round {
+            self.disk = Disk { round: facts.disk_round, since: now };
+        }
+        let view = View {
+            now,
+            status,
+            facts,
+            silence: SILENCE.max(Micros(3 * self.election.0)),
+            heard_before: &self.heard,
+            directory,
+            pace: &self.pace,
+            signs: &self.signs,
+            slow_syncs: &self.slow_syncs,
+            log_rests: std::mem::replace(&mut self.end, status.last) == status.last,
+            disk_waits: self.disk.round.map_or(Micros(0), |_| now - self.disk.since),
+            role_changes: self.is_restless().then(|| self.changes.iter().sum()),
+            excessive_round_trip: self.distances.excess(status, self.election),
+        };
+        let findings = checks::all(&view);
+        let heard = view.peers(true).map(|peer| peer.id).collect();
+        let notices = self.episodes.look(now, view.office(), findings);
+        self.present = self.episodes.present().into();
+        status.troubles = Arc::clone(&self.present);
+        (self.signs, self.heard) = (Signs::default(), heard);
+        self.changes.push_back(0);
+        self.changes.drain(..self.changes.len().saturating_sub(REMEMBERED_LOOKS));
+        notices
+    }
+
+    /// Adds the known problems, and what follows from them, to a status.
+    pub fn complete(&self, status: &mut Status) {
+        // A full disk or a one-way link shows here before the log does.
+        let lags = |node| self.pace.keeps_up(node) == Some(false);
+        status.replicates = status.replicates.map(|is_healthy| is_healthy && !lags(status.id));
+        for peer in &mut status.peers {
+            peer.replicates = peer.replicates.map(|is_healthy| is_healthy && !lags(peer.id));
+        }
+        status.survives = survives(status);
+        status.troubles = Arc::clone(&self.present);
+    }
+
+    fn note_unreached(&mut self, status: &Status, facts: &Facts) {
+        let is_unreached = |id| facts.peers.get(&id).is_some_and(|peer| peer.unreachable.is_some());
+        let unreached = status.peers.iter().filter(|peer| is_unreached(peer.id));
+        let before = std::mem::take(&mut self.unreached);
+        self.unreached = unreached
+            .map(|peer| (peer.id, before.get(&peer.id).copied().unwrap_or(peer.frames)))
+            .collect();
+    }
+
+    fn is_restless(&self) -> bool {
+        self.changes.iter().sum::<usize>() > MANY_CHANGES
+    }
+}

@@ -1,0 +1,498 @@
+//! All kinds of problems, a function in [`CHECKS`] for each, based on what is known at one look.
+//! Must never remember anything, nor wait: [`episodes`](super::episodes) tracks how long a problem
+//! lasts.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use messages::{NodeId, Term};
+use states::{Decision, Micros, Role, Time};
+
+use super::episodes::Finding;
+use super::pace::Pace;
+use super::{Facts, Signs, distance, health, space, syncs};
+use crate::group::api::{PeerStatus, Status, WrongClock};
+use crate::peers::gate::Refusal;
+use crate::peers::registry::Directory;
+use crate::transport::Trouble;
+
+/// Time to wait for problems that are certain, so that they are seen more than once.
+pub(super) const AT_ONCE: Micros = Micros(1_000_000);
+/// Time to wait for problems that may pass by themselves.
+const SOON: Micros = Micros(2_000_000);
+/// Time to wait for what may take a while in a healthy cluster.
+const LATER: Micros = Micros(10_000_000);
+
+/// Time after which a problem that is visible at each look counts as over.
+const STEADY: Micros = Micros(1_000_000);
+/// Time after which a problem that only shows in single messages counts as over.
+pub(super) const SELDOM: Micros = Micros(10_000_000);
+
+/// What is known at a look.
+pub(super) struct View<'a> {
+    pub now: Time,
+    pub status: &'a Status,
+    pub facts: &'a Facts,
+    /// Time without a message after which a node counts as silent.
+    pub silence: Micros,
+    /// Peers that were heard at the previous look.
+    pub heard_before: &'a BTreeSet<NodeId>,
+    pub directory: &'a Directory,
+    pub pace: &'a Pace,
+    pub signs: &'a Signs,
+    pub slow_syncs: &'a syncs::SlowSyncs,
+    /// Time that the writer thread has spent in its present round.
+    pub disk_waits: Micros,
+    /// The log ends where it did at the previous look.
+    pub log_rests: bool,
+    /// Number of recent changes of role, if there are too many.
+    pub role_changes: Option<usize>,
+    /// The round-trip time to a majority, if it is too long.
+    pub excessive_round_trip: Option<Micros>,
+}
+
+type Check = fn(&View<'_>) -> Vec<Finding>;
+
+const CHECKS: [Check; 18] = [
+    outsider,
+    moved,
+    no_leader,
+    restless,
+    distance::distant,
+    own_disk,
+    space::own,
+    syncs::slow,
+    silent,
+    unreached,
+    behind,
+    forgetful,
+    lacking,
+    refused,
+    wrong_clocks,
+    health::unwell,
+    health::undecided,
+    health::machine,
+];
+
+/// Returns the findings of all checks. Of several nodes that are no members, only one is reported
+/// for each kind.
+pub(super) fn all(view: &View<'_>) -> Vec<Finding> {
+    let mut findings: Vec<Finding> = CHECKS.iter().flat_map(|check| check(view)).collect();
+    for finding in &mut findings {
+        finding.about.take_if(|about| !view.status.peers.iter().any(|peer| peer.id == *about));
+    }
+    findings
+}
+
+impl View<'_> {
+    /// Returns the term that this node leads, if it does.
+    pub fn office(&self) -> Option<Term> {
+        (self.status.role == Role::Leader).then_some(self.status.term)
+    }
+
+    fn is_member(&self) -> bool {
+        self.status.membership.is_member(self.status.id)
+    }
+
+    fn is_heard(&self, peer: &PeerStatus) -> bool {
+        peer.heard_ago.is_some_and(|ago| ago < self.silence.0)
+    }
+
+    /// Returns the peers that this node hears, or those that it does not hear.
+    pub fn peers(&self, heard: bool) -> impl Iterator<Item = &PeerStatus> {
+        self.status.peers.iter().filter(move |peer| self.is_heard(peer) == heard)
+    }
+
+    fn node(&self, id: NodeId) -> String {
+        self.directory.node(id)
+    }
+
+    /// Returns the reason why a peer cannot be reached, if that is known.
+    fn unreachable(&self, id: NodeId) -> Option<String> {
+        match self.facts.peers.get(&id)?.unreachable.as_ref()? {
+            Trouble::AnotherNode { address, node } => {
+                Some(format!("{} answers at {address}", self.node(*node)))
+            }
+            trouble => Some(trouble.to_string()),
+        }
+    }
+
+    /// Returns what the problem means for the cluster, as far as this node knows.
+    fn survives(&self) -> String {
+        match self.status.survives {
+            None => String::new(),
+            Some(_) if space::refuses_writes(self) => "; writes are refused".to_owned(),
+            Some(1) => "; the cluster survives 1 more failure".to_owned(),
+            Some(number @ 0..) => format!("; the cluster survives {number} more failures"),
+            Some(_) => "; without a majority writes wait".to_owned(),
+        }
+    }
+}
+
+impl Finding {
+    pub(super) fn new(kind: &'static str, about: Option<NodeId>, patience: Micros) -> Finding {
+        let (what, why, over) = Default::default();
+        let (calm, since, office) = (STEADY, None, None);
+        Finding { kind, about, patience, calm, since, office, what, why, over }
+    }
+}
+
+/// A node that is no member, as far as it knows.
+fn outsider(view: &View<'_>) -> Vec<Finding> {
+    // A node that gets everything again meets older members in the log on its way.
+    if view.is_member() || view.status.forgetful {
+        return Vec::new();
+    }
+    let what = "this node is not a member of the cluster".to_owned();
+    let why = "add it with `raft member add`, or stop it if it was removed".to_owned();
+    let over = "this node is a member of the cluster".to_owned();
+    vec![Finding { what, why, over, ..Finding::new("no-member", None, SOON) }]
+}
+
+/// A node whose configuration gives it other addresses than the log. Nodes may call each other by
+/// different names, so the address for nodes counts only if it seems to matter.
+fn moved(view: &View<'_>) -> Vec<Finding> {
+    let addresses = &view.directory.addresses;
+    let Some((stated, configured)) = addresses.difference(view.status.id) else {
+        return Vec::new();
+    };
+    let matters = stated.client != configured.client
+        || view.status.leader.is_none()
+        || addresses.overrule(&view.status.membership);
+    if !matters || !view.is_member() {
+        return Vec::new();
+    }
+    let (name, client, peer) = (&stated.name, &configured.client, &configured.peer);
+    vec![Finding {
+        what: "this node has had different addresses in cluster.members than in the log".to_owned(),
+        why: format!(
+            "the log has {} and {}. If the file is right, run `raft member move {name} {client} --peer \
+             {peer}`; otherwise correct the file",
+            stated.client, stated.peer
+        ),
+        over: "this node's addresses match the log again".to_owned(),
+        ..Finding::new("moved", None, SOON)
+    }]
+}
+
+fn no_leader(view: &View<'_>) -> Vec<Finding> {
+    if view.status.leader.is_some() || !view.is_member() {
+        return Vec::new();
+    }
+    let members = view.status.peers.len() + 1;
+    let heard = view.peers(true).count() + 1;
+    let needed = members / 2 + 1;
+    let mut why = format!("nodes heard: {heard} of {members}, needed: {needed}");
+    let mut reasons = 0;
+    for peer in &view.status.peers {
+        let silent = (!view.is_heard(peer)).then(|| "silent".to_owned());
+        if let Some(reason) = view.unreachable(peer.id).or(silent) {
+            why += &format!("; {}: {reason}", view.node(peer.id));
+            reasons += 1;
+        }
+    }
+    if view.status.forgetful {
+        why += "; this node's directory was empty when it started, or is an older copy: it does \
+                not vote until it has caught up with a leader";
+    } else if reasons == 0 {
+        why += "; none wins an election: check the other nodes' logs";
+    }
+    vec![Finding {
+        what: "no leader".to_owned(),
+        why,
+        over: "there is a leader".to_owned(),
+        ..Finding::new("no-leader", None, SOON.max(view.silence))
+    }]
+}
+
+/// Finds too many changes of role to log each.
+fn restless(view: &View<'_>) -> Vec<Finding> {
+    let found = view.role_changes.map(|changes| Finding {
+        what: "this node has been in an election storm".to_owned(),
+        why: format!(
+            "it changed its role or its leader {changes} times in a few seconds; individual \
+             changes are no longer logged"
+        ),
+        over: "this node's role is stable again".to_owned(),
+        ..Finding::new("restless", None, AT_ONCE)
+    });
+    found.into_iter().collect()
+}
+
+fn own_disk(view: &View<'_>) -> Vec<Finding> {
+    if view.disk_waits < AT_ONCE {
+        return Vec::new();
+    }
+    vec![Finding {
+        since: Some(Time(view.now.0.saturating_sub(view.disk_waits.0))),
+        what: "this node's disk has not finished a write".to_owned(),
+        why: format!("it hangs or is very slow{}", view.survives()),
+        over: "this node's disk writes again".to_owned(),
+        ..Finding::new("disk-hangs", None, SOON)
+    }]
+}
+
+/// Finds silent peers. Only a leader hears all others.
+fn silent(view: &View<'_>) -> Vec<Finding> {
+    if view.office().is_none() {
+        return Vec::new();
+    }
+    let finding = |peer: &PeerStatus| {
+        let node = view.node(peer.id);
+        let unknown = "no messages arrive from it: it or the network has stalled, or its \
+                       configuration has a wrong address";
+        let reason = view.unreachable(peer.id).unwrap_or_else(|| unknown.to_owned());
+        Finding {
+            since: peer.heard_ago.map(|ago| Time(view.now.0.saturating_sub(ago))),
+            office: view.office(),
+            what: format!("{node} has been silent"),
+            why: reason + &view.survives(),
+            over: format!("{node} is responding again"),
+            ..Finding::new("silent", Some(peer.id), SOON)
+        }
+    };
+    view.peers(false).filter(|peer| !is_refused(view, peer.id)).map(finding).collect()
+}
+
+/// Finds peers that cannot be reached. A follower does not hear the other followers, but it knows
+/// whether it can connect to them.
+fn unreached(view: &View<'_>) -> Vec<Finding> {
+    let mut findings = Vec::new();
+    for peer in &view.status.peers {
+        let told_otherwise = view.office().is_some() && !view.is_heard(peer);
+        if view.status.leader.is_none() || told_otherwise {
+            continue;
+        }
+        if let Some(why) = view.unreachable(peer.id) {
+            let node = view.node(peer.id);
+            findings.push(Finding {
+                what: format!("{node} has been unreachable"),
+                why: why + &view.survives(),
+                over: format!("{node} is reachable again"),
+                ..Finding::new("unreached", Some(peer.id), SOON)
+            });
+        }
+    }
+    findings
+}
+
+/// Finds followers that are heard, but do not have on their disks what they should.
+fn behind(view: &View<'_>) -> Vec<Finding> {
+    let is_behind = |peer: &&PeerStatus| {
+        view.pace.keeps_up(peer.id) == Some(false)
+            && !view.signs.forgetful.contains_key(&peer.id)
+            && view.unreachable(peer.id).is_none()
+    };
+    let finding = |peer: &PeerStatus| {
+        let node = view.node(peer.id);
+        let facts = view.facts.peers.get(&peer.id).cloned().unwrap_or_default();
+        let missing = view.status.last.index.0 - peer.matched.map_or(0, |matched| matched.0);
+        let is_outdated = peer.level.is_some_and(|known| known < view.status.level);
+        let (patience, what, why) = if is_outdated {
+            let why = "its program is too old for this cluster, whose level was raised: it takes no \
+                       part until a newer one runs there";
+            (SOON, "has accepted no entries", why.to_owned())
+        } else if facts.is_full {
+            (SOON, "has accepted no writes", "its disk is full".to_owned())
+        } else if facts.needs_snapshot || view.signs.given_up.contains(&peer.id) {
+            (
+                LATER,
+                "has been waiting for a snapshot",
+                "the log no longer holds the entries that it needs".into(),
+            )
+        } else if view.pace.moves(peer.id) {
+            let why = format!("it lacks {missing} entries: it is catching up, or its disk is slow");
+            (LATER, "has been behind", why)
+        } else {
+            let why = "it answers, but it is busy with a long request, its disk hangs, or it refuses them";
+            (SOON, "has accepted no entries", why.to_owned())
+        };
+        Finding {
+            office: view.office(),
+            what: format!("{node} {what}"),
+            why: why + &view.survives(),
+            over: format!("{node} keeps up again"),
+            ..Finding::new("behind", Some(peer.id), patience)
+        }
+    };
+    view.peers(true).filter(is_behind).map(finding).collect()
+}
+
+/// Finds followers whose logs end before what they had acknowledged.
+fn forgetful(view: &View<'_>) -> Vec<Finding> {
+    let finding = |(id, end): (&NodeId, &messages::LogPosition)| {
+        let node = view.node(*id);
+        Finding {
+            office: view.office(),
+            what: format!("{node} has been missing acknowledged entries"),
+            why: format!(
+                "its data directory is out of date, and its log ends at {end}: an old copy was \
+                 restored; it does not count towards a majority{}",
+                view.survives()
+            ),
+            over: format!("{node} has all acknowledged entries again"),
+            ..Finding::new("older-folder", Some(*id), AT_ONCE)
+        }
+    };
+    view.signs.forgetful.iter().map(finding).collect()
+}
+
+/// Finds a leader that builds on entries which are missing here, and nodes that send what no
+/// correct node sends.
+fn lacking(view: &View<'_>) -> Vec<Finding> {
+    let Some((leader, at)) = view.signs.lacking.filter(|_| view.log_rests) else {
+        return impossible(view);
+    };
+    let (node, end) = (view.node(leader), view.status.last);
+    vec![Finding {
+        what: format!("this node has been missing entries that it acknowledged to {node}"),
+        why: format!(
+            "its log ends at {end}, but {node} expects entries up to {at}: its data directory is \
+             out of date, because an old copy was restored"
+        ),
+        over: "this node has the missing entries again".to_owned(),
+        ..Finding::new("own-older-folder", None, AT_ONCE)
+    }]
+}
+
+fn impossible(view: &View<'_>) -> Vec<Finding> {
+    let finding = |(from, why): (&NodeId, &&str)| {
+        let node = view.node(*from);
+        if *why == Decision::TWO_PASTS {
+            return Finding {
+                what: format!("{node} has been missing acknowledged writes that this node has"),
+                why: "split brain: a node with an outdated data directory elected it. Stop all \
+                      nodes; `raft recover` from this node's directory alone keeps those writes"
+                    .to_owned(),
+                over: format!("{node} no longer asks this node to discard acknowledged writes"),
+                ..Finding::new("two-pasts", Some(*from), AT_ONCE)
+            };
+        }
+        Finding {
+            what: format!("{node} has violated the protocol"),
+            why: (*why).to_owned(),
+            over: format!("{node} follows the protocol again"),
+            ..Finding::new("nonsense", Some(*from), AT_ONCE)
+        }
+    };
+    view.signs.impossible.iter().map(finding).collect()
+}
+
+/// Returns whether a later boot of this peer is heard, and was already at the previous look.
+fn runs_newer(view: &View<'_>, peer: NodeId) -> bool {
+    view.heard_before.contains(&peer) && view.peers(true).any(|heard| heard.id == peer)
+}
+
+/// Finds wall clocks that differ from the others, according to the leader.
+fn wrong_clocks(view: &View<'_>) -> Vec<Finding> {
+    let finding = |wrong: &WrongClock| {
+        let is_own = wrong.node == view.status.id;
+        let whose = if is_own {
+            "this node's clock".to_owned()
+        } else {
+            format!("the clock of {}", view.node(wrong.node))
+        };
+        let side = if wrong.ahead { "ahead of" } else { "behind" };
+        let by = Duration::from_micros(wrong.by);
+        Finding {
+            what: format!("{whose} has been wrong"),
+            why: format!(
+                "it is {by:.1?} {side} the median of all nodes: synchronize it, for example with \
+                 NTP"
+            ),
+            over: format!("{whose} is right again"),
+            ..Finding::new("wrong-clock", (!is_own).then_some(wrong.node), SOON)
+        }
+    };
+    view.status.wrong_clocks.iter().map(finding).collect()
+}
+
+/// Returns whether a silent peer does send, but is refused.
+fn is_refused(view: &View<'_>, peer: NodeId) -> bool {
+    view.facts.refused.contains(&Refusal::OlderBoot(peer))
+        || view.facts.refused.contains(&Refusal::Body(peer))
+}
+
+fn refused(view: &View<'_>) -> Vec<Finding> {
+    view.facts.refused.iter().map(|refusal| refusal_finding(view, *refusal)).collect()
+}
+
+fn refusal_finding(view: &View<'_>, refusal: Refusal) -> Finding {
+    let copy_elsewhere = "a copy of its data directory runs elsewhere";
+    let (kind, about, what, why) = match refusal {
+        Refusal::Garbage => (
+            "no-frames",
+            None,
+            "the peer port has received invalid data".to_owned(),
+            "a client or another program connects to it".to_owned(),
+        ),
+        Refusal::Version => (
+            "newer-frames",
+            None,
+            "this node has received messages that it cannot decode".to_owned(),
+            "a newer version sends them: upgrade this node".to_owned(),
+        ),
+        Refusal::Body(from) => (
+            "newer-program",
+            Some(from),
+            format!("{} has sent messages that this node cannot decode", view.node(from)),
+            format!("it runs a newer version: upgrade this node{}", view.survives()),
+        ),
+        Refusal::OtherCluster(cluster) => (
+            "other-cluster",
+            None,
+            format!(
+                "a node of another cluster, {:016x}, has been connecting to this one",
+                cluster.0
+            ),
+            "an address in its configuration points to this node; its messages are rejected"
+                .to_owned(),
+        ),
+        Refusal::OtherReceiver { from, to } if from == view.status.id => (
+            "own-address",
+            Some(to),
+            format!("this node has been connecting to itself instead of {}", view.node(to)),
+            "its configuration gives that node this node's address".to_owned(),
+        ),
+        Refusal::OtherReceiver { from, to } => {
+            let (from_name, to_name) = (view.node(from), view.node(to));
+            let what = format!("{from_name} has sent this node messages meant for {to_name}");
+            let why =
+                format!("in the configuration of {from_name} that address points to this node");
+            ("wrong-address", Some(from), what, why)
+        }
+        Refusal::FromMyself => (
+            "own-name",
+            None,
+            "this node has received messages sent under its own name".to_owned(),
+            copy_elsewhere.to_owned(),
+        ),
+        Refusal::OlderBoot(from) if runs_newer(view, from) => (
+            "older-run",
+            Some(from),
+            format!("two processes have run as {}", view.node(from)),
+            format!("{copy_elsewhere}; messages from the older process are rejected"),
+        ),
+        Refusal::OlderBoot(from) => (
+            "older-run",
+            Some(from),
+            format!("messages from {} have been rejected", view.node(from)),
+            format!(
+                "a later incarnation of it is known: its data directory is out of date, because \
+                 an old copy was restored{}",
+                view.survives()
+            ),
+        ),
+        Refusal::TooManySenders => (
+            "many-senders",
+            None,
+            "more nodes have connected than a cluster can have".to_owned(),
+            "messages from further nodes are rejected".to_owned(),
+        ),
+    };
+    let over = match about {
+        Some(about) => format!("messages from {} are accepted again", view.node(about)),
+        None => "no more such messages arrive".to_owned(),
+    };
+    Finding { calm: SELDOM, what, why, over, ..Finding::new(kind, about, AT_ONCE) }
+}

@@ -1,0 +1,109 @@
+//! The problems of nodes whose data is wrong, whose log is damaged, or whose state machine fails.
+
+use messages::NodeId;
+use messages::health::Condition;
+use states::Micros;
+
+use super::checks::View;
+use super::episodes::Finding;
+use crate::group::health::vitals::Integrity;
+
+/// Kind of the problem of a node that a majority has shown to be wrong.
+pub const WRONG_DATA: &str = "wrong-data";
+/// Kind of the problem of a node whose log on disk is damaged.
+pub const DAMAGED_LOG: &str = "damaged-log";
+
+const SUSPECT: &str = "it serves no client until it agrees with them again, and keeps its files, since \
+                       they may have copied wrong data. See \"A suspect node\" in docs/healing.md";
+const DIVERGED: &str = "the cluster has lost acknowledged writes that this node has, so it takes \
+                        no part and keeps its files. See \"A diverged node\" in docs/healing.md";
+
+/// Time in which one of two nodes that differ has found out that it is the wrong one.
+const UNDECIDED: Micros = Micros(2_000_000);
+
+/// Finds the nodes that know themselves to be unwell.
+pub(super) fn unwell(view: &View<'_>) -> Vec<Finding> {
+    let finding = |(node, condition): (&NodeId, &Condition)| {
+        let about = Some(*node).filter(|node| *node != view.status.id);
+        let who = about.map_or_else(|| "this node".to_owned(), |node| view.directory.node(node));
+        let (kind, what, why) = match condition {
+            _ if about.is_none() && view.facts.integrity == Integrity::Suspect => {
+                ("suspect-data", "different data than a majority", SUSPECT)
+            }
+            _ if about.is_none() && view.facts.integrity == Integrity::Diverged => {
+                ("diverged", "committed entries that its leader lacks", DIVERGED)
+            }
+            Condition::Well => return None,
+            Condition::DamagedLog => (
+                DAMAGED_LOG,
+                "a damaged log",
+                "it would fail to restart; its log output shows whether it heals by itself",
+            ),
+            Condition::WrongData => (
+                WRONG_DATA,
+                "wrong data",
+                "it serves no client; its log output shows whether it heals by itself",
+            ),
+        };
+        Some(Finding {
+            what: format!("{who} has had {what}"),
+            why: why.to_owned(),
+            over: format!("{who} no longer reports {what}"),
+            ..Finding::new(kind, about, Micros(0))
+        })
+    };
+    view.facts.conditions.iter().filter_map(finding).collect()
+}
+
+/// Finds the nodes that differ from this one while neither is shown to be wrong.
+pub(super) fn undecided(view: &View<'_>) -> Vec<Finding> {
+    let is_right =
+        |node| view.facts.conditions.get(node).is_some_and(|it| *it != Condition::WrongData);
+    let doubt = if view.facts.machine.has_unstable_digest {
+        "unless their programs compute digests differently. Both keep serving"
+    } else {
+        "and no majority shows which is wrong"
+    };
+    let differing = view.facts.differing.iter();
+    let finding = |(node, index): (&NodeId, _)| {
+        let who = view.directory.node(*node);
+        Finding {
+            what: format!("{who} has held different data than this node"),
+            why: format!(
+                "it differs after entry {index}, {doubt}. Compare them with `raft verify`; stop \
+                 the wrong one, move its files away and start it"
+            ),
+            over: format!("{who} is no longer known to differ from this node"),
+            ..Finding::new("differs", Some(*node), UNDECIDED)
+        }
+    };
+    differing
+        .filter(|(node, _)| is_right(*node) && is_right(&view.status.id))
+        .map(finding)
+        .collect()
+}
+
+/// Finds what this node's state machine fails to do.
+pub(super) fn machine(view: &View<'_>) -> Vec<Finding> {
+    let machine = &view.facts.machine;
+    let finding = |kind, task, why: String| Finding {
+        what: format!("this node has been unable to {task}"),
+        why,
+        over: format!("this node no longer fails to {task}"),
+        ..Finding::new(kind, None, Micros(0))
+    };
+    let snapshot = machine.snapshot.as_ref().map(|why| {
+        let why =
+            format!("{why}. It retries; once its log is too long, it refuses writes as leader");
+        finding("snapshot-failed", "take a snapshot", why)
+    });
+    let digest = machine.digest.as_ref().map(|why| {
+        let why = format!("{why}. Its data is not compared with that of the others");
+        finding("digest-failed", "compute a digest", why)
+    });
+    let restore = machine.cannot_restore.then(|| {
+        let why = "its log output shows why. Run the same application and version as the leader";
+        finding("restore-failed", "restore its leader's snapshot", why.to_owned())
+    });
+    [snapshot, digest, restore].into_iter().flatten().collect()
+}

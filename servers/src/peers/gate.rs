@@ -1,0 +1,215 @@
+//! Checks incoming frames: only undamaged ones from this cluster, for this node, and from the
+//! sender's newest boot may pass. Must never check the content of a frame, nor whether its sender
+//! is a member: that is up to the rules.
+
+use std::collections::BTreeSet;
+
+use bytes::Bytes;
+use messages::{Boot, ClusterId, DecodeError, Envelope, NodeId, frame};
+
+use crate::group::server::Event;
+use crate::peers::registry::Directory;
+use crate::transport::Lane;
+
+/// Maximum number of different refusals that are kept for warnings.
+const MAX_TOLD: usize = 64;
+
+/// The gate of one node: checks incoming frames, and encodes outgoing ones.
+#[derive(Debug)]
+pub struct Gate {
+    cluster: ClusterId,
+    own: NodeId,
+    pub(crate) directory: Directory,
+    refused: Refused,
+    /// Refusals since they were last taken.
+    refusals: BTreeSet<Refusal>,
+    /// The sender and boot of the last frame that was dropped for its boot.
+    outdated: Option<(NodeId, Boot)>,
+}
+
+/// Reason why a frame was dropped, with what the frame said about itself if that helps people to
+/// find the cause.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Refusal {
+    /// The bytes are no frame, or a damaged one.
+    Garbage,
+    /// The frame has a format that this program does not know.
+    Version,
+    /// The frame belongs to this other cluster.
+    OtherCluster(ClusterId),
+    /// The frame is meant for another node.
+    OtherReceiver {
+        /// The sender.
+        from: NodeId,
+        /// The node that the frame is meant for.
+        to: NodeId,
+    },
+    /// The frame claims to come from this node.
+    FromMyself,
+    /// The frame is from an earlier boot of this sender than one that was seen before.
+    OlderBoot(NodeId),
+    /// The frame's sender is unknown, and no more senders can be remembered.
+    TooManySenders,
+    /// The frame is undamaged, but the body cannot be decoded. Names the sender.
+    Body(NodeId),
+}
+
+/// Numbers of dropped frames by reason. A frame counts for one reason only: the one that was
+/// noticed first.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Refused {
+    /// Bytes that are no frame, or a damaged one.
+    pub garbage: u64,
+    /// Frames of a format that this program does not know.
+    pub version: u64,
+    /// Frames of another cluster.
+    pub other_cluster: u64,
+    /// Frames that are meant for another node.
+    pub other_receiver: u64,
+    /// Frames that claim to come from this node.
+    pub from_myself: u64,
+    /// Frames from an earlier boot of their sender than one that was seen before.
+    pub older_boot: u64,
+    /// Frames of unknown senders when no more can be remembered.
+    pub too_many_senders: u64,
+    /// Undamaged frames whose body cannot be decoded: their sender is newer than this program, or
+    /// faulty.
+    pub body: u64,
+}
+
+impl Refused {
+    /// Returns the number of dropped frames, whatever the reason.
+    pub fn total(&self) -> u64 {
+        let Refused {
+            garbage,
+            version,
+            other_cluster,
+            other_receiver,
+            from_myself,
+            older_boot,
+            too_many_senders,
+            body,
+        } = self;
+        garbage
+            + version
+            + other_cluster
+            + other_receiver
+            + from_myself
+            + older_boot
+            + too_many_senders
+            + body
+    }
+}
+
+impl Refusal {
+    fn counter(self, refused: &mut Refused) -> &mut u64 {
+        match self {
+            Refusal::Garbage => &mut refused.garbage,
+            Refusal::Version => &mut refused.version,
+            Refusal::OtherCluster(_) => &mut refused.other_cluster,
+            Refusal::OtherReceiver { .. } => &mut refused.other_receiver,
+            Refusal::FromMyself => &mut refused.from_myself,
+            Refusal::OlderBoot(_) => &mut refused.older_boot,
+            Refusal::TooManySenders => &mut refused.too_many_senders,
+            Refusal::Body(_) => &mut refused.body,
+        }
+    }
+}
+
+impl Gate {
+    /// Creates the gate of node `own` in `cluster`.
+    pub fn new(cluster: ClusterId, own: NodeId) -> Gate {
+        Gate {
+            cluster,
+            own,
+            directory: Directory::default(),
+            refused: Refused::default(),
+            refusals: BTreeSet::new(),
+            outdated: None,
+        }
+    }
+
+    /// Checks a frame. Returns its sender, the sender's boot and the messages, or `None` if the
+    /// frame was dropped and counted.
+    pub fn admit(&mut self, frame: &Bytes) -> Option<(NodeId, Boot, Vec<Envelope>)> {
+        match self.check(frame) {
+            Ok(admitted) => Some(admitted),
+            Err(refusal) => {
+                *refusal.counter(&mut self.refused) += 1;
+                if self.refusals.len() < MAX_TOLD {
+                    self.refusals.insert(refusal);
+                }
+                None
+            }
+        }
+    }
+
+    /// Returns the event for the server if a frame was dropped for its boot since the last call.
+    pub fn take_outdated(&mut self) -> Option<Event> {
+        self.outdated.take().map(|(from, boot)| Event::Outdated(from, boot))
+    }
+
+    /// Encodes a frame from this node for the gate of `to`.
+    pub fn seal(&self, boot: Boot, to: NodeId, lane: Lane, envelopes: &[Envelope]) -> Vec<u8> {
+        let lane = match lane {
+            Lane::Control => 0,
+            Lane::Log => 1,
+            Lane::Bulk => 2,
+        };
+        let header = frame::Header { lane, cluster: self.cluster, from: self.own, boot, to };
+        frame::encode(&header, envelopes)
+    }
+
+    /// Returns the numbers of frames dropped so far.
+    pub fn refused(&self) -> Refused {
+        self.refused
+    }
+
+    /// Returns the reasons why frames were dropped since the last call, each once.
+    pub fn take_refusals(&mut self) -> BTreeSet<Refusal> {
+        std::mem::take(&mut self.refusals)
+    }
+
+    fn check(&mut self, frame: &Bytes) -> Result<(NodeId, Boot, Vec<Envelope>), Refusal> {
+        let frame::Header { cluster, from, to, .. } = frame::header(frame).map_err(shapeless)?;
+        if cluster != self.cluster {
+            return Err(Refusal::OtherCluster(cluster));
+        }
+        if to != self.own {
+            return Err(Refusal::OtherReceiver { from, to });
+        }
+        if from == self.own {
+            return Err(Refusal::FromMyself);
+        }
+        let (frame::Header { from, boot, .. }, _) = frame::open(frame).map_err(shapeless)?;
+        self.remember(from, boot)?;
+        let envelopes = frame::envelopes(frame).map_err(|_| Refusal::Body(from))?;
+        Ok((from, boot, envelopes))
+    }
+
+    /// Remembers the newest boot of a sender, and refuses older ones. Must only see undamaged
+    /// frames: a flipped bit in a boot would lock its sender out for good.
+    fn remember(&mut self, from: NodeId, boot: Boot) -> Result<(), Refusal> {
+        let newest = self.directory.note_boot(from, boot).ok_or(Refusal::TooManySenders)?;
+        if boot < newest {
+            self.outdated = Some((from, boot));
+            return Err(Refusal::OlderBoot(from));
+        }
+        Ok(())
+    }
+}
+
+/// Returns the refusal of a frame whose header cannot be trusted. It names no sender.
+fn shapeless(error: DecodeError) -> Refusal {
+    match error {
+        DecodeError::Version(_) => Refusal::Version,
+        DecodeError::Short { .. }
+        | DecodeError::Magic
+        | DecodeError::Long { .. }
+        | DecodeError::Length { .. }
+        | DecodeError::Checksum
+        | DecodeError::UnknownKind(_)
+        | DecodeError::Body(_)
+        | DecodeError::Trailing => Refusal::Garbage,
+    }
+}

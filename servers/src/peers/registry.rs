@@ -1,0 +1,66 @@
+//! What this process knows of other nodes: name, addresses and newest boot. The gate checks frames
+//! against it, the transport is told its addresses, and log lines take its names. Must never decide
+//! who is a member.
+
+use std::collections::BTreeMap;
+
+use messages::{Boot, Contact, Membership, NodeId};
+
+use crate::peers::addresses::Addresses;
+
+/// Maximum number of nodes that frames can add. A cluster has a handful of nodes in its life; the
+/// limit prevents invented ones from filling the memory.
+const MAX_NODES: usize = 4096;
+
+/// The nodes that the data folder or the log has named, or that have sent a frame.
+#[derive(Debug, Default)]
+pub struct Directory {
+    nodes: BTreeMap<NodeId, Known>,
+    pub(crate) addresses: Addresses,
+}
+
+#[derive(Debug, Default)]
+struct Known {
+    name: Option<String>,
+    boot: Boot,
+}
+
+impl Directory {
+    /// Creates a directory of nodes with these names.
+    pub fn of(names: BTreeMap<NodeId, String>) -> Directory {
+        let known = |(id, name)| (id, Known { name: Some(name), ..Known::default() });
+        Directory { nodes: names.into_iter().map(known).collect(), ..Directory::default() }
+    }
+
+    /// Learns what the log states of a node. Returns whether that is news.
+    pub fn learn(&mut self, contact: &Contact) -> bool {
+        self.nodes.entry(contact.node).or_default().name = Some(contact.name.clone());
+        self.addresses.learn(contact)
+    }
+
+    /// Notes a boot of a node, and returns its newest one; `None` if there is no room for another
+    /// node.
+    pub fn note_boot(&mut self, id: NodeId, boot: Boot) -> Option<Boot> {
+        if self.nodes.len() >= MAX_NODES && !self.nodes.contains_key(&id) {
+            return None;
+        }
+        let known = self.nodes.entry(id).or_default();
+        known.boot = known.boot.max(boot);
+        Some(known.boot)
+    }
+
+    /// Returns what people call a node, such as `node 2`.
+    pub fn node(&self, id: NodeId) -> String {
+        format!("node {}", self.name(id))
+    }
+
+    /// Describes the members of the cluster.
+    pub fn members(&self, members: &Membership) -> String {
+        members.describe(|id| self.name(id))
+    }
+
+    fn name(&self, id: NodeId) -> String {
+        let name = self.nodes.get(&id).and_then(|known| known.name.clone());
+        name.unwrap_or_else(|| format!("{:016x}", id.0))
+    }
+}

@@ -1,0 +1,21 @@
+//! Rules that neither the paper nor the thesis has. The leader's part of them is in
+//! `leader/extensions`.
+//!
+//! Raft assumes that a disk keeps what was synced. These rules handle disks that do not:
+//! - [`recovering`]: a node that has lost its data counts for no quorum until it has caught up;
+//! - `fencing`: a data directory that was replaced never counts again;
+//! - `cut_tail`: elections after a torn write;
+//! - `contradiction`: a node halts if a leader contradicts its committed entries.
+//!
+//! These only shorten waits:
+//! - `fast_election`: elections after a hint that the leader is gone;
+//! - `lending`: a node that only lacks entries to be elected gets them from the voters;
+//! - [`pacing`]: how many confirmations for reads may be under way.
+
+pub(crate) mod contradiction;
+pub(crate) mod cut_tail;
+pub(crate) mod fast_election;
+pub(crate) mod fencing;
+pub(crate) mod lending;
+pub mod pacing;
+pub mod recovering;

@@ -1,0 +1,57 @@
+//! Log time: the leader's clock, by which all replicated times are measured. Must never go back.
+//!
+//! Log time continues the time known from the last leader, at the speed of this node's monotonic
+//! clock and whatever wall clocks show. Only if this node has heard no log time since it started do
+//! wall clocks tell how much time has passed. At the log's first level, log time is corrected
+//! towards the leader's wall clock by at most 1 %, and jumps forward to the voters' median at the
+//! start of a term.
+
+use messages::{Level, LogTime};
+
+use crate::{Replica, Time, WallTime};
+
+/// The log clock of a leader.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub(in crate::leader) struct LogClock {
+    reading: LogTime,
+    read_at: Time,
+    /// Microseconds of elapsed time for which no correction was allowed yet. Less than 100, since
+    /// 100 µs allow a correction of 1 µs.
+    unslewed: u64,
+    level: Level,
+}
+
+impl LogClock {
+    /// Starts the clock of a new leader, at the time of the last entry or later. `median_wall` is
+    /// the median of the voters' wall clocks.
+    pub fn start(replica: &Replica, median_wall: WallTime, now: Time) -> LogClock {
+        let level = replica.log.level();
+        let by_wall = LogTime(median_wall.0.saturating_add_signed(-replica.log.wall_ahead()));
+        let time = if level < Level::NINTH { None } else { replica.heard_log_time(now) };
+        let reading = replica.log.last_time().max(time.unwrap_or(by_wall));
+        LogClock { reading, read_at: now, unslewed: 0, level }
+    }
+
+    /// Records the log's new level.
+    pub fn on_level(&mut self, level: Level) {
+        self.level = level;
+    }
+
+    /// Returns the log time for an entry that is appended now.
+    pub fn read(&mut self, now: Time, wall: WallTime) -> LogTime {
+        let elapsed = (now - self.read_at).0;
+        let due = self.reading.0.saturating_add(elapsed);
+        self.read_at = now;
+        self.reading =
+            if self.level < Level::NINTH { self.slew(due, elapsed, wall) } else { LogTime(due) };
+        self.reading
+    }
+
+    /// Returns the time `due`, corrected towards wall time by at most 1 % of the elapsed time.
+    fn slew(&mut self, due: u64, elapsed: u64, wall: WallTime) -> LogTime {
+        let unslewed = self.unslewed.saturating_add(elapsed);
+        let slew = unslewed / 100;
+        self.unslewed = unslewed % 100;
+        LogTime(wall.0.clamp(due - slew.min(due), due.saturating_add(slew)))
+    }
+}

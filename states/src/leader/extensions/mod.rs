@@ -1,0 +1,16 @@
+//! What this project adds to the leader of the paper and the thesis.
+//!
+//! - `trust`, `readmission`: followers that may have lost what they promised;
+//! - `levels`: members whose programs differ;
+//! - `leases`: reads without a round of heartbeats;
+//! - `clock`: log time; `wall_clocks`: the median of the nodes' wall clocks;
+//! - `disk_space`: full disks; `fetched`: entries that a follower gets from the leader's disk.
+
+pub mod clock;
+mod disk_space;
+pub mod fetched;
+pub mod leases;
+pub mod levels;
+pub mod readmission;
+mod trust;
+pub mod wall_clocks;

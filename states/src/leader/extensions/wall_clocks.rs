@@ -1,0 +1,148 @@
+//! The nodes' wall clocks, as the leader hears of them: their median, and which of them are wrong.
+//! Must never change log time: an entry of its own records what wall clocks show, and only times of
+//! day depend on it.
+
+use std::collections::BTreeMap;
+
+use messages::{Level, NodeId, Payload, WrongClock};
+
+use crate::leader::Leader;
+use crate::{Micros, Replica, Time, WallTime, quorum};
+
+/// Difference from the median above which a clock is reported as wrong, in microseconds.
+const WRONG: u64 = 1_000_000;
+/// Difference between the median and what the log recorded, in microseconds, above which it is
+/// recorded anew.
+const TOLERATED: u64 = 250_000;
+/// Minimum time between two entries that record the wall clocks.
+const PACE: Micros = Micros(1_000_000);
+/// Length of the spans in which readings of a clock are collected, in heartbeat intervals. A clock
+/// counts for two spans.
+const HEARTBEATS: u64 = 10;
+
+/// What a leader knows of the nodes' wall clocks. All are compared with the leader's monotonic
+/// clock.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub(in crate::leader) struct WallClocks {
+    heard: BTreeMap<NodeId, Heard>,
+    /// Microseconds by which each clock that was heard lately is ahead of the median.
+    off: BTreeMap<NodeId, i64>,
+    /// Time of the next comparison.
+    next: Time,
+    /// Time of the last comparison.
+    compared: Time,
+    /// Time from which on an entry may record the wall clocks again.
+    may_tell: Time,
+}
+
+/// Microseconds by which a node's wall clock is ahead of the leader's monotonic clock. A reading is
+/// too low by the time that the message took, so the highest one of the present span and the span
+/// before counts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+struct Heard {
+    since: Time,
+    highest: i64,
+    highest_before: i64,
+}
+
+impl WallClocks {
+    /// Creates the state of a new leader, which has not heard any clock.
+    pub fn start(now: Time) -> WallClocks {
+        let (heard, off) = (BTreeMap::new(), BTreeMap::new());
+        WallClocks { heard, off, compared: now, next: now, may_tell: now }
+    }
+
+    /// Records a reading of a node's wall clock. Zero means that the node did not tell it.
+    pub fn note(&mut self, replica: &Replica, node: NodeId, wall: WallTime, now: Time) {
+        if wall == WallTime(0) {
+            return;
+        }
+        let (span, ahead) = (span(replica), ahead(wall.0, now));
+        let news = Heard { since: now, highest: ahead, highest_before: ahead };
+        let heard = self.heard.entry(node).or_insert_with(|| {
+            self.next = now; // compare now, because one more clock is known
+            news
+        });
+        if now < heard.since + span {
+            heard.highest = heard.highest.max(ahead);
+        } else {
+            let is_recent = now < heard.since + span + span;
+            *heard =
+                Heard { highest_before: if is_recent { heard.highest } else { ahead }, ..news };
+        }
+    }
+
+    /// Returns the median of all clocks that were heard lately, as the two values in the middle;
+    /// they are equal if the number of clocks is odd. Returns `None` unless a quorum was heard.
+    fn middle(&self, replica: &Replica, now: Time) -> Option<(i64, i64)> {
+        let recent: BTreeMap<NodeId, i64> = self.recent(replica, now).collect();
+        if !quorum::agrees(replica.membership(), |voter| recent.contains_key(&voter)) {
+            return None;
+        }
+        let mut ahead: Vec<i64> = recent.into_values().collect();
+        ahead.sort_unstable();
+        Some((ahead[(ahead.len() - 1) / 2], ahead[ahead.len() / 2]))
+    }
+
+    fn recent(&self, replica: &Replica, now: Time) -> impl Iterator<Item = (NodeId, i64)> {
+        let span = span(replica);
+        let recent = self.heard.iter().filter(move |(_, heard)| now < heard.since + span + span);
+        recent.map(|(node, heard)| (*node, heard.highest.max(heard.highest_before)))
+    }
+}
+
+fn span(replica: &Replica) -> Micros {
+    Micros(HEARTBEATS * replica.config.heartbeat.0)
+}
+
+/// Returns by how many microseconds a clock that shows `wall` is ahead of the leader's monotonic
+/// clock.
+fn ahead(wall: u64, now: Time) -> i64 {
+    let signed = |clock: u64| i64::try_from(clock).unwrap_or(i64::MAX);
+    signed(wall).saturating_sub(signed(now.0))
+}
+
+impl Leader {
+    /// Returns by how many microseconds a node's wall clock is ahead of the median of all.
+    pub(crate) fn clock_ahead(&self, node: NodeId) -> Option<i64> {
+        self.wall_clocks.off.get(&node).copied()
+    }
+
+    /// Compares all clocks, once in each heartbeat interval. Appends an entry that records their
+    /// median if it differs from what the log recorded last. If the number of clocks is even,
+    /// anything between the two in the middle is accepted as the median: when only two of three
+    /// nodes are heard and their clocks differ, neither is preferred.
+    pub(in crate::leader) fn compare_clocks(&mut self, replica: &mut Replica) {
+        let now = replica.now;
+        if now < self.wall_clocks.next {
+            return;
+        }
+        // What has waited for a busy leader looks like clocks that are behind.
+        let waited = now - std::mem::replace(&mut self.wall_clocks.compared, now);
+        if waited.0 > 2 * replica.config.heartbeat.0 + TOLERATED {
+            self.wall_clocks.heard.clear();
+        }
+        self.wall_clocks.next = now + replica.config.heartbeat;
+        self.wall_clocks.note(replica, replica.id, replica.wall, now);
+        let Some((low, high)) = self.wall_clocks.middle(replica, now) else {
+            self.wall_clocks.off.clear();
+            return;
+        };
+        let time = self.log_time(replica);
+        let said = ahead(time.0.saturating_add_signed(replica.log.wall_ahead()), now);
+        let median = said.clamp(low, high);
+        let off = |(node, ahead): (NodeId, i64)| (node, ahead.saturating_sub(median));
+        self.wall_clocks.off = self.wall_clocks.recent(replica, now).map(off).collect();
+        let wrong = self.wall_clocks.off.iter().filter(|(_, off)| off.unsigned_abs() > WRONG);
+        replica.wrong_clocks = wrong.map(|(node, off)| WrongClock::new(*node, *off)).collect();
+        let payload = Payload::Clock(now.0.saturating_add_signed(median));
+        if replica.log.level() >= Level::NINTH
+            && median.abs_diff(said) > TOLERATED
+            && now >= self.wall_clocks.may_tell
+            && self.refusal(replica, &payload).is_none()
+        {
+            self.wall_clocks.may_tell = now + PACE;
+            self.append(replica, payload);
+        }
+    }
+}
