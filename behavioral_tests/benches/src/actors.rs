@@ -7,7 +7,7 @@ use servers::group::api::{Batch, Outcome, Token};
 use servers::group::outbox::Parcel;
 use servers::group::server::{Event, Server, Settings};
 use servers::lifecycle::creation;
-use servers::node::turn::{self, Started};
+use servers::node::load::{LoadedServer, load_server};
 use servers::peers::gate::Gate;
 use servers::storage::identity::by_names;
 use servers::storage::{self, GroupCommit, Options};
@@ -127,8 +127,8 @@ impl Node {
             .expect("memory does not fail");
         let moment = (Time(0), WallTime(0));
         let settings = Settings::default();
-        let started = turn::start(opened, settings, Config::default(), seed, Store::new(), moment);
-        let Started { server, gate, boot, wal, .. } = started.expect("an empty folder");
+        let started = load_server(opened, settings, Config::default(), seed, Store::new(), moment);
+        let LoadedServer { server, gate, boot, wal, .. } = started.expect("an empty folder");
         Node { server, gate, boot, disk: GroupCommit::new(wal), events: Vec::new(), done: 0 }
     }
 

@@ -35,7 +35,7 @@ impl Admin {
         tokio::select! {
             () = port::serve(listeners, encryption, answer) => {}
             () = self.record_frames(|| self.status_and_limits(None), take_felt) => {}
-            () = metrics::count_leaders(self.mailbox.leadership(), count_leader) => {}
+            () = metrics::count_leaders(self.mailbox.published().leadership(), count_leader) => {}
             () = self.mailbox.stopping() => {}
         }
     }

@@ -101,7 +101,7 @@ impl Admin {
 
     /// Returns the node's status, with these warnings and those of its lifecycle and certificates.
     pub fn status(&self, more: impl IntoIterator<Item = Option<Trouble>>) -> Status {
-        let mut status = self.mailbox.status();
+        let mut status = self.mailbox.published().status();
         let Standing { service, warning, .. } = self.standing.borrow().clone();
         if service == Service::Removed {
             status.troubles = [].into(); // it has no leader to miss
@@ -135,7 +135,7 @@ impl Admin {
         needed_capacity: u64,
         is_locked_by_users: bool,
     ) -> String {
-        let (_, check) = self.mailbox.checked_status();
+        let (_, check) = self.mailbox.published().checked_status();
         let mut locks = self.settings.locks.clone();
         locks.insert(locks::USERS.to_owned(), is_locked_by_users);
         report::write(
@@ -144,13 +144,17 @@ impl Admin {
             needed_capacity,
             locks,
             self.embedded(),
-            self.mailbox.disk_usage().into(),
+            self.mailbox.published().disk_usage().into(),
         )
     }
 
     /// Returns the reply to `RAFT.HISTORY`.
     pub fn history(&self) -> String {
-        history_json(&self.mailbox.history(), &self.mailbox.status(), &self.settings.names)
+        history_json(
+            &self.mailbox.published().history(),
+            &self.mailbox.published().status(),
+            &self.settings.names,
+        )
     }
 
     /// Returns the reply to `RAFT.RECORD`.
@@ -177,14 +181,14 @@ impl Admin {
         act: impl FnOnce(&mut Recorder, &mut Sight) -> T,
     ) -> T {
         let (named, embedded) = (&self.named(&status, limits), self.embedded());
-        let observer = &mut self.mailbox.observer();
+        let observer = &mut self.mailbox.published().observer();
         let mut recorder = self.recorder.lock().unwrap_or_else(PoisonError::into_inner);
         act(&mut recorder, &mut Sight { status: &status, named, embedded, observer })
     }
 
     /// Returns why the cluster cannot rely on this node, for `/readyz`.
     pub fn why_not_ready(&self) -> Option<String> {
-        self.standing.borrow().why_not_ready(&self.mailbox.checked_status().1)
+        self.standing.borrow().why_not_ready(&self.mailbox.published().checked_status().1)
     }
 
     /// Examines the data directory on a thread of its own, since that may wait for the disk.
@@ -216,7 +220,7 @@ impl Admin {
 
     /// Returns where the time of requests has gone.
     pub fn stages(&self) -> Stages {
-        self.mailbox.observer().stages.clone()
+        self.mailbox.published().observer().stages.clone()
     }
 
     /// Returns the metrics of an embedded node.
@@ -236,7 +240,7 @@ impl Admin {
         metrics::stages(&mut page, &self.stages());
         metrics::failures(&mut page, failed_proposals, failed_reads);
         metrics::resources(&mut page, self.started_at, (self.settings.certificates)().ends);
-        page.text + &crate::disk::metrics(self.mailbox.disk_usage())
+        page.text + &crate::disk::metrics(self.mailbox.published().disk_usage())
     }
 
     pub(crate) fn counters(&self) -> MutexGuard<'_, Counters> {
@@ -245,7 +249,7 @@ impl Admin {
 
     fn embedded(&self) -> Option<Embedded> {
         let application = self.settings.application.clone()?;
-        let versions = self.mailbox.checked_status().1.versions;
+        let versions = self.mailbox.published().checked_status().1.versions;
         Some(Embedded {
             application,
             application_version: versions.own,
@@ -268,7 +272,7 @@ impl Admin {
 
     /// Returns whether this node follows at a level that cannot tell it how far to catch up.
     pub(crate) fn lacks_read_index(&self) -> bool {
-        let status = self.mailbox.status();
+        let status = self.mailbox.published().status();
         status.leader.is_some_and(|leader| leader != status.id)
             && commands::has_data(&status)
             && status.level < Level::NINTH

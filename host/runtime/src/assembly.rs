@@ -7,6 +7,7 @@ use admin::status::{Name, Names};
 use config::Config;
 use config::extended::Extended;
 use messages::{Contact, NodeId};
+use servers::group::server;
 use servers::lifecycle::Start;
 use servers::node::start::NodeSettings;
 use servers::peers::addresses::Configured;
@@ -55,18 +56,19 @@ pub fn node_settings(config: &Extended, start: &Start, network: Network) -> Node
         network,
         configured: config.members.iter().map(configured).collect(),
         config: config.rules(),
-        client_timeout: Micros::from(config.client_timeout),
-        waiting_bytes: usize::try_from(config.max_waiting).unwrap_or(usize::MAX),
-        max_busy: Micros::from(config.max_busy),
-        snapshot_bytes: config.snapshot,
-        log_bytes: if_limited(config.memory / 8),
-        vacates_from: if_limited(LARGE_SNAPSHOT),
-        snapshot_rate: config.snapshot_rate,
-        rises: config.rises,
-        priority: config.priority,
-        sentinel: None,
-        verify_every: Micros::from(config.verify),
-        version: 0,
+        server: server::Settings {
+            client_timeout: Micros::from(config.client_timeout),
+            waiting_bytes: usize::try_from(config.max_waiting).unwrap_or(usize::MAX),
+            max_busy: Micros::from(config.max_busy),
+            snapshot_bytes: config.snapshot,
+            log_bytes: if_limited(config.memory / 8),
+            vacates_from: if_limited(LARGE_SNAPSHOT),
+            snapshot_rate: config.snapshot_rate,
+            rises: config.rises,
+            priority: config.priority,
+            verify_every: Micros::from(config.verify),
+            ..server::Settings::default()
+        },
         on_leadership: Box::new(|_| {}),
     }
 }

@@ -308,7 +308,7 @@ impl<S: Service> Driver<S> {
         let configured = assembly::members(&self.settings.config, node.identity()).map(
             |(node, config::Member { name, client, peer })| Contact { node, name, peer, client },
         );
-        let (status, check) = node.mailbox().checked_status();
+        let (status, check) = node.mailbox().published().checked_status();
         Some(Report::new(self.settings.config.cluster, &status, check, &Vec::from_iter(configured)))
     }
 }

@@ -119,7 +119,7 @@ impl<M: StateMachine + 'static, F: FnMut() -> M> Service for Host<'_, F> {
         };
         let network = assembly::network(config, start, security);
         let mut node = assembly::node_settings(config, start, network);
-        (node.version, node.sentinel) = (self.embedded.version, Some(OFF.to_owned()));
+        (node.server.version, node.server.sentinel) = (self.embedded.version, Some(OFF.to_owned()));
         let node = Node::start(node, (self.factory)(), serve)?;
         log::info!(
             "ready: {application}, administration at {}, peers at {}, data in {}",
@@ -166,7 +166,7 @@ fn claim(address: &str, what: &str, setter: &str) -> Result<Claimed, Failure> {
 /// It is refused until all nodes use the builder, and so records that for when one of them is gone.
 async fn state_membership(admin: Arc<Admin>, lease: Option<Duration>, migrates: bool) {
     loop {
-        let status = admin.mailbox.status();
+        let status = admin.mailbox.published().status();
         let stated = Duration::from_micros(status.membership.lease);
         let wanted = lease.unwrap_or(stated);
         let is_due = wanted != stated || (migrates && status.membership.version == 0);

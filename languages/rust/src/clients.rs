@@ -46,7 +46,7 @@ impl Clients {
     }
 
     async fn submit(&self, operations: Vec<Operation>) -> Result<Replies, Status> {
-        if self.mailbox.leadership().borrow().role != Role::Leader {
+        if self.mailbox.published().leadership().borrow().role != Role::Leader {
             return Ok(self.not_leader());
         }
         let batch = Batch { arrived: clock::now(), operations, stale: None };
@@ -62,7 +62,7 @@ impl Clients {
     }
 
     fn not_leader(&self) -> Replies {
-        let leader = self.mailbox.leadership().borrow().leader;
+        let leader = self.mailbox.published().leadership().borrow().leader;
         let leader = leader.and_then(|leader| self.peers.address(leader));
         Replies { replies: Vec::new(), leader: leader.unwrap_or_default().to_owned() }
     }
@@ -144,7 +144,7 @@ impl clients_server::Clients for Clients {
     }
 
     async fn status(&self, _: Request<StatusRequest>) -> Result<Response<StatusReply>, Status> {
-        let status = self.mailbox.status();
+        let status = self.mailbox.published().status();
         let address = |node| self.peers.address(node).unwrap_or_default().to_owned();
         Ok(Response::new(StatusReply {
             node: address(status.id),

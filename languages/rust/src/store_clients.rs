@@ -244,7 +244,7 @@ impl Clients for StoreClients {
     }
 
     async fn status(&self, _: Request<StatusRequest>) -> Result<Response<StatusReply>, Status> {
-        let status = self.mailbox.status();
+        let status = self.mailbox.published().status();
         Ok(Response::new(StatusReply {
             node: self.address.clone(),
             members: vec![self.address.clone()],

@@ -110,7 +110,7 @@ impl<A: Application> Handle<A> {
         let until = now() + self.running.config().client_timeout.into();
         let mailbox = self.caught_up().await?;
         loop {
-            let (status, check) = mailbox.checked_status();
+            let (status, check) = mailbox.published().checked_status();
             let (applied, lowest) = (check.versions.applied, check.versions.lowest);
             if applied >= needed {
                 return Ok(());
@@ -146,7 +146,7 @@ impl<A> Handle<A> {
     /// # Errors
     /// If there is no leader, or this node does not catch up in time.
     pub async fn read_barrier(&self) -> Result<Barrier, ProposeError> {
-        Ok(Barrier { directory: self.caught_up().await?.machine_directory() })
+        Ok(Barrier { directory: self.caught_up().await?.published().machine_directory() })
     }
 
     async fn caught_up(&self) -> Result<Mailbox, ProposeError> {
@@ -171,13 +171,13 @@ impl<A> Handle<A> {
     /// Returns the node's view of itself and its peers; `None` while it has no cluster or heals, and
     /// after its end.
     pub fn status(&self) -> Option<Status> {
-        Some(self.mailbox()?.status())
+        Some(self.mailbox()?.published().status())
     }
 
     /// Returns the [version](Application::VERSION) that the cluster has reached, as far as this node
     /// has applied the log; `None` while there is no [`status`](Self::status).
     pub fn version(&self) -> Option<u32> {
-        Some(self.mailbox()?.versions().applied)
+        Some(self.mailbox()?.published().versions().applied)
     }
 
     /// Takes a snapshot, or a checkpoint of a machine on disk, and waits until it is complete. The

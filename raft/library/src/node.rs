@@ -281,7 +281,7 @@ impl Node {
 
     /// Returns a receiver that is notified when the node's role, its term or its leader changes.
     pub fn watch_role(&self) -> watch::Receiver<Leadership> {
-        self.inner.mailbox().leadership()
+        self.inner.mailbox().published().leadership()
     }
 
     /// Resolves when the node has ended, and its port and data directory are free. Such a node is a

@@ -31,7 +31,7 @@ const LARGEST_BLOCK: usize = 128 << 10;
 pub async fn keep_heap_dense(mailbox: Mailbox, server: Rc<RedisServer>) {
     let (mut surveyed, mut last_waste, mut immovable) = (Instant::now(), 0, 0);
     loop {
-        let applied = mailbox.status().applied_index;
+        let applied = mailbox.published().status().applied_index;
         let scale = 1 + (server.used_memory() >> 31) as u32; // a survey visits all pages
         sleep(LOOK * scale).await;
         let (used, is_short) = (server.used_memory(), server.is_short_of_memory());
@@ -40,7 +40,7 @@ pub async fn keep_heap_dense(mailbox: Mailbox, server: Rc<RedisServer>) {
         if !(is_short || (is_due && waste > 3 * worthwhile)) {
             continue;
         }
-        let is_idle = mailbox.status().applied_index == applied;
+        let is_idle = mailbox.published().status().applied_index == applied;
         let sparse = survey(is_short || is_idle, 2 * worthwhile);
         // What a pass has left may belong to a snapshot or a client, so it is tried again later.
         immovable -= immovable / 4;

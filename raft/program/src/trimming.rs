@@ -20,7 +20,7 @@ pub async fn trim_when_calm(mailbox: Mailbox) {
     let (mut trimmed, mut base, mut bytes) = (LogPosition::ZERO, LogPosition::ZERO, 0);
     loop {
         tokio::time::sleep(LOOK).await;
-        let status = mailbox.status();
+        let status = mailbox.published().status();
         let logged = status.usage.since_snapshot.used;
         let is_calm = status.log_base == base && logged.abs_diff(bytes) < TRICKLE;
         (base, bytes) = (status.log_base, logged);

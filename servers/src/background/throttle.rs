@@ -4,7 +4,7 @@
 use log::info;
 use states::{Micros, Time};
 
-use crate::background::worker::SnapshotThread;
+use crate::background::worker::Worker;
 use crate::group::server::Server;
 use crate::machine::StateMachine;
 use crate::machine::headroom::Ceiling;
@@ -23,11 +23,7 @@ pub struct Throttle {
 
 impl Throttle {
     /// Must be called in each turn, before entries are applied.
-    pub fn brake<M: StateMachine + 'static>(
-        &mut self,
-        server: &mut Server<M>,
-        thread: &SnapshotThread<M>,
-    ) {
+    pub fn brake<M: StateMachine + 'static>(&mut self, server: &mut Server<M>, thread: &Worker<M>) {
         if !thread.holds_copy() {
             (self.ceiling, self.is_braked) = (None, false);
         } else if server.now() >= self.next_look && !self.is_braked {
@@ -44,11 +40,7 @@ impl Throttle {
     }
 
     /// Must be called at the end of each turn.
-    pub fn tell<M: StateMachine + 'static>(
-        &mut self,
-        server: &Server<M>,
-        thread: &SnapshotThread<M>,
-    ) {
+    pub fn tell<M: StateMachine + 'static>(&mut self, server: &Server<M>, thread: &Worker<M>) {
         let (now, log) = (server.now(), server.replica().log());
         let waits = server.waiting() > 0 || log.durable() < log.last().index;
         if let Some(since) = std::mem::replace(&mut self.waits_since, waits.then_some(now)) {

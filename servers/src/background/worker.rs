@@ -1,11 +1,12 @@
-//! The thread for a folder's snapshots: writes, receives, reads and restores them, so that neither
-//! the writer thread nor the node's thread waits for that many bytes. The disk is there for the
-//! log, so it must keep its [pace](super::pace).
+//! The background worker: a thread that writes, receives, reads and restores snapshots, reads old
+//! entries, and starts checks of the data, so that neither the writer thread nor the node's thread
+//! waits for that many bytes. The disk is there for the log, so the worker must keep its
+//! [pace](super::pace).
 
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::{self, RecvTimeoutError};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
 use std::time::Duration;
 use std::{io, mem};
@@ -18,11 +19,12 @@ use states::{Micros, Piece, Time};
 use crate::background::held::PartRequest;
 use crate::background::pace::{Demand, FAR_BEHIND, LONGEST_GAP, Pace};
 use crate::group::apply::disk_machine::{self, OnDisk};
-use crate::group::snapshots::{Replicated, SnapshotEvent, Task, restore};
+use crate::group::background::{BackgroundEvent, BackgroundTask};
+use crate::group::snapshots::{Replicated, restore};
 use crate::machine::disposal::{dispose_and_wait, trim};
 use crate::machine::{DigestSteps, StateMachine};
 use crate::os::clock::now;
-use crate::os::panics::{catch, try_catch};
+use crate::os::panics::{catch, lock, try_catch};
 use crate::storage::retention::{DiskUsage, Outlook};
 use crate::storage::scrub::Found;
 use crate::storage::snapshot_files::{SnapshotFiles, Whole};
@@ -36,18 +38,18 @@ const REST_OF_READS: Duration = Duration::from_millis(8);
 const UNTIL_TRIM: Micros = Micros(1_000_000);
 
 /// Result of the thread's work.
-pub enum Report<M> {
+pub enum WorkerReport<M> {
     /// A result for the server.
-    Event(SnapshotEvent),
+    Event(BackgroundEvent),
     /// A restored snapshot, which the driver passes to [`Server::restored`].
     ///
     /// [`Server::restored`]: crate::group::server::Server::restored
     Restored(SnapshotMeta, Replicated<M>),
 }
 
-enum Order<M> {
-    /// With a clone of `copies` if it holds one.
-    Task(Task, Option<Arc<()>>),
+enum Assignment<M> {
+    /// A task. If the task holds a copy of the state, it comes with a clone of [`Worker::copies`].
+    BackgroundTask(BackgroundTask, Option<Arc<()>>),
     Free(M),
     Restore(Whole, Replicated<M>),
     Read(PartRequest),
@@ -55,52 +57,49 @@ enum Order<M> {
 }
 
 /// A handle to the thread, for the node's thread.
-pub struct SnapshotThread<M> {
-    orders: Option<mpsc::Sender<Order<M>>>,
-    shared: Arc<Mutex<Shared<M>>>,
+pub struct Worker<M> {
+    assignments: Option<mpsc::Sender<Assignment<M>>>,
+    results: Arc<Mutex<Results<M>>>,
     demand: Arc<Demand>,
-    /// Has a clone for each copy of the state.
+    /// Counts the copies of the state that tasks hold: each of those tasks has a clone of this.
     copies: Arc<()>,
     thread: Option<JoinHandle<()>>,
 }
 
-struct Shared<M> {
-    reports: VecDeque<Report<M>>,
+struct Results<M> {
+    reports: VecDeque<WorkerReport<M>>,
     failed: Option<WalError>,
     usage: DiskUsage,
 }
 
-fn lock<M>(shared: &Mutex<Shared<M>>) -> MutexGuard<'_, Shared<M>> {
-    shared.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
-impl<M: StateMachine + 'static> SnapshotThread<M> {
-    /// Starts the thread. It calls `wake` when [`SnapshotThread::take`] has something new.
+impl<M: StateMachine + 'static> Worker<M> {
+    /// Starts the thread. It calls `wake` when [`Worker::take`] has something new.
     ///
     /// # Errors
     /// If the system refuses a thread.
-    pub fn start<D, W>(snapshot_files: SnapshotFiles<D>, wake: W) -> io::Result<SnapshotThread<M>>
+    pub fn start<D, W>(snapshot_files: SnapshotFiles<D>, wake: W) -> io::Result<Worker<M>>
     where
         D: Disk + 'static,
         W: Fn() + Send + Sync + 'static,
     {
-        let (orders, incoming) = mpsc::channel();
+        let (assignments, incoming) = mpsc::channel();
         let (reports, failed, usage) = Default::default();
-        let shared = Arc::new(Mutex::new(Shared { reports, failed, usage }));
+        let results = Arc::new(Mutex::new(Results { reports, failed, usage }));
         let (demand, copies) = Default::default();
-        let side = Side {
+        let worker = WorkerThread {
             snapshot_files,
             incoming,
-            shared: Arc::clone(&shared),
+            results: Arc::clone(&results),
             demand: Arc::clone(&demand),
             queued: VecDeque::new(),
             copy: None,
             wake: Arc::new(wake),
             checks: Arc::default(),
         };
-        let thread =
-            std::thread::Builder::new().name("snapshots".to_owned()).spawn(move || side.run())?;
-        Ok(SnapshotThread { orders: Some(orders), shared, demand, copies, thread: Some(thread) })
+        let thread = std::thread::Builder::new()
+            .name("background".to_owned())
+            .spawn(move || worker.run())?;
+        Ok(Worker { assignments: Some(assignments), results, demand, copies, thread: Some(thread) })
     }
 
     /// Returns what decides the thread's pace.
@@ -115,36 +114,36 @@ impl<M: StateMachine + 'static> SnapshotThread<M> {
 
     /// Has a machine and its copies freed before any later task begins.
     pub fn free(&self, machine: M) {
-        self.order(Order::Free(machine));
+        self.assign(Assignment::Free(machine));
     }
 
     /// Queues a task. `fresh` creates the state into which a snapshot is restored, and is only
     /// called for that.
-    pub fn submit(&self, task: Task, fresh: impl FnOnce() -> Replicated<M>) {
-        let order = match task {
-            Task::Restore(whole) => Order::Restore(whole, fresh()),
-            Task::Take { .. } | Task::Digest { .. } => {
-                Order::Task(task, Some(Arc::clone(&self.copies)))
+    pub fn submit(&self, task: BackgroundTask, fresh: impl FnOnce() -> Replicated<M>) {
+        let assignment = match task {
+            BackgroundTask::Restore(whole) => Assignment::Restore(whole, fresh()),
+            BackgroundTask::Take { .. } | BackgroundTask::Digest { .. } => {
+                Assignment::BackgroundTask(task, Some(Arc::clone(&self.copies)))
             }
-            other => Order::Task(other, None),
+            other => Assignment::BackgroundTask(other, None),
         };
-        self.order(order);
+        self.assign(assignment);
     }
 
     /// Queues a request for a part of a snapshot.
     pub fn read(&self, request: PartRequest) {
-        self.order(Order::Read(request));
+        self.assign(Assignment::Read(request));
     }
 
     /// Has the disk examined and the history trimmed. Returns the result of the last time.
     pub fn survey(&self, outlook: Outlook) -> DiskUsage {
-        self.order(Order::Survey(outlook));
-        lock(&self.shared).usage
+        self.assign(Assignment::Survey(outlook));
+        lock(&self.results).usage
     }
 
-    fn order(&self, order: Order<M>) {
-        if let Some(orders) = &self.orders {
-            let _ = orders.send(order); // a thread that has ended reports why
+    fn assign(&self, assignment: Assignment<M>) {
+        if let Some(assignments) = &self.assignments {
+            let _ = assignments.send(assignment); // a thread that has ended reports why
         }
     }
 
@@ -152,18 +151,18 @@ impl<M: StateMachine + 'static> SnapshotThread<M> {
     ///
     /// # Errors
     /// If the disk has failed, or the thread has panicked.
-    pub fn take(&self) -> Result<VecDeque<Report<M>>, WalError> {
-        let mut shared = lock(&self.shared);
-        match &shared.failed {
+    pub fn take(&self) -> Result<VecDeque<WorkerReport<M>>, WalError> {
+        let mut results = lock(&self.results);
+        match &results.failed {
             Some(error) => Err(error.clone()),
-            None => Ok(mem::take(&mut shared.reports)),
+            None => Ok(mem::take(&mut results.reports)),
         }
     }
 }
 
-impl<M> Drop for SnapshotThread<M> {
+impl<M> Drop for Worker<M> {
     fn drop(&mut self) {
-        self.orders = None;
+        self.assignments = None;
         if let Some(thread) = self.thread.take() {
             drop(thread.join()); // a panic in it was printed
         }
@@ -171,13 +170,13 @@ impl<M> Drop for SnapshotThread<M> {
 }
 
 /// The state of the thread itself.
-struct Side<M, D, W> {
+struct WorkerThread<M, D, W> {
     snapshot_files: SnapshotFiles<D>,
-    incoming: mpsc::Receiver<Order<M>>,
-    shared: Arc<Mutex<Shared<M>>>,
+    incoming: mpsc::Receiver<Assignment<M>>,
+    results: Arc<Mutex<Results<M>>>,
     demand: Arc<Demand>,
-    /// Orders that wait for the end of a rest.
-    queued: VecDeque<Order<M>>,
+    /// Assignments that wait for the end of a rest.
+    queued: VecDeque<Assignment<M>>,
     /// Stands for the copy of the snapshot that is being taken.
     copy: Option<Arc<()>>,
     wake: Arc<W>,
@@ -185,7 +184,7 @@ struct Side<M, D, W> {
     checks: Arc<AtomicU64>,
 }
 
-impl<M, D, W> Side<M, D, W>
+impl<M, D, W> WorkerThread<M, D, W>
 where
     M: StateMachine + 'static,
     D: Disk + 'static,
@@ -193,7 +192,7 @@ where
 {
     fn run(mut self) {
         if let Err(error) = try_catch(|| self.work()) {
-            lock(&self.shared).failed = Some(error);
+            lock(&self.results).failed = Some(error);
             (self.wake)();
         }
     }
@@ -206,8 +205,8 @@ where
             }
             let begun = now();
             // Both advance, so that neither a transfer nor the snapshot starves the other.
-            if let Some(order) = self.queued.pop_front() {
-                self.carry_out(order)?;
+            if let Some(assignment) = self.queued.pop_front() {
+                self.carry_out(assignment)?;
             }
             self.write_chunk()?;
             let (ended, gap) = (now(), (begun - rests_until.min(begun)).min(LONGEST_GAP));
@@ -221,7 +220,7 @@ where
         }
     }
 
-    /// Takes orders until the rest is over and there is work. Entries of the log are read at once,
+    /// Takes assignments until the rest is over and there is work. Entries of the log are read at once,
     /// since a follower must get them faster than the log grows. Returns false at the node's end.
     fn gather(&mut self, rests_until: Time) -> Result<bool, WalError> {
         let mut trim_at = Some(now() + UNTIL_TRIM);
@@ -231,15 +230,18 @@ where
             let rest = until.map(|until| Duration::from_micros(until.0.saturating_sub(now().0)));
             match self.incoming.recv_timeout(rest.unwrap_or(Duration::MAX)) {
                 Ok(
-                    order @ (Order::Survey(_)
-                    | Order::Task(
-                        Task::Fetch(_) | Task::Load(_) | Task::Probe | Task::MarkAsWrong,
+                    assignment @ (Assignment::Survey(_)
+                    | Assignment::BackgroundTask(
+                        BackgroundTask::Fetch(_)
+                        | BackgroundTask::Load(_)
+                        | BackgroundTask::Probe
+                        | BackgroundTask::MarkAsWrong,
                         _,
                     )),
                 ) => {
-                    self.carry_out(order)?;
+                    self.carry_out(assignment)?;
                 }
-                Ok(order) => self.queued.push_back(order),
+                Ok(assignment) => self.queued.push_back(assignment),
                 Err(RecvTimeoutError::Timeout) if is_idle => {
                     trim();
                     trim_at = None;
@@ -250,17 +252,17 @@ where
         }
     }
 
-    fn carry_out(&mut self, order: Order<M>) -> Result<(), WalError> {
-        match order {
-            Order::Task(task, copy) => self.perform(task, copy)?,
-            Order::Restore(whole, fresh) => self.restore(&whole, fresh)?,
-            Order::Read(request) => self.read(request),
-            Order::Survey(outlook) => {
+    fn carry_out(&mut self, assignment: Assignment<M>) -> Result<(), WalError> {
+        match assignment {
+            Assignment::BackgroundTask(task, copy) => self.perform(task, copy)?,
+            Assignment::Restore(whole, fresh) => self.restore(&whole, fresh)?,
+            Assignment::Read(request) => self.read(request),
+            Assignment::Survey(outlook) => {
                 if let Some(usage) = self.snapshot_files.survey(outlook) {
-                    lock(&self.shared).usage = usage;
+                    lock(&self.results).usage = usage;
                 }
             }
-            Order::Free(machine) => {
+            Assignment::Free(machine) => {
                 self.checks.fetch_add(1, Ordering::Relaxed);
                 while self.snapshot_files.is_taking() {
                     self.write_chunk()?;
@@ -276,18 +278,18 @@ where
         self.demand.note_written(self.snapshot_files.taken_so_far());
         self.copy.take_if(|_| !self.snapshot_files.is_taking());
         if let Some(taken) = taken {
-            self.tell(Report::Event(SnapshotEvent::Taken(taken)));
+            self.tell(WorkerReport::Event(BackgroundEvent::Taken(taken)));
         }
         Ok(())
     }
 
-    fn perform(&mut self, task: Task, copy: Option<Arc<()>>) -> Result<(), WalError> {
+    fn perform(&mut self, task: BackgroundTask, copy: Option<Arc<()>>) -> Result<(), WalError> {
         let checks = Arc::downgrade(&self.checks);
         match task {
-            Task::Digest { check, steps } => {
+            BackgroundTask::Digest { check, steps } => {
                 let number = self.checks.fetch_add(1, Ordering::Relaxed) + 1;
                 let demand = Arc::clone(&self.demand);
-                self.beside(move || {
+                self.spawn_check(move || {
                     let _copy = copy;
                     let is_newest = |begun: Arc<AtomicU64>| begun.load(Ordering::Relaxed) == number;
                     let goes_on = || {
@@ -297,22 +299,22 @@ where
                         checks.upgrade().is_some_and(is_newest)
                     };
                     catch(|| digest(check, steps, goes_on))
-                        .unwrap_or_else(|panic| Some(SnapshotEvent::NotDigested(check, panic.0)))
+                        .unwrap_or_else(|panic| Some(BackgroundEvent::NotDigested(check, panic.0)))
                 });
             }
-            Task::Reread(only) => {
+            BackgroundTask::Reread(only) => {
                 // Somebody waits for a single snapshot.
                 let pause = if only.is_some() { Duration::ZERO } else { REST_OF_READS };
                 let reader = self.snapshot_files.rereader(move || {
                     std::thread::sleep(pause);
                     checks.strong_count() > 0
                 });
-                self.beside(move || Some(SnapshotEvent::Reread(only, reader.read(only))));
+                self.spawn_check(move || Some(BackgroundEvent::Reread(only, reader.read(only))));
             }
             task => {
                 self.copy = copy.or(self.copy.take());
                 if let Some(told) = perform(&mut self.snapshot_files, task)? {
-                    self.tell(Report::Event(told));
+                    self.tell(WorkerReport::Event(told));
                 }
             }
         }
@@ -320,12 +322,12 @@ where
     }
 
     /// Runs a check on a thread of its own, so that it holds up neither snapshots nor other checks.
-    fn beside(&self, check: impl FnOnce() -> Option<SnapshotEvent> + Send + 'static) {
-        let (shared, wake) = (Arc::clone(&self.shared), Arc::clone(&self.wake));
+    fn spawn_check(&self, check: impl FnOnce() -> Option<BackgroundEvent> + Send + 'static) {
+        let (results, wake) = (Arc::clone(&self.results), Arc::clone(&self.wake));
         let begun = std::thread::Builder::new().name("check".to_owned()).spawn(move || {
             match catch(check) {
-                Ok(told) => lock(&shared).reports.extend(told.map(Report::Event)),
-                Err(panic) => lock(&shared).failed = Some(panic.into()),
+                Ok(told) => lock(&results).reports.extend(told.map(WorkerReport::Event)),
+                Err(panic) => lock(&results).failed = Some(panic.into()),
             }
             wake();
         });
@@ -357,23 +359,23 @@ where
             begun.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))
         });
         if let Some(restored) = done? {
-            self.tell(Report::Restored(whole.meta.clone(), restored));
+            self.tell(WorkerReport::Restored(whole.meta.clone(), restored));
         }
-        self.tell(Report::Event(SnapshotEvent::Restored));
+        self.tell(WorkerReport::Event(BackgroundEvent::Restored));
         Ok(())
     }
 
-    fn tell(&self, report: Report<M>) {
-        lock(&self.shared).reports.push_back(report);
+    fn tell(&self, report: WorkerReport<M>) {
+        lock(&self.results).reports.push_back(report);
         (self.wake)();
     }
 }
 
 /// Computes a digest, unless `goes_on` returns false between two steps.
-fn digest(check: Check, steps: DigestSteps, goes_on: impl Fn() -> bool) -> Option<SnapshotEvent> {
+fn digest(check: Check, steps: DigestSteps, goes_on: impl Fn() -> bool) -> Option<BackgroundEvent> {
     let mut steps = steps.map(|step| goes_on().then_some(step));
     let value = steps.try_fold(0, |sum: u64, step| Some(sum.wrapping_add(step?)))?;
-    Some(SnapshotEvent::Digested(Digest { check, value }))
+    Some(BackgroundEvent::Digested(Digest { check, value }))
 }
 
 /// Does a task, except restoring. Returns its result, if there is one at once.
@@ -382,48 +384,53 @@ fn digest(check: Check, steps: DigestSteps, goes_on: impl Fn() -> bool) -> Optio
 /// If the disk fails.
 pub fn perform<D: Disk>(
     snapshot_files: &mut SnapshotFiles<D>,
-    task: Task,
-) -> Result<Option<SnapshotEvent>, WalError> {
+    task: BackgroundTask,
+) -> Result<Option<BackgroundEvent>, WalError> {
     match task {
-        Task::Take { meta, chunks } => {
-            Ok(snapshot_files.take(&meta, chunks)?.map(SnapshotEvent::Taken))
+        BackgroundTask::Take { meta, chunks } => {
+            Ok(snapshot_files.take(&meta, chunks)?.map(BackgroundEvent::Taken))
         }
-        Task::Checkpoint(checkpoint) => {
+        BackgroundTask::Checkpoint(checkpoint) => {
             let size = snapshot_files.disk().size_of_database(&checkpoint.directory);
-            Ok(Some(SnapshotEvent::Checkpointed(snapshot_files.take_checkpoint(checkpoint)?, size)))
+            Ok(Some(BackgroundEvent::Checkpointed(
+                snapshot_files.take_checkpoint(checkpoint)?,
+                size,
+            )))
         }
-        Task::Store { from, part } => {
+        BackgroundTask::Store { from, part } => {
             let stored = snapshot_files.store(from, &part)?;
             if let Some(why) = &stored.lost {
                 warn!("threw away a partial snapshot from node {from}: {why}");
             }
             let (term, meta) = (part.term, part.meta);
-            Ok(Some(SnapshotEvent::Stored { from, term, meta, stored }))
+            Ok(Some(BackgroundEvent::Stored { from, term, meta, stored }))
         }
-        Task::Read { to, position, offset, length } => {
+        BackgroundTask::Read { to, position, offset, length } => {
             let bytes = snapshot_files.read(position, offset, length)?;
-            Ok(Some(SnapshotEvent::Read { to, position, offset, bytes }))
+            Ok(Some(BackgroundEvent::Read { to, position, offset, bytes }))
         }
-        Task::Fetch(fetch) => {
+        BackgroundTask::Fetch(fetch) => {
             let piece = Piece { first: fetch.first, last: fetch.last, bytes: Piece::BYTES };
-            Ok(Some(SnapshotEvent::Fetched(fetch, snapshot_files.fetch(piece))))
+            Ok(Some(BackgroundEvent::Fetched(fetch, snapshot_files.fetch(piece))))
         }
-        Task::Load(piece) => Ok(Some(SnapshotEvent::Loaded(piece, snapshot_files.fetch(piece)))),
-        Task::Discard(whole) => snapshot_files.discard(&whole).map(|()| None),
-        Task::Abandon(index) => snapshot_files.abandon(index).map(|()| None),
-        Task::Retire(names) => snapshot_files.retire(&names).map(|()| None),
-        Task::Remove(names) => snapshot_files.remove_obsolete(&names).map(|()| None),
-        Task::Digest { check, steps } => Ok(digest(check, steps, || true)),
-        Task::Reread(only) => {
-            Ok(Some(SnapshotEvent::Reread(only, snapshot_files.rereader(|| true).read(only))))
+        BackgroundTask::Load(piece) => {
+            Ok(Some(BackgroundEvent::Loaded(piece, snapshot_files.fetch(piece))))
         }
-        Task::Probe => {
+        BackgroundTask::Discard(whole) => snapshot_files.discard(&whole).map(|()| None),
+        BackgroundTask::Abandon(index) => snapshot_files.abandon(index).map(|()| None),
+        BackgroundTask::Retire(names) => snapshot_files.retire(&names).map(|()| None),
+        BackgroundTask::Remove(names) => snapshot_files.remove_obsolete(&names).map(|()| None),
+        BackgroundTask::Digest { check, steps } => Ok(digest(check, steps, || true)),
+        BackgroundTask::Reread(only) => {
+            Ok(Some(BackgroundEvent::Reread(only, snapshot_files.rereader(|| true).read(only))))
+        }
+        BackgroundTask::Probe => {
             snapshot_files.disk().yield_spares(0); // others may have filled the disk
             let found = snapshot_files.rereader(|| true).probe();
-            Ok((found != Found::default()).then_some(SnapshotEvent::Probed(found)))
+            Ok((found != Found::default()).then_some(BackgroundEvent::Probed(found)))
         }
-        Task::MarkAsWrong => snapshot_files.mark_as_wrong().map(|()| None),
-        Task::Restore(_) => Ok(None), // up to the driver, which has the state machine
+        BackgroundTask::MarkAsWrong => snapshot_files.mark_as_wrong().map(|()| None),
+        BackgroundTask::Restore(_) => Ok(None), // up to the driver, which has the state machine
     }
 }
 

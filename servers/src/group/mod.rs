@@ -9,12 +9,13 @@
 //! - [`health`]: whether this node's data can be trusted;
 //! - [`admin`]: leadership transfers, membership changes and upgrades.
 //!
-//! The rest is the server's interface: [`api`] for clients, and the [`outbox`] for the driver.
-//! `peers` has what frames told about the other nodes, and [`trace`] logs each input and message.
+//! The rest is the server's interface: [`api`] for clients, and the [`outbox`] for the driver,
+//! with tasks for the [`background`] worker. `peers` has what frames told about the other nodes, and [`trace`] logs each input and message.
 
 pub mod admin;
 pub mod api;
 pub mod apply;
+pub mod background;
 pub mod health;
 pub mod outbox;
 mod peers;

@@ -5,7 +5,7 @@ use messages::{Content, Envelope, GroupId, NodeId};
 use states::Decision;
 
 use crate::group::api::{Outcome, Token};
-use crate::group::snapshots::Task;
+use crate::group::background::BackgroundTask;
 pub use crate::storage::Job;
 use crate::transport::Lane;
 
@@ -24,8 +24,8 @@ pub struct Outbox {
     pub sends: Parcels,
     /// Work for the writer thread, in this order.
     pub jobs: Vec<Job>,
-    /// Work on snapshots, beside the log.
-    pub tasks: Vec<Task>,
+    /// Work for the background worker.
+    pub tasks: Vec<BackgroundTask>,
     /// Outcomes for clients, one for each batch.
     pub replies: Vec<(Token, Outcome)>,
     /// Decisions of the rules, with reasons, for logs and coverage marks.

@@ -12,28 +12,27 @@ mod sending;
 use std::sync::Arc;
 
 use log::warn;
-use messages::health::{Check, Digest};
-use messages::{Entry, LogIndex, LogPosition, NodeId, SnapshotMeta, SnapshotPart, Term};
-use states::{Fetch, Log, Micros, Piece, Time};
+use messages::{LogIndex, LogPosition, SnapshotMeta};
+use states::{Log, Micros, Replica, Time};
 
 use crate::group::api::{NoSnapshot, SnapshotError};
 use crate::group::apply::applier::Applier;
+use crate::group::background::BackgroundTask;
 use crate::group::settings::Settings;
-use crate::machine::{Chunks, DigestSteps, StateMachine};
+use crate::machine::StateMachine;
 use crate::storage::format::snapshot;
-use crate::storage::scrub::Found;
-use crate::storage::snapshot_files::{Checkpoint, InPlace, Stored, Taken, Whole};
+use crate::storage::snapshot_files::{Taken, Whole};
 use crate::storage::{Damage, Job};
 
 pub(crate) use self::chunks::{Marked, Part, next_of_database};
 pub use self::chunks::{
     Replicated, all_chunks, file, machine_chunks, of_machine, restore, restore_by,
 };
-pub(crate) use self::exports::Exports;
+use self::exports::Exports;
 use self::lull::Lull;
-pub(crate) use self::obsolete::Obsolete;
-pub(crate) use self::receiving::Receiving;
-pub(crate) use self::sending::Sending;
+use self::obsolete::Obsolete;
+use self::receiving::Receiving;
+use self::sending::Sending;
 
 /// Time without another attempt after a snapshot has failed.
 const RETRY: Micros = Micros(1_000_000);
@@ -49,112 +48,34 @@ const BYTES_A_MICROSECOND: u64 = 8;
 /// Work below this is not worth a snapshot, however small `storage.snapshot` is.
 const LEAST_WORK: Micros = Micros(500_000);
 
-/// Work on snapshots that the driver passes to the snapshot thread.
-pub enum Task {
-    /// Write a snapshot. `SnapshotEvent::Taken` follows.
-    Take {
-        /// What the snapshot covers.
-        meta: SnapshotMeta,
-        /// State machine and sessions.
-        chunks: Box<dyn Chunks>,
-    },
-    /// Sync a database and write a checkpoint. `SnapshotEvent::Checkpointed` follows.
-    Checkpoint(Checkpoint),
-    /// Write a part that was received. `SnapshotEvent::Stored` follows.
-    Store {
-        /// The sender.
-        from: NodeId,
-        /// The part.
-        part: SnapshotPart,
-    },
-    /// Read a part of the snapshot that covers the log up to `position`. `SnapshotEvent::Read`
-    /// follows.
-    Read {
-        /// The follower that the part is for.
-        to: NodeId,
-        /// Last position that the snapshot covers.
-        position: LogPosition,
-        /// Offset of the part.
-        offset: u64,
-        /// Maximum size of the part, in bytes.
-        length: usize,
-    },
-    /// Read entries of the log. `SnapshotEvent::Fetched` follows.
-    Fetch(Fetch),
-    /// Read entries that this node has yet to apply. `SnapshotEvent::Loaded` follows.
-    Load(Piece),
-    /// Restore a snapshot into the result of `Server::fresh`. `Server::restored` and
-    /// `SnapshotEvent::Restored` follow.
-    Restore(Whole),
-    /// Remove a snapshot that was received but is not needed.
-    Discard(Whole),
-    /// Remove what was received of a snapshot that ends at this index or before.
-    Abandon(LogIndex),
-    /// Retain or remove files that newer snapshots have made obsolete, in this order.
-    Retire(Vec<String>),
-    /// Remove files that are worthless.
-    Remove(Vec<String>),
-    /// Compute a deep digest. `SnapshotEvent::Digested` follows.
-    Digest {
-        /// The check that it answers.
-        check: Check,
-        /// Its steps.
-        steps: DigestSteps,
-    },
-    /// Read the snapshot up to this position again, or else all files. `SnapshotEvent::Reread`
-    /// follows.
-    Reread(Option<LogPosition>),
-    /// Check that the files are still there. `SnapshotEvent::Probed` follows if they are not.
-    Probe,
-    /// Note in the folder that its data is wrong.
-    MarkAsWrong,
+/// What a server remembers about snapshots.
+pub(super) struct SnapshotTables<M> {
+    pub own: Snapshots,
+    /// Set if the state machine is on disk.
+    pub exports: Option<Exports>,
+    pub obsolete: Obsolete,
+    pub sending: Sending,
+    pub receiving: Receiving<M>,
+    /// The commit index when the leader's last snapshot could not be restored.
+    pub unrestored_at: Option<LogIndex>,
+    /// No entries are applied, since a copy of the state would take too much memory.
+    pub is_braked: bool,
 }
 
-/// Result of a [`Task`], or of putting a snapshot in place.
-#[derive(Debug)]
-pub enum SnapshotEvent {
-    /// A snapshot of this node's state machine is complete, or has failed.
-    Taken(Taken),
-    /// Likewise a checkpoint, with the size of the database in bytes.
-    Checkpointed(Taken, u64),
-    /// A part was written, or was not the next one.
-    Stored {
-        /// The sender.
-        from: NodeId,
-        /// The sender's term when it sent the part.
-        term: Term,
-        /// The snapshot that the part belongs to.
-        meta: SnapshotMeta,
-        /// The bytes that are still missing, and the snapshot if it is complete.
-        stored: Stored,
-    },
-    /// A part was read for a follower.
-    Read {
-        /// The follower.
-        to: NodeId,
-        /// Last position that the snapshot covers.
-        position: LogPosition,
-        /// Offset of the part.
-        offset: u64,
-        /// The part, or `None` if the snapshot no longer exists.
-        bytes: Option<Vec<u8>>,
-    },
-    /// Entries of the log were read; none if they could not be.
-    Fetched(Fetch, Vec<Entry>),
-    /// Likewise for this node itself.
-    Loaded(Piece, Vec<Entry>),
-    /// A snapshot was restored and passed to `Server::restored`.
-    Restored,
-    /// A snapshot is in place.
-    InPlace(InPlace),
-    /// A deep digest is computed.
-    Digested(Digest),
-    /// The state machine has panicked in a deep digest.
-    NotDigested(Check, String),
-    /// The snapshot up to this position was read again, or else all files.
-    Reread(Option<LogPosition>, Found),
-    /// Files are missing or were replaced.
-    Probed(Found),
+impl<M: StateMachine> SnapshotTables<M> {
+    /// Creates the tables for a replica whose snapshot, if it has one, has `size` bytes.
+    pub fn new(settings: &Settings, replica: &Replica, size: u64, is_on_disk: bool) -> Self {
+        let newest = replica.snapshot().map(|meta| (meta.clone(), size));
+        SnapshotTables {
+            own: Snapshots::new(newest, settings, replica.config.pinned_bytes),
+            exports: is_on_disk.then(Exports::default),
+            obsolete: Obsolete::default(),
+            sending: Sending::new(settings, &replica.config),
+            receiving: Receiving::new(),
+            unrestored_at: None,
+            is_braked: false,
+        }
+    }
 }
 
 /// What is known of the file of the newest snapshot.
@@ -308,10 +229,10 @@ impl Snapshots {
         }
     }
 
-    pub fn reread_if_doubted(&mut self) -> Option<Task> {
+    pub fn reread_if_doubted(&mut self) -> Option<BackgroundTask> {
         (self.file == File::Doubted).then(|| {
             self.file = File::BeingRead;
-            Task::Reread(Some(self.newest_position()))
+            BackgroundTask::Reread(Some(self.newest_position()))
         })
     }
 
@@ -320,7 +241,7 @@ impl Snapshots {
         &mut self,
         only: Option<LogPosition>,
         damaged: Vec<(LogPosition, Damage)>,
-    ) -> Option<Task> {
+    ) -> Option<BackgroundTask> {
         let newest = self.newest_position();
         if only == Some(newest) && self.file == File::BeingRead {
             self.file = File::Sound;
@@ -335,7 +256,7 @@ impl Snapshots {
                 self.file = File::Damaged;
             }
         }
-        (!older.is_empty()).then_some(Task::Remove(older))
+        (!older.is_empty()).then_some(BackgroundTask::Remove(older))
     }
 
     pub fn take_error(&mut self) -> Option<SnapshotError> {
@@ -358,7 +279,7 @@ impl Snapshots {
         now: Time,
         log: &Log,
         applier: &mut Applier<impl StateMachine>,
-    ) -> Option<Task> {
+    ) -> Option<BackgroundTask> {
         let (newest, is_damaged) = (self.newest_position(), self.file == File::Damaged);
         let is_on_disk = applier.machine.on_disk().is_some(); // then a start repeats no work
         let worked =
@@ -387,8 +308,8 @@ impl Snapshots {
         }
         let logged = applier.logged();
         let task = match is_on_disk {
-            true => Task::Checkpoint(applier.checkpoint(meta)?),
-            false => Task::Take { meta, chunks: applier.snapshot()? },
+            true => BackgroundTask::Checkpoint(applier.checkpoint(meta)?),
+            false => BackgroundTask::Take { meta, chunks: applier.snapshot()? },
         };
         self.taking = Some(Taking::Begun);
         self.uncovered += logged;

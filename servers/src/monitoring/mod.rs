@@ -1,5 +1,6 @@
 //! What a node shows to people and clients. Must never influence a decision of the protocol.
 //!
+//! - [`published`]: the node's status, and all else that other threads may read;
 //! - [`warnings`]: problems that last; `notices`: log lines for single decisions of the rules;
 //! - [`election_history`]: why a node leads, or why none does;
 //! - [`failure_detector`]: which members are down, for clients that choose a node;
@@ -9,4 +10,5 @@ pub mod election_history;
 pub mod failure_detector;
 pub(crate) mod notices;
 pub mod observer;
+pub mod published;
 pub mod warnings;

@@ -9,7 +9,7 @@ use tokio::sync::oneshot::Sender;
 
 use crate::background::diskless;
 use crate::background::held::{HeldSnapshot, PartRequest};
-use crate::background::worker::SnapshotThread;
+use crate::background::worker::Worker;
 use crate::group::admin::requests::{Done, NotDone, Order};
 use crate::group::api::{NoSnapshot, Snapshot, SnapshotError};
 use crate::group::health::digests::{NotVerified, Verified};
@@ -69,7 +69,7 @@ impl OpenAdminRequests {
         &mut self,
         request: AdminRequest,
         server: &mut Server<M>,
-        snapshot_thread: &SnapshotThread<M>,
+        worker: &Worker<M>,
     ) {
         match request {
             AdminRequest::Tail(count, to) => send(to, tail(server.replica().log(), count)),
@@ -90,7 +90,7 @@ impl OpenAdminRequests {
                     return drop(source.send(part)); // a thread that has ended has logged why
                 }
                 server.hold_export(part.held.snapshot.position, part.held.holder());
-                snapshot_thread.read(part);
+                worker.read(part);
             }
             AdminRequest::Order(order, to) => self.orders.push((server.order(order), to)),
             AdminRequest::Defragment(mut pass, visits, to) => {

@@ -2,38 +2,37 @@
 //! what the turn left in the outbox. One task on the node's thread. Must never wait for the disk or
 //! a peer.
 
+mod publish;
+
 use std::future::{pending, poll_fn};
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use log::{Level, debug, info, log, warn};
+use log::{info, warn};
 use messages::{Envelope, Membership, NodeId};
 use states::Time;
 
 use crate::background::throttle::Throttle;
-use crate::background::worker::{Report, SnapshotThread};
-use crate::group::api::Status;
+use crate::background::worker::{Worker, WorkerReport};
 use crate::group::server::{Event, Server};
 use crate::group::status::Leadership;
 use crate::machine::StateMachine;
 use crate::machine::disposal::dispose;
-use crate::monitoring::election_history::{self, Happened};
 use crate::monitoring::failure_detector::Lookout;
-use crate::monitoring::notices::{self, Notices};
-use crate::monitoring::warnings::{Facts, Notice, Troubles};
+use crate::monitoring::notices::Notices;
+use crate::monitoring::warnings::Troubles;
 use crate::node::admin::OpenAdminRequests;
 use crate::node::alarm::Alarm;
 use crate::node::edges::{RealEdges, Waiting, release, send_all};
 use crate::node::ending::Ending;
-use crate::node::keep_alive::StandIn;
+use crate::node::keep_alive::{KeepAlive, SharedTransport};
 use crate::node::mailbox::Mailbox;
 use crate::node::polling::{self, Polling};
 use crate::node::turn;
-use crate::os::clock::{now, wall};
+use crate::os::clock::now;
 use crate::os::panics::{catch, catch_async, try_catch};
 use crate::peers::gate::Gate;
-use crate::storage::retention::Outlook;
 use crate::storage::{WalError, Writer};
 use crate::transport::Lane;
 
@@ -41,7 +40,7 @@ use crate::transport::Lane;
 /// `Settings::apply_budget`.
 const APPLIED_A_TURN: usize = 8;
 /// Maximum number of times that a turn is put off so that the runtime looks at the sockets. By then
-/// the stand-in has spoken, and the sockets of all peers that answer are known to be readable.
+/// signs of life have gone out, and the sockets of all peers that answer are known to be readable.
 const REFRESHES: usize = 3;
 /// Time after which a transport that could not send everything is tried again.
 const RETRY_SENDING: Duration = Duration::from_millis(1);
@@ -53,14 +52,16 @@ pub type OnLeadership = Box<dyn FnMut(Leadership) + Send>;
 pub struct Parts<M> {
     /// The server.
     pub server: Server<M>,
-    /// The connections to other nodes, and the thread that uses them while this one is busy.
-    pub stand_in: StandIn,
+    /// The connections to other nodes.
+    pub transport: SharedTransport,
+    /// The thread that sends signs of life while this one is busy.
+    pub keep_alive: KeepAlive,
     /// The gate that checks frames.
     pub gate: Gate,
     /// The writer thread. Wakes the mailbox when it has news.
     pub writer: Writer,
-    /// The snapshot thread. Wakes the mailbox when it has news.
-    pub snapshot_thread: SnapshotThread<M>,
+    /// The background worker. Wakes the mailbox when it has news.
+    pub worker: Worker<M>,
     /// The queue for requests.
     pub mailbox: Mailbox,
     /// Called with each change of role, term or leader, before it is logged.
@@ -79,7 +80,7 @@ pub struct Driver<M> {
     admin_requests: OpenAdminRequests,
     /// The members to which there are connections.
     members: Arc<Membership>,
-    /// The sign of life that the stand-in has, and the leader at that time.
+    /// The sign of life that the keep-alive thread has, and the leader at that time.
     sign: (Option<Envelope>, Option<NodeId>),
     notices: Notices,
     troubles: Troubles,
@@ -91,7 +92,7 @@ pub struct Driver<M> {
 impl<M: StateMachine + 'static> Driver<M> {
     /// Creates a driver from its parts.
     pub fn new(mut parts: Parts<M>) -> Driver<M> {
-        parts.mailbox.publish_machine_directory(parts.server.machine_directory());
+        parts.mailbox.published().set_machine_directory(parts.server.machine_directory());
         let leadership = parts.server.leadership();
         let troubles = Troubles::new(parts.server.replica().config.election);
         Driver {
@@ -123,16 +124,16 @@ impl<M: StateMachine + 'static> Driver<M> {
             result = result.and(try_catch(|| self.abandon()));
         }
         drop((self.waiting, self.admin_requests)); // writes that are left get `Uncertain`
-        let Parts { server, stand_in, gate, writer, snapshot_thread, mailbox, .. } = self.parts;
+        let Parts { server, transport, keep_alive, gate, writer, worker, mailbox, .. } = self.parts;
         if result.is_ok() {
             result = writer.stop().map(|done| {
-                let transport = &mut stand_in.lock().transport;
+                let mut transport = transport.lock();
                 send_all(transport.as_mut(), (&gate, server.boot(), &mailbox), &done.promises);
                 transport.flush();
             });
         }
-        drop(stand_in); // no signs of life while the rest is freed
-        let freed = catch(|| drop(server)).and(catch(|| drop(snapshot_thread)));
+        drop((keep_alive, transport)); // no signs of life while the rest is freed
+        let freed = catch(|| drop(server)).and(catch(|| drop(worker)));
         result.and(freed.map_err(WalError::from))
     }
 
@@ -162,7 +163,7 @@ impl<M: StateMachine + 'static> Driver<M> {
     /// Waits for news or a deadline. Always lets the clients' connections run before it returns, so
     /// that the next turn has what they read meanwhile.
     async fn wait(&mut self, stop_at: Option<Time>) {
-        let left_over = self.parts.stand_in.lock().transport.flush();
+        let left_over = self.parts.transport.lock().flush();
         let deadlines = [self.parts.server.deadline(), Some(self.troubles.deadline()), stop_at];
         let deadline = deadlines.into_iter().flatten().min();
         let span = deadline.map(|deadline| Duration::from_micros((deadline - now()).0));
@@ -181,7 +182,7 @@ impl<M: StateMachine + 'static> Driver<M> {
             tokio::select! {
                 biased;
                 () = self.parts.mailbox.news() => {}
-                () = poll_fn(|cx| self.parts.stand_in.lock().transport.poll_readable(cx)) => {}
+                () = poll_fn(|cx| self.parts.transport.lock().poll_readable(cx)) => {}
                 () = nap => {}
             }
         };
@@ -207,47 +208,14 @@ impl<M: StateMachine + 'static> Driver<M> {
 
     /// Runs one turn of the server with everything that has arrived.
     fn turn(&mut self) -> Result<(), WalError> {
-        let Parts { server, stand_in, gate, writer, mailbox, snapshot_thread, .. } =
-            &mut self.parts;
-        if stand_in.begin_turn()? {
-            server.note_busy(now());
-        }
-        for report in snapshot_thread.take()? {
-            match report {
-                Report::Event(told) => self.events.push(Event::Snapshot(told)),
-                Report::Restored(meta, restored) => server.restored(meta, restored),
-            }
-        }
-        *server.changes() = Some(Vec::new());
-        let (waiting, lookout) = (&mut self.waiting, &mut self.lookout);
-        let boot = server.boot();
-        let mut edges =
-            RealEdges { stand_in, gate, boot, writer, mailbox, waiting, lookout, drained: false };
-        turn::take(server, &mut edges, &mut self.events)?;
-        server.check_machine()?;
-        server.check_replay()?;
-        // Only now, since whoever has submitted one of this turn's batches may have subscribed before.
-        server.changes().take_if(|_| !mailbox.feed().has_subscribers());
-        match server.take_replaced() {
-            Some(machine) if server.is_vacant() => snapshot_thread.free(machine),
-            Some(machine) if server.machine_directory().is_some() => {
-                mailbox.publish_machine_directory(server.machine_directory());
-                snapshot_thread.free(machine); // before its directory is removed
-            }
-            Some(machine) => dispose(machine, 0),
-            None if server.is_stranded() => {
-                let why =
-                    io::Error::other("the old data is no longer in memory; a restart reloads it");
-                return Err(WalError::new("the leader's snapshot".to_owned(), "restore", why));
-            }
-            None => {}
-        }
-        self.throttle.brake(server, snapshot_thread);
+        self.receive()?;
+        self.free_replaced_machine()?;
+        self.throttle.brake(&mut self.parts.server, &self.parts.worker);
         self.follow_members();
-        self.brief_stand_in();
+        self.update_sign_of_life();
         self.deliver(); // messages leave before commands are applied
         for request in self.parts.mailbox.take_admin_requests() {
-            self.admin_requests.add(request, &mut self.parts.server, &self.parts.snapshot_thread);
+            self.admin_requests.add(request, &mut self.parts.server, &self.parts.worker);
         }
         let applied_at = self.apply()?;
         self.parts.server.check_machine()?;
@@ -258,10 +226,56 @@ impl<M: StateMachine + 'static> Driver<M> {
         Ok(())
     }
 
+    /// Passes the news of the worker, the disk, the clients and the peers through the rules.
+    fn receive(&mut self) -> Result<(), WalError> {
+        let Parts { server, transport, keep_alive, gate, writer, mailbox, worker, .. } =
+            &mut self.parts;
+        if keep_alive.begin_turn()? {
+            server.note_busy(now());
+        }
+        for report in worker.take()? {
+            match report {
+                WorkerReport::Event(told) => self.events.push(Event::Background(told)),
+                WorkerReport::Restored(meta, restored) => server.restored(meta, restored),
+            }
+        }
+        *server.changes() = Some(Vec::new());
+        let (waiting, lookout) = (&mut self.waiting, &mut self.lookout);
+        let boot = server.boot();
+        let mut edges =
+            RealEdges { transport, gate, boot, writer, mailbox, waiting, lookout, drained: false };
+        turn::take(server, &mut edges, &mut self.events)?;
+        server.check_machine()?;
+        server.check_replay()?;
+        // Only now, since whoever has submitted one of this turn's batches may have subscribed before.
+        server.changes().take_if(|_| !mailbox.feed().has_subscribers());
+        Ok(())
+    }
+
+    /// Frees the state machine that a snapshot from the leader has replaced, if there is one.
+    fn free_replaced_machine(&mut self) -> Result<(), WalError> {
+        let Parts { server, mailbox, worker, .. } = &mut self.parts;
+        match server.take_replaced() {
+            Some(machine) if server.is_vacant() => worker.free(machine),
+            Some(machine) if server.machine_directory().is_some() => {
+                mailbox.published().set_machine_directory(server.machine_directory());
+                worker.free(machine); // before its directory is removed
+            }
+            Some(machine) => dispose(machine, 0),
+            None if server.is_stranded() => {
+                let why =
+                    io::Error::other("the old data is no longer in memory; a restart reloads it");
+                return Err(WalError::new("the leader's snapshot".to_owned(), "restore", why));
+            }
+            None => {}
+        }
+        Ok(())
+    }
+
     /// Applies committed entries. Between two steps, promises leave that the disk has released
     /// meanwhile: a leader waits for them. Returns when it has ended.
     fn apply(&mut self) -> Result<Time, WalError> {
-        let Parts { server, stand_in, gate, writer, mailbox, .. } = &mut self.parts;
+        let Parts { server, transport, gate, writer, mailbox, .. } = &mut self.parts;
         let has_entries = server.has_entries_to_apply();
         let begun = (has_entries || server.has_more_to_apply()).then(now);
         server.apply();
@@ -270,12 +284,12 @@ impl<M: StateMachine + 'static> Driver<M> {
                 break;
             }
             let sender = (&*gate, server.boot(), &*mailbox);
-            release(writer, stand_in.lock().transport.as_mut(), sender, &mut self.events)?;
+            release(writer, transport.lock().as_mut(), sender, &mut self.events)?;
             server.apply();
         }
         let ended = now();
         if let Some(begun) = begun {
-            mailbox.observer().stages.apply.note(ended - begun);
+            mailbox.published().observer().stages.apply.note(ended - begun);
             if has_entries {
                 server.note_work(ended - begun);
             }
@@ -283,14 +297,14 @@ impl<M: StateMachine + 'static> Driver<M> {
         Ok(ended)
     }
 
-    /// Gives the stand-in the sign of life, if that has changed.
-    fn brief_stand_in(&mut self) {
-        let Parts { server, stand_in, gate, .. } = &self.parts;
+    /// Gives the keep-alive thread the sign of life, if that has changed.
+    fn update_sign_of_life(&mut self) {
+        let Parts { server, keep_alive, gate, .. } = &self.parts;
         let sign = (server.sign_of_life(), server.leadership().leader);
         if sign != self.sign {
             let sealed =
                 |to| Some((to, gate.seal(server.boot(), to, Lane::Control, &[sign.0.clone()?])));
-            stand_in.lock().signs = server.watchers().into_iter().filter_map(sealed).collect();
+            keep_alive.set_frames(server.watchers().into_iter().filter_map(sealed).collect());
             self.sign = sign;
         }
     }
@@ -302,7 +316,7 @@ impl<M: StateMachine + 'static> Driver<M> {
             return;
         }
         (self.members, self.sign.1) = (Arc::clone(members), None); // the sign has other receivers
-        let transport = &mut self.parts.stand_in.lock().transport;
+        let mut transport = self.parts.transport.lock();
         for contact in &members.contacts {
             if self.parts.gate.directory.learn(contact) {
                 transport.learn_name(contact.node, &contact.name);
@@ -317,15 +331,17 @@ impl<M: StateMachine + 'static> Driver<M> {
 
     /// Does what the turn left to be done, beginning with what others wait for.
     fn deliver(&mut self) {
-        let Parts { server, stand_in, gate, writer, snapshot_thread, mailbox, .. } =
-            &mut self.parts;
-        server.outbox().decisions.iter().for_each(|it| mailbox.observer().on_decision(it));
+        let Parts { server, transport, gate, writer, worker, mailbox, .. } = &mut self.parts;
+        server
+            .outbox()
+            .decisions
+            .iter()
+            .for_each(|it| mailbox.published().observer().on_decision(it));
         for task in std::mem::take(&mut server.outbox().tasks) {
-            snapshot_thread.submit(task, || server.fresh());
+            worker.submit(task, || server.fresh());
         }
         let sends = server.outbox().sends.take();
-        let stayed =
-            send_all(stand_in.lock().transport.as_mut(), (gate, server.boot(), mailbox), &sends);
+        let stayed = send_all(transport.lock().as_mut(), (gate, server.boot(), mailbox), &sends);
         for (to, _, envelopes) in stayed {
             server.not_sent(*to, envelopes);
         }
@@ -339,88 +355,7 @@ impl<M: StateMachine + 'static> Driver<M> {
         for (token, outcome) in outbox.replies.drain(..) {
             self.waiting.answer(token, outcome);
         }
-        let decisions = std::mem::take(&mut outbox.decisions);
-        let term = server.replica().term();
-        for decision in decisions {
-            debug!("decided {decision:?}");
-            mailbox.remember(|history| history.note(wall(), term, &decision));
-            self.troubles.note(&decision);
-            let directory = &gate.directory;
-            notices::tell(&decision, |id| directory.node(id));
-            if let Some(warning) = self.notices.warning(&decision, |id| directory.node(id)) {
-                warn!("{warning}");
-            }
-        }
-    }
-
-    /// Publishes the server's status and leadership.
-    fn publish(&mut self, applied_at: Time) {
-        let mut status = self.parts.server.status();
-        let counts = self.parts.stand_in.lock().transport.counts();
-        let shapeless = counts.malformed + counts.unnamed; // dropped before the gate saw them
-        status.refused_frames = shapeless + self.parts.gate.refused().total();
-        self.look(&mut status);
-        self.parts.gate.directory.addresses.correct(&mut status.membership, status.id);
-        self.throttle.tell(&self.parts.server, &self.parts.snapshot_thread);
-        let leadership = self.parts.server.leadership();
-        if let Some(presence) = self.lookout.look(&self.parts.server, &status) {
-            self.parts.mailbox.publish_presence(presence);
-        }
-        self.parts.mailbox.observer().after_turn(&self.parts.server, applied_at);
-        self.parts.mailbox.publish(status, self.parts.server.self_check(), leadership);
-        self.parts.mailbox.feed().publish(&self.parts.server.changes().take().unwrap_or_default());
-        if leadership != self.leadership {
-            (self.parts.on_leadership)(leadership);
-            self.log_change(leadership);
-            self.leadership = leadership;
-        }
-    }
-
-    /// Adds present troubles to the status, and logs those that begin or end.
-    fn look(&mut self, status: &mut Status) {
-        let Parts { server, stand_in, gate, writer, snapshot_thread, mailbox, .. } =
-            &mut self.parts;
-        if server.now() < self.troubles.deadline() {
-            return self.troubles.complete(status);
-        }
-        let mut facts = Facts::gather(server, stand_in.lock().transport.as_ref(), gate, writer);
-        let snapshot = server.next_snapshot_size().max(mailbox.data_size());
-        facts.disk_usage = snapshot_thread.survey(Outlook { now: server.now(), snapshot });
-        mailbox.publish_disk_usage(facts.disk_usage);
-        if !facts.disk_usage.is_low() {
-            server.on_enough_space();
-        }
-        mailbox.observer().exchange_facts(&mut facts);
-        for (peer, _) in facts.peers.iter().filter(|(_, peer)| peer.unreachable.is_some()) {
-            if let Some(other) = gate.directory.addresses.note_failure(*peer) {
-                stand_in.lock().transport.connect(*peer, other);
-            }
-        }
-        for notice in self.troubles.look(server.now(), status, &facts, &gate.directory) {
-            match notice {
-                Notice::Wrong(text) => warn!("{text}"),
-                Notice::Over(text) => info!("{text}"),
-            }
-        }
-    }
-
-    fn log_change(&mut self, new: Leadership) {
-        let (old, own) = (self.leadership, self.parts.server.replica().id);
-        let follows = new.leader.filter(|leader| new.leader != old.leader && *leader != own);
-        if new.role == old.role && follows.is_none() {
-            return;
-        }
-        let level = if self.troubles.changes_role() { Level::Info } else { Level::Debug };
-        if new.role != old.role {
-            log!(level, "{} in term {}, was {}", new.role, new.term, old.role);
-        }
-        if let Some(leader) = follows {
-            let (at, term, what) = (wall(), new.term, Happened::Follows(leader));
-            self.parts
-                .mailbox
-                .remember(|history| history.add(election_history::Event { at, term, what }));
-            log!(level, "follows {} in term {}", self.parts.gate.directory.node(leader), new.term);
-        }
+        self.log_decisions();
     }
 
     /// Replies to all clients that still wait, unless the outbox may hold what a failed machine made.

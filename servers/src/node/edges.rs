@@ -6,11 +6,11 @@ use messages::Boot;
 use states::Space;
 
 use crate::group::api::{Outcome, Token};
+use crate::group::background::BackgroundEvent;
 use crate::group::outbox::Parcel;
 use crate::group::server::Event;
-use crate::group::snapshots::SnapshotEvent;
 use crate::monitoring::failure_detector::Lookout;
-use crate::node::keep_alive::StandIn;
+use crate::node::keep_alive::SharedTransport;
 use crate::node::mailbox::Mailbox;
 use crate::node::sharing::Recipient;
 use crate::node::turn::{Edges, Moment};
@@ -27,7 +27,7 @@ type Sender<'a> = (&'a Gate, Boot, &'a Mailbox);
 
 /// Disk, clients, peers and clocks of a running node.
 pub struct RealEdges<'a> {
-    pub stand_in: &'a StandIn,
+    pub transport: &'a SharedTransport,
     pub gate: &'a mut Gate,
     pub boot: Boot,
     pub writer: &'a Writer,
@@ -42,12 +42,12 @@ impl Edges for RealEdges<'_> {
     type Error = WalError;
 
     fn gather(&mut self, events: &mut Vec<Event>) -> Result<(), WalError> {
-        let transport = &mut self.stand_in.lock().transport;
+        let mut transport = self.transport.lock();
         // Promises that the disk has released go first: others wait for them.
         release(self.writer, transport.as_mut(), (self.gate, self.boot, self.mailbox), events)?;
         let letters = self.mailbox.take();
         if !letters.is_empty() {
-            let (now, mut observer) = (now(), self.mailbox.observer());
+            let (now, mut observer) = (now(), self.mailbox.published().observer());
             letters.iter().for_each(|(batch, ..)| observer.stages.queue.note(now - batch.arrived));
         }
         for (batch, placement, sender) in letters {
@@ -60,7 +60,7 @@ impl Edges for RealEdges<'_> {
                 break;
             };
             if let Some((from, boot, envelopes)) = self.gate.admit(&frame) {
-                self.mailbox.observer().on_frame(false, from, &envelopes);
+                self.mailbox.published().observer().on_frame(false, from, &envelopes);
                 events.push(Event::Envelopes { from, boot, envelopes });
             }
             events.extend(self.gate.take_outdated());
@@ -71,11 +71,11 @@ impl Edges for RealEdges<'_> {
     /// Greets whom it can reach by a frame without messages. So all nodes know each other's newest
     /// boot, and can tell later if a folder is an older copy.
     fn change(&mut self) -> Option<Change> {
-        let transport = &mut self.stand_in.lock().transport;
+        let mut transport = self.transport.lock();
         let change = if self.drained { transport.change() } else { None };
         change.inspect(|change| self.lookout.note(*change));
         if let Some(Change::Lost(peer)) = change {
-            self.mailbox.observer().on_lost(peer);
+            self.mailbox.published().observer().on_lost(peer);
         }
         if let Some(Change::Found(peer)) = change {
             self.gate.directory.addresses.note_reached(peer);
@@ -105,7 +105,9 @@ pub fn release(
         log_space(space);
         events.push(Event::Space(space));
     }
-    events.extend(done.kept.into_iter().map(|kept| Event::Snapshot(SnapshotEvent::InPlace(kept))));
+    events.extend(
+        done.kept.into_iter().map(|kept| Event::Background(BackgroundEvent::InPlace(kept))),
+    );
     Ok(())
 }
 
@@ -131,7 +133,7 @@ pub fn send_all<'a>(
     let mut stayed = Vec::new();
     for parcel in parcels {
         let (to, lane, envelopes) = parcel;
-        mailbox.observer().on_frame(true, *to, envelopes);
+        mailbox.published().observer().on_frame(true, *to, envelopes);
         let frame = gate.seal(boot, *to, *lane, envelopes);
         if transport.send(*to, *lane, frame) == Sent::Dropped {
             stayed.push(parcel);

@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, Weak};
 use tokio::sync::Notify;
 
 use crate::group::apply::applier::Change;
-use crate::node::mailbox::lock;
+use crate::os::panics::lock;
 
 /// Maximum size of the commands that wait for one subscriber, in bytes.
 const BACKLOG: usize = 16 << 20;

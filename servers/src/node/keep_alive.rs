@@ -6,7 +6,7 @@ use std::io;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::sync::mpsc::{self, RecvTimeoutError};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
@@ -17,7 +17,7 @@ use tokio::runtime::Handle;
 
 use crate::group::apply::overtime::Overtime;
 use crate::os::clock::now;
-use crate::os::panics::{Panic, catch};
+use crate::os::panics::{Panic, catch, lock};
 use crate::transport::{Lane, Transport};
 
 /// What the node's thread is doing. Clones share it.
@@ -29,7 +29,7 @@ struct Beats {
     /// Rises with each turn, and whenever the thread wakes.
     count: AtomicU64,
     is_asleep: AtomicBool,
-    /// The stand-in has spoken since the last turn began.
+    /// Signs of life were sent since the last turn began.
     was_busy: AtomicBool,
 }
 
@@ -46,46 +46,49 @@ impl Pulse {
     }
 }
 
-/// What both threads use. The node's thread never holds it while the state machine runs.
-pub struct Shared {
-    /// The connections to other nodes.
-    pub transport: Box<dyn Transport>,
-    /// The frames with the sign of life, each with its receiver.
-    pub signs: Vec<(NodeId, Vec<u8>)>,
+/// The connections to other nodes, which the node's thread shares with the keep-alive thread.
+#[derive(Clone)]
+pub struct SharedTransport(Arc<Mutex<Box<dyn Transport>>>);
+
+impl SharedTransport {
+    /// Takes the transport. Its ports are free when the last clone is dropped.
+    pub fn new(transport: Box<dyn Transport>) -> SharedTransport {
+        SharedTransport(Arc::new(Mutex::new(transport)))
+    }
+
+    /// Locks the transport. The node's thread must not hold the lock while the state machine runs.
+    pub fn lock(&self) -> MutexGuard<'_, Box<dyn Transport>> {
+        lock(&self.0)
+    }
 }
+
+/// The frames with the sign of life, each with its receiver.
+type Frames = Vec<(NodeId, Vec<u8>)>;
 
 type Thread = JoinHandle<Result<(), Panic>>;
 
-/// The handle of the thread, which ends when this is dropped.
-pub struct StandIn {
-    shared: Arc<Mutex<Shared>>,
+/// The handle of the keep-alive thread, which ends when this is dropped.
+pub struct KeepAlive {
+    frames: Arc<Mutex<Frames>>,
     pulse: Pulse,
     thread: Option<(mpsc::Sender<()>, Thread)>,
 }
 
-fn lock(shared: &Mutex<Shared>) -> MutexGuard<'_, Shared> {
-    shared.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
-impl StandIn {
-    /// Takes the transport. Nobody stands in until [`start`](StandIn::start).
-    pub fn new(transport: Box<dyn Transport>, pulse: Pulse) -> StandIn {
-        let shared = Arc::new(Mutex::new(Shared { transport, signs: Vec::new() }));
-        StandIn { shared, pulse, thread: None }
-    }
-
+impl KeepAlive {
     /// Starts the thread, which looks at the pulse once in a `heartbeat`. Must be called within the
     /// transport's runtime.
     ///
     /// # Errors
     /// If the system refuses a thread.
     pub fn start(
-        &mut self,
+        transport: SharedTransport,
+        pulse: Pulse,
         heartbeat: Micros,
         max_busy: Micros,
         overtime: Overtime,
-    ) -> io::Result<()> {
-        let (shared, Pulse(beats)) = (Arc::clone(&self.shared), self.pulse.clone());
+    ) -> io::Result<KeepAlive> {
+        let frames: Arc<Mutex<Frames>> = Arc::default();
+        let (signs, Pulse(beats)) = (Arc::clone(&frames), pulse.clone());
         let (runtime, (end, ended)) = (Handle::current(), mpsc::channel());
         let watch = move || {
             let _entered = runtime.enter(); // sending may set a timer
@@ -101,8 +104,8 @@ impl StandIn {
                 overtime.raise();
                 if now() < since + max_busy {
                     beats.was_busy.store(true, Relaxed);
-                    let Shared { transport, signs } = &mut *lock(&shared);
-                    for (to, frame) in signs {
+                    let mut transport = transport.lock();
+                    for (to, frame) in lock(&signs).iter() {
                         let _ = transport.send(*to, Lane::Control, frame.clone()); // more follow
                     }
                 } else if max_busy > Micros(0) && !std::mem::replace(&mut has_warned, true) {
@@ -114,17 +117,20 @@ impl StandIn {
                 }
             }
         };
-        self.thread = Some((
-            end,
-            std::thread::Builder::new().name("stand-in".into()).spawn(|| catch(watch))?,
-        ));
-        Ok(())
+        let thread =
+            std::thread::Builder::new().name("keep-alive".into()).spawn(|| catch(watch))?;
+        Ok(KeepAlive { frames, pulse, thread: Some((end, thread)) })
     }
 
-    /// Notes that a turn begins. Returns whether the stand-in has spoken since the last one.
+    /// Sets what the thread sends while the node is busy.
+    pub fn set_frames(&self, frames: Frames) {
+        *lock(&self.frames) = frames;
+    }
+
+    /// Notes that a turn begins. Returns whether signs of life were sent since the last one.
     ///
     /// # Errors
-    /// If its thread has panicked.
+    /// If the keep-alive thread has panicked.
     pub fn begin_turn(&mut self) -> Result<bool, Panic> {
         if let Some((_, thread)) = self.thread.take_if(|(_, thread)| thread.is_finished()) {
             thread.join().expect("it catches its panics")?;
@@ -133,15 +139,10 @@ impl StandIn {
         let was_busy = &self.pulse.0.was_busy;
         Ok(was_busy.load(Relaxed) && was_busy.swap(false, Relaxed))
     }
-
-    /// Returns the transport, and what is sent for the node.
-    pub fn lock(&self) -> MutexGuard<'_, Shared> {
-        lock(&self.shared)
-    }
 }
 
-impl Drop for StandIn {
-    /// Waits for the thread, so that the transport's ports are free afterwards.
+impl Drop for KeepAlive {
+    /// Waits for the thread, so that its clone of the transport is gone afterwards.
     fn drop(&mut self) {
         if let Some((end, thread)) = self.thread.take() {
             drop(end);

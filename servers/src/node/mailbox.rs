@@ -3,8 +3,7 @@
 //! server once, however much arrives.
 
 use std::mem;
-use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use messages::{ClusterId, Level, LogIndex, LogPosition, Operation};
 use states::Time;
@@ -15,47 +14,38 @@ use crate::group::admin::levels::NotRaised;
 use crate::group::admin::requests::{Done, NotDone, Order};
 use crate::group::api::{Batch, NoSnapshot, Outcome, Snapshot, SnapshotError, Status};
 use crate::group::health::digests::{NotVerified, Verified};
-use crate::group::health::vitals::{SelfCheck, Versions};
+use crate::group::health::vitals::SelfCheck;
 use crate::group::requests::pending::Placement;
 use crate::group::status::Leadership;
 use crate::machine::defrag::Pass;
-use crate::monitoring::election_history::History;
-use crate::monitoring::failure_detector::Presence;
-use crate::monitoring::observer::Observer;
+use crate::monitoring::published::Published;
 use crate::node::admin::AdminRequest;
 use crate::node::committed::Committed;
 use crate::node::ending;
 use crate::node::feed::Feed;
 use crate::node::sharing::{Recipient, Share};
 use crate::os::clock::now;
+use crate::os::panics::lock;
 use crate::storage::WalError;
-use crate::storage::retention::DiskUsage;
 
 /// A handle to a running server. Clones share one queue.
 #[derive(Clone, Debug)]
 pub struct Mailbox {
-    shared: Arc<Shared>,
+    shared: Arc<MailboxState>,
 }
 
 /// A batch, and the channel for its outcome.
 pub type Letter = (Batch, Placement, Recipient);
 
 #[derive(Debug)]
-struct Shared {
+struct MailboxState {
     queue: Mutex<Queue>,
     /// Wakes the server when there is something new.
     news: Notify,
-    status: Mutex<(Status, SelfCheck)>,
-    /// Wakes those who wait for the next status.
-    turns: Notify,
-    history: Mutex<History>,
-    machine_directory: Mutex<Option<PathBuf>>,
-    disk_usage: Mutex<DiskUsage>,
-    data_size: Mutex<u64>,
+    published: Published,
     feed: Feed,
-    observer: Mutex<Observer>,
-    leadership: watch::Sender<Leadership>,
-    presence: watch::Sender<Presence>,
+    /// See [`Mailbox::note_data_size`].
+    data_size: Mutex<u64>,
     stopping: watch::Sender<bool>,
     ended: watch::Sender<Option<Result<(), WalError>>>,
 }
@@ -72,19 +62,12 @@ struct Queue {
 impl Mailbox {
     /// Creates the mailbox of a server with this status.
     pub fn new(status: Status, check: SelfCheck, leadership: Leadership) -> Mailbox {
-        let shared = Shared {
+        let shared = MailboxState {
             queue: Mutex::default(),
             news: Notify::new(),
-            status: Mutex::new((status, check)),
-            turns: Notify::new(),
-            history: Mutex::default(),
-            machine_directory: Mutex::default(),
-            disk_usage: Mutex::default(),
-            data_size: Mutex::default(),
+            published: Published::new(status, check, leadership),
             feed: Feed::default(),
-            observer: Mutex::default(),
-            leadership: watch::Sender::new(leadership),
-            presence: watch::Sender::default(),
+            data_size: Mutex::default(),
             stopping: watch::Sender::new(false),
             ended: watch::Sender::new(None),
         };
@@ -119,55 +102,26 @@ impl Mailbox {
         }
     }
 
-    /// Returns the node's status after its last turn.
-    pub fn status(&self) -> Status {
-        lock(&self.shared.status).0.clone()
-    }
-
-    /// Returns the status, and what else the node knew after the same turn.
-    pub fn checked_status(&self) -> (Status, SelfCheck) {
-        lock(&self.shared.status).clone()
+    /// Returns the node's status, and what else it publishes after each turn.
+    pub fn published(&self) -> &Published {
+        &self.shared.published
     }
 
     /// Waits for the first turn after which the node has applied more than `index`, or which ends
     /// at `until` or later, or for the server's end. Needs no timer of the caller's runtime.
     pub async fn applied_beyond(&self, index: LogIndex, until: Time) {
         loop {
-            let turn = self.shared.turns.notified();
-            if lock(&self.shared.status).0.applied_index > index
-                || now() >= until
-                || self.is_stopping()
-            {
+            let turn = self.published().next_turn();
+            if self.published().applied_index() > index || now() >= until || self.is_stopping() {
                 return;
             }
             turn.await;
         }
     }
 
-    /// Returns the application's versions after the node's last turn.
-    pub fn versions(&self) -> Versions {
-        lock(&self.shared.status).1.versions
-    }
-
     /// Returns the source of applied commands.
     pub fn feed(&self) -> &Feed {
         &self.shared.feed
-    }
-
-    /// Returns what the node remembers of elections.
-    pub fn history(&self) -> History {
-        lock(&self.shared.history).clone()
-    }
-
-    /// Changes what the node remembers. Only for the server.
-    pub fn remember(&self, change: impl FnOnce(&mut History)) {
-        change(&mut lock(&self.shared.history));
-    }
-
-    /// Returns what the node shows to those who watch. Its turns wait as long as this is held.
-    #[doc(hidden)]
-    pub fn observer(&self) -> MutexGuard<'_, Observer> {
-        lock(&self.shared.observer)
     }
 
     /// Returns the positions of the last `count` entries in the node's log, oldest first, or
@@ -212,15 +166,6 @@ impl Mailbox {
         self.ask(AdminRequest::Snapshot).await.unwrap_or(Err(stopped))
     }
 
-    /// Returns the directory of a state machine on disk. A snapshot from the leader changes it.
-    pub fn machine_directory(&self) -> Option<PathBuf> {
-        lock(&self.shared.machine_directory).clone()
-    }
-
-    pub(super) fn publish_machine_directory(&self, directory: Option<&Path>) {
-        *lock(&self.shared.machine_directory) = directory.map(Path::to_owned);
-    }
-
     /// Like [`try_snapshot`](Mailbox::try_snapshot), with the error of the released API.
     pub async fn snapshot(&self) -> Result<Snapshot, NoSnapshot> {
         self.try_snapshot().await.map_err(SnapshotError::released)
@@ -241,15 +186,6 @@ impl Mailbox {
         self.ask(|to| AdminRequest::Local(request, to)).await.is_some()
     }
 
-    /// Returns the state of the volume and the retained history, as of about a second ago.
-    pub fn disk_usage(&self) -> DiskUsage {
-        *lock(&self.shared.disk_usage)
-    }
-
-    pub(super) fn publish_disk_usage(&self, usage: DiskUsage) {
-        *lock(&self.shared.disk_usage) = usage;
-    }
-
     /// Tells the size of the data in bytes, which short commands can make far larger than the log.
     pub fn note_data_size(&self, bytes: u64) {
         *lock(&self.shared.data_size) = bytes;
@@ -259,7 +195,7 @@ impl Mailbox {
         *lock(&self.shared.data_size)
     }
 
-    /// Reads at most `length` bytes at `offset` of a snapshot's file, on the snapshot thread.
+    /// Reads at most `length` bytes at `offset` of a snapshot's file, on the background worker.
     /// Returns `None` if the snapshot no longer exists or cannot be read, or if the server has
     /// ended.
     pub async fn read_snapshot(
@@ -291,7 +227,7 @@ impl Mailbox {
     }
 
     /// Asks the leader to hand over, be it this node or another. Only
-    /// [`leadership`](Mailbox::leadership) tells what comes of that.
+    /// [`leadership`](Published::leadership) tells what comes of that.
     #[doc(hidden)]
     pub fn ask_for_hand_over(&self) {
         lock(&self.shared.queue).admin_requests.push(AdminRequest::HandOver);
@@ -305,23 +241,6 @@ impl Mailbox {
     #[doc(hidden)]
     pub async fn verify(&self) -> Result<Verified, NotVerified> {
         self.ask(AdminRequest::Verify).await.unwrap_or(Err(NotVerified::Stopped))
-    }
-
-    /// Returns a receiver that is notified when the leader, the term or the role changes, as this
-    /// node sees them.
-    pub fn leadership(&self) -> watch::Receiver<Leadership> {
-        self.shared.leadership.subscribe()
-    }
-
-    /// Returns a receiver that is notified when a member goes down or comes back.
-    #[doc(hidden)]
-    pub fn presence(&self) -> watch::Receiver<Presence> {
-        self.shared.presence.subscribe()
-    }
-
-    /// Publishes which members are down.
-    pub(super) fn publish_presence(&self, presence: Presence) {
-        self.shared.presence.send_replace(presence);
     }
 
     /// Asks the server to stop. Clients' connections answer what they have read, and end. Then the
@@ -395,24 +314,14 @@ impl Mailbox {
         mem::take(&mut lock(&self.shared.queue).admin_requests)
     }
 
-    /// Publishes the server's status. Only for the server.
-    pub fn publish(&self, status: Status, check: SelfCheck, leadership: Leadership) {
-        *lock(&self.shared.status) = (status, check);
-        self.shared.turns.notify_waiters();
-        self.shared
-            .leadership
-            .send_if_modified(|known| mem::replace(known, leadership) != leadership);
-    }
-
     /// Closes the mailbox when the server has ended: the node gives up its role, and batches that
     /// wait here or come later get the outcome `Stopped`.
     pub(super) fn close(&self, result: &Result<(), WalError>) {
-        let (mut status, mut check) = self.checked_status();
+        let (mut status, mut check) = self.published().checked_status();
         let leadership = ending::withdraw(&mut status, &mut check, result);
-        self.publish(status, check, leadership);
+        self.published().set_status(status, check, leadership);
         self.shared.stopping.send_replace(true);
-        self.shared.leadership.send_replace(leadership); // also if it had no leader before
-        self.shared.turns.notify_waiters();
+        self.published().wake_all();
         let mut queue = lock(&self.shared.queue);
         queue.closed = true;
         let letters = mem::take(&mut queue.letters);
@@ -451,10 +360,4 @@ impl Mailbox {
         }
         Some(added)
     }
-}
-
-/// Locks a mutex even if it is poisoned by a panic elsewhere: its content is consistent between any
-/// two statements.
-pub(super) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -1,7 +1,7 @@
 //! One process: threads, timers and the queue for requests around a group's server.
 //!
 //! In reading order:
-//! - [`start`]: opens the data directory and starts the threads;
+//! - [`start`]: opens the data directory and starts the threads; [`load`] makes the server;
 //! - [`mailbox`]: the queue for clients' batches. `sharing` lets small ones share an entry, and
 //!   `serving` refuses them while the node may not serve;
 //! - [`driver`]: the event loop. [`turn`] is the part that the simulator shares, and `edges` the part
@@ -19,6 +19,7 @@ mod edges;
 mod ending;
 pub mod feed;
 pub mod keep_alive;
+pub mod load;
 pub mod mailbox;
 mod polling;
 mod serving;

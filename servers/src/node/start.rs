@@ -13,25 +13,25 @@ use std::{fmt, io};
 use log::{error, info, warn};
 use messages::Boot;
 use rand::Rng;
-use states::{Config, Micros};
+use states::Config;
 use tokio::runtime::{self, LocalOptions, LocalRuntime};
 
-use crate::background::worker::SnapshotThread;
+use crate::background::worker::Worker;
 use crate::group::api::Status;
 use crate::group::server::Settings;
 use crate::machine::StateMachine;
 use crate::node::driver::{Driver, OnLeadership, Parts};
 use crate::node::ending::LAST_REPLIES_LIMIT;
-use crate::node::keep_alive::{Pulse, StandIn};
+use crate::node::keep_alive::{KeepAlive, Pulse, SharedTransport};
+use crate::node::load::{LoadedServer, load_server};
 use crate::node::mailbox::Mailbox;
-use crate::node::turn;
 use crate::os::clock::{now, wall};
 use crate::os::panics::{catch, catch_async};
 use crate::peers::addresses::{Addresses, Configured};
 use crate::storage::{self, Expected, FolderDisk, Identity, Opened, WalError, Writer};
 use crate::transport::{self, Network};
 
-/// The usual [`NodeSettings::verify_every`].
+/// The usual [`Settings::verify_every`].
 pub const VERIFY_EVERY: Duration = Duration::from_secs(600);
 
 /// Maximum size of a log segment for a state machine on disk, whose log stays short.
@@ -57,31 +57,8 @@ pub struct NodeSettings {
     pub configured: BTreeMap<String, Configured>,
     /// Configuration of the rules.
     pub config: Config,
-    /// Maximum time from the arrival of a batch to its reply.
-    pub client_timeout: Micros,
-    /// Maximum time for which the node may be too busy for a turn before the others go on without
-    /// it.
-    pub max_busy: Micros,
-    /// Maximum size of the batches that wait, in bytes. Further ones are refused.
-    pub waiting_bytes: usize,
-    /// Growth of the log, in bytes, after which the next snapshot is taken.
-    pub snapshot_bytes: u64,
-    /// See [`Settings::log_bytes`].
-    pub log_bytes: u64,
-    /// See [`Settings::vacates_from`].
-    pub vacates_from: u64,
-    /// Maximum rate at which a snapshot is sent, in bytes per second; 0 for none.
-    pub snapshot_rate: u64,
-    /// See [`Settings::rises`].
-    pub rises: bool,
-    /// See [`Settings::priority`].
-    pub priority: u64,
-    /// See [`Settings::version`].
-    pub version: u32,
-    /// See [`Settings::sentinel`].
-    pub sentinel: Option<String>,
-    /// Interval at which data and files are checked: see [`Settings::verify_every`].
-    pub verify_every: Micros,
+    /// Settings of the server. Opening the data directory fills in those that it determines.
+    pub server: Settings,
     /// Called on the node's thread when the node starts, and then with each change of role, term or
     /// leader before it is logged.
     pub on_leadership: OnLeadership,
@@ -160,7 +137,7 @@ impl Node {
                     running = Some(node.0.clone());
                     drop(started.send(Ok(node)));
                 };
-                let result = match catch(|| live(settings, machine, serve, on_started)) {
+                let result = match catch(|| open_and_run(settings, machine, serve, on_started)) {
                     Ok(Err(error)) => return drop(started.send(Err(error))),
                     Ok(Ok(result)) => result,
                     Err(panic) => Err(WalError::from(panic)),
@@ -198,7 +175,7 @@ impl Node {
 
     /// Returns the node's status after its last turn.
     pub fn status(&self) -> Status {
-        self.mailbox.status()
+        self.mailbox.published().status()
     }
 
     /// Asks the node to stop: see [`Mailbox::stop`].
@@ -237,7 +214,7 @@ impl Drop for Node {
 type Started = (Mailbox, Identity, Boot);
 
 /// Runs the node's thread from opening the folder to the end.
-fn live<M, D, F>(
+fn open_and_run<M, D, F>(
     mut settings: NodeSettings,
     mut machine: M,
     serve: D,
@@ -263,16 +240,17 @@ where
         settings.log.segment = settings.log.segment.min(SEGMENT_WITH_DATABASE);
     }
     settings.log.resident = settings.config.pinned_bytes / 2;
+    settings.server.resident_bytes = settings.log.resident;
     let disk = FolderDisk::open(&settings.folder).map_err(StartError::Storage)?;
     let seed = rand::rng().next_u64();
     let opened = storage::open_at(settings.above, disk, &settings.expected, &settings.log, seed)
         .map_err(StartError::Storage)?;
     let opened = Opened { is_older: settings.is_older, ..opened };
-    run((&runtime, pulse), settings, opened, machine, serve, on_started)
+    run_opened((&runtime, pulse), settings, opened, machine, serve, on_started)
 }
 
 /// Runs the server and the clients' connections until the node ends.
-fn run<M, D, F>(
+fn run_opened<M, D, F>(
     (runtime, pulse): (&LocalRuntime, Pulse),
     settings: NodeSettings,
     opened: Opened<FolderDisk>,
@@ -293,29 +271,14 @@ where
     }
     let term = opened.recovered.hard_state.term;
     let entries = opened.recovered.shelf.count() + opened.recovered.entries.len();
-    let server_settings = Settings {
-        client_timeout: settings.client_timeout,
-        max_busy: settings.max_busy,
-        log_bytes: settings.log_bytes,
-        resident_bytes: settings.log.resident,
-        waiting_bytes: settings.waiting_bytes,
-        snapshot_bytes: settings.snapshot_bytes,
-        vacates_from: settings.vacates_from,
-        snapshot_rate: settings.snapshot_rate,
-        rises: settings.rises,
-        priority: settings.priority,
-        version: settings.version,
-        sentinel: settings.sentinel,
-        verify_every: settings.verify_every,
-        ..Settings::default()
-    };
     let seed = rand::rng().next_u64();
     let moment = (now(), wall());
     let lost = opened.recovered.lost.clone();
     let snapshot = opened.recovered.snapshot.clone();
-    let started_node = turn::start(opened, server_settings, settings.config, seed, machine, moment);
-    let turn::Started { server, mut gate, boot, wal, identity } =
-        started_node.map_err(StartError::Storage)?;
+    let max_busy = settings.server.max_busy;
+    let loaded = load_server(opened, settings.server, settings.config, seed, machine, moment);
+    let LoadedServer { server, mut gate, boot, wal, identity } =
+        loaded.map_err(StartError::Storage)?;
     server.check_machine().map_err(|error| StartError::Storage(error.into()))?;
     gate.directory.addresses = Addresses::of(configured);
     let mut on_leadership = settings.on_leadership;
@@ -332,16 +295,19 @@ where
     }
     let mailbox = Mailbox::new(server.status(), server.self_check(), server.leadership());
     let (waker, other_waker) = (mailbox.clone(), mailbox.clone());
-    let snapshot_thread = SnapshotThread::start(wal.snapshot_files(), move || other_waker.wake());
-    let (mut stand_in, heartbeat) =
-        (StandIn::new(transport, pulse), server.replica().config.heartbeat);
-    stand_in.start(heartbeat, settings.max_busy, server.overtime()).map_err(StartError::System)?;
+    let worker = Worker::start(wal.snapshot_files(), move || other_waker.wake());
+    let (transport, heartbeat) =
+        (SharedTransport::new(transport), server.replica().config.heartbeat);
+    let keep_alive =
+        KeepAlive::start(transport.clone(), pulse, heartbeat, max_busy, server.overtime())
+            .map_err(StartError::System)?;
     let driver = Driver::new(Parts {
         server,
-        stand_in,
+        transport,
+        keep_alive,
         gate,
         writer: Writer::start(wal, move || waker.wake()),
-        snapshot_thread: snapshot_thread.map_err(StartError::System)?,
+        worker: worker.map_err(StartError::System)?,
         mailbox: mailbox.clone(),
         on_leadership,
     });

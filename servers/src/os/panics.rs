@@ -4,6 +4,7 @@
 use std::future::{Future, poll_fn};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::pin::pin;
+use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::task::Poll;
 
 /// A panic that was caught, with its thread and its message.
@@ -33,4 +34,10 @@ pub(crate) async fn catch_async<T>(work: impl Future<Output = T>) -> Result<T, P
         Err(error) => Poll::Ready(Err(error)),
     })
     .await
+}
+
+/// Locks a mutex even if it is poisoned by a panic elsewhere: for content that is consistent between
+/// any two statements.
+pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -17,9 +17,9 @@ use bytes::Bytes;
 use messages::{Boot, Envelope, LogIndex, NodeId};
 use servers::group::admin::requests::Order;
 use servers::group::api::{Batch, Outcome, Token};
+use servers::group::background::BackgroundTask;
 use servers::group::outbox::{Job, Parcel};
 use servers::group::server::{Event, Server};
-use servers::group::snapshots::Task;
 use servers::machine::StateMachine;
 use servers::node::turn;
 use servers::peers::gate::{Gate, Refused};
@@ -91,9 +91,9 @@ struct Up<M> {
     history: history::History,
     /// The files that were there at its start. A real folder loses the unfinished ones then.
     found: Vec<String>,
-    /// Tasks for the snapshot thread.
-    tasks: VecDeque<Task>,
-    /// Whether a step of the snapshot thread is scheduled.
+    /// Tasks for the background worker.
+    tasks: VecDeque<BackgroundTask>,
+    /// Whether a step of the background worker is scheduled.
     keeping: bool,
     /// The newest boot of each peer that the gate has admitted.
     heard: BTreeMap<NodeId, Boot>,
@@ -126,8 +126,8 @@ pub struct TurnEnd {
     /// Frames that may leave at once.
     pub sends: Vec<Parcel>,
     pub jobs: Vec<Job>,
-    /// Tasks for the snapshot thread.
-    pub tasks: Vec<Task>,
+    /// Tasks for the background worker.
+    pub tasks: Vec<BackgroundTask>,
     /// Outcomes by the number of the client.
     pub replies: Vec<(usize, Outcome)>,
     pub decisions: Vec<Decision>,

@@ -12,8 +12,8 @@ use messages::{
     NodeId, Operation, Payload, Term, split_origin,
 };
 use servers::group::api::{ANY_AGE, Batch, Outcome};
+use servers::group::background::BackgroundEvent;
 use servers::group::server::{Event, Server};
-use servers::group::snapshots::SnapshotEvent;
 use servers::machine::StateMachine;
 use states::{Log, Role};
 
@@ -218,7 +218,7 @@ impl<W: Workload> World<W> {
                         }
                     }
                 }
-                Event::Snapshot(SnapshotEvent::InPlace(kept)) => {
+                Event::Background(BackgroundEvent::InPlace(kept)) => {
                     self.report.coverage.add(Mark::SnapshotTaken);
                     let flies = |server: &Server<_>| {
                         let state = server.state();
@@ -234,7 +234,7 @@ impl<W: Workload> World<W> {
                 | Event::Written(_)
                 | Event::Space(_)
                 | Event::Lost(_)
-                | Event::Snapshot(_) => {}
+                | Event::Background(_) => {}
             }
         }
         for peer in self.nodes[node].lost() {

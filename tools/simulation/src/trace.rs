@@ -60,7 +60,7 @@ pub(crate) fn describe_mailbox<M: StateMachine>(node: &Node<M>) -> Vec<String> {
         server::Event::Written(id) => vec![format!("{name} ← written w{}", id.0)],
         server::Event::Space(space) => vec![format!("{name} ← space: {space:?}")],
         server::Event::Lost(peer) => vec![format!("{name} ← lost n{peer}")],
-        server::Event::Snapshot(told) => vec![format!("{name} ← {told:?}")],
+        server::Event::Background(told) => vec![format!("{name} ← {told:?}")],
     };
     let mut lines: Vec<String> = node.mailbox().iter().flat_map(lines).collect();
     lines.extend(node.lost().map(|peer| format!("{name} ← lost n{peer}")));

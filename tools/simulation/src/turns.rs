@@ -5,8 +5,8 @@ use std::collections::VecDeque;
 
 use rand::RngExt;
 use servers::group::api::Outcome;
+use servers::group::background::BackgroundTask;
 use servers::group::outbox::{Job, Parcel};
-use servers::group::snapshots::Task;
 use servers::machine::StateMachine;
 
 use crate::checks::Violation;
@@ -25,8 +25,8 @@ pub(crate) enum Effect {
     Queue(Job),
     /// Answers the client with this number.
     Reply(usize, Outcome),
-    /// Gives a task to the node's snapshot thread.
-    Keep(Task),
+    /// Gives a task to the node's background worker.
+    Keep(BackgroundTask),
 }
 
 impl TurnEnd {
@@ -143,7 +143,7 @@ impl<W: Workload> World<W> {
         Ok(())
     }
 
-    /// Schedules the next step of the node's snapshot thread, if it has work.
+    /// Schedules the next step of the node's background worker, if it has work.
     pub(crate) fn schedule_keeping(&mut self, node: usize) {
         if let Some(run) = self.nodes[node].wants_keeping() {
             let longest = self.trouble.sync.max(21);
@@ -152,7 +152,7 @@ impl<W: Workload> World<W> {
         }
     }
 
-    /// Lets the snapshot thread do one task, or write one chunk of a snapshot.
+    /// Lets the background worker do one task, or write one chunk of a snapshot.
     pub(crate) fn on_keep(&mut self, node: usize, run: u32) -> Result<(), Violation> {
         match self.nodes[node].go_on_keeping(run) {
             Ok(told) => {

@@ -72,7 +72,7 @@ impl Turned {
                 | Event::Space(_)
                 | Event::Outdated(..)
                 | Event::Lost(_)
-                | Event::Snapshot(_) => {}
+                | Event::Background(_) => {}
             }
         }
         turned

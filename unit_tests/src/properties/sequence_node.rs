@@ -12,8 +12,8 @@ use messages::{
 use servers::background::worker;
 use servers::group::api::{ANY_AGE, Batch, Token};
 use servers::group::apply::sessions::Sessions;
+use servers::group::background::{BackgroundEvent, BackgroundTask};
 use servers::group::server::{Event, Server, Settings};
-use servers::group::snapshots::{SnapshotEvent, Task};
 use servers::lifecycle::creation;
 use servers::peers::gate::Gate;
 use servers::storage::snapshot_files::SnapshotFiles;
@@ -374,19 +374,21 @@ impl Node {
     }
 
     /// Stores a received part of a snapshot; the server learns of the result in the next turn.
-    fn perform(&mut self, task: Task, checks: &mut Checks) {
+    fn perform(&mut self, task: BackgroundTask, checks: &mut Checks) {
         let (bytes, end) = match &task {
-            Task::Store { part, .. } => {
+            BackgroundTask::Store { part, .. } => {
                 (part.bytes.len() as u64, part.offset.wrapping_add(part.bytes.len() as u64))
             }
-            Task::Abandon(_) => {
+            BackgroundTask::Abandon(_) => {
                 let done = worker::perform(&mut self.snapshot_files, task);
                 return assert!(done.expect("a healthy disk").is_none());
             }
             _ => panic!("nothing that it was sent is a snapshot, and its log is short"),
         };
         let told = worker::perform(&mut self.snapshot_files, task).expect("a healthy disk");
-        let Some(SnapshotEvent::Stored { stored, .. }) = &told else { panic!("a part was stored") };
+        let Some(BackgroundEvent::Stored { stored, .. }) = &told else {
+            panic!("a part was stored")
+        };
         assert_eq!(stored.whole, None, "any bytes are no snapshot");
         let mark = match &stored.lost {
             Some(_) => "what was received of a snapshot was thrown away",
@@ -394,7 +396,7 @@ impl Node {
             None => "a part of a snapshot that does not follow was not",
         };
         checks.marks.insert(mark);
-        self.inbox.extend(told.map(Event::Snapshot));
+        self.inbox.extend(told.map(Event::Background));
     }
 
     /// The writer syncs and releases the promises that waited for it.

@@ -3,8 +3,8 @@
 use messages::{Boot, Content, Envelope, GroupId, Membership, NodeId, Term};
 use servers::group::api::{ANY_AGE, Batch, Outcome, Token};
 use servers::group::apply::sessions::Sessions;
+use servers::group::background::BackgroundEvent;
 use servers::group::server::{Event, Server, Settings};
-use servers::group::snapshots::SnapshotEvent;
 use servers::storage::snapshot_files::SnapshotFiles;
 use simulation::SimulatedDisk;
 use states::{Config, HardState, Log, Replica, Time, WallTime};
@@ -48,7 +48,7 @@ fn no_local_read_sees_the_empty_state() {
 
     let stored = SnapshotFiles::new(SimulatedDisk::new(), OWNER.cluster).store(LEADER, &part);
     let stored = stored.expect("a healthy disk");
-    let whole = SnapshotEvent::Stored { from: LEADER, term: part.term, meta: part.meta, stored };
-    assert!(!answers_after(&mut server, Event::Snapshot(whole)));
+    let whole = BackgroundEvent::Stored { from: LEADER, term: part.term, meta: part.meta, stored };
+    assert!(!answers_after(&mut server, Event::Background(whole)));
     assert!(server.is_vacant());
 }

@@ -12,13 +12,13 @@ use messages::{
     Boot, ClusterId, Content, Envelope, GroupId, LogIndex, LogPosition, Message, NodeId, Operation,
     RequestVote, Term, frame,
 };
-use servers::background::worker::SnapshotThread;
+use servers::background::worker::Worker;
 use servers::group::api::{Batch, NoSnapshot, Outcome};
 use servers::group::apply::sessions::Sessions;
 use servers::group::server::{Server, Settings};
 use servers::lifecycle::creation::{NewNode, create, create_cluster};
 use servers::node::driver::{Driver, Parts};
-use servers::node::keep_alive::{Pulse, StandIn};
+use servers::node::keep_alive::{KeepAlive, Pulse, SharedTransport};
 use servers::node::mailbox::Mailbox;
 use servers::node::start::{Node, NodeSettings, StartError};
 use servers::os::clock::{now, wall};
@@ -66,18 +66,12 @@ impl Cluster {
             log: storage::Options::default(),
             network,
             config: Config::default(),
-            client_timeout: Micros(10_000_000),
-            snapshot_bytes: 16 << 20,
-            snapshot_rate: 12 << 20,
-            rises: false,
-            version: 0,
-            priority: 0,
-            sentinel: None,
-            verify_every: servers::node::start::VERIFY_EVERY.into(),
-            max_busy: Micros(10_000_000),
-            log_bytes: u64::MAX,
-            vacates_from: u64::MAX,
-            waiting_bytes: 64 << 20,
+            server: Settings {
+                client_timeout: Micros(10_000_000),
+                snapshot_rate: 12 << 20,
+                verify_every: servers::node::start::VERIFY_EVERY.into(),
+                ..Settings::default()
+            },
             on_leadership: Box::new(|_| {}),
         }
     }
@@ -120,7 +114,7 @@ fn submit(mailbox: &Mailbox, operations: Vec<Operation>) -> Vec<String> {
 }
 
 fn leader(node: &Node) -> NodeId {
-    let mut leadership = node.mailbox().leadership();
+    let mut leadership = node.mailbox().published().leadership();
     let known = block_on(leadership.wait_for(|leadership| leadership.leader.is_some()));
     known.unwrap().leader.unwrap()
 }
@@ -514,22 +508,24 @@ fn the_clock_is_read_after_what_waits_was_gathered() {
     let frame = Gate::new(cluster, peer).seal(Boot(1), own, Lane::Control, &envelopes);
     let answered = Arc::new(Mutex::new(None));
     let (waker, keeping_waker) = (mailbox.clone(), mailbox.clone());
-    let snapshot_thread =
-        SnapshotThread::start(opened.wal.snapshot_files(), move || keeping_waker.wake()).unwrap();
+    let worker = Worker::start(opened.wal.snapshot_files(), move || keeping_waker.wake()).unwrap();
+    let transport = SharedTransport::new(Box::new(Asking {
+        frame: Some(frame.into()),
+        read: WallTime(0),
+        mailbox: mailbox.clone(),
+        answered: Arc::clone(&answered),
+    }));
+    let (heartbeat, overtime) = (server.replica().config.heartbeat, server.overtime());
+    let keep_alive =
+        KeepAlive::start(transport.clone(), Pulse::default(), heartbeat, Micros(0), overtime)
+            .unwrap();
     let driver = Driver::new(Parts {
         server,
-        stand_in: StandIn::new(
-            Box::new(Asking {
-                frame: Some(frame.into()),
-                read: WallTime(0),
-                mailbox: mailbox.clone(),
-                answered: Arc::clone(&answered),
-            }),
-            Pulse::default(),
-        ),
+        transport,
+        keep_alive,
         gate: Gate::new(cluster, own),
         writer: Writer::start(opened.wal, move || waker.wake()),
-        snapshot_thread,
+        worker,
         mailbox,
         on_leadership: Box::new(|_| {}),
     });

@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use messages::{Level, LogPosition, Membership, NodeId, SnapshotMeta};
 use servers::group::admin::requests::{Done, NotDone, Order};
+use servers::group::background::BackgroundEvent;
 use servers::group::server::Event;
-use servers::group::snapshots::SnapshotEvent;
 use servers::storage::snapshot_files::SnapshotFiles;
 use simulation::SimulatedDisk;
 use states::{Time, WallTime};
@@ -33,10 +33,10 @@ fn install_snapshot_of_next_leader(bench: &mut Bench, level: Level) {
     let mut stored = files.store(from, &part(&file, position, 0, file.len())).unwrap();
     let meta = SnapshotMeta { level, ..meta(position) };
     stored.whole.as_mut().expect("all of it").meta = meta.clone();
-    let stored = SnapshotEvent::Stored { from, term, meta: meta.clone(), stored };
-    server.receive(Time(0), WallTime(0), [Event::Snapshot(stored)]);
+    let stored = BackgroundEvent::Stored { from, term, meta: meta.clone(), stored };
+    server.receive(Time(0), WallTime(0), [Event::Background(stored)]);
     server.restored(meta, server.fresh());
-    server.receive(Time(0), WallTime(0), [Event::Snapshot(SnapshotEvent::Restored)]);
+    server.receive(Time(0), WallTime(0), [Event::Background(BackgroundEvent::Restored)]);
     server.apply();
     assert_eq!(server.applied(), position.index);
 }

@@ -1,5 +1,5 @@
 //! The snapshots that a server takes of its own state. The server, which elects itself, runs
-//! without threads, and the snapshot thread's work is done step by step, so that the tests control
+//! without threads, and the background worker's work is done step by step, so that the tests control
 //! the order of events.
 
 use states::Micros;

@@ -2,9 +2,9 @@
 
 use messages::{Learner, Membership, NodeId};
 use servers::group::admin::requests::{NotDone, Order};
+use servers::group::background::BackgroundEvent;
 use servers::group::health::vitals::Unhealthy;
 use servers::group::server::Event;
-use servers::group::snapshots::SnapshotEvent;
 use servers::group::status::survives;
 use servers::lifecycle::{Service, Standing};
 use servers::storage::Damage;
@@ -48,7 +48,10 @@ fn a_silent_member_is_not_healthy_although_it_has_everything() {
 
 fn damage_log(bench: &mut Bench, node: u64) {
     let log = Some(Damage { file: "log".into(), offset: 0, what: "garbage" });
-    bench.tell(node, Event::Snapshot(SnapshotEvent::Probed(Found { log, snapshots: Vec::new() })));
+    bench.tell(
+        node,
+        Event::Background(BackgroundEvent::Probed(Found { log, snapshots: Vec::new() })),
+    );
     bench.run_for(1);
 }
 

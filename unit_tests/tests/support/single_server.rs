@@ -6,8 +6,8 @@ use bytes::Bytes;
 use messages::{Boot, LogIndex, LogPosition, Membership, NodeId, Operation};
 use servers::group::api::{Batch, Outcome, Token};
 use servers::group::apply::sessions::Sessions;
+use servers::group::background::{BackgroundEvent, BackgroundTask};
 use servers::group::server::{Event, Server, Settings};
-use servers::group::snapshots::{SnapshotEvent, Task};
 use servers::storage::snapshot_files::{InPlace, SnapshotFiles, Taken, Whole};
 use simulation::SimulatedDisk;
 use states::{Config, HardState, Log, Micros, Replica, Role, Time, WallTime};
@@ -21,7 +21,7 @@ pub struct Alone {
     snapshot_files: SnapshotFiles<SimulatedDisk>,
     now: Time,
     events: Vec<Event>,
-    tasks: Vec<Task>,
+    tasks: Vec<BackgroundTask>,
     token: u64,
     /// Number of jobs that have written the superblock.
     pub superblock_writes: usize,
@@ -102,8 +102,10 @@ impl Alone {
     /// The position of the snapshot that the server has requested since the last call, if any.
     /// Begins to write it.
     pub fn taken(&mut self) -> Option<LogPosition> {
-        let task = self.tasks.drain(..).find(|task| !matches!(task, Task::Reread(_)))?;
-        let Task::Take { meta, chunks } = task else { panic!("nothing else is to be done") };
+        let task = self.tasks.drain(..).find(|task| !matches!(task, BackgroundTask::Reread(_)))?;
+        let BackgroundTask::Take { meta, chunks } = task else {
+            panic!("nothing else is to be done")
+        };
         assert!(!self.snapshot_files.is_taking(), "one at a time");
         self.snapshot_files.take(&meta, chunks).expect("a healthy disk");
         Some(meta.position)
@@ -115,7 +117,7 @@ impl Alone {
             if let Some(whole) =
                 self.snapshot_files.go_on().expect("a healthy disk").and_then(Taken::whole)
             {
-                self.tell(SnapshotEvent::Taken(Taken::Whole(whole.clone())));
+                self.tell(BackgroundEvent::Taken(Taken::Whole(whole.clone())));
                 return whole;
             }
         }
@@ -131,11 +133,11 @@ impl Alone {
 
     /// Puts the snapshot in place.
     pub fn kept(&mut self, whole: Whole) {
-        self.tell(SnapshotEvent::InPlace(InPlace { whole, obsolete: Vec::new() }));
+        self.tell(BackgroundEvent::InPlace(InPlace { whole, obsolete: Vec::new() }));
     }
 
-    fn tell(&mut self, told: SnapshotEvent) {
-        self.events.push(Event::Snapshot(told));
+    fn tell(&mut self, told: BackgroundEvent) {
+        self.events.push(Event::Background(told));
         self.turn();
     }
 }

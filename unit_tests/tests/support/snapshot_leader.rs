@@ -8,8 +8,8 @@ use messages::{
     Round, SnapshotPart, SnapshotPartReply, Term,
 };
 use servers::group::apply::sessions::Sessions;
+use servers::group::background::{BackgroundEvent, BackgroundTask};
 use servers::group::server::{Event, Server, Settings};
-use servers::group::snapshots::{SnapshotEvent, Task};
 use states::{Config, Decision, HardState, Log, Micros, Replica, Role, Time, WallTime};
 use unit_tests::counter::Counter;
 
@@ -86,7 +86,9 @@ impl Leading {
         let mut parcels = outbox.sends.take();
         self.decisions.append(&mut outbox.decisions);
         for task in outbox.tasks.drain(..) {
-            let Task::Read { to: NEEDY, position, offset, length } = task else { continue };
+            let BackgroundTask::Read { to: NEEDY, position, offset, length } = task else {
+                continue;
+            };
             assert_eq!(position, Leading::snapshot());
             self.wanted.push(Wanted { offset, length });
         }
@@ -159,7 +161,7 @@ impl Leading {
     pub fn read(&mut self, bytes: Option<Vec<u8>>) {
         let Wanted { offset, .. } = self.wanted.remove(0);
         let position = Leading::snapshot();
-        self.events.push(Event::Snapshot(SnapshotEvent::Read {
+        self.events.push(Event::Background(BackgroundEvent::Read {
             to: NEEDY,
             position,
             offset,

@@ -81,7 +81,7 @@ impl Handle {
         };
         loop {
             let mailbox = self.batteries.node().await?; // another one after healing
-            let applied = mailbox.status().applied_index;
+            let applied = mailbox.published().status().applied_index;
             let found = attempt().await?;
             if found.is_some() || now() >= end {
                 return Ok(found);

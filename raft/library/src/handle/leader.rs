@@ -40,7 +40,7 @@ impl<A: Application> Handle<A> {
         F: Future<Output = ()>,
     {
         while let Some(mailbox) = self.running.next_node().await {
-            let mut leadership = mailbox.leadership();
+            let mut leadership = mailbox.published().leadership();
             let present = *leadership.borrow_and_update();
             let leading = async {
                 if present.role == Role::Leader {

@@ -82,14 +82,14 @@ pub fn start<M: StateMachine + 'static>(
     let serve = move |mailbox: Mailbox| {
         let server = RedisServer::new(server).on_host(host).with_events(events, patience);
         let server = server.with_listed(listed).with_unique_ids();
-        let server = Rc::new(server.appearing(mode, mailbox.presence()));
+        let server = Rc::new(server.appearing(mode, mailbox.published().presence()));
         let clients = Clients { admin: admin::Admin::new(admin, mailbox, standing), server };
         serve_clients(listener, sentinel, http, clients, allowance)
     };
     let mut settings =
         assembly::node_settings(config, start, assembly::network(config, start, security));
     settings.on_leadership = Box::new(|now| logging::stands(now.term, now.role));
-    settings.sentinel = Some(told);
+    settings.server.sentinel = Some(told);
     settings.log.retention = storage::retention::Policy {
         period: config.retention.into(),
         bytes: config.retention_size,
@@ -178,7 +178,7 @@ async fn serve_clients(
         && let Ok(listeners) = claimed.listen()
     {
         let sentinel = Sentinel::new(name, Rc::clone(&server), Rc::clone(&clients));
-        tokio::task::spawn_local(sentinel.serve(listeners, mailbox.leadership()));
+        tokio::task::spawn_local(sentinel.serve(listeners, mailbox.published().leadership()));
     }
     tokio::task::spawn_local(crate::trimming::trim_when_calm(mailbox.clone()));
     tokio::task::spawn_local(crate::trimming::collect_in_steps());
@@ -193,7 +193,7 @@ async fn serve_clients(
     match http.map(Claimed::listen) {
         Some(Ok(listeners)) => {
             let http = Http::new(Rc::clone(&server), Rc::clone(&clients));
-            tokio::task::spawn_local(http.serve(listeners, mailbox.leadership()));
+            tokio::task::spawn_local(http.serve(listeners, mailbox.published().leadership()));
         }
         Some(Err(error)) => log::error!("cannot answer at http.listen: {error}"),
         None => {}
@@ -207,7 +207,7 @@ async fn serve_clients(
 
 /// Keeps the server informed whether a leader is known, until the node stops.
 async fn tell_of_leaders(mailbox: &Mailbox, server: &RedisServer) {
-    let mut leadership = mailbox.leadership();
+    let mut leadership = mailbox.published().leadership();
     let following = async {
         loop {
             let now = *leadership.borrow_and_update();

@@ -8,3 +8,38 @@ pub mod levels;
 pub(super) mod preference;
 pub mod requests;
 pub(super) mod slow_disk;
+
+use states::Time;
+
+use self::preference::Preference;
+use self::requests::Orders;
+use self::slow_disk::SlowDisk;
+
+/// What a server remembers about admin requests, and about its own reasons to make one.
+pub(super) struct AdminTables {
+    pub requests: Orders,
+    pub preference: Preference,
+    pub slow_disk: SlowDisk,
+    /// When a leader with wrong data or failing snapshots next tries to transfer the leadership.
+    pub resigns_at: Time,
+    /// When this node may next propose a version of the application.
+    pub raises_version_at: Time,
+    /// The node will stop, and no longer leads if another can.
+    pub is_retiring: bool,
+    /// The node refuses new batches.
+    pub is_stopping: bool,
+}
+
+impl AdminTables {
+    pub fn new(priority: u64, now: Time) -> AdminTables {
+        AdminTables {
+            requests: Orders::default(),
+            preference: Preference::new(priority),
+            slow_disk: SlowDisk::default(),
+            resigns_at: now,
+            raises_version_at: now,
+            is_retiring: false,
+            is_stopping: false,
+        }
+    }
+}

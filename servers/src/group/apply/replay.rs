@@ -5,7 +5,7 @@ use messages::{Entry, LogIndex, LogPosition};
 use states::{Log, Piece};
 
 use crate::group::apply::applier::Applier;
-use crate::group::snapshots::Task;
+use crate::group::background::BackgroundTask;
 use crate::machine::StateMachine;
 
 pub(crate) struct Replay {
@@ -29,13 +29,13 @@ impl Replay {
         log: &Log,
         commit: LogIndex,
         applier: &Applier<impl StateMachine>,
-    ) -> Option<Task> {
+    ) -> Option<BackgroundTask> {
         if self.is_reading || applier.applied().next() < self.newest {
             return None;
         }
         let piece = applier.next_piece(log, commit)?;
         self.is_reading = true;
-        Some(Task::Load(Piece { bytes: self.bytes, ..piece }))
+        Some(BackgroundTask::Load(Piece { bytes: self.bytes, ..piece }))
     }
 
     pub fn on_loaded(

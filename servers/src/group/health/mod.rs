@@ -14,3 +14,36 @@ pub(super) mod own;
 pub mod report;
 pub(super) mod scrub;
 pub mod vitals;
+
+use states::{Replica, Time};
+
+use self::digests::{Comparison, Digests};
+use self::handshake::Introductions;
+use self::own::OwnHealth;
+use self::scrub::Rereading;
+use self::vitals::Watermark;
+use crate::group::settings::Settings;
+
+/// What a server remembers about its own health and that of other nodes.
+pub(super) struct HealthTables {
+    pub own: OwnHealth,
+    pub digests: Digests,
+    /// How the nodes compare their data, if they do.
+    pub comparison: Option<Comparison>,
+    pub scrub: Rereading,
+    pub handshake: Introductions,
+    pub watermark: Watermark,
+}
+
+impl HealthTables {
+    pub fn new(settings: &Settings, replica: &Replica, now: Time) -> HealthTables {
+        HealthTables {
+            own: OwnHealth::new(settings.is_wrong, settings.lineage.is_suspect()),
+            digests: Digests::new(settings.verify_every),
+            comparison: None,
+            scrub: Rereading::new(settings.verify_every, now),
+            handshake: Introductions::new(settings.boot, settings.lineage.clone(), replica),
+            watermark: Watermark::default(),
+        }
+    }
+}

@@ -3,7 +3,7 @@
 use messages::LogPosition;
 use states::{Micros, Time};
 
-use crate::group::snapshots::Task;
+use crate::group::background::BackgroundTask;
 
 /// Interval at which the node checks that its files are still there.
 const PROBE_INTERVAL: Micros = Micros(1_000_000);
@@ -42,18 +42,18 @@ impl Rereading {
         self.is_under_way || self.is_wanted
     }
 
-    pub fn task(&mut self, now: Time) -> Option<Task> {
+    pub fn task(&mut self, now: Time) -> Option<BackgroundTask> {
         if self.is_under_way || !(self.is_wanted || self.next.is_some_and(|next| next <= now)) {
             return self.probe(now);
         }
         (self.is_under_way, self.is_wanted) = (true, false);
-        Some(Task::Reread(None))
+        Some(BackgroundTask::Reread(None))
     }
 
-    fn probe(&mut self, now: Time) -> Option<Task> {
+    fn probe(&mut self, now: Time) -> Option<BackgroundTask> {
         (self.interval > Micros(0) && self.next_probe <= now).then(|| {
             self.next_probe = now + PROBE_INTERVAL;
-            Task::Probe
+            BackgroundTask::Probe
         })
     }
 

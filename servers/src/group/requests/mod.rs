@@ -15,3 +15,49 @@ pub(super) mod no_ops;
 pub mod pending;
 pub(super) mod proposals;
 pub(super) mod read_index;
+
+use messages::{NodeId, Term};
+use states::{Micros, Time};
+
+use self::forward::Copies;
+use self::holders::Holders;
+use self::long_replies::Answers;
+use self::no_ops::NoOps;
+use self::pending::Requests;
+use self::read_index::Questions;
+use crate::group::settings::Settings;
+
+/// What a server remembers about requests.
+pub(super) struct RequestTables {
+    pub pending: Requests,
+    pub forwarded: Copies,
+    pub questions: Questions,
+    pub long_replies: Answers,
+    pub no_ops: NoOps,
+    pub holders: Holders,
+    /// Leader and term when requests were last placed.
+    pub led_by: Option<(NodeId, Term)>,
+    /// A request came back during the turn, and the next turn may be able to place it.
+    pub place_again: bool,
+    /// Number of reads that may still run by lease in this turn, before its messages leave.
+    pub lease_reads_left: usize,
+    /// Time until which no request times out, because this node or another was busy just before.
+    pub no_timeout_until: Time,
+}
+
+impl RequestTables {
+    pub fn new(settings: &Settings, heartbeat: Micros) -> RequestTables {
+        RequestTables {
+            pending: Requests::new(settings.waiting_bytes),
+            forwarded: Copies::new(settings.boot, heartbeat, settings.client_timeout),
+            questions: Questions::default(),
+            long_replies: Answers::new(settings, heartbeat),
+            no_ops: NoOps::default(),
+            holders: Holders::default(),
+            led_by: None,
+            place_again: false,
+            lease_reads_left: 0,
+            no_timeout_until: Time(0),
+        }
+    }
+}

@@ -1,16 +1,72 @@
-//! Hand-overs that a follower asks for: for its priority, or because a person wants another leader.
+//! Connects admin requests with the rules: those of an operator, of a follower that wants another
+//! leader, and of the server itself.
 
 use messages::{Content, Level, NodeId};
 use states::Role;
 
 use super::Server;
-use crate::group::admin::requests::Order;
+use crate::group::admin::levels;
+use crate::group::admin::requests::{Done, NotDone, Order};
+use crate::group::health::vitals::Integrity;
 use crate::machine::StateMachine;
 
 /// The priority of an offer that passes on a person's wish. No configuration allows it.
 const ASKED_FOR: u64 = u64::MAX;
 
 impl<M: StateMachine> Server<M> {
+    /// Gives an order. Returns its number, under which [`Server::finished_orders`] has the result.
+    pub fn order(&mut self, order: Order) -> u64 {
+        if let Order::Change(wanted) = &order
+            && let Some(voter) = self.obstacle_to(wanted)
+        {
+            return self.admin.requests.refuse(NotDone::Lags(voter));
+        }
+        self.admin.requests.add(order, self.now + self.settings.client_timeout)
+    }
+
+    /// Returns the results since the last call, each with the number of its order.
+    pub fn finished_orders(&mut self) -> Vec<(u64, Result<Done, NotDone>)> {
+        self.admin.requests.take_results()
+    }
+
+    /// Lets a better node lead if there is one, and passes waiting admin requests to the rules.
+    pub(super) fn advance_admin(&mut self) {
+        let disk = self.admin.slow_disk.input(self.now, &self.raft.replica);
+        self.step(disk);
+        if self.state().role() == Role::Leader && self.admin.slow_disk.hands_over(self.now) {
+            self.order(Order::HandOver(None));
+        }
+        self.step_orders();
+        let is_fit = !self.admin.is_retiring
+            && self.integrity() == Integrity::Intact
+            && !self.admin.slow_disk.is_in_doubt();
+        if let Some(leader) = self.admin.preference.offer(self.now, &self.raft, is_fit) {
+            self.send(leader, Content::Offer(self.settings.priority));
+        }
+    }
+
+    /// Raises the level of a new cluster as soon as the rules allow it. Requests that have waited
+    /// for the first leader come after that.
+    pub(super) fn raise_first_level(&mut self) {
+        let replica = &self.raft.replica;
+        if !self.settings.rises || replica.log().level() > Level::FIRST {
+            return;
+        }
+        let record = levels::record(replica.log());
+        let is_committed = record.is_some_and(|index| index <= replica.commit_index());
+        let rises = self.health.handshake.remembers_rising(is_committed) || record.is_some();
+        if rises && self.state().role() == Role::Leader {
+            self.order(Order::RaiseLevel);
+            self.step_orders();
+        }
+    }
+
+    fn step_orders(&mut self) {
+        while let Some(order) = self.admin.requests.next_input(self.applier.level()) {
+            self.step(order);
+        }
+    }
+
     /// Asks the leader to hand over, be it this node or another. Nothing answers that. Another node
     /// is only asked from [`Level::TENTH`] on.
     pub fn ask_for_hand_over(&mut self) {
@@ -19,14 +75,14 @@ impl<M: StateMachine> Server<M> {
             if self.replica().log().level() >= Level::TENTH {
                 self.send(leader, Content::Offer(ASKED_FOR));
             }
-        } else if !self.orders.has_hand_over() {
+        } else if !self.admin.requests.has_hand_over() {
             self.order(Order::HandOver(None));
         }
     }
 
     pub(super) fn on_offer(&mut self, from: NodeId, priority: u64) {
         if priority != ASKED_FOR {
-            if self.preference.accepts(from, priority, self.now, &self.raft) {
+            if self.admin.preference.accepts(from, priority, self.now, &self.raft) {
                 self.order(Order::HandOver(Some(from)));
             }
         } else if self.state().role() == Role::Leader && self.replica().membership().is_member(from)

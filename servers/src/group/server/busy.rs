@@ -31,7 +31,7 @@ impl<M: StateMachine> Server<M> {
 
     /// Notes that this node was too busy for turns until `now`.
     pub fn note_busy(&mut self, now: Time) {
-        self.patient_until = now + self.replica().config.election;
+        self.requests.no_timeout_until = now + self.replica().config.election;
     }
 
     /// Handles a sign of life. A single busy follower holds no request up, but it is rare.
@@ -62,10 +62,10 @@ impl<M: StateMachine> Server<M> {
 
     /// Gives a request whose time is over more of it, if a node is busy.
     pub(super) fn be_patient(&mut self, id: RequestId) {
-        let request = &self.requests[id];
-        if request.expires <= self.now && self.now < self.patient_until {
+        let request = &self.requests.pending[id];
+        if request.expires <= self.now && self.now < self.requests.no_timeout_until {
             let latest = request.arrived + self.settings.client_timeout + self.settings.max_busy;
-            self.requests.put_off(id, self.patient_until.min(latest));
+            self.requests.pending.put_off(id, self.requests.no_timeout_until.min(latest));
         }
     }
 }

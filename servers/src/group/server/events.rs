@@ -5,9 +5,9 @@ use states::{Input, Space, WriteId};
 
 use super::Server;
 use crate::group::api::{Batch, Token};
+use crate::group::background::BackgroundEvent;
 use crate::group::requests::holders;
 use crate::group::requests::pending::Placement;
-use crate::group::snapshots::SnapshotEvent;
 use crate::machine::StateMachine;
 
 /// An input to a server.
@@ -39,8 +39,8 @@ pub enum Event {
     Space(Space),
     /// The connection to this node was lost. Everything that arrived over it was passed in before.
     Lost(NodeId),
-    /// Result of work on snapshots.
-    Snapshot(SnapshotEvent),
+    /// Result of a background task.
+    Background(BackgroundEvent),
 }
 
 impl Event {
@@ -60,7 +60,7 @@ impl<M: StateMachine> Server<M> {
                 if self.peers.note(from, boot, self.now) {
                     self.step(Input::PeerLost(from)); // its former process is gone
                 }
-                self.introductions.introduce(from, boot, self.now, &self.raft.replica);
+                self.health.handshake.introduce(from, boot, self.now, &self.raft.replica);
                 for envelope in envelopes {
                     self.on_envelope(from, boot, envelope);
                 }
@@ -69,7 +69,7 @@ impl<M: StateMachine> Server<M> {
             Event::Outdated(from, boot) => self.on_outdated(from, boot),
             Event::Space(space) => self.step(Input::Space(space)),
             Event::Lost(peer) => self.step(Input::PeerLost(peer)),
-            Event::Snapshot(event) => self.on_snapshot_event(event),
+            Event::Background(event) => self.on_background_event(event),
         }
     }
 
@@ -79,7 +79,7 @@ impl<M: StateMachine> Server<M> {
         }
         match envelope.content {
             Content::Introduction(told) => {
-                self.introductions.on_introduction(
+                self.health.handshake.on_introduction(
                     from,
                     boot,
                     &told,
@@ -88,7 +88,7 @@ impl<M: StateMachine> Server<M> {
             }
             Content::Recognition(told) => self.on_recognition(from, boot, told),
             Content::Kept(kept) => {
-                self.introductions.on_kept(from, kept);
+                self.health.handshake.on_kept(from, kept);
                 let is_news =
                     kept != LogPosition::ZERO && self.replica().log().last() == LogPosition::ZERO;
                 self.step(is_news.then_some(Input::Established));
@@ -103,7 +103,7 @@ impl<M: StateMachine> Server<M> {
                 if matches!(&message, Message::PreVote(asked) if asked.last == LogPosition::ZERO)
                     && self.replica().commit_index() > LogIndex(0)
                 {
-                    self.introductions.repeat_kept(from);
+                    self.health.handshake.repeat_kept(from);
                 }
                 self.step(Input::Message { from, term, message });
             }
@@ -113,27 +113,34 @@ impl<M: StateMachine> Server<M> {
                     self.send(from, Content::Held(held));
                 }
             }
-            Content::Held(held) => self.holders.on_held(held, self.now),
+            Content::Held(held) => self.requests.holders.on_held(held, self.now),
             Content::Forward(forward) => self.on_forward(from, boot, forward),
             Content::ForwardReply(reply) => self.on_forward_reply(from, boot, reply),
             Content::ForwardReplyPart(part) => {
-                let (ack, complete) = self.copies.on_part(&mut self.requests, from, part, self.now);
+                let (ack, complete) = self.requests.forwarded.on_part(
+                    &mut self.requests.pending,
+                    from,
+                    part,
+                    self.now,
+                );
                 self.send(from, Content::ForwardReplyAck(ack));
                 if let Some(reply) = complete {
                     self.on_forward_reply(from, boot, reply);
                 }
             }
-            Content::ForwardReplyAck(ack) => self.answers.on_taken(from, ack, self.now),
+            Content::ForwardReplyAck(ack) => {
+                self.requests.long_replies.on_taken(from, ack, self.now)
+            }
             Content::SnapshotPart(part) => {
-                let input = self.receiving.on_part(from, part);
+                let input = self.snapshots.receiving.on_part(from, part);
                 self.step(input);
             }
             Content::SnapshotPartReply(reply) => {
-                if self.sending.is_thrown_away(from, reply) {
-                    self.snapshots.doubt();
+                if self.snapshots.sending.is_thrown_away(from, reply) {
+                    self.snapshots.own.doubt();
                     self.discard_export(reply.position);
                 }
-                self.sending.on_reply(from, reply, self.now);
+                self.snapshots.sending.on_reply(from, reply, self.now);
             }
         }
     }

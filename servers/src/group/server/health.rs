@@ -12,10 +12,10 @@ use states::{Input, Micros, Role, Time, WriteId};
 use super::Server;
 use super::incarnation::REPORT_GAP;
 use crate::group::admin::requests::Order;
+use crate::group::background::BackgroundTask;
 use crate::group::health::digests::{Comparison, MachineWarnings, NotVerified, Verified};
 use crate::group::health::own::{Finding, Reaction};
 use crate::group::health::vitals::Integrity;
-use crate::group::snapshots::Task;
 use crate::machine::StateMachine;
 use crate::storage::scrub::Found;
 
@@ -27,9 +27,10 @@ const RETRY_WITHOUT_SNAPSHOTS: Micros = Micros(10_000_000);
 impl<M: StateMachine> Server<M> {
     /// Returns what this node and those that it hears have found out about themselves.
     pub fn conditions(&self) -> BTreeMap<NodeId, Condition> {
-        self.digests
+        self.health
+            .digests
             .conditions(self.now)
-            .chain([(self.replica().id, self.health.condition())])
+            .chain([(self.replica().id, self.health.own.condition())])
             .collect()
     }
 
@@ -38,7 +39,7 @@ impl<M: StateMachine> Server<M> {
     pub(crate) fn report_of(&self, node: NodeId) -> Option<(Condition, &str)> {
         if node == self.replica().id {
             return Some((
-                self.health.condition(),
+                self.health.own.condition(),
                 self.settings.sentinel.as_deref().unwrap_or_default(),
             ));
         }
@@ -50,26 +51,27 @@ impl<M: StateMachine> Server<M> {
             return; // it is repeated
         }
         self.peers.note_report(from, &report);
-        if self.comparison.is_some() {
-            self.digests.on_report(from, report, self.raft.replica.term(), self.now);
+        if self.health.comparison.is_some() {
+            self.health.digests.on_report(from, report, self.raft.replica.term(), self.now);
         }
     }
 
     /// Returns the nodes whose data differed from this one's when last compared, and at which index.
     pub fn differing(&self) -> &BTreeMap<NodeId, LogIndex> {
-        self.digests.differing()
+        self.health.digests.differing()
     }
 
     pub(crate) fn machine_warnings(&self) -> MachineWarnings {
         MachineWarnings {
             snapshot: self
                 .snapshots
+                .own
                 .failure()
-                .or_else(|| self.exports.as_ref()?.failure.as_deref())
+                .or_else(|| self.snapshots.exports.as_ref()?.failure.as_deref())
                 .map(str::to_owned),
-            digest: self.digests.failure().map(str::to_owned),
-            cannot_restore: self.unrestored_at == Some(self.replica().commit_index()),
-            has_unstable_digest: self.comparison.is_some_and(|it| !it.is_stable),
+            digest: self.health.digests.failure().map(str::to_owned),
+            cannot_restore: self.snapshots.unrestored_at == Some(self.replica().commit_index()),
+            has_unstable_digest: self.health.comparison.is_some_and(|it| !it.is_stable),
         }
     }
 
@@ -82,33 +84,38 @@ impl<M: StateMachine> Server<M> {
         if self.state().role() != Role::Leader {
             return Err(NotVerified::NotLeader);
         }
-        if self.comparison.is_none() {
+        if self.health.comparison.is_none() {
             return Err(NotVerified::Unsupported);
         }
-        self.digests.verify();
+        self.health.digests.verify();
         Ok(self.now)
     }
 
     /// Returns the outcome of [`verify`](Server::verify), once it is complete.
     pub fn verified(&self, asked: Time) -> Option<Verified> {
-        self.digests.verified(self.replica().id, self.replica().membership(), asked, self.now)
+        self.health.digests.verified(
+            self.replica().id,
+            self.replica().membership(),
+            asked,
+            self.now,
+        )
     }
 
     /// Returns what this node has found out about its data and files.
     pub fn integrity(&self) -> Integrity {
-        self.health.integrity()
+        self.health.own.integrity()
     }
 
     /// Passes a finding to the lifecycle, and performs its reactions.
     pub(super) fn find(&mut self, finding: Finding) {
-        for reaction in self.health.step(finding) {
+        for reaction in self.health.own.step(finding) {
             match reaction {
-                Reaction::MarkSuspect(is_suspect) => self.introductions.set_suspect(is_suspect),
-                Reaction::MarkWrong => self.outbox.tasks.push(Task::MarkAsWrong),
+                Reaction::MarkSuspect(is_suspect) => self.health.handshake.set_suspect(is_suspect),
+                Reaction::MarkWrong => self.outbox.tasks.push(BackgroundTask::MarkAsWrong),
                 Reaction::Log(line) => error!("{line}"),
             }
         }
-        self.raft.replica.stand_back(self.health.withholds_data());
+        self.raft.replica.stand_back(self.health.own.withholds_data());
     }
 
     pub(super) fn note_divergence(&mut self) {
@@ -123,7 +130,7 @@ impl<M: StateMachine> Server<M> {
 
     /// Returns whether this node reports once a second. Otherwise it only does if it is not intact.
     fn sends_reports(&self) -> bool {
-        self.comparison.is_some()
+        self.health.comparison.is_some()
             || (self.applier.level() >= Level::TENTH && self.has_more_to_tell())
     }
 
@@ -132,14 +139,14 @@ impl<M: StateMachine> Server<M> {
         let is_quick = || self.machine().quick_digest().is_some();
         self.sends_reports()
             && ((self.applier.level() >= Level::ELEVENTH && self.has_more_to_tell())
-                || self.comparison.map_or_else(is_quick, |it| it.is_quick))
+                || self.health.comparison.map_or_else(is_quick, |it| it.is_quick))
     }
 
     /// Does what is due after entries were applied.
     pub(super) fn look_after_health(&mut self) {
         if self.settings.verify_every > Micros(0) && self.applier.level() >= Level::TENTH {
             let machine = self.applier.machine();
-            let comparison = *self.comparison.get_or_insert_with(|| Comparison {
+            let comparison = *self.health.comparison.get_or_insert_with(|| Comparison {
                 is_quick: machine.quick_digest().is_some(),
                 is_stable: machine.has_stable_digest(),
             });
@@ -148,18 +155,18 @@ impl<M: StateMachine> Server<M> {
         if self.sends_reports() || self.integrity() != Integrity::Intact {
             self.report();
         }
-        self.outbox.tasks.extend(self.rereading.task(self.now));
-        self.outbox.tasks.extend(self.snapshots.reread_if_doubted());
+        self.outbox.tasks.extend(self.health.scrub.task(self.now));
+        self.outbox.tasks.extend(self.snapshots.own.reread_if_doubted());
         let leads = self.state().role() == Role::Leader;
-        let is_stuck =
-            self.snapshots.failure().is_some() && self.snapshots.is_overdue(self.applier.logged());
+        let is_stuck = self.snapshots.own.failure().is_some()
+            && self.snapshots.own.is_overdue(self.applier.logged());
         if leads
-            && (self.health.withholds_data() || is_stuck)
-            && !self.orders.has_hand_over()
-            && self.now >= self.resigns_at
+            && (self.health.own.withholds_data() || is_stuck)
+            && !self.admin.requests.has_hand_over()
+            && self.now >= self.admin.resigns_at
         {
-            self.resigns_at = self.now
-                + if self.health.withholds_data() { RETRY } else { RETRY_WITHOUT_SNAPSHOTS };
+            self.admin.resigns_at = self.now
+                + if self.health.own.withholds_data() { RETRY } else { RETRY_WITHOUT_SNAPSHOTS };
             self.order(Order::HandOver(None));
         }
     }
@@ -167,12 +174,13 @@ impl<M: StateMachine> Server<M> {
     fn compare(&mut self, Comparison { is_quick, is_stable }: Comparison) {
         let (replica, leads) = (&self.raft.replica, self.state().role() == Role::Leader);
         let last = leads.then(|| replica.log().last().index);
-        self.digests.ask(self.now, replica.term(), last, is_quick);
+        self.health.digests.ask(self.now, replica.term(), last, is_quick);
         let has_no_state = self.is_within_entry() || self.is_vacant();
-        while let Some(check) = self.digests.take(self.applied(), has_no_state, self.now) {
+        while let Some(check) = self.health.digests.take(self.applied(), has_no_state, self.now) {
             self.take_digest(check);
         }
-        if let Some(finding) = self.digests.finding(self.replica().id, self.replica().membership())
+        if let Some(finding) =
+            self.health.digests.finding(self.replica().id, self.replica().membership())
             && (is_stable || finding == Finding::Agreed)
         {
             self.find(finding);
@@ -181,8 +189,9 @@ impl<M: StateMachine> Server<M> {
 
     fn report(&mut self) {
         let (id, members) = (self.raft.replica.id, self.raft.replica.membership());
-        let (condition, rereads) = (self.health.condition(), self.rereading.is_busy());
-        let Some(report) = self.digests.report(id, members, condition, rereads, self.now) else {
+        let (condition, rereads) = (self.health.own.condition(), self.health.scrub.is_busy());
+        let Some(report) = self.health.digests.report(id, members, condition, rereads, self.now)
+        else {
             return;
         };
         let report = Health {
@@ -202,26 +211,26 @@ impl<M: StateMachine> Server<M> {
 
     fn take_digest(&mut self, check: Check) {
         if check.depth == Depth::Files {
-            self.rereading.want();
+            self.health.scrub.want();
         }
         if check.is_deep() {
             // Version 0.2.0 never called `digest`, so a stub that panics must not end the node.
             let steps = catch_unwind(AssertUnwindSafe(|| self.applier.deep_digest()));
             let steps = steps
                 .unwrap_or_else(|panic| Box::new(std::iter::once_with(|| resume_unwind(panic))));
-            self.outbox.tasks.push(Task::Digest { check, steps });
+            self.outbox.tasks.push(BackgroundTask::Digest { check, steps });
         } else if let Some(value) = self.machine().quick_digest() {
-            self.digests.on_digest(Digest { check, value });
+            self.health.digests.on_digest(Digest { check, value });
         }
     }
 
     pub(super) fn on_written(&mut self, id: WriteId) {
-        self.introductions.on_written();
+        self.health.handshake.on_written();
         self.step(Input::Written(id));
     }
 
     pub(super) fn on_reread(&mut self, only: Option<LogPosition>, found: Found) {
-        self.outbox.tasks.extend(self.snapshots.on_reread(only, found.snapshots));
+        self.outbox.tasks.extend(self.snapshots.own.on_reread(only, found.snapshots));
         if let Some(damage) = found.log {
             self.find(Finding::Damaged(damage));
         }

@@ -24,6 +24,14 @@ impl<M: StateMachine> Server<M> {
         self.settings.boot
     }
 
+    /// Repeats the handshakes that peers have not answered.
+    pub(super) fn advance_handshakes(&mut self) {
+        let handshake = &mut self.health.handshake;
+        handshake.note_level(self.applier.level());
+        handshake.repeat(self.now, &self.raft.replica, &self.peers);
+        handshake.exchange_kept_if_due(self.now, &self.raft);
+    }
+
     /// Tells a peer whose frame was dropped that it is behind, so that an older copy stops counting
     /// at once.
     pub(super) fn on_outdated(&mut self, from: NodeId, boot: Boot) {
@@ -31,7 +39,7 @@ impl<M: StateMachine> Server<M> {
         if handshake::are_understood(replica)
             && let Some(missing) = self.peers.remind(from, self.now, replica.config.heartbeat)
         {
-            let counted = self.introductions.last_counted(from);
+            let counted = self.health.handshake.last_counted(from);
             let told = Recognition {
                 boot,
                 missing,
@@ -47,7 +55,7 @@ impl<M: StateMachine> Server<M> {
     /// Returns the lowest generation that outranks a member's newest incarnation. One that is still
     /// heard yields only to a later generation, and only while no leader can readmit it.
     fn outranking(&self, node: NodeId, newest: Boot) -> LogIndex {
-        match self.introductions.generation_of(node, newest) {
+        match self.health.handshake.generation_of(node, newest) {
             _ if !self.hears(node, REPORT_GAP) => LogIndex(0),
             Some(generation) if self.leadership().leader.is_none() => {
                 LogIndex(generation.0.saturating_add(1))
@@ -71,10 +79,10 @@ impl<M: StateMachine> Server<M> {
         let is_older = told.missing != Boot(0)
             && !told.is_harmless
             && told.generation >= self.replica().generation();
-        let input = self.introductions.on_recognition(from, its, told, is_older);
+        let input = self.health.handshake.on_recognition(from, its, told, is_older);
         self.step(input);
         if told.boot == self.boot() {
-            self.digests.repeat_report();
+            self.health.digests.repeat_report();
             self.exceed(told.missing, told.fence, is_older.then_some(from));
         }
     }
@@ -107,6 +115,6 @@ impl<M: StateMachine> Server<M> {
             is_older: true,
             kept: LogPosition::ZERO,
         }));
-        self.introductions.restart(boot, &self.raft.replica);
+        self.health.handshake.restart(boot, &self.raft.replica);
     }
 }

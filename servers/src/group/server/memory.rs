@@ -7,7 +7,7 @@ use messages::LogIndex;
 use states::{Input, Role};
 
 use super::Server;
-use crate::group::snapshots::Task;
+use crate::group::background::BackgroundTask;
 use crate::machine::StateMachine;
 use crate::machine::defrag::Pass;
 use crate::storage::WalError;
@@ -20,7 +20,7 @@ impl<M: StateMachine> Server<M> {
 
     /// Returns whether that snapshot could not be restored. The old state is still on disk.
     pub(crate) fn is_stranded(&self) -> bool {
-        self.is_vacant() && !self.receiving.has_file()
+        self.is_vacant() && !self.snapshots.receiving.has_file()
     }
 
     pub(crate) fn defragment(&mut self, pass: &mut Pass) {
@@ -29,7 +29,7 @@ impl<M: StateMachine> Server<M> {
 
     /// Lets no entries be applied while changes would take too much memory. Requests wait meanwhile.
     pub fn brake(&mut self, is_braked: bool) {
-        self.is_braked = is_braked;
+        self.snapshots.is_braked = is_braked;
         if is_braked {
             self.note_busy(self.now);
         }
@@ -38,15 +38,16 @@ impl<M: StateMachine> Server<M> {
     /// Returns how many bytes of its snapshot a leader should have written so as to refuse no writes.
     pub(crate) fn due_of_leader(&self) -> u64 {
         let leads = self.state().role() == Role::Leader;
-        if leads { self.snapshots.due(self.applier.logged()) } else { 0 }
+        if leads { self.snapshots.own.due(self.applier.logged()) } else { 0 }
     }
 
     /// Returns the index up to which entries may be applied now.
     pub(super) fn applicable(&self) -> LogIndex {
-        let waits = self.is_braked || self.is_vacant();
+        let waits = self.snapshots.is_braked || self.is_vacant();
         let commit = self.applier.at_hand(self.replica().log(), self.replica().commit_index());
         // A database must not get ahead of the log, from which a start rebuilds the sessions.
-        let durable = if self.exports.is_some() { self.replica().log().durable() } else { commit };
+        let durable =
+            if self.snapshots.exports.is_some() { self.replica().log().durable() } else { commit };
         if waits { self.applied() } else { commit.min(durable) }
     }
 
@@ -75,15 +76,19 @@ impl<M: StateMachine> Server<M> {
 
     /// Fills a vacant server with the restored state if the rules do not install its snapshot, since
     /// the log has come as far meanwhile. They must know by then that it is committed.
-    pub(super) fn end_vacancy(&mut self) {
+    pub(super) fn install_if_unloaded(&mut self) {
         let is_left = |_: &_| self.is_vacant() && self.raft.effects().install.is_none();
-        let restored = self.receiving.restored().filter(|meta| self.receiving.file(meta).is_some());
+        let restored = self
+            .snapshots
+            .receiving
+            .restored()
+            .filter(|meta| self.snapshots.receiving.file(meta).is_some());
         let Some(meta) = restored.filter(is_left).cloned() else { return };
         if meta.position.index > self.replica().commit_index() {
             return self.step(Input::SnapshotRestored(meta));
         }
         let whole = self.install(&meta);
-        self.outbox.tasks.push(Task::Discard(whole));
+        self.outbox.tasks.push(BackgroundTask::Discard(whole));
         self.want_snapshot(); // the entries before are not counted towards the next one
     }
 }

@@ -11,8 +11,9 @@ use states::{Input, Micros, Piece};
 use super::Server;
 use crate::group::api::{Snapshot, SnapshotError};
 use crate::group::apply::disk_machine::OnDisk;
+use crate::group::background::BackgroundTask;
 use crate::group::health::own::Finding;
-use crate::group::snapshots::{Task, meta_at};
+use crate::group::snapshots::meta_at;
 use crate::machine::StateMachine;
 use crate::storage::WalError;
 
@@ -41,44 +42,52 @@ impl<M: StateMachine> Server<M> {
     /// Like [`want_snapshot`](Server::want_snapshot), for one that holds the whole state.
     pub fn want_export(&mut self) -> Option<LogIndex> {
         let index = self.want_snapshot()?;
-        self.exports.iter_mut().for_each(|exports| exports.want(index, self.now));
+        self.snapshots.exports.iter_mut().for_each(|exports| exports.want(index, self.now));
         Some(index)
     }
 
     /// Returns the newest snapshot that holds the whole state.
     pub fn export(&self) -> Option<Snapshot> {
-        let Some(exports) = &self.exports else { return self.sound_snapshot() };
+        let Some(exports) = &self.snapshots.exports else { return self.sound_snapshot() };
         exports.newest().map(|whole| Snapshot { position: whole.meta.position, bytes: whole.size })
     }
 
     pub(crate) fn take_export_error(&mut self) -> Option<SnapshotError> {
-        self.exports.as_mut()?.error.take()
+        self.snapshots.exports.as_mut()?.error.take()
     }
 
     pub(crate) fn hold_export(&mut self, position: LogPosition, reader: &Arc<()>) {
-        self.exports.iter_mut().for_each(|exports| exports.hold(position, Arc::downgrade(reader)));
+        self.snapshots
+            .exports
+            .iter_mut()
+            .for_each(|exports| exports.hold(position, Arc::downgrade(reader)));
     }
 
     /// Returns the size of the log in memory. Only evicted entries keep their segments for a
     /// follower, so entries must be evicted before checkpoints make those obsolete.
     pub(super) fn resident_bytes(&self) -> usize {
-        let on_disk =
-            self.exports.as_ref().and(usize::try_from(self.settings.snapshot_bytes / 4).ok());
+        let on_disk = self
+            .snapshots
+            .exports
+            .as_ref()
+            .and(usize::try_from(self.settings.snapshot_bytes / 4).ok());
         self.settings.resident_bytes.min(on_disk.unwrap_or(usize::MAX))
     }
 
     /// Sets how much log is kept for followers, by the size of what they would get instead. It is
     /// more from the beginning of an export, whose size is not known yet, until they have caught up.
     pub(super) fn limit_log(&mut self) {
-        let (replica, least) = (&mut self.raft.replica, self.snapshots.log_limit());
-        let Some(exports) = &mut self.exports else { return replica.config.pinned_bytes = least };
+        let (replica, least) = (&mut self.raft.replica, self.snapshots.own.log_limit());
+        let Some(exports) = &mut self.snapshots.exports else {
+            return replica.config.pinned_bytes = least;
+        };
         let usual = least.max(usize::try_from(exports.database_size / 2).unwrap_or(usize::MAX));
         if exports.newest().is_none() && replica.log().all_bytes() <= usual {
             exports.size = 0;
         }
         replica.config.pinned_bytes = match exports.is_taking() {
             true => usize::MAX,
-            false => usual.max(self.snapshots.log_limit_for(exports.size)),
+            false => usual.max(self.snapshots.own.log_limit_for(exports.size)),
         };
     }
 
@@ -96,31 +105,35 @@ impl<M: StateMachine> Server<M> {
     pub(super) fn on_digested(&mut self, digest: Digest) {
         let disk = OnDisk::of(&mut self.applier.machine);
         let failed = disk.and_then(|disk| Some((disk.digest_error()?.to_string(), disk.damage())));
-        let Some((why, damage)) = failed else { return self.digests.on_digest(digest) };
-        self.digests.on_failure(digest.check, why);
+        let Some((why, damage)) = failed else { return self.health.digests.on_digest(digest) };
+        self.health.digests.on_failure(digest.check, why);
         if let Some(damage) = damage {
             self.find(Finding::Damaged(damage));
         }
     }
 
     pub(super) fn queue_for_snapshot(&mut self, followers: Vec<NodeId>) {
-        let Some(exports) = &mut self.exports else { return self.sending.add(followers) };
+        let Some(exports) = &mut self.snapshots.exports else {
+            return self.snapshots.sending.add(followers);
+        };
         let checkpoint = self.raft.replica.snapshot().map_or(LogIndex(0), |it| it.position.index);
         exports.add_followers(followers, checkpoint, self.now);
     }
 
     /// Gives up an export that is gone, or that a follower has found damaged.
     pub(super) fn discard_export(&mut self, position: LogPosition) {
-        let Some(task) = self.exports.as_mut().and_then(|it| it.discard(position)) else { return };
+        let Some(task) = self.snapshots.exports.as_mut().and_then(|it| it.discard(position)) else {
+            return;
+        };
         self.outbox.tasks.push(task);
-        let followers = self.sending.take_needy();
+        let followers = self.snapshots.sending.take_needy();
         self.queue_for_snapshot(followers);
     }
 
     /// Begins an export if somebody waits for one, passes followers on, and removes unused exports.
     pub(super) fn advance_exports(&mut self) {
-        let Some(exports) = &mut self.exports else { return };
-        let (now, peers, sending) = (self.now, &self.peers, &mut self.sending);
+        let Some(exports) = &mut self.snapshots.exports else { return };
+        let (now, peers, sending) = (self.now, &self.peers, &mut self.snapshots.sending);
         let is_heard = |node| peers.heard(node).is_some_and(|at| now < at + HEARD_WITHIN);
         sending.add(exports.take_served(|node| self.raft.state().needs_snapshot(node)));
         let awaited = exports.newest().filter(|_| sending.has_needy()).map(|it| it.meta.position);
@@ -133,7 +146,7 @@ impl<M: StateMachine> Server<M> {
             && !meta.membership.voters.is_empty()
         {
             exports.on_begun(now);
-            self.outbox.tasks.push(Task::Take { meta, chunks: self.applier.export() });
+            self.outbox.tasks.push(BackgroundTask::Take { meta, chunks: self.applier.export() });
         }
         silent.into_iter().for_each(|node| self.step(Input::SnapshotFailed(node)));
         self.limit_log();

@@ -22,10 +22,10 @@ use crate::machine::StateMachine;
 impl<M: StateMachine> Server<M> {
     pub(super) fn on_batch(&mut self, token: Token, batch: Batch, placement: Placement) {
         let Batch { arrived, operations, stale } = batch;
-        if self.stopping {
+        if self.admin.is_stopping {
             return self.outbox.replies.push((token, Outcome::Stopped));
         }
-        if self.health.withholds_data() {
+        if self.health.own.withholds_data() {
             return self.outbox.replies.push((token, WRONG_DATA));
         }
         if self.is_deposed(placement) {
@@ -49,9 +49,9 @@ impl<M: StateMachine> Server<M> {
         let expires = arrived + self.settings.client_timeout;
         let mut request = Request::new(Requester::Client(token), operations, arrived, expires);
         request.placement = placement;
-        let is_fresh = |age| self.questions.is_fresh(age, self.now, self.applied());
+        let is_fresh = |age| self.requests.questions.is_fresh(age, self.now, self.applied());
         let local = !request.writes && stale.is_some_and(is_fresh) && !self.is_vacant();
-        match self.requests.add(request) {
+        match self.requests.pending.add(request) {
             Some(id) if local => self.read_at(id, self.applied(), AsOf::Heard, NEVER),
             Some(_) => {}
             None => self.outbox.replies.push((token, Outcome::Busy)),
@@ -66,22 +66,23 @@ impl<M: StateMachine> Server<M> {
     /// Returns the number of nodes that are known to hold a committed entry on their disks. A
     /// follower also asks its leader, so that a later call knows more.
     pub(crate) fn count_holders(&mut self, index: LogIndex) -> usize {
-        if let Some(leader) = self.holders.ask(&self.raft, self.applier.level(), self.now) {
+        if let Some(leader) = self.requests.holders.ask(&self.raft, self.applier.level(), self.now)
+        {
             self.send(leader, Content::AskHeld);
         }
-        self.holders.count(index, &self.raft, &self.peers, self.now)
+        self.requests.holders.count(index, &self.raft, &self.peers, self.now)
     }
 
     /// Runs a batch that only reads, if a lease allows that now. It then enters no table.
     fn read_by_lease(&mut self, operations: &[Operation]) -> Option<Vec<Bytes>> {
         let replica = &self.raft.replica;
-        if operations.len() > self.reads_left
+        if operations.len() > self.requests.lease_reads_left
             || operations.iter().any(Operation::is_command)
             || !self.raft.state().has_fresh_lease(replica)
         {
             return None;
         }
-        self.reads_left -= operations.len();
+        self.requests.lease_reads_left -= operations.len();
         let now = self.raft.log_time()?;
         self.applier.read_at_once(replica.commit_index(), operations, now)
     }
@@ -96,39 +97,58 @@ impl<M: StateMachine> Server<M> {
         let first = if first == 0 { number } else { first };
         let origin = (batch > 0).then_some(Origin { node: from, boot, number: batch, floor });
         let copy = PeerCopy { node: from, number, first };
-        if first != number && (self.requests.hand_to(copy) || self.answers.hand_to(copy, self.now))
+        if first != number
+            && (self.requests.pending.hand_to(copy)
+                || self.requests.long_replies.hand_to(copy, self.now))
         {
             return;
         }
         let expires = self.now + self.settings.client_timeout;
         let requester = Requester::Peer { copy, leader_term, origin, generation };
         let request = Request::new(requester, operations, self.now, expires);
-        if self.answers.is_full() || self.requests.add(request).is_none() {
+        if self.requests.long_replies.is_full() || self.requests.pending.add(request).is_none() {
             self.reply_to_peer(copy, ForwardOutcome::NotAppended(NotAppended::Busy));
         }
     }
 
+    /// Handles the deadlines of requests, and passes new and returned ones on.
+    pub(super) fn advance_requests(&mut self) {
+        self.wake_requests();
+        self.place_requests();
+    }
+
+    /// Reads a leader's log time, and proposes a no-op entry if something waits for that time.
+    pub(super) fn advance_log_time(&mut self) {
+        self.log_time = self.raft.log_time();
+        let no_op = self.requests.no_ops.input(self.now, self.no_op_deadline());
+        self.step(no_op);
+    }
+
+    pub(super) fn no_op_deadline(&self) -> Option<Time> {
+        self.requests.no_ops.deadline(self.now, self.log_time?, self.replica().log(), &self.applier)
+    }
+
     /// Passes every request that nobody has to the rules, or forwards it if another node leads.
-    pub(super) fn place_requests(&mut self) {
-        self.place_again = false;
-        self.questions.clear_deadline();
+    fn place_requests(&mut self) {
+        self.requests.place_again = false;
+        self.requests.questions.clear_deadline();
         if self.state().successor().is_some() {
             return; // its successor gets them, within milliseconds
         }
-        for id in self.requests.take_new_of_peers() {
+        for id in self.requests.pending.take_new_of_peers() {
             self.pass_to_rules(id);
         }
         let led_by = self.state().leader(self.replica()).zip(Some(self.replica().term()));
-        if std::mem::replace(&mut self.led_by, led_by) != led_by {
-            for id in self.copies.to_recall(&self.requests, led_by.is_some()) {
+        if std::mem::replace(&mut self.requests.led_by, led_by) != led_by {
+            for id in self.requests.forwarded.to_recall(&self.requests.pending, led_by.is_some()) {
                 self.recall(id);
             }
         }
         let Some((leader, term)) = led_by else { return }; // without a leader the requests wait
         let leads = leader == self.replica().id;
         let mut reads = Vec::new();
-        for id in self.requests.unplaced() {
-            let (request, replica) = (&self.requests[id], &self.raft.replica);
+        for id in self.requests.pending.unplaced() {
+            let (request, replica) = (&self.requests.pending[id], &self.raft.replica);
             if request.requester == Requester::Reads && (leads || replica.is_forgetful()) {
                 self.release(id);
             } else if self.is_deposed(request.placement) {
@@ -142,43 +162,51 @@ impl<M: StateMachine> Server<M> {
             }
         }
         let expires = self.now + self.settings.client_timeout;
-        if let Some(question) = self.questions.ask(&mut self.requests, reads, self.now, expires) {
+        if let Some(question) =
+            self.requests.questions.ask(&mut self.requests.pending, reads, self.now, expires)
+        {
             self.forward(question, leader, term);
         }
     }
 
     fn pass_to_rules(&mut self, id: RequestId) {
-        if self.health.withholds_data() {
-            return match self.requests[id].requester {
+        if self.health.own.withholds_data() {
+            return match self.requests.pending[id].requester {
                 Requester::Peer { .. } => self.not_appended(id),
-                _ => self.reply(id, refused(&self.requests[id], WRONG_DATA)),
+                _ => self.reply(id, refused(&self.requests.pending[id], WRONG_DATA)),
             };
         }
-        let is_behind = self.snapshots.is_overdue(self.applier.logged()) || self.outruns_replay();
-        if is_behind && self.requests[id].writes && self.state().role() == Role::Leader {
+        let is_behind =
+            self.snapshots.own.is_overdue(self.applier.logged()) || self.outruns_replay();
+        if is_behind && self.requests.pending[id].writes && self.state().role() == Role::Leader {
             return self.on_answer(id, Answer::Busy);
         }
-        let input = ask(&mut self.requests, id, &self.raft.replica, self.settings.boot);
+        let input = ask(&mut self.requests.pending, id, &self.raft.replica, self.settings.boot);
         self.step(input);
     }
 
     fn forward(&mut self, id: RequestId, leader: NodeId, term: Term) {
         let (to, level) = ((leader, term, self.peers.boot(leader)), self.applier.level());
         let generation = self.replica().generation();
-        if let Some(copy) =
-            self.copies.hand_out(&mut self.requests, id, to, level, generation, self.now)
-        {
+        if let Some(copy) = self.requests.forwarded.hand_out(
+            &mut self.requests.pending,
+            id,
+            to,
+            level,
+            generation,
+            self.now,
+        ) {
             self.send(leader, Content::Forward(copy));
         }
     }
 
     /// Handles what the rules answer to a request.
     pub(super) fn on_answer(&mut self, id: RequestId, answer: Answer) {
-        let Some(request) = self.requests.get(id) else { return }; // a read may have timed out
+        let Some(request) = self.requests.pending.get(id) else { return }; // a read may have timed out
         match answer {
             Answer::Appended(position) => {
                 self.applier.wait_for(position, id);
-                self.requests.set(id, Stage::Appended(position));
+                self.requests.pending.set(id, Stage::Appended(position));
             }
             Answer::ReadAt(index) => match request.requester {
                 Requester::Peer { copy, .. } if request.operations.is_empty() => {
@@ -206,7 +234,7 @@ impl<M: StateMachine> Server<M> {
     /// Handles what the rules answer to a no-op entry: the reads that wait for it go on, or are
     /// refused.
     pub(super) fn on_no_op(&mut self, answer: Answer) {
-        for id in self.no_ops.take_held() {
+        for id in self.requests.no_ops.take_held() {
             match answer {
                 Answer::Appended(entry) => self.read_at(id, entry.index, AsOf::Applied, NEVER),
                 Answer::Busy => self.reply(id, Outcome::Busy),
@@ -217,13 +245,18 @@ impl<M: StateMachine> Server<M> {
     }
 
     pub(super) fn on_forward_reply(&mut self, from: NodeId, boot: Boot, reply: ForwardReply) {
-        match self.copies.on_reply(&mut self.requests, (from, boot), reply, self.now) {
+        match self.requests.forwarded.on_reply(
+            &mut self.requests.pending,
+            (from, boot),
+            reply,
+            self.now,
+        ) {
             Some((id, Replied::Outcome(outcome))) => self.reply(id, outcome),
             Some((question, Replied::ReadAt(index, time))) => {
                 let until = end_of_patience(self.now, self.replica());
-                self.questions.on_index(self.requests[question].arrived, index);
-                for read in self.questions.close(&self.requests, question) {
-                    let stays = self.requests[read].placement == Placement::Here;
+                self.requests.questions.on_index(self.requests.pending[question].arrived, index);
+                for read in self.requests.questions.close(&self.requests.pending, question) {
+                    let stays = self.requests.pending[read].placement == Placement::Here;
                     self.read_at(read, index, AsOf::Then(time), if stays { NEVER } else { until });
                 }
                 self.release(question);
@@ -237,7 +270,7 @@ impl<M: StateMachine> Server<M> {
     /// it.
     fn read_at(&mut self, id: RequestId, index: LogIndex, as_of: AsOf, until: Time) {
         self.applier.read_at(index, id, as_of);
-        self.requests.set(id, Stage::ReadAt(index, until));
+        self.requests.pending.set(id, Stage::ReadAt(index, until));
     }
 
     /// Handles what has become of a request that waited in the applier.
@@ -256,8 +289,8 @@ impl<M: StateMachine> Server<M> {
                 self.reply(id, Outcome::Uncertain { position: Some(position) });
             }
             Finished::Due { id } if self.log_time.is_some() => {
-                self.requests.set(id, Stage::Asked);
-                self.no_ops.hold(id);
+                self.requests.pending.set(id, Stage::Asked);
+                self.requests.no_ops.hold(id);
             }
             Finished::Due { id } => self.leave_to_leader(id),
         }
@@ -265,15 +298,19 @@ impl<M: StateMachine> Server<M> {
 
     /// Wakes the requests that need attention: some can be placed again, others are too old for
     /// that.
-    pub(super) fn wake_requests(&mut self) {
-        for id in self.requests.due(self.now) {
+    fn wake_requests(&mut self) {
+        for id in self.requests.pending.due(self.now) {
             self.be_patient(id);
-            let expired = self.requests[id].expires <= self.now;
-            match self.requests[id].stage {
+            let expired = self.requests.pending[id].expires <= self.now;
+            match self.requests.pending[id].stage {
                 Stage::Unplaced { .. } if expired => self.time_out(id),
                 _ if expired => {} // may still be answered in this turn
-                Stage::Unplaced { .. } => self.requests.set(id, Stage::Unplaced { avoid: None }),
-                Stage::Forwarded(_) if self.requests[id].may_repeat() => self.on_overdue(id),
+                Stage::Unplaced { .. } => {
+                    self.requests.pending.set(id, Stage::Unplaced { avoid: None })
+                }
+                Stage::Forwarded(_) if self.requests.pending[id].may_repeat() => {
+                    self.on_overdue(id)
+                }
                 Stage::ReadAt(_, until) if until <= self.now => self.leave_to_leader(id),
                 // It was only woken to get more time.
                 Stage::Forwarded(_) | Stage::ReadAt(..) | Stage::Asked | Stage::Appended(_) => {}
@@ -287,11 +324,16 @@ impl<M: StateMachine> Server<M> {
         for envelope in envelopes {
             match &envelope.content {
                 Content::Forward(forward) => {
-                    self.copies.take_back(&mut self.requests, forward.number, to, self.now);
+                    self.requests.forwarded.take_back(
+                        &mut self.requests.pending,
+                        forward.number,
+                        to,
+                        self.now,
+                    );
                 }
                 Content::ForwardReply(reply) if self.peers.takes_parts(to) => {
                     let copy = PeerCopy { node: to, number: reply.number, first: reply.number };
-                    self.answers.add(copy, &reply.outcome, self.now);
+                    self.requests.long_replies.add(copy, &reply.outcome, self.now);
                 }
                 _ => {}
             }
@@ -303,9 +345,13 @@ impl<M: StateMachine> Server<M> {
         let replica = &self.raft.replica;
         let is_of_term = |copy: ForwardedCopy| copy.term == replica.term();
         if may_ask(replica, self.applier.level())
-            && matches!(self.requests[id].stage, Stage::Forwarded(copy) if is_of_term(copy))
-            && let Some((leader, poll)) =
-                self.copies.poll(&mut self.requests, id, replica.generation(), self.now)
+            && matches!(self.requests.pending[id].stage, Stage::Forwarded(copy) if is_of_term(copy))
+            && let Some((leader, poll)) = self.requests.forwarded.poll(
+                &mut self.requests.pending,
+                id,
+                replica.generation(),
+                self.now,
+            )
         {
             return self.send(leader, Content::Forward(poll));
         }
@@ -315,26 +361,26 @@ impl<M: StateMachine> Server<M> {
     /// Gives up waiting for the present copy of a request.
     fn recall(&mut self, id: RequestId) {
         self.leave_stage(id);
-        self.requests.recall(id);
+        self.requests.pending.recall(id);
     }
 
     /// Lets the leader run a read that cannot run here soon.
     fn leave_to_leader(&mut self, read: RequestId) {
         self.leave_stage(read);
-        self.requests.set_for_leader(read);
+        self.requests.pending.set_for_leader(read);
         self.not_appended(read);
     }
 
     /// Handles a request that is certainly not in the log: a client's request is placed again, and
     /// a peer is told.
     fn not_appended(&mut self, id: RequestId) {
-        let Some(request) = self.requests.get(id) else { return };
+        let Some(request) = self.requests.pending.get(id) else { return };
         if let Requester::Peer { copy, .. } = request.requester {
-            self.requests.remove(id);
+            self.requests.pending.remove(id);
             self.reply_to_peer(copy, ForwardOutcome::NotAppended(NotAppended::NotLeader));
         } else {
-            self.requests.set(id, Stage::Unplaced { avoid: None });
-            self.place_again = true;
+            self.requests.pending.set(id, Stage::Unplaced { avoid: None });
+            self.requests.place_again = true;
         }
     }
 
@@ -344,11 +390,11 @@ impl<M: StateMachine> Server<M> {
         if let Requester::Client(token) = request.requester {
             let outcome = match request.stage {
                 Stage::ReadAt(..) | Stage::Unplaced { .. }
-                    if request.placement == Placement::Here && self.led_by.is_some() =>
+                    if request.placement == Placement::Here && self.requests.led_by.is_some() =>
                 {
                     BEHIND
                 }
-                Stage::Unplaced { .. } if self.copies.holds_back(&request) => {
+                Stage::Unplaced { .. } if self.requests.forwarded.holds_back(&request) => {
                     refused(&request, Outcome::Busy)
                 }
                 _ => timed_out(&request, self.now, self.replica(), &self.peers),
@@ -364,11 +410,20 @@ impl<M: StateMachine> Server<M> {
             Requester::Client(token) => self.outbox.replies.push((token, outcome)),
             Requester::Peer { copy, .. } => {
                 let (writes, parts) = (request.writes, self.peers.takes_parts(copy.node));
-                if let Some(short) = self.answers.reply(copy, outcome, writes, parts, self.now) {
+                if let Some(short) =
+                    self.requests.long_replies.reply(copy, outcome, writes, parts, self.now)
+                {
                     self.reply_to_peer(copy, short);
                 }
             }
             Requester::Reads => {}
+        }
+    }
+
+    /// Sends the parts of long replies that may leave now.
+    pub(super) fn send_answers(&mut self) {
+        for (to, part) in self.requests.long_replies.next(self.now) {
+            self.send(to, Content::ForwardReplyPart(part));
         }
     }
 
@@ -379,24 +434,24 @@ impl<M: StateMachine> Server<M> {
     /// Removes a request from all tables. If it is a question, its reads are placed again.
     fn release(&mut self, id: RequestId) -> Option<Box<Request>> {
         self.leave_stage(id);
-        let request = self.requests.remove(id)?;
+        let request = self.requests.pending.remove(id)?;
         if request.requester == Requester::Reads {
-            for read in self.questions.close(&self.requests, id) {
-                self.requests.set(read, Stage::Unplaced { avoid: None });
+            for read in self.requests.questions.close(&self.requests.pending, id) {
+                self.requests.pending.set(read, Stage::Unplaced { avoid: None });
             }
-            self.place_again = true; // other reads, too, may have waited for a question to end
+            self.requests.place_again = true; // other reads, too, may have waited for a question to end
         }
         Some(request)
     }
 
     /// Removes a request from the table that has it in its present stage.
     fn leave_stage(&mut self, id: RequestId) {
-        let Some(request) = self.requests.get(id) else { return };
+        let Some(request) = self.requests.pending.get(id) else { return };
         match request.stage {
-            Stage::Forwarded(copy) => self.copies.forget(copy.number),
+            Stage::Forwarded(copy) => self.requests.forwarded.forget(copy.number),
             Stage::Appended(position) => self.applier.forget_proposal(position),
             Stage::ReadAt(index, _) => self.applier.forget_read(index, id),
-            Stage::Asked => self.no_ops.forget(id),
+            Stage::Asked => self.requests.no_ops.forget(id),
             Stage::Unplaced { .. } => {}
         }
     }

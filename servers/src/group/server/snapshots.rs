@@ -6,10 +6,11 @@ use states::{Input, Micros, Space};
 use super::Server;
 use crate::group::api::{Snapshot, SnapshotError};
 use crate::group::apply::disk_machine::OnDisk;
-use crate::group::snapshots::{Replicated, SnapshotEvent, Task, meta_at};
+use crate::group::background::BackgroundTask;
+use crate::group::snapshots::{Replicated, meta_at};
 use crate::machine::{Chunks, StateMachine};
 use crate::storage::format::snapshot;
-use crate::storage::snapshot_files::{InPlace, Whole};
+use crate::storage::snapshot_files::{InPlace, Stored, Whole};
 
 /// Pause before a snapshot that lacked space is repeated, although none is due.
 const RETRY_WITH_SPACE: Micros = Micros(5_000_000);
@@ -20,9 +21,9 @@ impl<M: StateMachine> Server<M> {
         (self.applier.machine().fresh(), self.applier.sessions().fresh())
     }
 
-    /// Accepts the result of `Task::Restore`. `SnapshotEvent::Restored` must follow.
+    /// Accepts the result of `BackgroundTask::Restore`. `BackgroundEvent::Restored` must follow.
     pub fn restored(&mut self, meta: SnapshotMeta, restored: Replicated<M>) {
-        self.outbox.tasks.extend(self.receiving.keep_restored(Some((meta, restored))));
+        self.outbox.tasks.extend(self.snapshots.receiving.keep_restored(Some((meta, restored))));
     }
 
     /// Returns the machine that a snapshot has replaced. It may take long to drop.
@@ -33,18 +34,19 @@ impl<M: StateMachine> Server<M> {
     /// Requests a snapshot of what is applied now, unless there is one. Returns the index that it
     /// will cover at least, or `None` if nothing was applied yet.
     pub fn want_snapshot(&mut self) -> Option<LogIndex> {
-        self.snapshots.want(self.applier.applied())
+        self.snapshots.own.want(self.applier.applied())
     }
 
     /// Repeats a snapshot that lacked space, which ends the warning about it.
     pub(crate) fn on_enough_space(&mut self) {
-        if self.snapshots.lacked_space_at().is_some_and(|at| self.now >= at + RETRY_WITH_SPACE) {
+        if self.snapshots.own.lacked_space_at().is_some_and(|at| self.now >= at + RETRY_WITH_SPACE)
+        {
             self.want_snapshot();
         }
     }
 
     pub(crate) fn next_snapshot_size(&self) -> u64 {
-        self.snapshots.next_size(self.applier.logged())
+        self.snapshots.own.next_size(self.applier.logged())
     }
 
     /// Returns whether the state machine holds exactly the entries that count as applied.
@@ -60,129 +62,87 @@ impl<M: StateMachine> Server<M> {
 
     /// Returns the newest snapshot in place, unless its file is in doubt.
     pub fn sound_snapshot(&self) -> Option<Snapshot> {
-        self.snapshot().filter(|_| self.snapshots.is_sound())
+        self.snapshot().filter(|_| self.snapshots.own.is_sound())
     }
 
     /// Returns why a snapshot has failed since the last call, if one has.
     pub fn take_snapshot_error(&mut self) -> Option<SnapshotError> {
-        self.snapshots.take_error()
+        self.snapshots.own.take_error()
     }
 
-    pub(super) fn on_snapshot_event(&mut self, event: SnapshotEvent) {
-        match event {
-            SnapshotEvent::Taken(taken) => match &mut self.exports {
-                Some(exports) => exports.on_taken(taken, self.now),
-                None => self.outbox.jobs.extend(self.snapshots.on_taken(taken, self.now)),
-            },
-            SnapshotEvent::Checkpointed(taken, size) => {
-                self.exports.iter_mut().for_each(|exports| exports.database_size = size);
-                self.outbox.jobs.extend(self.snapshots.on_taken(taken, self.now));
+    /// Handles a snapshot that the writer has put in place: the log may now be compacted.
+    pub(super) fn on_in_place(&mut self, InPlace { whole, obsolete }: InPlace) {
+        self.snapshots.obsolete.add(obsolete);
+        self.release_notes(whole.meta.position.index);
+        if let Some(damaged) = self.snapshots.own.on_in_place(&whole) {
+            let aborted = self.snapshots.sending.abort();
+            self.step(aborted);
+            if damaged != whole.meta.position {
+                self.outbox.tasks.push(BackgroundTask::Remove(vec![snapshot::name(damaged)]));
             }
-            SnapshotEvent::InPlace(InPlace { whole, obsolete }) => {
-                self.obsolete.add(obsolete);
-                self.release_notes(whole.meta.position.index);
-                if let Some(damaged) = self.snapshots.on_in_place(&whole) {
-                    let aborted = self.sending.abort();
-                    self.step(aborted);
-                    if damaged != whole.meta.position {
-                        self.outbox.tasks.push(Task::Remove(vec![snapshot::name(damaged)]));
-                    }
-                }
-                self.limit_log();
-                self.step(Input::SnapshotTaken(whole.meta));
-            }
-            SnapshotEvent::Stored { from, term, meta, stored } => {
-                self.receiving.on_stored(&meta, &stored);
-                // A part that has waited behind the last one must not make the leader begin again.
-                let wanted = self.receiving.file(&meta).map_or(stored.wanted, |whole| whole.size);
-                let reply = SnapshotPartReply { position: meta.position, wanted };
-                self.send(from, Content::SnapshotPartReply(reply));
-                if let Some(whole) = stored.whole {
-                    self.on_received(from, term, whole);
-                }
-            }
-            SnapshotEvent::Read { to, position, offset, bytes } => {
-                match self.sending.on_read(&self.raft, to, position, offset, bytes) {
-                    Some(Ok(part)) => self.send(to, Content::SnapshotPart(part)),
-                    Some(Err(failed)) => {
-                        self.discard_export(position);
-                        self.step(failed);
-                    }
-                    None => {}
-                }
-            }
-            SnapshotEvent::Fetched(fetch, entries) => {
-                let covered = self.snapshot().map(|newest| newest.position.index);
-                let is_unapplied =
-                    fetch.first.index > self.applied() && self.replica().log().holds(fetch.first);
-                if entries.is_empty() && is_unapplied {
-                    self.replay.unreadable = Some(fetch.first);
-                } else if entries.is_empty() && covered < Some(fetch.first.index) {
-                    self.rereading.want();
-                    self.want_snapshot();
-                }
-                self.step(Input::Fetched(fetch, entries));
-            }
-            SnapshotEvent::Loaded(piece, entries) => {
-                self.replay.on_loaded(piece, entries, &mut self.applier);
-            }
-            SnapshotEvent::Restored => self.on_restored(),
-            SnapshotEvent::Digested(digest) => self.on_digested(digest),
-            SnapshotEvent::NotDigested(check, why) => self.digests.on_failure(check, why),
-            SnapshotEvent::Reread(only, found) => {
-                self.rereading.on_read(only, self.now);
-                self.on_reread(only, found);
-            }
-            SnapshotEvent::Probed(found) => self.on_reread(None, found),
         }
+        self.limit_log();
+        self.step(Input::SnapshotTaken(whole.meta));
     }
 
     pub(super) fn remove_obsolete(&mut self) {
         let is_pinned = self.replica().pins_shelved() && self.replica().space() == Space::Enough;
-        self.outbox.tasks.extend(self.obsolete.release(is_pinned, self.sending.position()));
-        self.outbox.tasks.extend(self.receiving.abandon(self.raft.replica.commit_index()));
+        self.outbox
+            .tasks
+            .extend(self.snapshots.obsolete.release(is_pinned, self.snapshots.sending.position()));
+        self.outbox
+            .tasks
+            .extend(self.snapshots.receiving.abandon(self.raft.replica.commit_index()));
     }
 
     /// Returns whether the log has grown so much that a follower must get its snapshot soon.
     fn hurries(&self) -> bool {
-        self.replica().log().all_bytes() as u64 / 2 >= self.snapshots.due_after()
+        self.replica().log().all_bytes() as u64 / 2 >= self.snapshots.own.due_after()
     }
 
     /// Returns how many bytes of the snapshot that is being taken should be written by now; all if
     /// work on snapshots should not rest.
     pub(crate) fn owed(&self) -> u64 {
-        let is_exporting = self.exports.as_ref().is_some_and(|exports| exports.is_taking());
-        let is_late = (is_exporting || self.sending.position().is_some()) && self.hurries();
+        let is_exporting =
+            self.snapshots.exports.as_ref().is_some_and(|exports| exports.is_taking());
+        let is_late =
+            (is_exporting || self.snapshots.sending.position().is_some()) && self.hurries();
         // A database can be so large that resting would leave a replica missing for hours.
-        let is_refilling = self.exports.as_ref().is_some_and(|exports| {
+        let is_refilling = self.snapshots.exports.as_ref().is_some_and(|exports| {
             exports.has_followers()
-                || self.sending.position().is_some()
-                || self.receiving.has_begun()
+                || self.snapshots.sending.position().is_some()
+                || self.snapshots.receiving.has_begun()
         });
-        if is_late || is_refilling || self.is_braked {
+        if is_late || is_refilling || self.snapshots.is_braked {
             u64::MAX
         } else {
-            self.snapshots.owed(self.applier.logged())
+            self.snapshots.own.owed(self.applier.logged())
         }
     }
 
+    /// Does what followers and backups need of snapshots.
+    pub(super) fn advance_snapshots(&mut self) {
+        self.advance_exports();
+        self.advance_sending();
+    }
+
     /// Continues the present transfer to a follower, or begins the next.
-    pub(super) fn advance_transfer(&mut self) {
-        let failed = self.sending.give_up(self.now, self.raft.state());
+    fn advance_sending(&mut self) {
+        let failed = self.snapshots.sending.give_up(self.now, self.raft.state());
         self.step(failed);
-        if self.health.withholds_data() {
-            let aborted = self.sending.abort();
+        if self.health.own.withholds_data() {
+            let aborted = self.snapshots.sending.abort();
             self.step(aborted);
         }
         let (term, hurries) = (self.replica().term(), self.hurries());
-        let newest = match &self.exports {
+        let newest = match &self.snapshots.exports {
             Some(exports) => exports.newest().map(|whole| (&whole.meta, whole.size)),
-            None => self.snapshots.newest().map(|(meta, size)| (meta, *size)),
+            None => self.snapshots.own.newest().map(|(meta, size)| (meta, *size)),
         };
-        if let Some((to, part)) = self.sending.ask_how_far(self.now, term, newest) {
+        if let Some((to, part)) = self.snapshots.sending.ask_how_far(self.now, term, newest) {
             self.send(to, Content::SnapshotPart(part));
         }
-        while let Some(read) = self.sending.next_read(self.now, hurries) {
+        while let Some(read) = self.snapshots.sending.next_read(self.now, hurries) {
             self.outbox.tasks.push(read);
         }
     }
@@ -190,14 +150,32 @@ impl<M: StateMachine> Server<M> {
     /// Has the parts of this turn written that the rules want. If the snapshot is already complete
     /// here, its sender is told instead.
     pub(super) fn receive_parts(&mut self, wanted: &[(NodeId, LogPosition)]) {
-        let parts = self.receiving.take_parts().into_iter();
+        let parts = self.snapshots.receiving.take_parts().into_iter();
         for (from, part) in parts.filter(|(from, it)| wanted.contains(&(*from, it.meta.position))) {
-            if self.receiving.file(&part.meta).is_some() {
+            if self.snapshots.receiving.file(&part.meta).is_some() {
                 let reply = SnapshotPartReply { position: part.meta.position, wanted: part.size };
                 self.send(from, Content::SnapshotPartReply(reply));
             } else if !self.is_vacant() {
-                self.outbox.tasks.push(Task::Store { from, part });
+                self.outbox.tasks.push(BackgroundTask::Store { from, part });
             }
+        }
+    }
+
+    /// Acknowledges a part that was written.
+    pub(super) fn on_stored(
+        &mut self,
+        from: NodeId,
+        term: Term,
+        meta: &SnapshotMeta,
+        stored: Stored,
+    ) {
+        self.snapshots.receiving.on_stored(meta, &stored);
+        // A part that has waited behind the last one must not make the leader begin again.
+        let wanted = self.snapshots.receiving.file(meta).map_or(stored.wanted, |whole| whole.size);
+        let reply = SnapshotPartReply { position: meta.position, wanted };
+        self.send(from, Content::SnapshotPartReply(reply));
+        if let Some(whole) = stored.whole {
+            self.on_received(from, term, whole);
         }
     }
 
@@ -205,43 +183,55 @@ impl<M: StateMachine> Server<M> {
     fn on_received(&mut self, from: NodeId, term: Term, whole: Whole) {
         let meta = whole.meta.clone();
         let needs_the_last = self.is_vacant() || self.raft.effects().install.is_some();
-        if needs_the_last || self.receiving.file(&meta).is_some() {
-            return self.outbox.tasks.push(Task::Discard(whole));
+        if needs_the_last || self.snapshots.receiving.file(&meta).is_some() {
+            return self.outbox.tasks.push(BackgroundTask::Discard(whole));
         }
-        self.outbox.tasks.extend(self.receiving.keep_file(Some(whole)));
+        self.outbox.tasks.extend(self.snapshots.receiving.keep_file(Some(whole)));
         self.step(Input::SnapshotPart { from, term, meta, complete: true });
         if self.raft.effects().restore.is_none() {
-            self.outbox.tasks.extend(self.receiving.keep_file(None)); // it came too late
+            self.outbox.tasks.extend(self.snapshots.receiving.keep_file(None)); // it came too late
+        }
+    }
+
+    /// Has a received snapshot restored. For a large one, the old state is dropped first.
+    pub(super) fn begin_restore(&mut self, meta: &SnapshotMeta) {
+        let Some(whole) = self.snapshots.receiving.file(meta) else { return };
+        self.outbox.tasks.push(BackgroundTask::Restore(whole.clone()));
+        // An append of the same turn may have made the snapshot useless.
+        let is_ahead = whole.meta.position.index > self.raft.replica.commit_index();
+        if is_ahead && whole.size >= self.settings.vacates_from && self.snapshots.exports.is_none()
+        {
+            self.applier.vacate();
         }
     }
 
     /// Asks the rules whether a restored snapshot is to be installed.
-    fn on_restored(&mut self) {
-        let restored = self.receiving.restored();
-        if restored.is_some_and(|meta| self.receiving.file(meta).is_none()) {
+    pub(super) fn on_restored(&mut self) {
+        let restored = self.snapshots.receiving.restored();
+        if restored.is_some_and(|meta| self.snapshots.receiving.file(meta).is_none()) {
             // Another snapshot was received meanwhile and is being restored.
-            return self.outbox.tasks.extend(self.receiving.keep_restored(None));
+            return self.outbox.tasks.extend(self.snapshots.receiving.keep_restored(None));
         }
-        self.unrestored_at = restored.is_none().then(|| self.raft.replica.commit_index());
+        self.snapshots.unrestored_at = restored.is_none().then(|| self.raft.replica.commit_index());
         let is_needed = restored.is_some() && self.is_vacant();
         self.step(restored.cloned().map(Input::SnapshotRestored));
         if self.raft.effects().install.is_none() && !is_needed {
-            self.outbox.tasks.extend(self.receiving.keep_restored(None));
-            self.outbox.tasks.extend(self.receiving.keep_file(None));
+            self.outbox.tasks.extend(self.snapshots.receiving.keep_restored(None));
+            self.outbox.tasks.extend(self.snapshots.receiving.keep_file(None));
         }
     }
 
     /// Replaces state machine and sessions by the restored snapshot. Returns its file or its
     /// checkpoint, which must be put in place before the log refers to it.
     pub(super) fn install(&mut self, meta: &SnapshotMeta) -> Whole {
-        let (restored, whole) = self.receiving.install(meta);
-        self.digests.on_installed();
+        let (restored, whole) = self.snapshots.receiving.install(meta);
+        self.health.digests.on_installed();
         for id in self.applier.install(restored, meta) {
             self.time_out(id);
         }
         self.applier.machine().on_installed();
         let Some(disk) = OnDisk::of(&mut self.applier.machine) else { return whole };
-        self.outbox.tasks.push(Task::Discard(whole));
+        self.outbox.tasks.push(BackgroundTask::Discard(whole));
         disk.checkpoint.take().expect("the import has written one")
     }
 }

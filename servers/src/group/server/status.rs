@@ -94,12 +94,12 @@ impl<M: StateMachine> Server<M> {
 
     /// Returns the number of requests that wait.
     pub fn waiting(&self) -> usize {
-        self.requests.count()
+        self.requests.pending.count()
     }
 
     /// Returns whether the rules get the messages of a node.
     pub fn listens_to(&self, node: NodeId) -> bool {
-        self.introductions.admits(node)
+        self.health.handshake.admits(node)
     }
 
     /// Returns the leader as this server sees it.
@@ -118,11 +118,11 @@ impl<M: StateMachine> Server<M> {
             matched: state.matched(id),
             heard_ago: self.peers.heard(id).map(|heard| (self.now - heard).0),
             level: state.level_of(id),
-            boot: self.peers.boot(id).max(self.introductions.remembered(id)),
+            boot: self.peers.boot(id).max(self.health.handshake.remembered(id)),
             frames: self.peers.frames(id),
             replicates: self.is_healthy(id),
             clock_ahead: state.clock_ahead(id),
-            snapshot: self.sending.progress(id),
+            snapshot: self.snapshots.sending.progress(id),
         };
         let members = replica.membership();
         Status {
@@ -162,7 +162,7 @@ impl<M: StateMachine> Server<M> {
         Usage {
             since_snapshot: Filled {
                 used: self.applier.logged(),
-                limit: self.snapshots.due_after(),
+                limit: self.snapshots.own.due_after(),
             },
             log: filled(
                 log.bytes(),
@@ -171,7 +171,7 @@ impl<M: StateMachine> Server<M> {
             log_entries: log.last().index.0 - log.shelved().index.0,
             sessions: filled(sessions.len(), limits.sessions),
             answers: filled(sessions.answer_bytes(), limits.bytes),
-            waiting: filled(self.requests.bytes(), self.settings.waiting_bytes),
+            waiting: filled(self.requests.pending.bytes(), self.settings.waiting_bytes),
             uncommitted: filled(uncommitted, rules.uncommitted_bytes),
             in_flight: filled(in_flight.unwrap_or(0), rules.window_bytes),
         }
@@ -179,16 +179,17 @@ impl<M: StateMachine> Server<M> {
 
     /// Returns the newest snapshot in place.
     pub fn snapshot(&self) -> Option<Snapshot> {
-        let (meta, bytes) = self.snapshots.newest()?;
+        let (meta, bytes) = self.snapshots.own.newest()?;
         Some(Snapshot { position: meta.position, bytes: *bytes })
     }
 
     /// Returns the number of requests, copies and replies that wait in the server.
     pub fn load(&self) -> Load {
-        let (requests, request_bytes) = self.requests.load();
+        let (requests, request_bytes) = self.requests.pending.load();
         let (proposals, reads) = self.applier.waiting();
-        let (held, copies) = (self.no_ops.held().len(), self.copies.count());
-        let (answers, questions) = (self.answers.count(), self.questions.count());
+        let (held, copies) = (self.requests.no_ops.held().len(), self.requests.forwarded.count());
+        let (answers, questions) =
+            (self.requests.long_replies.count(), self.requests.questions.count());
         Load { requests, request_bytes, questions, proposals, reads, held, copies, answers }
     }
 }

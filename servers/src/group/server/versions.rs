@@ -53,13 +53,13 @@ impl<M: StateMachine> Server<M> {
         if self.settings.version <= applied
             || self.state().role() != Role::Leader
             || self.applier.level() < Level::ELEVENTH
-            || self.now < self.raises_version_at
+            || self.now < self.admin.raises_version_at
         {
             return;
         }
         let versions = self.replica().membership().all().map(|node| self.version_of(node));
         if let Some(common) = versions.min().flatten().filter(|common| *common > applied) {
-            self.raises_version_at = self.now + self.replica().config.election;
+            self.admin.raises_version_at = self.now + self.replica().config.election;
             let items = vec![Item::Version(common)];
             self.step(Input::Propose { id: NO_OP, leader_term: None, items });
         }

@@ -17,12 +17,12 @@ impl<M: StateMachine> Server<M> {
             Some((node, Micros(self.log_time?.0.saturating_sub(replica.log().emptied_at(node)?.0))))
         });
         let counted_boots = replica.membership().followers(replica.id).filter_map(|node| {
-            let counted = self.introductions.last_counted(node)?.boot;
+            let counted = self.health.handshake.last_counted(node)?.boot;
             (counted < self.peers.boot(node)?).then_some((node, counted))
         });
         SelfCheck {
             integrity: self.integrity(),
-            readiness: self.health.readiness(self.own_vitals()),
+            readiness: self.health.own.readiness(self.own_vitals()),
             emptied_ago: emptied_ago.collect(),
             counted_boots: counted_boots.collect(),
             versions: self.versions(),
@@ -32,14 +32,14 @@ impl<M: StateMachine> Server<M> {
     fn own_vitals(&self) -> Vitals {
         let replica = self.replica();
         let counts = !replica.is_forgetful() && replica.membership().is_member(replica.id);
-        self.health.vitals(counts, self.state().leader(replica).is_some())
+        self.health.own.vitals(counts, self.state().leader(replica).is_some())
     }
 
     /// Returns whether a member is healthy, or `None` if this node does not lead.
     pub(super) fn is_healthy(&self, node: NodeId) -> Option<bool> {
         let (state, replica) = (self.state(), self.replica());
         let vitals = if node == replica.id && state.role() == Role::Leader {
-            let is_current = self.watermark.is_reached_by(replica.log().durable());
+            let is_current = self.health.watermark.is_reached_by(replica.log().durable());
             Vitals { is_current, ..self.own_vitals() }
         } else {
             let condition = self.peers.present_report(node).map(|report| report.condition);
@@ -47,7 +47,7 @@ impl<M: StateMachine> Server<M> {
                 counts: state.counts(node)?,
                 is_intact: condition.map_or(!self.exchanges_reports(), |it| it == Condition::Well),
                 is_led: self.hears(node, Micros(0)),
-                is_current: self.watermark.is_reached_by(state.matched(node)?),
+                is_current: self.health.watermark.is_reached_by(state.matched(node)?),
             }
         };
         Some(vitals.health().is_ok())
@@ -80,17 +80,17 @@ impl<M: StateMachine> Server<M> {
 
     pub(super) fn update_vitals(&mut self) {
         if self.state().role() == Role::Leader {
-            self.watermark.advance(self.now, &self.raft.replica);
+            self.health.watermark.advance(self.now, &self.raft.replica);
             let learners = self.replica().membership().learners.iter().map(|learner| learner.node);
             let unhealthy = learners.filter(|node| self.is_healthy(*node) != Some(true)).collect();
             self.raft.defer_promotion(unhealthy);
         }
         if self.replica().is_forgetful() || self.is_vacant() {
             self.find(Finding::LacksState);
-        } else if self.health.is_warming_up() && self.has_caught_up() {
+        } else if self.health.own.is_warming_up() && self.has_caught_up() {
             self.find(Finding::CaughtUp);
         }
-        if self.health.is_warming_up() && self.is_connected() {
+        if self.health.own.is_warming_up() && self.is_connected() {
             self.find(Finding::Connected);
         }
     }
@@ -101,7 +101,7 @@ impl<M: StateMachine> Server<M> {
     fn has_caught_up(&self) -> bool {
         let (replica, applied) = (self.replica(), self.applied());
         if self.state().role() != Role::Leader && self.applier.level() >= Level::NINTH {
-            return self.questions.last_index().is_some_and(|index| index <= applied);
+            return self.requests.questions.last_index().is_some_and(|index| index <= applied);
         }
         applied >= replica.commit_index() && replica.log().term_at(applied) == Some(replica.term())
     }
@@ -116,7 +116,7 @@ impl<M: StateMachine> Server<M> {
         }
         self.peers.present_report(leader).is_some_and(|report| {
             let mut others = report.heard.iter().filter(|voter| **voter != replica.id);
-            others.all(|voter| self.introductions.is_known_to(*voter))
+            others.all(|voter| self.health.handshake.is_known_to(*voter))
         })
     }
 }

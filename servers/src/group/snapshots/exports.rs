@@ -8,8 +8,9 @@ use log::{info, warn};
 use messages::{LogIndex, LogPosition, NodeId};
 use states::{Micros, Time};
 
-use super::{LONGEST_RETRY, RETRY, Task};
+use super::{LONGEST_RETRY, RETRY};
 use crate::group::api::{NoSnapshot, SnapshotError};
+use crate::group::background::BackgroundTask;
 use crate::storage::snapshot_files::{Taken, Whole};
 
 /// Time for which an unused export stays, so that an interrupted transfer can resume.
@@ -136,7 +137,11 @@ impl Exports {
     }
 
     /// Removes the exports that have not been used for a while.
-    pub fn expire(&mut self, now: Time, is_sent: impl Fn(LogPosition) -> bool) -> Option<Task> {
+    pub fn expire(
+        &mut self,
+        now: Time,
+        is_sent: impl Fn(LogPosition) -> bool,
+    ) -> Option<BackgroundTask> {
         for export in &mut self.files {
             let is_read = export.readers.iter().any(|reader| reader.strong_count() > 0);
             if is_read || is_sent(export.whole.meta.position) {
@@ -147,12 +152,12 @@ impl Exports {
     }
 
     /// Removes an export that may be damaged.
-    pub fn discard(&mut self, position: LogPosition) -> Option<Task> {
+    pub fn discard(&mut self, position: LogPosition) -> Option<BackgroundTask> {
         self.remove(|export| export.whole.meta.position == position)
     }
 
-    fn remove(&mut self, goes: impl FnMut(&mut Export) -> bool) -> Option<Task> {
+    fn remove(&mut self, goes: impl FnMut(&mut Export) -> bool) -> Option<BackgroundTask> {
         let names = Vec::from_iter(self.files.extract_if(.., goes).map(|it| it.whole.name));
-        (!names.is_empty()).then_some(Task::Remove(names))
+        (!names.is_empty()).then_some(BackgroundTask::Remove(names))
     }
 }

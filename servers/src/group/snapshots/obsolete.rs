@@ -3,7 +3,7 @@
 
 use messages::LogPosition;
 
-use super::Task;
+use crate::group::background::BackgroundTask;
 use crate::storage::files::machine;
 use crate::storage::format::snapshot;
 
@@ -18,13 +18,17 @@ impl Obsolete {
     }
 
     /// Has the files retired. If the log `is_pinned`, it stays, and so does a snapshot that is sent.
-    pub fn release(&mut self, is_pinned: bool, sent: Option<LogPosition>) -> Option<Task> {
+    pub fn release(
+        &mut self,
+        is_pinned: bool,
+        sent: Option<LogPosition>,
+    ) -> Option<BackgroundTask> {
         let stays = |name: &str| {
             is_pinned
                 && !machine::is_directory(name)
                 && snapshot::parse(name).is_none_or(|it| Some(it) == sent)
         };
         let names = Vec::from_iter(self.0.extract_if(.., |name| !stays(name)));
-        (!names.is_empty()).then_some(Task::Retire(names))
+        (!names.is_empty()).then_some(BackgroundTask::Retire(names))
     }
 }

@@ -4,8 +4,9 @@
 use messages::{LogIndex, NodeId, SnapshotMeta, SnapshotPart};
 use states::Input;
 
-use super::{Replicated, Task};
+use super::Replicated;
 use crate::group::apply::disk_machine::OnDisk;
+use crate::group::background::BackgroundTask;
 use crate::machine::StateMachine;
 use crate::storage::snapshot_files::{Stored, Whole};
 
@@ -42,8 +43,8 @@ impl<M: StateMachine> Receiving<M> {
     }
 
     /// Returns the task that removes the beginning of a snapshot if the log has come as far.
-    pub fn abandon(&mut self, commit: LogIndex) -> Option<Task> {
-        self.begun.take_if(|index| *index <= commit).map(Task::Abandon)
+    pub fn abandon(&mut self, commit: LogIndex) -> Option<BackgroundTask> {
+        self.begun.take_if(|index| *index <= commit).map(BackgroundTask::Abandon)
     }
 
     /// Returns the file of this snapshot if it is complete here.
@@ -60,8 +61,8 @@ impl<M: StateMachine> Receiving<M> {
     }
 
     /// Keeps this file, or none. Returns the task that removes the former one.
-    pub fn keep_file(&mut self, whole: Option<Whole>) -> Option<Task> {
-        std::mem::replace(&mut self.received, whole).map(Task::Discard)
+    pub fn keep_file(&mut self, whole: Option<Whole>) -> Option<BackgroundTask> {
+        std::mem::replace(&mut self.received, whole).map(BackgroundTask::Discard)
     }
 
     /// Returns of which snapshot the state is restored.
@@ -73,9 +74,9 @@ impl<M: StateMachine> Receiving<M> {
     pub fn keep_restored(
         &mut self,
         restored: Option<(SnapshotMeta, Replicated<M>)>,
-    ) -> Option<Task> {
+    ) -> Option<BackgroundTask> {
         let (_, (mut former, _)) = std::mem::replace(&mut self.restored, restored)?;
-        OnDisk::of(&mut former)?.checkpoint.take().map(Task::Discard)
+        OnDisk::of(&mut former)?.checkpoint.take().map(BackgroundTask::Discard)
     }
 
     /// Returns state and file of the snapshot that the rules install.

@@ -8,8 +8,8 @@ use bytes::Bytes;
 use messages::{LogPosition, NodeId, SnapshotMeta, SnapshotPart, SnapshotPartReply, Term};
 use states::{Config, Input, Micros, Raft, State, Time};
 
-use super::Task;
 use crate::group::api::Filled;
+use crate::group::background::BackgroundTask;
 use crate::group::settings::Settings;
 
 /// Least and greatest number of parts that may be under way to a follower. With parts of the usual
@@ -142,7 +142,7 @@ impl Sending {
     }
 
     /// Returns the next part that is to be read now. The rate does not limit a node that `hurries`.
-    pub fn next_read(&mut self, now: Time, hurries: bool) -> Option<Task> {
+    pub fn next_read(&mut self, now: Time, hurries: bool) -> Option<BackgroundTask> {
         let transfer = self.transfer.as_mut().filter(|each| each.has_room(self.window))?;
         if !hurries && now < transfer.next {
             return None;
@@ -154,7 +154,7 @@ impl Sending {
         transfer.sent += length;
         transfer.last = now;
         let length = usize::try_from(length).expect("a part is small");
-        Some(Task::Read { to, position, offset, length })
+        Some(BackgroundTask::Read { to, position, offset, length })
     }
 
     /// Returns the part to send when its bytes were read, or what the rules are to be told if the

@@ -8,7 +8,7 @@ use servers::lifecycle::{
     self, Creation, Directory, Host, Origin, Report, Start, creation, directory,
 };
 use servers::machine::StateMachine;
-use servers::node::turn::{self, Started};
+use servers::node::load::{LoadedServer, load_server};
 use servers::storage::{
     self, Disk, Expected, Fetcher, Identity, OpenError, Opened, Options, Recovered,
 };
@@ -234,8 +234,8 @@ impl<M: StateMachine> Node<M> {
         };
         let machine = Witness::on(&self.disk, machine);
         let moment = self.moment(now);
-        let started = turn::start(opened, settings, config(trouble), seed, machine, moment);
-        let Started { server, gate, wal, .. } = match started {
+        let started = load_server(opened, settings, config(trouble), seed, machine, moment);
+        let LoadedServer { server, gate, wal, .. } = match started {
             Ok(started) => started,
             Err(error) => return self.fail_to_start(error, &expected),
         };

@@ -2,8 +2,8 @@
 
 use messages::Term;
 use rand::RngExt;
+use servers::group::background::BackgroundTask;
 use servers::group::health::vitals::Integrity;
-use servers::group::snapshots::Task;
 use servers::machine::StateMachine;
 use servers::storage::{self, Disk, Expected, Superblock};
 use states::Role;
@@ -135,7 +135,7 @@ impl<M: StateMachine> Node<M> {
     }
 
     /// Checks, at the end of a turn, what the node holds of itself, and that it acts on that.
-    pub(super) fn check_health(&mut self, tasks: &[Task]) -> Result<(), Violation> {
+    pub(super) fn check_health(&mut self, tasks: &[BackgroundTask]) -> Result<(), Violation> {
         let (Some(up), flips) = (&mut self.up, &mut self.flips) else { return Ok(()) };
         flips.in_memory |= up.server.machine().flipped() > 0;
         flips.rotten.take_if(|(name, offset, byte, _)| {
@@ -147,7 +147,8 @@ impl<M: StateMachine> Node<M> {
             std::mem::replace(&mut flips.skips_note, true)
                 || starts_as_wrong(&self.disk) != Some(false)
         };
-        let will_note = || tasks.iter().chain(&up.tasks).any(|it| matches!(it, Task::MarkAsWrong));
+        let will_note =
+            || tasks.iter().chain(&up.tasks).any(|it| matches!(it, BackgroundTask::MarkAsWrong));
         let fault = match up.server.integrity() {
             Integrity::Diverged => "halts, since a leader contradicts what it has committed",
             Integrity::DamagedLog if !flips.in_log => "takes its whole log for damaged",

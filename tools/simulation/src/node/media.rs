@@ -1,13 +1,13 @@
-//! A simulated node's disk, writer and snapshot thread: what is queued, written and synced, and how
+//! A simulated node's disk, writer and background worker: what is queued, written and synced, and how
 //! the disk fails.
 
 use std::io;
 
 use rand::RngExt;
 use servers::background::worker::{perform, restored};
+use servers::group::background::{BackgroundEvent, BackgroundTask};
 use servers::group::outbox::{Job, Parcel};
 use servers::group::server::Event;
-use servers::group::snapshots::{SnapshotEvent, Task};
 use servers::machine::StateMachine;
 use servers::storage::Disk;
 use states::random::SplitMix64;
@@ -93,8 +93,8 @@ impl<M: StateMachine> Node<M> {
         self.gray_until = 0;
     }
 
-    /// Gives a task to its snapshot thread.
-    pub fn keep(&mut self, task: Task) {
+    /// Gives a task to its background worker.
+    pub fn keep(&mut self, task: BackgroundTask) {
         if let Some(up) = &mut self.up {
             up.tasks.push_back(task);
         }
@@ -113,7 +113,7 @@ impl<M: StateMachine> Node<M> {
         files.iter().filter(|(name, _)| is_received(name)).map(|(_, bytes)| bytes.len()).sum()
     }
 
-    /// Whether its snapshot thread has work.
+    /// Whether its background worker has work.
     pub fn keeps_something(&self) -> bool {
         self.up.as_ref().is_some_and(|up| up.snapshot_files.is_taking() || !up.tasks.is_empty())
     }
@@ -123,7 +123,7 @@ impl<M: StateMachine> Node<M> {
         self.disk.has_unsynced_name(".snap")
     }
 
-    /// Schedules a step of its snapshot thread. Returns the run that it belongs to, or `None` if
+    /// Schedules a step of its background worker. Returns the run that it belongs to, or `None` if
     /// there is no work or a step is scheduled already.
     pub fn wants_keeping(&mut self) -> Option<u32> {
         let up = self.up.as_mut().filter(|_| self.paused.is_none())?;
@@ -134,7 +134,7 @@ impl<M: StateMachine> Node<M> {
         Some(self.run)
     }
 
-    /// Lets the snapshot thread do one task, or write one chunk of a snapshot. Returns whether this
+    /// Lets the background worker do one task, or write one chunk of a snapshot. Returns whether this
     /// made an event for the server.
     pub fn go_on_keeping(&mut self, run: u32) -> Result<bool, Violation> {
         let Some(up) = self.up.as_mut().filter(|_| run == self.run) else { return Ok(false) };
@@ -142,25 +142,25 @@ impl<M: StateMachine> Node<M> {
         if self.paused.is_some() {
             return Ok(false);
         }
-        if let Some(Task::Take { meta, .. }) = up.tasks.front() {
+        if let Some(BackgroundTask::Take { meta, .. }) = up.tasks.front() {
             up.history.snapshots.insert(meta.position.index, up.history.now);
         }
         let told = match up.tasks.pop_front() {
-            None => up.snapshot_files.go_on().map(|whole| whole.map(SnapshotEvent::Taken)),
-            Some(Task::Restore(whole)) => {
+            None => up.snapshot_files.go_on().map(|whole| whole.map(BackgroundEvent::Taken)),
+            Some(BackgroundTask::Restore(whole)) => {
                 let fresh = up.server.fresh();
                 restored(&mut up.snapshot_files, &whole, fresh).map(|restored| {
                     if let Some(restored) = restored {
                         up.server.restored(whole.meta, restored);
                     }
-                    Some(SnapshotEvent::Restored)
+                    Some(BackgroundEvent::Restored)
                 })
             }
             Some(task) => perform(&mut up.snapshot_files, task),
         };
         let told = told.map_err(|error| error.to_string())?;
         let news = told.is_some();
-        up.mailbox.extend(told.map(Event::Snapshot));
+        up.mailbox.extend(told.map(Event::Background));
         Ok(news)
     }
 
@@ -251,7 +251,7 @@ impl<M: StateMachine> Node<M> {
         up.mailbox.extend(done.written.map(Event::Written));
         up.mailbox.extend(done.space.map(Event::Space));
         up.mailbox.extend(
-            done.kept.into_iter().map(|kept| Event::Snapshot(SnapshotEvent::InPlace(kept))),
+            done.kept.into_iter().map(|kept| Event::Background(BackgroundEvent::InPlace(kept))),
         );
         Ok(Some(done.promises))
     }

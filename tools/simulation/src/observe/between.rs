@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 
 use messages::{AppendOutcome, Content, Message};
 use servers::group::api::Outcome;
-use servers::group::snapshots::Task;
+use servers::group::background::BackgroundTask;
 use servers::peers::gate::Refused;
 use servers::storage::snapshot_files::Checkpoint;
 
@@ -68,8 +68,10 @@ impl<W: Workload> World<W> {
     }
 
     /// Checks the snapshot that a node is about to take.
-    pub(crate) fn check_task(&self, task: &Task) -> Result<(), Violation> {
-        let (Task::Take { meta, .. } | Task::Checkpoint(Checkpoint { meta, .. })) = task else {
+    pub(crate) fn check_task(&self, task: &BackgroundTask) -> Result<(), Violation> {
+        let (BackgroundTask::Take { meta, .. }
+        | BackgroundTask::Checkpoint(Checkpoint { meta, .. })) = task
+        else {
             return Ok(());
         };
         self.stated.on_snapshot(meta, |index| self.checks.committed_term(index))

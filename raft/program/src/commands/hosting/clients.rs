@@ -117,7 +117,7 @@ impl Backend for Clients {
     }
 
     fn disk_usage(&self) -> DiskUsage {
-        self.admin.mailbox.disk_usage()
+        self.admin.mailbox.published().disk_usage()
     }
 
     async fn read_snapshot(&self, held: &HeldSnapshot, offset: u64) -> Option<Vec<u8>> {

@@ -57,7 +57,7 @@ pub async fn tell(
             _ = ticks.tick(), if !teller.has_begun() => None,
         };
         // The status comes first, so that the queue has all changes up to its applied index.
-        let status = mailbox.status();
+        let status = mailbox.published().status();
         let mut queue = VecDeque::from_iter(first);
         queue.extend(std::iter::from_fn(|| changes.try_recv().ok()));
         let told = queue.iter().filter_map(|change| teller.on_change(change, &status));
@@ -78,7 +78,7 @@ pub async fn add(mailbox: &Mailbox, by: i64, every: Duration) {
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
         ticks.tick().await;
-        if mailbox.status().role != Role::Leader {
+        if mailbox.published().status().role != Role::Leader {
             continue;
         }
         let operations = vec![Operation::Command(command.clone())];

@@ -1,0 +1,117 @@
+//! The slow work that a server leaves to the background worker, and its results.
+
+use messages::health::{Check, Digest};
+use messages::{Entry, LogIndex, LogPosition, NodeId, SnapshotMeta, SnapshotPart, Term};
+use states::{Fetch, Piece};
+
+use crate::machine::{Chunks, DigestSteps};
+use crate::storage::scrub::Found;
+use crate::storage::snapshot_files::{Checkpoint, InPlace, Stored, Taken, Whole};
+
+/// Work that the driver passes to the background worker.
+pub enum BackgroundTask {
+    /// Write a snapshot. `BackgroundEvent::Taken` follows.
+    Take {
+        /// What the snapshot covers.
+        meta: SnapshotMeta,
+        /// State machine and sessions.
+        chunks: Box<dyn Chunks>,
+    },
+    /// Sync a database and write a checkpoint. `BackgroundEvent::Checkpointed` follows.
+    Checkpoint(Checkpoint),
+    /// Write a part that was received. `BackgroundEvent::Stored` follows.
+    Store {
+        /// The sender.
+        from: NodeId,
+        /// The part.
+        part: SnapshotPart,
+    },
+    /// Read a part of the snapshot that covers the log up to `position`. `BackgroundEvent::Read`
+    /// follows.
+    Read {
+        /// The follower that the part is for.
+        to: NodeId,
+        /// Last position that the snapshot covers.
+        position: LogPosition,
+        /// Offset of the part.
+        offset: u64,
+        /// Maximum size of the part, in bytes.
+        length: usize,
+    },
+    /// Read entries of the log. `BackgroundEvent::Fetched` follows.
+    Fetch(Fetch),
+    /// Read entries that this node has yet to apply. `BackgroundEvent::Loaded` follows.
+    Load(Piece),
+    /// Restore a snapshot into the result of `Server::fresh`. `Server::restored` and
+    /// `BackgroundEvent::Restored` follow.
+    Restore(Whole),
+    /// Remove a snapshot that was received but is not needed.
+    Discard(Whole),
+    /// Remove what was received of a snapshot that ends at this index or before.
+    Abandon(LogIndex),
+    /// Retain or remove files that newer snapshots have made obsolete, in this order.
+    Retire(Vec<String>),
+    /// Remove files that are worthless.
+    Remove(Vec<String>),
+    /// Compute a deep digest. `BackgroundEvent::Digested` follows.
+    Digest {
+        /// The check that it answers.
+        check: Check,
+        /// Its steps.
+        steps: DigestSteps,
+    },
+    /// Read the snapshot up to this position again, or else all files. `BackgroundEvent::Reread`
+    /// follows.
+    Reread(Option<LogPosition>),
+    /// Check that the files are still there. `BackgroundEvent::Probed` follows if they are not.
+    Probe,
+    /// Note in the folder that its data is wrong.
+    MarkAsWrong,
+}
+
+/// Result of a [`BackgroundTask`], or of putting a snapshot in place.
+#[derive(Debug)]
+pub enum BackgroundEvent {
+    /// A snapshot of this node's state machine is complete, or has failed.
+    Taken(Taken),
+    /// Likewise a checkpoint, with the size of the database in bytes.
+    Checkpointed(Taken, u64),
+    /// A part was written, or was not the next one.
+    Stored {
+        /// The sender.
+        from: NodeId,
+        /// The sender's term when it sent the part.
+        term: Term,
+        /// The snapshot that the part belongs to.
+        meta: SnapshotMeta,
+        /// The bytes that are still missing, and the snapshot if it is complete.
+        stored: Stored,
+    },
+    /// A part was read for a follower.
+    Read {
+        /// The follower.
+        to: NodeId,
+        /// Last position that the snapshot covers.
+        position: LogPosition,
+        /// Offset of the part.
+        offset: u64,
+        /// The part, or `None` if the snapshot no longer exists.
+        bytes: Option<Vec<u8>>,
+    },
+    /// Entries of the log were read; none if they could not be.
+    Fetched(Fetch, Vec<Entry>),
+    /// Likewise for this node itself.
+    Loaded(Piece, Vec<Entry>),
+    /// A snapshot was restored and passed to `Server::restored`.
+    Restored,
+    /// A snapshot is in place.
+    InPlace(InPlace),
+    /// A deep digest is computed.
+    Digested(Digest),
+    /// The state machine has panicked in a deep digest.
+    NotDigested(Check, String),
+    /// The snapshot up to this position was read again, or else all files.
+    Reread(Option<LogPosition>, Found),
+    /// Files are missing or were replaced.
+    Probed(Found),
+}

@@ -1,0 +1,63 @@
+//! The results of background tasks, and which table or rule handles each.
+
+use messages::{Content, Entry};
+use states::{Fetch, Input};
+
+use super::Server;
+use crate::group::background::BackgroundEvent;
+use crate::machine::StateMachine;
+
+impl<M: StateMachine> Server<M> {
+    pub(super) fn on_background_event(&mut self, event: BackgroundEvent) {
+        match event {
+            BackgroundEvent::Taken(taken) => match &mut self.snapshots.exports {
+                Some(exports) => exports.on_taken(taken, self.now),
+                None => self.outbox.jobs.extend(self.snapshots.own.on_taken(taken, self.now)),
+            },
+            BackgroundEvent::Checkpointed(taken, size) => {
+                self.snapshots.exports.iter_mut().for_each(|exports| exports.database_size = size);
+                self.outbox.jobs.extend(self.snapshots.own.on_taken(taken, self.now));
+            }
+            BackgroundEvent::InPlace(in_place) => self.on_in_place(in_place),
+            BackgroundEvent::Stored { from, term, meta, stored } => {
+                self.on_stored(from, term, &meta, stored)
+            }
+            BackgroundEvent::Read { to, position, offset, bytes } => {
+                match self.snapshots.sending.on_read(&self.raft, to, position, offset, bytes) {
+                    Some(Ok(part)) => self.send(to, Content::SnapshotPart(part)),
+                    Some(Err(failed)) => {
+                        self.discard_export(position);
+                        self.step(failed);
+                    }
+                    None => {}
+                }
+            }
+            BackgroundEvent::Fetched(fetch, entries) => self.on_fetched(fetch, entries),
+            BackgroundEvent::Loaded(piece, entries) => {
+                self.replay.on_loaded(piece, entries, &mut self.applier);
+            }
+            BackgroundEvent::Restored => self.on_restored(),
+            BackgroundEvent::Digested(digest) => self.on_digested(digest),
+            BackgroundEvent::NotDigested(check, why) => self.health.digests.on_failure(check, why),
+            BackgroundEvent::Reread(only, found) => {
+                self.health.scrub.on_read(only, self.now);
+                self.on_reread(only, found);
+            }
+            BackgroundEvent::Probed(found) => self.on_reread(None, found),
+        }
+    }
+
+    /// Passes entries from the disk to the rules. No entries mean that the log could not be read.
+    fn on_fetched(&mut self, fetch: Fetch, entries: Vec<Entry>) {
+        let covered = self.snapshot().map(|newest| newest.position.index);
+        let is_unapplied =
+            fetch.first.index > self.applied() && self.replica().log().holds(fetch.first);
+        if entries.is_empty() && is_unapplied {
+            self.replay.unreadable = Some(fetch.first);
+        } else if entries.is_empty() && covered < Some(fetch.first.index) {
+            self.health.scrub.want();
+            self.want_snapshot();
+        }
+        self.step(Input::Fetched(fetch, entries));
+    }
+}

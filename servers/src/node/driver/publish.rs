@@ -1,0 +1,107 @@
+//! What the driver tells people and clients after a turn: status, warnings and log lines.
+
+use log::{Level, debug, info, log, warn};
+use states::Time;
+
+use super::{Driver, Parts};
+use crate::group::api::Status;
+use crate::group::status::Leadership;
+use crate::machine::StateMachine;
+use crate::monitoring::election_history::{self, Happened};
+use crate::monitoring::notices;
+use crate::monitoring::warnings::{Facts, Notice};
+use crate::os::clock::wall;
+use crate::storage::retention::Outlook;
+
+impl<M: StateMachine + 'static> Driver<M> {
+    /// Publishes the server's status and leadership.
+    pub(super) fn publish(&mut self, applied_at: Time) {
+        let mut status = self.parts.server.status();
+        let counts = self.parts.transport.lock().counts();
+        let shapeless = counts.malformed + counts.unnamed; // dropped before the gate saw them
+        status.refused_frames = shapeless + self.parts.gate.refused().total();
+        self.update_warnings(&mut status);
+        self.parts.gate.directory.addresses.correct(&mut status.membership, status.id);
+        self.throttle.tell(&self.parts.server, &self.parts.worker);
+        let leadership = self.parts.server.leadership();
+        if let Some(presence) = self.lookout.look(&self.parts.server, &status) {
+            self.parts.mailbox.published().set_presence(presence);
+        }
+        self.parts.mailbox.published().observer().after_turn(&self.parts.server, applied_at);
+        self.parts.mailbox.published().set_status(
+            status,
+            self.parts.server.self_check(),
+            leadership,
+        );
+        self.parts.mailbox.feed().publish(&self.parts.server.changes().take().unwrap_or_default());
+        if leadership != self.leadership {
+            (self.parts.on_leadership)(leadership);
+            self.log_change(leadership);
+            self.leadership = leadership;
+        }
+    }
+
+    /// Adds present troubles to the status, and logs those that begin or end.
+    fn update_warnings(&mut self, status: &mut Status) {
+        let Parts { server, transport, gate, writer, worker, mailbox, .. } = &mut self.parts;
+        if server.now() < self.troubles.deadline() {
+            return self.troubles.complete(status);
+        }
+        let mut facts = Facts::gather(server, transport.lock().as_ref(), gate, writer);
+        let snapshot = server.next_snapshot_size().max(mailbox.data_size());
+        facts.disk_usage = worker.survey(Outlook { now: server.now(), snapshot });
+        mailbox.published().set_disk_usage(facts.disk_usage);
+        if !facts.disk_usage.is_low() {
+            server.on_enough_space();
+        }
+        mailbox.published().observer().exchange_facts(&mut facts);
+        for (peer, _) in facts.peers.iter().filter(|(_, peer)| peer.unreachable.is_some()) {
+            if let Some(other) = gate.directory.addresses.note_failure(*peer) {
+                transport.lock().connect(*peer, other);
+            }
+        }
+        for notice in self.troubles.look(server.now(), status, &facts, &gate.directory) {
+            match notice {
+                Notice::Wrong(text) => warn!("{text}"),
+                Notice::Over(text) => info!("{text}"),
+            }
+        }
+    }
+
+    fn log_change(&mut self, new: Leadership) {
+        let (old, own) = (self.leadership, self.parts.server.replica().id);
+        let follows = new.leader.filter(|leader| new.leader != old.leader && *leader != own);
+        if new.role == old.role && follows.is_none() {
+            return;
+        }
+        let level = if self.troubles.changes_role() { Level::Info } else { Level::Debug };
+        if new.role != old.role {
+            log!(level, "{} in term {}, was {}", new.role, new.term, old.role);
+        }
+        if let Some(leader) = follows {
+            let (at, term, what) = (wall(), new.term, Happened::Follows(leader));
+            self.parts
+                .mailbox
+                .published()
+                .remember(|history| history.add(election_history::Event { at, term, what }));
+            log!(level, "follows {} in term {}", self.parts.gate.directory.node(leader), new.term);
+        }
+    }
+
+    /// Logs and remembers the decisions that the rules have taken.
+    pub(super) fn log_decisions(&mut self) {
+        let Parts { server, gate, mailbox, .. } = &mut self.parts;
+        let decisions = std::mem::take(&mut server.outbox().decisions);
+        let term = server.replica().term();
+        for decision in decisions {
+            debug!("decided {decision:?}");
+            mailbox.published().remember(|history| history.note(wall(), term, &decision));
+            self.troubles.note(&decision);
+            let directory = &gate.directory;
+            notices::tell(&decision, |id| directory.node(id));
+            if let Some(warning) = self.notices.warning(&decision, |id| directory.node(id)) {
+                warn!("{warning}");
+            }
+        }
+    }
+}

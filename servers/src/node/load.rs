@@ -1,0 +1,109 @@
+//! How every driver makes a server from an opened data directory.
+
+use messages::{Boot, Item, LogPosition, Payload, SnapshotMeta};
+use states::{Config, HardState, Log, Replica};
+
+use crate::group::apply::disk_machine::{self, OnDisk};
+use crate::group::apply::sessions::Sessions;
+use crate::group::server::{Server, Settings};
+use crate::group::snapshots::{Replicated, restore};
+use crate::machine::StateMachine;
+use crate::node::turn::Moment;
+use crate::peers::gate::Gate;
+use crate::peers::registry::Directory;
+use crate::storage::identity::has_hashed_ids;
+use crate::storage::{Disk, Fetcher, Identity, OpenError, Opened, Wal};
+
+/// A node before its first turn.
+pub struct LoadedServer<M, D: Disk> {
+    /// The server of the node's group.
+    pub server: Server<M>,
+    /// The gate for frames of other nodes.
+    pub gate: Gate,
+    /// This run of the data folder.
+    pub boot: Boot,
+    /// The log on disk.
+    pub wal: Wal<D>,
+    /// The node's identity.
+    pub identity: Identity,
+}
+
+/// Restores the snapshot, or opens the database. Returns the size of the snapshot's file.
+fn load_machine<M: StateMachine, D: Disk>(
+    replicated: &mut Replicated<M>,
+    wal: &mut Wal<D>,
+    log: &Log,
+    snapshot: Option<&SnapshotMeta>,
+) -> Result<u64, OpenError> {
+    if let Some(disk) = OnDisk::of(&mut replicated.0) {
+        return disk_machine::open(disk, &mut replicated.1, wal, log);
+    }
+    disk_machine::refuse_directory(wal.disk())?;
+    let Some(meta) = snapshot else { return Ok(0) };
+    let mut reader = wal.snapshot(meta.position)?;
+    restore(&mut reader, replicated)?;
+    replicated.0.on_installed();
+    Ok(reader.size())
+}
+
+/// Creates a server from the content of its folder. The boot in `settings` is replaced by that of
+/// the folder. `seed` must be random, and different at each start.
+///
+/// # Errors
+/// If the state machine cannot restore the snapshot in the folder, or its database does not fit.
+pub fn load_server<M: StateMachine, D: Disk>(
+    opened: Opened<D>,
+    settings: Settings,
+    config: Config,
+    seed: u64,
+    machine: M,
+    (now, wall): Moment,
+) -> Result<LoadedServer<M, D>, OpenError> {
+    let Opened {
+        identity,
+        first_level,
+        boot,
+        lineage,
+        is_remade,
+        is_older,
+        is_wrong,
+        mut wal,
+        recovered,
+    } = opened;
+    let config = Config { first_level, ..config };
+    let mut replicated = (machine, Sessions::new(settings.sessions));
+    let log = Log::recovered_with(recovered.snapshot.as_ref(), recovered.shelf, recovered.entries);
+    let size = load_machine(&mut replicated, &mut wal, &log, recovered.snapshot.as_ref())?;
+    let (mut fetcher, resident) =
+        (Fetcher::default(), log.slice(log.shelved().index.next(), usize::MAX));
+    fetcher.visit::<OpenError>(wal.disk(), log.shelf(), resident, |entry| {
+        if let Payload::Batch(items) = &entry.payload {
+            items.iter().filter_map(Item::command).for_each(|each| replicated.0.on_recovered(each));
+        }
+        Ok(())
+    })?;
+    let is_unused = log.last() == LogPosition::ZERO && recovered.hard_state == HardState::default();
+    let mut replica = Replica::recovered(
+        identity.node,
+        identity.membership(),
+        config,
+        seed,
+        recovered.hard_state,
+        recovered.snapshot,
+        log,
+    );
+    if is_older || (is_remade && is_unused) || replica.is_forgetful() {
+        replica.begin_forgetful(!is_older && has_hashed_ids(&identity));
+    }
+    lineage.committed().for_each(|position| replica.begin_committed(position));
+    if let Some(disk) = OnDisk::of(&mut replicated.0) {
+        replica.begin_committed(disk.position());
+    }
+    let settings = Settings { boot, lineage, is_wrong, ..settings };
+    let mut server = Server::new(settings, replica, replicated, size, now, wall);
+    server.replay_sessions(|piece| fetcher.read(wal.disk(), piece))?;
+    server.has_cut_tail = recovered.cut.is_some();
+    let mut gate = Gate::new(identity.cluster, identity.node);
+    gate.directory = Directory::of(identity.members.clone());
+    Ok(LoadedServer { server, gate, boot, wal, identity })
+}
