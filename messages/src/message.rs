@@ -7,10 +7,7 @@ use crate::{Entry, Level, LogIndex, LogPosition, LogTime, NodeId, Round, Term};
 /// A Raft message. The sender's term is not part of it, but of `Content::Raft`.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Message {
-    /// Asks whether the receiver would grant a vote (thesis, section 9.6). Never changes a term.
-    PreVote(PreVote),
-    /// Answers a [`PreVote`].
-    PreVoteReply(PreVoteReply),
+    // The paper's messages. A snapshot itself travels in parts, as `Content::SnapshotPart`.
     /// Asks for a vote (paper, section 5.2).
     RequestVote(RequestVote),
     /// Answers a [`RequestVote`]. To grant a vote is a promise, so it must be durable first.
@@ -20,15 +17,24 @@ pub enum Message {
     /// Answers an [`AppendEntries`]. A match promises to keep the entries, so they must be durable
     /// first.
     AppendEntriesReply(AppendEntriesReply),
+    /// The sender holds everything up to the end of a snapshot, which it installed or did not need.
+    SnapshotReply(SnapshotReply),
     /// Announces the leader, which prevents elections; asks for an echo; carries the commit index.
+    /// The paper uses an empty [`AppendEntries`] for this.
     Heartbeat(Heartbeat),
     /// Echoes a [`Heartbeat`].
     HeartbeatReply(HeartbeatReply),
-    /// The sender holds everything up to the end of a snapshot, which it installed or did not need.
-    SnapshotReply(SnapshotReply),
+
+    // The additions of Ongaro's thesis.
+    /// Asks whether the receiver would grant a vote (thesis, section 9.6). Never changes a term.
+    PreVote(PreVote),
+    /// Answers a [`PreVote`].
+    PreVoteReply(PreVoteReply),
     /// Asks a follower to stand for election at once, since the leader hands over (thesis, section
     /// 3.10). Only for programs that know [`Level::NINTH`].
     TimeoutNow,
+
+    // This project's additions, for the rules in `states/src/extensions`.
     /// A reply of a node that may have forgotten what it promised. It counts for no quorum.
     Forgetful(Forgetful),
     /// Tells a follower that it had acknowledged all entries up to this one, which it seems to
