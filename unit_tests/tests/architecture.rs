@@ -142,9 +142,54 @@ fn named_in(text: &str) -> Vec<String> {
     paths.collect()
 }
 
+/// Checks that each module of a crate uses only its own layer and those that are listed before it.
+/// Returns the modules that each module uses.
+fn check_layers(source: &str, layers: &[&str]) -> BTreeMap<PathBuf, Vec<PathBuf>> {
+    let layer = |path: &Path| layers.iter().position(|layer| path.starts_with(layer));
+    let folder = root().join(source);
+    let mut imports = BTreeMap::new();
+    for file in files(&folder, "rs").iter().filter(|file| !file.ends_with("lib.rs")) {
+        let module = file.strip_prefix(&folder).expect("a file of the crate").with_extension("");
+        let own = layer(&module).unwrap_or_else(|| panic!("{module:?} is in no layer"));
+        let text = fs::read_to_string(file).expect("UTF-8");
+        let code: String = text.lines().filter(|it| !it.trim_start().starts_with("//")).collect();
+        // From the top of a layer, `super` would reach any other layer.
+        let depth = module.components().count() - usize::from(module.ends_with("mod"));
+        assert!(!code.contains(&"super::".repeat(depth)), "{module:?} must use `crate::`");
+        let used = named_in(&code).into_iter().map(|path| {
+            let is_allowed = layer(Path::new(&path)).is_some_and(|used| used <= own);
+            assert!(is_allowed, "{module:?} must not use {path}");
+            let is_file = |module: &&Path| folder.join(module).with_extension("rs").exists();
+            Path::new(&path).ancestors().find(is_file).map(Path::to_owned)
+        });
+        imports.insert(module.clone(), Vec::from_iter(used.flatten()));
+    }
+    assert!(imports.values().flatten().count() > 100, "the check would see nothing");
+    imports
+}
+
 #[test]
-fn the_store_has_floors_and_no_circle() {
-    let floors = [
+fn servers_has_layers() {
+    let layers = [
+        "machine",
+        "histogram",
+        "os",
+        "net",
+        "transport",
+        "storage",
+        "group",
+        "lifecycle",
+        "peers",
+        "background",
+        "monitoring",
+        "node",
+    ];
+    check_layers("servers/src", &layers);
+}
+
+#[test]
+fn the_store_has_layers_and_no_cycle() {
+    let layers = [
         "protocol",
         "memory",
         "types",
@@ -160,31 +205,14 @@ fn the_store_has_floors_and_no_circle() {
         "commands",
         "state_machine",
     ];
-    let floor = |path: &Path| floors.iter().position(|floor| path.starts_with(floor));
-    let folder = root().join("kv/store/src");
-    let mut imports = BTreeMap::new();
-    for file in files(&folder, "rs").iter().filter(|file| !file.ends_with("lib.rs")) {
-        let module = file.strip_prefix(&folder).expect("a file of the store").with_extension("");
-        let text = fs::read_to_string(file).expect("UTF-8");
-        let code = text.lines().take_while(|line| *line != "#[cfg(test)]");
-        let code: String = code.filter(|line| !line.trim_start().starts_with("//")).collect();
-        let used = named_in(&code).into_iter().map(|path| {
-            let is_file = |module: &&Path| folder.join(module).with_extension("rs").exists();
-            let used = Path::new(&path).ancestors().find(is_file);
-            let used = used.filter(|used| floor(used).is_some() && floor(used) <= floor(&module));
-            used.unwrap_or_else(|| panic!("{module:?} must not use {path}")).to_owned()
-        });
-        let used: Vec<PathBuf> = used.collect();
-        imports.insert(module, used);
-    }
-    assert!(imports.values().flatten().count() > 100, "the check would see nothing");
+    let mut imports = check_layers("kv/store/src", &layers);
     let is_free = |all: &BTreeMap<PathBuf, Vec<PathBuf>>, module: &PathBuf| {
         !all[module].iter().any(|used| all.contains_key(used))
     };
     while let Some(free) = imports.keys().find(|module| is_free(&imports, module)).cloned() {
         imports.remove(&free);
     }
-    assert!(imports.is_empty(), "a circle is among {:?}", imports.keys());
+    assert!(imports.is_empty(), "a cycle is among {:?}", imports.keys());
 }
 
 /// Manifests turn off the test programs and the passes over examples that would be empty.
