@@ -1,19 +1,19 @@
-//! Checks that the tests still find known defects: applies each patch of `behavioral_tests/defects`
-//! to a copy of the sources, builds it, and runs the test or simulation that must find it. Exits 1
-//! if a defect is not found within its budget, or its patch no longer applies or compiles. With
-//! `--build NAME`, builds `raft` with that defect and prints the path of the program as the last
-//! line.
+//! Checks that the tests still find known defects: builds a copy of the sources in which each patch
+//! of `behavioral_tests/defects` can be switched on, and runs the test or simulation that must find
+//! it. Exits 1 if a defect is not found within its budget, or its patch no longer applies or
+//! compiles. With `--build NAME`, builds `raft` with that defect and prints the path of the program
+//! as the last line.
 
 use std::io::Write;
 use std::path::Path;
 use std::process::ExitCode;
 use std::time::Instant;
 
-use anyhow::{Context, Result};
+use anyhow::Result;
 use behavioral_tests::command_line;
-use behavioral_tests::defects::selection::Selection;
+use behavioral_tests::defects::verdict::Verdict;
 use behavioral_tests::defects::workspace::Workspace;
-use behavioral_tests::defects::{self, run};
+use behavioral_tests::defects::{self, Defect, Detector, record, run};
 use structopt::StructOpt;
 use structopt::clap::AppSettings;
 
@@ -29,21 +29,15 @@ type Names = Vec<String>;
 #[structopt(
     name = "mutations",
     setting = AppSettings::DisableVersion,
-    after_help = "EXAMPLES:\n    mutations --only storm,no-sync\n    mutations --sample 6"
+    after_help = "EXAMPLES:\n    mutations --only storm,no-sync\n    mutations --record"
 )]
 struct Options {
     /// Tries only these defects
     #[structopt(long, value_name = "NAME,...", group = "task", parse(from_str = names))]
     only: Option<Names>,
-    /// Tries this number of defects, others in each turn
-    #[structopt(long, value_name = "COUNT", group = "task")]
-    sample: Option<usize>,
-    /// Position in the rotation for --sample [default: 0]
-    #[structopt(long, value_name = "N", requires = "sample")]
-    turn: Option<u64>,
-    /// Number of seeds that the simulator must pass first, without a defect
-    #[structopt(long, value_name = "N", default_value = "40")]
-    healthy_seeds: u64,
+    /// Writes the seed that finds each defect to behavioral_tests/defects/seeds.toml
+    #[structopt(long, conflicts_with_all = &["hits", "build", "list"])]
+    record: bool,
     /// Counts how many of the 100 seeds from this one on find each defect of a profile; fails below 5
     #[structopt(long, value_name = "SEED", conflicts_with_all = &["build", "list"])]
     hits: Option<u32>,
@@ -70,34 +64,28 @@ fn names(text: &str) -> Names {
     text.split(',').map(str::to_owned).collect()
 }
 
-impl Options {
-    fn selection(self) -> Selection {
-        match (self.only, self.sample) {
-            (Some(names), _) => Selection::Only(names),
-            (None, Some(count)) => Selection::Sample { count, turn: self.turn.unwrap_or(0) },
-            (None, None) => Selection::All,
-        }
-    }
-}
-
 /// Performs the task. Returns whether it succeeded: false if a seeded defect was not found.
 fn perform(options: Options) -> Result<bool> {
     let root = Path::new(ROOT).canonicalize()?;
     let all = defects::load(&root)?;
+    let mut chosen = Vec::from_iter(&all);
+    if let Some(names) = &options.only {
+        names.iter().try_for_each(|name| defects::named(&all, name).map(drop))?;
+        chosen.retain(|defect| names.contains(&defect.name));
+    }
     if options.list {
         list(&root, &all).map(|()| true)
     } else if let Some(name) = options.build {
-        build(&root, all, name).map(|()| true)
+        build(&root, defects::named(&all, &name)?).map(|()| true)
     } else if let Some(first) = options.hits {
-        let chosen = options.selection().of(all)?;
-        run::measure(&Workspace::copy(&root)?, &chosen, first)
+        run::measure(&root, &all, &chosen, first)
     } else {
-        seed(&root, all, options.healthy_seeds, &options.selection())
+        try_defects(&root, &all, &chosen, options.record)
     }
 }
 
 /// Prints all defects. Write errors are ignored, as the reader may close the pipe early.
-fn list(root: &Path, all: &[defects::Defect]) -> Result<()> {
+fn list(root: &Path, all: &[Defect]) -> Result<()> {
     let mut out = std::io::stdout().lock();
     for defect in all {
         let (rule, detector) = (&defect.rule, &defect.detector);
@@ -111,43 +99,49 @@ fn list(root: &Path, all: &[defects::Defect]) -> Result<()> {
     Ok(())
 }
 
-fn build(root: &Path, all: Vec<defects::Defect>, name: String) -> Result<()> {
-    let chosen = Selection::Only(vec![name]).of(all)?;
-    let defect = chosen.first().context("a defect of that name")?;
-    let workspace = Workspace::copy(root)?;
+/// Applies the patch without a switch, so that the program needs no environment variable.
+fn build(root: &Path, defect: &Defect) -> Result<()> {
+    let workspace = Workspace::copy(root, &defect.applied(root)?)?;
     eprintln!("builds raft with a defect: {}", defect.summary);
-    let built = workspace.seed(defect).and_then(|()| workspace.raft(&defect.name));
-    workspace.mend(defect)?;
-    println!("{}", built?.display());
+    println!("{}", workspace.raft(&defect.name)?.display());
     Ok(())
 }
 
-fn seed(
-    root: &Path,
-    all: Vec<defects::Defect>,
-    healthy_seeds: u64,
-    selection: &Selection,
-) -> Result<bool> {
+/// Returns whether all chosen defects were found.
+fn try_defects(root: &Path, all: &[Defect], chosen: &[&Defect], records: bool) -> Result<bool> {
     let begun = Instant::now();
-    let total = all.len();
-    let chosen = selection.of(all)?;
-    if let Selection::Sample { turn, .. } = selection {
-        println!("{} of {total} defects, turn {turn}", chosen.len());
-    }
-    let workspace = Workspace::copy(root)?;
-    println!("without a defect");
-    run::check_healthy(&workspace, &chosen, healthy_seeds)?;
-    println!("    all detectors pass, after {:.0} s\n", begun.elapsed().as_secs_f64());
-    let tally = run::run(&workspace, &chosen);
+    let old = record::read(root)?;
+    let mut new = old.clone();
+    new.retain(|name, _| {
+        defects::named(all, name).is_ok_and(|it| matches!(it.detector, Detector::Simulate { .. }))
+    });
+    let (mut missed, mut broken) = (Vec::new(), Vec::new());
+    run::run(root, all, chosen, &old, |defect, verdict| {
+        let name = defect.name.clone();
+        match verdict {
+            Verdict::Found { seed, .. } => new.extend(seed.map(|seed| (name, seed))),
+            Verdict::Missed => missed.push(name),
+            Verdict::Broken(_) => broken.push(name),
+        }
+        // After each defect, so that an interrupted search is not lost.
+        if records { record::write(root, &new) } else { Ok(()) }
+    })?;
+    let failed = [&missed[..], &broken[..]].concat();
     println!(
         "\n{} found, {} not found, {} broken, {} not yet, {:.0} s",
-        tally.found,
-        tally.missed,
-        tally.broken,
+        chosen.len() - failed.len(),
+        missed.len(),
+        broken.len(),
         defects::not_yet(root)?.len(),
         begun.elapsed().as_secs_f64()
     );
-    Ok(tally.missed + tally.broken == 0)
+    if !failed.is_empty() {
+        println!("to repeat the failures: --only {}", failed.join(","));
+    }
+    if new != old && !records {
+        println!("seeds.toml is out of date, which slows this run down; --record updates it");
+    }
+    Ok(failed.is_empty())
 }
 
 #[cfg(test)]
@@ -158,35 +152,21 @@ mod tests {
         Options::from_iter_safe([&["mutations"], words].concat())
     }
 
-    fn selection(words: &[&str]) -> Selection {
-        read(words).expect("options").selection()
-    }
-
     #[test]
-    fn all_are_seeded_unless_some_are_chosen() {
-        assert_eq!(selection(&[]), Selection::All);
-        let some = Selection::Only(vec!["storm".into(), "no-sync".into()]);
-        assert_eq!(selection(&["--only", "storm,no-sync"]), some);
-        assert_eq!(selection(&["--only", ""]), Selection::Only(vec![String::new()]));
-    }
-
-    #[test]
-    fn a_turn_belongs_to_a_sample_and_is_the_first_unless_it_is_named() {
-        let sixth = Selection::Sample { count: 6, turn: 3 };
-        assert_eq!(selection(&["--sample", "6", "--turn", "3"]), sixth);
-        assert_eq!(selection(&["--turn", "3", "--sample", "6"]), sixth);
-        assert_eq!(selection(&["--sample", "6"]), Selection::Sample { count: 6, turn: 0 });
-        for words in [&["--turn", "3"][..], &["--turn", "3", "--list"], &["--sample", "six"]] {
-            assert!(read(words).is_err(), "{words:?}");
+    fn an_unknown_name_is_refused_before_anything_is_built() {
+        for words in [["--only", "storm,calm"], ["--build", "calm"]] {
+            let error = perform(read(&words).expect("options")).expect_err("an error");
+            assert_eq!(error.to_string(), "no defect is called calm; --list shows all");
         }
     }
 
     #[test]
     fn two_tasks_at_once_are_refused() {
-        let tasks =
-            [&["--only", "storm"][..], &["--sample", "6"], &["--build", "storm"], &["--list"]];
+        let tasks = [&["--only", "storm"][..], &["--build", "storm"], &["--list"]];
         for (one, two) in tasks.iter().flat_map(|one| tasks.iter().map(move |two| (one, two))) {
             assert!(read(&[*one, *two].concat()).is_err(), "{one:?} {two:?}");
         }
+        assert!(read(&["--record", "--hits", "1"]).is_err());
+        assert!(read(&["--record", "--only", "storm"]).is_ok());
     }
 }

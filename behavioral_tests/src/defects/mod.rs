@@ -4,16 +4,22 @@
 //!
 //! In reading order:
 //! - [`patch`]: a defect as a file in `behavioral_tests/defects`;
-//! - [`selection`]: which defects to seed, and in what order;
+//! - [`detector`]: the test or simulation that must find it;
+//! - [`switches`]: sources that contain all defects, each behind a switch;
 //! - [`workspace`]: the copy of the sources, and building it;
-//! - [`verdict`]: what the result of a detector means;
-//! - [`detector`]: running a detector;
-//! - [`run`]: seeding all selected defects.
+//! - [`programs`]: running what was built, with a defect switched on or off;
+//! - [`verdict`]: what the result of a run means;
+//! - [`record`]: the seed that found each defect;
+//! - [`trial`]: the runs that one defect needs;
+//! - [`run`]: trying all chosen defects.
 
 pub mod detector;
 pub mod patch;
+pub mod programs;
+pub mod record;
 pub mod run;
-pub mod selection;
+pub mod switches;
+pub mod trial;
 pub mod verdict;
 pub mod workspace;
 
@@ -50,6 +56,15 @@ pub fn load(root: &Path) -> Result<Vec<Defect>> {
     ensure!(!defects.is_empty(), "{}: no patch", folder.display());
     defects.sort_by(|a, b| a.name.cmp(&b.name));
     Ok(defects)
+}
+
+/// Returns the defect with this name.
+///
+/// # Errors
+/// If there is none.
+pub fn named<'a>(defects: &'a [Defect], name: &str) -> Result<&'a Defect> {
+    let defect = defects.iter().find(|defect| defect.name == name);
+    defect.with_context(|| format!("no defect is called {name}; --list shows all"))
 }
 
 /// Reads the defects that cannot be seeded yet, as the program lacks the feature. Each name has a

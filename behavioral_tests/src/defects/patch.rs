@@ -57,16 +57,11 @@ impl Defect {
         })
     }
 
-    /// Returns the paths of the files that the defect changes.
-    pub fn files(&self) -> impl Iterator<Item = &str> {
-        self.diffs.keys().map(String::as_str)
-    }
-
     /// Returns the changed files with the defect, made from those below `root`. Writes nothing.
     ///
     /// # Errors
     /// If the patch no longer applies.
-    pub fn applied(&self, root: &Path) -> Result<Vec<(&str, String)>> {
+    pub fn applied(&self, root: &Path) -> Result<BTreeMap<String, String>> {
         self.diffs
             .iter()
             .map(|(file, diff)| {
@@ -75,7 +70,7 @@ impl Defect {
                 let after = apply_diff(&before, diff).with_context(|| {
                     format!("{}: the patch no longer applies to {file}: write it anew", self.name)
                 })?;
-                Ok((file.as_str(), after))
+                Ok((file.clone(), after))
             })
             .collect()
     }

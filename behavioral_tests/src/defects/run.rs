@@ -1,133 +1,141 @@
-//! Seeds defects one after the other and prints which were found. Every detector must first pass
-//! without a defect, otherwise one that always fails would seem to find everything.
+//! Tries the chosen defects, one on each core, and prints a row for each as soon as it has a verdict.
 
-use std::collections::BTreeSet;
-use std::time::Instant;
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+use std::num::NonZero;
+use std::path::Path;
+use std::sync::{Mutex, mpsc};
+use std::thread;
+use std::time::{Duration, Instant};
 
-use anyhow::{Result, ensure};
+use anyhow::{Result, bail, ensure};
 use library::simulation::Named;
 
-use super::detector::hits;
+use super::programs::Programs;
+use super::record::Record;
+use super::switches::Switches;
+use super::trial::{Position, Trials};
 use super::verdict::Verdict;
 use super::workspace::Workspace;
 use super::{Defect, Detector};
-use crate::subject::Subject;
 
 /// Minimum number of hits in 100 seeds for a defect that a profile must find.
 const MIN_HITS: usize = 5;
 
-/// Number of defects by result.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Tally {
-    /// Defects that were found within their budgets.
-    pub found: usize,
-    /// Defects that were not found.
-    pub missed: usize,
-    /// Defects whose patch, build or detector failed.
-    pub broken: usize,
-}
-
-/// Runs the detectors of these defects on the unchanged copy, where all must pass. The simulator
-/// runs `seeds` seeds there, in any case.
-///
-/// # Errors
-/// If a detector does not pass.
-pub fn check_healthy(workspace: &Workspace, defects: &[Defect], seeds: u64) -> Result<()> {
-    let simulation = Detector::Simulate { seeds, subject: Subject::default() };
-    let of_defect = |defect: &Defect| match &defect.detector {
-        Detector::Simulate { subject, .. } => Detector::Simulate { seeds, subject: *subject },
-        test @ Detector::Test { .. } => test.clone(),
-    };
-    let detectors: BTreeSet<Detector> = defects.iter().map(of_defect).chain([simulation]).collect();
-    let target = |detector: &Detector| match detector {
-        Detector::Simulate { .. } => None,
-        Detector::Test { target, .. } => Some(target.clone()),
-    };
-    let targets: BTreeSet<String> = detectors.iter().filter_map(target).collect();
-    workspace.tests(&targets.iter().map(String::as_str).collect())?; // all at once is faster
-    for detector in detectors {
-        let verdict = detector.run(workspace, "without-a-defect")?;
-        ensure!(
-            verdict == Verdict::Missed,
-            "without any defect, `{detector}` should pass: {verdict:?}\n{}",
-            std::fs::read_to_string(workspace.output("without-a-defect")?)?
-        );
-    }
-    Ok(())
-}
-
-/// Seeds each defect, runs its detector, removes the defect, and prints a row of the table.
-pub fn run(workspace: &Workspace, defects: &[Defect]) -> Tally {
-    let mut tally = Tally::default();
-    println!(
-        "{:<38} {:<9} {:<11} {:>7}  rule, and what was said",
-        "defect", "", "after", "seconds"
-    );
-    for defect in defects {
-        let begun = Instant::now();
-        let verdict =
-            seeded(workspace, defect).unwrap_or_else(|error| Verdict::Broken(format!("{error:#}")));
-        let (word, after, said) = match &verdict {
-            Verdict::Found { after, by } => ("found", after.as_str(), by.as_str()),
-            Verdict::Missed => ("NOT FOUND", "", ""),
-            Verdict::Broken(why) => ("BROKEN", "", why.as_str()),
-        };
-        let seconds = begun.elapsed().as_secs_f64();
-        println!("{:<38} {word:<9} {after:<11} {seconds:>7.1}  {}", defect.name, defect.rule);
-        match &verdict {
-            Verdict::Found { .. } => tally.found += 1,
-            Verdict::Missed => tally.missed += 1,
-            Verdict::Broken(_) => tally.broken += 1,
-        }
-        match verdict {
-            Verdict::Found { .. } => println!("    {}", clip(said)),
-            Verdict::Missed => println!("    should be found by: {}", defect.detector),
-            Verdict::Broken(_) => println!("    {said}"),
+/// Copies the sources with switches for all defects, so that any choice among them reuses the
+/// build. Also returns why a defect has no switch, by its name.
+fn switched_copy(root: &Path, all: &[Defect]) -> Result<(Workspace, BTreeMap<String, String>)> {
+    let mut switches = Switches::default();
+    let mut refused = BTreeMap::new();
+    for defect in all {
+        if let Err(error) = switches.add(defect, root) {
+            refused.insert(defect.name.clone(), format!("{error:#}"));
         }
     }
-    tally
+    Ok((Workspace::copy(root, &switches.sources())?, refused))
 }
 
-/// Prints, for each defect that a profile must find, how many of the 100 seeds from `first` on do.
-/// Returns whether all have enough hits.
+/// Tries the `chosen` ones among `all` defects, and passes each verdict to `on_verdict`.
 ///
 /// # Errors
-/// If those seeds fail without a defect, or a patch or the simulator is broken.
-pub fn measure(workspace: &Workspace, defects: &[Defect], first: u32) -> Result<bool> {
-    let seeds = u64::from(first)..u64::from(first) + 100;
-    let measured = defects.iter().filter_map(|defect| match defect.detector {
-        Detector::Simulate { subject, .. } => Some((defect, subject, subject.profile?)),
-        Detector::Test { .. } => None,
+/// If the copy cannot be made or does not compile, or `on_verdict` fails.
+pub fn run(
+    root: &Path,
+    all: &[Defect],
+    chosen: &[&Defect],
+    record: &Record,
+    mut on_verdict: impl FnMut(&Defect, Verdict) -> Result<()>,
+) -> Result<()> {
+    let (workspace, refused) = switched_copy(root, all)?;
+    let programs = Programs::build(workspace, chosen)?;
+    let cores = thread::available_parallelism().map_or(1, NonZero::get);
+    let threads = (cores / chosen.len()).max(1);
+    let trials = Trials::new(|run: &_, name: &_, position| {
+        let verdict = programs.run(run, name, position, threads);
+        verdict.unwrap_or_else(|error| Verdict::Broken(format!("{error:#}")))
     });
-    let profiles =
-        BTreeSet::from_iter(measured.clone().map(|(_, subject, profile)| (subject, profile)));
-    ensure!(!profiles.is_empty(), "no profile must find any of these defects");
-    for (subject, profile) in profiles {
-        let failed = hits(workspace, subject, &seeds, "without-a-defect")?;
-        ensure!(failed == 0, "without any defect, {failed} seeds of {} fail", profile.name());
-    }
-    println!("{:<38} {:<12} hits in seeds {seeds:?}", "defect", "profile");
-    let mut suffice = true;
-    for (defect, subject, profile) in measured {
-        let found =
-            workspace.seed(defect).and_then(|()| hits(workspace, subject, &seeds, &defect.name));
-        workspace.mend(defect)?;
-        let found = found?;
-        println!("{:<38} {:<12} {found}", defect.name, profile.name());
-        suffice &= found >= MIN_HITS;
-    }
-    Ok(suffice)
+    let verdict_of = |defect: &Defect| match refused.get(&defect.name) {
+        Some(why) => Verdict::Broken(why.clone()),
+        None => trials.verdict(defect, record.get(&defect.name).copied()),
+    };
+    let queue = Mutex::new(longest_first(chosen, record).into_iter());
+    let next = || queue.lock().expect("no panic under it").next();
+    println!("\n{:>7} {:<42} {:<9} {:>5} {:>7}  rule", "", "defect", "", "seed", "seconds");
+    thread::scope(|scope| {
+        let (sender, results) = mpsc::channel();
+        for sender in vec![sender; cores] {
+            scope.spawn(move || {
+                std::iter::from_fn(next).try_for_each(|defect| {
+                    let begun = Instant::now();
+                    sender.send((defect, verdict_of(defect), begun.elapsed())).ok()
+                })
+            });
+        }
+        results.into_iter().zip(1..).try_for_each(|((defect, verdict, took), number)| {
+            print_row(&format!("{number}/{}", chosen.len()), defect, &verdict, took);
+            on_verdict(defect, verdict)
+        })
+    })
 }
 
-fn seeded(workspace: &Workspace, defect: &Defect) -> Result<Verdict> {
-    let verdict =
-        workspace.seed(defect).and_then(|()| defect.detector.run(workspace, &defect.name));
-    workspace.mend(defect)?;
-    verdict
+/// Begins with the defects that need a search, so that no core is left with a long one at the end.
+fn longest_first<'a>(defects: &[&'a Defect], record: &Record) -> Vec<&'a Defect> {
+    let mut sorted = defects.to_vec();
+    sorted.sort_by_key(|defect| match defect.detector {
+        Detector::Simulate { seeds, .. } if !record.contains_key(&defect.name) => Reverse(seeds),
+        Detector::Test(_) => Reverse(1),
+        Detector::Simulate { .. } => Reverse(0),
+    });
+    sorted
+}
+
+fn print_row(progress: &str, defect: &Defect, verdict: &Verdict, took: Duration) {
+    let (word, seed, detail) = match verdict {
+        Verdict::Found { seed, by } => ("found", *seed, clip(by)),
+        Verdict::Missed => ("NOT FOUND", None, format!("should be found by: {}", defect.detector)),
+        Verdict::Broken(why) => ("BROKEN", None, why.clone()),
+    };
+    let seed = seed.map(|seed| seed.to_string()).unwrap_or_default();
+    let (name, rule, seconds) = (&defect.name, &defect.rule, took.as_secs_f64());
+    println!("{progress:>7} {name:<42} {word:<9} {seed:>5} {seconds:>7.1}  {rule}");
+    println!("{:>11} {detail}", "");
 }
 
 /// Returns the first line of a text, cut to the width of the table.
 fn clip(text: &str) -> String {
     let line = text.lines().next().unwrap_or_default();
     line.chars().take(110).collect()
+}
+
+/// Prints, for each chosen defect that a profile must find, how many of the 100 seeds from `first`
+/// on do. Returns whether all have enough hits.
+///
+/// # Errors
+/// If those seeds fail without a defect, or a patch or the simulator is broken.
+pub fn measure(root: &Path, all: &[Defect], chosen: &[&Defect], first: u32) -> Result<bool> {
+    let seeds = u64::from(first)..u64::from(first) + 100;
+    let measured = chosen.iter().filter_map(|defect| match defect.detector {
+        Detector::Simulate { subject, .. } => Some((*defect, subject, subject.profile?.name())),
+        Detector::Test(_) => None,
+    });
+    let defects = Vec::from_iter(measured.clone().map(|(defect, ..)| defect));
+    ensure!(!defects.is_empty(), "no profile must find any of these defects");
+    let (workspace, refused) = switched_copy(root, all)?;
+    if let Some(why) = defects.iter().find_map(|defect| refused.get(&defect.name)) {
+        bail!("{why}");
+    }
+    let programs = Programs::build(workspace, &defects)?;
+    println!("\n{:<42} {:<16} hits in seeds {seeds:?}", "defect", "profile");
+    let mut controlled = BTreeSet::new();
+    let mut suffice = true;
+    for (Defect { name, .. }, subject, profile) in measured {
+        if controlled.insert(subject) {
+            let failed = programs.hits(subject, &seeds, name, Position::Off)?;
+            ensure!(failed == 0, "without any defect, {failed} seeds of {profile} fail");
+        }
+        let found = programs.hits(subject, &seeds, name, Position::On)?;
+        println!("{name:<42} {profile:<16} {found}");
+        suffice &= found >= MIN_HITS;
+    }
+    Ok(suffice)
 }

@@ -16,8 +16,8 @@ pub struct Ended {
 pub enum Verdict {
     /// The detector found the defect.
     Found {
-        /// The effort, such as `17 seeds` or `a test`.
-        after: String,
+        /// The seed that failed. `None` for a test.
+        seed: Option<u64>,
         /// The violation, or the name of the test.
         by: String,
     },
@@ -49,9 +49,7 @@ pub fn of_simulation(ended: &Ended) -> Verdict {
     match ended.code {
         Some(0) => Verdict::Missed,
         Some(1) => match failures.next() {
-            Some((seed, what)) => {
-                Verdict::Found { after: format!("{seed} seeds"), by: what.to_owned() }
-            }
+            Some((seed, what)) => Verdict::Found { seed: Some(seed), by: what.to_owned() },
             None => Verdict::Broken("the simulator failed without a seed".to_owned()),
         },
         Some(code) => Verdict::Broken(format!("the simulator exited with {code}")),
@@ -72,9 +70,7 @@ pub fn of_test(name: &str, ended: &Ended) -> Verdict {
     match ended.code {
         Some(0) if said("ok") => Verdict::Missed,
         Some(0) => Verdict::Broken(format!("there is no test {name}")),
-        Some(101) if said("FAILED") => {
-            Verdict::Found { after: "a test".to_owned(), by: name.to_owned() }
-        }
+        Some(101) if said("FAILED") => Verdict::Found { seed: None, by: name.to_owned() },
         Some(code) => Verdict::Broken(format!("the test's program exited with {code}")),
         None => Verdict::Broken("the test was ended by a signal or the time limit".to_owned()),
     }

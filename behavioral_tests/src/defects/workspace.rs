@@ -1,16 +1,15 @@
 //! A copy of the workspace's sources with its own target folder, both below `target/mutations`.
-//! Must never write to the sources themselves, nor build anything that differs from them by more
-//! than one patch.
+//! Must never write to the sources themselves.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
-use std::io::ErrorKind;
+use std::io;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output, Stdio};
 
 use anyhow::{Context, Result, bail, ensure};
 
-use super::Defect;
+use super::detector::Target;
 
 /// Cargo profile for the simulator. A test keeps the debug profile, since optimizing it would take
 /// longer than it runs.
@@ -19,7 +18,6 @@ const PROFILE: &str = "mutations";
 /// The copy of the workspace.
 #[derive(Debug)]
 pub struct Workspace {
-    root: PathBuf,
     /// The folder `target/mutations` of the original workspace.
     folder: PathBuf,
     /// Keeps other runs from using the copy.
@@ -37,11 +35,12 @@ pub struct TestProgram {
 
 impl Workspace {
     /// Makes the copy equal to the sources at `root`: all tracked files with their uncommitted
-    /// changes, and new files that git does not ignore. Waits while another run uses the copy.
+    /// changes, and new files that git does not ignore. The files in `changed` get the given text
+    /// instead. Waits while another run uses the copy.
     ///
     /// # Errors
     /// If git or the file system fails.
-    pub fn copy(root: &Path) -> Result<Workspace> {
+    pub fn copy(root: &Path, changed: &BTreeMap<String, String>) -> Result<Workspace> {
         let folder = root.join("target").join("mutations");
         let source = folder.join("source");
         fs::create_dir_all(&source).with_context(|| source.display().to_string())?;
@@ -49,17 +48,14 @@ impl Workspace {
         lock.lock().context("cannot lock target/mutations")?;
         let files = files(root)?;
         for file in &files {
-            copy_file(&root.join(file), &source.join(file))
+            let text = changed.get(file).map(|text| Ok(text.clone().into_bytes()));
+            text.unwrap_or_else(|| fs::read(root.join(file)))
+                .and_then(|bytes| write_if_different(&source.join(file), &bytes))
                 .with_context(|| format!("cannot copy {file}"))?;
         }
         remove_others(&source, &source, &files)?;
         copy_built_dependencies(&root.join("target/debug"), &folder.join("target/debug"))?;
-        Ok(Workspace { root: root.to_owned(), folder, _lock: lock })
-    }
-
-    /// Returns the folder of the copied sources.
-    pub fn source(&self) -> PathBuf {
-        self.folder.join("source")
+        Ok(Workspace { folder, _lock: lock })
     }
 
     /// Returns the path of the file for a detector's output, and creates its folder.
@@ -67,28 +63,6 @@ impl Workspace {
         let folder = self.folder.join("output");
         fs::create_dir_all(&folder)?;
         Ok(folder.join(format!("{name}.txt")))
-    }
-
-    /// Applies a defect to the copy.
-    ///
-    /// # Errors
-    /// If the patch no longer applies.
-    pub fn seed(&self, defect: &Defect) -> Result<()> {
-        for (file, text) in defect.applied(&self.root)? {
-            fs::write(self.source().join(file), text)?;
-        }
-        Ok(())
-    }
-
-    /// Removes a defect from the copy.
-    ///
-    /// # Errors
-    /// If the file system fails.
-    pub fn mend(&self, defect: &Defect) -> Result<()> {
-        for file in defect.files() {
-            copy_file(&self.root.join(file), &self.source().join(file))?;
-        }
-        Ok(())
     }
 
     /// Builds the simulator and returns the path of its program.
@@ -103,15 +77,11 @@ impl Workspace {
         Ok(self.folder.join("target").join(PROFILE).join("simulate"))
     }
 
-    /// Builds these test targets. Returns the program of each by the target's
-    /// name.
+    /// Builds these test targets. Returns the program of each by its target.
     ///
     /// # Errors
     /// If a target does not compile, or does not exist.
-    pub fn tests(&self, targets: &BTreeSet<&str>) -> Result<BTreeMap<String, TestProgram>> {
-        if targets.is_empty() {
-            return Ok(BTreeMap::new());
-        }
+    pub fn tests(&self, targets: &BTreeSet<&str>) -> Result<BTreeMap<Target, TestProgram>> {
         let mut cargo = self.cargo("test");
         cargo.args(["--no-run", "--workspace"]); // the features that the copied dependencies have
         cargo.arg("--message-format=json-render-diagnostics");
@@ -119,11 +89,7 @@ impl Workspace {
             cargo.args(["--test", target]);
         }
         let output = built(cargo)?;
-        let output = String::from_utf8_lossy(&output.stdout).into_owned();
-        let programs: BTreeMap<_, _> = output.lines().filter_map(test_program).collect();
-        let missing = targets.iter().find(|target| !programs.contains_key(**target));
-        ensure!(missing.is_none(), "cargo built no test target {missing:?}");
-        Ok(programs)
+        Ok(String::from_utf8_lossy(&output.stdout).lines().filter_map(test_program).collect())
     }
 
     /// Builds a release of `raft` and copies it to a folder with this name. Returns the path of the
@@ -144,18 +110,10 @@ impl Workspace {
 
     fn cargo(&self, command: &str) -> Command {
         let mut cargo = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
-        cargo.current_dir(self.source()).args([command, "--quiet", "--locked", "--target-dir"]);
+        cargo.current_dir(self.folder.join("source"));
+        cargo.args([command, "--quiet", "--locked", "--target-dir"]);
         cargo.arg(self.folder.join("target")).stdin(Stdio::null());
         cargo
-    }
-}
-
-/// Returns the package of a test target.
-pub fn package_of(target: &str) -> &'static str {
-    match target {
-        "processes" => "raft",
-        "directories" => "models",
-        _ => "unit_tests",
     }
 }
 
@@ -183,23 +141,28 @@ fn copy_with_times(files: impl IntoIterator<Item = PathBuf>, to: &Path) -> Resul
 fn built(mut cargo: Command) -> Result<Output> {
     let output = cargo.output().context("cannot run cargo")?;
     if !output.status.success() {
-        bail!("does not compile:\n{}", String::from_utf8_lossy(&output.stderr));
+        bail!(
+            "the copy in target/mutations/source does not compile:\n{}",
+            String::from_utf8_lossy(&output.stderr)
+        );
     }
     Ok(output)
 }
 
-/// Parses a line of cargo's JSON output. Returns the name and program of a test target, or `None`
+/// Parses a line of cargo's JSON output. Returns a test target and its program, or `None`
 /// for any other line.
-fn test_program(line: &str) -> Option<(String, TestProgram)> {
+fn test_program(line: &str) -> Option<(Target, TestProgram)> {
     let message: serde_json::Value = serde_json::from_str(line).ok()?;
     let target = message.get("target")?;
     if !target.get("kind")?.as_array()?.iter().any(|kind| kind == "test") {
         return None;
     }
     let executable = PathBuf::from(message.get("executable")?.as_str()?);
-    let folder = Path::new(message.get("manifest_path")?.as_str()?).parent()?.to_owned();
+    let path = Path::new(message.get("manifest_path")?.as_str()?);
+    let manifest: toml::Table = fs::read_to_string(path).ok()?.parse().ok()?;
+    let package = manifest.get("package")?.get("name")?.as_str()?.to_owned();
     let name = target.get("name")?.as_str()?.to_owned();
-    Some((name, TestProgram { executable, folder }))
+    Some((Target { package, name }, TestProgram { executable, folder: path.parent()?.to_owned() }))
 }
 
 /// Returns the paths of all files that are tracked by git or new, except ignored ones.
@@ -213,16 +176,13 @@ fn files(root: &Path) -> Result<BTreeSet<String>> {
     Ok(names.split('\0').filter(exists).map(str::to_owned).collect())
 }
 
-/// Copies a file, unless both are equal: a new modification time would make cargo build it again.
-fn copy_file(from: &Path, to: &Path) -> Result<()> {
-    fs::create_dir_all(to.parent().context("a file lies in a folder")?)?;
-    let bytes = fs::read(from)?;
-    match fs::read(to) {
-        Ok(old) if old == bytes => return Ok(()),
-        Err(error) if error.kind() != ErrorKind::NotFound => return Err(error.into()),
-        Ok(_) | Err(_) => {}
+/// Leaves an equal file alone, since a new modification time would make cargo build it again.
+fn write_if_different(path: &Path, bytes: &[u8]) -> io::Result<()> {
+    if fs::read(path).is_ok_and(|old| old == bytes) {
+        return Ok(());
     }
-    Ok(fs::write(to, bytes)?)
+    path.parent().map_or(Ok(()), fs::create_dir_all)?;
+    fs::write(path, bytes)
 }
 
 /// Removes the files from the copy that the original does not have.

@@ -1,14 +1,18 @@
-//! The seeded defects: every patch applies to the current sources, and the test that must find it
-//! exists. Also the list of defects that cannot be seeded yet, the rotation, and what counts as a
-//! find.
+//! The seeded defects: every patch applies to the current sources and can be switched, and the test
+//! that must find it exists. Also the record of seeds, the list of defects that cannot be seeded
+//! yet, and what counts as a find.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::process::Command;
 
-use behavioral_tests::defects::selection::{Selection, rotation};
+use behavioral_tests::defects::detector::{Target, Test};
+use behavioral_tests::defects::switches::Switches;
 use behavioral_tests::defects::verdict::{Ended, Verdict, of_simulation, of_test};
-use behavioral_tests::defects::{Defect, Detector, load, not_yet, parse_not_yet};
+use behavioral_tests::defects::{
+    Defect, Detector, FOLDER, load, named, not_yet, parse_not_yet, record,
+};
 use behavioral_tests::subject::Subject;
 
 fn root() -> PathBuf {
@@ -32,8 +36,10 @@ Found by: simulate within 50 seeds
 
 /// Fails when a change of the sources leaves a patch that no longer applies.
 #[test]
-fn every_patch_applies_to_the_sources() {
+fn every_patch_applies_to_the_sources_and_can_be_switched() {
+    let mut switches = Switches::default();
     for defect in load(&root()).unwrap() {
+        switches.add(&defect, &root()).unwrap();
         for (file, text) in defect.applied(&root()).unwrap() {
             let before = fs::read_to_string(root().join(file)).unwrap();
             let (old, new) = (before.lines().count(), text.lines().count());
@@ -45,19 +51,40 @@ fn every_patch_applies_to_the_sources() {
 /// A defect would never be found if its test had been renamed.
 #[test]
 fn every_test_that_must_find_a_defect_exists() {
+    let folders = folders_of_targets();
+    let mut sources = BTreeMap::new();
     for defect in load(&root()).unwrap() {
-        let Detector::Test { target, name } = &defect.detector else { continue };
+        let Detector::Test(Test { target, name }) = &defect.detector else { continue };
+        let folder = folders.get(target);
+        let folder = folder.unwrap_or_else(|| panic!("{}: no {target:?}", defect.name));
         let (modules, short) = name.rsplit_once("::").unwrap_or(("", name));
-        let folder = match target.as_str() {
-            "processes" => root().join("behavioral_tests/processes"),
-            "directories" => root().join("behavioral_tests/models/tests/directories"),
-            _ => root().join("unit_tests/tests").join(target),
-        };
-        let is_function = texts(&folder).iter().any(|text| text.contains(&format!("fn {short}(")));
-        let scripts = if modules.is_empty() { target } else { modules };
-        let is_script = root().join("unit_tests/scripts").join(scripts).join(short).exists();
-        assert!(is_function || is_script, "{}: no test {name} in {target}", defect.name);
+        let sources = sources.entry(folder).or_insert_with(|| texts(folder).concat());
+        let is_function = sources.contains(&format!("fn {short}("));
+        let scripts = if modules.is_empty() { &target.name } else { modules };
+        let script = Path::new("scripts").join(scripts).join(short);
+        let is_script = folder.ancestors().any(|above| above.join(&script).exists());
+        assert!(is_function || is_script, "{}: no test {name} in {target:?}", defect.name);
     }
+}
+
+/// Returns the folder with the sources of each test target of the workspace.
+fn folders_of_targets() -> BTreeMap<Target, PathBuf> {
+    let mut cargo = Command::new(env!("CARGO"));
+    cargo.current_dir(root()).args(["metadata", "--no-deps", "--format-version=1"]);
+    let metadata: serde_json::Value =
+        serde_json::from_slice(&cargo.output().unwrap().stdout).unwrap();
+    let text = |value: &serde_json::Value| value.as_str().unwrap().to_owned();
+    let mut folders = BTreeMap::new();
+    for package in metadata["packages"].as_array().unwrap() {
+        for target in package["targets"].as_array().unwrap() {
+            if target["kind"][0] == "test" {
+                let key = Target { package: text(&package["name"]), name: text(&target["name"]) };
+                let main = PathBuf::from(text(&target["src_path"]));
+                folders.insert(key, main.parent().unwrap().to_owned());
+            }
+        }
+    }
+    folders
 }
 
 /// Returns the Rust sources in a folder and its subfolders.
@@ -71,6 +98,24 @@ fn texts(folder: &Path) -> Vec<String> {
         }
     }
     found
+}
+
+#[test]
+fn every_recorded_seed_belongs_to_a_defect_of_the_simulator() {
+    let defects = load(&root()).unwrap();
+    for name in record::read(&root()).unwrap().keys() {
+        let detector = &named(&defects, name).unwrap().detector;
+        assert!(matches!(detector, Detector::Simulate { .. }), "{name} is found by a test");
+    }
+}
+
+#[test]
+fn the_record_is_read_as_it_was_written() {
+    let root = tempfile::tempdir().unwrap();
+    fs::create_dir_all(root.path().join(FOLDER)).unwrap();
+    let seeds = record::Record::from([("no-sync".to_owned(), 3), ("storm".to_owned(), 17)]);
+    record::write(root.path(), &seeds).unwrap();
+    assert_eq!(record::read(root.path()).unwrap(), seeds);
 }
 
 #[test]
@@ -91,10 +136,9 @@ fn a_defect_is_read_from_its_file() {
     assert_eq!(defect.summary, "The term is not kept. Over two lines.");
     assert_eq!(defect.rule, "paper, Figure 2");
     assert_eq!(defect.detector, Detector::Simulate { seeds: 50, subject: Subject::default() });
-    assert_eq!(defect.files().collect::<Vec<_>>(), ["states/src/one.rs"]);
-    let test: Detector = "cargo test -p unit_tests --test paper figure_7".parse().unwrap();
-    let expected = Detector::Test { target: "paper".to_owned(), name: "figure_7".to_owned() };
-    assert_eq!(test, expected);
+    let test: Detector = "cargo test -p any --test paper figure_7".parse().unwrap();
+    let target = Target { package: "any".to_owned(), name: "paper".to_owned() };
+    assert_eq!(test, Detector::Test(Test { target, name: "figure_7".to_owned() }));
     for detector in [test, defect.detector] {
         assert_eq!(detector.to_string().parse::<Detector>().unwrap(), detector);
     }
@@ -137,7 +181,7 @@ fn a_patch_applies_where_its_lines_are_and_nowhere_else() {
         fs::write(&file, before).unwrap();
         match (defect.applied(folder.path()), after) {
             (Ok(found), Some(after)) => {
-                assert_eq!(found, [("states/src/one.rs", after.to_owned())]);
+                assert_eq!(found, [("states/src/one.rs".to_owned(), after.to_owned())].into());
             }
             (Err(error), None) => {
                 assert!(format!("{error:#}").contains("no longer applies"), "{error:#}");
@@ -160,38 +204,6 @@ fn the_list_of_what_is_not_yet_gives_a_reason_each() {
     }
 }
 
-#[test]
-fn every_defect_has_its_turn() {
-    for total in 1..60_usize {
-        for count in 1..8 {
-            let turns = total.div_ceil(count) as u64;
-            for first in [0, 1, 17, 1 << 40] {
-                let mut seen = BTreeSet::new();
-                for turn in first..first + turns {
-                    let places = rotation(total, count, turn);
-                    assert!((1..=count).contains(&places.len()), "{total}, {count} a turn: {turn}");
-                    assert!(places.iter().all(|place| seen.insert(*place)), "none comes twice");
-                }
-                assert_eq!(seen, (0..total).collect(), "{total}, {count} a turn, from {first}");
-            }
-        }
-    }
-    assert_eq!(rotation(10, 0, 3), [0; 0]);
-}
-
-#[test]
-fn a_selection_keeps_the_order_and_knows_all_names() {
-    let defects = || ["a", "b", "c", "d"].map(|name| Defect::parse(name, GOOD).unwrap()).to_vec();
-    let names = |selection: Selection| -> Vec<String> {
-        selection.of(defects()).unwrap().into_iter().map(|defect| defect.name).collect()
-    };
-    assert_eq!(names(Selection::All), ["a", "b", "c", "d"]);
-    assert_eq!(names(Selection::Only(vec!["d".to_owned(), "b".to_owned()])), ["b", "d"]);
-    assert_eq!(names(Selection::Sample { count: 2, turn: 0 }), ["a", "c"]);
-    assert_eq!(names(Selection::Sample { count: 2, turn: 1 }), ["b", "d"]);
-    assert!(Selection::Only(vec!["e".to_owned()]).of(defects()).is_err());
-}
-
 fn ended(code: Option<i32>, output: &str) -> Ended {
     Ended { code, output: output.to_owned() }
 }
@@ -202,7 +214,7 @@ fn ended(code: Option<i32>, output: &str) -> Ended {
 fn a_find_of_the_simulator_names_its_seed() {
     let found = of_simulation(&ended(Some(1), "n1 …\n\nseed 17: stale: an answer\nrepeat: …\n"));
     let by = "stale: an answer".to_owned();
-    assert_eq!(found, Verdict::Found { after: "17 seeds".to_owned(), by });
+    assert_eq!(found, Verdict::Found { seed: Some(17), by });
     for file in ["states/src/log.rs", "tools/simulation/src/disk.rs"] {
         let output = format!("seed 2: assert: panicked at {file}:9:9:\ngap");
         let verdict = of_simulation(&ended(Some(1), &output));
@@ -229,7 +241,7 @@ fn a_find_of_a_test_names_it() {
     let failed = "running 1 test\ntest a::b ... FAILED\n";
     let found = of_test("a::b", &ended(Some(101), failed));
     let by = "a::b".to_owned();
-    assert_eq!(found, Verdict::Found { after: "a test".to_owned(), by });
+    assert_eq!(found, Verdict::Found { seed: None, by });
     assert_eq!(of_test("a::b", &ended(Some(0), "test a::b ... ok\n")), Verdict::Missed);
     for (code, output) in [
         (Some(0), "running 0 tests\n"),

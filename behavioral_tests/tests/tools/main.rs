@@ -4,3 +4,5 @@ mod command_lines;
 mod defects;
 mod own_machines;
 mod simulation;
+mod switches;
+mod trials;
