@@ -1,4 +1,4 @@
-//! Tries the chosen defects, one on each core, and prints a row for each as soon as it has a verdict.
+//! Tries the chosen defects, one on each core, and prints each verdict as soon as it is known.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
