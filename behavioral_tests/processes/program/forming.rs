@@ -395,6 +395,26 @@ fn a_standalone_node_grows_into_a_cluster_and_then_runs_alone_no_more() {
 }
 
 #[test]
+fn a_standalone_node_refuses_joins_until_it_restarts_with_members() {
+    let site = Site::new();
+    let port = site.ports.address(0).port().to_string();
+    let mut alone = site.raft(0, &["serve", "--standalone", "--port", &port]);
+    let mut first = Process::start(alone.env_remove("RAFT_CLUSTER_MEMBERS"));
+    site.awaits(0, &["cli", "set", "kept", "yes"], |reply| reply == "OK\n");
+
+    let refusal = "runs alone; restart it with cluster.members instead of --standalone first";
+    let mut others = [1, 2].map(|node| site.start(node, &[]));
+    others.iter_mut().for_each(|node| logs(node, refusal));
+    failed(&site.run(0, &["member", "add", &site.address(1), "--yes"]), 1, refusal);
+    site.await_voters(1);
+
+    first.kill();
+    let _first = site.start(0, &[]);
+    site.await_voters(3);
+    site.await_key(2);
+}
+
+#[test]
 fn a_standalone_node_and_its_subcommands_share_an_env_file() {
     let site = Site::new();
     let settings = format!(

@@ -15,6 +15,7 @@ use tokio::runtime;
 
 pub use self::log::TRIMMED;
 pub use self::target::Target;
+use crate::commands::AdministeredNode;
 use crate::node::Admin;
 use crate::resp::Reply;
 

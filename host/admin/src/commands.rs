@@ -1,6 +1,8 @@
-//! The arguments and replies of the administrative commands. Nothing here waits: the server that
-//! has received a command fetches what it needs.
+//! The arguments and replies of the administrative commands. Those that act on the node or its
+//! cluster go through [`dispatch()`]. For those that only read, the server that has received the
+//! command fetches the data.
 
+mod dispatch;
 mod orders;
 mod results;
 mod verify;
@@ -10,6 +12,7 @@ use messages::{Level, LogPosition, NodeId};
 use servers::group::admin::levels::NotRaised;
 use servers::group::api::{NoSnapshot, Snapshot, SnapshotError, Status};
 
+pub use self::dispatch::{AdministeredNode, MembershipRestrictions, dispatch};
 pub use self::verify::ALL_WELL;
 use crate::resp::Reply;
 use crate::status::{self, Name};
@@ -104,7 +107,7 @@ impl View {
     }
 
     /// Replies to `RAFT.UPGRADE` with the level that the log has reached.
-    pub fn upgraded(&self, level: Result<Level, NotRaised>) -> Reply {
+    fn upgraded(&self, level: Result<Level, NotRaised>) -> Reply {
         let unavailable = self.unavailable.word();
         let refusal = match level {
             Ok(level) => return Reply::unsigned(level.0),

@@ -4,12 +4,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use servers::group::admin::requests::Order;
 use servers::net::listen::Listeners;
 use servers::net::socket::Encryption;
 
 use crate::backup::{self, Backup};
-use crate::commands::{self, MOST_ENTRIES};
+use crate::commands::{self, MOST_ENTRIES, dispatch};
 use crate::node::Admin;
 use crate::port::{self, Connection};
 use crate::resp::Reply;
@@ -42,8 +41,11 @@ impl Admin {
 
     /// Sets the cluster's lease, as `RAFT.SET` does. Returns whether that was done.
     pub async fn set_lease(&self, lease: Duration) -> bool {
-        let words = ["lease".into(), lease.as_millis().to_string().into_bytes()];
-        !matches!(self.order("raft.set", &words).await, Reply::Error(_))
+        let millis = lease.as_millis().to_string();
+        !matches!(
+            dispatch(self, "raft.set", ["lease", &millis].map(str::as_bytes)).await,
+            Reply::Error(_)
+        )
     }
 
     async fn answer(self: Arc<Self>, mut connection: Connection) -> Option<()> {
@@ -81,18 +83,6 @@ impl Admin {
             ("raft.log", [count]) => {
                 commands::log(count, &self.mailbox.log_tail(MOST_ENTRIES).await)
             }
-            ("raft.snapshot", []) => {
-                let snapshot = self.mailbox.checkpoint().await;
-                self.view().tried_snapshot(snapshot)
-            }
-            ("raft.verify", []) => {
-                let verified = self.mailbox.verify().await;
-                self.view().verified(&verified)
-            }
-            ("raft.upgrade", []) => {
-                let level = self.mailbox.raise_level().await;
-                self.view().upgraded(level)
-            }
             ("raft.backup", [step]) if step.eq_ignore_ascii_case(b"begin") => {
                 let (begun, reply) = self.begin_backup().await;
                 *backup = begun;
@@ -105,32 +95,16 @@ impl Admin {
                 };
                 backup::advance(backup, part)
             }
-            ("raft.transfer" | "raft.set", _) => self.order(name, arguments).await,
+            ("raft.snapshot" | "raft.verify" | "raft.upgrade", [])
+            | ("raft.transfer" | "raft.set", _) => {
+                dispatch(self, name, arguments.iter().map(Vec::as_slice)).await
+            }
             ("raft.member", [subcommand, arguments @ ..]) => {
-                self.order(&format!("{name}|{}", lower_case(subcommand)), arguments).await
+                let name = format!("{name}|{}", lower_case(subcommand));
+                dispatch(self, &name, arguments.iter().map(Vec::as_slice)).await
             }
             _ => self.refusal(),
         }
-    }
-
-    async fn order(&self, name: &str, arguments: &[Vec<u8>]) -> Reply {
-        // After losing its disk, it would ask nobody, and bootstrap a second cluster.
-        if self.settings.is_standalone && name == "raft.member|add" {
-            return Reply::Error(
-                "ERR this node runs alone; restart it with Builder::members first".into(),
-            );
-        }
-        let order = match self.view().order(name, arguments.iter().map(Vec::as_slice)) {
-            Ok(order) => order,
-            Err(error) => return error,
-        };
-        if let Order::Change(_) = order
-            && let Some(why) = self.standing.borrow().why_members_are_fixed()
-        {
-            return Reply::Error(format!("TRYAGAIN {why}"));
-        }
-        let result = self.mailbox.order(order).await;
-        self.view().carried_out(result)
     }
 
     fn refusal(&self) -> Reply {

@@ -8,7 +8,10 @@ use config::Unavailable;
 use config::limits::{self, Files, Limit};
 use messages::Level;
 use servers::background::held::HeldSnapshot;
-use servers::group::api::{Batch, Outcome, Status, Trouble};
+use servers::group::admin::levels::NotRaised;
+use servers::group::admin::requests::{Done, NotDone, Order};
+use servers::group::api::{Batch, Outcome, Snapshot, SnapshotError, Status, Trouble};
+use servers::group::health::digests::{NotVerified, Verified};
 use servers::group::requests::pending::Placement;
 use servers::lifecycle::{Service, Standing, Warning};
 use servers::monitoring::observer::Stages;
@@ -18,7 +21,7 @@ use servers::storage::committed::CommittedLog;
 use states::{Time, WallTime};
 use tokio::sync::watch;
 
-use crate::commands::{self, View};
+use crate::commands::{self, AdministeredNode, MembershipRestrictions, View};
 use crate::dialer::Dialer;
 use crate::history::history_json;
 use crate::locks::{self, Locks};
@@ -264,12 +267,6 @@ impl Admin {
         (status, limits)
     }
 
-    pub(crate) fn view(&self) -> View {
-        let (status, configured) = (self.status([]), self.settings.names.members.clone());
-        let has_data = commands::has_data(&status);
-        View { status, configured, unavailable: Unavailable::default(), has_data }
-    }
-
     /// Returns whether this node follows at a level that cannot tell it how far to catch up.
     pub(crate) fn lacks_read_index(&self) -> bool {
         let status = self.mailbox.published().status();
@@ -285,5 +282,38 @@ impl Admin {
         let outcome =
             self.mailbox.submit_if_serving(&self.standing, barrier, Placement::Here).await;
         matches!(outcome, Outcome::Done { .. })
+    }
+}
+
+impl AdministeredNode for Admin {
+    fn view(&self) -> View {
+        let (status, configured) = (self.status([]), self.settings.names.members.clone());
+        let has_data = commands::has_data(&status);
+        View { status, configured, unavailable: Unavailable::default(), has_data }
+    }
+
+    fn membership_restrictions(&self) -> MembershipRestrictions {
+        let (how, frozen) = match self.settings.application {
+            Some(_) => ("with Builder::members", self.standing.borrow().why_members_are_fixed()),
+            // Only applications migrate from `Node::start`.
+            None => ("with cluster.members instead of --standalone", None),
+        };
+        MembershipRestrictions { standalone: self.settings.is_standalone.then_some(how), frozen }
+    }
+
+    async fn snapshot(&self) -> Result<Snapshot, SnapshotError> {
+        self.mailbox.checkpoint().await
+    }
+
+    async fn verify(&self) -> Result<Verified, NotVerified> {
+        self.mailbox.verify().await
+    }
+
+    async fn raise_level(&self) -> Result<Level, NotRaised> {
+        self.mailbox.raise_level().await
+    }
+
+    async fn order(&self, order: Order) -> Result<Done, NotDone> {
+        self.mailbox.order(order).await
     }
 }

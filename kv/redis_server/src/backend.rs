@@ -1,6 +1,7 @@
 //! What the server needs of its node.
 
 use admin::Reply;
+use admin::commands::MembershipRestrictions;
 use config::limits::Files;
 use messages::{Level, LogIndex, LogPosition};
 use servers::background::held::HeldSnapshot;
@@ -136,6 +137,12 @@ pub trait Backend: 'static {
     /// Raises the log's level to the newest that this program knows, for `RAFT.UPGRADE`.
     fn raise_level(&self) -> impl Future<Output = Result<Level, NotRaised>> {
         std::future::ready(Err(NotRaised::NotLeader))
+    }
+
+    /// Returns the membership changes that the node refuses, for `RAFT.MEMBER` and `RAFT.SET`.
+    #[doc(hidden)]
+    fn membership_restrictions(&self) -> MembershipRestrictions {
+        MembershipRestrictions::default()
     }
 
     /// Carries an order out, for `RAFT.TRANSFER`, `RAFT.MEMBER` and `RAFT.SET`.

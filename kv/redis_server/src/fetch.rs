@@ -1,5 +1,6 @@
 //! Information that some commands need and that the node must fetch first, which takes time.
 
+pub mod administration;
 pub mod backup;
 pub mod chores;
 pub mod errands;
@@ -10,19 +11,17 @@ use std::sync::LazyLock;
 
 use admin::Reply;
 use admin::backup::{Backup, Part};
-use admin::commands::MOST_ENTRIES;
+use admin::commands::{MOST_ENTRIES, dispatch};
 use config::limits::Files;
-use messages::{Level, LogPosition};
-use servers::group::admin::levels::NotRaised;
-use servers::group::api::{ANY_AGE, NoSnapshot, Outcome, Snapshot};
-use servers::group::health::digests::{NotVerified, Verified};
+use messages::LogPosition;
+use servers::group::api::{ANY_AGE, Outcome};
 use servers::monitoring::observer::Stages;
-use store::arguments::Arguments;
 use store::upkeep::Gauge;
 
 use crate::backend::Backend;
 use crate::replies;
 use crate::server::RedisServer;
+use administration::StoreNode;
 use backup::Begun;
 
 /// Information that a command needs.
@@ -64,12 +63,12 @@ pub enum Fetch {
 #[derive(Clone, Debug, Default)]
 pub struct Fetched {
     pub log: Vec<LogPosition>,
-    pub snapshot: Option<Result<Snapshot, NoSnapshot>>,
+    pub snapshot: Option<Reply>,
     pub files: Option<Files>,
     pub stages: Option<Box<Stages>>,
     pub keyspace: Option<String>,
-    pub level: Option<Result<Level, NotRaised>>,
-    pub verified: Option<Result<Verified, NotVerified>>,
+    pub level: Option<Reply>,
+    pub verified: Option<Reply>,
     pub order: Option<Reply>,
     /// The cluster's parameters, if a leader has confirmed them.
     pub gauge: Option<Gauge>,
@@ -93,12 +92,12 @@ impl Fetched {
         server: &RedisServer,
         backup: Option<&Backup>,
     ) -> Fetched {
-        let mut fetched = Fetched::default();
+        let (mut fetched, node) = (Fetched::default(), StoreNode { server, backend });
         if needs.contains(&Fetch::Log) {
             fetched.log = backend.log_tail(MOST_ENTRIES).await;
         }
         if needs.contains(&Fetch::Snapshot) {
-            fetched.snapshot = Some(backend.snapshot().await);
+            fetched.snapshot = Some(dispatch(&node, "raft.snapshot", []).await);
         }
         if needs.contains(&Fetch::Files) {
             fetched.files = backend.files().await;
@@ -117,10 +116,10 @@ impl Fetched {
             server.await_election(|| backend.status()).await;
         }
         if needs.contains(&Fetch::Level) {
-            fetched.level = Some(backend.raise_level().await);
+            fetched.level = Some(dispatch(&node, "raft.upgrade", []).await);
         }
         if needs.contains(&Fetch::Verified) {
-            fetched.verified = Some(backend.verify().await);
+            fetched.verified = Some(dispatch(&node, "raft.verify", []).await);
         }
         if needs.contains(&Fetch::Backup) {
             fetched.backup = Some(backup::begin(backend, server).await);
@@ -129,23 +128,6 @@ impl Fetched {
             fetched.part = backup::read(backend, backup).await;
         }
         fetched
-    }
-
-    /// Carries out the order that ends a batch.
-    pub async fn carry_out<B: Backend>(
-        &mut self,
-        name: &str,
-        arguments: Arguments<'_>,
-        server: &RedisServer,
-        backend: &B,
-    ) {
-        self.order = Some(match server.view(backend.status()).order(name, arguments) {
-            Ok(order) => {
-                let result = backend.order(order).await;
-                server.view(backend.status()).carried_out(result)
-            }
-            Err(error) => error,
-        });
     }
 }
 

@@ -83,7 +83,7 @@ fn lease(words: &[&str]) -> Result<u64, String> {
 
 impl View {
     /// Returns the order that a command such as `raft.member|add` gives, or its error.
-    pub fn order<'a>(
+    pub(super) fn order<'a>(
         &self,
         name: &str,
         arguments: impl Iterator<Item = &'a [u8]>,

@@ -8,7 +8,7 @@ use crate::resp::Reply;
 impl View {
     /// Replies with the result of an order: the new leader's name, or the position of the entry
     /// that states the members.
-    pub fn carried_out(&self, result: Result<Done, NotDone>) -> Reply {
+    pub(super) fn carried_out(&self, result: Result<Done, NotDone>) -> Reply {
         match result {
             Ok(Done::LedBy(leader)) => Reply::text(self.name(leader)),
             Ok(Done::Stated(position)) => Reply::text(position),

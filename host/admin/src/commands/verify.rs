@@ -15,7 +15,7 @@ const UNSUPPORTED: &str =
 
 impl View {
     /// Replies to `RAFT.VERIFY` with a line for each member, and one with the verdict.
-    pub fn verified(&self, verified: &Result<Verified, NotVerified>) -> Reply {
+    pub(super) fn verified(&self, verified: &Result<Verified, NotVerified>) -> Reply {
         Reply::Error(match verified {
             Ok(verified) => {
                 let members = self.status.membership.all().map(|id| (self.name(id), id)).collect();

@@ -2,12 +2,14 @@
 
 use std::io;
 
+use admin::commands::dispatch;
 use servers::group::api::Outcome;
 use store::arguments::Arguments;
 
 use super::Connection;
 use crate::backend::Backend;
 use crate::commands::Kind;
+use crate::fetch::administration::StoreNode;
 use crate::fetch::{Fetch, Fetched, backup, memory, users};
 use crate::handlers::parameters;
 
@@ -30,7 +32,8 @@ impl<B: Backend> Connection<B> {
         let Some((command, request)) = self.requests.last_own() else { return Ok(fetched) };
         let arguments = command.arguments(Arguments::again(request));
         if command.is_order() {
-            fetched.carry_out(command.name, arguments, server, backend).await;
+            let node = StoreNode { server, backend };
+            fetched.order = Some(dispatch(&node, command.name, arguments).await);
         } else if let Kind::Fetch(Fetch::Excerpt) = command.kind {
             fetched.order = Some(backup::read_log(arguments, backend, server).await);
         } else if let Kind::Fetch(Fetch::NewLimit) = command.kind

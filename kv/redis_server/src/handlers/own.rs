@@ -42,20 +42,17 @@ pub fn log(_: &mut ConnectionState, mut call: Call) {
 
 /// Executes `RAFT.SNAPSHOT`.
 pub fn snapshot(_: &mut ConnectionState, call: Call) {
-    let snapshot = call.node.fetched.snapshot.expect("the batch has waited for it");
-    view(&call).snapshot(snapshot).encode(call.out);
+    call.node.fetched.snapshot.as_ref().expect("the batch has waited for it").encode(call.out);
 }
 
 /// Executes `RAFT.UPGRADE`.
 pub fn upgrade(_: &mut ConnectionState, call: Call) {
-    let level = call.node.fetched.level.expect("the batch has waited for it");
-    view(&call).upgraded(level).encode(call.out);
+    call.node.fetched.level.as_ref().expect("the batch has waited for it").encode(call.out);
 }
 
 /// Executes `RAFT.VERIFY`.
 pub fn verify(_: &mut ConnectionState, call: Call) {
-    let verified = call.node.fetched.verified.as_ref().expect("the batch has waited for it");
-    view(&call).verified(verified).encode(call.out);
+    call.node.fetched.verified.as_ref().expect("the batch has waited for it").encode(call.out);
 }
 
 /// Executes `RAFT.TRANSFER`, `RAFT.MEMBER`, `RAFT.SET` and `RAFT.BACKUP LOG`.

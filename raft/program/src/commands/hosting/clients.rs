@@ -4,6 +4,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
+use admin::commands::{AdministeredNode, MembershipRestrictions};
 use admin::{Admin, Reply};
 use config::limits::{self, Files, Limit};
 use messages::{Level, LogIndex, LogPosition};
@@ -138,6 +139,10 @@ impl Backend for Clients {
 
     async fn raise_level(&self) -> Result<Level, NotRaised> {
         self.admin.mailbox.raise_level().await
+    }
+
+    fn membership_restrictions(&self) -> MembershipRestrictions {
+        self.admin.membership_restrictions()
     }
 
     async fn order(&self, order: Order) -> Result<Done, NotDone> {

@@ -1,0 +1,43 @@
+//! Presents a [`Backend`] to the dispatcher of the `RAFT.*` commands, which embedded nodes share.
+
+use admin::commands::{AdministeredNode, MembershipRestrictions, View};
+use messages::Level;
+use servers::group::api::{Snapshot, SnapshotError};
+use servers::group::health::digests::{NotVerified, Verified};
+use servers::group::admin::levels::NotRaised;
+use servers::group::admin::requests::{Done, NotDone, Order};
+
+use crate::backend::Backend;
+use crate::server::RedisServer;
+
+/// A node of the key-value store.
+pub struct StoreNode<'a, B> {
+    pub server: &'a RedisServer,
+    pub backend: &'a B,
+}
+
+impl<B: Backend> AdministeredNode for StoreNode<'_, B> {
+    fn view(&self) -> View {
+        self.server.view(self.backend.status())
+    }
+
+    fn membership_restrictions(&self) -> MembershipRestrictions {
+        self.backend.membership_restrictions()
+    }
+
+    async fn snapshot(&self) -> Result<Snapshot, SnapshotError> {
+        self.backend.snapshot().await.map_err(SnapshotError::NotTaken)
+    }
+
+    async fn verify(&self) -> Result<Verified, NotVerified> {
+        self.backend.verify().await
+    }
+
+    async fn raise_level(&self) -> Result<Level, NotRaised> {
+        self.backend.raise_level().await
+    }
+
+    async fn order(&self, order: Order) -> Result<Done, NotDone> {
+        self.backend.order(order).await
+    }
+}
