@@ -7,6 +7,7 @@ mod ahead;
 mod compose;
 mod delays;
 mod fetching;
+mod interruptions;
 mod large;
 mod listening;
 mod monitors;
@@ -21,6 +22,7 @@ mod size_limit;
 mod slow;
 pub mod spares;
 mod staleness;
+mod submission;
 mod traces;
 mod tracking;
 mod transactions;
@@ -35,28 +37,28 @@ use std::rc::Rc;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
-use messages::{Level, Operation};
+use messages::Operation;
 use servers::group::api::{Batch, Outcome};
 use servers::machine::MAX_PREFETCH;
 use servers::net::socket::Socket;
 use states::Time;
-use store::{reply, scope};
+use store::reply;
 use tokio::io::{AsyncRead, ReadBuf};
 
 use crate::backend::Backend;
-use crate::fetch::{NOTHING_FETCHED, users};
+use crate::fetch::NOTHING_FETCHED;
 use crate::place::Place;
 use crate::prefetch;
 use crate::protocol::{Protocol, ProtocolError};
-use crate::replies::{Asked, Replies};
 use crate::server::RedisServer;
-use crate::server::access::{Ask, PROTECTED};
+use crate::server::access::PROTECTED;
 use crate::server::roster::{Client, Holding};
 use crate::state::ConnectionState;
-use admission::Told;
 use ahead::Ahead;
-use requests::{Pipeline, scope_query};
+use interruptions::Resume;
+use requests::Pipeline;
 use size_limit::SizeLimit;
+use submission::{NEEDS_LEVEL, Submission};
 
 /// Number of bytes read ahead at which reading pauses while a batch is in flight.
 const MAX_AHEAD: usize = 256 << 10;
@@ -75,11 +77,6 @@ const SHORT_READ: usize = 4 << 10;
 
 /// Maximum size of a read before the client has logged in, in bytes.
 const STRANGERS_READ: usize = 1 << 10;
-
-/// Maximum size of a batch below [`Level::NINTH`], in bytes, so that its frames reach older
-/// programs.
-const FIRST_MAX_BATCH: usize = 7 << 20;
-const NEEDS_LEVEL: &[u8] = b"-ERR a request of more than 7 MiB needs level 9: raft upgrade\r\n";
 
 pub struct Connection<B> {
     stream: Socket,
@@ -145,12 +142,13 @@ impl<B: Backend> Connection<B> {
         }
     }
 
-    /// Serves the client until either side closes the connection.
+    /// Serves the client until either side closes the connection. Each round collects a batch, has
+    /// it executed, and replies.
+    ///
+    /// The whole future is prefetched at each poll, so it must stay small: the phases are plain
+    /// functions, and whatever an ordinary request does not wait for is boxed.
     pub async fn serve(&mut self) -> io::Result<()> {
-        self.requests.admission.is_reserved = self.place.is_reserved();
-        if self.stream.knows_secret() {
-            self.state.login.log_in_as_node();
-        } else if self.place.server.guard.shuts_out(self.state.login.client) {
+        if !self.admit_client() {
             return self.close_with(PROTECTED).await;
         }
         // Polled once, so that the task is woken when the server stops, and no request pays for
@@ -161,100 +159,103 @@ impl<B: Backend> Connection<B> {
         loop {
             self.ahead.read(&mut self.requests);
             poll_fn(|cx| self.poll_collect(cx)).await?;
-            if self.state.client.inbox.bytes() > 0 {
-                Box::pin(self.send_messages()).await?;
-                if self.requests.is_empty() && !self.requests.is_full() && !self.ended {
-                    continue;
+            if !self.is_batch_next() {
+                match self.handle_interruption().await? {
+                    Resume::Collect => continue,
+                    Resume::Close => return Ok(()),
+                    Resume::Execute => {}
                 }
             }
-            if let Some((ask, arrived)) = self.requests.take_parked() {
-                if self.ahead.bytes > 0 {
-                    self.expect_change(Some(arrived)); // a subscription may follow the login
-                }
-                let told = match ask {
-                    Some(ask) => Box::pin(self.ask_for_users(ask, arrived)).await?,
-                    None => Told::NotAsked,
-                };
-                self.requests.on_request(arrived, told);
-                continue;
-            }
-            if self.requests.is_empty() && self.requests.broken.is_none() {
-                return Ok(());
-            }
-            self.expect_change(self.requests.next_subscription());
-            if self.requests.may_affect_listening() {
-                self.follow_state();
-                self.ahead.read_subscriptions(&mut self.requests);
-            }
-            self.show();
+
+            self.begin_batch();
             if server.pause.get().is_some() {
                 Box::pin(self.sit_out_pause()).await?;
             }
             if let Some(barrier) = self.find_barrier() {
                 Box::pin(self.wait_at(barrier)).await?;
             }
-            let is_traced = self.needs_traces();
-            if !is_traced && monitors::exist(&server) {
-                monitors::show(
-                    &server,
-                    &self.state.client,
-                    &self.requests,
-                    &monitors::Traces::new(),
-                );
-            }
-            let (is_for_hub, stale) = (self.requests.for_the_hub().is_some(), self.staleness());
-            let batch = if is_for_hub { None } else { self.requests.batch(stale) };
-            let outcome = match batch {
-                None if is_for_hub => Some(Box::pin(self.ask_hub()).await?),
-                Some(batch) if self.surely_fits(&batch) => {
-                    Some(match self.reads_beside_waiters(&batch) {
-                        _ if is_traced || self.is_tracking() => {
-                            Box::pin(self.submit_observed(batch, is_traced)).await?
-                        }
-                        true => Box::pin(self.read_behind_waiters(batch)).await?,
-                        false => self.submit(batch).await?,
-                    })
-                }
-                Some(batch) => match Box::pin(self.submit_if_it_fits(batch)).await? {
+            let outcome = match self.plan_submission() {
+                Submission::Ordinary(batch) => Some(self.submit(batch).await?),
+                Submission::NotNeeded => None,
+                Submission::Special(special) => match self.submit_special(special).await? {
                     None => return self.close_with(NEEDS_LEVEL).await,
                     outcome => outcome,
                 },
-                None => None,
             };
-            self.prefetch();
-            if let Some(Outcome::Done { position, replies }) = &outcome {
-                replies.iter().take(MAX_PREFETCH).for_each(|reply| prefetch::buffer(reply));
-                self.state.position = position.or(self.state.position);
-                self.requests.keep_put_off(replies);
-            }
-            self.keep_exception();
+
+            self.note_outcome(outcome.as_ref());
             if self.requests.are_for_the_store() {
                 self.compose(outcome.as_ref(), &NOTHING_FETCHED);
             } else {
-                let fetched = Box::pin(self.fetch()).await?;
-                self.compose(outcome.as_ref(), &fetched);
-                self.follow_state();
-            }
-            self.requests.admission.reads_locally = self.surely_reads_locally();
-            self.requests.admission.only_listens = self.state.only_listens();
-            self.requests.clear();
-            let last = self.requests.is_empty() && self.requests.broken.is_some();
-            if last {
-                self.refuse();
+                Box::pin(self.fetch_and_compose(outcome.as_ref())).await?;
             }
             let is_served = matches!(outcome, None | Some(Outcome::Done { .. }));
+            let is_broken = self.end_batch();
             drop(outcome);
+
             let has_waited = self.write().await?;
             self.end_tracked();
-            if last || self.state.ends {
-                if let Some(handshake) = self.state.handshake.take_if(|it| it.command.is_some()) {
-                    return Box::pin(self.serve_replica(handshake)).await;
-                }
-                return self.linger().await;
+            if is_broken || self.state.ends {
+                return self.close_or_replicate().await;
             }
-            if (is_served || has_waited) && !(self.ahead.bytes == 0 && self.requests.size() == 0) {
-                self.held_back_until = (server.settings.clock)();
+            if is_served || has_waited {
+                self.restart_timeouts();
             }
+        }
+    }
+
+    /// Returns false if protected mode shuts the client out.
+    fn admit_client(&mut self) -> bool {
+        self.requests.admission.is_reserved = self.place.is_reserved();
+        if self.stream.knows_secret() {
+            self.state.login.log_in_as_node();
+            return true;
+        }
+        !self.place.server.guard.shuts_out(self.state.login.client)
+    }
+
+    /// Announces the batch to the hub and to `CLIENT LIST`.
+    #[inline]
+    fn begin_batch(&mut self) {
+        self.expect_change(self.requests.next_subscription());
+        if self.requests.may_affect_listening() {
+            self.follow_state();
+            self.ahead.read_subscriptions(&mut self.requests);
+        }
+        self.show();
+    }
+
+    /// Keeps what later batches need of this one, and prefetches the replies.
+    #[inline]
+    fn note_outcome(&mut self, outcome: Option<&Outcome>) {
+        self.prefetch();
+        if let Some(Outcome::Done { position, replies }) = outcome {
+            replies.iter().take(MAX_PREFETCH).for_each(|reply| prefetch::buffer(reply));
+            self.state.position = position.or(self.state.position);
+            self.requests.keep_put_off(replies);
+        }
+        self.keep_exception();
+    }
+
+    /// Removes the answered requests. Returns whether a violation of the protocol follows them,
+    /// after which the connection must close.
+    #[inline]
+    fn end_batch(&mut self) -> bool {
+        self.requests.admission.reads_locally = self.surely_reads_locally();
+        self.requests.admission.only_listens = self.state.only_listens();
+        self.requests.clear();
+        let is_broken = self.requests.is_empty() && self.requests.broken.is_some();
+        if is_broken {
+            self.refuse();
+        }
+        is_broken
+    }
+
+    /// Lets the timeouts of the requests that were read ahead begin now.
+    #[inline]
+    fn restart_timeouts(&mut self) {
+        if self.ahead.bytes > 0 || self.requests.size() > 0 {
+            self.held_back_until = (self.place.server.settings.clock)();
         }
     }
 
@@ -291,44 +292,19 @@ impl<B: Backend> Connection<B> {
         }
     }
 
+    /// Ends the requests. A client that has sent `SYNC` or `PSYNC` stays, as a replica.
+    async fn close_or_replicate(&mut self) -> io::Result<()> {
+        if let Some(handshake) = self.state.handshake.take_if(|it| it.command.is_some()) {
+            return Box::pin(self.serve_replica(handshake)).await;
+        }
+        self.linger().await
+    }
+
     async fn close_with(&mut self, error: &[u8]) -> io::Result<()> {
         self.place.server.count_refused();
         self.out.extend_from_slice(error);
         self.write().await?;
         self.linger().await
-    }
-
-    fn surely_fits(&self, batch: &Batch) -> bool {
-        let size: usize = batch.operations.iter().map(Operation::size).sum();
-        size <= FIRST_MAX_BATCH || self.backend.status().level >= Level::NINTH
-    }
-
-    /// Has a long batch executed, which is a single request. Returns `None` if the log's level is
-    /// too low for it. Asks the leader, since this node may only be behind.
-    async fn submit_if_it_fits(&mut self, batch: Batch) -> io::Result<Option<Outcome>> {
-        let question = Batch { operations: vec![scope_query()], stale: None, ..batch };
-        match self.submit(question).await? {
-            Outcome::Done { replies, .. } if scope::is_unknown(&replies[0]) => Ok(None),
-            Outcome::Done { .. } => self.submit(batch).await.map(Some),
-            unanswered => Ok(Some(unanswered)),
-        }
-    }
-
-    /// Asks the cluster for its users, as far as a request needs that.
-    async fn ask_for_users(&mut self, ask: Ask, arrived: Time) -> io::Result<Told> {
-        let guard = Rc::clone(&self.place.server.guard);
-        if !guard.needs_answer(ask, &self.backend.status()) {
-            let is_told =
-                ask == Ask::IfLed && users::ask_if_led(&guard, &*self.backend, arrived).await;
-            return Ok(if is_told { Told::Users } else { Told::Nothing(ask) });
-        }
-        let Err(outcome) = guard.learn(self.submit(guard.question(arrived)).await?) else {
-            return Ok(Told::Users);
-        };
-        let mut error = Vec::new();
-        let mut replies = Replies::with(Some(&outcome), self.place.server.settings.unavailable);
-        replies.next(Asked { name: "acl", writes: false }, &mut error);
-        Ok(Told::Failure(error))
     }
 
     /// Reads until there is a request, then until the socket has no more bytes or the batch is

@@ -14,8 +14,16 @@ use crate::fetch::{Fetch, Fetched, backup, memory, users};
 use crate::handlers::parameters;
 
 impl<B: Backend> Connection<B> {
+    /// Composes the replies to a batch that has more than requests for the store.
+    pub(super) async fn fetch_and_compose(&mut self, outcome: Option<&Outcome>) -> io::Result<()> {
+        let fetched = self.fetch().await?;
+        self.compose(outcome, &fetched);
+        self.follow_state();
+        Ok(())
+    }
+
     /// Fails if the client goes while it waits.
-    pub(super) async fn fetch(&mut self) -> io::Result<Fetched> {
+    async fn fetch(&mut self) -> io::Result<Fetched> {
         let needs = self.requests.needs();
         let holders = match needs.contains(&Fetch::Holders) {
             true => Some(self.await_holders().await?),

@@ -1,0 +1,71 @@
+//! What a connection may find instead of a batch, or before it: messages for a subscriber, a request
+//! that waits until the users are known, or the end.
+
+use std::io;
+use std::rc::Rc;
+
+use states::Time;
+
+use super::Connection;
+use super::admission::Told;
+use crate::backend::Backend;
+use crate::fetch::users;
+use crate::replies::{Asked, Replies};
+use crate::server::access::Ask;
+
+/// How a connection continues after an interruption.
+pub enum Resume {
+    /// It collects requests again.
+    Collect,
+    /// It executes the batch that it has.
+    Execute,
+    /// The client has gone, or the server stops.
+    Close,
+}
+
+impl<B: Backend> Connection<B> {
+    /// Returns whether there is a batch, and nothing to do before it.
+    #[inline]
+    pub(super) fn is_batch_next(&self) -> bool {
+        self.state.client.inbox.bytes() == 0 && !self.requests.is_empty()
+    }
+
+    pub(super) async fn handle_interruption(&mut self) -> io::Result<Resume> {
+        if self.state.client.inbox.bytes() > 0 {
+            Box::pin(self.send_messages()).await?;
+            if self.requests.is_empty() && !self.requests.is_full() && !self.ended {
+                return Ok(Resume::Collect);
+            }
+        }
+        if let Some((ask, arrived)) = self.requests.take_parked() {
+            if self.ahead.bytes > 0 {
+                self.expect_change(Some(arrived)); // a subscription may follow the login
+            }
+            let told = match ask {
+                Some(ask) => Box::pin(self.ask_for_users(ask, arrived)).await?,
+                None => Told::NotAsked,
+            };
+            self.requests.on_request(arrived, told);
+            return Ok(Resume::Collect);
+        }
+        let has_nothing = self.requests.is_empty() && self.requests.broken.is_none();
+        Ok(if has_nothing { Resume::Close } else { Resume::Execute })
+    }
+
+    /// Asks the cluster for its users, as far as a request needs that.
+    async fn ask_for_users(&mut self, ask: Ask, arrived: Time) -> io::Result<Told> {
+        let guard = Rc::clone(&self.place.server.guard);
+        if !guard.needs_answer(ask, &self.backend.status()) {
+            let is_told =
+                ask == Ask::IfLed && users::ask_if_led(&guard, &*self.backend, arrived).await;
+            return Ok(if is_told { Told::Users } else { Told::Nothing(ask) });
+        }
+        let Err(outcome) = guard.learn(self.submit(guard.question(arrived)).await?) else {
+            return Ok(Told::Users);
+        };
+        let mut error = Vec::new();
+        let mut replies = Replies::with(Some(&outcome), self.place.server.settings.unavailable);
+        replies.next(Asked { name: "acl", writes: false }, &mut error);
+        Ok(Told::Failure(error))
+    }
+}

@@ -1,0 +1,97 @@
+//! Chooses how a batch gets its outcome, and submits the batches that need more than
+//! [`Connection::submit`].
+
+use std::io;
+
+use messages::{Level, Operation};
+use servers::group::api::{Batch, Outcome};
+use store::scope;
+
+use super::requests::scope_query;
+use super::{Connection, monitors};
+use crate::backend::Backend;
+
+/// Maximum size of a batch below [`Level::NINTH`], in bytes, so that its frames reach older
+/// programs.
+const FIRST_MAX_BATCH: usize = 7 << 20;
+pub const NEEDS_LEVEL: &[u8] = b"-ERR a request of more than 7 MiB needs level 9: raft upgrade\r\n";
+
+/// How a batch gets its outcome.
+pub enum Submission {
+    /// The node executes the batch as it is.
+    Ordinary(Batch),
+    /// The server answers all requests itself.
+    NotNeeded,
+    Special(SpecialBatch),
+}
+
+/// A batch that needs more than being submitted.
+pub enum SpecialBatch {
+    /// Its request blocks, or changes subscriptions.
+    ForHub,
+    /// It may be too long for the log's level.
+    Oversized(Batch),
+    /// The client tracks the keys that it reads, or the calls of its scripts are traced.
+    Observed { batch: Batch, is_traced: bool },
+    /// It only reads, and blocked clients may be about to change its keys.
+    BehindWaiters(Batch),
+}
+
+impl<B: Backend> Connection<B> {
+    /// Makes a batch of the collected requests. Shows them to monitors, unless that has to wait for
+    /// their traces.
+    #[inline]
+    pub(super) fn plan_submission(&mut self) -> Submission {
+        let (server, is_traced) = (&self.place.server, self.needs_traces());
+        if !is_traced && monitors::exist(server) {
+            monitors::show(server, &self.state.client, &self.requests, &monitors::Traces::new());
+        }
+        let stale = self.staleness();
+        if self.requests.for_the_hub().is_some() {
+            return Submission::Special(SpecialBatch::ForHub);
+        }
+        let Some(batch) = self.requests.batch(stale) else { return Submission::NotNeeded };
+        if !self.surely_fits(&batch) {
+            Submission::Special(SpecialBatch::Oversized(batch))
+        } else if is_traced || self.is_tracking() {
+            Submission::Special(SpecialBatch::Observed { batch, is_traced })
+        } else if self.reads_beside_waiters(&batch) {
+            Submission::Special(SpecialBatch::BehindWaiters(batch))
+        } else {
+            Submission::Ordinary(batch)
+        }
+    }
+
+    /// Returns `None` if the log's level is too low for the batch.
+    pub(super) async fn submit_special(
+        &mut self,
+        special: SpecialBatch,
+    ) -> io::Result<Option<Outcome>> {
+        match special {
+            SpecialBatch::ForHub => Box::pin(self.ask_hub()).await.map(Some),
+            SpecialBatch::Oversized(batch) => Box::pin(self.submit_if_it_fits(batch)).await,
+            SpecialBatch::Observed { batch, is_traced } => {
+                Box::pin(self.submit_observed(batch, is_traced)).await.map(Some)
+            }
+            SpecialBatch::BehindWaiters(batch) => {
+                Box::pin(self.read_behind_waiters(batch)).await.map(Some)
+            }
+        }
+    }
+
+    fn surely_fits(&self, batch: &Batch) -> bool {
+        let size: usize = batch.operations.iter().map(Operation::size).sum();
+        size <= FIRST_MAX_BATCH || self.backend.status().level >= Level::NINTH
+    }
+
+    /// Has a long batch executed, which is a single request. Returns `None` if the log's level is
+    /// too low for it. Asks the leader, since this node may only be behind.
+    async fn submit_if_it_fits(&mut self, batch: Batch) -> io::Result<Option<Outcome>> {
+        let question = Batch { operations: vec![scope_query()], stale: None, ..batch };
+        match self.submit(question).await? {
+            Outcome::Done { replies, .. } if scope::is_unknown(&replies[0]) => Ok(None),
+            Outcome::Done { .. } => self.submit(batch).await.map(Some),
+            unanswered => Ok(Some(unanswered)),
+        }
+    }
+}
