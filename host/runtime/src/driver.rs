@@ -48,7 +48,7 @@ pub trait Service {
     ///
     /// # Errors
     /// If the node does not start.
-    fn start(
+    fn start_node(
         &mut self,
         settings: &Settings,
         start: &Start,
@@ -191,7 +191,7 @@ impl<S: Service> Driver<S> {
                 }
                 self.lobby = None;
             }
-            Action::Start(start) => self.start(&start)?,
+            Action::Start(start) => self.start_incarnation(&start)?,
             Action::Join if self.settings.waits_to_be_added => log::info!("waiting to be added"),
             Action::Join => {
                 let others =
@@ -276,11 +276,11 @@ impl<S: Service> Driver<S> {
         Ok(())
     }
 
-    fn start(&mut self, start: &Start) -> Result<(), Failure> {
+    fn start_incarnation(&mut self, start: &Start) -> Result<(), Failure> {
         let mut unlocked = self.take_disk()?.another();
         let cluster = start.identity.cluster;
         self.settings.config.cluster = cluster;
-        match self.service.start(&self.settings, start, self.standing.subscribe()) {
+        match self.service.start_node(&self.settings, start, self.standing.subscribe()) {
             Ok(node) => {
                 // Only now, so that `Node::start` still opens a directory whose migration has failed.
                 self.mark(&mut unlocked)?;

@@ -74,7 +74,7 @@ impl Embedded {
         let ram = memory::ram().unwrap_or(UNKNOWN_RAM);
         let available = memory::Allowance::of(&self.config).memory(Some(ram));
         let config = self.config.clone().fitted(available);
-        let security = Security::start(&config)?;
+        let security = Security::from_config(&config)?;
         // A new node needs most of them only once it has a cluster, which is too late to tell.
         drop((claim_ports(&config)?, claim(&config.peer_listen, "peers", "Builder::peer_listen")?));
         let settings = Settings {
@@ -91,7 +91,7 @@ impl Embedded {
 }
 
 impl<M: StateMachine + 'static, F: FnMut() -> M> Service for Host<'_, F> {
-    fn start(
+    fn start_node(
         &mut self,
         settings: &Settings,
         start: &Start,

@@ -46,7 +46,7 @@ impl Running {
     ///
     /// # Errors
     /// If the node ends before that.
-    pub async fn start<M: StateMachine + 'static>(
+    pub async fn launch<M: StateMachine + 'static>(
         embedded: Embedded,
         factory: impl FnMut() -> M + Send + 'static,
     ) -> Result<Running, Error> {
@@ -212,7 +212,7 @@ impl Shared {
             if let Err(error) = &result
                 && published.needs_others.is_closed()
             {
-                log::error!("the node has ended: {error}"); // `start` has returned without it
+                log::error!("the node has ended: {error}"); // `launch` has returned without it
             }
             result
         };

@@ -28,13 +28,14 @@ impl Security {
     }
 
     #[cfg(feature = "tls")]
-    pub(crate) fn start(config: &Extended) -> Result<Security, Failure> {
-        let tls = tls::Node::start(config).map_err(|why| Failure::new(exit::CONFIGURATION, why))?;
+    pub(crate) fn from_config(config: &Extended) -> Result<Security, Failure> {
+        let tls = tls::Node::watch_credentials(config)
+            .map_err(|why| Failure::new(exit::CONFIGURATION, why))?;
         Ok(tls.map_or_else(Security::plain, Security::from))
     }
 
     #[cfg(not(feature = "tls"))]
-    pub(crate) fn start(config: &Extended) -> Result<Security, Failure> {
+    pub(crate) fn from_config(config: &Extended) -> Result<Security, Failure> {
         if config.tls.is_on() || config.secret.get().or(config.second_secret.get()).is_some() {
             let why = "cluster.secret and certificates need the Cargo feature `tls`";
             return Err(Failure::new(exit::CONFIGURATION, why));

@@ -31,7 +31,7 @@ pub struct Node {
 impl Node {
     /// Reads the files of a node, now and whenever they change. Returns `None` if the node has
     /// neither a certificate nor a secret. The error names the file and the cause.
-    pub fn start(config: &Extended) -> Result<Option<Node>, String> {
+    pub fn watch_credentials(config: &Extended) -> Result<Option<Node>, String> {
         let keys = [&config.secret, &config.second_secret].map(|secret| secret.get().map(Key::of));
         let files = config.tls.is_on().then(|| Files::read(config)).transpose()?;
         if files.is_none() && keys.iter().all(Option::is_none) {

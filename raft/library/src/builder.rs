@@ -48,7 +48,7 @@ impl<A: Application> Builder<A> {
             lease: None,
             source: None,
             waits_to_be_added: false,
-            launch: Box::new(|embedded| Box::pin(Running::start(embedded, factory))),
+            launch: Box::new(|embedded| Box::pin(Running::launch(embedded, factory))),
             typed: PhantomData,
         }
     }

@@ -51,7 +51,7 @@ const LAST_CLIENTS: Duration = Duration::from_millis(2);
 /// Starts the node that the configuration describes. Its data folder must have been initialized
 /// before. Listens for clients before other nodes can hear of this one. `machine` may wrap the
 /// store.
-pub fn start<M: StateMachine + 'static>(
+pub fn start_store<M: StateMachine + 'static>(
     config: Extended,
     start: &Start,
     standing: watch::Receiver<Standing>,

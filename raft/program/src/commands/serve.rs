@@ -33,7 +33,8 @@ pub fn serve(options: options::Serve) -> anyhow::Result<()> {
         listen::check_grpc(&config, address)?;
     }
     ownership::require_directory(&config.data)?;
-    let tls = tls::Node::start(&config).map_err(|why| Failure::new(exit::CONFIGURATION, why))?;
+    let tls = tls::Node::watch_credentials(&config)
+        .map_err(|why| Failure::new(exit::CONFIGURATION, why))?;
     client::login::enable(config.password.as_ref(), tls.as_ref().map(tls::Node::connector));
     logging::start(&config.name, config.log_level, config.log_format);
     warnings.iter().for_each(|line| log::warn!("{line}"));
@@ -78,14 +79,14 @@ struct Store {
 }
 
 impl Service for Store {
-    fn start(
+    fn start_node(
         &mut self,
         Settings { config, security, .. }: &Settings,
         start: &Start,
         standing: watch::Receiver<Standing>,
     ) -> Result<Node, NotStarted> {
         let node =
-            hosting::start(config.clone(), start, standing.clone(), security, |store| store)?;
+            hosting::start_store(config.clone(), start, standing.clone(), security, |store| store)?;
         #[cfg(feature = "grpc")]
         if let Some(address) = &self.grpc {
             grpc::store_clients::start(address, node.mailbox().clone(), standing)
