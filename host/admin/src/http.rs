@@ -7,9 +7,9 @@ use std::time::Duration;
 
 use servers::net::listen::Listeners;
 use tokio::time::timeout;
-use web::{Method, Request, StatusCode};
 
 use crate::node::Admin;
+use crate::web::{self, Method, Request, StatusCode};
 
 /// Maximum time for the read by which a node shows that it is ready.
 const READY_WITHIN: Duration = Duration::from_secs(1);

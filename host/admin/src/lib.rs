@@ -7,7 +7,8 @@
 //! - the side that asks: [`Dialer`], which also finds the [`leader`], and changes the [`members`];
 //!   `unattended` does that for an application;
 //! - the side that answers: [`Admin`], with [`commands`], [`backup`], [`metrics`] and `http`;
-//! - [`port`]: a small server, at which `embedded` executes the commands.
+//! - [`port`]: a small server, at which `embedded` executes the commands;
+//! - `web`: a small server for HTTP, for `http` and the live page.
 
 pub mod backup;
 pub mod commands;
@@ -30,6 +31,8 @@ pub mod resp;
 pub mod status;
 pub mod traffic;
 mod unattended;
+#[cfg(feature = "http")]
+pub mod web;
 
 pub use dialer::{Dialer, Unanswered};
 pub use node::{Admin, Certificates, Settings};

@@ -3,9 +3,9 @@
 
 use std::net::IpAddr;
 
+use admin::web::Request;
+use admin::web::header::{AUTHORIZATION, HOST, HeaderName, ORIGIN};
 use subtle::ConstantTimeEq;
-use web::Request;
-use web::header::{AUTHORIZATION, HOST, HeaderName, ORIGIN};
 
 pub struct Guard {
     pub token: String,

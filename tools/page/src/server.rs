@@ -3,12 +3,12 @@
 use std::sync::mpsc;
 use std::thread;
 
+use admin::web::{self, Method, Request, Response, StatusCode};
 use anyhow::Context;
 use console::exit::{self, Failure};
 use percent_encoding::percent_decode_str;
 use servers::net::listen::Claimed;
 use tokio::runtime::{Builder, LocalOptions};
-use web::{Method, Request, Response, StatusCode};
 
 use crate::collector::Collector;
 use crate::document::document;
