@@ -1,6 +1,7 @@
 //! What a configuration file, environment variables and flags mean, and what is refused.
 
 mod file;
+mod keys;
 mod member_line;
 mod typed;
 mod values;

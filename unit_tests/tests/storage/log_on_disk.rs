@@ -5,6 +5,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::io;
+use std::os::unix::fs::MetadataExt;
+use std::path::Path;
 use std::sync::mpsc;
 use std::time::{Duration, Instant};
 
@@ -342,13 +344,28 @@ proptest! {
     }
 }
 
+/// Has a segment prepared, and opens its file as soon as that exists.
+fn prepare_segment(disk: &mut FolderDisk, directory: &Path, length: u64) -> fs::File {
+    let (before, begun) = (disk.list().unwrap(), Instant::now());
+    assert!(disk.prepare(length));
+    loop {
+        if let Some(name) = disk.list().unwrap().iter().find(|name| !before.contains(name)) {
+            return fs::File::open(directory.join(name)).unwrap();
+        }
+        assert!(begun.elapsed() < Duration::from_secs(20), "no file is being prepared");
+        std::thread::sleep(Duration::from_millis(1));
+    }
+}
+
 #[test]
 fn segments_prepared_ahead_are_whole_and_leave_nothing() {
     let folder = tempfile::tempdir().unwrap();
     let mut disk = FolderDisk::open(folder.path()).unwrap();
-    disk.prepare(10_000_000);
+    let ahead = prepare_segment(&mut disk, folder.path(), 10_000_000);
     disk.create("other", 5000).unwrap(); // another length, so created without preparation
     disk.create("prepared", 10_000_000).unwrap();
+    let created = fs::metadata(folder.path().join("prepared")).unwrap();
+    assert_eq!(created.ino(), ahead.metadata().unwrap().ino(), "the prepared file is used");
     for (name, length) in [("other", 5000), ("prepared", 10_000_000)] {
         let bytes = disk.read(name).unwrap();
         assert_eq!(bytes.len(), length);
@@ -358,7 +375,7 @@ fn segments_prepared_ahead_are_whole_and_leave_nothing() {
         disk.create("other", 1).map_err(|error| error.kind()),
         Err(io::ErrorKind::AlreadyExists)
     );
-    disk.prepare(1 << 40); // would take very long
+    prepare_segment(&mut disk, folder.path(), 20_000_000); // never used
     drop(disk);
     let mut names: Vec<_> =
         fs::read_dir(folder.path()).unwrap().map(|file| file.unwrap().file_name()).collect();

@@ -3,6 +3,7 @@
 use std::fs;
 use std::net::TcpListener;
 use std::path::PathBuf;
+use std::pin::pin;
 use std::sync::atomic::{AtomicU16, Ordering};
 use std::time::Duration;
 
@@ -109,20 +110,26 @@ async fn a_node_stops_when_its_database_is_deleted() {
 async fn an_endless_query_neither_stops_writes_nor_fills_the_disk() {
     let cluster = Cluster::holding("ours", 1).await;
     let endless = "WITH n(i) AS (SELECT 1 FROM t UNION ALL SELECT i FROM n) SELECT max(i) FROM n";
-    let database = cluster.database();
-    let writes = async {
+    let (database, wal) = (cluster.database(), cluster.file().await.with_extension("sqlite-wal"));
+    let mut writes = pin!(async {
+        let mut largest_wal = 0;
         for size in 1_000_000..1_000_200 {
             database.execute("UPDATE t SET a = zeroblob(?)", [size.into()]).await.unwrap();
+            largest_wal = largest_wal.max(fs::metadata(&wal).unwrap().len());
         }
-    };
+        largest_wal
+    });
     tokio::select! {
         result = long_query(&cluster.nodes[0], Statement::new(endless, [])) => {
             assert_eq!(result.unwrap_err().to_string(), "interrupted to limit the WAL");
         }
-        () = writes => panic!("the query still runs"),
+        _ = &mut writes => panic!("the query still runs"),
     }
     assert_eq!(
         database.query("SELECT length(a) > 1000020 FROM t", []).await.unwrap(),
         [[1.into()]]
     );
+    // 200 MB are written. The limit is 64 MiB, and a checkpoint may miss its first chances.
+    let largest_wal = writes.await;
+    assert!(largest_wal < 100 << 20, "the WAL has grown to {largest_wal} bytes");
 }

@@ -99,7 +99,7 @@ fn log_level(name: &str) -> crate::LevelFilter {
 }
 
 #[test]
-fn every_key_of_the_file_is_taken() {
+fn addresses_sizes_durations_and_choices_reach_their_fields() {
     let text = format!(
         "{FILE}[peer]\nlisten = \"[::1]:17009\"\ntransport = \"tcp\"\n\
          [client]\nlisten = \"0.0.0.0:7009\"\ntimeout = \"15s\"\nmax_request = \"512KiB\"\n\
