@@ -2,10 +2,10 @@
 //! embedded nodes. Every reason to refuse such a command belongs here, so that both have it.
 
 use messages::Level;
-use servers::group::api::{Snapshot, SnapshotError};
-use servers::group::health::digests::{NotVerified, Verified};
 use servers::group::admin::levels::NotRaised;
 use servers::group::admin::requests::{Done, NotDone, Order};
+use servers::group::api::{Snapshot, SnapshotError};
+use servers::group::health::digests::{NotVerified, Verified};
 
 use super::View;
 use crate::resp::Reply;

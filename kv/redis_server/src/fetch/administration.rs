@@ -2,10 +2,10 @@
 
 use admin::commands::{AdministeredNode, MembershipRestrictions, View};
 use messages::Level;
-use servers::group::api::{Snapshot, SnapshotError};
-use servers::group::health::digests::{NotVerified, Verified};
 use servers::group::admin::levels::NotRaised;
 use servers::group::admin::requests::{Done, NotDone, Order};
+use servers::group::api::{Snapshot, SnapshotError};
+use servers::group::health::digests::{NotVerified, Verified};
 
 use crate::backend::Backend;
 use crate::server::RedisServer;
