@@ -9,6 +9,7 @@
 //! - [`inputs`]: constructors of messages and other inputs;
 //! - [`notation`]: the format of traces;
 //! - [`ports`]: free ports, each given to one test only;
+//! - [`snapshot_files`]: logs and snapshots on a simulated disk;
 //! - [`properties`]: properties that hold for any input from outside;
 //! - [`roles`]: n1 in a given role, with a given log;
 //! - [`script`]: golden scripts, rewritten by `UPDATE_GOLDENFILES=1 cargo test -p unit_tests`.
@@ -23,6 +24,7 @@ pub mod ports;
 pub mod properties;
 pub mod roles;
 pub mod script;
+pub mod snapshot_files;
 
 pub use cluster::Cluster;
 pub use node::Node;

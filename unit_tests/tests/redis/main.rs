@@ -1,13 +1,6 @@
 //! The Redis server in one process: its protocol, transactions and sessions. The tests beside a
 //! real Redis are ignored without `redis-server`.
 
-#[path = "../support/redis.rs"]
-mod redis;
-#[path = "../support/resp_server.rs"]
-mod resp_server;
-#[path = "../support/steps.rs"]
-mod steps;
-
 mod catalog;
 mod changes;
 mod channels;
@@ -26,9 +19,12 @@ mod random_commands;
 mod random_keys;
 mod random_streams;
 mod random_transactions;
+mod redis;
 mod replication;
+mod resp_server;
 mod scripts;
 mod sessions;
+mod steps;
 mod tools;
 mod tracking;
 mod transactions;

@@ -9,9 +9,9 @@ use servers::storage::snapshot_files::SnapshotFiles;
 use simulation::SimulatedDisk;
 use states::{Config, HardState, Log, Replica, Time, WallTime};
 use unit_tests::counter::Counter;
+use unit_tests::snapshot_files::{OWNER, at, meta, part, snapshot_of};
 
 use crate::cluster::query;
-use crate::snapshot_files::{OWNER, at, meta, part, snapshot_of};
 
 const NOW: Time = Time(10_000_000);
 const LEADER: NodeId = NodeId(2);

@@ -1,16 +1,8 @@
 //! A Raft server with its requests, sessions and snapshots, without threads, sockets or clocks; and
 //! a whole node.
 
-#[path = "../support/cluster.rs"]
-mod cluster;
-#[path = "../support/single_server.rs"]
-mod single_server;
-#[path = "../support/snapshots.rs"]
-mod snapshot_files;
-#[path = "../support/snapshot_leader.rs"]
-mod snapshot_leader;
-
 mod busy;
+mod cluster;
 mod dropped_state;
 mod due;
 mod embedding;
@@ -29,6 +21,8 @@ mod own_snapshots;
 mod priorities;
 mod requests;
 mod sessions;
+mod single_server;
 mod slow_disks;
+mod snapshot_leader;
 mod snapshot_sending;
 mod vitals;

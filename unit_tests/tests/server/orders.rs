@@ -9,9 +9,9 @@ use servers::group::server::Event;
 use servers::storage::snapshot_files::SnapshotFiles;
 use simulation::SimulatedDisk;
 use states::{Time, WallTime};
+use unit_tests::snapshot_files::{OWNER, meta, part, snapshot_of};
 
 use crate::cluster::Bench;
-use crate::snapshot_files::{OWNER, meta, part, snapshot_of};
 
 /// Orders node 1 to change the lease, and lets it append that. Returns the order's number.
 fn order_change(bench: &mut Bench) -> u64 {

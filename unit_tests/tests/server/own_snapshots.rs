@@ -3,9 +3,9 @@
 //! the order of events.
 
 use states::Micros;
+use unit_tests::snapshot_files::at;
 
 use crate::single_server::Alone;
-use crate::snapshot_files::at;
 
 /// While a snapshot is being written no other is begun, even if a received one is put in place
 /// meanwhile. A second one would leave the first one's file behind, unfinished.

@@ -10,12 +10,11 @@ use servers::machine::{Chunks, one_chunk};
 use servers::storage::backup::{self, LooseFile};
 use servers::storage::{self, FolderDisk, OpenError, Options, Recovered};
 use states::HardState;
-
-use crate::snapshot_files::{Folder, at, meta, name, take};
+use unit_tests::snapshot_files::{Folder, at, meta, name, take};
 
 #[test]
 fn a_snapshot_that_is_read_stays_until_its_reader_has_gone() {
-    let mut folder = Folder::new();
+    let mut folder = Folder::default();
     folder.append(1, 1, 20);
     let mut files = folder.wal.snapshot_files();
     let holder = Arc::new(());

@@ -10,8 +10,9 @@ use servers::storage::{Disk, Done, GroupCommit, Job, Wal};
 use servers::transport::Lane;
 use simulation::{Fate, Room, SimulatedDisk};
 use states::{HardState, Space, Write, WriteId};
-
-use crate::snapshot_files::{Folder, Given, OWNER, TINY, at, entries, meta, open, take, write};
+use unit_tests::snapshot_files::{
+    Folder, Given, OWNER, TINY, at, entries, meta, open, take, write,
+};
 
 /// A job whose promise acknowledges all entries up to its last one.
 fn job(id: u64, entries: Write) -> Job {
@@ -35,7 +36,7 @@ fn vote(id: u64, term: u64) -> Job {
 
 /// An empty log on a disk with this room left.
 fn filled(room: Room) -> (SimulatedDisk, GroupCommit<SimulatedDisk>) {
-    let Folder { disk, wal } = Folder::new();
+    let Folder { disk, wal } = Folder::default();
     disk.fill(room);
     (disk, GroupCommit::new(wal))
 }

@@ -10,8 +10,7 @@ use servers::storage::{
     self, Disk, FolderDisk, GroupCommit, Identity, Job, OpenError, Opened, Verdict, Wal, Writer,
 };
 use simulation::{Fate, SimulatedDisk};
-
-use crate::snapshot_files::{OWNER, TINY, at, entries, keep, meta, name, take};
+use unit_tests::snapshot_files::{OWNER, TINY, at, entries, keep, meta, name, take};
 
 fn identity() -> Identity {
     let members = [(OWNER.node, "n1".to_owned())].into();

@@ -1,16 +1,12 @@
 //! The log and the snapshots on disk: what is durable, what damage is found, how a start reads
 //! them.
 
-#[path = "../support/log.rs"]
-mod log;
-#[path = "../support/snapshots.rs"]
-mod snapshot_files;
-
 mod backups;
 mod child_processes;
 mod committed;
 mod damage;
 mod full_disk;
+mod log;
 mod log_format;
 mod log_on_disk;
 mod lost_files;

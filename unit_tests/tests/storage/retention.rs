@@ -6,8 +6,7 @@ use servers::storage::snapshot_files::{SnapshotFiles, Whole};
 use servers::storage::{self, Disk, OpenError, Options, Reach, Verdict, Wal};
 use simulation::SimulatedDisk;
 use states::{Micros, Time};
-
-use crate::snapshot_files::{Folder, OWNER, TINY, at, meta, take};
+use unit_tests::snapshot_files::{Folder, OWNER, TINY, at, meta, take};
 
 /// Each entry takes a millisecond.
 const PERIOD: u64 = 200;
@@ -20,7 +19,7 @@ struct Node {
 
 impl Node {
     fn new(bytes: u64) -> Node {
-        Node::start(Folder::new().disk, bytes, 0)
+        Node::start(Folder::default().disk, bytes, 0)
     }
 
     fn start(disk: SimulatedDisk, bytes: u64, last: u64) -> Node {

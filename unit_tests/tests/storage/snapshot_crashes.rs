@@ -10,8 +10,7 @@ use servers::storage::snapshot_files::{Taken, Whole};
 use servers::storage::{OpenError, Recovered, Wal, WalError};
 use simulation::{Fate, SimulatedDisk};
 use states::HardState;
-
-use crate::snapshot_files::{
+use unit_tests::snapshot_files::{
     Given, OWNER, TINY, at, entries, meta, open, part, snapshot_of, write,
 };
 

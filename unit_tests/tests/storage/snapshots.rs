@@ -10,15 +10,15 @@ use servers::storage::snapshot_files::{SnapshotFiles, Stored, Taken};
 use servers::storage::{FolderDisk, OpenError, Recovered, Wal};
 use simulation::{Room, SimulatedDisk};
 use states::{HardState, Write};
-
-use crate::snapshot_files::{
-    Folder, Given, OWNER, TINY, at, chunks_of, disk_of, entries, keep, meta, name, open, part,
-    snapshot_of, take,
+use unit_tests::properties::written_log::disk_of;
+use unit_tests::snapshot_files::{
+    Folder, Given, OWNER, TINY, at, chunks_of, entries, keep, meta, name, open, part, snapshot_of,
+    take,
 };
 
 /// A folder with a log of eight entries of term 1, and a snapshot up to each of these indexes.
 fn folder(snapshots: &[u64]) -> Folder {
-    let mut folder = Folder::new();
+    let mut folder = Folder::default();
     folder.append(1, 1, 8);
     for index in snapshots {
         folder.snapshot(at(*index, 1));
@@ -72,7 +72,7 @@ fn what_was_taken_is_read_back_chunk_by_chunk() {
 /// Entries 5 to 20 of term 1 are replaced, and then come back, as in Figure 8 of the paper.
 #[test]
 fn entries_are_fetched_from_among_those_that_were_replaced() {
-    let mut folder = Folder::new();
+    let mut folder = Folder::default();
     for (indexes, term) in [(1..=20, 1), (5..=30, 2), (5..=12, 1), (13..=40, 3)] {
         indexes.for_each(|index| folder.append(index, term, 1));
     }
@@ -284,7 +284,7 @@ fn a_reset_drops_the_log_and_what_follows_it_stays() {
 
 #[test]
 fn segments_that_the_older_snapshot_covers_go_and_the_vote_stays() {
-    let mut folder = Folder::new();
+    let mut folder = Folder::default();
     let vote = HardState { term: Term(1), voted_for: Some(NodeId(3)), ..HardState::NEW };
     folder.set(vote);
     for index in 1..=40 {
@@ -321,7 +321,7 @@ fn damaged(folder: &Folder, snapshots: &[LogPosition]) -> SimulatedDisk {
 
 #[test]
 fn the_older_snapshot_stands_in_for_a_damaged_one() {
-    let mut folder = Folder::new();
+    let mut folder = Folder::default();
     (1..=40).for_each(|index| folder.append(index, 1, 1));
     folder.snapshot(at(30, 1));
     folder.snapshot(at(35, 1));
@@ -342,7 +342,7 @@ fn without_any_snapshot_a_log_needs_its_first_segment() {
     let recovered = reopened(&damaged_both).expect("the log has all");
     assert_eq!((found(&recovered), recovered.lost.len()), ((0, log(1..=8, 1)), 2));
 
-    let mut folder = Folder::new();
+    let mut folder = Folder::default();
     (1..=40).for_each(|index| folder.append(index, 1, 1));
     folder.snapshot(at(30, 1));
     folder.snapshot(at(35, 1));

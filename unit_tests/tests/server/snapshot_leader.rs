@@ -12,8 +12,7 @@ use servers::group::background::{BackgroundEvent, BackgroundTask};
 use servers::group::server::{Event, Server, Settings};
 use states::{Config, Decision, HardState, Log, Micros, Replica, Role, Time, WallTime};
 use unit_tests::counter::Counter;
-
-use crate::snapshot_files::{at, meta};
+use unit_tests::snapshot_files::{at, meta};
 
 /// The node whose log equals the leader's.
 pub const VOTER: NodeId = NodeId(2);

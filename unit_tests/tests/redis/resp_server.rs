@@ -1,5 +1,4 @@
 //! The Redis server over a store in this process, and a client that sees raw bytes.
-#![allow(dead_code, reason = "each test that includes this uses a part of it")]
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, VecDeque};

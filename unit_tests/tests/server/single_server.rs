@@ -1,6 +1,5 @@
 //! A cluster of one server, without threads, whose snapshots are written step by step as the test
 //! asks.
-#![allow(dead_code, reason = "each test that includes this uses a part of it")]
 
 use bytes::Bytes;
 use messages::{Boot, LogIndex, LogPosition, Membership, NodeId, Operation};
@@ -12,8 +11,7 @@ use servers::storage::snapshot_files::{InPlace, SnapshotFiles, Taken, Whole};
 use simulation::SimulatedDisk;
 use states::{Config, HardState, Log, Micros, Replica, Role, Time, WallTime};
 use unit_tests::counter::Counter;
-
-use crate::snapshot_files::{OWNER, part, snapshot_of};
+use unit_tests::snapshot_files::{OWNER, part, snapshot_of};
 
 /// The only node of its cluster.
 pub struct Alone {

@@ -1,4 +1,4 @@
-//! Reads the frozen bytes that `make.py` made.
+//! Reads the frozen bytes that `frozen/make.py` made.
 
 use std::collections::BTreeMap;
 

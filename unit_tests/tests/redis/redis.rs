@@ -1,5 +1,4 @@
 //! A `redis-server` of the test's own, for comparisons.
-#![allow(dead_code, reason = "each test that includes this uses a part of it")]
 
 use std::io::{BufRead, BufReader};
 use std::os::unix::net::UnixStream;

@@ -1,8 +1,6 @@
 //! A log under test on a simulated disk, and the states that a start may find. A state counts as
 //! promised only if a sync after it has returned.
 
-#![allow(dead_code, reason = "each test uses its part")]
-
 use bytes::Bytes;
 use messages::{ClusterId, Entry, Item, LogPosition, LogTime, NodeId, Payload, Term};
 use servers::storage::{Disk, OpenError, Options, Owner, Recovered, Wal, WalError};

@@ -1,8 +1,7 @@
 //! A folder with a log and snapshots on a simulated disk. Its files are written by production code
 //! only, unless a test provides the bytes.
-#![allow(dead_code, reason = "each test that includes this uses a part of it")]
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 
 use bytes::Bytes;
 use messages::{
@@ -15,10 +14,12 @@ use servers::storage::{Disk, OpenError, Options, Owner, Recovered, Wal};
 use simulation::SimulatedDisk;
 use states::{HardState, Write, WriteId};
 
+/// The node that the files belong to.
 pub const OWNER: Owner = Owner { cluster: ClusterId(7), node: NodeId(1) };
 /// Small segments, so that a short log has several.
 pub const TINY: Options = Options { first_segment: 2048, segment: 2048, ..Options::DEFAULT };
 
+/// The position with this index and term.
 pub fn at(index: u64, term: u64) -> LogPosition {
     LogPosition::new(index, term)
 }
@@ -46,6 +47,7 @@ pub fn entries(first: u64, term: u64, count: u64) -> Write {
     write(HardState { term: Term(term), ..HardState::NEW }, None, entries)
 }
 
+/// A write for the log.
 pub fn write(hard_state: HardState, reset: Option<LogPosition>, entries: Vec<Entry>) -> Write {
     Write { id: WriteId(1), hard_state, reset, entries }
 }
@@ -98,6 +100,7 @@ pub fn part(file: &[u8], position: LogPosition, offset: usize, length: usize) ->
     }
 }
 
+/// Opens the log on a disk.
 pub fn open(disk: &SimulatedDisk, seed: u64) -> Result<(Wal<SimulatedDisk>, Recovered), OpenError> {
     Wal::open(disk.clone(), OWNER, &TINY, seed)
 }
@@ -108,29 +111,28 @@ pub fn chunks_of<D: Disk>(wal: &Wal<D>, position: LogPosition) -> Vec<Vec<u8>> {
     std::iter::from_fn(|| reader.next_chunk().expect("as it was written")).collect()
 }
 
-/// A healthy disk with these files, all durable.
-pub fn disk_of(files: &BTreeMap<String, Vec<u8>>) -> SimulatedDisk {
-    unit_tests::properties::written_log::disk_of(files)
-}
-
 /// A folder whose log is open.
 pub struct Folder {
+    /// The disk with the files.
     pub disk: SimulatedDisk,
+    /// The log.
     pub wal: Wal<SimulatedDisk>,
 }
 
-impl Folder {
+impl Default for Folder {
     /// Creates a folder with an empty log.
-    pub fn new() -> Folder {
+    fn default() -> Folder {
         let mut disk = SimulatedDisk::new();
         Wal::create(&mut disk, OWNER, &TINY, 1).expect("a healthy disk");
         let (wal, _) = open(&disk, 2).expect("an empty log");
         Folder { disk, wal }
     }
+}
 
+impl Folder {
     /// Creates a folder with eight entries of term 1 and a snapshot of these chunks up to 3@1.
     pub fn with_snapshot(chunks: Vec<Vec<u8>>) -> Folder {
-        let mut folder = Folder::new();
+        let mut folder = Folder::default();
         folder.append(1, 1, 8);
         let whole = take(&mut folder.wal.snapshot_files(), &meta(at(3, 1)), chunks);
         keep(&mut folder.wal, whole);
@@ -144,6 +146,7 @@ impl Folder {
         self.stage(&write);
     }
 
+    /// Writes and syncs a term and vote.
     pub fn set(&mut self, hard_state: HardState) {
         self.stage(&write(hard_state, None, Vec::new()));
     }

@@ -1,5 +1,5 @@
-//! The values whose encoding is frozen: all of `values.txt`, `older.txt` and `frames.txt`, as Rust
-//! has them.
+//! The values whose encoding is frozen: all of `values.txt`, `older.txt` and `frames.txt` in
+//! `tests/frozen`, as Rust has them.
 
 use std::fmt::Debug;
 
