@@ -9,6 +9,7 @@
 //! - [`inputs`]: constructors of messages and other inputs;
 //! - [`notation`]: the format of traces;
 //! - [`ports`]: free ports, each given to one test only;
+//! - [`driver`]: production servers on virtual time, alone or in a cluster;
 //! - [`snapshot_files`]: logs and snapshots on a simulated disk;
 //! - [`properties`]: properties that hold for any input from outside;
 //! - [`roles`]: n1 in a given role, with a given log;
@@ -16,6 +17,7 @@
 
 pub mod cluster;
 pub mod counter;
+pub mod driver;
 pub mod inputs;
 pub mod node;
 pub mod notation;

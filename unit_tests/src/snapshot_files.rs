@@ -9,7 +9,7 @@ use messages::{
     SnapshotPart, Term,
 };
 use servers::machine::Chunks;
-use servers::storage::snapshot_files::{SnapshotFiles, Taken, Whole};
+use servers::storage::snapshot_files::{SnapshotFiles, Stored, Taken, Whole};
 use servers::storage::{Disk, OpenError, Options, Owner, Recovered, Wal};
 use simulation::SimulatedDisk;
 use states::{HardState, Write, WriteId};
@@ -100,6 +100,14 @@ pub fn part(file: &[u8], position: LogPosition, offset: usize, length: usize) ->
     }
 }
 
+/// A small snapshot as a single part, and the result of storing that part on an empty disk.
+pub fn receive_snapshot(from: NodeId, position: LogPosition) -> (SnapshotPart, Stored) {
+    let file = snapshot_of(OWNER.cluster, position, vec![vec![1; 8]]);
+    let part = part(&file, position, 0, file.len());
+    let stored = SnapshotFiles::new(SimulatedDisk::new(), OWNER.cluster).store(from, &part);
+    (part, stored.expect("a healthy disk"))
+}
+
 /// Opens the log on a disk.
 pub fn open(disk: &SimulatedDisk, seed: u64) -> Result<(Wal<SimulatedDisk>, Recovered), OpenError> {
     Wal::open(disk.clone(), OWNER, &TINY, seed)
@@ -124,18 +132,22 @@ impl Default for Folder {
     fn default() -> Folder {
         let mut disk = SimulatedDisk::new();
         Wal::create(&mut disk, OWNER, &TINY, 1).expect("a healthy disk");
-        let (wal, _) = open(&disk, 2).expect("an empty log");
-        Folder { disk, wal }
+        Folder::on(disk)
     }
 }
 
 impl Folder {
+    /// Opens the log on a disk.
+    pub fn on(disk: SimulatedDisk) -> Folder {
+        let (wal, _) = open(&disk, 2).expect("a healthy log");
+        Folder { disk, wal }
+    }
+
     /// Creates a folder with eight entries of term 1 and a snapshot of these chunks up to 3@1.
     pub fn with_snapshot(chunks: Vec<Vec<u8>>) -> Folder {
         let mut folder = Folder::default();
         folder.append(1, 1, 8);
-        let whole = take(&mut folder.wal.snapshot_files(), &meta(at(3, 1)), chunks);
-        keep(&mut folder.wal, whole);
+        folder.keep_snapshot(at(3, 1), chunks);
         folder
     }
 
@@ -169,6 +181,11 @@ impl Folder {
     /// Takes a snapshot of the node's own state and puts it in place.
     pub fn snapshot(&mut self, position: LogPosition) {
         let chunks = vec![format!("all up to {position}").into_bytes(), vec![1; 300]];
+        self.keep_snapshot(position, chunks);
+    }
+
+    /// Writes a snapshot of these chunks and puts it in place.
+    pub fn keep_snapshot(&mut self, position: LogPosition, chunks: Vec<Vec<u8>>) {
         let whole = take(&mut self.wal.snapshot_files(), &meta(position), chunks);
         keep(&mut self.wal, whole);
     }

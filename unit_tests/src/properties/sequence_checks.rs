@@ -146,7 +146,7 @@ impl Checks {
     /// The node started; data that was not durable may be lost.
     pub fn on_start(&mut self, node: &Node) {
         let newest = self.votes.last_key_value();
-        self.state = node.server.replica().hard_state();
+        self.state = node.server().replica().hard_state();
         if let Some((term, vote)) = newest {
             assert!(self.state.term >= *term, "the term of a promise is remembered");
             let forgot = self.state.term == *term && self.state.voted_for != Some(*vote);
@@ -164,13 +164,13 @@ impl Checks {
         self.check_sends(node, turned);
         self.check_promises(node, turned);
         self.check_clients(turned);
-        drop(node.server.status());
+        drop(node.server().status());
         self.note(node, turned);
     }
 
     /// "currentTerm ... increases monotonically" (paper, Figure 2); one vote a term (section 5.2).
     fn check_state(&mut self, node: &Node) {
-        let (old, new) = (self.state, node.server.replica().hard_state());
+        let (old, new) = (self.state, node.server().replica().hard_state());
         assert!(new.term >= old.term, "the term fell from {} to {}", old.term, new.term);
         if new.term == old.term && old.voted_for.is_some() {
             assert_eq!(new.voted_for, old.voted_for, "two votes in term {}", new.term);
@@ -183,12 +183,12 @@ impl Checks {
 
     /// Committed entries stay, and the commit index never falls (paper, Figure 2).
     fn check_commit(&mut self, node: &Node, turned: &Turned) {
-        let replica = node.server.replica();
+        let replica = node.server().replica();
         let commit = replica.commit_index();
         let log = replica.log();
         assert!(commit.0 >= self.committed.len() as u64, "the commit index fell");
         assert!(commit <= log.last().index, "committed beyond the log");
-        let leads = node.server.state().role() == Role::Leader;
+        let leads = node.server().state().role() == Role::Leader;
         let rises = commit.0 > self.committed.len() as u64;
         assert!(!rises || leads || commit.0 <= turned.told, "committed beyond what matched");
         for (place, entry) in self.committed.iter().enumerate() {
@@ -204,9 +204,9 @@ impl Checks {
     /// The state machine got the committed commands, in order, each once, except those that
     /// sessions suppress.
     fn check_applied(&self, node: &Node) {
-        let applied = node.server.status().applied_index;
+        let applied = node.server().status().applied_index;
         assert!(applied.0 <= self.committed.len() as u64, "applied ≤ commit");
-        let seen = &node.server.machine().applied;
+        let seen = &node.server().machine().applied;
         let all = commands(&self.committed);
         let least = commands(&self.committed[..applied.0 as usize]).len();
         assert!(seen.len() >= least, "something was committed and not applied");
@@ -217,13 +217,13 @@ impl Checks {
     /// Messages that leave at once must be right even if a crash undoes the turn. A turn sends a
     /// peer at most one request of a kind, and at most one reply for each of its requests.
     fn check_sends(&self, node: &Node, turned: &Turned) {
-        let term_now = node.server.replica().term();
+        let term_now = node.server().replica().term();
         let mut counts: BTreeMap<(NodeId, &str), usize> = BTreeMap::new();
         for (to, envelope) in turned.sends.iter().chain(&turned.promises) {
             assert_ne!(*to, OWN, "it talks to itself");
             let Content::Raft { term, message } = &envelope.content else { continue };
             assert!(*term <= term_now, "a message of a term to come");
-            let is_member = node.server.replica().membership().is_member(*to);
+            let is_member = node.server().replica().membership().is_member(*to);
             assert!(message.is_reply() || is_member, "it asks one who is no member");
             let kind = match message {
                 Message::AppendEntries(_) => "AppendEntries",
@@ -330,7 +330,7 @@ impl Checks {
     }
 
     fn note(&mut self, node: &Node, turned: &Turned) {
-        let role = node.server.state().role();
+        let role = node.server().state().role();
         let commits = !self.committed.is_empty();
         let mut mark = |met: bool, name| met.then(|| self.marks.insert(name));
         mark(role == Role::Leader, "it led");

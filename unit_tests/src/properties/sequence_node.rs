@@ -1,55 +1,41 @@
-//! A node among hostile peers, made of the production gate, server, writer and log. Tests change
-//! the server only by events, through `receive`.
+//! A node among hostile peers, behind the production gate. Tests change the server only by events.
 
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use messages::{
-    AppendEntries, AppendEntriesReply, AppendOutcome, Boot, ClusterId, Content as Said, Entry,
-    Envelope, ForwardOutcome, ForwardReply, GroupId, HeartbeatReply, Level, LogIndex, LogPosition,
-    LogTime, Message, NodeId, NotAppended, Payload, PreVote, PreVoteReply, RequestVoteReply, Term,
+    AppendEntries, Boot, ClusterId, Content as Said, Entry, Envelope, ForwardOutcome, ForwardReply,
+    LogIndex, LogPosition, LogTime, Message, NodeId, NotAppended, Payload, Term,
 };
-use servers::background::worker;
-use servers::group::api::{ANY_AGE, Batch, Token};
-use servers::group::apply::sessions::Sessions;
+use servers::group::api::{ANY_AGE, Token};
 use servers::group::background::{BackgroundEvent, BackgroundTask};
+use servers::group::outbox::Parcel;
 use servers::group::server::{Event, Server, Settings};
-use servers::lifecycle::creation;
 use servers::peers::gate::Gate;
-use servers::storage::snapshot_files::SnapshotFiles;
-use servers::storage::{self, Expected, GroupCommit, Identity};
 use servers::transport::Lane;
-use simulation::SimulatedDisk;
-use states::{Config, Log, Replica, Role, Time, WallTime};
+use states::{Config, Micros, Role, Time, WallTime};
 
 use super::Choices;
 use super::hostile::{self, Near};
 use super::peer_sequence::Witnessed;
 use super::sequence_checks::{Checks, Turned};
-use super::written_log::{Content, OPTIONS, fate};
+use super::written_log::{Content, fate};
+use crate::driver::{Driver, Setup, envelope, peer};
+use crate::snapshot_files::OWNER;
 
-const CLUSTER: ClusterId = ClusterId(7);
-const OWN: NodeId = NodeId(1);
+const CLUSTER: ClusterId = OWNER.cluster;
+const OWN: NodeId = OWNER.node;
 /// The id of a node outside the cluster.
 const STRANGER: u64 = 99;
 
 /// Node 1 with its disk, its gate and its peers' messages.
 pub struct Node {
-    /// Number of nodes in the cluster; their ids count from one.
-    pub size: u64,
-    /// The server.
-    pub server: Server<Witnessed>,
     /// The states of the log, one for each batch; after a crash the disk holds one of them.
     pub line: Vec<Content>,
     /// The index in `line` of the newest state that was synced.
     pub promised: usize,
-    disk: SimulatedDisk,
-    snapshot_files: SnapshotFiles<SimulatedDisk>,
+    driver: Driver<Witnessed>,
     gate: Gate,
-    rounds: Option<GroupCommit<SimulatedDisk>>,
-    now: u64,
-    starts: u64,
-    inbox: Vec<Event>,
     /// The newest boot that each peer used.
     boots: BTreeMap<u64, u64>,
     /// Messages that left for peers, oldest first.
@@ -64,68 +50,23 @@ pub struct Node {
     wanted: u64,
 }
 
-fn identity(size: u64) -> Identity {
-    let members = (1..=size).map(|node| (NodeId(node), format!("n{node}"))).collect();
-    Identity { cluster: CLUSTER, node: OWN, members, joined: false }
-}
-
-/// Small limits, so that short runs reach them.
-fn config() -> Config {
-    Config { append_bytes: 200, window_messages: 2, uncommitted_bytes: 600, ..Config::default() }
-}
-
-fn opened(
-    disk: &SimulatedDisk,
-    seed: u64,
-    now: u64,
-) -> (Server<Witnessed>, GroupCommit<SimulatedDisk>, SnapshotFiles<SimulatedDisk>, Content) {
-    let expected = Expected { cluster: CLUSTER, name: "n1".into() };
-    let opened = storage::open(disk.clone(), &expected, &OPTIONS, seed).expect("a healthy log");
-    let (state, entries) = (opened.recovered.hard_state, opened.recovered.entries);
-    let found = Content { hard_state: state, entries: entries.clone() };
-    let members = opened.identity.membership();
-    let replica =
-        Replica::recovered(OWN, members, config(), seed, state, None, Log::recovered(entries));
-    let settings = Settings { boot: opened.boot, apply_budget: 3, ..Settings::default() };
-    let server = Server::new(
-        settings,
-        replica,
-        (Witnessed::default(), Sessions::default()),
-        0,
-        Time(now),
-        WallTime(wall(now)),
-    );
-    let snapshot_files = opened.wal.snapshot_files();
-    (server, GroupCommit::new(opened.wal), snapshot_files, found)
-}
-
-fn wall(now: u64) -> u64 {
-    1_700_000_000_000_000 + now
-}
-
-fn raft(term: Term, message: Message) -> Envelope {
-    Envelope { group: GroupId(0), content: Said::Raft { term, message } }
-}
-
 impl Node {
     /// Creates the cluster and starts node 1 for the first time.
     pub fn start(size: u64) -> Node {
-        let mut disk = SimulatedDisk::new();
-        creation::create(&mut disk, &identity(size), &OPTIONS, 1).expect("a healthy disk");
-        let now = 1_000_000;
-        let (server, rounds, snapshot_files, found) = opened(&disk, 1, now);
+        // Small limits, so that short runs reach them.
+        let config = Config {
+            append_bytes: 200,
+            window_messages: 2,
+            uncommitted_bytes: 600,
+            ..Config::default()
+        };
+        let settings = Settings { apply_budget: 3, ..Settings::default() };
+        let setup = Setup { config, ..Setup::new(size, settings) };
         Node {
-            size,
-            server,
-            line: vec![found],
+            line: vec![Content::default()],
             promised: 0,
-            disk,
-            snapshot_files,
+            driver: Driver::start(setup.empty_disk(), setup, Time(1_000_000)),
             gate: Gate::new(CLUSTER, OWN),
-            rounds: Some(rounds),
-            now,
-            starts: 1,
-            inbox: Vec::new(),
             boots: BTreeMap::new(),
             left: Vec::new(),
             replies: None,
@@ -137,9 +78,18 @@ impl Node {
         }
     }
 
+    /// Returns the server.
+    pub fn server(&self) -> &Server<Witnessed> {
+        &self.driver.server
+    }
+
+    fn pass(&mut self, micros: u64) {
+        self.driver.now = self.driver.now + Micros(micros);
+    }
+
     /// Elects node 1 by the votes of honest peers.
     pub fn lead(&mut self, checks: &mut Checks) {
-        self.now += 450_000;
+        self.pass(450_000);
         for _ in 0..6 {
             self.turn(checks);
             self.sync(checks);
@@ -163,7 +113,8 @@ impl Node {
             entries: (1..=3).map(entry).collect(),
             commit: LogIndex(2),
         };
-        self.say(2, 1 << 32, &[raft(Term(1), Message::AppendEntries(request))]);
+        let message = Message::AppendEntries(request);
+        self.say(2, 1 << 32, &[envelope(Said::Raft { term: Term(1), message })]);
         self.turn(checks);
         self.sync(checks);
         self.turn(checks);
@@ -171,23 +122,22 @@ impl Node {
 
     /// A power failure and a restart: unsynced data may be lost, synced data must be there.
     pub fn lose_power(&mut self, choices: &mut Choices) {
-        self.rounds = None;
-        self.disk.crash(|| fate(choices));
-        self.starts += 1;
-        self.now += 1_000_000;
-        let (server, rounds, snapshot_files, found) = opened(&self.disk, self.starts, self.now);
+        self.driver.setup.seed += 1;
+        self.pass(1_000_000);
+        self.driver.restart(|| fate(choices));
+        let replica = self.server().replica();
+        let entries = replica.log().slice(LogIndex(1), usize::MAX).cloned().collect();
+        let found = Content { hard_state: replica.hard_state(), entries };
         let place = self.line[self.promised..].iter().rposition(|state| *state == found);
         self.promised += place.expect("what was promised is there, or more of what was written");
         self.line.truncate(self.promised + 1);
-        (self.server, self.rounds, self.snapshot_files) = (server, Some(rounds), snapshot_files);
         self.gate = Gate::new(CLUSTER, OWN);
-        self.inbox.clear();
         self.left.clear();
         (self.replies, self.refusing, self.next_token) = (None, false, 0);
     }
 
     fn near(&self) -> Near {
-        let replica = self.server.replica();
+        let replica = self.server().replica();
         let commit = replica.commit_index();
         let position = |index: LogIndex| {
             replica.log().entry(index).map_or(LogPosition::ZERO, |entry| entry.position)
@@ -197,7 +147,7 @@ impl Node {
             last: replica.log().last(),
             commit: position(commit),
             before: position(LogIndex(commit.0.saturating_sub(1))),
-            leads: self.server.state().role() == Role::Leader,
+            leads: self.server().state().role() == Role::Leader,
             round: self.round,
             copy: self.copy,
             time: replica.log().last_time().0,
@@ -210,7 +160,7 @@ impl Node {
         let Some((from, boot, envelopes)) = self.gate.admit(&Bytes::copy_from_slice(frame)) else {
             return false;
         };
-        self.inbox.push(Event::Envelopes { from, boot, envelopes });
+        self.driver.inbox.push(Event::Envelopes { from, boot, envelopes });
         true
     }
 
@@ -222,22 +172,7 @@ impl Node {
         }
         let newest = self.boots.entry(from).or_insert(boot);
         *newest = boot.max(*newest);
-        let is_reply = |envelope: &Envelope| match &envelope.content {
-            Said::Raft { message, .. } => message.is_reply(),
-            Said::Forward(_)
-            | Said::ForwardReply(_)
-            | Said::SnapshotPart(_)
-            | Said::ForwardReplyPart(_)
-            | Said::ForwardReplyAck(_)
-            | Said::SnapshotPartReply(_)
-            | Said::Introduction(_)
-            | Said::Recognition(_)
-            | Said::Offer(_)
-            | Said::AskHeld
-            | Said::Held(_)
-            | Said::Kept(_)
-            | Said::Health(_) => false,
-        };
+        let is_reply = |envelope: &Envelope| matches!(&envelope.content, Said::Raft { message, .. } if message.is_reply());
         if !envelopes.is_empty() && envelopes.iter().all(is_reply) {
             self.replies = Some(frame);
         }
@@ -252,7 +187,7 @@ impl Node {
         let from = match choices.below(16) {
             14 => STRANGER,
             15 => OWN.0,
-            other => 2 + other as u64 % self.size.max(2),
+            other => 2 + other as u64 % self.driver.setup.size.max(2),
         };
         let mut boot = self.boot_of(from);
         if choices.one_in(16) {
@@ -267,9 +202,9 @@ impl Node {
     /// Answers the oldest messages as an honest peer would.
     pub fn hear_honest_answers(&mut self, choices: &mut Choices) {
         let count = (1 + choices.below(8)).min(self.left.len());
-        for (to, envelope) in self.left.drain(..count).collect::<Vec<_>>() {
-            if let Some(answer) = answer(&envelope, wall(self.now), choices) {
-                self.say(to.0, self.boot_of(to.0), &[answer]);
+        for (to, request) in self.left.drain(..count).collect::<Vec<_>>() {
+            if let Some(answer) = answer(&request.content, self.driver.wall(), choices) {
+                self.say(to.0, self.boot_of(to.0), &[envelope(answer)]);
             }
         }
     }
@@ -321,54 +256,40 @@ impl Node {
     pub fn ask(&mut self, choices: &mut Choices) {
         let operations = hostile::operations(choices);
         let stale = choices.one_in(4) && !operations.iter().any(|each| each.is_command());
-        let stale = stale.then_some(ANY_AGE);
-        let batch = Batch { arrived: Time(self.now), operations, stale };
-        self.inbox.push(Event::batch(Token(self.next_token), batch));
+        self.driver.submit(Token(self.next_token), operations, stale.then_some(ANY_AGE));
         self.next_token += 1;
     }
 
     /// Time passes.
     pub fn wait(&mut self, choices: &mut Choices) {
         let spans = [1_000, 20_000, 50_000, 300_000, 450_000, 3_000_000, 3_600_000_000];
-        self.now += choices.one_of(&spans);
+        self.pass(choices.one_of(&spans));
     }
 
     /// Executes a turn with all events since the last one.
     pub fn turn(&mut self, checks: &mut Checks) -> Turned {
-        let events = std::mem::take(&mut self.inbox);
-        let mut turned = Turned::of(&events);
-        self.server.receive(Time(self.now), WallTime(wall(self.now)), events);
-        self.server.apply();
-        let outbox = self.server.outbox();
-        let sends = outbox.sends.take();
-        let jobs = std::mem::take(&mut outbox.jobs);
-        let tasks = std::mem::take(&mut outbox.tasks);
-        turned.replies = std::mem::take(&mut outbox.replies);
-        turned.decisions = std::mem::take(&mut outbox.decisions);
+        let mut turned = Turned::of(&self.driver.inbox);
+        let refusing = std::mem::take(&mut self.refusing);
+        let output = self.driver.turn_with(&|_| refusing, &|_| {});
+        self.driver.write();
+        (turned.replies, turned.decisions) = (output.replies, output.decisions);
         turned.refused = self.gate.refused().total();
-        for (to, lane, envelopes) in sends {
-            self.gate.seal(Boot(1), to, lane, &envelopes);
-            if self.refusing {
-                self.server.not_sent(to, &envelopes);
-            }
-            turned.sends.extend(envelopes.into_iter().map(|envelope| (to, envelope)));
+        for (to, lane, envelopes) in &output.sends {
+            self.gate.seal(Boot(1), *to, *lane, envelopes);
         }
-        for job in jobs {
+        turned.sends = unpack(output.sends);
+        for job in output.jobs {
             if let Some(write) = &job.write {
                 self.line.push(after(&self.line[self.line.len() - 1], write));
             }
-            let promises = job.promises.iter();
-            turned.promises.extend(promises.flat_map(|(to, _, envelopes)| {
-                envelopes.iter().map(|envelope| (*to, envelope.clone()))
-            }));
-            let rounds = self.rounds.as_mut().expect("an open log");
-            assert_eq!(rounds.stage(job).expect("a healthy disk"), None, "there is room");
-            rounds.write().expect("a healthy disk");
+            turned.promises.extend(unpack(job.promises));
         }
-        if !std::mem::take(&mut self.refusing) {
+        if !refusing {
             self.leave(turned.sends.clone());
         }
-        tasks.into_iter().for_each(|task| self.perform(task, checks));
+        for task in std::mem::take(&mut self.driver.tasks) {
+            self.perform(task, checks);
+        }
         checks.on_turn(self, &turned);
         turned
     }
@@ -379,14 +300,12 @@ impl Node {
             BackgroundTask::Store { part, .. } => {
                 (part.bytes.len() as u64, part.offset.wrapping_add(part.bytes.len() as u64))
             }
-            BackgroundTask::Abandon(_) => {
-                let done = worker::perform(&mut self.snapshot_files, task);
-                return assert!(done.expect("a healthy disk").is_none());
-            }
+            BackgroundTask::Abandon(_) => return assert!(self.driver.perform(task).is_none()),
             _ => panic!("nothing that it was sent is a snapshot, and its log is short"),
         };
-        let told = worker::perform(&mut self.snapshot_files, task).expect("a healthy disk");
-        let Some(BackgroundEvent::Stored { stored, .. }) = &told else {
+        let Some(Event::Background(BackgroundEvent::Stored { stored, .. })) =
+            self.driver.perform(task)
+        else {
             panic!("a part was stored")
         };
         assert_eq!(stored.whole, None, "any bytes are no snapshot");
@@ -396,20 +315,14 @@ impl Node {
             None => "a part of a snapshot that does not follow was not",
         };
         checks.marks.insert(mark);
-        self.inbox.extend(told.map(Event::Background));
     }
 
     /// The writer syncs and releases the promises that waited for it.
     pub fn sync(&mut self, checks: &mut Checks) {
-        let done = self.rounds.as_mut().expect("an open log").sync().expect("a healthy disk");
+        let promises = unpack(self.driver.sync());
         self.promised = self.line.len() - 1;
-        self.inbox.extend(done.written.map(Event::Written));
-        for (to, _, envelopes) in done.promises {
-            for envelope in envelopes {
-                checks.on_promise(to, &envelope);
-                self.leave(vec![(to, envelope)]);
-            }
-        }
+        promises.iter().for_each(|(to, envelope)| checks.on_promise(*to, envelope));
+        self.leave(promises);
     }
 
     fn leave(&mut self, sends: Vec<(NodeId, Envelope)>) {
@@ -418,18 +331,7 @@ impl Node {
                 Said::Raft { message: Message::Heartbeat(beat), .. } => self.round = beat.round.0,
                 Said::Forward(forward) => self.copy = forward.number,
                 Said::SnapshotPartReply(reply) => self.wanted = reply.wanted,
-                Said::Raft { .. }
-                | Said::ForwardReply(_)
-                | Said::ForwardReplyPart(_)
-                | Said::ForwardReplyAck(_)
-                | Said::SnapshotPart(_)
-                | Said::Introduction(_)
-                | Said::Recognition(_)
-                | Said::Offer(_)
-                | Said::AskHeld
-                | Said::Held(_)
-                | Said::Kept(_)
-                | Said::Health(_) => {}
+                _ => {}
             }
         }
         self.left.extend(sends);
@@ -447,67 +349,23 @@ fn after(before: &Content, write: &states::Write) -> Content {
     after
 }
 
-fn answer(envelope: &Envelope, wall: u64, choices: &mut Choices) -> Option<Envelope> {
-    let (term, message) = match &envelope.content {
-        Said::Raft { term, message } => (*term, message),
+fn unpack(parcels: Vec<Parcel>) -> Vec<(NodeId, Envelope)> {
+    let addressed = |(to, _, envelopes): Parcel| envelopes.into_iter().map(move |it| (to, it));
+    parcels.into_iter().flat_map(addressed).collect()
+}
+
+fn answer(request: &Said, wall: WallTime, choices: &mut Choices) -> Option<Said> {
+    match request {
+        Said::Raft { term, message } => peer::consent(*term, message, wall),
         Said::Forward(forward) => {
             let outcome = if choices.one_in(3) {
                 ForwardOutcome::NotAppended(NotAppended::NotLeader)
             } else {
-                let reply = |_| bytes::Bytes::from_static(b"+OK\r\n");
+                let reply = |_| Bytes::from_static(b"+OK\r\n");
                 ForwardOutcome::Done(forward.operations.iter().map(reply).collect())
             };
-            let reply = ForwardReply { number: forward.number, outcome };
-            return Some(Envelope { group: GroupId(0), content: Said::ForwardReply(reply) });
+            Some(Said::ForwardReply(ForwardReply { number: forward.number, outcome }))
         }
-        Said::ForwardReply(_)
-        | Said::ForwardReplyPart(_)
-        | Said::ForwardReplyAck(_)
-        | Said::SnapshotPart(_)
-        | Said::SnapshotPartReply(_)
-        | Said::Introduction(_)
-        | Said::Recognition(_)
-        | Said::Offer(_)
-        | Said::AskHeld
-        | Said::Held(_)
-        | Said::Kept(_)
-        | Said::Health(_) => return None,
-    };
-    let granted = true;
-    let reply = match message {
-        Message::PreVote(request) => {
-            let PreVote { proposed, round, .. } = *request;
-            Message::PreVoteReply(PreVoteReply { proposed, granted, round })
-        }
-        Message::RequestVote(_) => Message::RequestVoteReply(RequestVoteReply {
-            request_term: term,
-            granted,
-            wall,
-            level: Level::NEWEST,
-            request_last: LogPosition::ZERO,
-        }),
-        Message::AppendEntries(request) => {
-            let last = request.previous.index.0 + request.entries.len() as u64;
-            let outcome = AppendOutcome::Matched(LogIndex(last));
-            Message::AppendEntriesReply(AppendEntriesReply { outcome })
-        }
-        Message::Heartbeat(beat) => {
-            let (round, level) = (beat.round, Level::NEWEST);
-            Message::HeartbeatReply(HeartbeatReply { round, full: false, level, wall: 0 })
-        }
-        Message::PreVoteReply(_)
-        | Message::RequestVoteReply(_)
-        | Message::AppendEntriesReply(_)
-        | Message::HeartbeatReply(_)
-        | Message::SnapshotReply(_)
-        | Message::TimeoutNow
-        | Message::Stamped(_)
-        | Message::Forgetful(_)
-        | Message::Remind(_)
-        | Message::Fenced(_)
-        | Message::Trust(_)
-        | Message::AskForEntries(_)
-        | Message::LentEntries(_) => return None,
-    };
-    Some(raft(term, reply))
+        _ => None,
+    }
 }

@@ -65,7 +65,6 @@ pub struct Script {
 #[derive(Clone, Debug)]
 pub struct Seen {
     pub arrived: Time,
-    pub submitted: Time,
     pub stale: bool,
     pub commands: usize,
     pub queries: usize,
@@ -87,7 +86,6 @@ impl Backend for Fake {
         let commands = batch.operations.iter().filter(|one| one.is_command()).count();
         self.script.batches.lock().unwrap().push(Seen {
             arrived: batch.arrived,
-            submitted: clock(),
             stale: batch.stale.is_some(),
             commands,
             queries: batch.operations.len() - commands,

@@ -2,21 +2,37 @@
 
 use messages::NodeId;
 use servers::group::api::Outcome;
+use servers::transport::Lane;
 use states::Role;
 
-use crate::cluster::{Bench, command, query};
+use crate::bench::{Bench, command, forwards, query};
+
+/// Lets time pass in which these nodes take no turn, but send their signs of life.
+fn busy_for(bench: &mut Bench, millis: u64, ids: &[u64]) {
+    bench.pause(ids);
+    for _ in 0..millis / 50 {
+        for &id in ids {
+            let sign = Vec::from_iter(bench.server(id).sign_of_life());
+            for to in bench.server(id).watchers() {
+                bench.send(id, (to, Lane::Control, sign.clone()));
+            }
+        }
+        bench.run_for(50);
+    }
+    bench.pause(&[]);
+}
 
 #[test]
 fn a_busy_leader_stays_and_clients_of_the_others_wait() {
     let mut bench = Bench::newest(3);
     let before = bench.server(1).leadership();
     let tokens = [bench.submit(2, vec![command("a")]), bench.submit(3, vec![query("")])];
-    bench.busy_for(6_000, &[1]);
+    busy_for(&mut bench, 6_000, &[1]);
     assert_eq!(tokens.map(|token| bench.outcome(token)), [None, None]);
     bench.run_for(500);
     assert_eq!(bench.server(1).leadership(), before);
     assert!(tokens.iter().all(|token| matches!(bench.outcome(*token), Some(Outcome::Done { .. }))));
-    assert_eq!(bench.history(3), ["a"]);
+    assert_eq!(bench.machine(3).commands, ["a"]);
 }
 
 #[test]
@@ -26,7 +42,7 @@ fn busy_followers_keep_their_leader() {
         let mut bench = Bench::newest(count);
         let before = bench.server(1).leadership();
         dead.iter().for_each(|id| bench.stop(*id));
-        bench.busy_for(3_000, busy);
+        busy_for(&mut bench, 3_000, busy);
         bench.run_for(500);
         assert_eq!(bench.server(1).leadership(), before, "{busy:?} of {count}");
     }
@@ -36,7 +52,7 @@ fn busy_followers_keep_their_leader() {
 fn signs_of_life_of_a_minority_keep_no_leader() {
     let mut bench = Bench::newest(5);
     [3, 4, 5].into_iter().for_each(|id| bench.stop(id));
-    bench.busy_for(500, &[2]);
+    busy_for(&mut bench, 500, &[2]);
     assert_ne!(bench.server(1).leadership().role, Role::Leader);
 }
 
@@ -44,7 +60,7 @@ fn signs_of_life_of_a_minority_keep_no_leader() {
 fn a_sign_of_life_confirms_no_read() {
     let mut bench = Bench::newest(3);
     let read = bench.submit(1, vec![query("")]);
-    bench.busy_for(1_000, &[2, 3]);
+    busy_for(&mut bench, 1_000, &[2, 3]);
     assert_eq!(bench.outcome(read), None);
     assert_eq!(bench.server(1).leadership().leader, Some(NodeId(1)));
 }
@@ -53,7 +69,7 @@ fn a_sign_of_life_confirms_no_read() {
 fn a_busy_leader_that_nobody_hears_steps_down_when_it_wakes() {
     let mut bench = Bench::newest(3);
     bench.isolate(1);
-    bench.busy_for(1_000, &[1]);
+    busy_for(&mut bench, 1_000, &[1]);
     bench.turn(1);
     assert_ne!(bench.server(1).leadership().role, Role::Leader);
     assert!(bench.leader_among(&[2, 3]).is_some());
@@ -63,9 +79,9 @@ fn a_busy_leader_that_nobody_hears_steps_down_when_it_wakes() {
 fn a_request_waits_for_busy_nodes_no_longer_than_max_busy() {
     let mut bench = Bench::newest(3);
     let write = bench.submit(1, vec![command("a")]);
-    bench.busy_for(12_400, &[2, 3]);
+    busy_for(&mut bench, 12_400, &[2, 3]);
     assert_eq!(bench.outcome(write), None);
-    bench.busy_for(200, &[2, 3]);
+    busy_for(&mut bench, 200, &[2, 3]);
     assert!(matches!(bench.outcome(write), Some(Outcome::Uncertain { .. })));
 }
 
@@ -73,11 +89,11 @@ fn a_request_waits_for_busy_nodes_no_longer_than_max_busy() {
 fn a_write_of_level_1_is_not_forwarded_again_when_it_gets_more_time() {
     let mut bench = Bench::elected(3);
     let write = bench.submit(2, vec![command("a")]);
-    bench.busy_for(3_000, &[1]);
-    assert_eq!((bench.outcome(write), bench.forwards_sent()), (None, 1));
+    busy_for(&mut bench, 3_000, &[1]);
+    assert_eq!((bench.outcome(write), forwards(&bench).len()), (None, 1));
     bench.run_for(500);
     assert!(matches!(bench.outcome(write), Some(Outcome::Done { .. })));
-    assert_eq!(bench.history(3), ["a"]);
+    assert_eq!(bench.machine(3).commands, ["a"]);
 }
 
 #[test]
@@ -86,10 +102,10 @@ fn a_turn_that_is_over_its_time_runs_one_command() {
     bench.submit(1, vec![command("a"), command("b"), command("c")]);
     bench.turn(1);
     bench.complete_writes(1);
-    bench.turn_with(1, |server| server.overtime().raise());
-    assert_eq!(bench.history(1), ["a"]);
+    bench.turn_with(1, &|server| server.overtime().raise());
+    assert_eq!(bench.machine(1).commands, ["a"]);
     bench.turn(1);
-    assert_eq!(bench.history(1), ["a", "b", "c"]);
+    assert_eq!(bench.machine(1).commands, ["a", "b", "c"]);
 }
 
 #[test]
@@ -98,7 +114,7 @@ fn echoes_that_have_waited_for_a_busy_leader_do_not_move_the_time_of_day() {
     bench.pass_time(50);
     bench.turn(1);
     let last = bench.server(1).replica().log().last();
-    bench.busy_for(3_000, &[1]);
+    busy_for(&mut bench, 3_000, &[1]);
     bench.run_for(500);
     assert_eq!(bench.server(1).replica().log().last(), last, "no entry tells of the clocks");
 }
@@ -111,7 +127,7 @@ fn while_memory_is_short_nothing_is_applied_and_clients_wait() {
         bench.server_mut(1).brake(true);
         bench.run_for(100);
     }
-    assert!(bench.history(1).is_empty() && bench.history(2) == ["a"]);
+    assert!(bench.machine(1).commands.is_empty() && bench.machine(2).commands == ["a"]);
     assert_eq!(bench.outcome(write), None);
     bench.server_mut(1).brake(false);
     bench.run_for(10);

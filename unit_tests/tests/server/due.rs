@@ -4,7 +4,7 @@
 use messages::{Operation, Payload};
 use servers::group::api::Outcome;
 
-use crate::cluster::{Bench, command, query};
+use crate::bench::{Bench, command, query};
 use crate::requests::done;
 
 fn entries(bench: &Bench) -> u64 {
@@ -139,7 +139,7 @@ fn no_entry_is_appended_for_a_read_that_has_timed_out() {
     ask(&mut bench, 1, command("alarm 500"));
     bench.run_for(500);
     let before = entries(&bench);
-    let late = bench.submit_arrived(1, bench.now_millis() - 2_499, vec![query("alarms")]);
+    let late = bench.submit_late(1, 2_499, vec![query("alarms")]);
     bench.turn(1);
     bench.pass_time(1);
     for at in [2, 3, 1] {

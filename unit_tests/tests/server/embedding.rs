@@ -5,13 +5,12 @@ use messages::Operation;
 use servers::group::api::{BEHIND, Batch, DEPOSED, Outcome, Token};
 use servers::group::requests::pending::Placement;
 use servers::group::server::Event;
-use states::Time;
 
-use crate::cluster::{Bench, command};
+use crate::bench::{Bench, command};
 use crate::requests::done;
 
 fn submit(bench: &mut Bench, at: u64, placement: Placement, operations: Vec<Operation>) -> Token {
-    let arrived = Time(bench.now_millis() * 1_000);
+    let arrived = bench.now();
     let (token, batch) = (Token(arrived.0), Batch { arrived, operations, stale: None });
     bench.tell(at, Event::Batch { token, batch, placement });
     bench.run_for(1);
@@ -31,7 +30,7 @@ fn a_deposed_leaders_decision_never_reaches_its_successor() {
     bench.run_for(500);
     let late = submit(&mut bench, 1, term, vec![command("late")]);
     assert_eq!([cut_off, late].map(|token| bench.outcome(token)), [Some(&DEPOSED); 2]);
-    assert_eq!(bench.history(1), ["timely"]);
+    assert_eq!(bench.machine(1).commands, ["timely"]);
 }
 
 #[test]
@@ -45,16 +44,17 @@ fn a_barrier_waits_for_its_own_node() {
     assert_eq!(bench.outcome(expired), Some(&BEHIND));
     let barrier = submit(&mut bench, 3, Placement::Here, Vec::new());
     bench.run_for(1_000);
-    assert_eq!((bench.history(3).len(), bench.outcome(barrier)), (0, None));
+    assert_eq!((bench.machine(3).commands.len(), bench.outcome(barrier)), (0, None));
     bench.server_mut(3).brake(false);
     bench.run_for(100);
     assert!(matches!(bench.outcome(barrier), Some(Outcome::Done { .. })));
-    assert_eq!(bench.history(3), ["a"]);
+    assert_eq!(bench.machine(3).commands, ["a"]);
 }
 
 /// Restarts a node with a version, and returns the version that its log reaches.
 fn upgrade(bench: &mut Bench, id: u64, version: u32) -> u32 {
-    bench.restart_with_version(id, version);
+    bench.node(id).setup.settings.version = version;
+    bench.restart(id);
     bench.run_for(4_000);
     bench.server(id).self_check().versions.applied
 }
@@ -87,6 +87,6 @@ fn an_older_program_applies_nothing_of_a_later_version() {
     bench.submit(1, vec![command("new")]);
     bench.run_for(100);
     upgrade(&mut bench, 3, 1);
-    assert_eq!(bench.history(3), ["old"]);
+    assert_eq!(bench.machine(3).commands, ["old"]);
     assert!(bench.server(3).check_machine().unwrap_err().to_string().contains("version 2"));
 }

@@ -1,12 +1,11 @@
 //! Clusters that have only a part of their links.
 
 use messages::{
-    AppendEntries, Content, Entry, Envelope, GroupId, LentEntries, LogIndex, LogPosition, Message,
-    Payload, Term,
+    AppendEntries, Content, Entry, LentEntries, LogIndex, LogPosition, Message, Payload, Term,
 };
 use servers::group::api::Outcome;
 
-use crate::cluster::{Bench, command};
+use crate::bench::{Bench, command};
 
 /// All other nodes reach only node 5, and would not vote for it, since it lacks what they have.
 #[test]
@@ -30,13 +29,13 @@ fn a_node_that_alone_reaches_a_majority_leads_even_if_its_log_was_behind() {
     let write = bench.submit(5, vec![command("a")]);
     bench.run_for(100);
     assert!(matches!(bench.outcome(write), Some(Outcome::Done { .. })));
-    assert_eq!(bench.history(5).len(), 51);
+    assert_eq!(bench.machine(5).commands.len(), 51);
 }
 
 /// A message of this term.
 fn say(bench: &mut Bench, from: u64, term: u64, message: Message) {
     let content = Content::Raft { term: Term(term), message };
-    bench.deliver(from, 2, vec![Envelope { group: GroupId(0), content }]);
+    bench.deliver(from, 2, vec![content]);
     bench.turn(2);
 }
 

@@ -5,7 +5,7 @@ use bytes::Bytes;
 use messages::{Entry, ForwardOutcome, LogIndex, NotAppended, Payload};
 use servers::group::api::{Outcome, Token};
 
-use crate::cluster::{Bench, command, query};
+use crate::bench::{Bench, command, forwards, last_forward, next_forward, query, reply};
 
 /// The reply of the history to its first command, `a`.
 fn is_first(bench: &Bench, token: Token) -> bool {
@@ -24,7 +24,7 @@ fn a_batch_in_two_copies_counts_once_and_is_answered() {
     bench.cut(1, 2);
     let token = bench.submit(2, vec![command("a"), query("")]);
     bench.run_for(5);
-    assert_eq!(bench.history(1), ["a"]);
+    assert_eq!(bench.machine(1).commands, ["a"]);
     bench.isolate(1);
     bench.run_for(1_200);
     let leader = bench.leader_among(&[2, 3]).expect("a majority is connected");
@@ -35,7 +35,7 @@ fn a_batch_in_two_copies_counts_once_and_is_answered() {
     bench.heal();
     bench.run_for(500);
     for node in 1..=3 {
-        assert_eq!(bench.history(node), ["a"], "node {node}");
+        assert_eq!(bench.machine(node).commands, ["a"], "node {node}");
     }
     assert_eq!(bench.replies_to(token), 1);
 }
@@ -62,13 +62,13 @@ fn a_deposed_leader_hands_its_clients_batches_on() {
     bench.heal();
     bench.run_for(500);
     assert!(is_first(&bench, token));
-    assert_eq!(bench.history(3), ["a"]);
+    assert_eq!(bench.machine(3).commands, ["a"]);
 }
 
 #[test]
 fn a_batch_that_a_later_one_has_overtaken_still_takes_effect() {
     let mut bench = Bench::newest(3);
-    bench.lose_next_forward();
+    bench.lose(next_forward());
     for text in ["a", "b"] {
         bench.submit(2, vec![command(text)]);
         bench.run_for(5);
@@ -76,7 +76,7 @@ fn a_batch_that_a_later_one_has_overtaken_still_takes_effect() {
     bench.stop(1);
     bench.close_connections(1);
     bench.run_for(200);
-    assert_eq!(bench.history(2), ["b", "a"]);
+    assert_eq!(bench.machine(2).commands, ["b", "a"]);
 }
 
 #[test]
@@ -86,14 +86,14 @@ fn long_batches_wait_for_each_other_at_a_follower_and_short_ones_pass() {
     let long = "x".repeat(2 << 20);
     let tokens = [&long, &long, &long, "a"].map(|text| bench.submit(2, vec![command(text)]));
     bench.run_for(5);
-    assert_eq!(bench.forwards_sent(), 3);
+    assert_eq!(forwards(&bench).len(), 3);
     bench.heal();
     bench.run_for(200);
     assert!(tokens.iter().all(|token| matches!(bench.outcome(*token), Some(Outcome::Done { .. }))));
 }
 
 fn copies_with_data(bench: &Bench) -> usize {
-    bench.forwards().iter().filter(|copy| !copy.operations.is_empty()).count()
+    forwards(bench).iter().filter(|copy| !copy.operations.is_empty()).count()
 }
 
 #[test]
@@ -112,7 +112,7 @@ fn a_batch_that_is_only_slow_is_forwarded_once() {
 fn a_batch_that_was_lost_is_forwarded_again() {
     for nodes in [3, 5] {
         let mut bench = Bench::newest(nodes);
-        bench.lose_next_forward();
+        bench.lose(next_forward());
         let token = bench.submit(2, vec![command("a")]);
         bench.run_for(500);
         assert!(is_first(&bench, token));
@@ -127,9 +127,9 @@ fn the_refusal_of_a_poll_is_none_of_its_batch() {
     bench.slow_disks(&[1, 2, 3]);
     let token = bench.submit(2, vec![command("a")]);
     bench.run_for(500);
-    let (poll, number) = bench.last_forward();
+    let poll = last_forward(&bench);
     assert_eq!(poll.operations, []);
-    bench.deliver_reply(1, 2, number, ForwardOutcome::NotAppended(NotAppended::Busy));
+    bench.deliver(1, 2, vec![reply(poll.number, ForwardOutcome::NotAppended(NotAppended::Busy))]);
     bench.run_for(1);
     bench.slow_disks(&[]);
     bench.run_for(100);

@@ -1,30 +1,30 @@
 //! A node that starts with a number which an earlier incarnation has used or exceeded.
 
 use messages::{
-    Boot, Content, Envelope, ForwardOutcome, GroupId, Introduction, LogIndex, Message, NodeId,
-    PreVote, Recognition, Round, Term,
+    Boot, Content, ForwardOutcome, Introduction, LogIndex, Message, NodeId, PreVote, Recognition,
+    Round, Term,
 };
 use servers::group::api::Outcome;
 use servers::group::server::Event;
-use unit_tests::inputs::at;
+use unit_tests::snapshot_files::at;
 
-use crate::cluster::{Bench, command};
+use crate::bench::{Bench, command, every_forward, last_forward, reply};
 
 const AHEAD: Boot = Boot(900 << 32);
 
 #[test]
 fn a_reply_to_an_earlier_incarnation_reaches_no_client() {
     let mut bench = Bench::newest(3);
-    bench.lose_forwards();
+    bench.lose(every_forward);
     let [(_, earlier), (token, own)] = [0, 2].map(|random| {
         bench.restart_as(2, Boot(AHEAD.0 + random));
         bench.run_for(200);
         let token = bench.submit(2, vec![command("a")]);
         bench.run_for(1);
-        (token, bench.last_forward().0.number)
+        (token, last_forward(&bench).number)
     });
     for (number, replies) in [(earlier, 0), (own, 1)] {
-        bench.deliver_reply(1, 2, number, ForwardOutcome::Done(vec!["ok".into()]));
+        bench.deliver(1, 2, vec![reply(number, ForwardOutcome::Done(vec!["ok".into()]))]);
         bench.run_for(1);
         assert_eq!(bench.replies_to(token), replies);
     }
@@ -41,19 +41,18 @@ fn writes_take_effect_although_the_log_knows_a_higher_incarnation() {
         bench.run_for(100);
         assert!(matches!(bench.outcome(token), Some(Outcome::Done { .. })), "{text}");
     }
-    assert_eq!(bench.history(1), ["a", "b"]);
+    assert_eq!(bench.machine(1).commands, ["a", "b"]);
 }
 
 /// Delivers something to a node, and returns what it answers in that turn.
 fn answers(bench: &mut Bench, to: u64, boot: Boot, content: Content) -> Vec<Content> {
-    bench.deliver_of(boot, 2, to, vec![Envelope { group: GroupId(0), content }]);
+    bench.node(to).deliver(NodeId(2), boot, vec![content]);
     promises(bench, to)
 }
 
 fn promises(bench: &mut Bench, node: u64) -> Vec<Content> {
-    bench.turn(node);
-    let parcels = bench.last_turn(node).1.iter().flat_map(|job| &job.promises);
-    parcels.flat_map(|(_, _, envelopes)| envelopes).map(|it| it.content.clone()).collect()
+    let parcels = bench.turn(node).jobs.into_iter().flat_map(|job| job.promises);
+    parcels.flat_map(|(_, _, envelopes)| envelopes).map(|it| it.content).collect()
 }
 
 /// Introduces a directory of node 2 that knows only one start. Returns the start that it misses.
@@ -179,7 +178,7 @@ fn tell_of(bench: &mut Bench, missing: Boot, generation: LogIndex) {
         fence,
         is_harmless: false,
     });
-    bench.deliver(1, 2, vec![Envelope { group: GroupId(0), content }]);
+    bench.deliver(1, 2, vec![content]);
     bench.run_for(1);
 }
 
@@ -232,7 +231,7 @@ fn empty_nodes_that_are_told_of_a_commit_elect_nobody() {
     for (kept, elects) in [(at(0, 0), true), (at(5, 1), false)] {
         let mut bench = Bench::new(3);
         bench.stop(3);
-        bench.deliver(3, 2, vec![Envelope { group: GroupId(0), content: Content::Kept(kept) }]);
+        bench.deliver(3, 2, vec![Content::Kept(kept)]);
         bench.run_for(3_000);
         assert_eq!(bench.server(1).leadership().leader.is_some(), elects);
     }

@@ -1,11 +1,12 @@
 //! What nodes conclude from the starts of others.
 
 use messages::{
-    AppendEntries, Boot, Content, Entry, Envelope, GroupId, Introduction, LogPosition, Membership,
-    Message, NodeId, Payload, PreVote, PreVoteReply, Round, Term,
+    AppendEntries, Boot, Content, Entry, Envelope, Introduction, LogPosition, Membership, Message,
+    NodeId, Payload, PreVote, PreVoteReply, Round, Term,
 };
+use unit_tests::driver::{Output, envelope};
 
-use crate::cluster::{Bench, command};
+use crate::bench::{Bench, command};
 use crate::single_server::Alone;
 
 /// A node says that it remembers another one's start only when its disk does.
@@ -18,9 +19,8 @@ fn a_start_is_on_the_disk_before_another_node_relies_on_that() {
         generation: Default::default(),
     };
     let content = Content::Introduction(introduction);
-    bench.deliver(2, 1, vec![Envelope { group: GroupId(0), content }]);
-    bench.turn(1);
-    let (sends, jobs) = bench.last_turn(1);
+    bench.deliver(2, 1, vec![content]);
+    let Output { sends, jobs, .. } = bench.turn(1);
     let answers = |envelopes: &[Envelope]| {
         envelopes.iter().any(|envelope| matches!(envelope.content, Content::Recognition(_)))
     };
@@ -59,9 +59,7 @@ fn a_leader_that_was_started_again_is_replaced_at_once() {
 fn a_leader_that_becomes_a_member_by_its_own_entry_is_not_taken_for_gone() {
     let mut bench = Bench::elected(3);
     bench.isolate(2);
-    let envelope = |term, message| {
-        vec![Envelope { group: GroupId(0), content: Content::Raft { term, message } }]
-    };
+    let raft = |term, message| Content::Raft { term, message };
     let mut state = |boot, term, members: &[u64]| {
         let log = bench.server(2).replica().log();
         let (previous, time) = (log.last(), log.last_time());
@@ -69,9 +67,9 @@ fn a_leader_that_becomes_a_member_by_its_own_entry_is_not_taken_for_gone() {
         let payload = Payload::Members(Membership::of(members.iter().copied().map(NodeId)).into());
         let entries = vec![Entry { position, time, payload }];
         let append = AppendEntries { previous, entries, commit: previous.index };
-        bench.deliver_of(boot, 4, 2, envelope(term, Message::AppendEntries(append)));
+        bench.node(2).deliver(NodeId(4), boot, vec![raft(term, Message::AppendEntries(append))]);
         bench.turn(2);
-        bench.deliver_of(boot, 4, 2, vec![]);
+        bench.node(2).deliver(NodeId(4), boot, vec![]);
         bench.turn(2);
         assert_eq!(bench.server(2).replica().log().last(), position);
         position
@@ -83,11 +81,10 @@ fn a_leader_that_becomes_a_member_by_its_own_entry_is_not_taken_for_gone() {
 
     let (proposed, round) = (Term(10), Round(0));
     let request = PreVote { proposed, last, round };
-    bench.deliver(3, 2, envelope(Term(9), Message::PreVote(request)));
-    bench.turn(2);
+    bench.deliver(3, 2, vec![raft(Term(9), Message::PreVote(request))]);
+    let sends = bench.turn(2).sends;
     let reply = PreVoteReply { proposed, granted: false, round };
-    let reply = envelope(Term(9), Message::PreVoteReply(reply));
-    let (sends, _) = bench.last_turn(2);
+    let reply = [envelope(raft(Term(9), Message::PreVoteReply(reply)))];
     assert!(sends.iter().any(|(to, _, sent)| *to == NodeId(3) && *sent == reply), "{sends:?}");
 }
 

@@ -7,7 +7,7 @@ use servers::group::admin::requests::Order;
 use servers::group::api::{Outcome, Token};
 use servers::group::server::Settings;
 
-use crate::cluster::{Bench, command, query};
+use crate::bench::{Bench, command, query};
 
 fn is_done(bench: &Bench, token: Token) -> bool {
     matches!(bench.outcome(token), Some(Outcome::Done { .. }))
@@ -115,13 +115,13 @@ fn a_read_by_lease_waits_until_all_that_is_committed_is_applied() {
     for _ in 0..budget {
         bench.submit(1, vec![command("a")]);
     }
-    while bench.history(1).is_empty() {
+    while bench.machine(1).commands.is_empty() {
         for node in [2, 3, 1] {
             bench.complete_writes(node);
             bench.turn(node);
         }
     }
-    assert!(bench.history(1).len() < budget, "one turn has applied all");
+    assert!(bench.machine(1).commands.len() < budget, "one turn has applied all");
     let read = bench.submit(1, vec![query("all")]);
     bench.run_for(1);
     assert_eq!(reply(&bench, read), Some(format!("all={budget}").as_str()));

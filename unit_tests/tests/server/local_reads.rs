@@ -4,7 +4,7 @@
 use servers::group::api::{Outcome, WHILE_LED};
 use states::Micros;
 
-use crate::cluster::{Bench, command, query};
+use crate::bench::{Bench, command, every_forward, forwards, query};
 use crate::requests::done;
 
 #[test]
@@ -18,7 +18,7 @@ fn the_leader_is_asked_once_for_all_reads_that_wait() {
     for read in reads {
         assert_eq!(done(bench.outcome(read)), ["x=1"]);
     }
-    assert_eq!(bench.forwards_sent(), 1);
+    assert_eq!(forwards(&bench).len(), 1);
 }
 
 /// The leader's answer to an earlier question is on its way when the write is answered.
@@ -142,9 +142,11 @@ fn reads_far_from_the_leader_wait_for_no_earlier_question() {
         bench.run_for(1);
     }
     bench.run_for(10);
-    assert!(bench.forwards_sent() < 50, "they still share their questions");
+    assert!(forwards(&bench).len() < 50, "they still share their questions");
     bench.heal();
-    [1, 2].into_iter().for_each(|node| bench.turn(node));
+    for node in [1, 2] {
+        bench.turn(node);
+    }
     assert!(reads.iter().all(|read| done(bench.outcome(*read)) == ["x=0"]));
 }
 
@@ -154,7 +156,7 @@ fn the_late_answer_to_a_question_counts() {
     bench.hold(2, 1);
     let read = bench.submit(2, vec![query("x")]);
     bench.run_for(1);
-    bench.lose_forwards();
+    bench.lose(every_forward);
     bench.run_for(1_000);
     bench.heal();
     bench.run_for(1);

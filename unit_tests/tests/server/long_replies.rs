@@ -2,10 +2,12 @@
 //! leader, whatever its size. Such answers are sent in parts, which may be lost, arrive twice or
 //! find no room.
 
-use messages::ForwardOutcome;
+use messages::{Content, ForwardOutcome};
 use servers::group::api::{Outcome, Token};
+use servers::group::server::Settings;
+use unit_tests::driver::peer::heartbeat;
 
-use crate::cluster::{Bench, command, query};
+use crate::bench::{Bench, command, forward, forward_replies, query};
 
 /// The replies of a finished batch.
 fn replies(bench: &Bench, token: Token) -> Vec<String> {
@@ -20,6 +22,26 @@ fn replies(bench: &Bench, token: Token) -> Vec<String> {
 /// A command of this size; the state machine replies with the command and its number.
 fn long(letter: &str, bytes: usize) -> String {
     letter.repeat(bytes)
+}
+
+/// Three nodes that send long replies in parts of this size.
+fn with_reply_part(reply_part: usize) -> Bench {
+    Bench::with_settings(3, Settings { reply_part, ..Settings::default() })
+}
+
+/// A filter that selects the parts of long replies, except for this number of first ones.
+fn parts_after(count: usize) -> impl FnMut(&Content) -> bool {
+    let mut seen = 0..;
+    move |content| matches!(content, Content::ForwardReplyPart(_)) && seen.next() >= Some(count)
+}
+
+/// The offset of each part that was sent.
+fn offsets(bench: &Bench) -> Vec<u64> {
+    let offset = |content: &Content| match content {
+        Content::ForwardReplyPart(part) => Some(part.offset),
+        _ => None,
+    };
+    bench.sent().iter().filter_map(offset).collect()
 }
 
 /// The answer is longer than a frame may be, like that of a pipeline of `GETDEL`.
@@ -44,25 +66,24 @@ fn more_than_a_frame_holds_reaches_a_client_of_any_node() {
 
 #[test]
 fn a_part_that_was_lost_comes_again() {
-    let mut bench = Bench::with_reply_part(3, 100);
+    let mut bench = with_reply_part(100);
     let text = long("a", 1_000);
-    bench.pass_reply_parts(3);
+    bench.lose(parts_after(3));
     let token = bench.submit(2, vec![command(&text)]);
     bench.run_for(100);
     assert_eq!(bench.outcome(token), None);
-    let sent: Vec<u64> = bench.reply_parts().iter().map(|(_, offset, _)| *offset).collect();
-    assert_eq!(sent, [0, 100, 200, 300]);
-    bench.pass_reply_parts(usize::MAX);
+    assert_eq!(offsets(&bench), [0, 100, 200, 300]);
+    bench.lose(|_| false);
     bench.run_for(150);
     assert_eq!(replies(&bench, token), [format!("{text}#1")]);
-    assert_eq!(bench.history(2), [text]);
+    assert_eq!(bench.machine(2).commands, [text]);
     assert_eq!(bench.server(1).load().answers, 0, "kept until it was taken");
 }
 
 /// Parts that arrive twice are used once.
 #[test]
 fn several_long_answers_never_mix() {
-    let mut bench = Bench::with_reply_part(3, 7);
+    let mut bench = with_reply_part(7);
     bench.duplicate_frames();
     let texts: Vec<String> = (0..40).map(|each| long(&format!("{each};"), 30)).collect();
     let tokens: Vec<Token> =
@@ -80,11 +101,11 @@ fn several_long_answers_never_mix() {
 /// The client's time limit does not apply while parts arrive: here they take longer than the limit.
 #[test]
 fn an_answer_that_goes_on_coming_is_waited_for() {
-    let mut bench = Bench::with_reply_part(3, 100);
+    let mut bench = with_reply_part(100);
     let text = long("a", 1_000);
     let token = bench.submit(2, vec![command(&text)]);
     for _ in 0..11 {
-        bench.pass_reply_parts(1);
+        bench.lose(parts_after(1));
         bench.run_for(500);
     }
     assert_eq!(replies(&bench, token), [format!("{text}#1")]);
@@ -94,8 +115,8 @@ fn an_answer_that_goes_on_coming_is_waited_for() {
 /// outcome is uncertain.
 #[test]
 fn an_answer_that_nobody_takes_is_given_up() {
-    let mut bench = Bench::with_reply_part(3, 100);
-    bench.pass_reply_parts(3);
+    let mut bench = with_reply_part(100);
+    bench.lose(parts_after(3));
     let token = bench.submit(2, vec![command(&long("a", 1_000))]);
     bench.run_for(10);
     assert_eq!(bench.server(1).load().answers, 1);
@@ -113,7 +134,8 @@ fn an_answer_that_the_transport_has_no_room_for_goes_later() {
     bench.turn(2);
     bench.refuse_to_send(1, 2);
     bench.run_for(50);
-    assert_eq!((bench.history(1), bench.outcome(token)), (vec!["a".to_owned()], None));
+    assert_eq!(bench.machine(1).commands, ["a"]);
+    assert_eq!(bench.outcome(token), None);
     bench.send_again(1, 2);
     bench.run_for(1_000);
     assert_eq!(replies(&bench, token), ["a#1"]);
@@ -122,15 +144,15 @@ fn an_answer_that_the_transport_has_no_room_for_goes_later() {
 /// The old leader continues to send its answer after another node has become leader.
 #[test]
 fn a_change_of_leader_takes_no_answer_away() {
-    let mut bench = Bench::with_reply_part(3, 100);
+    let mut bench = with_reply_part(100);
     let text = long("a", 1_000);
-    bench.pass_reply_parts(3);
+    bench.lose(parts_after(3));
     let token = bench.submit(2, vec![command(&text)]);
     bench.run_for(10);
     let term = bench.server(2).leadership().term;
-    bench.deliver_heartbeat(3, 2, term.next());
+    bench.deliver(3, 2, vec![heartbeat(term.next())]);
     bench.run_for(1);
-    bench.pass_reply_parts(usize::MAX);
+    bench.lose(|_| false);
     bench.run_for(1_000);
     assert_ne!(bench.server(1).leadership().term, term);
     assert_eq!(replies(&bench, token), [format!("{text}#1")]);
@@ -139,12 +161,12 @@ fn a_change_of_leader_takes_no_answer_away() {
 /// Nodes of older versions do not know parts and get the answer as a whole.
 #[test]
 fn who_takes_no_parts_gets_none() {
-    let mut bench = Bench::with_reply_part(3, 100);
+    let mut bench = with_reply_part(100);
     let text = long("a", 1_000);
     let term = bench.server(1).leadership().term;
-    bench.deliver_forward(2, 1, 1 << 40, term, vec![command(&text)]);
+    bench.deliver(2, 1, vec![forward(1 << 40, term, vec![command(&text)])]);
     bench.run_for(10);
-    assert!(bench.reply_parts().is_empty());
+    assert!(offsets(&bench).is_empty());
     let done = ForwardOutcome::Done(vec![format!("{text}#1").into()]);
-    assert_eq!(bench.forward_replies(), [(1 << 40, done)]);
+    assert_eq!(forward_replies(&bench), [(1 << 40, done)]);
 }

@@ -1,8 +1,8 @@
 //! A Raft server with its requests, sessions and snapshots, without threads, sockets or clocks; and
 //! a whole node.
 
+mod bench;
 mod busy;
-mod cluster;
 mod dropped_state;
 mod due;
 mod embedding;

@@ -6,12 +6,9 @@ use messages::{Level, LogPosition, Membership, NodeId, SnapshotMeta};
 use servers::group::admin::requests::{Done, NotDone, Order};
 use servers::group::background::BackgroundEvent;
 use servers::group::server::Event;
-use servers::storage::snapshot_files::SnapshotFiles;
-use simulation::SimulatedDisk;
-use states::{Time, WallTime};
-use unit_tests::snapshot_files::{OWNER, meta, part, snapshot_of};
+use unit_tests::snapshot_files::receive_snapshot;
 
-use crate::cluster::Bench;
+use crate::bench::Bench;
 
 /// Orders node 1 to change the lease, and lets it append that. Returns the order's number.
 fn order_change(bench: &mut Bench) -> u64 {
@@ -24,21 +21,20 @@ fn order_change(bench: &mut Bench) -> u64 {
 
 /// Node 1 installs a snapshot of node 2, which leads the next term and has replaced the last entry.
 fn install_snapshot_of_next_leader(bench: &mut Bench, level: Level) {
-    let server = bench.server_mut(1);
-    let last = server.replica().log().last();
+    let node = bench.node(1);
+    let last = node.server.replica().log().last();
     let (from, term) = (NodeId(2), last.term.next());
     let position = LogPosition { index: last.index.next(), term };
-    let file = snapshot_of(OWNER.cluster, position, vec![vec![1; 8]]);
-    let mut files = SnapshotFiles::new(SimulatedDisk::new(), OWNER.cluster);
-    let mut stored = files.store(from, &part(&file, position, 0, file.len())).unwrap();
-    let meta = SnapshotMeta { level, ..meta(position) };
+    let (part, mut stored) = receive_snapshot(from, position);
+    let meta = SnapshotMeta { level, ..part.meta };
     stored.whole.as_mut().expect("all of it").meta = meta.clone();
     let stored = BackgroundEvent::Stored { from, term, meta: meta.clone(), stored };
-    server.receive(Time(0), WallTime(0), [Event::Background(stored)]);
-    server.restored(meta, server.fresh());
-    server.receive(Time(0), WallTime(0), [Event::Background(BackgroundEvent::Restored)]);
-    server.apply();
-    assert_eq!(server.applied(), position.index);
+    node.inbox.push(Event::Background(stored));
+    node.turn();
+    node.server.restored(meta, node.server.fresh());
+    node.inbox.push(Event::Background(BackgroundEvent::Restored));
+    node.turn();
+    assert_eq!(node.server.applied(), position.index);
 }
 
 #[test]
@@ -64,9 +60,9 @@ fn a_change_whose_place_an_installed_snapshot_covers_is_uncertain() {
 fn an_installed_machine_learns_of_it_before_the_next_entry() {
     let mut bench = Bench::newest(3);
     bench.isolate(1);
-    assert!(!bench.server(1).machine().2.get());
+    assert!(!bench.machine(1).is_installed.get());
     install_snapshot_of_next_leader(&mut bench, Level::NEWEST);
-    assert!(bench.server(1).machine().2.get());
+    assert!(bench.machine(1).is_installed.get());
 }
 
 /// A cluster at the first level, whose leader has heard which levels the others know.

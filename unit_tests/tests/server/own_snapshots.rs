@@ -14,14 +14,13 @@ fn one_that_was_received_does_not_begin_its_own_anew() {
     let mut node = Alone::with_snapshot_bytes(400);
     node.apply(3);
     let own = node.taken().expect("the log has grown enough");
-    let received = node.received(at(2, 1));
-    node.kept(received);
+    node.received(at(2, 1), None);
     node.apply(3);
     assert_eq!(node.taken(), None, "one is under writing");
     let whole = node.write_out();
     assert_eq!(whole.meta.position, own);
-    node.kept(whole);
-    assert_eq!(node.server.snapshot().map(|snapshot| snapshot.position), Some(own));
+    node.turn();
+    assert_eq!(node.server().snapshot().map(|snapshot| snapshot.position), Some(own));
     assert!(node.taken().is_some(), "the log has grown enough again");
 }
 
@@ -32,14 +31,14 @@ fn one_that_is_wanted_covers_what_was_applied_then() {
     let mut node = Alone::with_snapshot_bytes(1 << 30);
     node.apply(3);
     assert_eq!(node.taken(), None, "nobody wants one");
-    let covered = node.server.want_snapshot().expect("something is applied");
-    assert_eq!(covered, node.server.applied());
+    let covered = node.server().want_snapshot().expect("something is applied");
+    assert_eq!(covered, node.server().applied());
     node.turn();
     assert_eq!(node.taken().map(|position| position.index), Some(covered));
-    let whole = node.write_out();
-    assert_eq!(node.server.snapshot(), None, "it is not in place yet");
-    node.kept(whole);
-    assert_eq!(node.server.snapshot().map(|snapshot| snapshot.position.index), Some(covered));
+    node.write_out();
+    assert_eq!(node.server().snapshot(), None, "it is not in place yet");
+    node.turn();
+    assert_eq!(node.server().snapshot().map(|snapshot| snapshot.position.index), Some(covered));
     node.apply(3);
     assert_eq!(node.taken(), None, "nobody wants another");
 }
@@ -50,16 +49,16 @@ fn one_that_is_wanted_covers_what_was_applied_then() {
 fn one_that_is_wanted_while_another_is_taken_comes_after_it() {
     let mut node = Alone::with_snapshot_bytes(1 << 30);
     node.apply(1);
-    node.server.want_snapshot();
+    node.server().want_snapshot();
     node.turn();
     node.taken().expect("somebody wants one");
     node.apply(1);
-    let covered = node.server.want_snapshot().expect("something is applied");
+    let covered = node.server().want_snapshot().expect("something is applied");
     node.turn();
     assert_eq!(node.taken(), None, "one is under writing");
     let whole = node.write_out();
     assert!(whole.meta.position.index < covered);
-    node.kept(whole);
+    node.turn();
     assert_eq!(node.taken().map(|position| position.index), Some(covered));
 }
 
@@ -68,13 +67,13 @@ fn one_that_is_wanted_while_another_is_taken_comes_after_it() {
 fn one_that_is_there_is_not_taken_again() {
     let mut node = Alone::with_snapshot_bytes(1 << 30);
     node.apply(1);
-    let covered = node.server.want_snapshot();
+    let covered = node.server().want_snapshot();
     node.turn();
     node.taken().expect("somebody wants one");
-    assert_eq!(node.server.want_snapshot(), covered, "the same again");
-    let whole = node.write_out();
-    node.kept(whole);
-    assert_eq!(node.server.want_snapshot(), covered, "and now that it is in place");
+    assert_eq!(node.server().want_snapshot(), covered, "the same again");
+    node.write_out();
+    node.turn();
+    assert_eq!(node.server().want_snapshot(), covered, "and now that it is in place");
     node.turn();
     assert_eq!(node.taken(), None);
 }
@@ -83,7 +82,7 @@ fn one_that_is_there_is_not_taken_again() {
 #[test]
 fn there_is_none_of_nothing() {
     let mut node = Alone::started(servers::group::server::Settings::default());
-    assert_eq!(node.server.want_snapshot(), None);
+    assert_eq!(node.server().want_snapshot(), None);
     node.turn();
     assert_eq!(node.taken(), None);
 }
@@ -93,18 +92,17 @@ fn there_is_none_of_nothing() {
 #[test]
 fn what_is_kept_for_followers_grows_with_the_snapshots() {
     let mut node = Alone::with_snapshot_bytes(20);
-    let limits = |node: &Alone| {
-        let usage = node.server.status().usage;
+    let limits = |node: &mut Alone| {
+        let usage = node.server().status().usage;
         (usage.since_snapshot.limit, usage.log.limit)
     };
-    assert_eq!(limits(&node), (20, 80));
+    assert_eq!(limits(&mut node), (20, 80));
     node.apply(1);
     node.taken().expect("the log has grown enough");
-    let whole = node.write_out();
-    let size = whole.size;
+    let size = node.write_out().size;
     assert!(size > 20, "{size}");
-    node.kept(whole);
-    assert_eq!(limits(&node), (size, 4 * size));
+    node.turn();
+    assert_eq!(limits(&mut node), (size, 4 * size));
 }
 
 /// A store that was filled and is then only read does not keep a log of its own size in memory.
@@ -122,9 +120,7 @@ fn a_small_store_takes_none_in_every_lull() {
 fn in_a_lull_one_is_taken_before_the_log_is_as_large_as_the_last() {
     let mut node = Alone::with_snapshot_bytes(1_000);
     node.apply(1);
-    let mut large = node.received(at(1, 1));
-    large.size = 32_000;
-    node.kept(large);
+    node.received(at(1, 1), Some(32_000));
     node.pass(3_000);
     node.apply(4);
     node.pass(3_000);
@@ -135,23 +131,23 @@ fn in_a_lull_one_is_taken_before_the_log_is_as_large_as_the_last() {
     }
     assert_eq!(node.taken(), None, "clients still write");
     node.pass(1_000);
-    assert_eq!(node.taken().map(|position| position.index), Some(node.server.applied()));
+    assert_eq!(node.taken().map(|position| position.index), Some(node.server().applied()));
 }
 
 #[test]
 fn work_makes_a_snapshot_due_as_bytes_do() {
     let mut node = Alone::with_snapshot_bytes(16 << 20);
     node.apply(1);
-    node.server.note_work(Micros(1_900_000));
+    node.server().note_work(Micros(1_900_000));
     node.turn();
     assert_eq!(node.taken(), None);
-    node.server.note_work(Micros(300_000));
+    node.server().note_work(Micros(300_000));
     node.turn();
     assert!(node.taken().is_some());
-    let whole = node.write_out();
-    node.kept(whole);
+    node.write_out();
+    node.turn();
     node.apply(1);
-    node.server.note_work(Micros(600_000));
+    node.server().note_work(Micros(600_000));
     node.turn();
     assert_eq!(node.taken(), None, "the count begins anew");
     node.pass(2_500);

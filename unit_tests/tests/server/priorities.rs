@@ -3,15 +3,20 @@
 use messages::NodeId;
 use servers::group::admin::requests::Order;
 
-use crate::cluster::{Bench, command};
+use crate::bench::{Bench, command};
 
 const ALL: [u64; 3] = [1, 2, 3];
+
+fn restart_with_priority(bench: &mut Bench, id: u64, priority: u64) {
+    bench.node(id).setup.settings.priority = priority;
+    bench.restart(id);
+}
 
 /// A cluster that node 1 leads, and whose nodes 2 and 3 have just started with these priorities.
 fn with_priorities(second: u64, third: u64) -> Bench {
     let mut bench = Bench::newest(3);
-    bench.restart_with_priority(2, second);
-    bench.restart_with_priority(3, third);
+    restart_with_priority(&mut bench, 2, second);
+    restart_with_priority(&mut bench, 3, third);
     bench
 }
 
@@ -80,7 +85,7 @@ fn a_node_that_loses_the_lead_again_and_again_waits_longer_each_time() {
 #[test]
 fn nothing_is_offered_below_level_10() {
     let mut bench = Bench::elected(3);
-    bench.restart_with_priority(3, 1);
+    restart_with_priority(&mut bench, 3, 1);
     assert_eq!(leaders_under_load(&mut bench, 10, &[]), [1]);
     bench.server_mut(1).order(Order::RaiseLevel);
     assert_eq!(leaders_under_load(&mut bench, 5, &[]), [1, 3]);

@@ -4,13 +4,19 @@
 
 use bytes::Bytes;
 use messages::{
-    Content, Envelope, Forward, ForwardOutcome, ForwardReply, GroupId, LogIndex, NodeId,
-    NotAppended, Operation, Payload, Term,
+    Content, Envelope, Forward, ForwardOutcome, GroupId, LogIndex, NodeId, NotAppended, Operation,
+    Payload, Term,
 };
 use servers::group::api::{Outcome, Token};
+use servers::group::server::{Event, Settings};
 use servers::transport::Lane;
+use unit_tests::driver::Output;
+use unit_tests::driver::peer::heartbeat;
 
-use crate::cluster::{Bench, command, query};
+use crate::bench::{
+    Bench, command, every_forward, forward, forward_replies, forwards, last_forward, next_forward,
+    query, reply,
+};
 
 pub fn done(outcome: Option<&Outcome>) -> Vec<String> {
     match outcome {
@@ -57,7 +63,7 @@ fn a_follower_passes_writes_and_reads_on() {
     let read = bench.submit(3, vec![query("y")]);
     bench.run_for(10);
     assert_eq!(done(bench.outcome(read)), ["y=1"]);
-    assert_eq!(bench.forwards_sent(), 2);
+    assert_eq!(forwards(&bench).len(), 2);
 }
 
 /// A forwarded write is given to another leader only after the earlier copy was refused. Without a
@@ -73,7 +79,7 @@ fn silence_gives_no_second_copy_of_a_write_even_under_another_leader() {
     bench.run_for(2_000);
     assert!(bench.leader_among(&[2, 3]).is_some(), "the others elected a leader");
     assert_eq!(bench.outcome(token), None, "nothing is certain yet");
-    assert_eq!(bench.forwards_sent(), 1);
+    assert_eq!(forwards(&bench).len(), 1);
     bench.run_for(600);
     assert_eq!(bench.outcome(token), Some(&Outcome::Uncertain { position: None }));
 }
@@ -93,13 +99,13 @@ fn a_read_is_sent_again_to_the_next_leader() {
 #[test]
 fn a_read_is_repeated_after_silence() {
     let mut bench = Bench::elected(3);
-    bench.lose_next_forward();
+    bench.lose(next_forward());
     let token = bench.submit(2, vec![query("x")]);
     bench.run_for(190);
     assert_eq!(bench.outcome(token), None, "four heartbeats of 50 ms are not over");
     bench.run_for(30);
     assert_eq!(done(bench.outcome(token)), ["x=0"]);
-    assert_eq!(bench.forwards_sent(), 2);
+    assert_eq!(forwards(&bench).len(), 2);
 }
 
 #[test]
@@ -117,7 +123,7 @@ fn a_read_without_a_quorum_ends_as_no_leader() {
 #[test]
 fn a_read_that_the_leader_never_answers_ends_as_no_leader() {
     let mut bench = Bench::elected(3);
-    bench.lose_forwards();
+    bench.lose(every_forward);
     let token = bench.submit(2, vec![query("x")]);
     bench.run_for(2_500);
     let Some(Outcome::NoLeader { waited: 2_500_000, heard, members: 3 }) = bench.outcome(token)
@@ -132,15 +138,15 @@ fn a_read_that_the_leader_never_answers_ends_as_no_leader() {
 #[test]
 fn a_read_follows_the_leader_at_once() {
     let mut bench = Bench::elected(3);
-    bench.lose_forwards();
+    bench.lose(every_forward);
     bench.submit(2, vec![query("x")]);
     bench.turn(2);
-    assert_eq!(bench.last_forward().0.leader_term, bench.server(1).replica().term());
+    assert_eq!(last_forward(&bench).leader_term, bench.server(1).replica().term());
     let next_term = bench.server(1).replica().term().next();
-    bench.deliver_heartbeat(3, 2, next_term);
+    bench.deliver(3, 2, vec![heartbeat(next_term)]);
     bench.turn(2);
-    assert_eq!(bench.forwards_sent(), 2);
-    assert_eq!(bench.last_forward().0.leader_term, next_term);
+    assert_eq!(forwards(&bench).len(), 2);
+    assert_eq!(last_forward(&bench).leader_term, next_term);
 }
 
 /// A read that a deposed leader gives back is forwarded in the next turn.
@@ -149,11 +155,11 @@ fn a_read_of_a_deposed_leader_is_passed_on_in_the_next_turn() {
     let mut bench = Bench::elected(3);
     bench.submit(1, vec![query("x")]);
     bench.turn(1);
-    bench.deliver_heartbeat(3, 1, bench.server(1).replica().term().next());
+    bench.deliver(3, 1, vec![heartbeat(bench.server(1).replica().term().next())]);
     bench.turn(1);
     assert_eq!(bench.server(1).deadline(), Some(states::Time(0)), "at once");
     bench.turn(1);
-    assert_eq!(bench.forwards_sent(), 1);
+    assert_eq!(forwards(&bench).len(), 1);
     assert!(!bench.server(1).has_more());
 }
 
@@ -169,12 +175,12 @@ fn a_refused_copy_goes_to_the_next_leader() {
     bench.run_for(1_200);
     // Node 1 was deposed while the copy was under way.
     let leader = bench.leader_among(&[2, 3]).unwrap();
-    assert_eq!(bench.forwards_sent(), 1);
+    assert_eq!(forwards(&bench).len(), 1);
     assert_eq!(bench.outcome(token), None);
     bench.heal();
     bench.run_for(200);
     assert_eq!(done(bench.outcome(token)), ["a#1"]);
-    assert_eq!(bench.history(leader), ["a"]);
+    assert_eq!(bench.machine(leader).commands, ["a"]);
 }
 
 /// A batch is refused only if no copy was sent, or if the last copy was refused.
@@ -184,8 +190,8 @@ fn a_copy_refused_as_busy_ends_as_busy() {
     bench.stop(1);
     let token = bench.submit(2, vec![command("a")]);
     bench.run_for(1);
-    let (_, number) = bench.last_forward();
-    bench.deliver_reply(1, 2, number, ForwardOutcome::NotAppended(NotAppended::Busy));
+    let number = last_forward(&bench).number;
+    bench.deliver(1, 2, vec![reply(number, ForwardOutcome::NotAppended(NotAppended::Busy))]);
     bench.run_for(1);
     assert_eq!(bench.outcome(token), Some(&Outcome::Busy));
 }
@@ -199,20 +205,20 @@ fn a_copy_takes_effect_once_however_often_it_arrives() {
     let token = bench.submit(2, vec![command("a")]);
     bench.run_for(200);
     assert_eq!(done(bench.outcome(token)), ["a#1"]);
-    assert_eq!(bench.history(1), ["a"]);
+    assert_eq!(bench.machine(1).commands, ["a"]);
 }
 
 #[test]
 fn a_copy_that_was_overtaken_is_dropped_without_an_answer() {
     let mut bench = Bench::elected(3);
     let term = bench.server(1).replica().term();
-    bench.deliver_forward(2, 1, 1 << 40, term, vec![command("new")]);
+    bench.deliver(2, 1, vec![forward(1 << 40, term, vec![command("new")])]);
     bench.run_for(10);
-    let replies = bench.forward_replies();
-    bench.deliver_forward(2, 1, (1 << 40) - 1, term, vec![command("late")]);
+    let replies = forward_replies(&bench);
+    bench.deliver(2, 1, vec![forward((1 << 40) - 1, term, vec![command("late")])]);
     bench.run_for(10);
-    assert_eq!(bench.history(1), ["new"]);
-    assert_eq!(bench.forward_replies(), replies);
+    assert_eq!(bench.machine(1).commands, ["new"]);
+    assert_eq!(forward_replies(&bench), replies);
 }
 
 /// A copy is appended only while the receiver leads the term that the copy names. Otherwise it is
@@ -221,14 +227,14 @@ fn a_copy_that_was_overtaken_is_dropped_without_an_answer() {
 fn a_copy_for_another_term_is_refused_and_its_number_remembered() {
     let mut bench = Bench::elected(3);
     let term = bench.server(1).replica().term();
-    bench.deliver_forward(2, 1, 1 << 40, Term(term.0 - 1), vec![command("old")]);
+    bench.deliver(2, 1, vec![forward(1 << 40, Term(term.0 - 1), vec![command("old")])]);
     bench.run_for(10);
     let refused = ForwardOutcome::NotAppended(NotAppended::NotLeader);
-    assert_eq!(bench.forward_replies(), [(1 << 40, refused.clone())]);
-    bench.deliver_forward(2, 1, 1 << 40, term, vec![command("again")]);
+    assert_eq!(forward_replies(&bench), [(1 << 40, refused.clone())]);
+    bench.deliver(2, 1, vec![forward(1 << 40, term, vec![command("again")])]);
     bench.run_for(10);
-    assert_eq!(bench.forward_replies(), [(1 << 40, refused)]);
-    assert_eq!(bench.history(1), Vec::<String>::new());
+    assert_eq!(forward_replies(&bench), [(1 << 40, refused)]);
+    assert_eq!(bench.machine(1).commands, Vec::<String>::new());
 }
 
 /// A restarted leader does not know which copies it received before. So its refusal says nothing
@@ -239,15 +245,15 @@ fn a_refusal_by_a_later_boot_proves_nothing() {
     bench.cut(1, 2);
     let token = bench.submit(2, vec![command("a")]);
     bench.run_for(5);
-    assert_eq!(bench.history(1), ["a"], "appended and applied, the answer was lost");
-    let (forward, _) = bench.last_forward();
+    assert_eq!(bench.machine(1).commands, ["a"], "appended and applied, the answer was lost");
+    let copy = last_forward(&bench);
     bench.restart(1);
     bench.heal();
-    bench.deliver_forward(2, 1, forward.number, forward.leader_term, forward.operations);
+    bench.deliver(2, 1, vec![forward(copy.number, copy.leader_term, copy.operations)]);
     bench.run_for(2_600);
     assert_eq!(bench.outcome(token), Some(&Outcome::Uncertain { position: None }));
     let leader = bench.leader_among(&[1, 2, 3]).unwrap();
-    assert_eq!(bench.history(leader), ["a"]);
+    assert_eq!(bench.machine(leader).commands, ["a"]);
 }
 
 /// Numbers of copies rise from boot to boot, so a reply to an earlier boot matches no copy of the
@@ -258,16 +264,16 @@ fn an_answer_meant_for_an_earlier_boot_is_ignored() {
     bench.cut(1, 2);
     bench.submit(2, vec![command("a")]);
     bench.run_for(5);
-    let (_, first) = bench.last_forward();
+    let first = last_forward(&bench).number;
     bench.heal();
     bench.restart(2);
     bench.run_for(200);
     bench.cut(1, 2);
     let token = bench.submit(2, vec![command("b")]);
     bench.run_for(5);
-    let (_, second) = bench.last_forward();
+    let second = last_forward(&bench).number;
     assert!(second > first);
-    bench.deliver_reply(1, 2, first, ForwardOutcome::Done(vec![Bytes::from_static(b"a#1")]));
+    bench.deliver(1, 2, vec![reply(first, ForwardOutcome::Done(vec![Bytes::from_static(b"a#1")]))]);
     bench.run_for(1);
     assert_eq!(bench.outcome(token), None);
 }
@@ -278,10 +284,10 @@ fn an_answer_of_the_wrong_length_or_sender_is_ignored() {
     bench.stop(1);
     let token = bench.submit(2, vec![command("a")]);
     bench.run_for(1);
-    let (_, number) = bench.last_forward();
-    bench.deliver_reply(1, 2, number, ForwardOutcome::Done(vec![]));
-    bench.deliver_reply(3, 2, number, ForwardOutcome::Done(vec![Bytes::new()]));
-    bench.deliver_reply(3, 2, number, ForwardOutcome::NotAppended(NotAppended::Busy));
+    let number = last_forward(&bench).number;
+    bench.deliver(1, 2, vec![reply(number, ForwardOutcome::Done(vec![]))]);
+    bench.deliver(3, 2, vec![reply(number, ForwardOutcome::Done(vec![Bytes::new()]))]);
+    bench.deliver(3, 2, vec![reply(number, ForwardOutcome::NotAppended(NotAppended::Busy))]);
     bench.run_for(1);
     assert_eq!(bench.outcome(token), None);
 }
@@ -290,9 +296,9 @@ fn an_answer_of_the_wrong_length_or_sender_is_ignored() {
 fn a_stranger_forwards_nothing() {
     let mut bench = Bench::elected(1);
     let term = bench.server(1).replica().term();
-    bench.deliver_forward(9, 1, 1, term, vec![command("a")]);
+    bench.deliver(9, 1, vec![forward(1, term, vec![command("a")])]);
     bench.run_for(10);
-    assert_eq!(bench.history(1), Vec::<String>::new());
+    assert_eq!(bench.machine(1).commands, Vec::<String>::new());
 }
 
 /// Every request is answered within the client's time limit, including the wait for a leader. A
@@ -324,8 +330,7 @@ fn a_batch_waits_for_a_leader() {
 fn a_batch_that_expired_before_its_turn_is_not_appended() {
     let mut bench = Bench::elected(1);
     let last = bench.server(1).replica().log().last();
-    let arrived = bench.now_millis() - 2_500;
-    let token = bench.submit_arrived(1, arrived, vec![command("a")]);
+    let token = bench.submit_late(1, 2_500, vec![command("a")]);
     bench.run_for(10);
     assert!(matches!(bench.outcome(token), Some(Outcome::NoLeader { .. })));
     assert_eq!(bench.server(1).replica().log().last(), last);
@@ -355,7 +360,7 @@ fn a_replaced_entry_is_placed_again_and_never_answered_with_anothers_result() {
     assert_eq!(replies, &[Bytes::from_static(b"lost#2")]);
     assert_eq!(*position, None, "done by another node");
     assert!(bench.server(1).replica().log().last().index > index);
-    assert_eq!(bench.history(1), ["other", "lost"]);
+    assert_eq!(bench.machine(1).commands, ["other", "lost"]);
 }
 
 /// A forwarded batch whose entry was replaced is refused, so that the node which forwarded it may
@@ -373,7 +378,7 @@ fn a_forwarded_entry_that_was_replaced_is_refused() {
     bench.heal();
     bench.run_for(500);
     assert_eq!(done(bench.outcome(token)), ["a#1"]);
-    assert_eq!(bench.history(2), ["a"]);
+    assert_eq!(bench.machine(2).commands, ["a"]);
 }
 
 /// A batch keeps waiting for its entry when the leader steps down.
@@ -443,18 +448,18 @@ fn a_stale_batch_with_a_write_is_passed_on() {
 /// An entry may be applied over several turns; no read sees the state in between.
 #[test]
 fn a_long_entry_is_applied_over_several_turns_and_nothing_looks_in_between() {
-    let mut bench = Bench::with_budget(1, 4);
+    let mut bench = Bench::with_settings(1, Settings { apply_budget: 4, ..Settings::default() });
     let batch: Vec<Operation> = (0..10).map(|number| command(&format!("c{number}"))).collect();
     let write = bench.submit(1, batch);
     bench.turn(1); // appends the entry
     bench.complete_writes(1);
     bench.turn(1); // commits it and applies four commands
-    assert_eq!(bench.history(1).len(), 4);
+    assert_eq!(bench.machine(1).commands.len(), 4);
     assert!(bench.server(1).has_more());
     assert_eq!(bench.server(1).deadline(), Some(states::Time(0)), "at once");
     let read = bench.submit_stale(1, vec![query("x")]);
     bench.turn(1);
-    assert_eq!(bench.history(1).len(), 8);
+    assert_eq!(bench.machine(1).commands.len(), 8);
     assert_eq!(bench.outcome(read), None, "an entry is half applied");
     assert_eq!(bench.outcome(write), None);
     bench.turn(1);
@@ -466,18 +471,18 @@ fn a_long_entry_is_applied_over_several_turns_and_nothing_looks_in_between() {
 /// An entry is applied to its end even if its client no longer waits for it.
 #[test]
 fn a_time_out_inside_an_entry_does_not_stop_it() {
-    let mut bench = Bench::with_budget(1, 4);
+    let mut bench = Bench::with_settings(1, Settings { apply_budget: 4, ..Settings::default() });
     let write = bench.submit(1, (0..12).map(|_| command("c")).collect());
     bench.turn(1);
     bench.complete_writes(1);
     bench.turn(1);
-    assert_eq!(bench.history(1).len(), 4);
+    assert_eq!(bench.machine(1).commands.len(), 4);
     bench.pass_time(2_500);
     bench.turn(1);
     assert!(matches!(bench.outcome(write), Some(Outcome::Uncertain { position: Some(_) })));
     let next = bench.submit(1, vec![command("d")]);
     bench.run_for(10);
-    assert_eq!(bench.history(1).len(), 13);
+    assert_eq!(bench.machine(1).commands.len(), 13);
     assert_eq!(done(bench.outcome(next)), ["d#13"]);
     assert_eq!(bench.replies_to(write), 1);
 }
@@ -489,18 +494,18 @@ fn the_deadline_is_the_earliest_of_rules_and_requests() {
     bench.stop(3);
     let alone = bench.server(1).deadline().unwrap();
     // This batch arrived long ago, so its time limit ends before the election timeout.
-    let arrived = bench.now_millis() - 2_400;
-    bench.submit_arrived(1, arrived, vec![command("a")]);
+    bench.submit_late(1, 2_400, vec![command("a")]);
     bench.turn(1);
     let with_request = bench.server(1).deadline().unwrap();
     assert!(with_request < alone);
-    assert_eq!(with_request.0, (arrived + 2_500) * 1_000);
+    assert_eq!(with_request.0, bench.now().0 + (2_500 - 2_400) * 1_000);
 }
 
 /// A batch is refused if the waiting batches take too much memory.
 #[test]
 fn batches_beyond_the_limit_are_refused() {
-    let mut bench = Bench::with_waiting_bytes(3, 1_000);
+    let mut bench =
+        Bench::with_settings(3, Settings { waiting_bytes: 1_000, ..Settings::default() });
     bench.isolate(1);
     let first = bench.submit(1, vec![command(&"a".repeat(600))]);
     let second = bench.submit(1, vec![command(&"b".repeat(600))]);
@@ -518,7 +523,8 @@ fn batches_beyond_the_limit_are_refused() {
 
 #[test]
 fn a_read_that_fills_a_followers_limit_is_answered() {
-    let mut bench = Bench::with_waiting_bytes(3, 1_000);
+    let mut bench =
+        Bench::with_settings(3, Settings { waiting_bytes: 1_000, ..Settings::default() });
     bench.server_mut(1).order(servers::group::admin::requests::Order::RaiseLevel);
     bench.run_for(500);
     let token = bench.submit(2, vec![query(&"a".repeat(1_000))]);
@@ -534,7 +540,7 @@ fn a_write_in_a_frame_that_never_left_is_tried_again_a_heartbeat_later() {
     bench.refuse_to_send(2, 1);
     let token = bench.submit(2, vec![command("a")]);
     bench.run_for(49);
-    assert_eq!(bench.forwards_sent(), 1, "not at once");
+    assert_eq!(forwards(&bench).len(), 1, "not at once");
     bench.send_again(2, 1);
     bench.run_for(10);
     assert_eq!(done(bench.outcome(token)), ["a#1"]);
@@ -547,7 +553,7 @@ fn a_write_that_never_left_ends_as_no_leader() {
     let token = bench.submit(2, vec![command("a")]);
     bench.run_for(2_500);
     assert!(matches!(bench.outcome(token), Some(Outcome::NoLeader { members: 3, .. })));
-    assert!(bench.forwards_sent() <= 51, "at most once a heartbeat: {}", bench.forwards_sent());
+    assert!(forwards(&bench).len() <= 51, "at most once a heartbeat: {}", forwards(&bench).len());
 }
 
 #[test]
@@ -593,9 +599,10 @@ fn envelopes_of_another_group_are_ignored() {
         generation: LogIndex(0),
     };
     let envelope = Envelope { group: GroupId(7), content: Content::Forward(forward) };
-    bench.deliver(1, 1, vec![envelope]);
+    let (from, boot) = (NodeId(1), bench.server(1).boot());
+    bench.tell(1, Event::Envelopes { from, boot, envelopes: vec![envelope] });
     bench.run_for(10);
-    assert_eq!(bench.history(1), Vec::<String>::new());
+    assert_eq!(bench.machine(1).commands, Vec::<String>::new());
 }
 
 /// Votes and acknowledgements leave when the write that they promise is durable; appends leave at
@@ -604,14 +611,12 @@ fn envelopes_of_another_group_are_ignored() {
 fn promises_go_with_the_write_and_appends_beside_it() {
     let mut bench = Bench::elected(3);
     bench.submit(1, vec![command("a")]);
-    bench.turn(1);
-    let (sends, jobs) = bench.last_turn(1);
+    let Output { sends, jobs, .. } = bench.turn(1);
     let lanes: Vec<(NodeId, Lane)> = sends.iter().map(|(to, lane, _)| (*to, *lane)).collect();
     assert_eq!(lanes, [(NodeId(2), Lane::Log), (NodeId(3), Lane::Log)]);
     assert_eq!(jobs.len(), 1);
     assert!(jobs[0].write.is_some() && jobs[0].promises.is_empty());
-    bench.turn(2);
-    let (sends, jobs) = bench.last_turn(2);
+    let Output { sends, jobs, .. } = bench.turn(2);
     assert!(sends.is_empty(), "the acknowledgement waits for the disk: {sends:?}");
     assert!(jobs[0].write.is_some());
     assert_eq!(jobs[0].promises.len(), 1);
@@ -622,9 +627,7 @@ fn promises_go_with_the_write_and_appends_beside_it() {
 #[test]
 fn an_answer_to_nothing_is_ignored() {
     let mut bench = Bench::elected(1);
-    let reply = ForwardReply { number: 77, outcome: ForwardOutcome::Done(vec![]) };
-    let content = Content::ForwardReply(reply);
-    bench.deliver(1, 1, vec![Envelope { group: GroupId(0), content }]);
+    bench.deliver(1, 1, vec![reply(77, ForwardOutcome::Done(vec![]))]);
     bench.run_for(1);
     assert_eq!(bench.outcome(Token(0)), None);
 }
@@ -635,10 +638,10 @@ fn an_answer_to_nothing_is_ignored() {
 fn replies_too_large_for_a_frame_are_not_passed_to_an_older_node() {
     let mut bench = Bench::elected(3);
     let (large, term) = ("x".repeat(8 << 20), bench.server(1).replica().term());
-    bench.deliver_forward(2, 1, 1 << 40, term, vec![query(&large)]);
-    bench.deliver_forward(2, 1, 2 << 40, term, vec![command("a"), query(&large)]);
+    bench.deliver(2, 1, vec![forward(1 << 40, term, vec![query(&large)])]);
+    bench.deliver(2, 1, vec![forward(2 << 40, term, vec![command("a"), query(&large)])]);
     bench.run_for(2_500);
     let busy = ForwardOutcome::NotAppended(NotAppended::Busy);
-    assert_eq!(bench.forward_replies(), [(1 << 40, busy)]);
-    assert_eq!(bench.history(1), ["a"]);
+    assert_eq!(forward_replies(&bench), [(1 << 40, busy)]);
+    assert_eq!(bench.machine(1).commands, ["a"]);
 }

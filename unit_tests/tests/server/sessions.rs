@@ -7,7 +7,10 @@ use messages::{CommandNumber, ForwardOutcome, NotAppended, Operation, SessionId}
 use servers::group::api::{Outcome, Token};
 use servers::group::apply::sessions::Answer;
 
-use crate::cluster::{Bench, command, query};
+use crate::bench::{
+    Bench, command, every_forward, forward, forward_replies, forwards, last_forward, next_forward,
+    query, reply,
+};
 
 fn once(session: u64, number: u64, text: &str) -> Operation {
     let command = Bytes::copy_from_slice(text.as_bytes());
@@ -44,7 +47,7 @@ fn open(bench: &mut Bench) -> u64 {
 
 fn assert_all_applied(bench: &Bench, nodes: u64, history: &[&str]) {
     for node in 1..=nodes {
-        assert_eq!(bench.history(node), history, "node {node}");
+        assert_eq!(bench.machine(node).commands, history, "node {node}");
         let (first, this) = (bench.server(1).sessions(), bench.server(node).sessions());
         assert_eq!(first.digest(), this.digest(), "node {node}");
     }
@@ -88,7 +91,7 @@ fn a_copy_that_was_lost_with_its_leader_goes_to_the_next() {
     let token = bench.submit(2, vec![once(session, 1, "a")]);
     bench.run_for(2_000);
     assert_eq!(answers(&bench, token), ["a#1"]);
-    assert!(bench.forwards_sent() >= 1);
+    assert!(forwards(&bench).len() >= 1);
     bench.heal();
     bench.run_for(1_000);
     assert_all_applied(&bench, 3, &["a"]);
@@ -102,7 +105,7 @@ fn an_answer_that_was_lost_is_given_again() {
     bench.cut(1, 2); // node 2 receives nothing from its leader, but still reaches it
     let token = bench.submit(2, vec![once(session, 1, "a")]);
     bench.run_for(100);
-    assert_eq!(bench.history(1), ["a"]);
+    assert_eq!(bench.machine(1).commands, ["a"]);
     assert_eq!(bench.outcome(token), None);
     bench.heal();
     bench.run_for(2_000);
@@ -116,12 +119,12 @@ fn an_answer_that_was_lost_is_given_again() {
 fn silence_sends_a_sessions_batch_again() {
     let mut bench = Bench::elected(3);
     let session = open(&mut bench);
-    bench.lose_forwards();
+    bench.lose(every_forward);
     bench.submit(2, vec![once(session, 1, "a")]);
     let mut sent_after = Vec::new();
     for millis in 1..=2_500 {
         bench.run_for(1);
-        if bench.forwards_sent() > sent_after.len() {
+        if forwards(&bench).len() > sent_after.len() {
             sent_after.push(millis);
         }
     }
@@ -148,9 +151,9 @@ fn a_batch_that_is_sent_again_keeps_its_answers() {
         bench.slow_disks(&[1, 2, 3]);
         let token = bench.submit(2, batch.clone());
         bench.run_for(100);
-        bench.lose_next_forward();
+        bench.lose(next_forward());
         bench.run_for(1_400);
-        assert_eq!(bench.forwards_sent(), 3, "case {case}: the second copy was lost");
+        assert_eq!(forwards(&bench).len(), 3, "case {case}: the second copy was lost");
         bench.slow_disks(&[]);
         bench.run_for(300);
         let answers = answers(&bench, token);
@@ -171,7 +174,7 @@ fn a_batch_whose_answers_would_differ_is_sent_once() {
     {
         let mut bench = Bench::elected(3);
         let id = open(&mut bench);
-        let sent = bench.forwards_sent();
+        let sent = forwards(&bench).len();
         let last = match last {
             Operation::CloseSession(_) => Operation::CloseSession(SessionId(id)),
             _ => once(id, 2, "b"),
@@ -182,7 +185,7 @@ fn a_batch_whose_answers_would_differ_is_sent_once() {
         bench.slow_disks(&[]);
         bench.run_for(300);
         assert_eq!(answers(&bench, token), ["a#1", "x=1", answer]);
-        assert_eq!(bench.forwards_sent(), sent + 1);
+        assert_eq!(forwards(&bench).len(), sent + 1);
     }
 }
 
@@ -201,10 +204,10 @@ fn nothing_of_a_batch_takes_effect_after_its_answer() {
     assert_eq!(answers(&bench, next), ["b#1"]);
     bench.heal();
     bench.run_for(1_000);
-    for forward in bench.forwards() {
+    for copy in forwards(&bench) {
         for node in [1, 3] {
-            let operations = forward.operations.clone();
-            bench.deliver_forward(2, node, forward.number, forward.leader_term, operations);
+            let operations = copy.operations.clone();
+            bench.deliver(2, node, vec![forward(copy.number, copy.leader_term, operations)]);
         }
     }
     bench.run_for(1_000);
@@ -222,7 +225,7 @@ fn frames_that_come_twice_count_once() {
     bench.run_for(900);
     bench.heal();
     bench.run_for(500);
-    assert!(bench.forwards_sent() > 1);
+    assert!(forwards(&bench).len() > 1);
     assert_eq!(answers(&bench, token), ["a#1"]);
     assert_eq!(bench.replies_to(token), 1);
     bench.run_for(500);
@@ -238,7 +241,7 @@ fn what_a_deposed_leader_appended_is_proposed_again() {
     // These writes reach their time limit, and nothing is applied at the index of the batch that
     // follows them.
     for text in ["x", "y"] {
-        bench.submit_arrived(1, bench.now_millis() - 1_500, vec![command(text)]);
+        bench.submit_late(1, 1_500, vec![command(text)]);
         bench.turn(1);
     }
     let token = bench.submit(1, vec![once(session, 1, "a")]);
@@ -257,12 +260,12 @@ fn two_copies_in_the_log_take_effect_once() {
     let session = open(&mut bench);
     let token = bench.submit(2, vec![once(session, 1, "a")]);
     bench.run_for(10);
-    let (forward, _) = bench.last_forward();
+    let copy = last_forward(&bench);
     assert_eq!(answers(&bench, token), ["a#1"]);
     let leader = bench.leader_among(&[1, 2, 3]).expect("a leader");
-    bench.deliver_forward(3, leader, 1 << 40, forward.leader_term, forward.operations);
+    bench.deliver(3, leader, vec![forward(1 << 40, copy.leader_term, copy.operations)]);
     bench.run_for(100);
-    let (_, last) = bench.forward_replies().pop().expect("an answer");
+    let (_, last) = forward_replies(&bench).pop().expect("an answer");
     let ForwardOutcome::Done(replies) = last else { panic!("{last:?}") };
     assert_eq!(show(&replies[0]), "a#1");
     let entries = bench.server(1).replica().log().last().index.0;
@@ -275,7 +278,7 @@ fn two_copies_in_the_log_take_effect_once() {
 fn at_its_time_out_a_sessions_batch_is_uncertain_once_a_copy_was_out() {
     let mut bench = Bench::elected(3);
     let session = open(&mut bench);
-    bench.lose_forwards();
+    bench.lose(every_forward);
     let token = bench.submit(2, vec![once(session, 1, "a")]);
     bench.run_for(1_000);
     bench.stop(1);
@@ -297,12 +300,12 @@ fn a_refusal_is_not_passed_on_when_an_earlier_copy_is_out() {
     for busy in [NotAppended::Busy, NotAppended::NotLeader] {
         let mut bench = Bench::elected(3);
         let session = open(&mut bench);
-        bench.lose_forwards();
+        bench.lose(every_forward);
         let token = bench.submit(2, vec![once(session, 1, "a")]);
         bench.run_for(450);
-        assert_eq!(bench.forwards_sent(), 2);
-        let (_, number) = bench.last_forward();
-        bench.deliver_reply(1, 2, number, ForwardOutcome::NotAppended(busy));
+        assert_eq!(forwards(&bench).len(), 2);
+        let number = last_forward(&bench).number;
+        bench.deliver(1, 2, vec![reply(number, ForwardOutcome::NotAppended(busy))]);
         bench.run_for(2_050);
         assert_eq!(bench.outcome(token), Some(&Outcome::Uncertain { position: None }), "{busy:?}");
     }
@@ -313,7 +316,7 @@ fn a_refusal_is_not_passed_on_when_an_earlier_copy_is_out() {
 fn a_stopping_node_promises_nothing_about_copies_that_are_out() {
     let mut bench = Bench::elected(3);
     let session = open(&mut bench);
-    bench.lose_forwards();
+    bench.lose(every_forward);
     let sent = bench.submit(2, vec![once(session, 1, "a")]);
     bench.run_for(100);
     bench.stop(1);

@@ -1,26 +1,21 @@
 //! A cluster of one server, without threads, whose snapshots are written step by step as the test
 //! asks.
 
-use bytes::Bytes;
-use messages::{Boot, LogIndex, LogPosition, Membership, NodeId, Operation};
-use servers::group::api::{Batch, Outcome, Token};
-use servers::group::apply::sessions::Sessions;
+use messages::{LogIndex, LogPosition, NodeId};
+use servers::group::api::{Outcome, Token};
 use servers::group::background::{BackgroundEvent, BackgroundTask};
 use servers::group::server::{Event, Server, Settings};
-use servers::storage::snapshot_files::{InPlace, SnapshotFiles, Taken, Whole};
-use simulation::SimulatedDisk;
-use states::{Config, HardState, Log, Micros, Replica, Role, Time, WallTime};
+use servers::storage::snapshot_files::{InPlace, Taken, Whole};
+use states::{Micros, Role};
 use unit_tests::counter::Counter;
-use unit_tests::snapshot_files::{OWNER, part, snapshot_of};
+use unit_tests::driver::{Driver, Setup};
+use unit_tests::snapshot_files::receive_snapshot;
+
+use crate::bench::command;
 
 /// The only node of its cluster.
 pub struct Alone {
-    pub server: Server<Counter>,
-    snapshot_files: SnapshotFiles<SimulatedDisk>,
-    now: Time,
-    events: Vec<Event>,
-    tasks: Vec<BackgroundTask>,
-    token: u64,
+    driver: Driver<Counter>,
     /// Number of jobs that have written the superblock.
     pub superblock_writes: usize,
 }
@@ -30,9 +25,11 @@ impl Alone {
     /// log.
     pub fn with_snapshot_bytes(snapshot_bytes: u64) -> Alone {
         let mut node = Alone::started(Settings { snapshot_bytes, ..Settings::default() });
-        while node.server.leadership().role != Role::Leader || node.server.applied() == LogIndex(0)
+        while node.server().leadership().role != Role::Leader
+            || node.server().applied() == LogIndex(0)
         {
-            node.now = node.server.deadline().map_or(node.now, |due| node.now.max(due));
+            let Driver { now, server, .. } = &mut node.driver;
+            *now = server.deadline().map_or(*now, |due| due.max(*now));
             node.turn();
         }
         node
@@ -40,50 +37,30 @@ impl Alone {
 
     /// A server before its first turn.
     pub fn started(settings: Settings) -> Alone {
-        let membership = Membership::of([NodeId(1)]);
-        let log = Log::recovered(Vec::new());
-        let pinned_bytes = usize::try_from(4 * settings.snapshot_bytes).expect("a small number");
-        let config = Config { pinned_bytes, ..Config::default() };
-        let hard_state = HardState::default();
-        let replica = Replica::recovered(NodeId(1), membership, config, 1, hard_state, None, log);
-        let settings = Settings { boot: Boot(1 << 32), ..settings };
-        let fresh = (Counter::default(), Sessions::default());
-        let now = Time(10_000_000);
-        Alone {
-            server: Server::new(settings, replica, fresh, 0, now, WallTime(now.0)),
-            snapshot_files: SnapshotFiles::new(SimulatedDisk::new(), OWNER.cluster),
-            now,
-            events: Vec::new(),
-            tasks: Vec::new(),
-            token: 0,
-            superblock_writes: 0,
-        }
+        let mut setup = Setup::new(1, settings);
+        setup.config.pinned_bytes = 4 * setup.settings.snapshot_bytes as usize;
+        Alone { driver: Driver::new(setup), superblock_writes: 0 }
     }
 
-    /// Executes a turn; the log's disk finishes its writes at once.
+    pub fn server(&mut self) -> &mut Server<Counter> {
+        &mut self.driver.server
+    }
+
+    /// Executes a turn. The disk finishes its jobs at once, and the next turn learns of that.
     pub fn turn(&mut self) {
-        let events = std::mem::take(&mut self.events);
-        self.server.receive(self.now, WallTime(self.now.0), events);
-        self.server.apply();
-        let outbox = self.server.outbox();
-        let jobs = std::mem::take(&mut outbox.jobs);
-        self.tasks.append(&mut outbox.tasks);
-        for (_, outcome) in outbox.replies.drain(..) {
+        let output = self.driver.turn();
+        for (_, outcome) in output.replies {
             assert!(matches!(outcome, Outcome::Done { .. }), "{outcome:?}");
         }
-        self.superblock_writes += jobs.iter().filter(|job| job.lineage.is_some()).count();
-        let written = jobs.into_iter().filter_map(|job| Some(Event::Written(job.write?.id)));
-        self.events.extend(written);
+        self.superblock_writes += output.jobs.iter().filter(|job| job.lineage.is_some()).count();
+        self.driver.sync();
     }
 
     /// Applies this number of commands of about 200 bytes, each in its own entry.
     pub fn apply(&mut self, count: u64) {
         for _ in 0..count {
-            self.token += 1;
-            let operations = vec![Operation::Command(Bytes::from(vec![b'x'; 200]))];
-            let batch = Batch { arrived: self.now, operations, stale: None };
-            self.events.push(Event::batch(Token(self.token), batch));
-            self.now = self.now + Micros(1_000);
+            self.driver.submit(Token(self.driver.now.0), vec![command(&"x".repeat(200))], None);
+            self.driver.now = self.driver.now + Micros(1_000);
             self.turn();
             self.turn(); // the entry is durable
         }
@@ -92,7 +69,7 @@ impl Alone {
     /// Lets time pass, with a turn every 100 ms.
     pub fn pass(&mut self, millis: u64) {
         for _ in 0..millis / 100 {
-            self.now = self.now + Micros(100_000);
+            self.driver.now = self.driver.now + Micros(100_000);
             self.turn();
         }
     }
@@ -100,42 +77,37 @@ impl Alone {
     /// The position of the snapshot that the server has requested since the last call, if any.
     /// Begins to write it.
     pub fn taken(&mut self) -> Option<LogPosition> {
-        let task = self.tasks.drain(..).find(|task| !matches!(task, BackgroundTask::Reread(_)))?;
-        let BackgroundTask::Take { meta, chunks } = task else {
-            panic!("nothing else is to be done")
+        let is_routine = |task: &BackgroundTask| {
+            matches!(task, BackgroundTask::Reread(_) | BackgroundTask::Retire(_))
         };
-        assert!(!self.snapshot_files.is_taking(), "one at a time");
-        self.snapshot_files.take(&meta, chunks).expect("a healthy disk");
-        Some(meta.position)
+        let task = self.driver.tasks.drain(..).find(|task| !is_routine(task))?;
+        let BackgroundTask::Take { meta, .. } = &task else { panic!("nothing else is to be done") };
+        let position = meta.position;
+        assert!(!self.driver.files.is_taking(), "one at a time");
+        self.driver.perform(task);
+        Some(position)
     }
 
-    /// Writes the snapshot to its end.
+    /// Writes the snapshot to its end. The next turn finds it in place.
     pub fn write_out(&mut self) -> Whole {
         loop {
-            if let Some(whole) =
-                self.snapshot_files.go_on().expect("a healthy disk").and_then(Taken::whole)
-            {
+            let taken = self.driver.files.go_on().expect("a healthy disk");
+            if let Some(whole) = taken.and_then(Taken::whole) {
                 self.tell(BackgroundEvent::Taken(Taken::Whole(whole.clone())));
                 return whole;
             }
         }
     }
 
-    /// Receives a complete snapshot from another node.
-    pub fn received(&mut self, position: LogPosition) -> Whole {
-        let file = snapshot_of(OWNER.cluster, position, vec![vec![1; 8]]);
-        let part = part(&file, position, 0, file.len());
-        let stored = self.snapshot_files.store(NodeId(2), &part).expect("a healthy disk");
-        stored.whole.expect("all of it")
-    }
-
-    /// Puts the snapshot in place.
-    pub fn kept(&mut self, whole: Whole) {
+    /// Reports that a snapshot of another node is in place, with this size or its real one.
+    pub fn received(&mut self, position: LogPosition, size: Option<u64>) {
+        let mut whole = receive_snapshot(NodeId(2), position).1.whole.expect("all of it");
+        whole.size = size.unwrap_or(whole.size);
         self.tell(BackgroundEvent::InPlace(InPlace { whole, obsolete: Vec::new() }));
     }
 
     fn tell(&mut self, told: BackgroundEvent) {
-        self.events.push(Event::Background(told));
+        self.driver.inbox.push(Event::Background(told));
         self.turn();
     }
 }

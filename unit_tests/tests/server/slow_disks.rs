@@ -1,6 +1,6 @@
 //! A node whose disk lags behind those of a majority leaves the lead to others.
 
-use crate::cluster::{Bench, command};
+use crate::bench::{Bench, command};
 
 /// A cluster in which this node's disk has lagged for longer than a second, and has just caught up.
 fn lagged(node: u64) -> Bench {

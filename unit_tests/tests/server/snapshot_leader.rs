@@ -3,16 +3,16 @@
 //! leader by an election, not by setting its role.
 
 use messages::{
-    AppendEntriesReply, AppendOutcome, Boot, Content, Envelope, GroupId, Heartbeat, HeartbeatReply,
-    Level, LogIndex, LogPosition, Membership, Message, NodeId, PreVoteReply, RequestVoteReply,
-    Round, SnapshotPart, SnapshotPartReply, Term,
+    AppendEntriesReply, AppendOutcome, Boot, Content, LogPosition, Message, NodeId, SnapshotPart,
+    SnapshotPartReply, Term,
 };
-use servers::group::apply::sessions::Sessions;
 use servers::group::background::{BackgroundEvent, BackgroundTask};
-use servers::group::server::{Event, Server, Settings};
-use states::{Config, Decision, HardState, Log, Micros, Replica, Role, Time, WallTime};
+use servers::group::server::{Event, Settings};
+use servers::storage::snapshot_files::InPlace;
+use states::{Decision, Micros, Role};
 use unit_tests::counter::Counter;
-use unit_tests::snapshot_files::{at, meta};
+use unit_tests::driver::{Driver, peer};
+use unit_tests::snapshot_files::{at, receive_snapshot};
 
 /// The node whose log equals the leader's.
 pub const VOTER: NodeId = NodeId(2);
@@ -27,9 +27,7 @@ pub struct Wanted {
 }
 
 pub struct Leading {
-    server: Server<Counter>,
-    now: Time,
-    events: Vec<Event>,
+    driver: Driver<Counter>,
     /// Parts of the snapshot sent since the last call of [`Leading::parts`].
     pub sent: Vec<SnapshotPart>,
     /// Reads of the snapshot's file that the leader waits for.
@@ -46,56 +44,38 @@ impl Leading {
     /// A leader with a snapshot of `size` bytes. The node `NEEDY` needs entries that the log no
     /// longer holds, and the leader has just asked how much of the snapshot it has.
     pub fn with_snapshot_of(size: u64, settings: Settings) -> Leading {
-        let meta = meta(Leading::snapshot());
-        let membership = Membership::of([1, 2, 3].map(NodeId));
-        let log = Log::recovered_after(&meta, Vec::new());
-        let hard_state = HardState { term: Term(1), ..HardState::NEW };
-        let config = Config::default();
-        let replica =
-            Replica::recovered(NodeId(1), membership, config, 1, hard_state, Some(meta), log);
-        let settings = Settings { boot: Boot(1 << 32), ..settings };
-        let fresh = (Counter::default(), Sessions::default());
-        let now = Time(10_000_000);
-        let mut node = Leading {
-            server: Server::new(settings, replica, fresh, size, now, WallTime(now.0)),
-            now,
-            events: Vec::new(),
-            sent: Vec::new(),
-            wanted: Vec::new(),
-            decisions: Vec::new(),
-        };
+        let position = Leading::snapshot();
+        let mut driver = Driver::with_snapshot(position.index.0, settings);
+        // The test answers all reads of the file, so the size need only be reported.
+        let mut whole = receive_snapshot(VOTER, position).1.whole.expect("all of it");
+        whole.size = size;
+        let in_place = InPlace { whole, obsolete: Vec::new() };
+        driver.inbox.push(Event::Background(BackgroundEvent::InPlace(in_place)));
+        let mut node =
+            Leading { driver, sent: Vec::new(), wanted: Vec::new(), decisions: Vec::new() };
         while node.sent.is_empty() {
             node.wait();
         }
-        assert_eq!(node.server.leadership().role, Role::Leader);
+        assert_eq!(node.driver.server.leadership().role, Role::Leader);
         node
     }
 
     pub fn term(&self) -> Term {
-        self.server.replica().term()
+        self.driver.server.replica().term()
     }
 
     /// Executes a turn, and lets the other nodes answer.
     pub fn turn(&mut self) {
-        let events = std::mem::take(&mut self.events);
-        self.server.receive(self.now, WallTime(self.now.0), events);
-        self.server.apply();
-        let outbox = self.server.outbox();
-        let jobs = std::mem::take(&mut outbox.jobs);
-        let mut parcels = outbox.sends.take();
-        self.decisions.append(&mut outbox.decisions);
-        for task in outbox.tasks.drain(..) {
+        let output = self.driver.turn();
+        self.decisions.extend(output.decisions);
+        for task in self.driver.tasks.drain(..) {
             let BackgroundTask::Read { to: NEEDY, position, offset, length } = task else {
                 continue;
             };
             assert_eq!(position, Leading::snapshot());
             self.wanted.push(Wanted { offset, length });
         }
-        for job in jobs {
-            self.events.extend(job.write.map(|write| Event::Written(write.id)));
-            parcels.extend(job.promises);
-        }
-        for (to, _, envelopes) in parcels {
+        for (to, _, envelopes) in output.sends.into_iter().chain(self.driver.sync()) {
             for envelope in envelopes {
                 self.on_sent(to, envelope.content);
             }
@@ -104,11 +84,16 @@ impl Leading {
 
     fn on_sent(&mut self, to: NodeId, content: Content) {
         match content {
+            Content::Raft { term, message: Message::AppendEntries(append) } if to == NEEDY => {
+                let (rejected, try_at) = (append.previous.index, LogPosition::ZERO);
+                let outcome = AppendOutcome::Mismatched { rejected, try_at };
+                let message = Message::AppendEntriesReply(AppendEntriesReply { outcome });
+                self.hear(to, Content::Raft { term, message });
+            }
+            Content::Raft { message, .. } if message.is_reply() => {}
             Content::Raft { term, message } => {
-                if !message.is_reply() {
-                    let message = answer(to, term, message);
-                    self.hear(to, Content::Raft { term, message });
-                }
+                let reply = peer::consent(term, &message, self.driver.wall());
+                self.hear(to, reply.unwrap_or_else(|| panic!("nobody answers {message:?}")));
             }
             Content::SnapshotPart(part) => {
                 assert_eq!(to, NEEDY);
@@ -120,25 +105,26 @@ impl Leading {
 
     /// Advances the time to the server's deadline, unless an answer waits, and executes a turn.
     pub fn wait(&mut self) {
-        if self.events.is_empty() {
-            let due = self.server.deadline().expect("there is always a heartbeat to come");
-            self.now = self.now.max(due);
+        if self.driver.inbox.is_empty() {
+            let due = self.driver.server.deadline().expect("there is always a heartbeat to come");
+            self.driver.now = self.driver.now.max(due);
         }
         self.turn();
     }
 
     /// Lets this time pass, with all turns that the server asks for.
     pub fn pass(&mut self, millis: u64) {
-        let end = self.now + Micros(millis * 1_000);
-        while !self.events.is_empty() || self.server.deadline().is_some_and(|due| due <= end) {
+        let end = self.driver.now + Micros(millis * 1_000);
+        while !self.driver.inbox.is_empty()
+            || self.driver.server.deadline().is_some_and(|due| due <= end)
+        {
             self.wait();
         }
-        self.now = end;
+        self.driver.now = end;
     }
 
     fn hear(&mut self, from: NodeId, content: Content) {
-        let envelopes = vec![Envelope { group: GroupId(0), content }];
-        self.events.push(Event::Envelopes { from, boot: Boot(1), envelopes });
+        self.driver.deliver(from, Boot(1), vec![content]);
     }
 
     /// The node `NEEDY` reports how many bytes it has.
@@ -150,9 +136,7 @@ impl Leading {
 
     /// The node `VOTER` sends a heartbeat as leader of the next term.
     pub fn hear_new_leader(&mut self) {
-        let term = Term(self.term().0 + 1);
-        let heartbeat = Heartbeat::new(Round(1), LogIndex(0));
-        self.hear(VOTER, Content::Raft { term, message: Message::Heartbeat(heartbeat) });
+        self.hear(VOTER, peer::heartbeat(self.term().next()));
     }
 
     /// Answers the oldest read with these bytes, or with `None` if the snapshot is gone. Executes
@@ -160,12 +144,8 @@ impl Leading {
     pub fn read(&mut self, bytes: Option<Vec<u8>>) {
         let Wanted { offset, .. } = self.wanted.remove(0);
         let position = Leading::snapshot();
-        self.events.push(Event::Background(BackgroundEvent::Read {
-            to: NEEDY,
-            position,
-            offset,
-            bytes,
-        }));
+        let read = BackgroundEvent::Read { to: NEEDY, position, offset, bytes };
+        self.driver.inbox.push(Event::Background(read));
     }
 
     /// Answers all reads, and executes a turn that sends the parts.
@@ -179,42 +159,5 @@ impl Leading {
     /// Offset and length of each part sent since the last call.
     pub fn parts(&mut self) -> Vec<(u64, usize)> {
         self.sent.drain(..).map(|part| (part.offset, part.bytes.len())).collect()
-    }
-}
-
-/// The answer of another node to a message.
-fn answer(node: NodeId, term: Term, message: Message) -> Message {
-    match message {
-        Message::PreVote(ask) => Message::PreVoteReply(PreVoteReply {
-            proposed: ask.proposed,
-            granted: true,
-            round: ask.round,
-        }),
-        Message::RequestVote(_) => {
-            let (granted, level) = (true, Level::NEWEST);
-            Message::RequestVoteReply(RequestVoteReply {
-                request_term: term,
-                granted,
-                wall: 0,
-                level,
-                request_last: LogPosition::ZERO,
-            })
-        }
-        Message::Heartbeat(heartbeat) => {
-            let (round, level) = (heartbeat.round, Level::NEWEST);
-            Message::HeartbeatReply(HeartbeatReply { round, full: false, level, wall: 0 })
-        }
-        Message::AppendEntries(append) => {
-            let last = append.entries.last().map_or(append.previous, |entry| entry.position);
-            let outcome = match node {
-                NEEDY => AppendOutcome::Mismatched {
-                    rejected: append.previous.index,
-                    try_at: LogPosition::ZERO,
-                },
-                _ => AppendOutcome::Matched(last.index),
-            };
-            Message::AppendEntriesReply(AppendEntriesReply { outcome })
-        }
-        other => panic!("nobody answers {other:?}"),
     }
 }

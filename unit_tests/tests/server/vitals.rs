@@ -10,7 +10,7 @@ use servers::lifecycle::{Service, Standing};
 use servers::storage::Damage;
 use servers::storage::scrub::Found;
 
-use crate::cluster::{Bench, command, query};
+use crate::bench::{Bench, command, query};
 
 fn survived(bench: &Bench, leader: u64) -> Option<i64> {
     survives(&bench.server(leader).status())

@@ -2,43 +2,23 @@
 //! virtual time. Spans never depend on wall clocks; absolute times are right as soon as the clocks
 //! of a majority are.
 
-use std::collections::BTreeMap;
-
 use messages::{
-    Boot, Entry, Level, LogTime, Membership, NodeId, Operation, Payload, SnapshotMeta, WrongClock,
+    Entry, Level, LogIndex, LogTime, Membership, NodeId, Operation, Payload, SnapshotMeta,
+    WrongClock,
 };
-use servers::group::api::{ANY_AGE, Batch, Outcome, Token};
-use servers::group::apply::sessions::Sessions;
-use servers::group::outbox::Parcel;
-use servers::group::server::{Event, Server, Settings};
+use servers::group::api::Outcome;
+use servers::group::server::Settings;
 use servers::machine::StateMachine;
-use states::{Config, HardState, Log, Replica, Role, Time, WallTime};
+use states::Log;
 use store::{Store, arguments};
+use unit_tests::driver::{Cluster, Setup, wall_at};
 
 const SECOND: i64 = 1_000;
 const HOUR: i64 = 3_600 * SECOND;
 const DAY: i64 = 24 * HOUR;
 
-/// The time that correct clocks show at the start, in milliseconds since the UNIX epoch.
-const BEGIN: i64 = 1_700_000_000_000;
-
-struct Node {
-    server: Option<Server<Store>>,
-    inbox: Vec<Event>,
-    hard_state: HardState,
-    entries: Vec<Entry>,
-    /// How far its wall clock is ahead, in milliseconds.
-    off: i64,
-    boots: u64,
-}
-
 struct World {
-    nodes: BTreeMap<u64, Node>,
-    /// Milliseconds since the start.
-    now: i64,
-    first_level: Level,
-    replies: BTreeMap<Token, Outcome>,
-    next_token: u64,
+    cluster: Cluster<Store>,
 }
 
 impl World {
@@ -51,117 +31,51 @@ impl World {
     }
 
     fn first_level(first_level: Level, off: [i64; 3]) -> World {
-        let mut world = World {
-            nodes: BTreeMap::new(),
-            now: 0,
-            first_level,
-            replies: BTreeMap::new(),
-            next_token: 1,
-        };
-        for (id, off) in (1..).zip(off) {
-            let (hard_state, entries) = (HardState::default(), Vec::new());
-            let node = Node { server: None, inbox: Vec::new(), hard_state, entries, off, boots: 0 };
-            world.nodes.insert(id, node);
-            world.start(id);
-        }
-        world
+        let mut setup = Setup::new(3, Settings::default());
+        setup.config.first_level = first_level;
+        let node = |(id, off)| Setup { id, seed: 100 * id, skew: off * 1_000, ..setup.clone() };
+        World { cluster: Cluster::of((1..).zip(off).map(node)) }
     }
 
-    fn start(&mut self, id: u64) {
-        let (now, first_level) = (self.time(), self.first_level);
-        let node = self.nodes.get_mut(&id).unwrap();
-        node.boots += 1;
-        let config = Config { first_level, ..Config::default() };
-        let membership = Membership::of([1, 2, 3].map(NodeId));
-        let log = Log::recovered(node.entries.clone());
-        let seed = 100 * id + node.boots;
-        let replica =
-            Replica::recovered(NodeId(id), membership, config, seed, node.hard_state, None, log);
-        let settings = Settings { boot: Boot(node.boots << 32), ..Settings::default() };
-        let machine = (Store::new(), Sessions::default());
-        let wall = WallTime(((BEGIN + self.now + node.off) * 1_000) as u64);
-        node.server = Some(Server::new(settings, replica, machine, 0, now, wall));
+    fn stop_leader(&mut self) {
+        self.cluster.stop(self.leader());
     }
 
-    fn stop(&mut self, id: u64) {
-        let node = self.nodes.get_mut(&id).unwrap();
-        (node.server, node.inbox) = (None, Vec::new());
+    fn restart_stopped(&mut self) {
+        let running = self.cluster.running();
+        (1..=3).filter(|id| !running.contains(id)).for_each(|id| self.cluster.restart(id));
     }
 
-    fn time(&self) -> Time {
-        Time(1_000_000 + self.now as u64 * 1_000)
-    }
-
-    /// The time that a correct clock shows.
+    /// The time that a correct clock shows, in milliseconds since the UNIX epoch.
     fn wall(&self) -> i64 {
-        BEGIN + self.now
+        wall_at(self.cluster.now()).0 as i64 / 1_000
     }
 
     fn set_clocks(&mut self, off: [i64; 3]) {
-        self.nodes.values_mut().zip(off).for_each(|(node, off)| node.off = off);
+        (1..).zip(off).for_each(|(id, off)| self.cluster.node(id).setup.skew = off * 1_000);
     }
 
     /// Lets this time pass. Frames take a millisecond, disks no time.
     fn run_for(&mut self, millis: i64) {
         for _ in 0..millis {
-            self.now += 1;
-            let mut sent = Vec::new();
-            for (id, node) in &mut self.nodes {
-                let Some(server) = &mut node.server else { continue };
-                let wall = WallTime(((BEGIN + self.now + node.off) * 1_000) as u64);
-                let now = Time(1_000_000 + self.now as u64 * 1_000);
-                server.receive(now, wall, std::mem::take(&mut node.inbox));
-                server.apply();
-                let outbox = server.outbox();
-                let mut parcels: Vec<Parcel> = outbox.sends.take();
-                for job in std::mem::take(&mut outbox.jobs) {
-                    if let Some(write) = job.write {
-                        node.hard_state = write.hard_state;
-                        if let Some(first) = write.entries.first() {
-                            node.entries.truncate(first.position.index.0 as usize - 1);
-                            node.entries.extend(write.entries);
-                        }
-                        node.inbox.push(Event::Written(write.id));
-                    }
-                    parcels.extend(job.promises);
-                }
-                self.replies.extend(std::mem::take(&mut outbox.replies));
-                let boot = Boot(node.boots << 32);
-                sent.extend(parcels.into_iter().map(|(to, _, envelopes)| {
-                    (to.0, Event::Envelopes { from: NodeId(*id), boot, envelopes })
-                }));
+            self.cluster.pass_time(1);
+            for id in self.cluster.running() {
+                (1..=3).for_each(|to| self.cluster.hold(id, to));
+                self.cluster.turn(id);
+                self.cluster.complete_writes(id);
             }
-            for (to, event) in sent {
-                let node = self.nodes.get_mut(&to).unwrap();
-                if node.server.is_some() {
-                    node.inbox.push(event);
-                }
-            }
+            self.cluster.heal();
         }
     }
 
-    fn server(&self, id: u64) -> &Server<Store> {
-        self.nodes[&id].server.as_ref().expect("it runs")
-    }
-
     fn leader(&self) -> u64 {
-        let leads = |node: &Node| {
-            node.server.as_ref().is_some_and(|server| server.leadership().role == Role::Leader)
-        };
-        *self.nodes.iter().find(|(_, node)| leads(node)).expect("a leader").0
+        self.cluster.leader_among(&self.cluster.running()).expect("a leader")
     }
 
-    fn batch(&mut self, at: u64, operation: Operation, stale: bool) -> String {
-        let token = Token(self.next_token);
-        self.next_token += 1;
-        let batch = Batch {
-            arrived: self.time(),
-            operations: vec![operation],
-            stale: stale.then_some(ANY_AGE),
-        };
-        self.nodes.get_mut(&at).unwrap().inbox.push(Event::batch(token, batch));
+    fn execute(&mut self, operation: Operation) -> String {
+        let token = self.cluster.submit(self.leader(), vec![operation]);
         self.run_for(20);
-        match self.replies.remove(&token) {
+        match self.cluster.outcome(token) {
             Some(Outcome::Done { replies, .. }) => {
                 String::from_utf8(replies[0].to_vec()).unwrap().trim_end().to_owned()
             }
@@ -170,12 +84,12 @@ impl World {
     }
 
     fn run(&mut self, line: &str) -> String {
-        self.batch(self.leader(), Operation::Command(request(line).into()), false)
+        self.execute(Operation::Command(request(line).into()))
     }
 
     /// The number that a linearizable read returns.
     fn ask(&mut self, line: &str) -> i64 {
-        let reply = self.batch(self.leader(), Operation::Query(request(line).into()), false);
+        let reply = self.execute(Operation::Query(request(line).into()));
         reply[1..].parse().expect("a number")
     }
 
@@ -202,15 +116,11 @@ fn one_wrong_clock_shifts_no_time() {
             world.run("set span 1 ex 100");
             world.expect_until("moment", at * SECOND);
             world.expect_until("span", after);
-            world.stop(world.leader()); // the next leader must agree
+            world.stop_leader(); // the next leader must agree
             world.run_for(2 * SECOND);
             world.expect_until("moment", at * SECOND);
             world.expect_until("span", after);
-            (1..=3).for_each(|id| {
-                if world.nodes[&id].server.is_none() {
-                    world.start(id);
-                }
-            });
+            world.restart_stopped();
             world.run_for(2 * SECOND);
         }
     }
@@ -231,15 +141,11 @@ fn after_a_majoritys_clocks_were_wrong_all_times_are_right() {
         world.run(&format!("set meanwhile 1 pxat {at}"));
         world.run(&format!("set late 1 px {DAY}"));
         let late = world.wall() + DAY;
-        world.stop(world.leader()); // the next leader sees only wrong clocks
+        world.stop_leader(); // the next leader sees only wrong clocks
         world.run_for(3 * SECOND);
         let left = world.ask("pttl span");
         assert!((begin + 1000 * SECOND - world.wall() - left).abs() < 500, "a span jumped: {left}");
-        (1..=3)
-            .filter(|id| world.nodes[id].server.is_none())
-            .collect::<Vec<_>>()
-            .into_iter()
-            .for_each(|id| world.start(id));
+        world.restart_stopped();
         world.set_clocks([0, 0, 0]);
         world.run_for(2 * SECOND);
         world.expect_until("before", at);
@@ -247,7 +153,7 @@ fn after_a_majoritys_clocks_were_wrong_all_times_are_right() {
         world.expect_until("span", begin + 1000 * SECOND);
         world.expect_until("late", late);
         world.run_for(SECOND);
-        let digests = [1, 2, 3].map(|id| world.server(id).machine().digest());
+        let digests = [1, 2, 3].map(|id| world.cluster.machine(id).digest());
         assert!(digests.iter().all(|digest| *digest == digests[0]), "{digests:?}");
     }
 }
@@ -260,7 +166,7 @@ fn an_election_moves_no_span() {
         let mut world = World::new([0, 0, 0]);
         world.run("set span 1 ex 10000");
         let until = world.wall() + 10_000 * SECOND;
-        world.stop(world.leader());
+        world.stop_leader();
         world.set_clocks([off; 3]);
         world.run_for(2 * SECOND);
         let left = world.ask("pttl span");
@@ -278,9 +184,9 @@ fn the_time_in_which_all_nodes_were_down_has_passed() {
     world.run("set span 1 ex 100");
     world.run("set short 1 ex 30");
     let until = world.wall() + 100 * SECOND;
-    [1, 2, 3].into_iter().for_each(|id| world.stop(id));
+    (1..=3).for_each(|id| world.cluster.stop(id));
     world.run_for(60 * SECOND);
-    [1, 2, 3].into_iter().for_each(|id| world.start(id));
+    world.restart_stopped();
     world.run_for(2 * SECOND);
     world.expect_until("span", until);
     assert_eq!(world.ask("exists short"), 0);
@@ -289,7 +195,7 @@ fn the_time_in_which_all_nodes_were_down_has_passed() {
 #[test]
 fn every_node_knows_whose_clock_is_wrong() {
     let mut world = World::new([0, 0, 0]);
-    let known = |world: &World| [1, 2, 3].map(|id| world.server(id).status().wrong_clocks);
+    let known = |world: &World| [1, 2, 3].map(|id| world.cluster.server(id).status().wrong_clocks);
     assert_eq!(known(&world), [const { Vec::<WrongClock>::new() }; 3]);
     for id in 1..=3 {
         let mut off = [0; 3];
@@ -311,7 +217,7 @@ fn every_node_knows_whose_clock_is_wrong() {
 #[test]
 fn clocks_are_an_entry_only_where_they_changed() {
     let mut world = World::new([0, 100, -100]);
-    let last = |world: &World| world.server(1).replica().log().last().index.0;
+    let last = |world: &World| world.cluster.server(1).replica().log().last().index.0;
     let before = last(&world);
     world.run_for(10 * SECOND);
     assert_eq!(last(&world), before);
@@ -332,7 +238,8 @@ fn the_first_level_says_nothing_of_clocks() {
     world.run_for(2 * SECOND);
     world.set_clocks([0, 0, 0]);
     world.run_for(3 * SECOND);
-    let entries = &world.nodes[&1].entries;
+    let entries =
+        Vec::from_iter(world.cluster.server(1).replica().log().slice(LogIndex(1), usize::MAX));
     assert!(entries.iter().all(|entry| entry.payload == Payload::NoOp), "{entries:?}");
 }
 
@@ -353,16 +260,13 @@ fn a_log_remembers_what_it_said_of_clocks() {
         payload,
     };
     let mut log = Log::recovered_after(&meta(1_700), vec![entry(6, Payload::NoOp)]);
-    assert_eq!(
-        (log.wall_ahead(), log.wall_at(messages::LogIndex(6), LogTime(6_000))),
-        (700, 6_700)
-    );
+    assert_eq!((log.wall_ahead(), log.wall_at(LogIndex(6), LogTime(6_000))), (700, 6_700));
     log.append(entry(7, Payload::Clock(6_000)));
     log.append(entry(8, Payload::Clock(8_001)));
-    assert_eq!((log.wall_ahead(), log.wall_at(messages::LogIndex(7), LogTime(7_000))), (1, 6_000));
-    log.truncate(messages::LogIndex(8));
+    assert_eq!((log.wall_ahead(), log.wall_at(LogIndex(7), LogTime(7_000))), (1, 6_000));
+    log.truncate(LogIndex(8));
     assert_eq!(log.wall_ahead(), -1_000);
-    assert_eq!(log.wall_at(messages::LogIndex(6), LogTime(6_000)), 6_700);
+    assert_eq!(log.wall_at(LogIndex(6), LogTime(6_000)), 6_700);
     log.reset(&meta(0));
-    assert_eq!((log.wall_ahead(), log.wall_at(messages::LogIndex(5), LogTime(5_000))), (0, 0));
+    assert_eq!((log.wall_ahead(), log.wall_at(LogIndex(5), LogTime(5_000))), (0, 0));
 }

@@ -1,0 +1,251 @@
+//! Runs a production [`Server`] on virtual time, without threads or sockets. A [`Driver`] is one
+//! node on a simulated disk, and a [`Cluster`] is several of them with a network.
+//!
+//! A node starts and takes its turns in the order of a real one. The work of its other threads
+//! waits until the test asks for it: [`Driver::sync`] for the log, [`Driver::perform`] for
+//! background tasks.
+
+mod cluster;
+pub mod peer;
+
+use std::mem::take;
+
+use messages::{Boot, Content, Envelope, GroupId, NodeId, Operation};
+use servers::group::api::{Batch, Outcome, Token};
+use servers::group::outbox::{Job, Parcel};
+use servers::group::server::{Event, Server, Settings};
+use servers::group::apply::sessions::Sessions;
+use servers::group::background::{BackgroundEvent, BackgroundTask};
+use servers::group::snapshots::all_chunks;
+use servers::machine::StateMachine;
+use servers::lifecycle::creation;
+use servers::background::worker;
+use servers::node::turn;
+use servers::storage::snapshot_files::SnapshotFiles;
+use servers::storage::{self, GroupCommit, Identity};
+use simulation::{Fate, SimulatedDisk};
+use states::{Config, Decision, Micros, Time, WallTime};
+
+pub use self::cluster::Cluster;
+use crate::snapshot_files::{self, Folder, OWNER, TINY};
+
+/// The virtual time at the start, above zero so that a test can use earlier times.
+pub const START: Time = Time(10_000_000);
+
+/// Returns what a correct wall clock shows at this time.
+pub fn wall_at(now: Time) -> WallTime {
+    WallTime(1_700_000_000_000_000 + now.0)
+}
+
+/// The configuration of a node. Except for `skew`, a change takes effect at the next start.
+#[derive(Clone, Debug)]
+pub struct Setup {
+    /// The node's id.
+    pub id: u64,
+    /// Number of nodes in the cluster; their ids count from one.
+    pub size: u64,
+    /// Seed of the node's random numbers. The incarnation in `settings` is added to it.
+    pub seed: u64,
+    /// How far the node's wall clock is ahead, in microseconds.
+    pub skew: i64,
+    /// The configuration of the rules.
+    pub config: Config,
+    /// The server's settings. An incarnation other than zero replaces the one that the data
+    /// directory counts. The known incarnations always replace those on the disk, so a node
+    /// performs no handshake unless a test adds one.
+    pub settings: Settings,
+}
+
+impl Setup {
+    /// Node 1 of a cluster of this size.
+    pub fn new(size: u64, settings: Settings) -> Setup {
+        Setup { id: 1, size, seed: 1, skew: 0, config: Config::default(), settings }
+    }
+
+    /// Returns a disk with an empty data directory for this node.
+    pub fn empty_disk(&self) -> SimulatedDisk {
+        let mut disk = SimulatedDisk::new();
+        creation::create_at(self.config.first_level, &mut disk, &self.identity(), &TINY, 1)
+            .expect("a healthy disk");
+        disk
+    }
+
+    fn identity(&self) -> Identity {
+        let members = (1..=self.size).map(|node| (NodeId(node), format!("n{node}"))).collect();
+        Identity { cluster: OWNER.cluster, node: NodeId(self.id), members, joined: false }
+    }
+
+    fn wall(&self, now: Time) -> WallTime {
+        WallTime(wall_at(now).0.saturating_add_signed(self.skew))
+    }
+}
+
+/// What a turn has produced.
+#[derive(Default)]
+pub struct Output {
+    /// Messages that leave at once, including those that the transport has refused.
+    pub sends: Vec<Parcel>,
+    /// Copies of the jobs that were queued for the disk, with the messages that wait for them.
+    pub jobs: Vec<Job>,
+    /// Outcomes for clients.
+    pub replies: Vec<(Token, Outcome)>,
+    /// The decisions of the rules.
+    pub decisions: Vec<Decision>,
+}
+
+/// One node: a server with its disk, its background tasks and its clock.
+pub struct Driver<M> {
+    /// The node's configuration.
+    pub setup: Setup,
+    /// The server.
+    pub server: Server<M>,
+    /// The node's clock. Only the test advances it.
+    pub now: Time,
+    /// The events for the next turn.
+    pub inbox: Vec<Event>,
+    /// Background tasks that wait to be performed.
+    pub tasks: Vec<BackgroundTask>,
+    /// The files that background tasks work on.
+    pub files: SnapshotFiles<SimulatedDisk>,
+    /// The disk on which the node restarts.
+    pub disk: SimulatedDisk,
+    writer: GroupCommit<SimulatedDisk>,
+    jobs: Vec<Job>,
+}
+
+impl<M: StateMachine + Default> Driver<M> {
+    /// Starts a node with an empty data directory.
+    pub fn new(setup: Setup) -> Driver<M> {
+        Driver::start(setup.empty_disk(), setup, START)
+    }
+
+    /// Starts node 1 of three, whose log is a snapshot of an empty state machine up to this index
+    /// of term 1.
+    pub fn with_snapshot(index: u64, settings: Settings) -> Driver<M> {
+        let setup = Setup::new(3, settings);
+        let mut folder = Folder::on(setup.empty_disk());
+        folder.append(1, 1, index);
+        let mut chunks = all_chunks(&mut (M::default(), Sessions::default()));
+        let chunks = std::iter::from_fn(|| chunks.next()).collect();
+        folder.keep_snapshot(snapshot_files::at(index, 1), chunks);
+        Driver::start(folder.disk, setup, START)
+    }
+
+    /// Starts a node from the data directory on this disk.
+    pub fn start(disk: SimulatedDisk, setup: Setup, now: Time) -> Driver<M> {
+        let settings = setup.settings.clone();
+        let seed = setup.seed + settings.boot.0;
+        let mut opened = storage::open(disk.clone(), &setup.identity().expected(), &TINY, seed)
+            .expect("a healthy log");
+        if settings.boot != Boot(0) {
+            opened.boot = settings.boot;
+        }
+        opened.lineage = settings.lineage.clone();
+        if opened.lineage.introduction().is_some() {
+            opened.lineage.add(opened.boot);
+        }
+        let moment = (now, setup.wall(now));
+        let turn::Started { server, wal, .. } =
+            load_server(opened, settings, setup.config.clone(), seed, M::default(), moment)
+                .expect("a readable snapshot");
+        Driver {
+            setup,
+            server,
+            now,
+            inbox: Vec::new(),
+            tasks: Vec::new(),
+            files: wal.snapshot_files(),
+            disk,
+            writer: GroupCommit::new(wal),
+            jobs: Vec::new(),
+        }
+    }
+
+    /// Cuts the power and starts the node again. `fate` decides about each change on the disk that
+    /// was not synced.
+    pub fn restart(&mut self, fate: impl FnMut() -> Fate) {
+        self.disk.crash(fate);
+        *self = Driver::start(self.disk.clone(), self.setup.clone(), self.now);
+    }
+
+    /// Returns what the node's wall clock shows.
+    pub fn wall(&self) -> WallTime {
+        self.setup.wall(self.now)
+    }
+
+    /// Queues a client's batch for the next turn. With `stale`, it may read local data of that age.
+    pub fn submit(&mut self, token: Token, operations: Vec<Operation>, stale: Option<Micros>) {
+        self.inbox.push(Event::batch(token, Batch { arrived: self.now, operations, stale }));
+    }
+
+    /// Queues a frame of this incarnation of a peer for the next turn.
+    pub fn deliver(&mut self, from: NodeId, boot: Boot, contents: Vec<Content>) {
+        let envelopes = contents.into_iter().map(envelope).collect();
+        self.inbox.push(Event::Envelopes { from, boot, envelopes });
+    }
+
+    /// Executes a turn with all events in the inbox.
+    pub fn turn(&mut self) -> Output {
+        self.turn_with(&|_| false, &|_| {})
+    }
+
+    /// Like [`Driver::turn`], with a transport that refuses the frames for some peers, and with
+    /// something that happens before entries are applied.
+    pub fn turn_with(
+        &mut self,
+        is_refused: &dyn Fn(NodeId) -> bool,
+        meanwhile: &dyn Fn(&Server<M>),
+    ) -> Output {
+        let mut output = Output::default();
+        self.server.receive(self.now, self.wall(), take(&mut self.inbox));
+        self.empty_outbox(is_refused, &mut output);
+        meanwhile(&self.server);
+        self.server.apply();
+        self.empty_outbox(is_refused, &mut output);
+        self.jobs.extend_from_slice(&output.jobs);
+        output
+    }
+
+    fn empty_outbox(&mut self, is_refused: &dyn Fn(NodeId) -> bool, output: &mut Output) {
+        let sends = self.server.outbox().sends.take();
+        for (to, _, envelopes) in sends.iter().filter(|(to, ..)| is_refused(*to)) {
+            self.server.not_sent(*to, envelopes);
+        }
+        let outbox = self.server.outbox();
+        self.tasks.append(&mut outbox.tasks);
+        output.sends.extend(sends);
+        output.jobs.append(&mut outbox.jobs);
+        output.replies.append(&mut outbox.replies);
+        output.decisions.append(&mut outbox.decisions);
+    }
+
+    /// Writes the queued jobs to the disk, each as a batch of its own, without waiting for a sync.
+    pub fn write(&mut self) {
+        for job in take(&mut self.jobs) {
+            assert_eq!(self.writer.stage(job).expect("a healthy disk"), None, "there is room");
+            self.writer.write().expect("a healthy disk");
+        }
+    }
+
+    /// Makes all jobs durable; the server learns of that in its next turn. Returns the messages
+    /// that have waited for them.
+    pub fn sync(&mut self) -> Vec<Parcel> {
+        self.write();
+        let done = self.writer.sync().expect("a healthy disk");
+        self.inbox.extend(done.written.map(Event::Written));
+        self.inbox.extend(done.kept.into_iter().map(BackgroundEvent::InPlace).map(Event::Background));
+        done.promises
+    }
+
+    /// Performs a background task. Returns its result, which is queued for the next turn.
+    pub fn perform(&mut self, task: BackgroundTask) -> Option<&Event> {
+        let result = worker::perform(&mut self.files, task).expect("a healthy disk")?;
+        self.inbox.push(Event::Background(result));
+        self.inbox.last()
+    }
+}
+
+/// Puts a message into an envelope for the only group.
+pub fn envelope(content: Content) -> Envelope {
+    Envelope { group: GroupId(0), content }
+}
