@@ -1,5 +1,5 @@
-//! Several nodes on one virtual clock, with a network that the test controls. Frames and writes take
-//! no time, except on a node whose turns the test takes one by one.
+//! Several nodes on one virtual clock, with a network that the test controls. Frames and writes
+//! take no time, except on a node whose turns the test takes one by one.
 
 use std::collections::{BTreeMap, BTreeSet};
 

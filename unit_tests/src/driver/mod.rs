@@ -11,16 +11,16 @@ pub mod peer;
 use std::mem::take;
 
 use messages::{Boot, Content, Envelope, GroupId, NodeId, Operation};
+use servers::background::worker;
 use servers::group::api::{Batch, Outcome, Token};
-use servers::group::outbox::{Job, Parcel};
-use servers::group::server::{Event, Server, Settings};
 use servers::group::apply::sessions::Sessions;
 use servers::group::background::{BackgroundEvent, BackgroundTask};
+use servers::group::outbox::{Job, Parcel};
+use servers::group::server::{Event, Server, Settings};
 use servers::group::snapshots::all_chunks;
-use servers::machine::StateMachine;
 use servers::lifecycle::creation;
-use servers::background::worker;
-use servers::node::turn;
+use servers::machine::StateMachine;
+use servers::node::load::{LoadedServer, load_server};
 use servers::storage::snapshot_files::SnapshotFiles;
 use servers::storage::{self, GroupCommit, Identity};
 use simulation::{Fate, SimulatedDisk};
@@ -145,7 +145,7 @@ impl<M: StateMachine + Default> Driver<M> {
             opened.lineage.add(opened.boot);
         }
         let moment = (now, setup.wall(now));
-        let turn::Started { server, wal, .. } =
+        let LoadedServer { server, wal, .. } =
             load_server(opened, settings, setup.config.clone(), seed, M::default(), moment)
                 .expect("a readable snapshot");
         Driver {
@@ -233,7 +233,8 @@ impl<M: StateMachine + Default> Driver<M> {
         self.write();
         let done = self.writer.sync().expect("a healthy disk");
         self.inbox.extend(done.written.map(Event::Written));
-        self.inbox.extend(done.kept.into_iter().map(BackgroundEvent::InPlace).map(Event::Background));
+        self.inbox
+            .extend(done.kept.into_iter().map(BackgroundEvent::InPlace).map(Event::Background));
         done.promises
     }
 

@@ -172,7 +172,10 @@ impl Node {
         }
         let newest = self.boots.entry(from).or_insert(boot);
         *newest = boot.max(*newest);
-        let is_reply = |envelope: &Envelope| matches!(&envelope.content, Said::Raft { message, .. } if message.is_reply());
+        let is_reply = |it: &Envelope| match &it.content {
+            Said::Raft { message, .. } => message.is_reply(),
+            _ => false,
+        };
         if !envelopes.is_empty() && envelopes.iter().all(is_reply) {
             self.replies = Some(frame);
         }

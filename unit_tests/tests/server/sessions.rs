@@ -91,7 +91,7 @@ fn a_copy_that_was_lost_with_its_leader_goes_to_the_next() {
     let token = bench.submit(2, vec![once(session, 1, "a")]);
     bench.run_for(2_000);
     assert_eq!(answers(&bench, token), ["a#1"]);
-    assert!(forwards(&bench).len() >= 1);
+    assert!(!forwards(&bench).is_empty());
     bench.heal();
     bench.run_for(1_000);
     assert_all_applied(&bench, 3, &["a"]);
