@@ -5,7 +5,7 @@
 use messages::Operation;
 use servers::group::api::{Batch, Outcome, Token};
 use servers::group::outbox::Parcel;
-use servers::group::server::{Event, Server, Settings};
+use servers::group::server::{Event, Server, ServerSettings};
 use servers::lifecycle::creation;
 use servers::node::load::{LoadedServer, load_server};
 use servers::peers::gate::Gate;
@@ -126,7 +126,7 @@ impl Node {
         let opened = storage::open(disk, &identity.expected(), &options, seed)
             .expect("memory does not fail");
         let moment = (Time(0), WallTime(0));
-        let settings = Settings::default();
+        let settings = ServerSettings::default();
         let started = load_server(opened, settings, Config::default(), seed, Store::new(), moment);
         let LoadedServer { server, gate, boot, wal, .. } = started.expect("an empty folder");
         Node { server, gate, boot, disk: GroupCommit::new(wal), events: Vec::new(), done: 0 }

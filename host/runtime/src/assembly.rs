@@ -7,7 +7,7 @@ use admin::status::{Name, Names};
 use config::Config;
 use config::extended::Extended;
 use messages::{Contact, NodeId};
-use servers::group::server;
+use servers::group::server::ServerSettings;
 use servers::lifecycle::Start;
 use servers::node::start::NodeSettings;
 use servers::peers::addresses::Configured;
@@ -56,7 +56,7 @@ pub fn node_settings(config: &Extended, start: &Start, network: Network) -> Node
         network,
         configured: config.members.iter().map(configured).collect(),
         config: config.rules(),
-        server: server::Settings {
+        server: ServerSettings {
             client_timeout: Micros::from(config.client_timeout),
             waiting_bytes: usize::try_from(config.max_waiting).unwrap_or(usize::MAX),
             max_busy: Micros::from(config.max_busy),
@@ -67,7 +67,7 @@ pub fn node_settings(config: &Extended, start: &Start, network: Network) -> Node
             rises: config.rises,
             priority: config.priority,
             verify_every: Micros::from(config.verify),
-            ..server::Settings::default()
+            ..ServerSettings::default()
         },
         on_leadership: Box::new(|_| {}),
     }

@@ -36,7 +36,7 @@ use crate::group::requests::RequestTables;
 use crate::group::requests::no_ops::NO_OP;
 use crate::group::requests::pending::Stage;
 use crate::group::requests::proposals::refused;
-pub use crate::group::settings::Settings;
+pub use crate::group::settings::ServerSettings;
 use crate::group::snapshots::{Replicated, SnapshotTables};
 use crate::group::trace;
 use crate::machine::StateMachine;
@@ -44,7 +44,7 @@ use crate::storage::snapshot_files::Whole;
 
 /// One group's replica on one node: rules, state machine and waiting requests.
 pub struct Server<M> {
-    settings: Settings,
+    settings: ServerSettings,
     raft: Raft,
     applier: Applier<M>,
     replay: Replay,
@@ -67,7 +67,7 @@ impl<M: StateMachine> Server<M> {
     /// Creates a server from what was recovered from disk. State machine and sessions are as in the
     /// snapshot there, whose file has `snapshot_size` bytes, or nothing was applied to them.
     pub fn new(
-        settings: Settings,
+        settings: ServerSettings,
         mut replica: Replica,
         replicated: Replicated<M>,
         snapshot_size: u64,

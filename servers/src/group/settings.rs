@@ -8,7 +8,7 @@ use crate::storage::Lineage;
 
 /// Configuration of a server.
 #[derive(Clone, Debug)]
-pub struct Settings {
+pub struct ServerSettings {
     /// The Raft group that the server belongs to.
     pub group: GroupId,
     /// This run of the data folder.
@@ -60,9 +60,9 @@ pub struct Settings {
     pub version: u32,
 }
 
-impl Default for Settings {
-    fn default() -> Settings {
-        Settings {
+impl Default for ServerSettings {
+    fn default() -> ServerSettings {
+        ServerSettings {
             group: GroupId(0),
             boot: Boot(0),
             lineage: Lineage::default(),

@@ -18,7 +18,7 @@ use states::{Log, Micros, Replica, Time};
 use crate::group::api::{NoSnapshot, SnapshotError};
 use crate::group::apply::applier::Applier;
 use crate::group::background::BackgroundTask;
-use crate::group::settings::Settings;
+use crate::group::settings::ServerSettings;
 use crate::machine::StateMachine;
 use crate::storage::format::snapshot;
 use crate::storage::snapshot_files::{Taken, Whole};
@@ -64,7 +64,7 @@ pub(super) struct SnapshotTables<M> {
 
 impl<M: StateMachine> SnapshotTables<M> {
     /// Creates the tables for a replica whose snapshot, if it has one, has `size` bytes.
-    pub fn new(settings: &Settings, replica: &Replica, size: u64, is_on_disk: bool) -> Self {
+    pub fn new(settings: &ServerSettings, replica: &Replica, size: u64, is_on_disk: bool) -> Self {
         let newest = replica.snapshot().map(|meta| (meta.clone(), size));
         SnapshotTables {
             own: Snapshots::new(newest, settings, replica.config.pinned_bytes),
@@ -113,7 +113,7 @@ pub(crate) struct Snapshots {
     growth: u64,
     /// Configured limit of the log that is kept for followers, in bytes.
     pinned_bytes: usize,
-    /// See [`Settings::log_bytes`].
+    /// See [`ServerSettings::log_bytes`].
     log_bytes: u64,
     /// Size of the entries between the newest snapshot in place and the last that began, in bytes.
     uncovered: u64,
@@ -131,7 +131,7 @@ enum Taking {
 impl Snapshots {
     pub fn new(
         newest: Option<(SnapshotMeta, u64)>,
-        settings: &Settings,
+        settings: &ServerSettings,
         pinned_bytes: usize,
     ) -> Snapshots {
         let (growth, log_bytes) = (settings.snapshot_bytes, settings.log_bytes);

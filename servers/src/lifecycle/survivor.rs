@@ -8,7 +8,7 @@ use states::{Log, Piece};
 use crate::group::apply::applier::Applier;
 use crate::group::apply::disk_machine::{self, OnDisk};
 use crate::group::apply::sessions::Sessions;
-use crate::group::server::Settings;
+use crate::group::server::ServerSettings;
 use crate::group::snapshots::{Replicated, meta_at, restore};
 use crate::machine::StateMachine;
 use crate::storage::retention::WithRetained;
@@ -83,7 +83,7 @@ fn apply_all<M: StateMachine>(
     read: impl FnMut(Piece) -> Result<Vec<Entry>, storage::WalError>,
 ) -> Result<Survivor<M>, OpenError> {
     // In the usual steps, since each is a transaction of a machine on disk.
-    applier.apply_all(log, log.last().index, Settings::default().apply_budget, read)?;
+    applier.apply_all(log, log.last().index, ServerSettings::default().apply_budget, read)?;
     storage::WalError::check(applier.machine())?;
     let meta = meta_at(log, &applier).expect("the log holds what was applied");
     Ok(Survivor { meta, state: applier.into_state() })

@@ -37,7 +37,7 @@ use crate::storage::{WalError, Writer};
 use crate::transport::Lane;
 
 /// Maximum number of times that a turn applies committed entries, each time up to
-/// `Settings::apply_budget`.
+/// `ServerSettings::apply_budget`.
 const APPLIED_A_TURN: usize = 8;
 /// Maximum number of times that a turn is put off so that the runtime looks at the sockets. By then
 /// signs of life have gone out, and the sockets of all peers that answer are known to be readable.

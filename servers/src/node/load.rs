@@ -5,7 +5,7 @@ use states::{Config, HardState, Log, Replica};
 
 use crate::group::apply::disk_machine::{self, OnDisk};
 use crate::group::apply::sessions::Sessions;
-use crate::group::server::{Server, Settings};
+use crate::group::server::{Server, ServerSettings};
 use crate::group::snapshots::{Replicated, restore};
 use crate::machine::StateMachine;
 use crate::node::turn::Moment;
@@ -53,7 +53,7 @@ fn load_machine<M: StateMachine, D: Disk>(
 /// If the state machine cannot restore the snapshot in the folder, or its database does not fit.
 pub fn load_server<M: StateMachine, D: Disk>(
     opened: Opened<D>,
-    settings: Settings,
+    settings: ServerSettings,
     config: Config,
     seed: u64,
     machine: M,
@@ -99,7 +99,7 @@ pub fn load_server<M: StateMachine, D: Disk>(
     if let Some(disk) = OnDisk::of(&mut replicated.0) {
         replica.begin_committed(disk.position());
     }
-    let settings = Settings { boot, lineage, is_wrong, ..settings };
+    let settings = ServerSettings { boot, lineage, is_wrong, ..settings };
     let mut server = Server::new(settings, replica, replicated, size, now, wall);
     server.replay_sessions(|piece| fetcher.read(wal.disk(), piece))?;
     server.has_cut_tail = recovered.cut.is_some();

@@ -18,7 +18,7 @@ use tokio::runtime::{self, LocalOptions, LocalRuntime};
 
 use crate::background::worker::Worker;
 use crate::group::api::Status;
-use crate::group::server::Settings;
+use crate::group::server::ServerSettings;
 use crate::machine::StateMachine;
 use crate::node::driver::{Driver, OnLeadership, Parts};
 use crate::node::ending::LAST_REPLIES_LIMIT;
@@ -31,7 +31,7 @@ use crate::peers::addresses::{Addresses, Configured};
 use crate::storage::{self, Expected, FolderDisk, Identity, Opened, WalError, Writer};
 use crate::transport::{self, Network};
 
-/// The usual [`Settings::verify_every`].
+/// The usual [`ServerSettings::verify_every`].
 pub const VERIFY_EVERY: Duration = Duration::from_secs(600);
 
 /// Maximum size of a log segment for a state machine on disk, whose log stays short.
@@ -58,7 +58,7 @@ pub struct NodeSettings {
     /// Configuration of the rules.
     pub config: Config,
     /// Settings of the server. Opening the data directory fills in those that it determines.
-    pub server: Settings,
+    pub server: ServerSettings,
     /// Called on the node's thread when the node starts, and then with each change of role, term or
     /// leader before it is logged.
     pub on_leadership: OnLeadership,

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use messages::{Boot, Content, Level, NodeId, Operation};
 use servers::group::api::{ANY_AGE, Batch, Outcome, Token};
 use servers::group::outbox::Parcel;
-use servers::group::server::{Event, Server, Settings};
+use servers::group::server::{Event, Server, ServerSettings};
 use servers::machine::StateMachine;
 use simulation::Fate;
 use states::{Micros, Role, Time};
@@ -64,7 +64,7 @@ impl<M: StateMachine + Default> Cluster<M> {
 
     /// Starts nodes 1 to `size`. Node 1 has the earliest election timeout.
     pub fn new(size: u64) -> Cluster<M> {
-        Cluster::favoring_node_1(size, Level::FIRST, &Settings::default())
+        Cluster::favoring_node_1(size, Level::FIRST, &ServerSettings::default())
     }
 
     /// Starts nodes 1 to `size` and lets node 1 be elected.
@@ -73,17 +73,17 @@ impl<M: StateMachine + Default> Cluster<M> {
     }
 
     /// Like [`Cluster::elected`], with these settings.
-    pub fn with_settings(size: u64, settings: Settings) -> Cluster<M> {
+    pub fn with_settings(size: u64, settings: ServerSettings) -> Cluster<M> {
         Cluster::favoring_node_1(size, Level::FIRST, &settings).elect()
     }
 
     /// Like [`Cluster::elected`], for a cluster that begins at the newest level.
     pub fn newest(size: u64) -> Cluster<M> {
-        Cluster::favoring_node_1(size, Level::NEWEST, &Settings::default()).elect()
+        Cluster::favoring_node_1(size, Level::NEWEST, &ServerSettings::default()).elect()
     }
 
     /// Tries seeds until node 1's election timeout is well before the others'.
-    fn favoring_node_1(size: u64, first_level: Level, settings: &Settings) -> Cluster<M> {
+    fn favoring_node_1(size: u64, first_level: Level, settings: &ServerSettings) -> Cluster<M> {
         let mut setup = Setup::new(size, settings.clone());
         setup.config.first_level = first_level;
         let seeded = |seed: u64| {

@@ -16,7 +16,7 @@ use servers::group::api::{Batch, Outcome, Token};
 use servers::group::apply::sessions::Sessions;
 use servers::group::background::{BackgroundEvent, BackgroundTask};
 use servers::group::outbox::{Job, Parcel};
-use servers::group::server::{Event, Server, Settings};
+use servers::group::server::{Event, Server, ServerSettings};
 use servers::group::snapshots::all_chunks;
 use servers::lifecycle::creation;
 use servers::machine::StateMachine;
@@ -53,12 +53,12 @@ pub struct Setup {
     /// The server's settings. An incarnation other than zero replaces the one that the data
     /// directory counts. The known incarnations always replace those on the disk, so a node
     /// performs no handshake unless a test adds one.
-    pub settings: Settings,
+    pub settings: ServerSettings,
 }
 
 impl Setup {
     /// Node 1 of a cluster of this size.
-    pub fn new(size: u64, settings: Settings) -> Setup {
+    pub fn new(size: u64, settings: ServerSettings) -> Setup {
         Setup { id: 1, size, seed: 1, skew: 0, config: Config::default(), settings }
     }
 
@@ -121,7 +121,7 @@ impl<M: StateMachine + Default> Driver<M> {
 
     /// Starts node 1 of three, whose log is a snapshot of an empty state machine up to this index
     /// of term 1.
-    pub fn with_snapshot(index: u64, settings: Settings) -> Driver<M> {
+    pub fn with_snapshot(index: u64, settings: ServerSettings) -> Driver<M> {
         let setup = Setup::new(3, settings);
         let mut folder = Folder::on(setup.empty_disk());
         folder.append(1, 1, index);

@@ -10,7 +10,7 @@ use messages::{
 use servers::group::api::{ANY_AGE, Token};
 use servers::group::background::{BackgroundEvent, BackgroundTask};
 use servers::group::outbox::Parcel;
-use servers::group::server::{Event, Server, Settings};
+use servers::group::server::{Event, Server, ServerSettings};
 use servers::peers::gate::Gate;
 use servers::transport::Lane;
 use states::{Config, Micros, Role, Time, WallTime};
@@ -60,7 +60,7 @@ impl Node {
             uncommitted_bytes: 600,
             ..Config::default()
         };
-        let settings = Settings { apply_budget: 3, ..Settings::default() };
+        let settings = ServerSettings { apply_budget: 3, ..ServerSettings::default() };
         let setup = Setup { config, ..Setup::new(size, settings) };
         Node {
             line: vec![Content::default()],

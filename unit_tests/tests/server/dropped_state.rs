@@ -3,7 +3,7 @@
 use messages::{Boot, Content, NodeId};
 use servers::group::api::{ANY_AGE, Outcome, Token};
 use servers::group::background::BackgroundEvent;
-use servers::group::server::{Event, Settings};
+use servers::group::server::{Event, ServerSettings};
 use unit_tests::counter::Counter;
 use unit_tests::driver::Driver;
 use unit_tests::snapshot_files::{at, receive_snapshot};
@@ -21,7 +21,8 @@ fn answers_after_turn(node: &mut Driver<Counter>) -> bool {
 
 #[test]
 fn no_local_read_sees_the_empty_state() {
-    let mut node = Driver::with_snapshot(5, Settings { vacates_from: 0, ..Settings::default() });
+    let mut node =
+        Driver::with_snapshot(5, ServerSettings { vacates_from: 0, ..ServerSettings::default() });
     let (part, stored) = receive_snapshot(LEADER, at(9, 3));
     node.deliver(LEADER, Boot(1), vec![Content::SnapshotPart(part.clone())]);
     assert!(answers_after_turn(&mut node));

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use messages::{Membership, NodeId};
 use servers::group::admin::requests::Order;
 use servers::group::api::{Outcome, Token};
-use servers::group::server::Settings;
+use servers::group::server::ServerSettings;
 
 use crate::bench::{Bench, command, query};
 
@@ -111,7 +111,7 @@ fn a_read_by_lease_sees_nothing_that_is_due() {
 #[test]
 fn a_read_by_lease_waits_until_all_that_is_committed_is_applied() {
     let mut bench = leased();
-    let budget = Settings::default().apply_budget;
+    let budget = ServerSettings::default().apply_budget;
     for _ in 0..budget {
         bench.submit(1, vec![command("a")]);
     }
@@ -146,7 +146,7 @@ fn steady_reads_renew_a_lease_before_it_ends() {
 #[test]
 fn a_turn_runs_only_some_of_very_many_reads_by_lease() {
     let mut bench = leased();
-    let many = 3 * Settings::default().apply_budget;
+    let many = 3 * ServerSettings::default().apply_budget;
     let reads: Vec<_> = (0..many).map(|_| bench.submit(1, vec![query("")])).collect();
     bench.turn(1);
     assert!(is_done(&bench, reads[0]) && !is_done(&bench, reads[many - 1]));

@@ -4,7 +4,7 @@
 
 use messages::{Content, ForwardOutcome};
 use servers::group::api::{Outcome, Token};
-use servers::group::server::Settings;
+use servers::group::server::ServerSettings;
 use unit_tests::driver::peer::heartbeat;
 
 use crate::bench::{Bench, command, forward, forward_replies, query};
@@ -26,7 +26,7 @@ fn long(letter: &str, bytes: usize) -> String {
 
 /// Three nodes that send long replies in parts of this size.
 fn with_reply_part(reply_part: usize) -> Bench {
-    Bench::with_settings(3, Settings { reply_part, ..Settings::default() })
+    Bench::with_settings(3, ServerSettings { reply_part, ..ServerSettings::default() })
 }
 
 /// A filter that selects the parts of long replies, except for this number of first ones.

@@ -15,7 +15,7 @@ use messages::{
 use servers::background::worker::Worker;
 use servers::group::api::{Batch, NoSnapshot, Outcome};
 use servers::group::apply::sessions::Sessions;
-use servers::group::server::{Server, Settings};
+use servers::group::server::{Server, ServerSettings};
 use servers::lifecycle::creation::{NewNode, create, create_cluster};
 use servers::node::driver::{Driver, Parts};
 use servers::node::keep_alive::{KeepAlive, Pulse, SharedTransport};
@@ -66,11 +66,11 @@ impl Cluster {
             log: storage::Options::default(),
             network,
             config: Config::default(),
-            server: Settings {
+            server: ServerSettings {
                 client_timeout: Micros(10_000_000),
                 snapshot_rate: 12 << 20,
                 verify_every: servers::node::start::VERIFY_EVERY.into(),
-                ..Settings::default()
+                ..ServerSettings::default()
             },
             on_leadership: Box::new(|_| {}),
         }
@@ -492,7 +492,7 @@ fn the_clock_is_read_after_what_waits_was_gathered() {
         Log::recovered(opened.recovered.entries),
     );
     let server = Server::new(
-        Settings::default(),
+        ServerSettings::default(),
         replica,
         (Counter::default(), Sessions::default()),
         0,

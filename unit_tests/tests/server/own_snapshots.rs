@@ -81,7 +81,7 @@ fn one_that_is_there_is_not_taken_again() {
 /// No snapshot is taken before anything is applied.
 #[test]
 fn there_is_none_of_nothing() {
-    let mut node = Alone::started(servers::group::server::Settings::default());
+    let mut node = Alone::started(servers::group::server::ServerSettings::default());
     assert_eq!(node.server().want_snapshot(), None);
     node.turn();
     assert_eq!(node.taken(), None);

@@ -8,7 +8,7 @@ use messages::{
     Payload, Term,
 };
 use servers::group::api::{Outcome, Token};
-use servers::group::server::{Event, Settings};
+use servers::group::server::{Event, ServerSettings};
 use servers::transport::Lane;
 use unit_tests::driver::Output;
 use unit_tests::driver::peer::heartbeat;
@@ -448,7 +448,8 @@ fn a_stale_batch_with_a_write_is_passed_on() {
 /// An entry may be applied over several turns; no read sees the state in between.
 #[test]
 fn a_long_entry_is_applied_over_several_turns_and_nothing_looks_in_between() {
-    let mut bench = Bench::with_settings(1, Settings { apply_budget: 4, ..Settings::default() });
+    let mut bench =
+        Bench::with_settings(1, ServerSettings { apply_budget: 4, ..ServerSettings::default() });
     let batch: Vec<Operation> = (0..10).map(|number| command(&format!("c{number}"))).collect();
     let write = bench.submit(1, batch);
     bench.turn(1); // appends the entry
@@ -471,7 +472,8 @@ fn a_long_entry_is_applied_over_several_turns_and_nothing_looks_in_between() {
 /// An entry is applied to its end even if its client no longer waits for it.
 #[test]
 fn a_time_out_inside_an_entry_does_not_stop_it() {
-    let mut bench = Bench::with_settings(1, Settings { apply_budget: 4, ..Settings::default() });
+    let mut bench =
+        Bench::with_settings(1, ServerSettings { apply_budget: 4, ..ServerSettings::default() });
     let write = bench.submit(1, (0..12).map(|_| command("c")).collect());
     bench.turn(1);
     bench.complete_writes(1);
@@ -504,8 +506,10 @@ fn the_deadline_is_the_earliest_of_rules_and_requests() {
 /// A batch is refused if the waiting batches take too much memory.
 #[test]
 fn batches_beyond_the_limit_are_refused() {
-    let mut bench =
-        Bench::with_settings(3, Settings { waiting_bytes: 1_000, ..Settings::default() });
+    let mut bench = Bench::with_settings(
+        3,
+        ServerSettings { waiting_bytes: 1_000, ..ServerSettings::default() },
+    );
     bench.isolate(1);
     let first = bench.submit(1, vec![command(&"a".repeat(600))]);
     let second = bench.submit(1, vec![command(&"b".repeat(600))]);
@@ -523,8 +527,10 @@ fn batches_beyond_the_limit_are_refused() {
 
 #[test]
 fn a_read_that_fills_a_followers_limit_is_answered() {
-    let mut bench =
-        Bench::with_settings(3, Settings { waiting_bytes: 1_000, ..Settings::default() });
+    let mut bench = Bench::with_settings(
+        3,
+        ServerSettings { waiting_bytes: 1_000, ..ServerSettings::default() },
+    );
     bench.server_mut(1).order(servers::group::admin::requests::Order::RaiseLevel);
     bench.run_for(500);
     let token = bench.submit(2, vec![query(&"a".repeat(1_000))]);

@@ -4,7 +4,7 @@
 use messages::{LogIndex, LogPosition, NodeId};
 use servers::group::api::{Outcome, Token};
 use servers::group::background::{BackgroundEvent, BackgroundTask};
-use servers::group::server::{Event, Server, Settings};
+use servers::group::server::{Event, Server, ServerSettings};
 use servers::storage::snapshot_files::{InPlace, Taken, Whole};
 use states::{Micros, Role};
 use unit_tests::counter::Counter;
@@ -24,7 +24,8 @@ impl Alone {
     /// A leader that has applied its no-op entry, and takes a snapshot after this many bytes of
     /// log.
     pub fn with_snapshot_bytes(snapshot_bytes: u64) -> Alone {
-        let mut node = Alone::started(Settings { snapshot_bytes, ..Settings::default() });
+        let mut node =
+            Alone::started(ServerSettings { snapshot_bytes, ..ServerSettings::default() });
         while node.server().leadership().role != Role::Leader
             || node.server().applied() == LogIndex(0)
         {
@@ -36,7 +37,7 @@ impl Alone {
     }
 
     /// A server before its first turn.
-    pub fn started(settings: Settings) -> Alone {
+    pub fn started(settings: ServerSettings) -> Alone {
         let mut setup = Setup::new(1, settings);
         setup.config.pinned_bytes = 4 * setup.settings.snapshot_bytes as usize;
         Alone { driver: Driver::new(setup), superblock_writes: 0 }

@@ -7,7 +7,7 @@ use messages::{
     SnapshotPartReply, Term,
 };
 use servers::group::background::{BackgroundEvent, BackgroundTask};
-use servers::group::server::{Event, Settings};
+use servers::group::server::{Event, ServerSettings};
 use servers::storage::snapshot_files::InPlace;
 use states::{Decision, Micros, Role};
 use unit_tests::counter::Counter;
@@ -43,7 +43,7 @@ impl Leading {
 
     /// A leader with a snapshot of `size` bytes. The node `NEEDY` needs entries that the log no
     /// longer holds, and the leader has just asked how much of the snapshot it has.
-    pub fn with_snapshot_of(size: u64, settings: Settings) -> Leading {
+    pub fn with_snapshot_of(size: u64, settings: ServerSettings) -> Leading {
         let position = Leading::snapshot();
         let mut driver = Driver::with_snapshot(position.index.0, settings);
         // The test answers all reads of the file, so the size need only be reported.

@@ -2,14 +2,14 @@
 //! the configured rate, and given up without progress. A node never sends parts in a term that it
 //! does not lead. The server runs without threads.
 
-use servers::group::server::Settings;
+use servers::group::server::ServerSettings;
 use states::Decision;
 
 use crate::snapshot_leader::{Leading, NEEDY, Wanted};
 
 /// Settings with parts of 100 bytes and no limit on the rate.
-fn quickly() -> Settings {
-    Settings { snapshot_part: 100, snapshot_rate: 1 << 40, ..Settings::default() }
+fn quickly() -> ServerSettings {
+    ServerSettings { snapshot_part: 100, snapshot_rate: 1 << 40, ..ServerSettings::default() }
 }
 
 fn wanted(offset: u64, length: usize) -> Wanted {
@@ -56,7 +56,7 @@ fn what_is_only_slow_is_not_sent_again() {
 
 #[test]
 fn as_much_of_a_snapshot_is_under_way_as_of_the_log() {
-    let mut leader = Leading::with_snapshot_of(1 << 30, Settings::default());
+    let mut leader = Leading::with_snapshot_of(1 << 30, ServerSettings::default());
     leader.has_taken(0);
     let bytes: usize = leader.wanted.iter().map(|part| part.length).sum();
     assert_eq!(bytes, states::Config::default().window_bytes);
@@ -65,7 +65,7 @@ fn as_much_of_a_snapshot_is_under_way_as_of_the_log() {
 /// Parts are sent within the configured bytes per second.
 #[test]
 fn parts_leave_no_faster_than_is_set() {
-    let settings = Settings { snapshot_rate: 1_000, ..quickly() };
+    let settings = ServerSettings { snapshot_rate: 1_000, ..quickly() };
     let mut leader = Leading::with_snapshot_of(10_000, settings);
     leader.has_taken(0);
     let mut taken = 0;

@@ -7,7 +7,7 @@ use messages::{
     WrongClock,
 };
 use servers::group::api::Outcome;
-use servers::group::server::Settings;
+use servers::group::server::ServerSettings;
 use servers::machine::StateMachine;
 use states::Log;
 use store::{Store, arguments};
@@ -31,7 +31,7 @@ impl World {
     }
 
     fn first_level(first_level: Level, off: [i64; 3]) -> World {
-        let mut setup = Setup::new(3, Settings::default());
+        let mut setup = Setup::new(3, ServerSettings::default());
         setup.config.first_level = first_level;
         let node = |(id, off)| Setup { id, seed: 100 * id, skew: off * 1_000, ..setup.clone() };
         World { cluster: Cluster::of((1..).zip(off).map(node)) }

@@ -22,7 +22,7 @@ use self::handshake::Introductions;
 use self::own::OwnHealth;
 use self::scrub::Rereading;
 use self::vitals::Watermark;
-use crate::group::settings::Settings;
+use crate::group::settings::ServerSettings;
 
 /// What a server remembers about its own health and that of other nodes.
 pub(super) struct HealthTables {
@@ -36,7 +36,7 @@ pub(super) struct HealthTables {
 }
 
 impl HealthTables {
-    pub fn new(settings: &Settings, replica: &Replica, now: Time) -> HealthTables {
+    pub fn new(settings: &ServerSettings, replica: &Replica, now: Time) -> HealthTables {
         HealthTables {
             own: OwnHealth::new(settings.is_wrong, settings.lineage.is_suspect()),
             digests: Digests::new(settings.verify_every),

@@ -12,7 +12,7 @@ use states::{Micros, Time};
 use crate::group::api::Outcome;
 use crate::group::requests::forward::SILENT_HEARTBEATS;
 use crate::group::requests::pending::PeerCopy;
-use crate::group::settings::Settings;
+use crate::group::settings::ServerSettings;
 
 /// Maximum size of replies in one frame, in bytes, for a node of an older version, which accepts no
 /// parts.
@@ -65,7 +65,7 @@ struct Answer {
 }
 
 impl Answers {
-    pub fn new(settings: &Settings, heartbeat: Micros) -> Answers {
+    pub fn new(settings: &ServerSettings, heartbeat: Micros) -> Answers {
         let (part, timeout) = (settings.reply_part, settings.client_timeout);
         let most_bytes = settings.log_bytes.min(MOST_BYTES) as usize;
         let patience = Micros(SILENT_HEARTBEATS * heartbeat.0);

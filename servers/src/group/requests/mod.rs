@@ -25,7 +25,7 @@ use self::long_replies::Answers;
 use self::no_ops::NoOps;
 use self::pending::Requests;
 use self::read_index::Questions;
-use crate::group::settings::Settings;
+use crate::group::settings::ServerSettings;
 
 /// What a server remembers about requests.
 pub(super) struct RequestTables {
@@ -46,7 +46,7 @@ pub(super) struct RequestTables {
 }
 
 impl RequestTables {
-    pub fn new(settings: &Settings, heartbeat: Micros) -> RequestTables {
+    pub fn new(settings: &ServerSettings, heartbeat: Micros) -> RequestTables {
         RequestTables {
             pending: Requests::new(settings.waiting_bytes),
             forwarded: Copies::new(settings.boot, heartbeat, settings.client_timeout),

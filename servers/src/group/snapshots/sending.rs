@@ -10,7 +10,7 @@ use states::{Config, Input, Micros, Raft, State, Time};
 
 use crate::group::api::Filled;
 use crate::group::background::BackgroundTask;
-use crate::group::settings::Settings;
+use crate::group::settings::ServerSettings;
 
 /// Least and greatest number of parts that may be under way to a follower. With parts of the usual
 /// size, the greatest fits into the queue that the transport has for a lane.
@@ -57,7 +57,7 @@ struct Transfer {
 }
 
 impl Sending {
-    pub fn new(settings: &Settings, config: &Config) -> Sending {
+    pub fn new(settings: &ServerSettings, config: &Config) -> Sending {
         let part = settings.snapshot_part.max(1);
         Sending {
             needy: VecDeque::new(),

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use messages::{Boot, Entry, LogPosition, NodeId};
-use servers::group::server::Settings;
+use servers::group::server::ServerSettings;
 use servers::lifecycle::{
     self, Creation, Directory, Host, Origin, Report, Start, creation, directory,
 };
@@ -217,7 +217,7 @@ impl<M: StateMachine> Node<M> {
             return Err(format!("storage: {} lost {:?}", self.id, recovered.lost));
         }
         let (cut, snapshot) = (recovered.cut.is_some(), recovered.snapshot.is_some());
-        let settings = Settings {
+        let settings = ServerSettings {
             apply_budget: trouble.apply_budget,
             sessions: trouble.session_limits,
             waiting_bytes: trouble.waiting_bytes,
@@ -230,7 +230,7 @@ impl<M: StateMachine> Node<M> {
             verify_every: Micros(trouble.verify_every),
             rises: trouble.scenario.has_hashed_ids,
             priority: if trouble.scenario.has_priorities { self.id.0 % 3 } else { 0 },
-            ..Settings::default()
+            ..ServerSettings::default()
         };
         let machine = Witness::on(&self.disk, machine);
         let moment = self.moment(now);
