@@ -272,3 +272,39 @@ fn the_guides_have_at_most_18000_words() {
     let words: usize = links(guides).iter().map(count).sum();
     assert!((1..=18_000).contains(&words), "{words} words: move details to the reference");
 }
+
+/// An excerpt begins with the path of its file, and `// ...` marks omitted lines.
+#[test]
+fn every_excerpt_of_the_tour_is_in_its_file() {
+    let words = |code: &str| Vec::from_iter(code.split_whitespace()).join(" ");
+    let tour = page("docs/internals/tour.md");
+    let excerpts = Vec::from_iter(tour.split("```").skip(1).step_by(2));
+    assert!(excerpts.len() > 10, "excerpts were overlooked");
+    for excerpt in excerpts {
+        let excerpt = excerpt.strip_prefix("rust\n// ").expect("Rust, with the path of its file");
+        let (file, code) = excerpt.split_once('\n').expect("code after the path");
+        let source = words(&page(file));
+        code.split("// ...").map(words).fold(source.as_str(), |rest, lines| {
+            rest.split_once(&lines).unwrap_or_else(|| panic!("{file} no longer has: {lines}")).1
+        });
+    }
+}
+
+#[test]
+fn every_name_in_the_tour_is_in_the_code() {
+    let is_toured = |file: &PathBuf| {
+        ["messages", "states", "servers"].iter().any(|it| file.starts_with(root().join(it)))
+    };
+    let sources = files(".rs").into_iter().filter(is_toured);
+    let source: String = sources.map(|file| fs::read_to_string(file).expect("UTF-8")).collect();
+    let is_in_name = |letter: char| letter.is_alphanumeric() || letter == '_';
+    let names: BTreeSet<&str> = source.split(|letter| !is_in_name(letter)).collect();
+    let prose: String = page("docs/internals/tour.md").split("```").step_by(2).collect();
+    for code in prose.split('`').skip(1).step_by(2) {
+        if code.contains('/') && !code.contains(' ') {
+            assert!(root().join(code).exists(), "{code}");
+        } else if code.split("::").all(|name| name.chars().all(is_in_name)) {
+            assert!(code.split("::").all(|name| names.contains(name)), "{code}");
+        }
+    }
+}
