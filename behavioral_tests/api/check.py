@@ -14,7 +14,8 @@ from rules import violations
 from walk import Walk
 
 # Oldest first. Each lists in api_additions.txt what was added between it and the next.
-RELEASED = [Path("behavioral_tests/released", version) for version in ("d0e0c67", "a6e9e4e")]
+VERSIONS = ("d0e0c67", "a6e9e4e", "4d9b2fab")
+RELEASED = [Path("behavioral_tests/released", version) for version in VERSIONS]
 CARGO = ["clippy", "--workspace", "--all-targets"]
 
 
