@@ -68,8 +68,6 @@ pub mod directories;
 mod explore;
 pub mod marks;
 mod node;
-#[path = "../../../unit_tests/src/notation.rs"]
-pub mod notation;
 mod prelude;
 mod quiet;
 mod quorums;

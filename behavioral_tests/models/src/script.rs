@@ -10,11 +10,11 @@
 use std::fmt::Write as _;
 
 use messages::{AppendOutcome, Message, Round};
+use rules::notation::{self, entries};
 use states::Micros;
 
 use crate::action::{Action, Parcel};
 use crate::marks::Met;
-use crate::notation::{self, entries};
 use crate::settings::Setting;
 use crate::stage::Stage;
 use crate::world::World;

@@ -5,6 +5,7 @@ use std::fmt::Write as _;
 use std::sync::Arc;
 
 use messages::{Message, NodeId};
+use rules::notation;
 use states::{Decision, Effects, Input, Role, Space};
 
 use crate::action::{Action, GIVES_UP, Parcel, players};
@@ -13,7 +14,7 @@ use crate::marks::{Mark, Met};
 use crate::node::{Node, Outgoing};
 use crate::settings::{DiskPace, Setting};
 use crate::world::{Broken, Step, World};
-use crate::{checks, notation, script};
+use crate::{checks, script};
 
 /// A world while one action happens to it.
 pub(crate) struct Stage<'a> {

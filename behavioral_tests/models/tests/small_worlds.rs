@@ -57,6 +57,6 @@ fn the_way_to_a_broken_rule_is_a_script_with_the_same_trace() {
         assert_eq!(rule, Rule::Undisturbed);
         assert!(what.ends_with("comes into term 2"), "{what}");
         assert!(!explored.exhausted);
-        assert_eq!(unit_tests::script::generate(&told).expect("a script"), told);
+        assert_eq!(rules::script::generate(&told).expect("a script"), told);
     }
 }

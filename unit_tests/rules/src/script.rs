@@ -1,6 +1,6 @@
 //! Golden scripts: commands, `---`, and the trace that the commands must produce.
 //!
-//! `UPDATE_GOLDENFILES=1 cargo test -p unit_tests` rewrites the expected traces; review the diff
+//! `UPDATE_GOLDENFILES=1 cargo test --test rules` rewrites the expected traces; review the diff
 //! against the paper. The output of a command must show everything that a node did.
 //!
 //! | command | effect |
@@ -51,7 +51,7 @@ use states::{Config, Input, Micros, Space};
 use crate::node::wall;
 use crate::{Cluster, inputs, notation};
 
-/// Runs one script of `unit_tests/scripts/`, like `follower/append`.
+/// Runs one script of `unit_tests/rules/scripts/`, like `follower/append`.
 pub fn run(name: &str) {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("scripts").join(name);
     let mut runner = Runner { cluster: Cluster::new(3) };
@@ -61,25 +61,6 @@ pub fn run(name: &str) {
 /// Runs the commands of a script that is no file and returns them with their output.
 pub fn generate(script: &str) -> std::io::Result<String> {
     goldenscript::generate(&mut Runner { cluster: Cluster::new(3) }, script)
-}
-
-/// Defines one test for each listed script of a folder, and one that fails if a script is not
-/// listed.
-#[macro_export]
-macro_rules! scripts {
-    ($folder:literal: $($name:ident)*) => {
-        $(
-            #[test]
-            fn $name() {
-                $crate::script::run(concat!($folder, "/", stringify!($name)));
-            }
-        )*
-
-        #[test]
-        fn every_script_has_a_test() {
-            $crate::script::assert_complete($folder, &[$(stringify!($name)),*]);
-        }
-    };
 }
 
 /// Panics if the folder holds a script that is not listed.

@@ -4,6 +4,7 @@ use messages::{
     Boot, Content, ForwardOutcome, Introduction, LogIndex, Message, NodeId, PreVote, Recognition,
     Round, Term,
 };
+use rules::inputs::at;
 use servers::group::api::Outcome;
 use servers::group::server::Event;
 use unit_tests::snapshot_files::at;

@@ -1,10 +1,10 @@
 //! Section 5.4.2: which entries are committed, with Figure 8.
 
 use messages::{LogIndex, NodeId};
+use rules::inputs::matched;
+use rules::roles::log;
+use rules::{Cluster, roles};
 use states::Role;
-use unit_tests::inputs::matched;
-use unit_tests::roles::log;
-use unit_tests::{Cluster, roles};
 
 /// "Figure 8: A time sequence showing why a leader cannot determine commitment using log entries
 /// from older terms." The figure's entry "2" stands for two entries here, 2@2 and 3@2, because a

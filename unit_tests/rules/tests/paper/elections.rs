@@ -1,13 +1,11 @@
 //! Section 5.2, leader election.
 
 use messages::NodeId;
+use rules::inputs::{append, at, heartbeat, pre_vote, pre_vote_reply, request_vote, vote_reply};
+use rules::notation::{promises, sends, write};
+use rules::roles::log;
+use rules::{Cluster, roles};
 use states::{Config, Micros, Role};
-use unit_tests::inputs::{
-    append, at, heartbeat, pre_vote, pre_vote_reply, request_vote, vote_reply,
-};
-use unit_tests::notation::{promises, sends, write};
-use unit_tests::roles::log;
-use unit_tests::{Cluster, roles};
 
 use crate::{hard_state, in_role, starting};
 

@@ -2,11 +2,11 @@
 //! expected messages `@5` is the term that a message carries.
 
 use messages::{LogIndex, LogPosition, NodeId, Term};
+use rules::inputs::{append, at, pre_vote, request_vote};
+use rules::notation::{promises, sends, write};
+use rules::roles::log;
+use rules::{Cluster, roles};
 use states::Role;
-use unit_tests::inputs::{append, at, pre_vote, request_vote};
-use unit_tests::notation::{promises, sends, write};
-use unit_tests::roles::log;
-use unit_tests::{Cluster, roles};
 
 use crate::{hard_state, in_role, starting};
 

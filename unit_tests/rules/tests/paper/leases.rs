@@ -1,8 +1,8 @@
 //! Leases (LeaseGuard: Davis, Demirbas and Deng, SIGMOD 2026), and what they owe to a hand-over.
 
 use messages::{Level, LogIndex, Membership, NodeId};
+use rules::Cluster;
 use states::{Answer, Config};
-use unit_tests::Cluster;
 
 /// A leader has given up its lease before it asks another node to stand: that one commits at once.
 #[test]

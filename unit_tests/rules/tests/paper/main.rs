@@ -11,8 +11,8 @@ mod replication;
 mod thesis;
 
 use messages::{NodeId, Term};
+use rules::{Cluster, roles};
 use states::{HardState, Role};
-use unit_tests::{Cluster, roles};
 
 fn hard_state(term: u64, vote: Option<u64>) -> HardState {
     HardState { term: Term(term), voted_for: vote.map(NodeId), ..HardState::NEW }

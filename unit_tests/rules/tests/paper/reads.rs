@@ -1,11 +1,11 @@
 //! Section 8: the no-op entry, and reads without log entries.
 
 use messages::LogIndex;
+use rules::inputs::{at, echo, matched};
+use rules::notation::sends;
+use rules::roles::log;
+use rules::{Cluster, roles};
 use states::{Answer, RequestId};
-use unit_tests::inputs::{at, echo, matched};
-use unit_tests::notation::sends;
-use unit_tests::roles::log;
-use unit_tests::{Cluster, roles};
 
 use crate::starting;
 

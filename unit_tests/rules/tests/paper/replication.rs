@@ -1,11 +1,11 @@
 //! Section 5.3, log replication, with Figure 7.
 
 use messages::{LogIndex, NodeId};
+use rules::inputs::{append, at, heartbeat, matched, mismatched, request_vote};
+use rules::notation::{sends, write};
+use rules::roles::log;
+use rules::{Cluster, roles};
 use states::{Answer, Decision, RequestId, Role};
-use unit_tests::inputs::{append, at, heartbeat, matched, mismatched, request_vote};
-use unit_tests::notation::{sends, write};
-use unit_tests::roles::log;
-use unit_tests::{Cluster, roles};
 
 use crate::{hard_state, starting};
 

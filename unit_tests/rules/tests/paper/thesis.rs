@@ -2,10 +2,10 @@
 //! 9.6.
 
 use messages::{Entry, LogTime, Membership, NodeId, Payload};
+use rules::inputs::{at, pre_vote, pre_vote_reply, request_vote};
+use rules::notation::{promises, sends, write};
+use rules::{Cluster, inputs, roles};
 use states::{Answer, Config, Decision, Input, Micros, RequestId, Role};
-use unit_tests::inputs::{at, pre_vote, pre_vote_reply, request_vote};
-use unit_tests::notation::{promises, sends, write};
-use unit_tests::{Cluster, inputs, roles};
 
 use crate::{hard_state, starting};
 

@@ -1,3 +1,3 @@
 //! Golden scripts of the rules for pre-candidates and candidates.
 
-unit_tests::scripts!("candidate": election lost pre_vote);
+scripts!("candidate": election lost pre_vote);

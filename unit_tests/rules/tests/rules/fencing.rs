@@ -2,9 +2,9 @@
 //! snapshots, levels, and when a leader appends a fence.
 
 use messages::{Level, LogIndex, Membership, Message, NodeId, Term};
+use rules::node::Node;
+use rules::{Cluster, inputs};
 use states::{Input, RequestId, Role};
-use unit_tests::node::Node;
-use unit_tests::{Cluster, inputs};
 
 use crate::{beat, read_answers, replica, serving};
 

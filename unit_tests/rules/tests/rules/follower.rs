@@ -1,3 +1,3 @@
 //! Golden scripts of the rules for followers.
 
-unit_tests::scripts!("follower": append conflict voting heartbeats);
+scripts!("follower": append conflict voting heartbeats);

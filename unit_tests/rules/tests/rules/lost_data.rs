@@ -1,9 +1,9 @@
 //! Empty logs, cut tails, and leaders that contradict committed entries.
 
 use messages::{Fence, Heartbeat, Level, LogIndex, LogTime, Message, NodeId, Round, TermStart};
+use rules::Cluster;
+use rules::inputs::{self, at};
 use states::{Input, Micros, Role};
-use unit_tests::Cluster;
-use unit_tests::inputs::{self, at};
 
 use crate::{beat, replica, serving};
 

@@ -2,6 +2,24 @@
 //! breaks a wrong implementation. The tests here need numbers or several inputs in one turn. The
 //! rules are named as in docs/internals/design.md. The modules have the scripts of each role.
 
+/// Defines one test for each listed script of a folder, and one that fails if a script is not
+/// listed.
+macro_rules! scripts {
+    ($folder:literal: $($name:ident)*) => {
+        $(
+            #[test]
+            fn $name() {
+                rules::script::run(concat!($folder, "/", stringify!($name)));
+            }
+        )*
+
+        #[test]
+        fn every_script_has_a_test() {
+            rules::script::assert_complete($folder, &[$(stringify!($name)),*]);
+        }
+    };
+}
+
 mod candidate;
 mod fencing;
 mod follower;
@@ -11,10 +29,10 @@ mod snapshots;
 mod tables;
 
 use messages::{Level, LogIndex, Message, NodeId};
+use rules::{Cluster, inputs, roles};
 use states::{Answer, Config, Effects, Input, Micros, Replica, RequestId, Role, Time};
-use unit_tests::{Cluster, inputs, roles};
 
-unit_tests::scripts!("rules":
+scripts!("rules":
     own_vote own_entries heartbeats silence terms who_counts hints flaps messages_before_clock
     space checks members emptied_disk emptied_disk_does_not_count older_disk new_cluster last_voter
     two_emptied_disks replies_to_a_lost_disk
@@ -74,7 +92,7 @@ fn an_answer_to_a_heartbeat_of_an_older_term_confirms_no_read() {
     let mut cluster = Cluster::new(3);
     cluster.elect(1); // round 1 of term 1
     cluster.timeout(1); // round 2 of term 1
-    let to_n2 = |message: &unit_tests::cluster::InTransit| message.to == NodeId(2);
+    let to_n2 = |message: &rules::cluster::InTransit| message.to == NodeId(2);
     let place = cluster.queue.iter().position(to_n2).expect("a heartbeat to n2");
     let late = cluster.queue.remove(place);
     cluster.lose(None, None);
@@ -402,8 +420,8 @@ fn a_leader_counts_only_the_entries_of_writes_that_are_done() {
 #[test]
 fn a_script_generates_what_happens_and_not_what_is_written() {
     let script = "timeout n1\n---\nnothing at all\n";
-    let generated = unit_tests::script::generate(script).expect("a script");
+    let generated = rules::script::generate(script).expect("a script");
     assert!(generated.contains("n1 becomes pre-candidate in term 0"), "{generated}");
     assert!(!generated.contains("nothing at all"));
-    assert!(unit_tests::script::generate("no_such_command n1\n---\n").is_err());
+    assert!(rules::script::generate("no_such_command n1\n---\n").is_err());
 }

@@ -2,10 +2,10 @@
 //! hand or computed by the plain definition.
 
 use messages::{Entry, Level, LogIndex, LogPosition, Message, NodeId, RequestVoteReply, Term};
+use rules::inputs::{at, entry, matched, mismatched, pre_vote_reply};
+use rules::notation::sends;
+use rules::{Cluster, Node, inputs, roles};
 use states::{Config, Effects, Input, RequestId, Time, WallTime, WriteId};
-use unit_tests::inputs::{at, entry, matched, mismatched, pre_vote_reply};
-use unit_tests::notation::sends;
-use unit_tests::{Cluster, Node, inputs, roles};
 
 /// n3's progress as its leader n1 sees it. n1 leads term 5 with a log of the terms 1 1 2 2 4 4 and
 /// its no-op entry 7@5. Each row has a message from n3, the messages that n1 sends it at once, and
