@@ -1,8 +1,8 @@
 //! Which node is outvoted, and how soon.
 
 use super::*;
-use crate::group::health::own::OwnHealth;
-use crate::group::health::vitals::Integrity;
+use crate::lifecycle::health::OwnHealth;
+use crate::lifecycle::vitals::Integrity;
 
 const INTERVAL: u64 = 600;
 

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Directory, Facts, Notice, Peer, RoundTrips, Troubles};
 use crate::group::api::{PeerStatus, Status, Usage, WrongClock};
-use crate::peers::gate::Refusal;
+use crate::node::gate::Refusal;
 use crate::transport;
 use messages::{ClusterId, Level, LogIndex, LogPosition, Membership, NodeId, Term};
 use states::{Decision, Micros, Role, Space, Time};
