@@ -239,7 +239,8 @@ impl Log {
 
     /// Returns the last position that is not after `at.index` and whose term is not above
     /// `at.term`. Returns the base, which is committed, if no entry has such a position.
-    pub(crate) fn last_not_above(&self, at: LogPosition) -> LogPosition {
+    #[doc(hidden)]
+    pub fn last_not_above(&self, at: LogPosition) -> LogPosition {
         let end = self.place(at.index.min(self.last().index)).map_or(0, |place| place + 1);
         let count = self.entries.partition_point(|entry| entry.position.term <= at.term).min(end);
         let shelved = || {
@@ -325,7 +326,8 @@ impl Log {
     }
 
     /// Leaves durable entries up to `index` to the disk, until the rest takes `bytes` of memory.
-    pub(crate) fn shelve(&mut self, index: LogIndex, bytes: usize) {
+    #[doc(hidden)]
+    pub fn shelve(&mut self, index: LogIndex, bytes: usize) {
         let index = index.min(self.durable);
         while self.bytes + self.items * OF_ITEM > bytes
             && let Some(first) = self.entries.pop_front_if(|entry| entry.position.index <= index)
@@ -376,7 +378,8 @@ impl Log {
 
     /// Returns the entries that are not in any write yet, and records that they are in the write
     /// `id`.
-    pub(crate) fn hand_out(&mut self, id: WriteId) -> Vec<Entry> {
+    #[doc(hidden)]
+    pub fn hand_out(&mut self, id: WriteId) -> Vec<Entry> {
         let unwritten = self.slice(self.handed_out.next(), usize::MAX).cloned().collect();
         self.handed_out = self.last().index;
         self.writing.push_back((id, self.handed_out));
@@ -384,7 +387,8 @@ impl Log {
     }
 
     /// Records that the write `id` and all earlier ones are durable.
-    pub(crate) fn written(&mut self, id: WriteId) {
+    #[doc(hidden)]
+    pub fn written(&mut self, id: WriteId) {
         while let Some((_, last)) = self.writing.pop_front_if(|(write, _)| *write <= id) {
             self.durable = self.durable.max(last);
         }
@@ -408,6 +412,3 @@ pub(crate) fn fitting<'a>(
         is_first || size <= bytes
     })
 }
-
-#[cfg(test)]
-mod tests;

@@ -204,6 +204,7 @@ fn the_store_has_layers_and_no_cycle() {
         "keyspace",
         "commands",
         "state_machine",
+        "internals",
     ];
     let mut imports = check_layers("kv/store/src", &layers);
     let is_free = |all: &BTreeMap<PathBuf, Vec<PathBuf>>, module: &PathBuf| {
@@ -243,4 +244,21 @@ fn no_test_stands_where_cargo_does_not_look() {
         looked_at += 1;
     }
     assert!(looked_at > FLOORS.len(), "the check would see nothing");
+}
+
+/// For inline tests, Cargo compiles a library a second time, which is slow if it is optimized.
+#[test]
+fn no_optimized_package_has_inline_tests() {
+    let profile = &manifest(&root().join(".cargo/config.toml"))["profile"]["dev"]["package"];
+    let mut optimized = 0;
+    for path in files(&root(), "toml").iter().filter(|path| path.ends_with("Cargo.toml")) {
+        let package = manifest(path);
+        let name = package.get("package").and_then(|package| package["name"].as_str());
+        if name.is_some_and(|name| profile.get(name).is_some()) {
+            let test = package.get("lib").and_then(|lib| lib.get("test"));
+            assert_eq!(test, Some(&false.into()), "{path:?} needs `test = false`");
+            optimized += 1;
+        }
+    }
+    assert!(optimized > 5, "the check would see nothing");
 }

@@ -60,3 +60,49 @@ fn the_way_to_a_broken_rule_is_a_script_with_the_same_trace() {
         assert_eq!(rules::script::generate(&told).expect("a script"), told);
     }
 }
+
+/// `Node::sealed` cannot see private fields. If `Replica` gets another field, decide there whether
+/// two nodes can differ in it.
+#[test]
+fn no_field_of_a_replica_is_forgotten_in_the_digest() {
+    let cluster = rules::Cluster::new(3);
+    let text = format!("{:#?}", cluster.node(1).raft.replica);
+    let fields: Vec<&str> = text
+        .lines()
+        .filter(|line| line.starts_with("    ") && !line.starts_with("     "))
+        .filter_map(|line| line.trim().split_once(':').map(|(name, _)| name))
+        .collect();
+    let known = [
+        "id",
+        "config",
+        "now",     // a turn's, and empty between two
+        "wall",    // the same
+        "effects", // the same
+        "log",
+        "commit_index",
+        "matched",
+        // What a node knows of clocks has no effect at the log's first level, at which small
+        // worlds stay.
+        "heard_time",
+        "wrong_clocks",
+        "random",
+        "hard_state",
+        "run",       // follows from the number of starts
+        "was_empty", // only a fence records it, and these worlds have none
+        // No tail is cut here, and no commit is contradicted.
+        "cut_tail",
+        "rejects_leader",
+        // Small worlds have no snapshots, no full or slow disks and no wrong data, so these
+        // never change.
+        "snapshot",
+        "space",
+        "slow_disk",
+        "stands_back",
+        "pins_for_absent",
+        "covered",
+        "reset",
+        "handed_out",
+        "next_write",
+    ];
+    assert_eq!(fields, known);
+}

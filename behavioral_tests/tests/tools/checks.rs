@@ -1,16 +1,16 @@
-//! Tests of the checks: each must refuse a bad history, and accept a similar one that is right.
+//! Tests of the simulator's checks: each must refuse a bad history, and accept a similar one that is right.
 
 use bytes::Bytes;
 use messages::{Entry, Item, LogIndex, LogPosition, LogTime, NodeId, Payload, Term};
 use servers::machine::{Applied, Chunks, StateMachine, Unreadable, one_chunk};
 use states::Log;
 
-use crate::checks::{Checks, Violation};
-use crate::node::Node;
-use crate::settings::Trouble;
-use crate::witness::Witness;
-use crate::workload::Workload;
-use crate::{Plan, Simulation, World};
+use simulation::checks::{Checks, Violation};
+use simulation::node::Node;
+use simulation::settings::Trouble;
+use simulation::witness::Witness;
+use simulation::workload::Workload;
+use simulation::{Plan, Simulation, World};
 
 mod answers;
 mod damage;

@@ -30,8 +30,6 @@ mod replies;
 mod shortcuts;
 mod strings;
 mod structs;
-#[cfg(test)]
-mod tests;
 mod words;
 
 use std::cell::RefCell;

@@ -15,10 +15,12 @@ mod effects;
 mod elements;
 mod expiry;
 mod fields;
-mod floats;
+#[doc(hidden)]
+pub mod floats;
 mod geo;
 mod hashes;
-mod hyperloglog;
+#[doc(hidden)]
+pub mod hyperloglog;
 mod keys;
 mod lcs;
 pub(crate) mod link;

@@ -11,7 +11,8 @@
 //!    replicated state besides the keys; `events`: what the store tells its node;
 //! 5. `keyspace`: the [`Store`], and the ways to read and change its keys;
 //! 6. [`commands`]: a row and a handler for each command;
-//! 7. `state_machine`: entries, queries and snapshots.
+//! 7. `state_machine`: entries, queries and snapshots;
+//! 8. `internals`: access for tests.
 
 #[doc(hidden)]
 pub mod capacity;
@@ -19,6 +20,8 @@ pub mod commands;
 #[doc(hidden)]
 pub mod events;
 mod feed;
+#[doc(hidden)]
+pub mod internals;
 mod keyspace;
 #[doc(hidden)]
 pub mod link;

@@ -11,7 +11,8 @@ const SLICE: u64 = 1_000;
 /// The most that a wait for the next part counts as work, which the network and the other end do.
 pub const LONGEST_GAP: Micros = Micros(5_000);
 /// Ratio of rest to work if somebody waits all the time.
-const YIELD: u64 = 7;
+#[doc(hidden)]
+pub const YIELD: u64 = 7;
 /// Longest rest, since one step of work may have been long.
 const LONGEST_REST: u64 = 100_000;
 /// Time without any wait after which nobody is expected to feel long steps.
@@ -41,13 +42,15 @@ impl Demand {
         self.owed.store(bytes, Relaxed);
     }
 
-    pub(super) fn note_written(&self, bytes: Option<u64>) {
+    #[doc(hidden)]
+    pub fn note_written(&self, bytes: Option<u64>) {
         self.written.store(bytes.unwrap_or(0), Relaxed);
     }
 
     /// Returns whether the log must wait for a snapshot of which so many bytes are due, although
     /// that is written at full speed.
-    pub(super) fn is_outrun(&self, due: u64) -> bool {
+    #[doc(hidden)]
+    pub fn is_outrun(&self, due: u64) -> bool {
         self.written.load(Relaxed) + FAR_BEHIND < due / 3 * 2
     }
 
@@ -59,7 +62,8 @@ impl Demand {
 
 /// Decides the rests of one thread.
 #[derive(Default)]
-pub(super) struct Pace {
+#[doc(hidden)]
+pub struct Pace {
     /// When a rest was last considered, and the time waited until then.
     last: (Time, u64),
     worked: u64,
@@ -85,39 +89,5 @@ impl Pace {
         let share = (self.last.1 - before) as f64 / (now - since).0.max(1) as f64;
         let rest = (YIELD * std::mem::take(&mut self.worked)) as f64 * share.min(1.0);
         now + Micros(LONGEST_REST.min(rest as u64))
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    /// Returns how long a second of work takes if somebody waits for so many percent of the time.
-    fn millis(percent: u64) -> u64 {
-        let (mut pace, demand, mut now) = (Pace::default(), Demand::default(), Time(0));
-        for _ in 0..2_000 {
-            demand.note_wait(Micros(5 * percent));
-            let ended = now + Micros(500);
-            now = pace.after(Micros(500), ended, &demand);
-            demand.note_wait(Micros((now - ended).0 * percent / 100));
-        }
-        now.0 / 1_000
-    }
-
-    #[test]
-    fn a_log_that_outruns_a_snapshot_is_slowed_down_but_never_stopped_for_long() {
-        let (demand, mut due) = (Demand::default(), 0);
-        for written in 1..=1_000 {
-            demand.note_written(Some(written << 20));
-            let steps = (0..10).take_while(|step| !demand.is_outrun((due + step) << 20)).count();
-            assert!(steps > 0);
-            due += steps as u64;
-        }
-        assert!(due < 2_000, "at twice as much, writes would be refused");
-    }
-
-    #[test]
-    fn work_rests_as_much_as_others_wait() {
-        assert_eq!([0, 50, 100].map(millis), [1_000, 1_000 + YIELD * 500, 1_000 + YIELD * 1_000]);
     }
 }

@@ -8,7 +8,8 @@
 
 pub mod election_history;
 pub mod failure_detector;
-pub(crate) mod notices;
+#[doc(hidden)]
+pub mod notices;
 pub mod observer;
 pub mod published;
 pub mod warnings;

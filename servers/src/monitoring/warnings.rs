@@ -13,8 +13,6 @@ pub mod health;
 mod pace;
 pub mod space;
 mod syncs;
-#[cfg(test)]
-mod tests;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;

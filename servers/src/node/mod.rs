@@ -12,7 +12,8 @@
 //!   commands for subscribers.
 
 mod admin;
-mod alarm;
+#[doc(hidden)]
+pub mod alarm;
 pub mod committed;
 pub mod driver;
 mod edges;
@@ -21,8 +22,10 @@ pub mod feed;
 pub mod keep_alive;
 pub mod load;
 pub mod mailbox;
-mod polling;
+#[doc(hidden)]
+pub mod polling;
 mod serving;
-mod sharing;
+#[doc(hidden)]
+pub mod sharing;
 pub mod start;
 pub mod turn;

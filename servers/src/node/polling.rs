@@ -17,7 +17,7 @@ const LONGEST: Micros = Micros(60);
 const CALM: Micros = Micros(2_000);
 /// Maximum number of requests that wait, or are answered together. More clients share the time of
 /// waking, and need the processor themselves.
-const FEW: usize = 4;
+pub const FEW: usize = 4;
 
 /// When the node last had other work, and when it last answered a client.
 #[derive(Debug, Default)]
@@ -58,27 +58,4 @@ pub async fn wait(news: impl Future<Output = ()>, until: Option<Time>) -> bool {
         tokio::task::yield_now().await;
     }
     was_there
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_a_leader_with_few_reads_and_no_other_work_polls() {
-        let mut polling = Polling::default();
-        let now = Time(1_000_000);
-        let polls = |polling: &Polling, role, waiting| polling.until(now, role, waiting).is_some();
-        assert!(!polls(&polling, Role::Leader, 0), "nothing to do");
-        assert!(polls(&polling, Role::Leader, 1));
-        assert!(!polls(&polling, Role::Follower, 1));
-        assert!(!polls(&polling, Role::Leader, FEW + 1));
-        polling.note(now, false, FEW);
-        assert!(polls(&polling, Role::Leader, 0), "the next request comes soon");
-        for (is_other_work, answers) in [(true, 0), (false, FEW + 1)] {
-            let mut polling = Polling::default();
-            polling.note(now, is_other_work, answers);
-            assert!(!polls(&polling, Role::Leader, 1), "after {answers} answers");
-        }
-    }
 }

@@ -34,7 +34,8 @@ mod recovery;
 pub mod retention;
 pub mod scrub;
 pub mod snapshot_files;
-mod staged;
+#[doc(hidden)]
+pub mod staged;
 pub mod superblock;
 pub mod wal;
 pub mod writer;

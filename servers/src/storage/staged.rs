@@ -3,11 +3,11 @@
 //! quicker: nothing must depend on it, as a buffer moves when it grows.
 
 /// Size of a page of memory and of a file, in bytes.
-pub(super) const PAGE: u64 = 4096;
+pub const PAGE: u64 = 4096;
 
 /// Bytes for the end of a file.
 #[derive(Debug, Default)]
-pub(super) struct Staged {
+pub struct Staged {
     buffer: Vec<u8>,
     /// Number of unused bytes at the beginning of the buffer.
     gap: usize,
@@ -51,23 +51,5 @@ impl Staged {
     /// Frees unused memory beyond this size.
     pub fn shrink_to(&mut self, size: usize) {
         self.buffer.shrink_to(size);
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn bytes_lie_in_their_page_of_memory_as_in_that_of_the_file() {
-        let mut staged = Staged::default();
-        staged.tail(0).resize(3 * PAGE as usize, 1);
-        for offset in [0, 8, 4088, 4096, 70_000] {
-            staged.clear();
-            staged.tail(offset).extend_from_slice(b"one");
-            staged.tail(offset + 3).extend_from_slice(b"two");
-            assert_eq!(staged.bytes(), b"onetwo");
-            assert_eq!(staged.bytes().as_ptr().addr() as u64 % PAGE, offset % PAGE);
-        }
     }
 }

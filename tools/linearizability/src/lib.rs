@@ -7,7 +7,8 @@
 //! In reading order: [`check`] (any [`Model`]) · `timing` (what must come before what) · `object`
 //! (the search) · [`kv`] (the model of a key-value store, key by key).
 
-mod bits;
+#[doc(hidden)]
+pub mod bits;
 pub mod kv;
 mod object;
 mod report;

@@ -90,7 +90,8 @@ impl<W: Workload> World<W> {
 
     /// Cuts the leader off, and lets the others notice at once: they elect another while it may
     /// hold a lease. `is_deaf` says that only the way to the leader is cut.
-    pub(crate) fn cut_leader_off(&mut self, is_deaf: bool) {
+    #[doc(hidden)]
+    pub fn cut_leader_off(&mut self, is_deaf: bool) {
         let Some(leader) = self.nodes.iter().position(Node::leads) else { return };
         self.report.faults.add(Kind::CutOff);
         let is_cut = |&(from, to): &LinkId| to == leader || (from == leader && !is_deaf);

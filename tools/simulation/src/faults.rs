@@ -156,7 +156,8 @@ impl<W: Workload> World<W> {
     }
 
     /// Ends all partitions, and delivers the frames of stuck links.
-    pub(crate) fn mend_links(&mut self) {
+    #[doc(hidden)]
+    pub fn mend_links(&mut self) {
         self.network.heal_all();
         for link in self.network.all() {
             for (lane, frame) in self.network.release(link, u64::MAX) {

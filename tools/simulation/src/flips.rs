@@ -43,7 +43,8 @@ impl<W: Workload> World<W> {
         self.flip_at(node, in_files);
     }
 
-    pub(crate) fn flip_at(&mut self, node: usize, in_files: bool) {
+    #[doc(hidden)]
+    pub fn flip_at(&mut self, node: usize, in_files: bool) {
         let place = match in_files {
             true => self.nodes[node].rot(&mut self.thief),
             false => self.nodes[node].flip(self.thief.random_range(1..u64::MAX)),
@@ -56,7 +57,8 @@ impl<W: Workload> World<W> {
 
     /// Without faults, all that has flipped on disks is found and healed. Then one more bit flips:
     /// if all nodes were right before, they must heal that too.
-    pub(crate) fn heal_flips(&mut self) -> Result<(), Violation> {
+    #[doc(hidden)]
+    pub fn heal_flips(&mut self) -> Result<(), Violation> {
         let think = std::mem::replace(&mut self.trouble.think, SELDOM);
         // A node that has healed may show another to be wrong.
         for _ in 0..self.nodes.len() / 2 + 1 {
@@ -83,7 +85,8 @@ impl<W: Workload> World<W> {
 
     /// Runs until all nodes can have taken part in one check. Until then none is confirmed, and a
     /// node that differs is only suspect. One that is far behind answers only checks of long ago.
-    pub(crate) fn let_all_compare(&mut self) -> Result<(), Violation> {
+    #[doc(hidden)]
+    pub fn let_all_compare(&mut self) -> Result<(), Violation> {
         if self.entries_behind() >= FAR_BEHIND {
             self.heals(|world| world.entries_behind() == 0)?;
         }
@@ -93,7 +96,8 @@ impl<W: Workload> World<W> {
     /// Checks that one flipped bit heals. A node whose snapshot may be a copy of wrong data cannot
     /// testify, so if more than `installed` snapshots were installed, it suffices that all nodes
     /// report the difference ("A suspect node" in `docs/healing.md`).
-    pub(crate) fn await_healing(&mut self, installed: u64) -> Result<(), Violation> {
+    #[doc(hidden)]
+    pub fn await_healing(&mut self, installed: u64) -> Result<(), Violation> {
         if self.heals(World::are_right)? {
             return Ok(());
         }

@@ -25,7 +25,8 @@
 mod chance;
 pub mod checks;
 mod client_sessions;
-mod clients;
+#[doc(hidden)]
+pub mod clients;
 mod closures;
 mod connections;
 pub mod coverage;
@@ -43,13 +44,16 @@ mod guards;
 mod inside;
 #[doc(hidden)]
 pub mod journal;
-mod ledger;
+#[doc(hidden)]
+pub mod ledger;
 mod lifecycle;
 mod lost_disks;
 pub mod message_checks;
 mod mount;
-mod network;
-mod node;
+#[doc(hidden)]
+pub mod network;
+#[doc(hidden)]
+pub mod node;
 pub mod node_checks;
 mod observe;
 mod once;
@@ -71,9 +75,6 @@ mod twins;
 pub mod witness;
 pub mod workload;
 pub mod world;
-
-#[cfg(test)]
-mod tests;
 
 pub use chance::Chance;
 pub use clients::Outcomes;

@@ -60,7 +60,8 @@ impl<W: Workload> World<W> {
         Ok(())
     }
 
-    pub(crate) fn empty_disk(&mut self, node: usize, ends: u64) -> Result<(), Violation> {
+    #[doc(hidden)]
+    pub fn empty_disk(&mut self, node: usize, ends: u64) -> Result<(), Violation> {
         self.report.faults.add(Kind::EmptiedDisk);
         self.end_until(Kind::EmptiedDisk, node, ends)?;
         self.note(|| format!("n{} loses its disk", self.nodes[node].id));

@@ -45,7 +45,7 @@ pub use self::cluster::Cluster;
 pub struct Node<M> {
     /// Its name in traces.
     pub id: NodeId,
-    pub process: Option<Process>,
+    pub(crate) process: Option<Process>,
     disk: SimulatedDisk,
     /// Number of times that it was started.
     run: u32,
@@ -161,14 +161,14 @@ impl<M: StateMachine> Node<M> {
     }
 
     /// Keeps the effects that a pause or crash prevents.
-    pub fn leave_undone(&mut self, effects: VecDeque<Effect>) {
+    pub(crate) fn leave_undone(&mut self, effects: VecDeque<Effect>) {
         if let Some(up) = &mut self.up {
             up.undone = effects;
         }
     }
 
     /// Returns the effects that a pause has prevented.
-    pub fn take_undone(&mut self) -> VecDeque<Effect> {
+    pub(crate) fn take_undone(&mut self) -> VecDeque<Effect> {
         self.up.as_mut().map(|up| std::mem::take(&mut up.undone)).unwrap_or_default()
     }
 

@@ -125,12 +125,14 @@ impl<W: Workload> World<W> {
     }
 
     /// The members as a leader states them.
-    pub(crate) fn members(&self) -> Option<Membership> {
+    #[doc(hidden)]
+    pub fn members(&self) -> Option<Membership> {
         let leader = self.nodes.iter().find(|node| node.leads())?;
         leader.replica().map(|replica| (**replica.membership()).clone())
     }
 
-    pub(crate) fn order(&mut self, order: Order) {
+    #[doc(hidden)]
+    pub fn order(&mut self, order: Order) {
         if let Some(leader) = self.nodes.iter().position(Node::leads) {
             self.nodes[leader].order(order);
             self.wake(leader);
@@ -138,7 +140,8 @@ impl<W: Workload> World<W> {
     }
 
     /// Lets all nodes vote again, since the checks at the end of a run expect the same of each.
-    pub(crate) fn call_all_back(&mut self) -> Result<(), Violation> {
+    #[doc(hidden)]
+    pub fn call_all_back(&mut self) -> Result<(), Violation> {
         self.happen_until(NEXT_TURN, |_| false)?; // a node that was paused may still have an order
         if self.all_vote() {
             return Ok(());

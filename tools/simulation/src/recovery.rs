@@ -73,7 +73,8 @@ impl<W: Workload> World<W> {
     ///
     /// A majority may first have to catch up, at whatever rate the seed drew. So the time counts
     /// from the last progress on the entries that exist now; later entries buy no time.
-    pub(crate) fn await_answers(
+    #[doc(hidden)]
+    pub fn await_answers(
         &mut self,
         per_client: u64,
         shortest: u64,
@@ -131,7 +132,8 @@ impl<W: Workload> World<W> {
     }
 
     /// Checks that the cluster recovers. Returns false if no intact majority is left for that.
-    pub(crate) fn recovers(&mut self) -> Result<bool, Violation> {
+    #[doc(hidden)]
+    pub fn recovers(&mut self) -> Result<bool, Violation> {
         if self.stays_stranded()? {
             return Ok(false);
         }
@@ -191,7 +193,8 @@ impl<W: Workload> World<W> {
     /// Waits until a majority follows a leader, and returns the highest term. This must take at
     /// most ten election timeouts, counted from the last sync and the last frame of the time with
     /// faults: slow frames make nodes believe that they still hear a leader.
-    pub(crate) fn await_leader(&mut self) -> Result<u64, Violation> {
+    #[doc(hidden)]
+    pub fn await_leader(&mut self) -> Result<u64, Violation> {
         let longest = self.under_way_for() + TIMEOUTS_TO_ELECT * self.trouble.election;
         if !self.happen_until(longest, |world| world.led().is_some())? {
             return Err(
@@ -259,7 +262,8 @@ impl<W: Workload> World<W> {
 
     /// Waits for nodes whose disks still hang, or were lost: they are no part of a majority yet.
     /// One that looks stale recovers again if it applies a write of its higher incarnation.
-    pub(crate) fn await_all_counting(&mut self) -> Result<(), Violation> {
+    #[doc(hidden)]
+    pub fn await_all_counting(&mut self) -> Result<(), Violation> {
         self.happen_until(self.under_way_for(), |_| false)?;
         let end = LogIndex(self.longest_log());
         let is_through = |it: &Server<_>| it.applied() >= end && !it.replica().is_forgetful();
@@ -297,7 +301,8 @@ impl<W: Workload> World<W> {
         Mark::ServedBridge
     }
 
-    pub(crate) fn snapshots_installed(&self) -> u64 {
+    #[doc(hidden)]
+    pub fn snapshots_installed(&self) -> u64 {
         self.report.coverage.of(Mark::SnapshotInstalled)
     }
 
@@ -363,7 +368,8 @@ impl<W: Workload> World<W> {
     }
 
     /// Number of entries of the longest log that nodes have not committed, summed over all nodes.
-    pub(crate) fn entries_behind(&self) -> u64 {
+    #[doc(hidden)]
+    pub fn entries_behind(&self) -> u64 {
         let (replicas, last) = (self.nodes.iter().filter_map(Node::replica), self.longest_log());
         replicas.map(|replica| last - replica.commit_index().0).sum()
     }
@@ -420,7 +426,8 @@ impl<W: Workload> World<W> {
     }
 
     /// Runs until `done` holds, or for `longest` microseconds. Returns whether `done` holds.
-    pub(crate) fn happen_until(
+    #[doc(hidden)]
+    pub fn happen_until(
         &mut self,
         longest: u64,
         done: impl Fn(&World<W>) -> bool,

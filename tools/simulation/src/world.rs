@@ -137,7 +137,8 @@ impl Report {
 
 /// A cluster in the middle of its run.
 pub struct World<W: Workload> {
-    pub(crate) now: u64,
+    #[doc(hidden)]
+    pub now: u64,
     pub(crate) sequence: u64,
     pub(crate) events: BTreeMap<(u64, u64), Event>,
     pub(crate) random: SplitMix64,
@@ -145,13 +146,17 @@ pub struct World<W: Workload> {
     pub(crate) operator: SplitMix64,
     /// Draws when disks are lost, and the faults of a profile.
     pub(crate) thief: SplitMix64,
-    pub(crate) trouble: Trouble,
-    pub(crate) cluster: Cluster,
-    pub(crate) nodes: Vec<Node<W::Machine>>,
+    #[doc(hidden)]
+    pub trouble: Trouble,
+    #[doc(hidden)]
+    pub cluster: Cluster,
+    #[doc(hidden)]
+    pub nodes: Vec<Node<W::Machine>>,
     pub(crate) twins: Option<Twins>,
     /// Two bits for each listed host of another cluster: it is down (0), is busy (1), or answers.
     pub(crate) foreign: u32,
-    pub(crate) network: Network,
+    #[doc(hidden)]
+    pub network: Network,
     pub(crate) traffic: Traffic,
     pub(crate) clients: Clients<W>,
     /// The batches under way that nodes have submitted themselves, and how many have ended.
@@ -161,9 +166,11 @@ pub struct World<W: Workload> {
     pub(crate) stated: Stated,
     pub(crate) observed: Observed,
     /// Nodes that clients send requests to.
-    pub(crate) asked: Vec<usize>,
+    #[doc(hidden)]
+    pub asked: Vec<usize>,
     /// Whether bits still flip.
-    pub(crate) flipping: bool,
+    #[doc(hidden)]
+    pub flipping: bool,
     /// Whether clients send new requests.
     pub(crate) asking: bool,
     /// When clients asked lately, and how many commands were committed then.
@@ -331,7 +338,8 @@ impl<W: Workload> World<W> {
     }
 
     /// Performs the next event.
-    pub(crate) fn happen(&mut self) -> Result<(), Violation> {
+    #[doc(hidden)]
+    pub fn happen(&mut self) -> Result<(), Violation> {
         let Some(((at, _), event)) = self.events.pop_first() else {
             return Err("liveness: nothing will ever happen again".to_string());
         };

@@ -1,8 +1,11 @@
 //! Which node is outvoted, and how soon.
 
-use super::*;
-use crate::lifecycle::health::OwnHealth;
-use crate::lifecycle::vitals::Integrity;
+use messages::health::{Digest, Health};
+use messages::{LogIndex, Membership, NodeId, Term};
+use servers::group::health::digests::{Digests, TICK};
+use servers::group::health::own::OwnHealth;
+use servers::group::health::vitals::Integrity;
+use states::{Micros, Time};
 
 const INTERVAL: u64 = 600;
 

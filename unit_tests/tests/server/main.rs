@@ -2,7 +2,11 @@
 //! a whole node.
 
 mod bench;
+mod addresses;
+mod alarm;
 mod busy;
+mod digests;
+mod disk_lag;
 mod dropped_state;
 mod due;
 mod embedding;
@@ -10,19 +14,26 @@ mod founding;
 mod half_networks;
 mod handed_on;
 mod incarnations;
+mod integrity;
 mod introductions;
 mod leases;
 mod lifecycle;
 mod local_reads;
 mod long_replies;
 mod node;
+mod notices;
 mod orders;
+mod origins;
 mod own_snapshots;
+mod pace;
+mod polling;
 mod priorities;
 mod requests;
 mod sessions;
 mod single_server;
+mod sharing;
 mod slow_disks;
 mod snapshot_leader;
 mod snapshot_sending;
 mod vitals;
+mod warnings;

@@ -3,11 +3,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{Directory, Facts, Notice, Peer, RoundTrips, Troubles};
-use crate::group::api::{PeerStatus, Status, Usage, WrongClock};
-use crate::node::gate::Refusal;
-use crate::transport;
 use messages::{ClusterId, Level, LogIndex, LogPosition, Membership, NodeId, Term};
+use servers::group::api::{PeerStatus, Status, Usage, WrongClock};
+use servers::peers::registry::Directory;
+use servers::peers::gate::Refusal;
+use servers::monitoring::observer::RoundTrips;
+use servers::monitoring::warnings::{Facts, Notice, Peer, Troubles};
+use servers::transport;
 use states::{Decision, Micros, Role, Space, Time};
 
 const OWN: NodeId = NodeId(1);

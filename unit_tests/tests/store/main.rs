@@ -1,26 +1,35 @@
 //! The key-value store and the table of sessions as state machines.
 
+mod builder;
 mod collections;
 mod commands;
 mod determinism;
 mod digests;
+mod dump;
 mod effects;
 mod expiry;
 mod feed;
 mod fields;
+mod floats;
 mod footprint;
+mod hot_keys;
 mod hubs;
+mod hyperloglog;
 mod keyspace;
 mod limits;
 mod link;
 mod memory;
+mod pairs;
 mod payloads;
 mod prefetch;
 mod query_time;
+mod sandbox;
 mod scripts;
 mod sessions;
 mod sessions_library;
 mod sessions_snapshot;
 mod staging;
 mod streams;
+mod table;
+mod tree;
 mod wall_clocks;

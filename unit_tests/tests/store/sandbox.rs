@@ -3,7 +3,7 @@
 mod metered;
 mod shortcuts;
 
-use super::*;
+use scripting::*;
 
 /// Answers each command with its last word, and counts them.
 struct Echo(usize);

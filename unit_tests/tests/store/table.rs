@@ -5,11 +5,11 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::{iter, mem, thread};
 
-use super::{Frozen, Table};
 use proptest::collection::vec;
 use proptest::prelude::*;
 use proptest::sample::Index;
 use proptest::test_runner::{Config, RngSeed};
+use store::table::{Frozen, Table};
 
 /// A key with its value.
 type Element = (u32, Box<u32>);

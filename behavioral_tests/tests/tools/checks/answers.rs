@@ -5,7 +5,7 @@ use messages::Operation;
 use servers::group::api::Outcome;
 
 use super::*;
-use crate::clients::{Asked, check_outcome};
+use simulation::clients::{Asked, check_outcome};
 
 fn done(replies: &[Bytes]) -> Outcome {
     Outcome::Done { replies: replies.to_vec(), position: None }

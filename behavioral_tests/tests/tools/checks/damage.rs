@@ -7,10 +7,10 @@ use states::random::SplitMix64;
 use states::{HardState, Write, WriteId};
 
 use super::*;
-use crate::damage::{Trial, Verdict};
-use crate::disk::{Extent, Room, SimulatedDisk};
-use crate::ledger::Ledger;
-use crate::settings::{DAMAGES, Kind};
+use simulation::damage::{Trial, Verdict};
+use simulation::disk::{Extent, Room, SimulatedDisk};
+use simulation::ledger::Ledger;
+use simulation::settings::{DAMAGES, Kind};
 
 const OPTIONS: Options = Options { first_segment: 4 << 10, segment: 8 << 10, ..Options::DEFAULT };
 
@@ -172,7 +172,7 @@ fn a_full_disk_takes_no_more_files_and_lets_the_old_ones_be_written() {
     assert!(disk.create("small", 400).is_ok());
     assert!(disk.write_at("old", 900, &[1; 100]).is_ok());
     assert!(disk.write_at("old", 900, &[1; 300]).is_err(), "it would grow");
-    disk.crash(|| crate::Fate::Kept);
+    disk.crash(|| simulation::Fate::Kept);
     assert!(disk.create("large", 501).is_err(), "a crash makes no room");
     disk.free();
     assert!(disk.create("large", 501).is_ok());

@@ -7,7 +7,7 @@ use servers::storage::Recovered;
 use states::{HardState, Write, WriteId};
 
 use super::*;
-use crate::durable_state::{Change, Promises};
+use simulation::durable_state::{Change, Promises};
 
 fn batch(term: u64, vote: Option<NodeId>, entries: &[Entry]) -> Write {
     let hard_state = HardState { term: Term(term), voted_for: vote, ..HardState::NEW };

@@ -5,10 +5,10 @@ use messages::{LONGEST_LEASE, Level, Membership};
 use servers::group::admin::requests::Order;
 
 use super::{Count, refuses};
-use crate::checks::Violation;
-use crate::node::Node;
-use crate::settings::Trouble;
-use crate::{Chance, Plan, Workload, World};
+use simulation::checks::Violation;
+use simulation::node::Node;
+use simulation::settings::Trouble;
+use simulation::{Chance, Plan, Workload, World};
 
 struct Counting;
 

@@ -3,7 +3,7 @@
 use servers::transport::Lane;
 use states::random::SplitMix64;
 
-use crate::network::{Handed, Network, Room, corrupt};
+use simulation::network::{Handed, Network, Room, corrupt};
 
 const LINK: (usize, usize) = (0, 1);
 
@@ -47,7 +47,7 @@ fn a_link_that_is_stuck_delivers_all_in_order_and_later() {
     for frame in 1..4 {
         assert_eq!(network.hand(LINK, Lane::Log, vec![frame]), Handed::Held);
     }
-    assert_eq!(held(&mut network, 99), []);
+    assert_eq!(held(&mut network, 99), [0_u8; 0]);
     assert_eq!(held(&mut network, 100), [1, 2, 3]);
     assert_eq!(network.hand(LINK, Lane::Log, vec![4]), Handed::Free(vec![4]));
 }

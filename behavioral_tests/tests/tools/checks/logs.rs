@@ -1,8 +1,8 @@
 //! Tests of the checks on what nodes write, commit and apply.
 
 use super::*;
-use crate::checks::Progress;
-use crate::stated::Voters;
+use simulation::checks::Progress;
+use simulation::stated::Voters;
 
 #[test]
 fn a_term_has_one_leader() {

@@ -6,7 +6,7 @@ use messages::{
 };
 
 use super::*;
-use crate::message_checks::{Lines, Said, Taken, check_turn};
+use simulation::message_checks::{Lines, Said, Taken, check_turn};
 
 /// Heartbeat interval, microseconds.
 const HEARTBEAT: u64 = 100;

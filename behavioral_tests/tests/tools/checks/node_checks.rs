@@ -4,7 +4,7 @@ use servers::group::status::Load;
 use states::{Config, Role};
 
 use super::*;
-use crate::node_checks::{Seat, View, check_in_flight, check_load};
+use simulation::node_checks::{Seat, View, check_in_flight, check_load};
 
 fn view(log: &Log, (term, commit, applied): (u64, u64, u64)) -> View<'_> {
     let (commit, applied) = (LogIndex(commit), LogIndex(applied));

@@ -1,7 +1,7 @@
 //! Tests of simulated pauses, which delay events and must lose none that have arrived.
 
 use super::Count;
-use crate::{Plan, Simulation, World};
+use simulation::{Plan, Simulation, World};
 
 #[test]
 fn a_turn_that_is_paused_twice_keeps_its_events() {

@@ -62,7 +62,7 @@ pub fn parse(bytes: &[u8]) -> Option<LongDouble> {
 }
 
 /// Prints a finite number without an exponent, and without zeros at the end of its decimals.
-fn print(number: LongDouble) -> String {
+pub fn print(number: LongDouble) -> String {
     let bits = number.abs().to_bits();
     let (mantissa, exponent) = (bits as u64, (bits >> 64) as u32);
     let digits = match exponent.checked_sub(EXPONENT_OF_INTEGERS) {
@@ -98,23 +98,4 @@ fn print_halved(mantissa: u64, halvings: u32) -> String {
     let rounded = (scaled + (1 << (halvings - 1)) - 1 + is_odd) >> halvings;
     let text = format!("{}.{:0DECIMALS$}", rounded / ONE, rounded % ONE);
     text.trim_end_matches('0').trim_end_matches('.').to_owned()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    /// A panic here would end every node, at every start.
-    #[test]
-    fn whatever_is_taken_as_a_number_is_printed_as_one() {
-        let (zeros, nines) = ("0".repeat(2_500), "9".repeat(2_500));
-        let digits = ["", "0", "1", &zeros, &nines, &format!("{zeros}1")];
-        for exponent in ["", "e", "E+5", "e-4950", "e4932", "e9999", "e-9999", "e-99999999999"] {
-            for (whole, part) in digits.iter().flat_map(|whole| digits.map(|part| (whole, part))) {
-                if let Some(number) = parse(format!("-{whole}.{part}{exponent}").as_bytes()) {
-                    assert!(parse(print(number).as_bytes()).is_some());
-                }
-            }
-        }
-    }
 }

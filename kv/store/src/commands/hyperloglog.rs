@@ -1,7 +1,7 @@
 //! HyperLogLog: estimates of the number of different members. Hash, format and estimator are those
 //! that Redis uses, so the strings can move between the two.
 
-mod registers;
+pub mod registers;
 
 use std::f64::consts::LOG2_E;
 
@@ -38,7 +38,7 @@ const COUNTED_BITS: usize = 64 - INDEX_BITS as usize;
 const A_UNIT: usize = 16;
 
 /// Austin Appleby's MurmurHash64A, with the seed of Redis.
-fn hash(bytes: &[u8]) -> u64 {
+pub fn hash(bytes: &[u8]) -> u64 {
     let multiply = |word: u64| word.wrapping_mul(0xc6a4_a793_5bd1_e995);
     let shift = |word: u64| word ^ word >> 47;
     let mixed = bytes.chunks(8).fold(0xadc8_3b19 ^ multiply(bytes.len() as u64), |hash, chunk| {

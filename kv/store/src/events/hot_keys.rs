@@ -16,7 +16,7 @@ const KEYS_PER_COMMAND: usize = 16;
 /// Number of samples after which the distance between samples doubles.
 const SAMPLES_PER_STEP: u64 = 128;
 /// Number of seconds after which all frequencies are halved.
-const HALF_LIFE: u64 = 60;
+pub const HALF_LIFE: u64 = 60;
 
 /// The use of one key.
 #[derive(Clone, Debug)]
@@ -39,11 +39,11 @@ pub struct HotKeys {
 }
 
 #[derive(Debug, Default)]
-struct Table {
+pub struct Table {
     keys: HashMap<(u8, u64), Usage>,
     seconds: u64,
     /// The samples of the present second, and the accesses that they stand for.
-    samples: u64,
+    pub samples: u64,
     accesses: u64,
 }
 
@@ -78,17 +78,17 @@ impl Table {
 }
 
 impl HotKeys {
-    fn table(&self) -> MutexGuard<'_, Table> {
+    pub fn table(&self) -> MutexGuard<'_, Table> {
         self.table.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Counts a command, and returns whether it is to be sampled.
     #[inline]
-    pub(crate) fn is_due(&self) -> bool {
+    pub fn is_due(&self) -> bool {
         self.skipped.get().checked_sub(1).map(|left| self.skipped.set(left)).is_none()
     }
 
-    pub(crate) fn sample<'a>(&self, database: u8, keys: impl Iterator<Item = &'a [u8]>) {
+    pub fn sample<'a>(&self, database: u8, keys: impl Iterator<Item = &'a [u8]>) {
         let mut table = self.table();
         if table.seconds == 0 {
             return self.skipped.set(u64::MAX);
@@ -101,7 +101,7 @@ impl HotKeys {
         self.skipped.set(random % (2 * table.weight() - 1));
     }
 
-    pub(crate) fn frequency(&self, database: u8, key: &[u8]) -> Option<u64> {
+    pub fn frequency(&self, database: u8, key: &[u8]) -> Option<u64> {
         let table = self.table();
         let usage = table.keys.get(&id(database, key));
         (table.seconds > 0).then(|| usage.map_or(0, |it| it.frequency))
@@ -120,27 +120,5 @@ impl HotKeys {
         });
         self.skipped.set(0);
         (std::mem::take(&mut table.accesses), hottest)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_hot_key_is_found_among_a_million_with_few_samples_and_then_cools() {
-        let keys = HotKeys::default();
-        keys.end_second();
-        for number in (0..1_000_000u32).filter(|_| keys.is_due()) {
-            let key = if number % 4 == 1 { *b"heat" } else { number.to_le_bytes() };
-            keys.sample(3, [&key[..]].into_iter());
-        }
-        assert!(keys.table().samples < 2_000);
-        let (all, Some(hottest)) = keys.end_second() else { panic!("no key") };
-        assert!((850_000..1_150_000).contains(&all), "{all}");
-        assert!((180_000..320_000).contains(&hottest.accesses), "{hottest:?}");
-        (0..HALF_LIFE).for_each(|_| assert!(keys.end_second().1.is_none()));
-        assert_eq!(keys.frequency(3, b"heat"), Some(hottest.accesses / 2));
-        assert_eq!(keys.frequency(0, b"heat"), Some(0));
     }
 }

@@ -12,8 +12,6 @@
 //! The caller provides hash and equality, as in `hashbrown::HashTable`.
 
 mod bucket;
-#[cfg(test)]
-mod tests;
 
 use std::hint::black_box;
 use std::sync::Arc;

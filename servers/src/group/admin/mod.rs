@@ -7,7 +7,8 @@
 pub mod levels;
 pub(super) mod preference;
 pub mod requests;
-pub(super) mod slow_disk;
+#[doc(hidden)]
+pub mod slow_disk;
 
 use states::Time;
 

@@ -24,7 +24,8 @@
 
 pub mod answer;
 mod chunks;
-mod origins;
+#[doc(hidden)]
+pub mod origins;
 mod slots;
 
 use std::collections::{BTreeSet, VecDeque};

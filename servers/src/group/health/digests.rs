@@ -16,7 +16,8 @@ use states::{Micros, Time, quorum};
 use crate::group::health::own::Finding;
 
 /// Interval of quick checks, and at which reports are repeated.
-const TICK: Micros = Micros(1_000_000);
+#[doc(hidden)]
+pub const TICK: Micros = Micros(1_000_000);
 /// Number of quick checks by which nodes may be apart and are still compared.
 const REMEMBERED: usize = 64;
 /// Time without a report after which a node is not waited for.
@@ -79,7 +80,8 @@ struct Peer {
 
 /// The checks and digests of one node, and what the others have reported.
 #[derive(Debug, Default)]
-pub(crate) struct Digests {
+#[doc(hidden)]
+pub struct Digests {
     /// Interval of deep checks.
     interval: Micros,
     /// What this node tells the others.
@@ -312,7 +314,7 @@ impl Digests {
 
     /// Returns the index at which a majority has shown this node to be wrong, if it has. A sole
     /// voter is no more likely to be right than its learner.
-    fn outvoted(&self, members: &Membership) -> Option<LogIndex> {
+    pub fn outvoted(&self, members: &Membership) -> Option<LogIndex> {
         let index = self.contradicted(members, |report| report.is_confirmed);
         index.filter(|_| members.voters.len() > 1)
     }
@@ -401,6 +403,3 @@ fn push_bounded<T>(newest: &mut VecDeque<T>, new: T) {
     newest.drain(..(newest.len() + 1).saturating_sub(REMEMBERED));
     newest.push_back(new);
 }
-
-#[cfg(test)]
-mod tests;

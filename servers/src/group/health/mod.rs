@@ -10,7 +10,8 @@
 
 pub mod digests;
 pub(super) mod handshake;
-pub(super) mod own;
+#[doc(hidden)]
+pub mod own;
 pub mod report;
 pub(super) mod scrub;
 pub mod vitals;

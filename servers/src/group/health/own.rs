@@ -21,7 +21,7 @@ use crate::storage::Damage;
 
 /// A fact about a running node.
 #[derive(Debug, PartialEq)]
-pub(crate) enum Finding {
+pub enum Finding {
     /// A majority has its digest.
     Agreed,
     /// A majority has another digest.
@@ -42,7 +42,7 @@ pub(crate) enum Finding {
 
 /// Something that the server has to do.
 #[derive(Debug, PartialEq)]
-pub(crate) enum Reaction {
+pub enum Reaction {
     /// Store whether the directory is [suspect](crate::lifecycle::Found::is_suspect).
     MarkSuspect(bool),
     /// Store that it holds wrong data.
@@ -53,7 +53,7 @@ pub(crate) enum Reaction {
 
 /// What a running node has found out about itself.
 #[derive(Debug, Default)]
-pub(crate) struct OwnHealth {
+pub struct OwnHealth {
     condition: Condition,
     is_suspect: bool,
     is_diverged: bool,
@@ -127,45 +127,13 @@ impl OwnHealth {
     }
 
     /// Returns the node's own view of its vitals, of which the rules know these two.
-    pub fn vitals(&self, counts: bool, is_led: bool) -> Vitals {
+    pub(crate) fn vitals(&self, counts: bool, is_led: bool) -> Vitals {
         let is_intact = self.integrity() == Integrity::Intact;
         Vitals { is_intact, counts, is_led, is_current: self.has_caught_up }
     }
 
     /// Returns whether the cluster can rely on the node while another one restarts.
-    pub fn readiness(&self, vitals: Vitals) -> Result<(), Unhealthy> {
+    pub(crate) fn readiness(&self, vitals: Vitals) -> Result<(), Unhealthy> {
         vitals.health().and(self.is_connected.then_some(()).ok_or(Unhealthy::Unconnected))
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::Finding::{Agreed, Contradicted, Diverged, Outvoted};
-    use super::*;
-
-    fn damaged() -> Finding {
-        Finding::Damaged(Damage { file: "log".into(), offset: 0, what: "garbage" })
-    }
-
-    #[test]
-    fn only_suspicion_ends_and_a_possibly_true_copy_is_never_given_up() {
-        let outvoted = || Outvoted(LogIndex(5));
-        for (findings, integrity, withholds) in [
-            (vec![Contradicted, Agreed], Integrity::Intact, false),
-            (vec![Contradicted, damaged()], Integrity::Suspect, true),
-            (vec![Contradicted, damaged(), Agreed], Integrity::DamagedLog, false),
-            (vec![outvoted(), Agreed, damaged()], Integrity::WrongData, true),
-            (vec![Diverged, Agreed], Integrity::Diverged, true),
-            (vec![Diverged, damaged(), outvoted()], Integrity::Diverged, true),
-        ] {
-            let (mut health, name) = (OwnHealth::default(), format!("{findings:?}"));
-            let reactions = Vec::from_iter(findings.into_iter().flat_map(|it| health.step(it)));
-            assert_eq!(reactions.contains(&Reaction::MarkWrong), integrity == Integrity::WrongData);
-            assert_eq!(
-                (health.integrity(), health.withholds_data()),
-                (integrity, withholds),
-                "{name}"
-            );
-        }
     }
 }

@@ -28,7 +28,7 @@ use states::HardState;
 /// Size of a batch's header, in bytes.
 pub(crate) const HEADER: usize = 72;
 /// Alignment of headers and records, in bytes.
-pub(crate) const ALIGNMENT: usize = 8;
+pub const ALIGNMENT: usize = 8;
 
 const MAGIC: [u8; 4] = *b"RBCH";
 const RECORD_HEAD: usize = 8;
@@ -53,7 +53,7 @@ pub(crate) struct Header {
 
 /// A header's description of its records.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Records {
+pub struct Records {
     /// Size of all records, in bytes.
     pub(crate) length: u32,
     /// Number of records: one for each entry, for a reset, and for a generation.
@@ -125,7 +125,7 @@ impl Header {
 }
 
 /// Appends the records of a reset, of entries and of a generation to `buffer`.
-pub(crate) fn encode_records(
+pub fn encode_records(
     buffer: &mut Vec<u8>,
     reset: Option<LogPosition>,
     entries: &[Entry],
@@ -282,21 +282,4 @@ pub(crate) fn mix(number: u64) -> u64 {
     mixed = (mixed ^ (mixed >> 30)).wrapping_mul(0xBF58_476D_1CE4_E5B9);
     mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94D0_49BB_1331_11EB);
     mixed ^ (mixed >> 31)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn records_are_the_same_wherever_they_lie_in_a_buffer() {
-        let after = |unused: usize| {
-            let mut buffer = vec![0; unused];
-            let records = encode_records(&mut buffer, Some(LogPosition::ZERO), &[], LogIndex(0));
-            (records, buffer.split_off(unused))
-        };
-        for unused in 1..ALIGNMENT {
-            assert_eq!(after(unused), after(0));
-        }
-    }
 }

@@ -1,8 +1,7 @@
 //! What the log promises to the rules.
 
-use messages::Item;
-
-use super::*;
+use messages::{Entry, Item, LogIndex, LogPosition, LogTime, Payload};
+use states::{Log, Shelf, WriteId};
 
 fn at(index: u64, term: u64) -> LogPosition {
     LogPosition::new(index, term)
@@ -153,9 +152,10 @@ fn entries_that_have_left_the_memory_keep_their_terms() {
 #[test]
 fn entries_that_a_start_has_left_on_disk_can_be_replaced() {
     let timed = |(index, term)| Entry { time: LogTime(index), ..entry(at(index, term)) };
-    let whole = Log::recovered((1..).zip([1, 1, 2, 2, 2, 4]).map(timed).collect());
+    let all = Vec::from_iter((1..).zip([1, 1, 2, 2, 2, 4]).map(timed));
+    let whole = Log::recovered(all.clone());
     for (shelved, first) in (0..=6).flat_map(|count| (1..=6).map(move |first| (count, first))) {
-        let (mut shelf, mut entries) = (Shelf::default(), Vec::from(whole.entries.clone()));
+        let (mut shelf, mut entries) = (Shelf::default(), all.clone());
         entries.drain(..shelved).for_each(|entry| shelf.add_recovered(entry));
         let (mut log, mut plain) = (Log::recovered_with(None, shelf, entries), whole.clone());
         for log in [&mut log, &mut plain] {

@@ -24,7 +24,9 @@ mod candidate;
 mod fencing;
 mod follower;
 mod leader;
+mod log;
 mod lost_data;
+mod quorum;
 mod snapshots;
 mod tables;
 

@@ -10,12 +10,12 @@ pub const INDEX_BITS: u32 = 14;
 pub const REGISTERS: usize = 1 << INDEX_BITS;
 
 const HEADER: usize = 16;
-const DENSE_SIZE: usize = HEADER + REGISTERS * 6 / 8;
+pub const DENSE_SIZE: usize = HEADER + REGISTERS * 6 / 8;
 const MAX_SPARSE_SIZE: usize = 3000;
 const MAX_SPARSE_VALUE: u8 = 32;
 
 /// Number of registers beyond which one rewrite is faster than a splice for each.
-const MAX_SPLICES: usize = 4;
+pub const MAX_SPLICES: usize = 4;
 
 /// The last bit of a header says that the count which Redis keeps there is outdated.
 const OUTDATED: u8 = 0x80;
@@ -101,7 +101,7 @@ pub fn encode(registers: &[Register]) -> Vec<u8> {
     })
 }
 
-fn header(encoding: u8) -> Vec<u8> {
+pub fn header(encoding: u8) -> Vec<u8> {
     [&b"HYLL"[..], &[encoding], &[0; 10], &[OUTDATED]].concat()
 }
 
@@ -238,47 +238,4 @@ fn could_be_shorter((previous, byte): (u8, u8)) -> bool {
     let split_zeros = (previous < LONG_ZEROS) & (byte < VALUES);
     let split_values = (previous >= VALUES) & (previous % 4 < 3) & (previous / 4 == byte / 4);
     few_zeros | split_zeros | split_values
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_splice_gives_the_bytes_of_a_rewrite() {
-        let mut draws = (0_u64..).map(|count| super::super::hash(&count.to_le_bytes()) as usize);
-        let mut below = |limit: usize| draws.next().unwrap() % limit;
-        // Narrow spans at both ends have long runs of equal values; the widest turns dense.
-        for (span, highest) in [(20, 33), (60, 2), (400, 1), (2000, 3), (REGISTERS, 9)] {
-            let mut string = encode(&[]);
-            for _ in 0..span {
-                let added = Vec::from_iter((0..=below(MAX_SPLICES)).map(|_| {
-                    ((REGISTERS - span / 2 + below(span)) % REGISTERS, 1 + below(highest) as u8)
-                }));
-                let expected = rewritten(Some(&string), &added).unwrap();
-                if expected.as_ref().is_some_and(|new| new.len() == DENSE_SIZE) {
-                    assert_eq!(spliced(&string, &added), None);
-                    break;
-                }
-                assert_eq!(spliced(&string, &added).as_ref(), Some(&expected));
-                string = expected.unwrap_or(string);
-            }
-        }
-    }
-
-    #[test]
-    fn runs_that_a_rewrite_would_change_or_refuse_are_not_spliced() {
-        for runs in [
-            &b"\x00\x00\x80\x7f\xfc"[..],
-            b"\x40\x3f\x80\x7f\xbe",
-            b"\x82\x80\x7f\xfb",
-            b"\x7f\xfe",
-            b"\x7f\xfe\x00",
-            b"\x7f\xff\x80",
-            b"\x7f\xfd\x80\x40",
-            b"",
-        ] {
-            assert_eq!(spliced(&[&header(1), runs].concat(), &[(9000, 1)]), None, "{runs:?}");
-        }
-    }
 }

@@ -8,9 +8,11 @@
 //! - `pipe`: turns what a machine writes into chunks.
 
 pub mod engine;
-mod notes;
+#[doc(hidden)]
+pub mod notes;
 mod opening;
-mod pipe;
+#[doc(hidden)]
+pub mod pipe;
 
 use std::io;
 use std::path::{Path, PathBuf};

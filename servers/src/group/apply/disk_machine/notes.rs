@@ -29,7 +29,7 @@ pub(crate) type Replies = VecDeque<(u64, Vec<u8>)>;
 
 /// The content of a note.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Record {
+pub struct Record {
     cluster: u64,
     node: u64,
     pub position: LogPosition,
@@ -41,7 +41,7 @@ pub(super) struct Record {
 
 /// Why a database cannot be used.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Misfit {
+pub enum Misfit {
     Damaged(&'static str),
     /// A newer program has written a note of this version.
     Version(u8),
@@ -49,15 +49,16 @@ pub(super) enum Misfit {
 
 pub(super) const MISSING: Misfit =
     Misfit::Damaged("the state machine's database is missing or empty");
-const CORRUPT: Misfit = Misfit::Damaged("a note in the database is corrupt");
+pub const CORRUPT: Misfit = Misfit::Damaged("a note in the database is corrupt");
 const OTHER_CLUSTER: Misfit = Misfit::Damaged("the database belongs to another cluster");
 const OTHER_NODE: Misfit = Misfit::Damaged("the database belongs to another node");
-const BEHIND: Misfit = Misfit::Damaged(
+pub const BEHIND: Misfit = Misfit::Damaged(
     "the database is behind the checkpoint: it is an older copy, or has lost synced commits",
 );
-pub(super) const AHEAD: Misfit =
+pub const AHEAD: Misfit =
     Misfit::Damaged("the database has applied an entry that is not in the log");
-const INCOMPLETE: Misfit = Misfit::Damaged("the database has lost a note that the sessions need");
+pub const INCOMPLETE: Misfit =
+    Misfit::Damaged("the database has lost a note that the sessions need");
 
 impl Record {
     /// Returns the first record of a database.
@@ -92,7 +93,7 @@ impl Record {
         database.commit(Note::new(own, &self.encode(), key(keep_from)))
     }
 
-    fn encode(&self) -> Vec<u8> {
+    pub fn encode(&self) -> Vec<u8> {
         let LogPosition { index, term } = self.position;
         let mut bytes = vec![0, 0, 0, 0, VERSION];
         for word in [self.cluster, self.node, index.0, term.0, self.time.0, self.previous.0] {
@@ -108,7 +109,7 @@ impl Record {
         bytes
     }
 
-    fn decode(note: &[u8]) -> Result<Record, Misfit> {
+    pub fn decode(note: &[u8]) -> Result<Record, Misfit> {
         match note.split_first_chunk().filter(|(sum, rest)| **sum == crc32c(rest).to_le_bytes()) {
             Some((_, [VERSION, fields @ ..])) => Record::decode_fields(fields).ok_or(CORRUPT),
             Some((_, [version, ..])) => Err(Misfit::Version(*version)),
@@ -132,7 +133,7 @@ impl Record {
 
 /// Decides whether a database with these notes belongs to a log, which begins at the checkpoint.
 /// Returns the record to continue with, and the replies since the checkpoint.
-pub(super) fn check(
+pub fn check(
     notes: Vec<Vec<u8>>,
     cluster: ClusterId,
     node: Option<NodeId>,
@@ -172,70 +173,4 @@ pub(super) fn check(
 pub(super) fn end_at(notes: &[Vec<u8>], position: LogPosition, time: LogTime) -> bool {
     let records = notes.iter().filter_map(|note| Record::decode(note).ok());
     records.map(|it| (it.position, it.time)).max().is_none_or(|last| last == (position, time))
-}
-
-#[cfg(test)]
-mod tests {
-    use messages::{Entry, Payload};
-
-    use super::*;
-
-    fn at(index: u64) -> LogPosition {
-        LogPosition { term: Term(1), index: LogIndex(index) }
-    }
-
-    /// Notes of the entries 1 to 4, each but the last with a reply.
-    fn notes() -> Vec<Vec<u8>> {
-        let mut record = Record::first(ClusterId(5), NodeId(6), LogPosition::ZERO, LogTime(0));
-        let note = |index| {
-            if index < 4 {
-                record.add(Applied { index: LogIndex(index), place: 0, time: LogTime(9) }, b"ok");
-            }
-            record.close(at(index), LogTime(9)).encode()
-        };
-        (1..=4).map(note).collect()
-    }
-
-    fn log(checkpoint: u64, last: u64, time: u64) -> Log {
-        let entry =
-            |index| Entry { position: at(index), time: LogTime(time), payload: Payload::NoOp };
-        let mut log = Log::recovered((1..=last).map(entry).collect::<Vec<_>>());
-        log.compact(LogIndex(checkpoint), usize::MAX);
-        log
-    }
-
-    fn revisions(notes: Vec<Vec<u8>>, log: &Log) -> Result<Vec<u64>, Misfit> {
-        let (_, replies) = check(notes, ClusterId(5), Some(NodeId(6)), log)?;
-        Ok(replies.into_iter().map(|(revision, _)| revision).collect())
-    }
-
-    #[test]
-    fn a_database_must_lie_between_the_checkpoint_and_the_end_of_the_log() {
-        assert_eq!(revisions(notes(), &log(1, 4, 9)), Ok(vec![2048, 3072]));
-        assert_eq!(revisions(notes(), &log(4, 6, 9)), Ok(vec![]));
-        assert_eq!(revisions(notes(), &log(5, 6, 9)), Err(BEHIND));
-        assert_eq!(revisions(notes(), &log(1, 3, 9)), Err(AHEAD));
-        assert_eq!(revisions(notes(), &log(1, 4, 8)), Err(AHEAD));
-    }
-
-    #[test]
-    fn only_notes_before_the_checkpoint_may_be_missing() {
-        let without = |place| {
-            let mut notes = notes();
-            notes.remove(place);
-            revisions(notes, &log(1, 4, 9)).err()
-        };
-        assert_eq!([0, 1, 2].map(without), [None, Some(INCOMPLETE), Some(INCOMPLETE)]);
-    }
-
-    #[test]
-    fn a_changed_or_truncated_note_is_corrupt() {
-        let note = notes().remove(0);
-        for place in 0..note.len() {
-            let mut changed = note.clone();
-            changed[place] ^= 1;
-            assert_eq!(Record::decode(&changed), Err(CORRUPT));
-            assert_eq!(Record::decode(&note[..place]), Err(CORRUPT));
-        }
-    }
 }

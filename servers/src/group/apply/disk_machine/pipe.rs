@@ -9,10 +9,10 @@ use super::engine::Source;
 use crate::machine::Chunks;
 
 /// Size of each chunk but the last, in bytes. Digests depend on it.
-const CHUNK: usize = 256 << 10;
+pub const CHUNK: usize = 256 << 10;
 
 /// Yields at least one chunk, unless it fails. Dropping it makes the function's next write fail.
-pub(super) struct Pipe {
+pub struct Pipe {
     /// Until the first chunk is asked for.
     source: Option<Source>,
     running: Option<Running>,
@@ -92,31 +92,5 @@ impl Write for Inlet {
 
     fn flush(&mut self) -> io::Result<()> {
         Ok(())
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn lengths(total: usize, step: usize) -> Vec<usize> {
-        let mut pipe = Pipe::new(Box::new(move |out| {
-            vec![7; total].chunks(step).try_for_each(|part| out.write_all(part))
-        }));
-        std::iter::from_fn(|| pipe.next()).map(|chunk| chunk.len()).collect()
-    }
-
-    #[test]
-    fn chunks_do_not_depend_on_the_sizes_of_writes() {
-        assert_eq!(lengths(0, 1), [0]);
-        for step in [1_000, CHUNK, 3 * CHUNK] {
-            assert_eq!(lengths(2 * CHUNK + 5, step), [CHUNK, CHUNK, 5]);
-        }
-    }
-
-    #[test]
-    fn an_endless_writer_ends_with_its_reader() {
-        let mut pipe = Pipe::new(Box::new(|out| io::copy(&mut io::repeat(1), out).map(drop)));
-        assert_eq!(pipe.next(), Some(vec![1; CHUNK]));
     }
 }

@@ -24,15 +24,15 @@ const WORD: u64 = 64;
 
 /// The newest start of each node that has written something.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Origins(BTreeMap<NodeId, Start>);
+pub struct Origins(pub BTreeMap<NodeId, Start>);
 
 /// What is known of one start of a node.
 #[derive(Clone, Debug, PartialEq, Eq)]
-struct Start {
+pub struct Start {
     boot: Boot,
     floor: u64,
     /// Whether each number from `floor` rounded down to a word has taken effect.
-    seen: VecDeque<u64>,
+    pub seen: VecDeque<u64>,
 }
 
 impl Start {
@@ -111,44 +111,5 @@ impl Origins {
             origins.0.insert(node, Start { boot: Boot(boot?), floor, seen });
         }
         Ok(origins)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn origin(boot: u64, number: u64, floor: u64) -> Origin {
-        Origin { node: NodeId(7), boot: Boot(boot), number, floor }
-    }
-
-    #[test]
-    fn each_batch_takes_effect_once_whatever_the_order() {
-        let mut origins = Origins::default();
-        let admitted = [(5, 1), (200, 1), (5, 1), (6, 2), (1, 2), (200, 6), (201, 6), (5, 6)]
-            .map(|(number, floor)| origins.admit(&origin(3, number, floor)));
-        assert_eq!(admitted, [true, true, false, true, false, false, true, false]);
-    }
-
-    #[test]
-    fn a_number_that_no_node_reaches_takes_no_memory() {
-        let mut origins = Origins::default();
-        assert!(!origins.admit(&origin(1, u64::MAX, 1)));
-        assert!(origins.0[&NodeId(7)].seen.is_empty());
-    }
-
-    #[test]
-    fn a_snapshot_holds_the_table() {
-        let mut origins = Origins::default();
-        for number in [70, 90, 1_000] {
-            origins.admit(&origin(1, number, number - 5));
-        }
-        origins.admit(&Origin { node: NodeId(9), ..origin(2, 3, 3) });
-        let mut chunk = Vec::new();
-        origins.write(&mut chunk);
-        assert_eq!(Origins::read(&chunk), Ok(origins));
-        for cut in 1..chunk.len() {
-            assert!(Origins::read(&chunk[..cut]).is_err() || cut % 8 == 0, "cut at {cut}");
-        }
     }
 }

@@ -1,0 +1,22 @@
+//! When the event loop polls instead of sleeping.
+
+use servers::node::polling::{FEW, Polling};
+use states::{Role, Time};
+
+#[test]
+fn only_a_leader_with_few_reads_and_no_other_work_polls() {
+    let mut polling = Polling::default();
+    let now = Time(1_000_000);
+    let polls = |polling: &Polling, role, waiting| polling.until(now, role, waiting).is_some();
+    assert!(!polls(&polling, Role::Leader, 0), "nothing to do");
+    assert!(polls(&polling, Role::Leader, 1));
+    assert!(!polls(&polling, Role::Follower, 1));
+    assert!(!polls(&polling, Role::Leader, FEW + 1));
+    polling.note(now, false, FEW);
+    assert!(polls(&polling, Role::Leader, 0), "the next request comes soon");
+    for (is_other_work, answers) in [(true, 0), (false, FEW + 1)] {
+        let mut polling = Polling::default();
+        polling.note(now, is_other_work, answers);
+        assert!(!polls(&polling, Role::Leader, 1), "after {answers} answers");
+    }
+}
