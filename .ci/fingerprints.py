@@ -1,132 +1,58 @@
 #!/usr/bin/env python3
-"""Prints a hash of the inputs of each slow check, committed or not. It is the same in any clone.
+"""Prints a hash of each slow check's own files, committed or not. It is the same in any clone.
 
-A check's script declares what it runs, and `cargo metadata` supplies the dependencies:
+These are the check's script, and the tests and tools that its first lines name:
 
-    # packages: NAME...           with all their features
-    # minimal-packages: NAME...   without their own optional dependencies
-    # tests: TARGET...            with their packages and dev-dependencies
-    # paths: PATTERN...           other files; `*` also matches `/`
+    # paths: PATTERN...    where `*` also matches `/`
 
-A Markdown page counts only if `paths` names it exactly, and then only by its code blocks.
+Manifests, lock files and the script's comments do not count. A Markdown page counts only if it is
+named exactly, and then only by its code blocks.
 """
 
 import fnmatch
-import functools
 import hashlib
-import json
 import os
 import re
 import subprocess
 import sys
 from pathlib import Path
 
-DRIVER = {".ci/run", ".ci/helpers.sh"}
-# Any manifest can turn on features of the dependencies that the workspace shares.
-BUILD_CONFIGURATION = ["Cargo.lock", "*Cargo.toml", ".cargo/*"]
+# Pages and Compose files name the project's version, whose change must not make a check due.
+VERSION = rb"(?<![\d.])\d+\.\d+\.\d+(?!\.?\d)"
 
 
-def output(*command: str) -> str:
-    return subprocess.check_output(command, text=True)
+def content(file: Path) -> bytes:
+    data = file.read_bytes()
+    if file.suffix == ".md":
+        data = b"".join(re.findall(rb"(?s)```.*?```", data))
+    return re.sub(VERSION, b"", data) if file.suffix in (".md", ".yaml") else data
 
 
-def directory_of(path: str) -> str:
-    return os.path.relpath(os.path.dirname(path))
+def own_files(script: Path, files: list[str]) -> set[str]:
+    own: set[str] = set()
+    for pattern in " ".join(re.findall(r"(?m)^# paths: (.+)", script.read_text())).split():
+        matching = fnmatch.filter(files, pattern)
+        if not matching:
+            sys.exit(f"{script} names {pattern}, which does not exist")
+        skipped = (".md", "Cargo.toml", "Cargo.lock")
+        own.update(file for file in matching if file == pattern or not file.endswith(skipped))
+    return own
 
 
-@functools.cache
-def content(file: str) -> bytes:
-    data = Path(file).read_bytes()
-    return b"".join(re.findall(rb"(?s)```.*?```", data)) if file.endswith(".md") else data
-
-
-@functools.cache
-def with_modules(file: str) -> set[str]:
-    """Returns a file and those that it includes by `#[path]`, which Cargo does not report."""
-    paths = re.findall(rb'#\[path = "(.+)"\]', content(file)) if file.endswith(".rs") else []
-    modules = (os.path.relpath(Path(file).parent / path.decode()) for path in paths)
-    return {file}.union(*map(with_modules, modules))
-
-
-class Workspace:
-    def __init__(self) -> None:
-        listed = output("git", "ls-files", "-z", "--cached", "--others", "--exclude-standard")
-        self.files = [file for file in listed.split("\0") if os.path.isfile(file)]
-        metadata = json.loads(output("cargo", "metadata", "--no-deps", "--format-version=1"))
-        self.packages = {package["name"]: package for package in metadata["packages"]}
-        self.sources = {name: self.sources_of(name) for name in self.packages}
-
-    def matching(self, pattern: str) -> set[str]:
-        files = fnmatch.filter(self.files, pattern)
-        if not files:
-            raise LookupError(pattern)
-        return {file for file in files if file == pattern or not file.endswith(".md")}
-
-    def sources_of(self, name: str) -> set[str]:
-        package = self.packages[name]
-        root = directory_of(package["manifest_path"])
-        if package["publish"] == []:  # a package of tests, whose directory holds many other things
-            return self.matching(f"{root}/src/*")
-        roots = (directory_of(other["manifest_path"]) for other in self.packages.values())
-        nested = tuple(f"{other}/" for other in roots if other.startswith(f"{root}/"))
-        unused = (*nested, f"{root}/tests/", f"{root}/examples/")
-        return {file for file in self.matching(f"{root}/*") if not file.startswith(unused)}
-
-    def dependencies(self, name: str, optional: bool = True, dev: bool = False) -> set[str]:
-        return {
-            each["name"]
-            for each in self.packages[name]["dependencies"]
-            if "path" in each
-            and (optional or not each["optional"])
-            and (dev or each["kind"] != "dev")
-        }
-
-    def package(self, name: str, optional: bool = True, dev: bool = False) -> set[str]:
-        reached, pending = {name}, self.dependencies(name, optional, dev)
-        while pending:
-            reached |= pending
-            pending = set().union(*map(self.dependencies, pending)) - reached
-        sources = (self.sources[each] for each in reached)
-        return set().union(*sources, *map(self.matching, BUILD_CONFIGURATION))
-
-    def test(self, name: str) -> set[str]:
-        for package in self.packages.values():
-            for target in package["targets"]:
-                if target["name"] == name and target["kind"] == ["test"]:
-                    sources = self.matching(f"{directory_of(target['src_path'])}/*")
-                    return sources | self.package(package["name"], dev=True)
-        raise LookupError(name)
-
-    def inputs(self, script: Path) -> set[str]:
-        files = DRIVER | {str(script)}
-        for kind, names in re.findall(r"(?m)^# ([a-z-]+): (.+)", script.read_text()):
-            for name in names.split():
-                match kind:
-                    case "packages" | "minimal-packages":
-                        files |= self.package(name, optional=kind == "packages")
-                    case "tests":
-                        files |= self.test(name)
-                    case "paths":
-                        files |= self.matching(name)
-                    case _:
-                        raise LookupError(kind)
-        return set().union(*map(with_modules, files))
-
-
-@functools.cache
-def digest(file: str) -> str:
-    return f"{file} {hashlib.sha256(content(file)).hexdigest()}"
+def fingerprint(script: Path, files: list[str]) -> str:
+    commands = re.sub(rb"(?m)^\s*(#.*)?\n", b"", script.read_bytes())
+    digest = hashlib.sha256(commands)
+    for file in sorted(own_files(script, files)):
+        digest.update(file.encode() + hashlib.sha256(content(Path(file))).digest())
+    return digest.hexdigest()
 
 
 def main() -> None:
     os.chdir(Path(__file__).resolve().parent.parent)
-    workspace, compiler = Workspace(), output("rustc", "--version")
+    listing = ["git", "ls-files", "-z", "--cached", "--others", "--exclude-standard"]
+    files = list(filter(os.path.isfile, subprocess.check_output(listing, text=True).split("\0")))
     for script in sorted(Path(".ci/slow").glob("*.sh")):
-        try:
-            lines = [compiler, *map(digest, sorted(workspace.inputs(script)))]
-        except LookupError as error:
-            sys.exit(f"{script} names {error}, which does not exist")
-        print(script.stem, hashlib.sha256("\n".join(lines).encode()).hexdigest())
+        print(script.stem, fingerprint(script, files))
 
 
 if __name__ == "__main__":

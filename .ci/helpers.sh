@@ -100,6 +100,8 @@ lint_python() {
     env -C "$1" "$PWD/target/linters/bin/ruff" format --no-cache --check .
 }
 
+newest_release() { echo 4d9b2fab; }
+
 build_version() {
     local source=target/released/source
     step "build of the released version $1"

@@ -6,13 +6,14 @@ import re
 import shutil
 import subprocess
 import tempfile
+import tomllib
 import unittest
 from pathlib import Path
+from unittest import mock
 
 ROOT = Path(__file__).resolve().parent.parent
 GATE = {script.stem for script in ROOT.glob(".ci/gate/*.sh")}
 SLOW = {script.stem for script in ROOT.glob(".ci/slow/*.sh")}
-RUN_PROGRAM = SLOW - {"api", "examples", "fuzz", "seeds", "worlds"}
 
 
 def awaiting(condition: str) -> str:
@@ -69,48 +70,44 @@ class Project(unittest.TestCase):
 
 
 class Due(Project):
-    def test_a_change_makes_the_checks_due_that_depend_on_it(self) -> None:
+    def test_a_change_of_its_own_files_makes_a_check_due(self) -> None:
         for file, expected in {
-            "kv/lua/build/meter.c": RUN_PROGRAM | {"fuzz", "seeds"},
-            "kv/client/src/login.rs": RUN_PROGRAM | {"fuzz"},
-            "kv/store/src/commands/lists.rs": RUN_PROGRAM | {"fuzz", "seeds"},
-            "kv/redis_server/src/connection/replica.rs": RUN_PROGRAM | {"fuzz"},
-            "tools/page/assets/page.css": RUN_PROGRAM,
-            "states/src/voting.rs": SLOW - {"api"},
-            "Cargo.lock": SLOW - {"api"},
-            ".cargo/config.toml": SLOW - {"api"},
-            ".ci/run": SLOW,
             ".ci/slow/newer.sh": {"newer"},
             "deploy/compose.yaml": {"deploy"},
+            "behavioral_tests/models/src/lib.rs": {"worlds"},
+            "behavioral_tests/src/bin/rolling_upgrade.rs": {"releases"},
+            "tools/simulation/src/lib.rs": {"seeds"},
         }.items():
             with self.subTest(file):
                 self.assertTrue((ROOT / file).exists())
-                self.write(file, "\n", "a")
+                self.write(file, "true\n", "a")
                 self.assertEqual(self.due(), expected)
             self.doCleanups()
 
-    def test_prose_and_unrelated_files_make_none_due(self) -> None:
+    def test_the_product_the_build_and_prose_make_none_due(self) -> None:
+        product = ["states/src/lib.rs", "servers/src/lib.rs", "kv/store/src/lib.rs"]
+        build = ["Cargo.lock", "examples/Cargo.lock", "unit_tests/fuzz/Cargo.toml"]
         pages = ["README.md", "docs/production.md", "languages/README.md"]
-        for file in [*pages, "deny.toml", ".ci/gate/lints.sh"]:
-            self.write(file, "more\n", "a")
+        for file in [*product, *build, *pages, ".ci/run", ".ci/helpers.sh", ".ci/slow/newer.sh"]:
+            self.write(file, "\n# more\n", "a")
+        self.assertEqual(self.due(), set())
+
+    def test_a_new_version_makes_none_due(self) -> None:
+        manifest = tomllib.loads((ROOT / "Cargo.toml").read_text())
+        version = manifest["workspace"]["package"]["version"]
+        for file in ["deploy/compose.yaml", "docs/kubernetes.md", "docs/production.md"]:
+            text = (ROOT / file).read_text()
+            self.assertIn(version, text)
+            self.write(file, text.replace(version, "9.10.0"))
         self.assertEqual(self.due(), set())
 
     def test_commands_that_a_check_takes_from_a_page_count(self) -> None:
         self.write("docs/production.md", "```console deploy\n$ raft status\n```\n", "a")
         self.assertEqual(self.due(), {"deploy"})
 
-    def test_a_module_from_another_package_counts(self) -> None:
-        self.write("unit_tests/src/notation.rs", "\n", "a")
-        self.assertIn("worlds", self.due())
-
-    def test_another_compiler_makes_all_due(self) -> None:
-        self.stub("rustc", "echo rustc 9.0.0")
-        self.assertEqual(self.due(), SLOW)
-
-    def test_an_input_that_does_not_exist_is_an_error(self) -> None:
-        for line in ["paths: gone", "packages: gone", "tests: gone", "gone: raft"]:
-            self.write(".ci/slow/api.sh", f"# {line}\n")
-            self.assertRegex(self.ci("due", status=1), "api.sh names '?gone")
+    def test_a_path_that_does_not_exist_is_an_error(self) -> None:
+        self.write(".ci/slow/api.sh", "# paths: gone\n")
+        self.assertIn("api.sh names gone", self.ci("due", status=1))
 
     def test_upgrades_fail_without_the_history(self) -> None:
         self.assertIn("git fetch --unshallow", self.ci("upgrades", status=1))
@@ -120,7 +117,7 @@ class Driver(Project):
     """Each check only prints its name."""
 
     def setUp(self) -> None:
-        self.write(".ci/passed", "turn 4\n")
+        self.write(".ci/passed", "")
         for script in self.root.glob(".ci/*/*.sh"):
             script.write_text(f"step 'ran {script.stem}'\n")
 
@@ -129,7 +126,7 @@ class Driver(Project):
 
     def test_the_gate_runs_what_is_due_and_records_nothing(self) -> None:
         self.assertEqual(self.ran("full"), GATE | SLOW)
-        self.write(".ci/slow/fuzz.sh", "\n", "a")
+        self.write(".ci/slow/fuzz.sh", "true\n", "a")
         self.assertEqual(self.ran(), GATE | {"fuzz"})
         self.assertEqual(self.due(), {"fuzz"})
 
@@ -162,7 +159,7 @@ class Driver(Project):
         self.assertEqual(self.ran("deploy"), {"deploy"})
         self.write(".ci/slow/defects.sh", "false\n")
         self.assertEqual(self.ci("full", status=1).splitlines()[-1], "FAILED: defects")
-        self.assertEqual(self.due(), {"defects"})
+        self.assertEqual(self.due(), set())
 
     def test_the_gate_stops_at_a_failure(self) -> None:
         self.write(".ci/gate/format.sh", "false\n", "a")
@@ -175,10 +172,14 @@ class Driver(Project):
         self.ci("faults", status=1)
         self.assertIn("faults", self.due())
 
-    def test_only_a_recorded_run_takes_the_next_defects(self) -> None:
-        self.write(".ci/slow/defects.sh", 'step "ran $TURN"\n')
-        self.assertIn("4", self.ran())
-        self.assertEqual([self.ran("defects"), self.ran("defects")], [{"5"}, {"6"}])
+    def test_old_fingerprints_fail_nothing_and_never_start_the_defects(self) -> None:
+        self.write(".ci/passed", "".join(f"{check} old\n" for check in [*SLOW, "removed"]))
+        self.assertEqual(self.ran(), GATE | SLOW - {"defects"})
+
+    def test_checks_build_with_the_developers_settings(self) -> None:
+        self.enterContext(mock.patch.dict(os.environ)).pop("CARGO_INCREMENTAL", None)
+        self.write(".ci/gate/tests.sh", '[ -z "${CARGO_INCREMENTAL:-}" ]\n')
+        self.ci("tests")
 
     def test_an_unknown_check_runs_nothing(self) -> None:
         self.assertEqual(self.ran("format", "sedes", status=2), set())

@@ -1,4 +1,3 @@
-# packages: raft
 # paths: behavioral_tests/browser/*
 
 build

@@ -1,4 +1,3 @@
-# packages: raft-library
 # paths: examples/* docs/tutorial.md .ci/tutorial.py
 
 debian curl iproute2

@@ -1,4 +1,5 @@
-# packages: raft behavioral_tests
+# paths: behavioral_tests/src/chaos/* behavioral_tests/src/counts/* behavioral_tests/src/bin/chaos.rs
+# paths: behavioral_tests/src/bin/no_lost_counts.rs behavioral_tests/src/bin/unnoticed_faults.rs behavioral_tests/src/bin/half_networks.rs
 
 build
 program=(--raft "$PWD/target/debug/raft")

@@ -1,5 +1,4 @@
-# tests: processes transport
-# paths: *.rs
+# paths: behavioral_tests/processes/libzmq.rs unit_tests/tests/transport/libzmq.rs
 
 step "lints with other features"
 cargo clippy --workspace --all-targets --features raft/grpc -- -D warnings

@@ -1,4 +1,3 @@
-# packages: unit_tests
 # paths: unit_tests/fuzz/*
 
 step "fuzz targets compile"

@@ -1,4 +1,3 @@
-# packages: raft
 # paths: languages/*
 
 step "nodes in several languages"

@@ -1,6 +1,3 @@
-# packages: raft
-# paths: *.rs
-
 step "toolchain for macOS"
 target=aarch64-apple-darwin
 version=1.96.0 # conda-forge has no standard library of 1.95 for that target

@@ -1,4 +1,4 @@
-# tests: redis processes
+# paths: unit_tests/tests/redis/newer.rs behavioral_tests/processes/moving/versions*
 
 step "replies, files and migrations with other versions of Redis, and Valkey"
 debian redis-server

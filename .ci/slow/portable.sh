@@ -1,5 +1,4 @@
-# tests: processes
-# paths: *.rs
+# paths: behavioral_tests/processes/portable.rs
 
 step "tests with the fallbacks for systems other than Linux"
 debian procps perl

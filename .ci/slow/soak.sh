@@ -1,4 +1,4 @@
-# packages: raft behavioral_tests
+# paths: behavioral_tests/src/soak/* behavioral_tests/src/bin/soak.rs
 # paths: behavioral_tests/benches/jobs/bull.cjs behavioral_tests/benches/jobs/install
 
 build

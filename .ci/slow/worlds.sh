@@ -1,8 +1,8 @@
-# packages: models
+# paths: behavioral_tests/models/src/*
 
 defer step "optimized build of the models"
 # Not in target/mutations: Cargo would reuse what was built there with a defect.
-defer cargo build --profile mutations --target-dir target/worlds -p models --bin explore
+defer cargo build --profile mutations --target-dir target/optimized -p models --bin explore
 
 defer step "model checking"
-defer target/worlds/mutations/explore
+defer target/optimized/mutations/explore

@@ -26,6 +26,8 @@ jobs:
       options: --privileged --init
       volumes:
         - /tmp
+    env:
+      CARGO_INCREMENTAL: 0 # it only costs time where nothing is built twice
     steps:
       - uses: actions/checkout@v5
         with:
@@ -41,18 +43,18 @@ jobs:
           rustup component add clippy rustfmt
           git config --global --add safe.directory "$GITHUB_WORKSPACE"
 
-      - name: Discard the committed record, which anyone can write
-        run: echo "turn $GITHUB_RUN_NUMBER" >.ci/passed
-
-      - name: The gate, and the slow checks whose inputs differ from the base branch
-        if: github.event_name == 'pull_request'
+      # The committed .ci/passed is replaced, since anyone can write it.
+      - name: The gate, and the slow checks whose own files differ from the base
+        if: github.event_name == 'pull_request' || github.event_name == 'push'
+        env:
+          BASE: ${{ github.event_name == 'push' && github.event.before || 'HEAD^' }}
         run: |
-          git worktree add --detach "$RUNNER_TEMP/base" HEAD^
-          "$RUNNER_TEMP/base/.ci/fingerprints.py" >>.ci/passed
+          git worktree add --detach "$RUNNER_TEMP/base" "$BASE"
+          "$RUNNER_TEMP/base/.ci/fingerprints.py" >.ci/passed
           .ci/run
 
       - name: All checks
-        if: github.event_name != 'pull_request'
+        if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch'
         run: .ci/run full
 
       - name: Chaos on a release build
