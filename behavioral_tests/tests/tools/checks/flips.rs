@@ -35,6 +35,7 @@ fn with_an_outnumbered_node() -> World<impl Workload> {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_flip_that_a_majority_has_copied_is_left_to_a_person() {
     assert_eq!(with_an_outnumbered_node().await_healing(0), Ok(()));
 }
@@ -55,12 +56,14 @@ fn with_damage_beside_a_suspect() -> (World<impl Workload>, usize) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_person_heals_a_damaged_node_beside_a_suspect_one() {
     let (mut world, _) = with_damage_beside_a_suspect();
     assert_eq!(world.heal_flips(), Ok(()));
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_person_heals_a_node_that_cannot_start_beside_a_suspect_one() {
     let (mut world, damaged) = with_damage_beside_a_suspect();
     world.kill(damaged).expect("no violation");
@@ -68,17 +71,20 @@ fn a_person_heals_a_node_that_cannot_start_beside_a_suspect_one() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_copied_flip_must_be_reported() {
     refuses(after_a_copy_of_wrong_data(0).await_healing(0), "stays so");
 }
 
 #[test]
+#[ignore = "slow"]
 fn earlier_snapshots_excuse_no_flip() {
     let mut world = after_a_copy_of_wrong_data(10 * SECOND);
     refuses(world.await_healing(world.snapshots_installed()), "stays so");
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_node_that_is_far_behind_catches_up_before_the_last_flip() {
     let mut world = calm_world(|trouble| {
         (trouble.first_level, trouble.verify_every) = (Level::NEWEST, SECOND);

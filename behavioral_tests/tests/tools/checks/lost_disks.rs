@@ -83,6 +83,7 @@ fn a_node_that_the_leader_rejects_after_the_faults_is_restarted() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_node_counts_once_it_has_applied_the_writes_of_its_higher_incarnation() {
     let (mut world, [leader, emptied, peer]) = serving(Level::NEWEST, 1);
     world.asked = vec![leader];

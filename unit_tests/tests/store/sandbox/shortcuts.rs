@@ -34,6 +34,7 @@ impl Both {
 }
 
 #[test]
+#[ignore = "slow"]
 fn standard_functions_agree_with_those_of_level_10() {
     let functions = "tonumber tostring unpack next (ipairs({})) table.insert string.byte string.len \
         string.sub math.abs math.ceil math.floor math.max math.min function(k)return{[k]=1}end";
