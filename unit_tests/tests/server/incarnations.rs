@@ -7,7 +7,6 @@ use messages::{
 use rules::inputs::at;
 use servers::group::api::Outcome;
 use servers::group::server::Event;
-use unit_tests::snapshot_files::at;
 
 use crate::bench::{Bench, command, every_forward, last_forward, reply};
 

@@ -1,9 +1,9 @@
 //! A Raft server with its requests, sessions and snapshots, without threads, sockets or clocks; and
 //! a whole node.
 
-mod bench;
 mod addresses;
 mod alarm;
+mod bench;
 mod busy;
 mod digests;
 mod disk_lag;
@@ -30,8 +30,8 @@ mod polling;
 mod priorities;
 mod requests;
 mod sessions;
-mod single_server;
 mod sharing;
+mod single_server;
 mod slow_disks;
 mod snapshot_leader;
 mod snapshot_sending;

@@ -5,10 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use messages::{ClusterId, Level, LogIndex, LogPosition, Membership, NodeId, Term};
 use servers::group::api::{PeerStatus, Status, Usage, WrongClock};
-use servers::peers::registry::Directory;
-use servers::peers::gate::Refusal;
 use servers::monitoring::observer::RoundTrips;
 use servers::monitoring::warnings::{Facts, Notice, Peer, Troubles};
+use servers::peers::gate::Refusal;
+use servers::peers::registry::Directory;
 use servers::transport;
 use states::{Decision, Micros, Role, Space, Time};
 

@@ -1,7 +1,9 @@
 //! The notes by which a node recognizes the database of a state machine on disk.
 
 use messages::{ClusterId, Entry, LogIndex, LogPosition, LogTime, NodeId, Payload, Term};
-use servers::group::apply::disk_machine::notes::{AHEAD, BEHIND, CORRUPT, INCOMPLETE, Misfit, Record, check};
+use servers::group::apply::disk_machine::notes::{
+    AHEAD, BEHIND, CORRUPT, INCOMPLETE, Misfit, Record, check,
+};
 use servers::machine::Applied;
 use states::Log;
 
